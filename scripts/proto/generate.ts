@@ -195,7 +195,8 @@ function tagsCode(type: Type): string[] {
 }
 
 function messageCode(type: Type, target: Target): string[] {
-  assert(type.oneofsArray.length === 0, `${type.name}: a message with a oneof must be @streamed or @custom`);
+  const hasOneof = type.oneofsArray.some(({ fieldsArray }) => !fieldsArray.every(hasPresence));
+  assert(!hasOneof, `${type.name}: a message with a oneof must be @streamed or @custom`);
   assertNotRecursive(type, []);
   const entries = type.fieldsArray
     .filter((field) => field.map)
@@ -205,7 +206,13 @@ function messageCode(type: Type, target: Target): string[] {
     .toSorted((a, b) => a.id - b.id)
     .map((field) => {
       const [key = '', group = ''] = nameOf(field).split('.').reverse();
-      return { field, key, group, isOptional: hasTag(field, 'optional'), ...fieldCode(field, target) };
+      return {
+        field,
+        key,
+        group,
+        isOptional: hasTag(field, 'optional') || hasPresence(field),
+        ...fieldCode(field, target),
+      };
     });
   const groups = [...new Set(fields.map(({ group }) => group))].filter((group) => group !== '');
   const within = (group: string) => fields.filter((field) => field.group === group);
@@ -271,6 +278,11 @@ function mapEntryOf(field: Field): Type {
   return entry;
 }
 
+/** A field with the keyword `optional` tells zero from unset. */
+function hasPresence(field: Field): boolean {
+  return field.options?.['proto3_optional'] === true;
+}
+
 function fieldCode(field: Field, { style }: Target): FieldCode {
   const slot = `m.${nameOf(field)}`;
   const value = `m.${nameOf(field).replace('.', '?.')}`;
@@ -279,6 +291,10 @@ function fieldCode(field: Field, { style }: Target): FieldCode {
   if (type instanceof protobuf.Type) code = messageFieldCode(field, type, slot, value);
   else if (type !== null && style === 'control') code = enumFieldCode(field, type, slot, value);
   else code = scalarFieldCode(field, type === null ? field.type : 'uint32', style, slot, value);
+  if (hasPresence(field)) {
+    assert(field.type === 'uint32', `${field.fullName}: only a uint32 can be optional`);
+    return { ...code, zero: 'undefined', write: `pb.writeOptionalUint32(w, ${field.id}, ${value})` };
+  }
   if (hasTag(field, 'optional')) return { ...code, zero: 'undefined' };
   return code.isRequired ? { ...code, zero: 'undefined as never' } : code;
 }

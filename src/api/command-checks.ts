@@ -3,7 +3,7 @@
  * and shard checks, error texts, and the records of who ran it.
  */
 import type { AccessControl, AuditTrail, Login } from '../access/index.js';
-import { decodeUtf8, slotOfKey, type MonoMs, type Slot } from '../base/index.js';
+import { decodeUtf8, PlacementHint, type MonoMs, type Slot } from '../base/index.js';
 import type { CommandGateway } from '../gateway/index.js';
 import {
   firstKeyAt,
@@ -25,13 +25,14 @@ export function argumentBytesMaxOf(valueBytesMax: number): number {
   return Math.max(valueBytesMax + DUMP_OVERHEAD_BYTES, ARGUMENT_BYTES_FLOOR);
 }
 
-export function slotAt(args: Arguments, keyAt: number): Slot {
-  return slotOfKey(args.bytes, args.start(keyAt), args.end(keyAt));
+export function slotAt(gateway: CommandGateway, database: number, args: Arguments, keyAt: number): Slot {
+  return gateway.placements.slotOf(database, args.bytes, args.start(keyAt), args.end(keyAt));
 }
 
 /** The number of the command's keys if they are all in the shard of `slot`; else -1. */
 export function countKeysInShard(
   gateway: CommandGateway,
+  database: number,
   slot: Slot,
   command: Command,
   args: Arguments,
@@ -40,16 +41,35 @@ export function countKeysInShard(
   let keys = 0;
   for (const spec of command.keys) {
     for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step, keys++)
-      if (gateway.shardOf(slotAt(args, at)) !== shard) return -1;
+      if (gateway.shardOf(slotAt(gateway, database, args, at)) !== shard) return -1;
   }
   return keys;
 }
 
 // Error texts. Each character is one byte.
 
-export const SEVERAL_SHARDS =
-  'CROSSSLOT the keys of this command are in several shards; nothing was applied. Give them a common hash tag, ' +
-  'as in {user1}:a and {user1}:b, or use a cluster with one shard (--shards 1)';
+export const SEVERAL_SHARDS = 'CROSSSLOT the keys of this command are in several shards; nothing was applied';
+/** Redis Cluster's text. */
+export const SEVERAL_SLOTS = "CROSSSLOT Keys in request don't hash to the same slot";
+
+/** `error`, followed by how to get the command's keys into one shard. */
+export function withPlacementHint(
+  error: string,
+  command: Command,
+  args: Arguments,
+  database: number,
+): string {
+  return `${error}. ${addKeys(new PlacementHint(), command, args).text(database)}`;
+}
+
+export function addKeys(hint: PlacementHint, command: Command, args: Arguments): PlacementHint {
+  for (const spec of command.keys) {
+    for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step)
+      hint.add(args.bytes, args.start(at), args.end(at));
+  }
+  return hint;
+}
+
 const OTHER_KEYS = 'NOPERM this user has no permissions to access all keys that this command may touch';
 /** The error for `Verdict.tooMuchWork`. */
 export const ACL_TOO_MUCH_WORK =

@@ -11,6 +11,7 @@ export * from './glob.js';
 export * from './ids.js';
 export * from './correlation-ids.js';
 export * from './input-budget.js';
+export * from './key-placements.js';
 export * from './metrics.js';
 export * from './node-info.js';
 export * from './prng.js';

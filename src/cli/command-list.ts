@@ -45,6 +45,7 @@ export const COMMANDS: Readonly<Record<string, Row>> = {
   plan: ['show, pause and abort plans, which move replicas', async () => (await import('./commands/plan.js')).definePlan],
   config: ['show and change settings of the whole cluster while it runs', async () => (await import('./commands/config.js')).define],
   rules: ['limit memory, time to live and eviction by key prefix', async () => (await import('./commands/rules.js')).define],
+  place: ['keep a job queue, a key prefix or a database in one shard', async () => (await import('./commands/place.js')).define],
   backup: ['create, list and verify backups, in a folder or in S3', async () => (await import('./commands/backup.js')).defineBackup],
   restore: ['write a backup into a new cluster, or one prefix into a running one', async () => (await import('./commands/backup.js')).defineRestore],
   chaos: ['damage a cluster under load, and check that it keeps its promises', async () => (await import('./commands/chaos.js')).define],

@@ -10,8 +10,9 @@ import {
   encodeUtf8,
   QuorateError,
   reasonFromNumber,
-  slotOfKey,
+  UNPLACED,
   type GroupId,
+  type KeyPlacements,
   type Slot,
 } from '../base/index.js';
 import {
@@ -104,6 +105,10 @@ export class BulkClient {
     return this.deps.dispatcher.routes.shards;
   }
 
+  get placements(): KeyPlacements {
+    return this.deps.dispatcher.routes.placements;
+  }
+
   /** Converts a time of the client's monotonic clock, such as `completeAt` of a watch, to milliseconds since the epoch. */
   wallMsOf(monoMs: number): number {
     const { clock } = this.deps;
@@ -145,7 +150,7 @@ export class BulkClient {
     keys: readonly Uint8Array[],
     onChanging?: (key: Uint8Array) => void,
   ): Promise<KeyState[]> {
-    const groups = groupBy(keys, (key) => this.shardOf(key));
+    const groups = groupBy(keys, (key) => this.shardOf(key, database));
     const states: KeyState[] = [];
     const readGroup = async (group: readonly Uint8Array[]): Promise<void> => {
       for await (const some of this.readInShard(database, group, onChanging)) states.push(...some);
@@ -157,7 +162,7 @@ export class BulkClient {
   /** Those of the keys that don't exist. Their values are not transferred. */
   async absentOf(database: number, keys: readonly Uint8Array[]): Promise<Uint8Array[]> {
     const absent: Uint8Array[] = [];
-    for (const group of groupBy(keys, (key) => this.shardOf(key))) {
+    for (const group of groupBy(keys, (key) => this.shardOf(key, database))) {
       for (let at = 0; at < group.length; at += BATCH_KEYS_MAX) {
         const batch = group.slice(at, at + BATCH_KEYS_MAX);
         const pieces = await this.readPieces(database, batch, 0, 1);
@@ -173,7 +178,7 @@ export class BulkClient {
    * the token in the cluster's setting `readOnly`, or 0 to write as any client. Rejects with READ_ONLY if a shard has another writer.
    */
   async write(states: readonly KeyState[], writer = 0): Promise<RejectedKey[]> {
-    const groups = groupBy(states, ({ key, database }) => this.shardOf(key) * 256 + database);
+    const groups = groupBy(states, ({ key, database }) => this.shardOf(key, database) * 256 + database);
     const writeGroup = async (group: readonly KeyState[]): Promise<RejectedKey[]> => {
       const rejected: RejectedKey[] = [];
       for (const batch of batchesOf(group)) rejected.push(...(await this.writeBatch(batch, writer)));
@@ -360,7 +365,7 @@ export class BulkClient {
     writer: number,
   ): Promise<void> {
     const unique = `${writer}-${this.wallMs}-${this.deps.clock.monoMs()}-${++this.stagedCount}`;
-    const staging = encodeUtf8(`${hashTagOf(slotOfKey(key))}quorate-import:${unique}`);
+    const staging = encodeUtf8(`${hashTagOf(this.placements.slotOf(database, key))}quorate-import:${unique}`);
     for (let at = 0; at < value.length; at += pieceBytes) {
       const piece = value.subarray(at, at + pieceBytes);
       const steps = beginSteps();
@@ -407,6 +412,7 @@ export class BulkClient {
     read: AnswerReader<T>,
   ): Promise<T> {
     const call = new Call(OperationKind.transaction, key, read);
+    call.database = steps.length === 0 ? UNPLACED : (fields.database ?? 0);
     call.value = concatBytes([
       steps,
       TRANSACTION_COMPARISONS.encode({ ...fields, clusterId: this.clusterId }),
@@ -418,8 +424,8 @@ export class BulkClient {
     return this.deps.runner.run('bulk', undefined, () => call);
   }
 
-  private shardOf(key: Uint8Array): GroupId {
-    return this.deps.dispatcher.routes.shardOf(slotOfKey(key));
+  private shardOf(key: Uint8Array, database: number): GroupId {
+    return this.deps.dispatcher.routes.shardOfKey(key, database);
   }
 }
 

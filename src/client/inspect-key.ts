@@ -2,7 +2,7 @@
  * Finds out all that a client can know of one key: its place, what is stored under it, and why it is gone. This is for the
  * operations (operations/explain.ts), and no part of the SDK's public API.
  */
-import { slotOfKey, type GroupId, type Slot } from '../base/index.js';
+import type { GroupId, Slot } from '../base/index.js';
 import { MalformedMessage } from '../base/protobuf/index.js';
 import { ConnectedClient, type CacheClient } from './cache-client.js';
 import type { ClientDeps } from './client-deps.js';
@@ -76,7 +76,7 @@ export async function inspectKey(
     : { stored: await cache.getWithMeta(key), removal: null };
   const entry = stored && withEntry ? await inspectEntry(cache, deps, key, stored, withHistory) : null;
   const { routes } = deps.dispatcher;
-  const slot = slotOfKey(key);
+  const slot = routes.placements.slotOf(0, key);
   const shard = routes.shardOf(slot);
   const place = {
     slot,

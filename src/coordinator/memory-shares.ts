@@ -22,6 +22,8 @@ const SHARD_BYTES_MAX = 3.5 * 1024 ** 3;
 const EVEN_RATIO = 1 / 4;
 /** A shard whose budget is full gets more than it uses. */
 const WANT_RATIO = 1.25;
+/** Placed job queues get this multiple of what they use before others get theirs, since they can't evict to make room. */
+const QUEUE_RATIO = 1.5;
 const FULL_RATIO = 0.9;
 /** Smaller changes are not made, unless the node lacks the memory. */
 const MOVE_RATIO = 0.1;
@@ -39,6 +41,9 @@ export interface ShardUse {
   readonly budgetVersion: number;
   readonly budgetBytes: number;
   readonly budgetItems: number;
+  /** See `MemoryRow`. */
+  readonly queueBytes?: number;
+  readonly isPressed?: boolean;
 }
 
 export interface ShareInputs {
@@ -90,6 +95,7 @@ interface Dimension {
   readonly shareOf: (share: MemoryShare) => number;
   readonly useOf: (use: ShardUse) => number;
   readonly budgetOf: (use: ShardUse) => number;
+  readonly queueOf: (use: ShardUse) => number;
   readonly floor: number;
   readonly ceiling: number;
 }
@@ -99,6 +105,7 @@ const BYTES: Dimension = {
   shareOf: ({ bytesMax }) => bytesMax,
   useOf: ({ charge }) => charge,
   budgetOf: ({ budgetBytes }) => budgetBytes,
+  queueOf: ({ queueBytes = 0 }) => queueBytes,
   floor: FLOOR_BYTES,
   ceiling: SHARD_BYTES_MAX,
 };
@@ -107,6 +114,7 @@ const ITEMS: Dimension = {
   shareOf: ({ itemsMax }) => itemsMax,
   useOf: ({ items }) => items,
   budgetOf: ({ budgetItems }) => budgetItems,
+  queueOf: ({ queueBytes = 0, charge, items }) => (queueBytes === 0 ? 0 : (items * queueBytes) / charge),
   floor: FLOOR_ITEMS,
   ceiling: Number.MAX_SAFE_INTEGER,
 };
@@ -138,10 +146,16 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
     } else if (now === 0 || target < now * (1 - MOVE_RATIO)) next.set(group, target);
   }
   const written = (group: GroupId): number => next.get(group) ?? present(group);
+  const needed = (group: GroupId): number => {
+    const target = targets.get(group) ?? 0;
+    const isGrowing = uses.get(group)?.isPressed === true && target > present(group) * (1 + MOVE_RATIO);
+    return isGrowing ? target : written(group);
+  };
   for (const [node, groups] of onNode) {
     const limit = limitOn(limits, node, d) ?? 0;
-    if (limit === 0 || groups.reduce((sum, group) => sum + written(group), 0) <= limit) continue;
-    // Small changes are not written. Many of them may add up to more memory than the node has, so they are written here.
+    if (limit === 0 || groups.reduce((sum, group) => sum + needed(group), 0) <= limit) continue;
+    // Small changes are not written. Many of them may add up to more memory than the node has, or than a
+    // shard that is pressed can wait for, so they are written here.
     for (const group of groups) next.set(group, Math.min(written(group), targets.get(group) ?? Infinity));
   }
   for (const [node, groups] of onNode) {
@@ -183,8 +197,13 @@ function targetsOf(
   const wanted = (group: GroupId): number => {
     const use = uses.get(group);
     if (use === undefined) return present(group);
+    if (use.isPressed === true) return Math.max(d.useOf(use), d.budgetOf(use)) * WANT_RATIO;
     const isFull = d.useOf(use) >= FULL_RATIO * d.budgetOf(use) && d.budgetOf(use) > 0;
     return d.useOf(use) * (isFull ? WANT_RATIO : 1);
+  };
+  const claimed = (group: GroupId): number => {
+    const use = uses.get(group);
+    return use === undefined ? 0 : Math.min(d.ceiling, d.queueOf(use) * QUEUE_RATIO) / (1 - EVEN_RATIO);
   };
   const targets = new Map<GroupId, number>();
   for (const [node, groups] of onNode) {
@@ -192,10 +211,10 @@ function targetsOf(
     if (limit === null) continue;
     const floor = Math.min(d.floor, Math.floor(limit / groups.length));
     const free = limit - floor * groups.length;
-    const sum = groups.reduce((total, group) => total + wanted(group), 0);
-    for (const group of groups) {
+    const parts = divideByUse(free, groups.map(wanted), groups.map(claimed));
+    for (const [i, group] of groups.entries()) {
       const even = free / groups.length;
-      const byUse = sum === 0 ? even : (free * wanted(group)) / sum;
+      const byUse = parts[i] as number;
       const given = limit === 0 ? 0 : Math.floor(floor + even * EVEN_RATIO + byUse * (1 - EVEN_RATIO));
       // 0 would mean no limit.
       const capped = limit === 0 ? 0 : Math.max(1, Math.min(given, d.ceiling));
@@ -204,6 +223,21 @@ function targetsOf(
     }
   }
   return targets;
+}
+
+/** Divides `total` in proportion to `wants`. Where that is less than a claim, the claim is served first, as far as `total` goes. */
+function divideByUse(total: number, wants: readonly number[], claims: readonly number[]): number[] {
+  const sumOf = (numbers: readonly number[]): number => numbers.reduce((sum, number) => sum + number, 0);
+  const wantedSum = sumOf(wants);
+  if (wantedSum === 0) return wants.map(() => total / wants.length);
+  const unmet = claims.map((claim, i) => (claim > (total * (wants[i] as number)) / wantedSum ? claim : 0));
+  const unmetSum = sumOf(unmet);
+  const rest = Math.max(0, total - unmetSum);
+  const restWanted = sumOf(wants.filter((_, i) => unmet[i] === 0));
+  return unmet.map((claim, i) => {
+    if (claim > 0) return claim * Math.min(1, total / unmetSum);
+    return restWanted === 0 ? 0 : (rest * (wants[i] as number)) / restWanted;
+  });
 }
 
 function limitOn(limits: ReadonlyMap<NodeId, NodeLimits>, node: NodeId, d: Dimension): number | null {

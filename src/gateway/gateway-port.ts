@@ -1,5 +1,5 @@
 /** What the front ends (RESP and gRPC) know of the gateway and the cluster, and their common limits. */
-import type { GroupId, MonoMs, NodeId, Slot, Term } from '../base/index.js';
+import type { GroupId, KeyPlacements, MonoMs, NodeId, Slot, Term } from '../base/index.js';
 import type { Span } from '../ports/index.js';
 import type { ShardMap } from '../topology/index.js';
 import type { ResultSink } from './pending-commands.js';
@@ -33,6 +33,8 @@ export interface CommandGateway {
   ): void;
   /** The sink's connection is closed: its results are dropped. */
   forget(sink: ResultSink): void;
+  /** Gives each key its slot, by the present shard map. */
+  readonly placements: KeyPlacements;
   /** Shard of a slot, to split commands with several keys. -1 while the shard map is unknown. */
   shardOf(slot: Slot): number;
   /** Every shard; empty while the shard map is unknown. */

@@ -14,6 +14,7 @@ import {
   ERROR_REASONS,
   isForAnyReplica,
   type ErrorReason,
+  type KeyPlacements,
   type MonoMs,
   type NodeId,
   type Slot,
@@ -137,6 +138,10 @@ export class Gateway implements CommandGateway, CommandSink {
 
   onRoom(listener: () => void): void {
     this.answers.onRoom(listener);
+  }
+
+  get placements(): KeyPlacements {
+    return this.deps.map().placements;
   }
 
   shardOf(slot: Slot): number {

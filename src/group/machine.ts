@@ -2,7 +2,7 @@
  * The state machine of a replica. Besides `apply` a replica uses it for reads, expired items, state hashes
  * and memory.
  */
-import type { ByteWriter, LogIndex, Term } from '../base/index.js';
+import type { ByteWriter, LogIndex, PlacementState, Term } from '../base/index.js';
 import type {
   Budget,
   ChangeFeed,
@@ -117,6 +117,11 @@ export interface Machine extends StateMachine {
 /** What a leader needs to know to keep a shard within its budget (writes/write-admission.ts). */
 export interface MachineMemory extends ValueLengths {
   readonly readOnly: ReadOnlyMode;
+  readonly placements: PlacementState;
+  /** Whether a placement has its slot in this shard. */
+  readonly hasPlacedKeys: boolean;
+  /** The part of `charge` that is placed keys which are never evicted. */
+  readonly queueBytes: number;
   /** The sum of the items' charges. */
   readonly charge: number;
   /** Items in memory, … */

@@ -251,6 +251,11 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     return this.serves && this.host.clock.monoMs() - this.admission.refusedAtMs < OUT_OF_MEMORY_MS;
   }
 
+  /** When a write last found no memory in this shard's budget. */
+  get lackedMemoryAtMs(): MonoMs {
+    return this.admission.lackedAtMs;
+  }
+
   /** Whether the next turn has commands to propose or to refuse. */
   get hasClientWork(): boolean {
     return this.refusesClients ? this.writes.hasAny : this.writes.isDue;

@@ -1,5 +1,5 @@
 /** The interface of a shard's state machine, and its options. kv.ts implements it. */
-import type { ByteWriter, LogIndex, Term, VersionRange } from '../base/index.js';
+import type { ByteWriter, LogIndex, PlacementState, Term, VersionRange } from '../base/index.js';
 import type { StateMachine, StateRehash } from '../ports/index.js';
 import type { ColdTier, ColdTierDeps } from './cold/cold-tier.js';
 import type { Budget } from './eviction/budget.js';
@@ -121,6 +121,11 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly budget: Budget;
   readonly rules: ShardRules;
   readonly readOnly: ReadOnlyMode;
+  readonly placements: PlacementState;
+  /** Whether a placement has its slot in this shard. */
+  readonly hasPlacedKeys: boolean;
+  /** The part of `charge` that is placed keys which are never evicted. */
+  readonly queueBytes: number;
   /** See `encodeRuleCommand` in kv/requests/rule-commands.ts. */
   encodeRuleCommand(rule: Rule, out: ByteWriter): boolean;
   /** Chooses the items to evict; null without a budget, or if neither the policy nor a rule lets any go. */

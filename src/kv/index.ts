@@ -83,3 +83,10 @@ export { compileScript, runScript, SCRIPT_BYTES_MAX, type CompiledScript } from 
 export type { ScriptObserver } from './scripts/script-host.js';
 export { ScriptRunner } from './scripts/script-runner.js';
 export { BudgetExceededError, SLICE_STEPS, type Pausable } from './work-budget.js';
+export {
+  encodeCountStrays,
+  encodeSetPlacements,
+  readStrayCount,
+  STRAYS_END,
+  type StrayCount,
+} from './commands/placement.js';

@@ -8,7 +8,14 @@
  *
  * A command that is in neither sample costs a decrement and a few comparisons.
  */
-import { copyBytes, EMPTY_BYTES, SLOT_COUNT, slotOfKey, type Slot, type WallMs } from '../base/index.js';
+import {
+  copyBytes,
+  EMPTY_BYTES,
+  SLOT_COUNT,
+  type PlacementState,
+  type Slot,
+  type WallMs,
+} from '../base/index.js';
 import { chargeOfItem } from './eviction/budget.js';
 import { EventKind } from './feed/feed-events.js';
 import type { Item, StoredItem } from './table/item.js';
@@ -76,7 +83,12 @@ export interface KeyLookup {
   readonly keyEnd: number;
   readonly nowMs: number;
   readonly isWrite: boolean;
-  readonly state: { readonly database: number; readonly lookupHash: number; readonly found: StoredItem };
+  readonly state: {
+    readonly database: number;
+    readonly lookupHash: number;
+    readonly found: StoredItem;
+    readonly placements: PlacementState;
+  };
 }
 
 export class KeySampler {
@@ -132,11 +144,12 @@ export class KeySampler {
   }
 
   private sample(lookup: KeyLookup, isThere: boolean): void {
-    const { found, database } = lookup.state;
+    const { found, database, placements } = lookup.state;
     const weight = this.oneIn;
     const use: SampledUse = {
       key: keyOf(lookup),
       database,
+      slot: placements.current.slotOf(database, lookup.keyBytes, lookup.keyStart, lookup.keyEnd),
       kind: lookup.isWrite ? 'write' : isThere ? 'hit' : 'miss',
       valueBytes: isThere ? found.valueEnd - found.valueStart : 0,
       weight,
@@ -221,6 +234,7 @@ export interface SampledUse {
   /** A view of the command's bytes. */
   readonly key: Uint8Array;
   readonly database: number;
+  readonly slot: Slot;
   readonly kind: 'hit' | 'miss' | 'write';
   /** The length of the value that the command found. */
   readonly valueBytes: number;
@@ -255,10 +269,9 @@ class HotKeys {
     this.windows.advance(nowMs);
   }
 
-  add({ key, database, kind, valueBytes, weight }: SampledUse): void {
+  add({ key, database, slot, kind, valueBytes, weight }: SampledUse): void {
     const step = this.windows.present;
     const shown = key.subarray(0, KEY_BYTES_SHOWN_MAX);
-    const slot = slotOfKey(key);
     const name = `${database} ${slot} ${key.length} ${textOfBytes(shown)}`;
     let counts = step.keys.get(name);
     if (counts === undefined) {
@@ -332,9 +345,9 @@ class SlotLoad {
     this.windows.advance(nowMs);
   }
 
-  add({ key, kind, weight }: SampledUse): void {
+  add({ slot, kind, weight }: SampledUse): void {
     const counts = this.windows.present[kind === 'write' ? 'writes' : 'reads'];
-    const range = Math.floor(slotOfKey(key) / SLOTS_PER_RANGE);
+    const range = Math.floor(slot / SLOTS_PER_RANGE);
     counts[range] = (counts[range] as number) + weight;
   }
 

@@ -13,12 +13,14 @@ import {
   assert,
   ByteReader,
   ByteWriter,
+  encodeUtf8,
   ENTRY_HEADER_BYTES,
   ENTRY_VERSION,
   KNOWN_VERSIONS,
   readU32,
   ShortBytesError,
   type LogIndex,
+  type PlacementState,
   type Term,
   type VersionRange,
 } from '../base/index.js';
@@ -382,6 +384,28 @@ class ShardKv implements Kv, LocalState {
     return this.state.readOnly;
   }
 
+  get placements(): PlacementState {
+    return this.state.placements;
+  }
+
+  get hasPlacedKeys(): boolean {
+    const { state } = this;
+    return !state.ownsAllSlots && state.placements.current.list.some(({ slot }) => state.ownsSlot(slot));
+  }
+
+  get queueBytes(): number {
+    const { state } = this;
+    let sum = 0;
+    for (const { database, prefix, slot, isQueue } of state.placements.current.list) {
+      if (!state.ownsSlot(slot)) continue;
+      const rule = database === undefined ? state.rules.withPrefix(encodeUtf8(prefix)) : null;
+      if (rule?.eviction === 'never') sum += rule.usage.bytesInMemory;
+      else if (database !== undefined && isQueue) sum += state.chargeOfDatabase(database);
+    }
+    // A prefix and a database may have keys in common.
+    return Math.min(sum, state.charge);
+  }
+
   get rules(): ShardRules {
     return this.state.rules;
   }
@@ -449,7 +473,8 @@ class ShardKv implements Kv, LocalState {
     const needsExpiry = this.policy === 'volatile';
     const policy = evictsByDefault ? this.policy : state.rules.evictionPolicy;
     const mayEvict = (item: Item): boolean =>
-      state.rules.mayEvict(item, evictsByDefault && (!needsExpiry || item.expiryMs !== 0)) ||
+      (!state.placements.current.isQueue(state.databases.sweptDatabase) &&
+        state.rules.mayEvict(item, evictsByDefault && (!needsExpiry || item.expiryMs !== 0))) ||
       state.rules.mayDemote(item);
     const { bytesMax, itemsMax } = state.budget;
     if (policy === 'none' || (bytesMax === 0 && itemsMax === 0)) state.evictor = null;

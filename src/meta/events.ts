@@ -6,9 +6,18 @@
  *
  * Encoded: u8 layout 1 | u64 last id | u32 count | (u64 id | event)… | u32 count | (u32 node | u64 boot number | u64 sequence)…
  */
-import { ByteReader, ByteWriter, META_GROUP, type GroupId, type NodeId, type WallMs } from '../base/index.js';
+import {
+  ByteReader,
+  ByteWriter,
+  describePlaced,
+  META_GROUP,
+  type GroupId,
+  type NodeId,
+  type WallMs,
+} from '../base/index.js';
 import type { ClusterEventKind } from '../ports/index.js';
 import { CommandKind } from './outcome.js';
+import { placementsOf } from './placement-commands.js';
 import { isMoveOver, type Move, type Plan, type ReplicaPlacement } from './plans.js';
 import { historyOf } from './recoveries.js';
 import type { MetaState } from './state.js';
@@ -202,10 +211,25 @@ export function addEventsBetween(before: MetaState, after: MetaState, add: AddEv
     add('upgrade', `the cluster version is ${clusterVersion} now`);
   if (nodes !== before.nodes || after.profiles !== before.profiles) addOfNodes(before, after, add);
   if (after.settings !== before.settings) addOfSettings(before, after, add);
+  if (after.placements !== before.placements) addOfPlacements(before, after, add);
   if (after.plans !== before.plans) addOfPlans(before, after, add);
   if (after.users?.version !== before.users?.version) add('users', 'users, roles or tokens were changed');
   for (const { group, index, position } of after.skipped?.slice(before.skipped?.length ?? 0) ?? [])
     add('request_skipped', `request ${position} of entry ${index} in shard ${group} was skipped`, 0, group);
+}
+
+function addOfPlacements(before: MetaState, after: MetaState, add: AddEvent): void {
+  const [former, present] = [placementsOf(before).current, placementsOf(after).current];
+  for (const placement of former.list)
+    if (present.find(placement) === undefined)
+      add('placement', `${describePlaced(placement)} is no longer placed`);
+  for (const placement of present.list) {
+    if (former.find(placement)?.slot === placement.slot) continue;
+    const shard = after.shards.find(
+      ({ firstSlot, lastSlot }) => firstSlot <= placement.slot && placement.slot <= lastSlot,
+    );
+    add('placement', `${describePlaced(placement)} is placed in shard ${shard?.id}`, 0, shard?.id);
+  }
 }
 
 function addOfNodes(before: MetaState, after: MetaState, add: AddEvent): void {

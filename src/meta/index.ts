@@ -58,3 +58,9 @@ export {
 export { isSkipped, USER_TABLE_BYTES_MAX, type SkippedRequest, type StoredUsers } from './state.js';
 export { joinRefusal, upgradeTarget } from './node-states.js';
 export { SETTING_VALUE_MAX } from './settings-and-shares.js';
+export {
+  encodeAbortPlacement,
+  encodeBeginPlacement,
+  encodeCommitPlacement,
+  placementsOf,
+} from './placement-commands.js';

@@ -20,6 +20,7 @@ export const CommandKind = {
   storeUsers: 18,
   recordEvents: 24,
   skipRequest: 25,
+  place: 26,
 } as const;
 
 export interface MetaOutcome {

@@ -4,19 +4,22 @@
  *
  * Encoded: u8 layout | clusterId | u32 clusterVersion | u64 mapVersion | u32 nextNodeId | u32 replicas
  * | nodes | shards | meta group | settings and shares (settings-and-shares.ts) | profiles and plans
- * | u8 has users | [users] | skipped requests
+ * | u8 has users | [users] | skipped requests | [key placements (base/key-placements.ts)]
  */
 import {
   ByteReader,
   ByteWriter,
   LABELS_MAX,
   META_GROUP,
+  putPlacementState,
+  readPlacementState,
   ShortBytesError,
   type GroupId,
   type LogIndex,
   type MapVersion,
   type NodeAddresses,
   type NodeId,
+  type PlacementState,
   type ReplicaId,
   type StartProfile,
   type Term,
@@ -78,6 +81,8 @@ export interface MetaState extends MemoryState, CoordinationState {
   readonly users?: StoredUsers;
   /** Absent until the first request is skipped. */
   readonly skipped?: readonly SkippedRequest[];
+  /** Absent until the first keys are placed. */
+  readonly placements?: PlacementState;
 }
 
 export const NO_COORDINATION: CoordinationState = { profiles: [], nextPlanId: 1, plans: [] };
@@ -132,6 +137,7 @@ export function encodeMetaState(state: MetaState): Uint8Array {
   const { skipped = [] } = state;
   w.u32(skipped.length);
   for (const request of skipped) encodeSkipped(w, request);
+  if (state.placements !== undefined) putPlacementState(w, state.placements);
   return w.take();
 }
 
@@ -166,6 +172,7 @@ export function decodeMetaState(bytes: Uint8Array): MetaState {
   const coordination = decodeCoordination(r);
   const users = r.u8() !== 0 ? { users: decodeUsers(r) } : {};
   const skipped = list(r, () => decodeSkipped(r));
+  const placements = r.remaining > 0 ? { placements: readPlacementState(r) } : {};
   if (r.remaining > 0) throw new RangeError(`meta state with ${r.remaining} bytes left over`);
   return {
     clusterId,
@@ -181,6 +188,7 @@ export function decodeMetaState(bytes: Uint8Array): MetaState {
     ...coordination,
     ...users,
     ...(skipped.length > 0 && { skipped }),
+    ...placements,
   };
 }
 

@@ -37,6 +37,7 @@ import type { CheckpointStore, LogStore, RecoveredGroup } from '../storage/index
 import { UserAdministration } from './access/user-administration.js';
 import { Administration } from './administration/administration.js';
 import { Coordination } from './administration/coordination.js';
+import { PlacementChanges } from './administration/placement-changes.js';
 import { SelfDrain, SelfRemoval } from './administration/self-removal.js';
 import { BackupService } from './backup/backup-service.js';
 import { RestoreService } from './backup/restore-service.js';
@@ -67,7 +68,7 @@ import { HaltedReplicas } from './replicas/halted-replicas.js';
 import { Lifecycle } from './replicas/lifecycle.js';
 import { Memory } from './replicas/memory.js';
 import { PowerLoss } from './replicas/power-loss.js';
-import { PrefixRules, ReadOnlySwitch, ShardVersions } from './replicas/shard-settings.js';
+import { PrefixRules, ReadOnlySwitch, ShardPlacements, ShardVersions } from './replicas/shard-settings.js';
 import { ReplicaChecks } from './replicas/replica-checks.js';
 import { ReplicaLoader } from './replicas/replica-loader.js';
 import { ShardCheckpoints } from './replicas/shard-checkpoints.js';
@@ -139,6 +140,7 @@ export class ClusterNode {
   readonly firstElections: FirstElections;
   readonly powerLoss: PowerLoss;
   readonly rules: PrefixRules;
+  readonly placements: PlacementChanges;
   readonly loadHistory: LoadHistory;
   readonly verifier: ShardVerifier;
   readonly replicaChecks: ReplicaChecks;
@@ -355,6 +357,17 @@ export class ClusterNode {
       mapVersion: () => view.version,
     }));
 
+    this.placements = new PlacementChanges({
+      host,
+      view,
+      meta,
+      calls,
+      gateway,
+      controlClient,
+      clock,
+      timers,
+    });
+
     // ---- clients
     const bus = new ClusterBus({ bootNumber, peers, timers, metrics, nodes: () => book.nodes() });
     const redisOperations = new RedisOperations({
@@ -519,6 +532,8 @@ export class ClusterNode {
       redisOperations,
       new ShardVersions(host, options.state.clusterVersion),
       this.rules,
+      new ShardPlacements(host, view),
+      this.placements,
       new ReadOnlySwitch({ host, view, clock, metrics }),
       new MetaBootstrap(host, options.state),
       this.book,

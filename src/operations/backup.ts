@@ -1,6 +1,6 @@
 /** Creates, lists and verifies backups (docs/decisions/0055-backups.md). */
 import { QuorateError } from '../base/errors/index.js';
-import { META_GROUP, VERSION } from '../base/index.js';
+import { KeyPlacements, META_GROUP, VERSION, type KeyPlacement } from '../base/index.js';
 import { META_BACKUP, type ShardInfo } from '../ports/index.js';
 import { asChunks } from './backups/chunk-reader.js';
 import { ClusterCalls } from './backups/cluster-calls.js';
@@ -146,6 +146,7 @@ async function writeBackup(
         await (target.isWriteOnly ? copyShard(deps, shard, from) : copyVerified(deps, shard, from)),
       );
     }
+    await requireSamePlacements(calls, meta.content.placements);
     const sharesFiles = shards.some(({ files }) => backupIdOf(files[0]?.name ?? '') !== id);
     const manifest: Manifest = {
       format: MANIFEST_FORMAT,
@@ -350,4 +351,12 @@ export async function verifyBackup(
   });
 
   return { ...summaryOf(manifest), good: problems.size === 0, keysRead: isReadable, troubles: [...problems] };
+}
+
+/** Shards are copied one after the other, so a key that changed its shard meanwhile could be in the backup twice. */
+async function requireSamePlacements(calls: ClusterCalls, before: readonly KeyPlacement[]): Promise<void> {
+  if ((await calls.placements()).hasSlotsOf(new KeyPlacements(before))) return;
+  throw new QuorateError('REFUSED', 'the key placements changed while the backup was made', {
+    next: 'repeat the command',
+  });
 }

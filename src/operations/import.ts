@@ -1,5 +1,6 @@
 /** A one-time import from any source: the checks, the claim on the cluster, and the copy. */
 import { QuorateError } from '../base/errors/index.js';
+import { NO_PLACEMENTS } from '../base/index.js';
 import { COPIED_VALUE_BYTES_MAX, type KeyState } from '../client/index.js';
 import { ITEM_CHARGE_BYTES } from '../kv/index.js';
 import type { AdminClient } from './cluster.js';
@@ -202,6 +203,7 @@ function dryRunTarget(tally: Tally, choice: DatabaseChoice | null): Target {
   const isTooLarge = ({ value }: KeyState): boolean => (value?.length ?? 0) > COPIED_VALUE_BYTES_MAX;
   const store: KeyStore = {
     shards: [],
+    placements: NO_PLACEMENTS,
     get clusterMs() {
       return Date.now();
     },

@@ -83,6 +83,8 @@ interface Job {
   readonly former: RestoreState | null;
   readonly settings: SettingsPlan;
   readonly users: Uint8Array;
+  /** They count as settings. */
+  readonly placements: MetaBackup['placements'];
 }
 
 /** Refuses what can be refused without the backup, so that a large one is not uploaded in vain. */
@@ -142,6 +144,7 @@ async function prepare(
     former,
     settings,
     users,
+    placements: isWhole && options.settings ? meta.placements : [],
   };
 }
 
@@ -238,10 +241,13 @@ async function dryRun(job: Job): Promise<RestoreResult> {
 
 async function restore(job: Job): Promise<RestoreResult> {
   const { calls, manifest, options, nowMs } = job;
+  if (job.former === null) await restorePlacements(job);
   const record = await begin(job);
   const pace = new Pace(calls.admin.ports, job.onProgress, options.rate);
   const keepsExisting = options.into !== undefined && options.replace !== true;
-  const writer = new BatchWriter(calls, record.state.id, keepsExisting ? 'add' : 'put');
+  // No placement can be added or removed from now on.
+  const placements = await calls.placements();
+  const writer = new BatchWriter(calls, placements, record.state.id, keepsExisting ? 'add' : 'put');
   const selection = new KeySelection(options, nowMs, writer.add);
   try {
     await writeSettings(calls, tierRules(job.settings.restored));
@@ -261,6 +267,17 @@ async function restore(job: Job): Promise<RestoreResult> {
   }
   if (options.into !== undefined && job.former === null) requireMatch(job, selection);
   return resultOf(job, selection, writer.writtenKeys, pace);
+}
+
+/** Placements come before the keys, since keys aren't moved afterwards. Those that the new cluster has itself stay. */
+async function restorePlacements({ calls, placements }: Job): Promise<void> {
+  if (placements.length === 0) return;
+  const own = await calls.placements();
+  for (const { slot, ...wanted } of placements) {
+    if (own.find(wanted) !== undefined) continue;
+    const shard = calls.shards.find(({ firstSlot, lastSlot }) => firstSlot <= slot && slot <= lastSlot)?.id;
+    await calls.persist(() => calls.admin.call('place', { action: 'add', ...wanted, shard }));
+  }
 }
 
 async function begin({

@@ -8,6 +8,7 @@ export const EVENT_SEVERITIES = {
   cluster_founded: 'info',
   cluster_recovered: 'warning',
   upgrade: 'info',
+  placement: 'info',
   node_joined: 'info',
   node_started: 'info',
   node_stopping: 'info',

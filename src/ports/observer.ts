@@ -1,8 +1,18 @@
-import type { GroupId, LogIndex, MapVersion, NodeId, ReplicaId, Slot, Term } from '../base/index.js';
+import type {
+  GroupId,
+  KeyPlacements,
+  LogIndex,
+  MapVersion,
+  NodeId,
+  ReplicaId,
+  Slot,
+  Term,
+} from '../base/index.js';
 
 /** The shard map by which a node routes. */
 export interface RoutingMap {
   readonly version: MapVersion;
+  readonly placements: KeyPlacements;
   readonly shards: readonly {
     readonly id: GroupId;
     readonly firstSlot: Slot;

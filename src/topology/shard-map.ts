@@ -7,8 +7,10 @@
  */
 import {
   assert,
+  NO_PLACEMENTS,
   SLOT_COUNT,
   type GroupId,
+  type KeyPlacements,
   type MapVersion,
   type NodeAddresses,
   type NodeId,
@@ -54,6 +56,10 @@ export class ShardMap {
     readonly version: MapVersion,
     readonly nodes: readonly NodeEntry[],
     readonly shards: readonly ShardEntry[],
+    /** Gives each key its slot. */
+    readonly placements: KeyPlacements = NO_PLACEMENTS,
+    /** The version at which the placements last changed. */
+    readonly placementsVersion: MapVersion = 0,
   ) {
     for (const node of nodes) {
       refuseIf(this.nodesById.has(node.id), `node ${node.id} is listed twice`);

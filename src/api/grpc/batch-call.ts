@@ -7,14 +7,7 @@
  */
 import type { Span } from '../../ports/index.js';
 import type { AuditEvent } from '../../access/index.js';
-import {
-  ByteReader,
-  ByteWriter,
-  encodeUtf8,
-  slotOfKey,
-  type ErrorReason,
-  type MonoMs,
-} from '../../base/index.js';
+import { ByteReader, ByteWriter, encodeUtf8, type ErrorReason, type MonoMs } from '../../base/index.js';
 import {
   OperationKind,
   PipelineRequestReader,
@@ -126,7 +119,7 @@ export class BatchCall implements ResultSink {
       this.items.push(item);
       if (item.refusal !== null) continue;
       item.audited = this.guard.sample(this, get, key);
-      item.shard = this.deps.gateway.shardOf(slotOfKey(key));
+      item.shard = this.deps.gateway.shardOf(this.deps.gateway.placements.slotOf(0, key));
       if (withMeta) {
         this.submitGet([key], [item], true);
         continue;
@@ -147,7 +140,7 @@ export class BatchCall implements ResultSink {
     scratch.reset();
     beginCall(scratch, commandNamed(withMeta ? 'get-with-meta' : 'mget'));
     for (const key of keys) putValue(scratch, key);
-    this.submit(slotOfKey(first), items);
+    this.submit(this.deps.gateway.placements.slotOf(0, first), items);
   }
 
   private startWrite(bytes: Uint8Array, callMs: number): void {
@@ -166,7 +159,7 @@ export class BatchCall implements ResultSink {
       const item = newItem(reader.id, reader.kind, resultFlags(reader), refusal);
       this.items.push(item);
       if (refusal !== null) continue;
-      const slot = slotOfKey(bytes, reader.keyStart, reader.keyEnd);
+      const slot = this.deps.gateway.placements.slotOf(0, bytes, reader.keyStart, reader.keyEnd);
       item.audited = this.guard.sample(this, reader, bytes);
       item.shard = gateway.shardOf(slot);
       this.submit(slot, [item]);

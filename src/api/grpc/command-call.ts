@@ -12,10 +12,10 @@ import {
   encodeUtf8,
   equalBytes,
   KNOWN_VERSIONS,
-  slotOfKey,
   type Correlated,
   type ErrorReason,
   type MonoMs,
+  type Slot,
 } from '../../base/index.js';
 import { WireWriter } from '../../base/protobuf/index.js';
 import {
@@ -54,6 +54,7 @@ import {
   SEVERAL_SHARDS,
   unknownCommandText,
   unknownSubcommandText,
+  withPlacementHint,
 } from '../command-checks.js';
 import type { CacheUse } from '../front-end-metrics.js';
 import type { CallDeps } from './call-deps.js';
@@ -78,6 +79,8 @@ export class CommandCall implements CallCounts {
   isWrite = false;
   /** The client has routed the operation by something else than `key`, so it must not be submitted. */
   isMisrouted = false;
+  /** The slot of the first key. */
+  slot: Slot = 0;
   /** Set if the reply is an error. */
   error: ErrorReason | null = null;
   use: CacheUse = 'none';
@@ -128,8 +131,9 @@ export class CommandCall implements CallCounts {
 
     this.keyAt = command.firstKeyIn(args);
     if (this.keyAt !== 0) this.key = copyBytes(args.bytes, args.start(this.keyAt), args.end(this.keyAt));
-    const keyCount = countKeysInShard(deps.gateway, slotOfKey(this.key), command, args);
-    if (keyCount < 0) return invalid(SEVERAL_SHARDS);
+    this.slot = deps.gateway.placements.slotOf(call.database, this.key);
+    const keyCount = countKeysInShard(deps.gateway, call.database, this.slot, command, args);
+    if (keyCount < 0) return invalid(withPlacementHint(SEVERAL_SHARDS, command, args, call.database));
     this.isMisrouted = routedBy !== null && !equalBytes(routedBy, this.key);
     if (this.isMisrouted) return null;
     const excess = guard.charge(bytes, nowMs);

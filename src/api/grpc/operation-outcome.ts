@@ -59,10 +59,6 @@ export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
     reason: 'TOO_LARGE',
     message: 'the results of the transaction are longer than this server allows; its writes were applied',
   },
-  [KvError.keyOfOtherShard]: {
-    reason: 'INVALID_ARGUMENT',
-    message: 'a command of a script has a key of another shard',
-  },
   [KvError.idleTimeNotMeasured]: {
     reason: 'INVALID_ARGUMENT',
     message: 'nobody measures when a key was used last',

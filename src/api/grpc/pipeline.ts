@@ -14,7 +14,7 @@
  * stream holds no memory.
  */
 import type { AuditEvent } from '../../access/index.js';
-import { assert, copyBytes, slotOfKey, type ErrorReason, type MonoMs } from '../../base/index.js';
+import { assert, copyBytes, type ErrorReason, type MonoMs } from '../../base/index.js';
 import {
   isShardKind,
   MalformedMessage,
@@ -50,6 +50,11 @@ import { ShardOperation } from './shard-operations.js';
 
 const CALL = 'Pipeline';
 const STOPPING: Refusal = { reason: 'UNAVAILABLE', message: 'the node is stopping' };
+/** Sessions are by shard, so a write must not be repeated in another shard than the client thinks. */
+const OLD_PLACEMENTS: Refusal = {
+  reason: 'STALE_MAP',
+  message: 'the key placements have changed: get the new shard map',
+};
 const TOO_MUCH_UNREAD: Refusal = {
   reason: 'OVERLOADED',
   message: 'the client has too many results to read first: ask again for this one',
@@ -109,6 +114,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private deadline: MonoMs = 0;
   private refusal: Refusal | null = null;
   private readFlags = 0;
+  private isMapOld = false;
 
   // The span of the operation that the reader holds, and its correlation id once a line has needed that.
   private span: Span | null = null;
@@ -262,6 +268,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     this.deadline = deadlineOf(this.deps, header, this.nowMs, Infinity);
     this.refusal = refusalOfCluster(header.clusterId, this.deps.directory) ?? refusalOfHeader(header, true);
     this.readFlags = readFlagsOf(header);
+    this.isMapOld =
+      header.mapVersion !== 0 && header.mapVersion < this.deps.directory.map().placementsVersion;
     if (!header.wantSession || this.refusal?.reason === 'WRONG_CLUSTER') return;
     this.wantsSession = true;
     this.deps.turns.schedule(this);
@@ -278,7 +286,10 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const call = reader.kind === OperationKind.call ? new CommandCall(deps, this.guard, this) : null;
     const ofShard =
       call ?? (isShardKind(reader.kind) ? new ShardOperation(reader.kind, deps, this.guard, this) : null);
-    const refusal = this.refusal ?? (ofShard === null ? this.encodeOfKey() : this.encodeOfShard(ofShard));
+    const refusal =
+      this.refusal ??
+      (reader.sequence !== 0 && this.isMapOld ? OLD_PLACEMENTS : null) ??
+      (ofShard === null ? this.encodeOfKey() : this.encodeOfShard(ofShard));
     if (refusal !== null) {
       span?.endWithReply(refusal.reason);
       outcome.refuse(refusal);
@@ -290,8 +301,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
       return deps.turns.schedule(this);
     }
     if (call !== null) span?.setKey(call.key);
-    const slot =
-      call === null ? slotOfKey(reader.bytes, reader.keyStart, reader.keyEnd) : slotOfKey(call.key);
+    const slot = ofShard?.slot ?? gateway.placements.slotOf(0, reader.bytes, reader.keyStart, reader.keyEnd);
     const shard = gateway.shardOf(slot);
     if (shard !== this.lastShard && this.isLedElsewhere(shard)) this.forwardedShards.add(shard);
     this.lastShard = shard;

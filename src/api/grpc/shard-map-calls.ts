@@ -16,6 +16,7 @@ export function encodeDirectory(directory: ClusterDirectory): Uint8Array {
   return encodeMapMessage({
     clusterId: directory.clusterId(),
     version: map.version,
+    placements: map.placements.list,
     nodes: map.nodes
       .filter((node) => node.state !== 'removed')
       .map(({ id, addresses: { grpc, resp, respMoved } }) => ({ id, grpc, resp, respMoved })),

@@ -3,7 +3,16 @@
  * file checks them, encodes their commands, and turns the results into the messages that clients get.
  */
 import { ACTS, KeyUse, type AuditEvent } from '../../access/index.js';
-import { ByteReader, ByteWriter, slotOfKey, type Correlated, type MonoMs } from '../../base/index.js';
+import {
+  ByteReader,
+  ByteWriter,
+  EMPTY_BYTES,
+  PlacementHint,
+  slotOfKey,
+  type Correlated,
+  type MonoMs,
+  type Slot,
+} from '../../base/index.js';
 import {
   MalformedMessage,
   OperationKind,
@@ -62,9 +71,6 @@ const GLOB_CHARACTERS = [...'*?[]\\'].map((character) => character.charCodeAt(0)
 const BACKSLASH = 0x5c;
 const STAR = 0x2a;
 
-const OTHER_SHARD = invalid(
-  'the keys of a transaction must be in one shard: give them a common hash tag, as in {user:7}:name and {user:7}:mail',
-);
 /** Rights and quotas are checked for each key, so a transaction without keys would pass them all. */
 const EMPTY_TRANSACTION = invalid('a transaction needs an operation or a comparison');
 const NO_READ = invalid('a transaction with is_read has only gets, and no writer');
@@ -92,6 +98,11 @@ interface Step {
 export class ShardOperation {
   /** What the audit trail records once the operation has its result. */
   readonly audited: AuditEvent[] = [];
+  /** A slot of the shard that it is for. */
+  slot: Slot = 0;
+  private database = 0;
+  /** The key that a transaction is sent by; valid while it is encoded. */
+  private routedBy: Uint8Array = EMPTY_BYTES;
   private readonly steps: Step[] = [];
   /** Each step is followed by a command that reads the expiry of its key. */
   private withExpiryTimes = false;
@@ -108,11 +119,12 @@ export class ShardOperation {
   /** Appends the command of the operation that the reader holds. Returns null if it may be submitted. */
   encode(w: ByteWriter, op: PipelineRequestReader, headerFlags: number, nowMs: MonoMs): Refusal | null {
     const body = op.bytes.subarray(op.valueStart, op.valueEnd);
+    // Without keys of its own, an operation names its shard by a made-up key.
+    this.slot = slotOfKey(op.bytes, op.keyStart, op.keyEnd);
     try {
       if (this.kind === OperationKind.scan) return this.encodeScan(w, body, nowMs);
       if (this.kind === OperationKind.clear) return this.encodeClear(w, headerFlags, nowMs);
-      const shard = this.shardOf(op.bytes, op.keyStart, op.keyEnd);
-      return this.encodeTransaction(w, body, shard, headerFlags, nowMs);
+      return this.encodeTransaction(w, body, op.bytes.subarray(op.keyStart, op.keyEnd), headerFlags, nowMs);
     } catch (error) {
       if (!(error instanceof MalformedMessage)) throw error;
       return invalid(`malformed operation: ${error.message}`);
@@ -169,7 +181,7 @@ export class ShardOperation {
   private encodeTransaction(
     w: ByteWriter,
     body: Uint8Array,
-    shard: number,
+    routedBy: Uint8Array,
     headerFlags: number,
     nowMs: MonoMs,
   ): Refusal | null {
@@ -187,10 +199,13 @@ export class ShardOperation {
     const step = new PipelineRequestReader().reset(body);
     if (comparisons.length + step.count === 0 && writer === 0) return EMPTY_TRANSACTION;
     if (Math.max(comparisons.length, step.count) > TRANSACTION_COMMANDS_MAX) return TOO_MANY_STEPS;
+    this.database = database;
+    this.routedBy = routedBy;
+    if (comparisons.length + step.count > 0) this.slot = deps.gateway.placements.slotOf(database, routedBy);
     const denial =
       this.guard.checkDatabase(this.request, database) ??
       (isPrivileged ? (guard.ended ?? guard.checkAct(this.request, ACTS.changeSettings)) : null) ??
-      (renameFrom.length > 0 ? this.checkRenamed(renameFrom, shard, nowMs) : null);
+      (renameFrom.length > 0 ? this.checkRenamed(renameFrom, nowMs) : null);
     if (denial !== null) return denial;
 
     const start = w.length;
@@ -198,7 +213,7 @@ export class ShardOperation {
     if (writer !== 0) putWriter(w, writer);
     for (const { key, version } of comparisons) {
       if (key.length > KEY_BYTES_MAX) return KEY_TOO_LARGE;
-      if (this.shardOf(key, 0, key.length) !== shard) return OTHER_SHARD;
+      if (!this.isInShard(key)) return this.otherShard(key);
       const refusal = guard.admit(this.request, readOf(key), key, nowMs);
       if (refusal !== null) return refusal;
       putWatchedKey(w, database, version, key);
@@ -215,7 +230,7 @@ export class ShardOperation {
       const { keyStart, keyEnd } = step;
       let { kind } = step;
       let flags = resultFlags(step);
-      if (this.shardOf(body, keyStart, keyEnd) !== shard) return OTHER_SHARD;
+      if (!this.isInShard(body, keyStart, keyEnd)) return this.otherShard(body.subarray(keyStart, keyEnd));
       const refusal =
         encodeOperation(command, step, body, body, deps.limits.valueBytesMax, 'nested') ??
         guard.admit(this.request, step, body, nowMs);
@@ -263,10 +278,10 @@ export class ShardOperation {
   }
 
   /** Renaming a key reads it and deletes it. */
-  private checkRenamed(key: Uint8Array, shard: number, nowMs: MonoMs): Refusal | null {
+  private checkRenamed(key: Uint8Array, nowMs: MonoMs): Refusal | null {
     const { guard, request } = this;
     if (key.length > KEY_BYTES_MAX) return KEY_TOO_LARGE;
-    if (this.shardOf(key, 0, key.length) !== shard) return OTHER_SHARD;
+    if (!this.isInShard(key)) return this.otherShard(key);
     const deletion = { ...readOf(key), kind: OperationKind.delete };
     const refusal =
       guard.admit(request, readOf(key), key, nowMs) ?? guard.admit(request, deletion, key, nowMs);
@@ -303,8 +318,17 @@ export class ShardOperation {
     return results.finish(0);
   }
 
-  private shardOf(bytes: Uint8Array, keyStart: number, keyEnd: number): number {
-    return this.deps.gateway.shardOf(slotOfKey(bytes, keyStart, keyEnd));
+  private isInShard(bytes: Uint8Array, start = 0, end = bytes.length): boolean {
+    const { gateway } = this.deps;
+    return (
+      gateway.shardOf(gateway.placements.slotOf(this.database, bytes, start, end)) ===
+      gateway.shardOf(this.slot)
+    );
+  }
+
+  private otherShard(key: Uint8Array): Refusal {
+    const hint = new PlacementHint().add(this.routedBy).add(key);
+    return invalid(`the keys of a transaction must be in one shard. ${hint.text(this.database)}`);
   }
 
   private audit(event: AuditEvent | null): void {

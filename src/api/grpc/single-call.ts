@@ -5,9 +5,8 @@
 import type { AuditEvent } from '../../access/index.js';
 import {
   copyBytes,
-  SMALL_INPUT_BYTES,
   EMPTY_BYTES,
-  slotOfKey,
+  SMALL_INPUT_BYTES,
   type ErrorReason,
   type MonoMs,
 } from '../../base/index.js';
@@ -223,7 +222,7 @@ export class SingleCall implements ResultSink {
       const [grantedMs, lifetimeMs] = [header.sessionGrantedMs, header.sessionLifetimeMs];
       putSessionFields(scratch, 0, { session, grantedMs, lifetimeMs, sequence, lowestUnanswered });
     }
-    const slot = slotOfKey(this.key);
+    const slot = this.call?.slot ?? deps.gateway.placements.slotOf(0, this.key);
     this.shard = deps.gateway.shardOf(slot);
     const deadline = deadlineOf(deps, header, this.startedMs, callMs);
     deps.gateway.submit(

@@ -3,8 +3,8 @@ import { KeyUse } from '../../access/index.js';
 import {
   ByteWriter,
   copyBytes,
+  NO_PLACEMENTS,
   ShortBytesError,
-  slotOfKey,
   type GroupId,
   type MetricsRegistry,
   type Slot,
@@ -83,7 +83,10 @@ export class Watches implements WatchCallOwner, KeyChangeListener {
     private readonly deps: WatchesDeps,
   ) {
     deps.changes.listen(this);
-    callDeps.directory.onChange(() => this.followLeaders());
+    callDeps.directory.onChange(() => {
+      for (const call of this.calls) call.onMap();
+      this.followLeaders();
+    });
     deps.metrics.gaugeRow(
       'watches',
       'Open calls of Watch, for watchers and near caches',
@@ -199,6 +202,7 @@ const RESPONSE_BYTES_FLUSH = 64 * 1024;
 
 /** For the audit trail. The right that a watch needs is that to `get` its keys. */
 const WATCH = { name: 'watch', categories: [] };
+const KEY_MOVED: Refusal = { reason: 'UNAVAILABLE', message: 'a watched key has another placement now' };
 const NO_FILTER = invalid('a watch needs a prefix or a key; the empty prefix stands for all keys');
 const FILTER_TOO_LARGE: Refusal = {
   reason: 'TOO_LARGE',
@@ -215,6 +219,8 @@ interface WatchedShard {
   readonly id: GroupId;
   readonly slot: Slot;
   position: FeedPosition | 'newest' | 'oldest';
+  /** The client may have missed changes before the first position. */
+  readonly hasGap: boolean;
   /** The client has a position of this shard from this call. */
   isAnnounced: boolean;
   /** The probe to return with the next read that reaches the end; 0: none. */
@@ -238,6 +244,8 @@ class WatchCall implements MessageStreamHandler, ResultSink {
   private readonly shards = new Map<GroupId, WatchedShard>();
   /** Shards that are to be read, in the order in which they became due. */
   private readonly due = new Set<WatchedShard>();
+  /** Those by which the shards were chosen. */
+  private placements = NO_PLACEMENTS;
   private readCount = 0;
   private response: ShardChangesMessage[] = [];
   private responseBytes = 0;
@@ -269,6 +277,16 @@ class WatchCall implements MessageStreamHandler, ResultSink {
 
   wakeAll(): void {
     for (const id of this.shards.keys()) this.wake(id);
+  }
+
+  /** Ends the call if a watched key has another slot now. The client opens it again. */
+  onMap(): void {
+    const { placements } = this.deps.gateway;
+    const former = this.placements;
+    if (placements === former || this.filter === null || this.filter.prefixes.length > 0) return;
+    this.placements = placements;
+    if (this.filter.keys.some((key) => placements.slotOf(0, key) !== former.slotOf(0, key)))
+      this.end(KEY_MOVED);
   }
 
   /** Ends the call with this status. */
@@ -346,11 +364,16 @@ class WatchCall implements MessageStreamHandler, ResultSink {
     for (const key of keys) this.guard.record(this.guard.sampleKey(this, WATCH, key), null);
 
     const positions = new Map(from.map(({ shard, position }) => [shard, position]));
-    const ofKeys = new Set(keys.map((key) => gateway.shardOf(slotOfKey(key))));
+    const ofKeys = new Set(keys.map((key) => gateway.shardOf(gateway.placements.slotOf(0, key))));
+    // A placement may have given a key a shard of which the client has no position.
+    const mayHaveMoved =
+      prefixes.length === 0 && from.length > 0 && this.deps.directory.map().placementsVersion > 0;
+    this.placements = gateway.placements;
     for (const { shard: id, firstSlot: slot } of gateway.shards()) {
       if (prefixes.length === 0 && !ofKeys.has(id)) continue;
       const position = positions.get(id) ?? (fromOldest ? 'oldest' : 'newest');
-      this.shards.set(id, { id, slot, position, isAnnounced: false, probe: 0, probeOfRead: null });
+      const hasGap = mayHaveMoved && !positions.has(id);
+      this.shards.set(id, { id, slot, position, hasGap, isAnnounced: false, probe: 0, probeOfRead: null });
     }
     this.filter = filter;
     this.owner.onStarted(this);
@@ -417,7 +440,7 @@ class WatchCall implements MessageStreamHandler, ResultSink {
 
     const { status, position, changes } = result;
     const isAtEnd = status === ChangesStatus.end;
-    const resync = status === ChangesStatus.resync;
+    const resync = status === ChangesStatus.resync || (shard.hasGap && !shard.isAnnounced);
     const hasMoved = typeof shard.position === 'string' || shard.position.index !== position.index;
     const isNews = !shard.isAnnounced || hasMoved || resync || changes.length > 0 || (isAtEnd && probe !== 0);
     shard.position = position;

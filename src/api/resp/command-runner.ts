@@ -208,7 +208,7 @@ export class CommandRunner
       const anyReplica = client.readOnly && command.flags.includes('readonly');
       // A replica may be behind the leader, which may have sent the client an invalidation already.
       if (anyReplica && client.tracking === null) this.flags = readFlags(Consistency.follower);
-      const redirect = this.routing.redirectOf(command, args, anyReplica);
+      const redirect = this.routing.redirectOf(command, args, client.database, anyReplica);
       if (redirect !== '') return this.refuse(redirect);
     }
     if (node?.prepare !== undefined && !wasPrepared && !this.prepare(node)) return;
@@ -456,7 +456,7 @@ export class CommandRunner
 
   sendMgetPage(mget: PagedMget): void {
     const { gateway, splitter, scratch } = this.server;
-    splitter.split(gateway, mget, 0, 1);
+    splitter.split(gateway, mget.database, mget, 0, 1);
     assert(splitter.partCount > 0, 'the shard map was known before, and is not now');
     this.replies.beginPage(mget, splitter.partCount, splitter.takePartOfKey());
     for (let part = 0; part < splitter.partCount; part++) {

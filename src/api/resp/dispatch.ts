@@ -20,7 +20,13 @@ import {
   type Join,
   type KeySpec,
 } from '../../kv/index.js';
-import { countKeysInShard, SEVERAL_SHARDS, slotAt, unknownSubcommandText } from '../command-checks.js';
+import {
+  countKeysInShard,
+  SEVERAL_SHARDS,
+  slotAt,
+  unknownSubcommandText,
+  withPlacementHint,
+} from '../command-checks.js';
 import type { ClientState } from './client-state.js';
 import type { CommandSpec } from './command-context.js';
 import { ShardAccess, type CommandContext } from './command-context.js';
@@ -95,7 +101,8 @@ function sendToShards(c: CommandContext, command: Command): void {
   if (error !== '') return c.replyError(error);
   if (acrossShards !== undefined && command.keys.length > 0) return sendInParts(c, command, acrossShards);
   encodeCall(server.scratch, command, args);
-  if (command.onlyKeyAt !== 0) c.submit(slotAt(args, command.onlyKeyAt), 1);
+  if (command.onlyKeyAt !== 0)
+    c.submit(slotAt(server.gateway, c.client.database, args, command.onlyKeyAt), 1);
   else if (acrossShards === undefined) sendToOneShard(c, command);
   else sendToAllShards(c, acrossShards);
 }
@@ -104,11 +111,12 @@ function sendToShards(c: CommandContext, command: Command): void {
 function sendToOneShard(c: CommandContext, command: Command): void {
   const { args } = c;
   const { gateway } = c.server;
+  const { database } = c.client;
   const firstAt = command.firstKeyIn(args);
-  const slot = firstAt === 0 ? 0 : slotAt(args, firstAt);
+  const slot = firstAt === 0 ? 0 : slotAt(gateway, database, args, firstAt);
   if (gateway.shardOf(slot) < 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');
-  const keys = countKeysInShard(gateway, slot, command, args);
-  if (keys < 0) c.replyError(SEVERAL_SHARDS);
+  const keys = countKeysInShard(gateway, database, slot, command, args);
+  if (keys < 0) c.replyError(withPlacementHint(SEVERAL_SHARDS, command, args, database));
   else c.submit(slot, keys);
 }
 
@@ -117,7 +125,7 @@ function sendInParts(c: CommandContext, command: Command, join: Join): void {
   const { args, server } = c;
   const { splitter, scratch } = server;
   const { step } = command.keys[0] as KeySpec;
-  splitter.split(server.gateway, args, 1, step);
+  splitter.split(server.gateway, c.client.database, args, 1, step);
   if (splitter.partCount === 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');
   if (splitter.partCount === 1 || join === 'array') encodeCall(scratch, command, args);
   if (splitter.partCount === 1) return c.submit(splitter.slotOf(0), splitter.keyCount);

@@ -8,13 +8,13 @@
  * While a shard changes its leader, no node can be named. Redis refuses commands then, and many clients pass the error on
  * to their caller. Here the command is taken, and waits for the leader as it would on a `forward` listener.
  */
-import { slotOfKey, type NodeId } from '../../base/index.js';
+import { slotOfKey, UNPLACED, type NodeId } from '../../base/index.js';
 import type { Command } from '../../kv/index.js';
 import { firstKeyAt, lastKeyAt, type Arguments } from '../../kv/index.js';
 import { splitAddress, type HostPort, type RespRouting } from '../../settings/index.js';
 import type { ClusterDirectory, CommandGateway, ShardRange } from '../../gateway/index.js';
+import { SEVERAL_SLOTS, withPlacementHint } from '../command-checks.js';
 
-const CROSSSLOT_TEXT = "CROSSSLOT Keys in request don't hash to the same slot";
 export const SLOT_DOWN_TEXT = 'CLUSTERDOWN Hash slot not served';
 
 /** Whose clients a command covers. */
@@ -48,17 +48,29 @@ export class ListenerRouting {
    * The error with which a `moved` listener sends a client elsewhere; '' when the command may run here. `anyReplica`: it is
    * a read that a replica on this node may answer.
    */
-  redirectOf({ keySpecs }: Command, args: Arguments, anyReplica: boolean): string {
+  redirectOf(command: Command, args: Arguments, database: number, anyReplica: boolean): string {
     const { directory } = this;
+    const { placements } = this.gateway;
+    const { keySpecs, keys, categories } = command;
+    // The names of shard channels have slots too, but no placement.
+    const placedIn = keys.length > 0 ? database : UNPLACED;
     let slot = -1;
+    let isPlaced = false;
     for (const spec of keySpecs) {
       for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
-        const next = slotOfKey(args.bytes, args.start(at), args.end(at));
-        if (slot >= 0 && next !== slot) return CROSSSLOT_TEXT;
+        const start = args.start(at);
+        const end = args.end(at);
+        if (start === end && categories.includes('scripting')) continue;
+        const placement = placements.match(placedIn, args.bytes, start, end);
+        const next = placement?.slot ?? slotOfKey(args.bytes, start, end);
+        if (slot >= 0 && next !== slot)
+          return keys.length > 0 ? withPlacementHint(SEVERAL_SLOTS, command, args, database) : SEVERAL_SLOTS;
         slot = next;
+        isPlaced ||= placement !== undefined;
       }
     }
-    if (slot < 0) return '';
+    // A client computes the hash slot of a placed key, so it would come back here after a MOVED. The gateway forwards it instead.
+    if (slot < 0 || isPlaced) return '';
     const shard = directory.map().shardIdOfSlot(slot);
     if (shard < 0) return SLOT_DOWN_TEXT;
     const leader = directory.leaderOf(shard);

@@ -122,6 +122,10 @@ export function writeUint32(w: WireWriter, field: number, value = 0): void {
   if (value !== 0) w.tag(field, WireType.varint).uint32(value);
 }
 
+export function writeOptionalUint32(w: WireWriter, field: number, value: number | undefined): void {
+  if (value !== undefined) w.tag(field, WireType.varint).uint32(clamp32(value));
+}
+
 export function writeUint64(w: WireWriter, field: number, value = 0): void {
   if (value !== 0) w.tag(field, WireType.varint).uint64(value);
 }

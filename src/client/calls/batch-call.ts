@@ -9,10 +9,8 @@ import {
   ByteWriter,
   QuorateError,
   recogniseInAllCopies,
-  slotOfKey,
   type ErrorReason,
   type GroupId,
-  type Slot,
 } from '../../base/index.js';
 import { OperationKind } from '../../codec/cache/index.js';
 import type { Clock, Timers } from '../../ports/index.js';
@@ -69,7 +67,7 @@ export class BatchCall<T> {
     private readonly batch: OperationBatch,
     private readonly deps: BatchCallDeps<T>,
   ) {
-    this.waiting = new KeyList(items.keys, (slot) => deps.routes.shardOf(slot));
+    this.waiting = new KeyList(items.keys, deps.routes);
     for (const shard of this.waiting.shards)
       this.windows.set(shard, { shard, openCount: 0, hasAnswered: false });
     this.results = new Array<ItemResult<T>>(items.keys.length);
@@ -196,7 +194,7 @@ class KeyList {
   private readonly shardsOfItems: Int32Array;
   private readonly isTaken: Uint8Array;
 
-  constructor(keys: readonly Key[], shardOf: (slot: Slot) => GroupId) {
+  constructor(keys: readonly Key[], routes: Pick<RouteTable, 'shardOf' | 'placements'>) {
     const count = (this.count = keys.length);
     this.nextOfShard = new Int32Array(count);
     this.firstOfBucket = new Int32Array(count).fill(NO_ITEM);
@@ -209,7 +207,9 @@ class KeyList {
       w.reset();
       if (typeof key === 'string') w.utf8(key);
       else w.bytes(key);
-      const shard = (this.shardsOfItems[item] = shardOf(slotOfKey(w.buffer, 0, w.length)));
+      const shard = (this.shardsOfItems[item] = routes.shardOf(
+        routes.placements.slotOf(0, w.buffer, 0, w.length),
+      ));
       this.nextOfShard[item] = this.firstOfShard.get(shard) ?? NO_ITEM;
       this.firstOfShard.set(shard, item);
       const bucket = hashOfKey(w.buffer, w.length) % count;

@@ -25,6 +25,7 @@ export class Call<T> implements ClientOperation {
   private resolve: ((result: never) => void) | null = null;
   private stopListening: (() => void) | null = null;
   private reject: ((error: unknown) => void) | null = null;
+  database = 0;
   otherKeys = NO_KEYS;
   value: Uint8Array = EMPTY_BYTES;
   expiryKind: CacheExpiryKind = CacheExpiryKind.none;

@@ -9,14 +9,7 @@
  * opens a breaker. One slow call starts probes of all shards, because
  * shards seldom fail alone.
  */
-import {
-  concatBytes,
-  encodeUtf8,
-  QuorateError,
-  slotOfKey,
-  type GroupId,
-  type MonoMs,
-} from '../../base/index.js';
+import { concatBytes, encodeUtf8, QuorateError, type GroupId, type MonoMs } from '../../base/index.js';
 import { Consistency, OperationKind } from '../../codec/cache/index.js';
 import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
 import type { ClientEvents } from '../client-events.js';
@@ -145,7 +138,7 @@ export class ShardBreakers implements CallWatcher {
   }
 
   private shardOf(key: Uint8Array): GroupId {
-    return this.deps.dispatcher.routes.shardOf(slotOfKey(key));
+    return this.deps.dispatcher.routes.shardOfKey(key);
   }
 }
 

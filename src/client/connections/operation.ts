@@ -39,6 +39,8 @@ export interface OperationAnswer {
 export interface ClientOperation {
   readonly kind: OperationKind;
   readonly key: Uint8Array;
+  /** The database of `key`, or `UNPLACED` if the key only names a shard. Default: 0. It decides the queue, and isn't sent. */
+  readonly database?: number;
   /** The keys of a transaction other than `key`. The dispatcher uses them to keep calls in order, and doesn't send them. */
   readonly otherKeys?: readonly Uint8Array[];
   /** The value to write. A transaction, a scan or a generic call has its encoded message here. */

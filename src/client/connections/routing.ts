@@ -6,6 +6,7 @@
  * one more hop between nodes, since every node serves every key.
  */
 import {
+  NO_PLACEMENTS,
   SLOT_COUNT,
   type GroupId,
   type MapVersion,
@@ -16,6 +17,7 @@ import {
 import {
   decodeMapMessage,
   MalformedMessage,
+  placementsIn,
   type MapMessage,
   type MapShardMessage,
 } from '../../codec/cache/index.js';
@@ -37,6 +39,7 @@ export class RouteTable {
   clusterId = '';
   /** In the order of their slots; none until a map comes. */
   shards: readonly Pick<MapShardMessage, 'id' | 'firstSlot' | 'lastSlot'>[] = [];
+  placements = NO_PLACEMENTS;
   private readonly shardBySlot = new Int32Array(SLOT_COUNT).fill(NO_SHARD);
   private readonly addresses = new Map<NodeId, string>();
   private readonly leaders = new Map<GroupId, KnownLeader>();
@@ -65,6 +68,11 @@ export class RouteTable {
       for (const { id, nodes } of map.shards) this.replicas.set(id, nodes);
     }
     let change: MapChange = isNewer && this.assignSlots(map.shards) ? 'slots' : 'none';
+    if (isNewer) {
+      const placements = placementsIn(map);
+      if (!placements.hasSlotsOf(this.placements)) change = 'slots';
+      this.placements = placements;
+    }
     for (const { id, term, leader } of map.shards) {
       if (this.noteLeader(id, term, leader) && change === 'none') change = 'leaders';
     }
@@ -73,6 +81,10 @@ export class RouteTable {
 
   shardOf(slot: Slot): GroupId {
     return this.shardBySlot[slot] as number;
+  }
+
+  shardOfKey(key: Uint8Array, database = 0): GroupId {
+    return this.shardOf(this.placements.slotOf(database, key));
   }
 
   /** gRPC address of the shard's leader; empty when unknown. */

@@ -224,7 +224,7 @@ export class RequestDispatcher {
     this.isTurnScheduled = false;
     if (this.isClosed) return;
     const { queues, routes } = this;
-    for (const row of queues.remap((slot) => routes.shardOf(slot))) {
+    for (const row of queues.remap((slot) => routes.shardOf(slot), routes.placements)) {
       const doubt = queues.table.refusalOf(row) as QuorateError;
       queues.release(row).onFailure(doubt);
     }

@@ -21,8 +21,8 @@
  * Reads that any replica may answer have a queue of their own for each shard: they are not ordered with the other operations.
  */
 import {
+  NO_PLACEMENTS,
   SLOT_COUNT,
-  slotOfKey,
   type ErrorReason,
   type GroupId,
   type MonoMs,
@@ -127,6 +127,7 @@ export class ShardQueues<Stream> {
   readonly sessions: ClientSessions;
   private readonly queues: ShardQueue<Stream>[] = [createShardQueue(0, NO_SHARD)];
   private readonly queueOfSlot = new Int32Array(SLOT_COUNT);
+  private placements = NO_PLACEMENTS;
   private ready: ShardQueue<Stream>[] = [];
   private firstToWake = 0;
   /** Slots belong to other shards than `queueOfSlot` says. */
@@ -146,7 +147,7 @@ export class ShardQueues<Stream> {
 
   /** Adds an operation that was called now; returns its row in the table. */
   add(operation: ClientOperation, deadline: MonoMs, batch: OperationBatch | null): number {
-    const queue = this.queueFor(operation.key, isReplicaRead(operation));
+    const queue = this.queueFor(operation, isReplicaRead(operation));
     const row = this.table.add(operation, queue.index, deadline, operationBytes(operation), batch);
     this.table.insert(queue.fresh, row);
     this.markReady(queue);
@@ -154,8 +155,10 @@ export class ShardQueues<Stream> {
   }
 
   /** `isForAnyReplica`: the queue of the shard for such reads. */
-  private queueFor(key: Uint8Array, isForAnyReplica: boolean): ShardQueue<Stream> {
-    const queue = this.queues[this.queueOfSlot[slotOfKey(key)] as number] as ShardQueue<Stream>;
+  private queueFor({ key, database = 0 }: ClientOperation, isForAnyReplica: boolean): ShardQueue<Stream> {
+    const queue = this.queues[
+      this.queueOfSlot[this.placements.slotOf(database, key)] as number
+    ] as ShardQueue<Stream>;
     if (!isForAnyReplica) return queue;
     if (queue.replicaQueue === null) {
       queue.replicaQueue = createShardQueue(this.queues.length, queue.shard, queue);
@@ -435,9 +438,10 @@ export class ShardQueues<Stream> {
    * answered: else operations on a key could overtake each other on two queues. Returns writes in doubt, which are to be
    * released with their refusal: their new shard does not know what the old one applied.
    */
-  remap(shardOf: (slot: Slot) => GroupId): readonly number[] {
+  remap(shardOf: (slot: Slot) => GroupId, placements = NO_PLACEMENTS): readonly number[] {
     if (!this.isRemapDue || this.queues.some((queue) => queue.sent.count > 0)) return [];
     this.isRemapDue = false;
+    this.placements = placements;
     const indexes = new Map<GroupId, number>();
     for (const { leaderQueue, shard, index } of this.queues) {
       if (leaderQueue === null) indexes.set(shard, index);
@@ -465,7 +469,7 @@ export class ShardQueues<Stream> {
     const { table } = this;
     for (let row = list.first; row !== NO_ROW;) {
       const after = table.after(row);
-      const target = this.queueFor(table.operation(row).key, queue.leaderQueue !== null);
+      const target = this.queueFor(table.operation(row), queue.leaderQueue !== null);
       if (target !== queue && table.isInDoubt(row)) lost.push(row);
       else if (target !== queue) {
         this.leaveSession(row, queue);

@@ -1,5 +1,13 @@
 /** Builds the `Call` for each operation from the public API's arguments. Every function throws INVALID_ARGUMENT. */
-import { concatBytes, copyBytes, encodeUtf8, equalBytes, QuorateError, type Slot } from '../../base/index.js';
+import {
+  concatBytes,
+  copyBytes,
+  encodeUtf8,
+  equalBytes,
+  QuorateError,
+  UNPLACED,
+  type Slot,
+} from '../../base/index.js';
 import {
   CacheExpiryKind,
   CacheSetCondition,
@@ -242,11 +250,14 @@ export function scanCall(
   const call = new Call(OperationKind.scan, encodeUtf8(hashTagOf(slot)), ({ bytes, valueStart, valueEnd }) =>
     SCAN_PAGE.decode(copyBytes(bytes, valueStart, valueEnd)),
   );
+  call.database = UNPLACED;
   call.value = SCAN_OPERATION.encode({ prefix, cursor, count, database });
   return call;
 }
 
 /** Deletes all keys of the shard that has this slot. */
 export function clearCall(slot: Slot): Call<void> {
-  return new Call(OperationKind.clear, encodeUtf8(hashTagOf(slot)), () => undefined);
+  const call = new Call(OperationKind.clear, encodeUtf8(hashTagOf(slot)), () => undefined);
+  call.database = UNPLACED;
+  return call;
 }

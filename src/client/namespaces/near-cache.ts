@@ -7,7 +7,7 @@
  *
  * So nothing has to notice that a stream is lost or a node stands still: without answers to probes the copies grow too old.
  */
-import { encodeUtf8, slotOfKey, type GroupId, type MonoMs, type QuorateError } from '../../base/index.js';
+import { encodeUtf8, type GroupId, type MonoMs, type QuorateError } from '../../base/index.js';
 import { EventType, type ShardChangesMessage } from '../../codec/cache/index.js';
 import type { CancelTimer } from '../../ports/index.js';
 import type { ClientDeps } from '../client-deps.js';
@@ -115,7 +115,7 @@ export class NearCache implements WatchStreamOwner {
     this.usedAt = clock.monoMs();
     if (this.stream === null && this.usedAt >= this.mayWatchAt) this.watch();
     if (this.cancelProbe === null) this.probeLater();
-    const copy = new Copy(key, this.shardOf(dispatcher.routes.shardOf(slotOfKey(fullKey))), this.usedAt);
+    const copy = new Copy(key, this.shardOf(dispatcher.routes.shardOfKey(fullKey)), this.usedAt);
     this.reads.set(key, copy);
     copy.shard.copies.add(copy);
     return copy;

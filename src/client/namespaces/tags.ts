@@ -6,7 +6,7 @@
  * A hard invalidation deletes the markers, and a soft one adds 1 to them. A marker that expires or is evicted invalidates its
  * entries, which is never wrong. So does one that holds anything else than a number.
  */
-import { encodeUtf8, slotOfKey, type Slot } from '../../base/index.js';
+import { encodeUtf8, type Slot } from '../../base/index.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { CallOptions, ReadOptions } from '../client-options.js';
 import { checkOptions, readFlag } from '../arguments.js';
@@ -51,7 +51,7 @@ export function ownKey(prefix: string, name: string, firstSlot: Slot): string {
 
 /** The first slot of the key's shard. The shard map must be known. */
 export function firstSlotOf({ dispatcher: { routes } }: ClientDeps, key: Uint8Array): Slot {
-  const shard = routes.shardOf(slotOfKey(key));
+  const shard = routes.shardOfKey(key);
   return routes.shards.find(({ id }) => id === shard)?.firstSlot ?? 0;
 }
 

@@ -5,7 +5,7 @@
  * Every two seconds it sends a probe. A node that has said nothing of some shard by the next one may be cut off from the
  * others, and is left for the next node.
  */
-import { slotOfKey, QuorateError, type GroupId, type MonoMs } from '../../base/index.js';
+import { QuorateError, type GroupId, type MonoMs } from '../../base/index.js';
 import {
   MalformedMessage,
   WATCH_REQUEST,
@@ -73,7 +73,7 @@ export class WatchStream {
   get shards(): GroupId[] {
     const { routes } = this.deps.dispatcher;
     if (this.watched.prefixes.length > 0 || !routes.isKnown) return routes.shards.map(({ id }) => id);
-    return this.watched.keys.map((key) => routes.shardOf(slotOfKey(key)));
+    return this.watched.keys.map((key) => routes.shardOfKey(key));
   }
 
   /** Whether the client has switched to another cluster since the stream was last opened. */

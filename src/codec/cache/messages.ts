@@ -1,10 +1,12 @@
 /** Helpers for the generated messages of proto/quorate/v1/cache.proto. */
+import { KeyPlacements } from '../../base/index.js';
 import {
   CACHE_SERVICE as CACHE,
   ERROR_MESSAGE,
   MAP_MESSAGE,
   OperationKind,
   REQUEST_HEADER,
+  type MapMessage,
   type PositionMessage,
   type RequestHeader,
 } from './generated/cache.js';
@@ -41,6 +43,11 @@ export const UNARY_RESPONSES = {
 
 export const { encode: encodeError, decode: decodeError } = ERROR_MESSAGE;
 export const { encode: encodeMapMessage, decode: decodeMapMessage } = MAP_MESSAGE;
+
+/** The table of placements in a client's map. */
+export function placementsIn({ placements }: MapMessage): KeyPlacements {
+  return new KeyPlacements(placements.map((each) => ({ ...each, isQueue: false })));
+}
 
 /** A header without any options. */
 export const NO_HEADER: RequestHeader = Object.freeze(REQUEST_HEADER.create());

@@ -472,7 +472,8 @@ function readUndelivered(r: ByteReader, visitor: RelayVisitor): void {
 // doesn't know a kind drops the frame.
 //
 //   memory        u32 node | u64 bytesMax | u64 itemsMax | u32 count       to the meta group's leader
-//                 | (u32 group | u64 charge | u64 items | u64 budget version | u64 budget bytes | u64 budget items)…
+//                 | (u32 group | u64 charge | u64 items | u64 budget version | u64 budget bytes | u64 budget items
+//                    | u64 queue bytes | u8 is pressed)…
 //   access stats  u32 group | u32 count | u32 word…                        from a shard's leader (kv/eviction/evictor.ts)
 //   leaving       u32 node                                                 the node is stopping, and takes no leadership
 //   reachability  u32 count | (u32 node | u64 boot number | u32 sequence | u32 count | u32 unreachable node…)…
@@ -480,7 +481,7 @@ function readUndelivered(r: ByteReader, visitor: RelayVisitor): void {
 //                 | (u32 node | u64 boot number | string16 gRPC | string16 peer | string16 RESP | string16 RESP with redirects
 //                 | string16 HTTP)…
 
-const MEMORY_ROW_BYTES = 44;
+const MEMORY_ROW_BYTES = 53;
 const REACHABILITY_BYTES_MIN = 20;
 const ADDRESSES_BYTES_MIN = 22;
 
@@ -491,6 +492,10 @@ export interface MemoryRow {
   readonly budgetVersion: number;
   readonly budgetBytes: number;
   readonly budgetItems: number;
+  /** The part of `charge` that is placed job queues, which can't be evicted. */
+  readonly queueBytes: number;
+  /** The shard is out of memory, or is about to be. */
+  readonly isPressed: boolean;
 }
 
 export interface MemoryReport {
@@ -533,6 +538,8 @@ export function encodeMemoryReport(w: ByteWriter, report: MemoryReport): Uint8Ar
     putSafe(w, row.budgetVersion);
     putSafe(w, row.budgetBytes);
     putSafe(w, row.budgetItems);
+    putSafe(w, row.queueBytes);
+    w.u8(row.isPressed ? 1 : 0);
   }
   return w.view();
 }
@@ -587,6 +594,8 @@ function readMemoryReport(r: ByteReader): MemoryReport {
       budgetVersion: r.u64(),
       budgetBytes: r.u64(),
       budgetItems: r.u64(),
+      queueBytes: r.u64(),
+      isPressed: r.u8() !== 0,
     });
   }
   return { node, bytesMax, itemsMax, rows };

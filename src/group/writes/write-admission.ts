@@ -14,6 +14,7 @@
  * - Entries of an earlier leader are not applied yet, so the size of the shard is not known.
  * - An entry is paused. Its writes count twice and may be rolled back, so nothing is evicted or refused because of them.
  * - A checkpoint is being written, and keeps overwritten items in memory.
+ * - The shard has placed keys, and may be about to get a larger budget. That wait is `BUDGET_WAIT_MS`, once for each budget.
  *
  * Invariants: commands of a connection keep their order, so a write that waits holds up the commands behind
  * it; commands that need no memory are never refused here; such a command is `urgent` if it is the only one of
@@ -52,6 +53,8 @@ import {
 
 /** How long a command waits for memory. */
 export const ADMISSION_WAIT_MS = 1000;
+/** A larger share takes two rounds between the nodes and the coordinator: others shrink first. */
+const BUDGET_WAIT_MS = 3000;
 /** Enough for several values of the largest default size. */
 const WAITING_BYTES_MAX = 32 * 1024 * 1024;
 const WAITING_COUNT_MAX = 4096;
@@ -105,6 +108,10 @@ export class WriteAdmission implements CommandSink {
   private evictsForCount = false;
   /** When a write was last refused because memory is full. */
   refusedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
+  /** When a write last found no memory, whether it then waited for a larger budget or not. */
+  lackedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
+  /** The version of the budget that did not grow while a write waited. */
+  private finalBudgetVersion = 0;
   /** The items that the next `evict` command will remove. */
   private readonly victims: ItemRef[] = [];
   private readonly out = new ByteWriter(256);
@@ -332,13 +339,22 @@ export class WriteAdmission implements CommandSink {
     const fits = reservations.excessBytes(growth.bytes) === 0 && reservations.excessItems(growth.items) === 0;
     this.waitsForCheckpoint = fits && reservations.isPinnedExcess(growth.bytes);
     if (isSettled && fits && !this.waitsForCheckpoint) return 'admitted';
-    const isWaitOver =
-      this.host.clock.monoMs() - sinceMs >= ADMISSION_WAIT_MS ||
-      this.waitingBytes > WAITING_BYTES_MAX ||
-      this.waitingCount > WAITING_COUNT_MAX;
+    const nowMs = this.host.clock.monoMs();
+    const isQueueFull = this.waitingBytes > WAITING_BYTES_MAX || this.waitingCount > WAITING_COUNT_MAX;
+    const isWaitOver = nowMs - sinceMs >= ADMISSION_WAIT_MS || isQueueFull;
     this.waitsForEntry = !fits && this.replica.machine.isPaused === true;
     if (this.waitsForEntry) return isWaitOver ? 'OVERLOADED' : 'waits';
-    return isWaitOver || (isSettled && !fits && evictor === null) ? 'OUT_OF_MEMORY' : 'waits';
+    if (!isWaitOver && !(isSettled && !fits && evictor === null)) return 'waits';
+    if (!fits) this.lackedAtMs = nowMs;
+    if (fits || !this.mayBudgetGrow) return 'OUT_OF_MEMORY';
+    if (nowMs - sinceMs < BUDGET_WAIT_MS) return isQueueFull ? 'OVERLOADED' : 'waits';
+    this.finalBudgetVersion = budget.version;
+    return 'OUT_OF_MEMORY';
+  }
+
+  private get mayBudgetGrow(): boolean {
+    const { budget, hasPlacedKeys } = this.memory as MachineMemory;
+    return hasPlacedKeys && budget.version > this.finalBudgetVersion;
   }
 
   /**

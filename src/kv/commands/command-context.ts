@@ -6,15 +6,7 @@
  *
  * The methods throw only before they change anything. The caller of the command turns that into an error result.
  */
-import {
-  ByteReader,
-  ByteWriter,
-  EMPTY_BYTES,
-  Prng,
-  SLOT_COUNT,
-  slotOfKey,
-  type LogIndex,
-} from '../../base/index.js';
+import { ByteReader, ByteWriter, EMPTY_BYTES, PlacementHint, Prng, type LogIndex } from '../../base/index.js';
 import { EncodedArguments, lengthOf, reject, type Arguments } from '../encoding/arguments.js';
 import { GROWN_VALUE_BYTES_MAX, KEY_BYTES_MAX } from '../encoding/command-encoding.js';
 import { putBytes } from '../encoding/result.js';
@@ -58,7 +50,8 @@ export const KEEP_EXPIRY = -2;
 export class WrongShardError extends Error {
   override readonly name = 'WrongShardError';
 
-  constructor() {
+  /** `hint` has the key. */
+  constructor(readonly hint = new PlacementHint()) {
     super('the key belongs to another shard');
   }
 }
@@ -96,6 +89,8 @@ export class CommandContext {
   keyBytes: Uint8Array = EMPTY_BYTES;
   keyStart = 0;
   keyEnd = 0;
+  /** The first key that the running script declared; empty outside a script, or if it has none. */
+  scriptKey: Uint8Array = EMPTY_BYTES;
   /** A counter for the functions that `forEachKey` calls. It starts at 0. */
   tally = 0;
 
@@ -115,6 +110,7 @@ export class CommandContext {
     this.nowMs = nowMs;
     this.versionBefore = this.state.lastVersion;
     this.prng = this.largeScratch = null;
+    this.scriptKey = EMPTY_BYTES;
     if (this.local !== null) this.aheadOfWallMs = this.local.aheadOfWallMs;
   }
 
@@ -152,17 +148,15 @@ export class CommandContext {
   }
 
   /**
-   * Checks a key's length and slot. A sender with an old shard map would otherwise read nothing, or write where no client
+   * Checks a key's length, and its slot in the selected database. A sender with an old shard map would otherwise read nothing, or write where no client
    * looks.
    * @throws WrongShardError, ArgumentError
    */
   checkKey(bytes: Uint8Array, start: number, end: number): void {
-    const { firstSlot, lastSlot } = this.state.seed;
     if (end - start > KEY_BYTES_MAX) reject(KEY_TOO_LONG);
     this.state.work.spend(stepsForKey(end - start));
-    if (lastSlot - firstSlot === SLOT_COUNT - 1) return;
-    const slot = slotOfKey(bytes, start, end);
-    if (slot < firstSlot || slot > lastSlot) throw new WrongShardError();
+    if (!this.state.ownsKey(bytes, start, end))
+      throw new WrongShardError(new PlacementHint().add(bytes, start, end));
   }
 
   /** Whether the arguments are so few that the command needn't pause. */

@@ -129,6 +129,9 @@ function runExpire(c: CommandContext, unitMs: number, isAbsolute: boolean): void
 
 const INT32_MIN = -(2 ** 31);
 const INT32_MAX = 2 ** 31 - 1;
+const OTHER_DATABASE_ELSEWHERE =
+  'CROSSSLOT in the other database this key belongs to another shard; nothing was applied. ' +
+  'Place both databases in the same shard with: quorate place database N --shard ID';
 const SAME_OBJECT = 'ERR source and destination objects are the same';
 
 /**
@@ -161,6 +164,13 @@ function copyFound(
   isMove: boolean,
 ): boolean | null {
   const { args, state } = c;
+  const targetSlot = state.placements.current.slotOf(
+    database,
+    args.bytes,
+    args.start(targetAt),
+    args.end(targetAt),
+  );
+  if (!state.ownsSlot(targetSlot)) reject(OTHER_DATABASE_ELSEWHERE);
   const { found, draft } = state;
   const { version, isCold } = found;
   const length = c.foundLength;

@@ -22,7 +22,7 @@ import { beginCall, putNumber, putValue } from '../encoding/command-encoding.js'
 import { putArray, putBytes, putErrorText, putInt, putNil, putOk, putString } from '../encoding/result.js';
 import { END_OF_HASHES } from '../rules/rule-usage.js';
 import type { Pausable } from '../work-budget.js';
-import type { CommandContext } from './command-context.js';
+import { WrongShardError, type CommandContext } from './command-context.js';
 import { allKeys, allowsNamesLike, Verdict, type AccessCheck, type CommandDefinition } from './command.js';
 import { checkDatabase, int32At } from './keys.js';
 
@@ -249,10 +249,21 @@ function runFlush({ args, state, out }: CommandContext, isAll: boolean): void {
   putOk(out);
 }
 
+const SWAP_STRANDS_KEYS =
+  'CROSSSLOT these databases have different placements, so their keys would end up in the wrong shards. ' +
+  'Place both in the same shard with: quorate place database N --shard ID';
+
+/** Every shard decides alike, whether or not it has the keys. */
 function runSwapdb({ args, state, out }: CommandContext): void {
   const first = int32At(args, 1, 'ERR invalid first DB index');
   const second = int32At(args, 2, 'ERR invalid second DB index');
-  state.swap(checkDatabase(first), checkDatabase(second));
+  const { current, next } = state.placements;
+  const slotOf = (database: number): number | undefined => current.ofDatabase(checkDatabase(database))?.slot;
+  const areAlike = slotOf(first) === slotOf(second);
+  if (!state.ownsAllSlots && !areAlike) reject(SWAP_STRANDS_KEYS);
+  // The count of keys that a new placement would move goes through one database after the other.
+  if (!state.ownsAllSlots && next !== null) throw new WrongShardError();
+  state.swap(first, second);
   putOk(out);
 }
 

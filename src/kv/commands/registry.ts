@@ -32,6 +32,7 @@ import { KEY_COMMANDS } from './keys.js';
 import { KEYSPACE_COMMANDS } from './keyspace.js';
 import { LCS_COMMAND } from './lcs.js';
 import { NODE_COMMANDS } from './node-commands.js';
+import { PLACEMENT_COMMANDS } from './placement.js';
 import { isRedisCommand, isUnservedAclName } from './redis-names.js';
 import { STRING_COMMANDS } from './strings.js';
 
@@ -43,6 +44,7 @@ const DEFINITIONS: readonly CommandDefinition[] = [
   ...KEY_COMMANDS,
   ...DUMP_COMMANDS,
   ...KEYSPACE_COMMANDS,
+  ...PLACEMENT_COMMANDS,
 ];
 
 /** The commands and subcommands that run on a shard, including internal ones. */
@@ -247,9 +249,17 @@ function putRejection(c: CommandContext, error: unknown, out: ByteWriter, mark: 
   c.state.work.spend(REJECTION_STEPS);
   if (error instanceof ArgumentError) putErrorText(out, error.text);
   else if (error === PREFIX_FULL) putError(out, KvError.prefixFull);
-  else if (error instanceof WrongShardError) putError(out, KvError.keyOfOtherShard);
+  else if (error instanceof WrongShardError) putErrorText(out, otherShardText(c, error));
   else if (error instanceof ShortBytesError) putError(out, KvError.malformed);
   else throw error;
+}
+
+/** It begins with Redis' text. */
+function otherShardText({ scriptKey, state }: CommandContext, { hint }: WrongShardError): string {
+  return (
+    'ERR Script attempted to access a non local key in a cluster node: the key is in another shard than the keys of the script. ' +
+    hint.add(scriptKey).text(state.database)
+  );
 }
 
 function chargeResult({ state: { work } }: CommandContext, resultBytes: number): void {

@@ -19,6 +19,7 @@
  *   reap, evict, evictForRules, demote: u32 count | (u64 hash | u64 version)…
  *   promote: u32 count | u32 hash…               setBudget: u64 version | u64 bytesMax | u64 itemsMax
  *   setRules: rules/rule-encoding.ts             setReadOnly: state/read-only.ts
+ *   setPlacements: base/key-placements.ts
  *   raiseVersion: u32 cluster version            mark, recovered, scanForRules: nothing
  *
  * A request with an unknown op, or with bytes left over, gets the result `malformed`.
@@ -67,6 +68,8 @@ export const Op = {
   demote: 230,
   /** int: items that came back into memory. */
   promote: 231,
+  /** int: the version of the placements in force. */
+  setPlacements: 240,
 } as const;
 export type Op = (typeof Op)[keyof typeof Op];
 

@@ -68,8 +68,6 @@ export const KvError = {
   notServedYet: 13,
   /** The results of a transaction are too long together. A write was applied all the same, a read was not run. */
   transactionTooLarge: 14,
-  /** A command of a script has a key of another shard. */
-  keyOfOtherShard: 16,
   /** The value would grow beyond the limit. */
   stringTooLong: 17,
   /** RESTORE without REPLACE found the key. */

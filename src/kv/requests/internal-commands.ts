@@ -95,6 +95,7 @@ export function runRemoveItems(
       state.moveFound();
       continue;
     }
+    if (kind !== 'reap' && state.placements.current.isQueue(state.database)) continue;
     if (freesMemory && (found.isCold || !state.rules.mayEvict(found, kind === 'evict'))) continue;
     if (kind === 'evictForRules' && !state.rules.isExcess(found)) continue;
     state.removeFound(kind === 'reap' ? EventKind.expired : EventKind.evicted);

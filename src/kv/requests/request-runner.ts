@@ -7,6 +7,7 @@
  */
 import { ShortBytesError, type ByteWriter, type VersionRange } from '../../base/index.js';
 import { WrongShardError, type CommandContext } from '../commands/command-context.js';
+import { runSetPlacements } from '../commands/placement.js';
 import { readCall, runCommand } from '../commands/registry.js';
 import { ArgumentError } from '../encoding/arguments.js';
 import {
@@ -186,6 +187,8 @@ export class RequestRunner {
         return runSetReadOnly(context);
       case Op.setRules:
         return runSetRules(context);
+      case Op.setPlacements:
+        return runSetPlacements(context);
       case Op.scanForRules:
         return runScanForRules(context);
       default:

@@ -81,7 +81,8 @@ export function encodeRuleCommand(state: ShardState, rule: Rule, w: ByteWriter):
   const isCandidate = (item: Item): boolean => {
     visited++;
     if (!hasPrefixOf(rule, item)) return false;
-    return rules.mayEvict(item, false) || (rule.diskBytesMax > 0 && rules.mayDemote(item));
+    const isInQueue = state.placements.current.isQueue(databases.sweptDatabase);
+    return (!isInQueue && rules.mayEvict(item, false)) || (rule.diskBytesMax > 0 && rules.mayDemote(item));
   };
   const choose = (from: RuleEvictor | null, source: SweepSource, bytes: number): ItemRef[] =>
     from === null || from.isExhausted || bytes === 0

@@ -56,6 +56,7 @@ export function* runTransaction(
     reader.skip(length);
     const commandEnd = reader.position;
     const op = readOp(reader.reset(buffer, commandEnd - length, commandEnd));
+    state.select(databaseOf(buffer, commandEnd - length), true);
     if (isScript(op)) (scripts ??= new TransactionScripts()).noteText(reader);
     else checkCall(c, op);
     reader.reset(buffer, commandEnd, end);

@@ -82,9 +82,6 @@ const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
   [KvError.scriptMissing]: 'TRYAGAIN the shard no longer has the script; nothing was applied',
   [KvError.transactionTooLarge]:
     'ERR the replies of the transaction are larger than this server allows; its writes were applied',
-  [KvError.keyOfOtherShard]:
-    'ERR Script attempted to access a non local key in a cluster node: the key is in another shard than the keys of the script. ' +
-    'Use a hash tag, or a cluster with one shard (--shards 1)',
   [KvError.outOfMemory]: FAILURE_TEXTS.OUT_OF_MEMORY,
   [KvError.prefixFull]: FAILURE_TEXTS.PREFIX_FULL,
   [KvError.readOnly]: FAILURE_TEXTS.READ_ONLY,

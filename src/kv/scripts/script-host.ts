@@ -4,7 +4,7 @@
  * A reply here can decide what the script writes. So which commands a script may call, and the text of every error, must be
  * the same on all replicas, and again when an old log is applied. Read docs/decisions/0041-scripts.md before you change them.
  */
-import { ByteWriter, MatchBudget, SLOT_COUNT, slotOfKey } from '../../base/index.js';
+import { ByteWriter, MatchBudget, PlacementHint, slotOfKey, type KeyPlacements } from '../../base/index.js';
 import type { CreateSha1 } from '../../ports/index.js';
 import type { Permissions } from '../acl/index.js';
 import type { CommandContext } from '../commands/command-context.js';
@@ -147,7 +147,7 @@ export class ShardScriptHost implements ScriptHost {
     const error = command.sizeErrorOf(args) || this.denialOf(command, args);
     if (error !== '') return error;
     if (this.isReadOnly && (command.isWrite || command.flags.includes('pubsub'))) return NO_WRITES;
-    return isData && this.needsOtherShards(command, args) ? otherShardsText(command.name) : '';
+    return isData && this.needsOtherShards(command, args) ? this.otherShardsText(command, args) : '';
   }
 
   private denialOf(command: Command, args: Arguments): string {
@@ -166,14 +166,25 @@ export class ShardScriptHost implements ScriptHost {
    * look complete: a script that deletes all keys of a pattern would succeed, and leave most of them.
    */
   private needsOtherShards({ keys, flags, definition }: Command, args: Arguments): boolean {
-    const { firstSlot, lastSlot } = this.context.state.seed;
-    if (keys.length > 0 || !flags.includes('readonly') || lastSlot - firstSlot + 1 === SLOT_COUNT)
-      return false;
+    const { state } = this.context;
+    if (keys.length > 0 || !flags.includes('readonly') || state.ownsAllSlots) return false;
     const at = definition?.patternAt?.(args) ?? 0;
     // The command rejects such a pattern. Searching it here could block the node for a second.
     if (at !== 0 && lengthOf(args, at) > PATTERN_BYTES_MAX) return false;
-    const slot = at === 0 ? ANY_SLOT : slotOfPattern(args.bytes.subarray(args.start(at), args.end(at)));
-    return slot < firstSlot || slot > lastSlot;
+    const pattern = at === 0 ? EVERY_KEY : args.bytes.subarray(args.start(at), args.end(at));
+    const { current, next } = state.placements;
+    return [current, next ?? current].some(
+      (table) => !state.ownsSlot(slotOfPattern(table, this.database, pattern)),
+    );
+  }
+
+  private otherShardsText({ name, definition }: Command, args: Arguments): string {
+    const at = definition?.patternAt?.(args) ?? 0;
+    const pattern = at === 0 ? EVERY_KEY : args.bytes.subarray(args.start(at), args.end(at));
+    return (
+      `ERR '${name}' in a script would miss the keys of other shards. Call it outside the script, or with a pattern that ` +
+      `only matches keys of the script's shard. ${new PlacementHint().add(pattern).add(this.context.scriptKey).text(this.database)}`
+    );
   }
 
   private readonly run = (c: CommandContext): RestOfWork => {
@@ -205,26 +216,26 @@ function unknownText(args: Arguments): string {
   return isRedisCommand(name) ? notServedText(name) : UNKNOWN;
 }
 
-function otherShardsText(name: string): string {
-  return (
-    `ERR '${name}' in a script would miss the keys of other shards. Call it outside the script, use a pattern that begins ` +
-    "with the hash tag of the script's keys, or use a cluster with one shard (--shards 1)"
-  );
-}
-
 /** The bytes that have a meaning in a pattern: `*`, `?`, `[` and the backslash. */
 const WILDCARDS: readonly number[] = [0x2a, 0x3f, 0x5b, 0x5c];
 const OPEN_BRACE = 0x7b;
 const CLOSE_BRACE = 0x7d;
 const ANY_SLOT = -1;
+const EVERY_KEY = Uint8Array.of(0x2a);
 
-/** The slot of all keys that match. There is one if the pattern has no wildcard, or a hash tag before the first one. */
-function slotOfPattern(pattern: Uint8Array): number {
+/**
+ * The slot of all keys that match. There is one if the pattern has no wildcard, or if the part before the first wildcard is placed
+ * or has a hash tag.
+ */
+function slotOfPattern(placements: KeyPlacements, database: number, pattern: Uint8Array): number {
   const wildcard = pattern.findIndex((byte) => WILDCARDS.includes(byte));
-  if (wildcard < 0) return slotOfKey(pattern);
+  if (wildcard < 0) return placements.slotOf(database, pattern);
   const prefix = pattern.subarray(0, wildcard);
+  const placement = placements.match(database, prefix);
+  if (placement !== undefined) return placement.slot;
   const open = prefix.indexOf(OPEN_BRACE);
-  return open >= 0 && prefix.indexOf(CLOSE_BRACE, open) > open + 1 ? slotOfKey(prefix) : ANY_SLOT;
+  const hasTag = open >= 0 && prefix.indexOf(CLOSE_BRACE, open) > open + 1;
+  return hasTag && !placements.hasLongerPrefix(prefix) ? slotOfKey(prefix) : ANY_SLOT;
 }
 
 // The commands without a shard that a script may call. Their results are the same on every replica.

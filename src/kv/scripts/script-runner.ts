@@ -125,7 +125,9 @@ export function* runEval(
   const count = keyCount + reader.u32();
   for (let i = 0; i < count; i++) {
     const start = readValue(reader);
-    if (i < keyCount) c.checkKey(bytes, start, reader.position);
+    // BullMQ declares an empty key in place of one that it doesn't need.
+    if (i < keyCount && start < reader.position) c.checkKey(bytes, start, reader.position);
+    if (i === 0) c.scriptKey = bytes.subarray(start, keyCount > 0 ? reader.position : start);
     work.charge(1);
     if (work.shouldPause) yield;
   }

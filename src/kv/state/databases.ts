@@ -47,6 +47,8 @@ export class Databases {
   private readonly digest = new Digest();
   /** Null until a rule gives the shard a cold tier. From then on all tables are tiered. */
   tier: ColdTier | null = null;
+  /** The database of the items that `sweep` is visiting. */
+  sweptDatabase = 0;
 
   constructor(private readonly hasher: KeyHasher) {
     const first = new CompactTable(hasher);
@@ -274,7 +276,7 @@ export class Databases {
 
   /** Visits the items of one page of one database and tier, as `Table.sweep` does; goes through all databases. */
   sweep(cursor: number, into: Item, visit: () => void, isCold = false): number {
-    const database = databaseOfCursor(cursor);
+    const database = (this.sweptDatabase = databaseOfCursor(cursor));
     const table = isCold ? this.coldItemsOf(database) : (this.tables[database] ?? null);
     const next = table === null ? 0 : table.sweep(cursor % HASH_COUNT, into, visit);
     if (next > 0) return database * HASH_COUNT + next;

@@ -27,6 +27,7 @@ export interface ReplicatedRules extends Pick<
 }
 
 type Fields = 'seed' | 'clusterVersion' | 'timestampMs' | 'lastVersion' | 'budget' | 'readOnly' | 'scripts';
+type Ownership = 'placements' | 'replacePlacements' | 'ownsAllSlots' | 'ownsSlot' | 'ownsKey';
 type Reads =
   | 'database'
   | 'select'
@@ -46,7 +47,7 @@ type Request = 'work' | 'canRollBack' | 'savepoint' | 'rollBack' | 'countReads' 
 
 export interface ReplicatedState extends Pick<
   ShardState,
-  Fields | Reads | Sizes | ItemWrites | ShardWrites | Request
+  Fields | Ownership | Reads | Sizes | ItemWrites | ShardWrites | Request
 > {
   readonly found: StoredItem;
   readonly draft: StoredItem;

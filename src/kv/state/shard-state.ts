@@ -5,7 +5,14 @@
  * Invariants: `timestampMs` and `lastVersion` never go back; every item's version is at most `lastVersion`, and no
  * version is ever used twice.
  */
-import { KNOWN_VERSIONS, must } from '../../base/index.js';
+import {
+  KNOWN_VERSIONS,
+  must,
+  NEVER_PLACED,
+  SLOT_COUNT,
+  type PlacementState,
+  type Slot,
+} from '../../base/index.js';
 import { ColdTier, type ColdTierDeps } from '../cold/cold-tier.js';
 import { MEMORY_COLD_STORE } from '../cold/memory-cold-store.js';
 import { DATABASE_COUNT } from '../encoding/command-encoding.js';
@@ -90,6 +97,7 @@ export class ShardState {
   budget: Budget = NO_BUDGET;
   rules = NO_RULES;
   readOnly = NEVER_READ_ONLY;
+  placements = NEVER_PLACED;
   readonly scripts: ScriptTable;
   readonly debt: WorkDebt;
   /** The budget of the running request. Scans and changes are charged to it here. */
@@ -160,6 +168,12 @@ export class ShardState {
     );
   }
 
+  /** The charges of a database's items, including cold ones. */
+  chargeOfDatabase(database: number): number {
+    const { contentBytes, itemCount } = this.databases.toRead(database);
+    return contentBytes + ITEM_CHARGE_BYTES * itemCount;
+  }
+
   /**
    * Whether one more item with this charge may be in the memory of a shard with a cold tier. It may exceed the budget by a
    * sixteenth, until the leader has moved other items to disk.
@@ -179,6 +193,34 @@ export class ShardState {
   /** The new rules take over the usage of present rules with the same prefixes. */
   replaceRules(list: RuleList): void {
     this.setRules(new ShardRules(list, this.rules));
+  }
+
+  get ownsAllSlots(): boolean {
+    return this.seed.lastSlot - this.seed.firstSlot === SLOT_COUNT - 1;
+  }
+
+  ownsSlot(slot: Slot): boolean {
+    return slot >= this.seed.firstSlot && slot <= this.seed.lastSlot;
+  }
+
+  /** Whether the shard serves the key in the selected database. While placements change, it must own the key before and after. */
+  ownsKey(bytes: Uint8Array, start: number, end: number): boolean {
+    if (this.ownsAllSlots) return true;
+    const { current, next } = this.placements;
+    if (!this.ownsSlot(current.slotOf(this.database, bytes, start, end))) return false;
+    return next === null || this.ownsSlot(next.slotOf(this.database, bytes, start, end));
+  }
+
+  /**
+   * A key that changes its shard is absent, but it has a past. Its next version must be higher than all before, since versions
+   * are fencing tokens. And a reader must not get its old events after its new ones, so the feed begins again.
+   */
+  replacePlacements(placements: PlacementState): void {
+    const haveKeysMoved = !this.ownsAllSlots && !placements.current.hasSlotsOf(this.placements.current);
+    this.placements = placements;
+    if (!haveKeysMoved) return;
+    this.lastVersion = Math.max(this.lastVersion, placements.versionFloor);
+    this.feed.restartAt(this.feed.index, this.feed.term, this.lastVersion);
   }
 
   /** From now on the shard may have cold items. */

@@ -7,6 +7,7 @@
  *                 | u32 sessions | u32 sum a | u32 sum b of the sessions
  *                 | if the shard ever had rules: the rules (rule-encoding.ts) | the usage of each (rule-usage.ts)
  *   if it was ever read-only:  u8 9 | the mode (read-only.ts)
+ *   if keys were ever placed:  u8 20 | the placements (base/key-placements.ts)
  *   if it has work debt:  u8 10 | u64 steps (work-budget.ts)
  *   for each stored script:  u8 11 | the script (script-table.ts)
  *   if any are cold:  u8 6 | u64 cold items
@@ -25,6 +26,8 @@ import {
   concatBytes,
   KNOWN_VERSIONS,
   knowsVersion,
+  putPlacementState,
+  readPlacementState,
   SLOT_COUNT,
   UnknownSnapshotFormat,
   UnknownVersionError,
@@ -47,6 +50,7 @@ const CHUNK_DATABASE_ITEMS = 4;
 const CHUNK_READ_ONLY = 9;
 const CHUNK_WORK_DEBT = 10;
 const CHUNK_SCRIPT = 11;
+const CHUNK_PLACEMENTS = 20;
 const CHUNK_COLD_ITEMS = 5;
 const CHUNK_COLD_COUNT = 6;
 const LAYOUT = 4;
@@ -67,6 +71,7 @@ export class KvSnapshotSource implements SnapshotSource {
       ...encodeColdCount(state),
       ...encodeScripts(state).reverse(),
       ...encodeWorkDebt(state),
+      ...encodePlacements(state),
       ...encodeReadOnly(state),
       encodeHeader(state),
     ];
@@ -173,6 +178,9 @@ export class KvSnapshotLoader implements SnapshotLoader {
     } else if (kind === CHUNK_READ_ONLY) {
       this.state.readOnly = readReadOnlyMode(reader);
       refuseIf(reader.remaining !== 0, 'read-only mode of another length');
+    } else if (kind === CHUNK_PLACEMENTS) {
+      this.state.placements = readPlacementState(reader);
+      refuseIf(reader.remaining !== 0, 'placements of another length');
     } else if (kind === CHUNK_WORK_DEBT) {
       this.state.debt.steps = reader.u64();
       refuseIf(reader.remaining !== 0, 'work debt of another length');
@@ -344,6 +352,14 @@ function encodeReadOnly({ readOnly }: ShardState): Uint8Array[] {
   const w = new ByteWriter(32);
   w.u8(CHUNK_READ_ONLY);
   putReadOnlyMode(w, readOnly);
+  return [w.take()];
+}
+
+function encodePlacements({ placements }: ShardState): Uint8Array[] {
+  if (placements.version === 0) return [];
+  const w = new ByteWriter(256);
+  w.u8(CHUNK_PLACEMENTS);
+  putPlacementState(w, placements);
   return [w.take()];
 }
 

@@ -1,5 +1,5 @@
 /** The hash of a shard's whole state, by which replicas are compared: computing it, its recent history, and verifying it. */
-import { ByteWriter, type LogIndex } from '../../base/index.js';
+import { ByteWriter, putPlacementState, type LogIndex, type PlacementState } from '../../base/index.js';
 import type { StateRehash } from '../../ports/index.js';
 import { Digest, DIGEST_BLOCK_BYTES } from '../table/hashing.js';
 import { Item } from '../table/item.js';
@@ -24,11 +24,26 @@ export function hashState(state: ShardState, digest: Digest): void {
     digest.integer(state.readOnly.version);
     digest.integer(state.readOnly.isOn ? state.readOnly.writer + 1 : 0);
   }
+  if (state.placements.version !== 0) mixPlacements(state.placements, digest);
   if (state.debt.steps !== 0) digest.integer(state.debt.steps);
   digest.end();
   digest.a = (digest.a + state.sessions.sumA + state.scripts.sumA) | 0;
   digest.b = (digest.b + state.sessions.sumB + state.scripts.sumB) | 0;
   state.databases.addDigests(digest);
+}
+
+const placementDigests = new WeakMap<PlacementState, Digest>();
+
+function mixPlacements(placements: PlacementState, digest: Digest): void {
+  let own = placementDigests.get(placements);
+  if (own === undefined) {
+    const w = new ByteWriter(256);
+    putPlacementState(w, placements);
+    placementDigests.set(placements, (own = new Digest()));
+    own.bytes(w.buffer, 0, w.length);
+  }
+  digest.word(own.a);
+  digest.word(own.b);
 }
 
 const NOTES_MAX = 1000;

@@ -53,6 +53,8 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
       if (name === 'readOnly.copiedUpTo') return toRead(ACTS.changeSettings);
       return toChange(ACCESS_SETTING.test(name) ? ACTS.changeAccess : ACTS.changeSettings);
     },
+    // Like a rule, a placement decides which keys are evicted, and how much memory they get.
+    place: ({ action }) => (action === 'list' ? toRead(ACTS.status) : toChange(ACTS.changeAccess)),
     upgrade: ({ action }) => (action === 'status' ? toRead(ACTS.status) : toChange(ACTS.upgrade)),
     manage: ({ action }) => toChange(action === 'recover' || action === 'skip' ? ACTS.recover : ACTS.manage),
     transfer: () => toChange(ACTS.manage),

@@ -50,6 +50,7 @@ const HANDLERS: { readonly [M in ControlMethod]: Handler<ControlledNode, M> } = 
   report: byMetaLeader(report),
   transfer: byMember(answerTransfer),
   config: byMetaLeader(answerConfig),
+  place: byMember(({ placements }, request, reply) => placements.answer(request, reply)),
   upgrade: byMetaLeader(answerUpgrade),
   users: byMember(({ users }, request, reply) => users.answer(request, reply)),
   storeUsers: byMetaLeader(storeUsers),

@@ -12,7 +12,7 @@ import { NO_VALUE, putKeyRecord, KeyRecordKind } from '../../codec/index.js';
 import type { FeedReader, Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import { EventKind, FEED_START, FeedEvents, Item, type FeedPosition } from '../../kv/index.js';
-import { SETTING_VALUE_MAX, type MetaState } from '../../meta/index.js';
+import { placementsOf, SETTING_VALUE_MAX, type MetaState } from '../../meta/index.js';
 import type {
   BackupStatus,
   Clock,
@@ -66,6 +66,7 @@ export class BackupService {
       const content = {
         settings: settings.filter(({ name }) => name !== LAST_BACKUP_ENTRY && name !== RESTORE_ENTRY),
         users: users?.table ?? EMPTY_BYTES,
+        placements: placementsOf(result.state).current.list,
       };
       reply(null, { clusterId, clusterVersion, index: replica.appliedIndex, nowMs: clock.wallMs(), content });
     });

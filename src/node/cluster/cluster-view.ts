@@ -15,7 +15,7 @@ import {
   type ReplicaId,
 } from '../../base/index.js';
 import type { Host } from '../../host/index.js';
-import { membersOf, type MetaReplica, type MetaState } from '../../meta/index.js';
+import { membersOf, placementsOf, type MetaReplica, type MetaState } from '../../meta/index.js';
 import type { Clock } from '../../ports/index.js';
 import type { Message } from '../../raft/index.js';
 import { Reachability, LeaderHints, ShardMap } from '../../topology/index.js';
@@ -143,6 +143,8 @@ export function toShardMap(state: MetaState): ShardMap {
         .filter(({ isLearner, node }) => !isLearner && ids.has(node))
         .map(({ replica, node }) => ({ id: replica, node })),
     })),
+    placementsOf(state).current,
+    placementsOf(state).version,
   );
 }
 

@@ -54,6 +54,7 @@ const PASSED_ON: ReadonlySet<ControlMethod> = new Set([
   'report',
   'transfer',
   'config',
+  'place',
   'upgrade',
   'storeUsers',
   'cluster',
@@ -253,19 +254,21 @@ export function surveyReplicas(
   });
 }
 
+type AskedStatus = NodeStatus & { readonly mapVersion: number };
+
 /** `done` gets the statuses of the nodes that answered. */
 export function askStatuses(
   client: ControlClient,
   nodes: readonly MetaNode[],
-  done: (statuses: readonly NodeStatus[]) => void,
+  done: (statuses: readonly AskedStatus[]) => void,
 ): void {
-  const statuses: NodeStatus[] = [];
+  const statuses: AskedStatus[] = [];
   let waiting = nodes.length;
   if (waiting === 0) done(statuses);
   for (const member of nodes) {
     callNode(client, member, 'status', {}, CALL_MS, (_, response) => {
       // Another node may have the address now.
-      if (response?.nodeId === member.id) statuses.push(JSON.parse(response.json) as NodeStatus);
+      if (response?.nodeId === member.id) statuses.push(JSON.parse(response.json) as AskedStatus);
       if (--waiting === 0) done(statuses);
     });
   }

@@ -1,7 +1,9 @@
 /**
  * Shares out memory (docs/decisions/0011-budgets.md). On every node: applies the cluster's eviction policy to all replicas, and
  * proposes the share of each shard that is led here as the budget of that shard. On the leader of the meta group: collects
- * limits and use of all nodes, and divides the memory anew. No read or write waits for any of this.
+ * limits and use of all nodes, and divides the memory anew.
+ *
+ * That is normally slow. When a shard is pressed for memory, each step follows the one before at the next poll.
  */
 import {
   ByteWriter,
@@ -36,6 +38,11 @@ const SOON_MS = 1000;
 /** The division does not wait longer for a node that reports nothing. */
 const PATIENCE_MS = 10_000;
 const RETRY_MS = 2000;
+/** A shard counts as pressed for this long after it lacked memory, and the coordinator hurries for as long. */
+const PRESSED_MS = 3000;
+/** A shard with placed keys is also pressed when it is this full, and has grown by this part of its budget since its last report. */
+const PRESSED_FULL_RATIO = 1 / 2;
+const PRESSED_GROWTH_RATIO = 1 / 16;
 
 export interface MemoryDeps {
   readonly nodeId: NodeId;
@@ -61,6 +68,9 @@ export class Memory {
   private readonly w = new ByteWriter(256);
   private reportedAtMs: MonoMs = -REPORT_MS;
   private reportedTo: NodeId = 0;
+  private reported = new Map<GroupId, MemoryRow>();
+  /** When each shard that is led here was last found to grow fast. */
+  private readonly grewAtMs = new WeakMap<Replica, MonoMs>();
   private accessStatsAtMs: MonoMs = 0;
 
   /** What nodes reported; only on the leader of the meta group. */
@@ -69,6 +79,8 @@ export class Memory {
   private leadsMetaSinceMs: MonoMs = -1;
   private divideAtMs: MonoMs = 0;
   private isDividing = false;
+  private polledAtMs: MonoMs = 0;
+  private hurriesUntilMs: MonoMs = 0;
 
   constructor(private readonly deps: MemoryDeps) {
     this.settings = clusterSettingsOf(deps.view.state);
@@ -157,9 +169,14 @@ export class Memory {
   }
 
   poll(nowMs: MonoMs): void {
+    this.polledAtMs = nowMs;
     for (const [group, dueMs] of this.pending) if (dueMs <= nowMs) this.applyShare(group, nowMs);
     // A new leader of the meta group has no reports yet.
-    if (nowMs - this.reportedAtMs >= REPORT_MS || this.deps.leaderOf(META_GROUP) !== this.reportedTo)
+    if (
+      this.hasNews(nowMs) ||
+      nowMs - this.reportedAtMs >= REPORT_MS ||
+      this.deps.leaderOf(META_GROUP) !== this.reportedTo
+    )
       this.report(nowMs);
     if (nowMs - this.accessStatsAtMs >= ACCESS_STATS_MS) this.sendAccessStats(nowMs);
     this.divide(nowMs);
@@ -207,6 +224,32 @@ export class Memory {
 
   // ---- reports ---------------------------------------------------------------------------------------------------
 
+  /** Whether a shard that is led here has something to report that the division of memory may be waiting for. */
+  private hasNews(nowMs: MonoMs): boolean {
+    let hasNews = false;
+    for (const [group, last] of this.reported) {
+      const replica = this.deps.host.replica(group);
+      const memory = replica?.machine.memory;
+      if (replica?.serves !== true || memory === undefined) continue;
+      const { charge, budget } = memory;
+      const isGrowing =
+        memory.hasPlacedKeys &&
+        budget.bytesMax > 0 &&
+        charge >= budget.bytesMax * PRESSED_FULL_RATIO &&
+        Math.max(charge - last.charge, memory.queueBytes - last.queueBytes) >=
+          budget.bytesMax * PRESSED_GROWTH_RATIO;
+      const hasLacked = replica.lackedMemoryAtMs > this.reportedAtMs;
+      if (isGrowing) this.grewAtMs.set(replica, nowMs);
+      const hasShrunk = last.budgetBytes > 0 && last.charge > last.budgetBytes && charge < last.charge;
+      hasNews ||=
+        isGrowing ||
+        (hasLacked && (!last.isPressed || nowMs - this.reportedAtMs >= SOON_MS)) ||
+        hasShrunk ||
+        budget.version !== last.budgetVersion;
+    }
+    return hasNews;
+  }
+
   private report(nowMs: MonoMs): void {
     const leader = this.deps.leaderOf(META_GROUP);
     if (leader === 0) return;
@@ -223,8 +266,12 @@ export class Memory {
         budgetVersion: memory.budget.version,
         budgetBytes: memory.budget.bytesMax,
         budgetItems: memory.budget.itemsMax,
+        queueBytes: memory.queueBytes,
+        isPressed:
+          nowMs - Math.max(this.grewAtMs.get(replica) ?? -Infinity, replica.lackedMemoryAtMs) < PRESSED_MS,
       });
     }
+    this.reported = new Map(rows.map((row) => [row.group, row]));
     const report: MemoryReport = { node: this.deps.nodeId, ...this.deps.limits, rows };
     if (leader === this.deps.nodeId) this.onReport(leader, report);
     else this.deps.peers.send(leader, 'forward', encodeMemoryReport(this.w, report));
@@ -235,6 +282,7 @@ export class Memory {
     if (known?.bytesMax !== bytesMax || known.itemsMax !== itemsMax) this.divideSoon();
     this.limits.set(from, { bytesMax, itemsMax });
     for (const row of rows) this.uses.set(row.group, row);
+    if (rows.some(({ isPressed }) => isPressed)) this.hurriesUntilMs = this.polledAtMs + PRESSED_MS;
   }
 
   // ---- division, on the leader of the meta group ------------------------------------------------------------------
@@ -254,7 +302,7 @@ export class Memory {
       this.divideAtMs = 0;
     }
     if (this.divideAtMs === 0) this.divideAtMs = nowMs + SOON_MS;
-    if (nowMs < this.divideAtMs || this.isDividing) return;
+    if ((nowMs < this.divideAtMs && nowMs >= this.hurriesUntilMs) || this.isDividing) return;
     const { state } = view;
     const isComplete = view.map.nodes.every(({ id }) => this.limits.has(id));
     if (!isComplete && nowMs - this.leadsMetaSinceMs < PATIENCE_MS) return;

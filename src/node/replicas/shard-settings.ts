@@ -1,13 +1,15 @@
 /**
- * Copies cluster-wide settings into the logs of the shards that this node leads: prefix rules, read-only mode, and
- * the cluster version. So all replicas of a shard apply them at the same index.
+ * Copies cluster-wide settings into the logs of the shards that this node leads: prefix rules, read-only mode, key
+ * placements, and the cluster version. So all replicas of a shard apply them at the same index.
  */
 import {
   ByteWriter,
   encodeUtf8,
+  NO_PLACEMENTS,
   SLOT_COUNT,
   type Counter,
   type GroupId,
+  type KeyPlacement,
   type MetricsRegistry,
   type MonoMs,
 } from '../../base/index.js';
@@ -15,13 +17,14 @@ import { NO_ANSWER, CommandFlag, type Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import {
   encodeRaiseVersion,
+  encodeSetPlacements,
   encodeSetReadOnly,
   encodeSetRules,
   type Rule,
   type RuleOptions,
   type ShardRules,
 } from '../../kv/index.js';
-import type { MetaState } from '../../meta/index.js';
+import { placementsOf, type MetaState } from '../../meta/index.js';
 import type { Clock } from '../../ports/index.js';
 import {
   clusterSettingsOf,
@@ -52,6 +55,7 @@ export interface PrefixRulesDeps {
  */
 export class PrefixRules {
   private rules: readonly PrefixRule[] = [];
+  private placements = NO_PLACEMENTS;
   private slotCounts = new Map<GroupId, number>();
   /** When to compare a shard's rules with those of the present map again; Infinity if they are equal. */
   private compareAtMs = new WeakMap<Replica, { readonly version: number; readonly atMs: MonoMs }>();
@@ -103,7 +107,9 @@ export class PrefixRules {
     );
   }
 
-  onMap({ settings, shards }: MetaState): void {
+  onMap(state: MetaState): void {
+    const { settings, shards } = state;
+    this.placements = placementsOf(state).current;
     this.rules = rulesOf(settings);
     this.slotCounts = new Map(shards.map(({ id, firstSlot, lastSlot }) => [id, lastSlot - firstSlot + 1]));
     this.compareAtMs = new WeakMap();
@@ -175,14 +181,25 @@ export class PrefixRules {
     replica.submitWrite(w.buffer, 0, w.length, NO_ANSWER, 0, CommandFlag.alone);
   }
 
+  /** Whether the shard may have all keys of the rule: they have a hash tag, or their prefix or a database is placed there. */
+  private isInOneShard(pattern: string, group: GroupId): boolean {
+    const text = pattern.slice(0, -1);
+    const covers = ({ prefix: placed, slot }: KeyPlacement): boolean =>
+      text.startsWith(placed) && this.deps.view.map.shardIdOfSlot(slot) === group;
+    return HASH_TAG.test(pattern) || this.placements.list.some(covers);
+  }
+
   /** The rule with one shard's part of the limits. */
   private optionsOf(rule: PrefixRule, group: GroupId): Required<RuleOptions> {
     const { pattern, ttlMs, maxMemoryBytes, maxDiskBytes, evict, redeliver } = rule;
-    const share = HASH_TAG.test(pattern) ? 1 : (this.slotCounts.get(group) ?? SLOT_COUNT) / SLOT_COUNT;
+    const prefix = encodeUtf8(pattern.slice(0, -1));
+    const share = this.isInOneShard(pattern, group)
+      ? 1
+      : (this.slotCounts.get(group) ?? SLOT_COUNT) / SLOT_COUNT;
     const partOf = (bytes: number | null): number =>
       bytes === null ? 0 : Math.max(1, Math.floor(bytes * share));
     return {
-      prefix: encodeUtf8(pattern.slice(0, -1)),
+      prefix,
       bytesMax: partOf(maxMemoryBytes),
       diskBytesMax: partOf(maxDiskBytes),
       ttlMs: ttlMs ?? 0,
@@ -263,6 +280,33 @@ export class ReadOnlySwitch {
 
   private get settings(): ClusterSettings {
     return clusterSettingsOf(this.deps.view.state);
+  }
+}
+
+/** Brings the key placements into the logs of the shards that this node leads (docs/decisions/0105-key-placement.md). */
+export class ShardPlacements {
+  private retryAtMs = new WeakMap<Replica, MonoMs>();
+  private version = 0;
+
+  constructor(
+    private readonly host: Pick<Host, 'all'>,
+    private readonly view: ClusterView,
+  ) {}
+
+  poll(nowMs: MonoMs): void {
+    const placements = placementsOf(this.view.state);
+    if (placements.version === 0) return;
+    if (placements.version !== this.version) this.retryAtMs = new WeakMap();
+    this.version = placements.version;
+    for (const replica of this.host.all()) {
+      const applied = replica.machine.memory?.placements;
+      if (applied === undefined || applied.version >= placements.version || !replica.serves) continue;
+      if (nowMs < (this.retryAtMs.get(replica) ?? -Infinity)) continue;
+      this.retryAtMs.set(replica, nowMs + RETRY_MS);
+      const w = new ByteWriter(256);
+      encodeSetPlacements(w, placements);
+      replica.submitWrite(w.buffer, 0, w.length, NO_ANSWER, 0, CommandFlag.alone);
+    }
   }
 }
 

@@ -3,7 +3,7 @@
  * map, until it has made no progress for the client's timeout.
  */
 import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
-import { META_GROUP, type GroupId } from '../../base/index.js';
+import { KeyPlacements, META_GROUP, type GroupId } from '../../base/index.js';
 import type { ClusterResponse, ControlMethod, ControlMethods, ShardInfo } from '../../ports/index.js';
 import { callControl, type AdminClient } from '../cluster.js';
 import { TargetError } from './errors.js';
@@ -80,6 +80,12 @@ export class ClusterCalls {
       const nodes = [...followers.map(({ node }) => node), leader];
       return work(this.addressOf(nodes[attempt % nodes.length], group));
     });
+  }
+
+  async placements(): Promise<KeyPlacements> {
+    return new KeyPlacements(
+      (await this.askLeader(META_GROUP, 'place', { action: 'list', prefix: '' })).placements,
+    );
   }
 
   persist<T>(work: (attempt: number) => Promise<T>): Promise<T> {

@@ -1,7 +1,14 @@
 /** Selects the keys that a restore writes, with their names and times to live, and sends them to the leaders in batches. */
 import { randomUUID } from 'node:crypto';
 import { QuorateError } from '../../base/errors/index.js';
-import { ByteWriter, encodeUtf8, equalBytes, SLOT_COUNT, slotOfKey, type GroupId } from '../../base/index.js';
+import {
+  ByteWriter,
+  encodeUtf8,
+  equalBytes,
+  SLOT_COUNT,
+  type GroupId,
+  type KeyPlacements,
+} from '../../base/index.js';
 import {
   KEY_RECORD_HEAD_BYTES,
   KeyRecordKind,
@@ -122,6 +129,7 @@ export class BatchWriter {
 
   constructor(
     private readonly calls: ClusterCalls,
+    private readonly placements: KeyPlacements,
     private readonly restore: string,
     private readonly action: 'add' | 'put',
   ) {
@@ -130,7 +138,9 @@ export class BatchWriter {
   }
 
   readonly add: RecordSink = (kind, database, ms, key, value) => {
-    const shard = this.shardOfSlot[slotOfKey(key.keyBytes, key.keyStart, key.keyEnd)] as GroupId;
+    const shard = this.shardOfSlot[
+      this.placements.slotOf(database, key.keyBytes, key.keyStart, key.keyEnd)
+    ] as GroupId;
     const bytes = KEY_RECORD_HEAD_BYTES + key.keyEnd - key.keyStart + value.valueEnd - value.valueStart;
     let batch = this.open.get(shard);
     if (batch === undefined || batch.keys === BATCH_KEYS_MAX || batch.records.length + bytes > BATCH_BYTES) {

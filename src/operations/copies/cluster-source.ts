@@ -2,7 +2,7 @@
 import { clockOffsetOf, type BulkClient, type ShardSlots } from '../../client/index.js';
 import { lineOf } from '../bytes-text.js';
 import type { SourceEntry } from './tally.js';
-import { DATABASES, onTargetClock, type KeyPage } from './target.js';
+import { ALL_SLOTS, DATABASES, onTargetClock, type KeyPage } from './target.js';
 import type { Mirror, SourceProgress, Source } from './mirror.js';
 
 const PROBE_MS = 250;
@@ -54,7 +54,8 @@ export class ClusterSource implements Source {
         const shard = bulk.shards.find((known) => known.id === id);
         if (shard !== undefined && (resync || isFlushed || !copied.has(id))) {
           copied.add(id);
-          mirror.prune(shard);
+          // A placed key is not in the shard of its hash slot.
+          mirror.prune(bulk.placements.isEmpty ? shard : ALL_SLOTS);
           mirror.copy(`shard ${id}`, pagesOf(bulk, shard));
         }
         if (completeAt !== null) completeAtMs.set(id, bulk.wallMsOf(completeAt));

@@ -28,7 +28,7 @@ export interface DatabaseChoice {
 }
 
 /** A cluster, or what stands for one in a dry run. */
-export type KeyStore = Pick<BulkClient, 'shards' | 'keysOf' | 'write' | 'clusterMs'>;
+export type KeyStore = Pick<BulkClient, 'shards' | 'placements' | 'keysOf' | 'write' | 'clusterMs'>;
 
 export interface TargetOptions {
   /** The token in the setting `readOnly`; 0: the cluster has other writers, whose keys must stay. */
@@ -96,12 +96,13 @@ export class Target {
       await this.send(rejected.map(({ state }) => ({ ...state, value: null })));
   }
 
-  /** Its keys in these slots, with the numbers that their databases have in the source. */
+  /** Its keys with these hash slots, with the numbers that their databases have in the source. */
   async *keysIn({ firstSlot, lastSlot }: SlotRange): AsyncGenerator<KeyPage> {
     const { choice } = this.options;
     const isInside = (key: Uint8Array): boolean => firstSlot <= slotOfKey(key) && slotOfKey(key) <= lastSlot;
     for (const shard of this.store.shards) {
-      if (shard.lastSlot < firstSlot || lastSlot < shard.firstSlot) continue;
+      const isApart = shard.lastSlot < firstSlot || lastSlot < shard.firstSlot;
+      if (isApart && this.store.placements.isEmpty) continue;
       for (const database of choice === null ? DATABASES : [choice.to]) {
         for await (const keys of this.store.keysOf(shard, database))
           yield { database: choice?.from ?? database, keys: keys.filter(isInside) };

@@ -552,6 +552,96 @@ export const CONFIG_RESPONSE_SETTING: pb.JsonMessageType<ConfigResponseSetting> 
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { name: pb.SCALAR_SCHEMAS.string, value: pb.SCALAR_SCHEMAS.string, isDefault: pb.SCALAR_SCHEMAS.bool, accepts: pb.SCALAR_SCHEMAS.string, help: pb.SCALAR_SCHEMAS.string }, [], []),
 });
 
+const PLACE_ACTION = { list: 1, add: 2, remove: 3 } as const;
+export type PlaceAction = keyof typeof PLACE_ACTION;
+
+export interface PlaceRequest {
+  readonly action: PlaceAction;
+  /** Either a database, or a prefix, which applies to all databases. */
+  readonly database?: number | undefined;
+  readonly prefix: string;
+  /** With ADD. Default: the shard that has the keys, or else one with few placements. */
+  readonly shard?: number | undefined;
+  /** With ADD of a database: never evict its keys, and redeliver its pops. */
+  readonly isQueue?: boolean | undefined;
+  /** Passed on by another node: not to be passed on again. */
+  readonly forwarded?: boolean | undefined;
+}
+export const PLACE_REQUEST: pb.JsonMessageType<PlaceRequest> = /* @__PURE__ */ pb.messageType({
+  required: ['action'],
+  create: (): PlaceRequest => ({ action: undefined as never, database: undefined, prefix: '', shard: undefined, isQueue: undefined, forwarded: undefined }),
+  readField(m: pb.Draft<PlaceRequest>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.action = pb.readEnum(r, tag, PLACE_ACTION); return;
+      case 2: m.database = r.expect(tag, 0).uint32(); return;
+      case 3: m.prefix = r.expect(tag, 2).text(); return;
+      case 4: m.shard = r.expect(tag, 0).uint32(); return;
+      case 5: m.isQueue = r.expect(tag, 0).bool(); return;
+      case 6: m.forwarded = r.expect(tag, 0).bool(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<PlaceRequest>) {
+    pb.writeEnum(w, 1, PLACE_ACTION, m.action);
+    pb.writeOptionalUint32(w, 2, m.database);
+    pb.writeString(w, 3, m.prefix);
+    pb.writeUint32(w, 4, pb.clamp32(m.shard));
+    pb.writeBool(w, 5, m.isQueue);
+    pb.writeBool(w, 6, m.forwarded);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { action: { type: 'string', enum: Object.keys(PLACE_ACTION) }, database: pb.SCALAR_SCHEMAS.uint32, prefix: pb.SCALAR_SCHEMAS.string, shard: pb.SCALAR_SCHEMAS.uint32, isQueue: pb.SCALAR_SCHEMAS.bool, forwarded: pb.SCALAR_SCHEMAS.bool }, ['action'], ['database', 'shard', 'isQueue', 'forwarded']),
+});
+
+export interface PlaceResponse {
+  /** All placements, after the change. */
+  readonly placements: readonly PlacementRow[];
+  readonly isChanged: boolean;
+}
+export const PLACE_RESPONSE: pb.JsonMessageType<PlaceResponse> = /* @__PURE__ */ pb.messageType({
+  create: (): PlaceResponse => ({ placements: [], isChanged: false }),
+  readField(m: pb.Draft<PlaceResponse>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.placements = pb.append(m.placements, pb.readMessage(r, tag, PLACEMENT_ROW)); return;
+      case 2: m.isChanged = r.expect(tag, 0).bool(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<PlaceResponse>) {
+    pb.writeMessages(w, 1, PLACEMENT_ROW, m.placements);
+    pb.writeBool(w, 2, m.isChanged);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { placements: pb.listSchema(PLACEMENT_ROW.schema(use)), isChanged: pb.SCALAR_SCHEMAS.bool }, [], []),
+});
+
+export interface PlacementRow {
+  readonly database?: number | undefined;
+  readonly prefix: string;
+  readonly slot: number;
+  readonly shard: number;
+  readonly isQueue: boolean;
+}
+export const PLACEMENT_ROW: pb.JsonMessageType<PlacementRow> = /* @__PURE__ */ pb.messageType({
+  create: (): PlacementRow => ({ database: undefined, prefix: '', slot: 0, shard: 0, isQueue: false }),
+  readField(m: pb.Draft<PlacementRow>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.database = r.expect(tag, 0).uint32(); return;
+      case 2: m.prefix = r.expect(tag, 2).text(); return;
+      case 3: m.slot = r.expect(tag, 0).uint32(); return;
+      case 4: m.shard = r.expect(tag, 0).uint32(); return;
+      case 5: m.isQueue = r.expect(tag, 0).bool(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<PlacementRow>) {
+    pb.writeOptionalUint32(w, 1, m.database);
+    pb.writeString(w, 2, m.prefix);
+    pb.writeUint32(w, 3, pb.clamp32(m.slot));
+    pb.writeUint32(w, 4, pb.clamp32(m.shard));
+    pb.writeBool(w, 5, m.isQueue);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { database: pb.SCALAR_SCHEMAS.uint32, prefix: pb.SCALAR_SCHEMAS.string, slot: pb.SCALAR_SCHEMAS.uint32, shard: pb.SCALAR_SCHEMAS.uint32, isQueue: pb.SCALAR_SCHEMAS.bool }, [], ['database']),
+});
+
 const UPGRADE_ACTION = { status: 1, finish: 2 } as const;
 export type UpgradeAction = keyof typeof UPGRADE_ACTION;
 
@@ -1661,21 +1751,52 @@ export interface MetaBackup {
   readonly settings: readonly MetaBackupSetting[];
   /** The table of users, with the hashes of their passwords; empty: there is none. */
   readonly users: Uint8Array;
+  /** The key placements. */
+  readonly placements: readonly BackupPlacement[];
 }
 export const META_BACKUP: pb.JsonMessageType<MetaBackup> = /* @__PURE__ */ pb.messageType({
-  create: (): MetaBackup => ({ settings: [], users: pb.EMPTY_BYTES }),
+  create: (): MetaBackup => ({ settings: [], users: pb.EMPTY_BYTES, placements: [] }),
   readField(m: pb.Draft<MetaBackup>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.settings = pb.append(m.settings, pb.readMessage(r, tag, META_BACKUP_SETTING)); return;
       case 2: m.users = r.expect(tag, 2).view(); return;
+      case 3: m.placements = pb.append(m.placements, pb.readMessage(r, tag, BACKUP_PLACEMENT)); return;
       default: r.skip(tag);
     }
   },
   writeFields(w: pb.WireWriter, m: Partial<MetaBackup>) {
     pb.writeMessages(w, 1, META_BACKUP_SETTING, m.settings);
     pb.writeBytes(w, 2, m.users);
+    pb.writeMessages(w, 3, BACKUP_PLACEMENT, m.placements);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { settings: pb.listSchema(META_BACKUP_SETTING.schema(use)), users: pb.SCALAR_SCHEMAS.bytes }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { settings: pb.listSchema(META_BACKUP_SETTING.schema(use)), users: pb.SCALAR_SCHEMAS.bytes, placements: pb.listSchema(BACKUP_PLACEMENT.schema(use)) }, [], []),
+});
+
+export interface BackupPlacement {
+  readonly database?: number | undefined;
+  readonly prefix: string;
+  readonly isQueue: boolean;
+  /** The new cluster uses the shard that has this slot. */
+  readonly slot: number;
+}
+export const BACKUP_PLACEMENT: pb.JsonMessageType<BackupPlacement> = /* @__PURE__ */ pb.messageType({
+  create: (): BackupPlacement => ({ database: undefined, prefix: '', isQueue: false, slot: 0 }),
+  readField(m: pb.Draft<BackupPlacement>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.database = r.expect(tag, 0).uint32(); return;
+      case 2: m.prefix = r.expect(tag, 2).text(); return;
+      case 3: m.isQueue = r.expect(tag, 0).bool(); return;
+      case 4: m.slot = r.expect(tag, 0).uint32(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<BackupPlacement>) {
+    pb.writeOptionalUint32(w, 1, m.database);
+    pb.writeString(w, 2, m.prefix);
+    pb.writeBool(w, 3, m.isQueue);
+    pb.writeUint32(w, 4, pb.clamp32(m.slot));
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { database: pb.SCALAR_SCHEMAS.uint32, prefix: pb.SCALAR_SCHEMAS.string, isQueue: pb.SCALAR_SCHEMAS.bool, slot: pb.SCALAR_SCHEMAS.uint32 }, [], ['database']),
 });
 
 export interface MetaBackupSetting {
@@ -3633,6 +3754,8 @@ export const CONTROL_SERVICE = {
   transfer: { path: '/quorate.v1.Control/Transfer', request: TRANSFER_REQUEST, response: TRANSFER_RESPONSE },
   /** Reads or changes settings of the whole cluster; answered when the change is committed. */
   config: { path: '/quorate.v1.Control/Config', request: CONFIG_REQUEST, response: CONFIG_RESPONSE },
+  /** Lists, adds or removes key placements (docs/placement.md); answered when the change is in force. */
+  place: { path: '/quorate.v1.Control/Place', request: PLACE_REQUEST, response: PLACE_RESPONSE },
   /** Returns the cluster version, or raises it; answered when that is committed. */
   upgrade: { path: '/quorate.v1.Control/Upgrade', request: UPGRADE_REQUEST, response: UPGRADE_RESPONSE },
   /** Lists or changes users, roles and tokens. */
@@ -3700,6 +3823,7 @@ export const ADMIN_SERVICE = {
   /** As the calls of the same names of Control. */
   transfer: { path: '/quorate.v1.Admin/Transfer', request: TRANSFER_REQUEST, response: TRANSFER_RESPONSE },
   config: { path: '/quorate.v1.Admin/Config', request: CONFIG_REQUEST, response: CONFIG_RESPONSE },
+  place: { path: '/quorate.v1.Admin/Place', request: PLACE_REQUEST, response: PLACE_RESPONSE },
   upgrade: { path: '/quorate.v1.Admin/Upgrade', request: UPGRADE_REQUEST, response: UPGRADE_RESPONSE },
   users: { path: '/quorate.v1.Admin/Users', request: USERS_REQUEST, response: USERS_RESPONSE },
   verify: { path: '/quorate.v1.Admin/Verify', request: VERIFY_REQUEST, response: VERIFY_RESPONSE },

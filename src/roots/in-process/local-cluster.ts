@@ -4,7 +4,7 @@ import os from 'node:os';
 import path from 'node:path';
 
 import { createGrpcControlClient, systemClock, systemTimers } from '../../adapters/index.js';
-import { encodeUtf8, QuorateError, slotOfKey, type GroupId, type MonoMs } from '../../base/index.js';
+import { encodeUtf8, QuorateError, type GroupId, type MonoMs } from '../../base/index.js';
 import { connectWith, parseDuration, type CacheClient, type Key } from '../../client/index.js';
 import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
 import { createSdkPorts } from '../sdk-ports.js';
@@ -138,7 +138,8 @@ export class LocalCluster implements TestCluster {
   }
 
   shardOf(key: Key): GroupId {
-    const slot = slotOfKey(typeof key === 'string' ? encodeUtf8(key) : key);
+    const slot =
+      this.members[0]?.map?.placements.slotOf(0, typeof key === 'string' ? encodeUtf8(key) : key) ?? 0;
     return (
       this.members[0]?.map?.shards.find(({ firstSlot, lastSlot }) => firstSlot <= slot && slot <= lastSlot)
         ?.id ?? 0

@@ -126,6 +126,10 @@ export const errorMessage: fc.Arbitrary<ErrorMessage> = fc.record({
 export const mapMessage: fc.Arbitrary<MapMessage> = fc.record({
   clusterId: text,
   version: uint64,
+  placements: fc.array(
+    fc.record({ database: fc.option(uint32, { nil: undefined }), prefix: text, slot: uint32 }),
+    { maxLength: 3 },
+  ),
   nodes: fc.array(fc.record({ id: uint32, grpc: text, resp: text, respMoved: text }), { maxLength: 4 }),
   shards: fc.array(
     fc.record({

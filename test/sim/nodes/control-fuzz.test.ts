@@ -77,6 +77,11 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
       { action: 'set', name: 'repair.afterMs', value: '5m' },
       { action: 'reset', name: 'repair.afterMs', value: '' },
     ],
+    place: [
+      { action: 'list', prefix: '' },
+      { action: 'add', prefix: 'fuzzed:', shard: 1 },
+      { action: 'remove', database: 3, prefix: '' },
+    ],
     upgrade: [{ action: 'status' }, { action: 'finish' }],
     verify: [{ group: 1, timeoutMs: 1_000 }],
     nodeLoad: [{ samples: 3, withMetricsPage: false }],

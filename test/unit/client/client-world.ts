@@ -212,6 +212,7 @@ export class FakeCluster {
     return {
       clusterId,
       version,
+      placements: [],
       nodes: this.nodes.map(({ address }, i) => ({ id: i + 1, grpc: address, resp: '', respMoved: '' })),
       shards: leaders.map((leader, i) => ({
         id: i + 1,

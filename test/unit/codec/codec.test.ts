@@ -236,8 +236,26 @@ describe('bus frames', () => {
 describe('memory frames', () => {
   it('have limits, usage and accesses', () => {
     const rows = [
-      { group: 3, charge: 2 ** 40, items: 7, budgetVersion: 2, budgetBytes: 2 ** 41, budgetItems: 0 },
-      { group: 4, charge: 0, items: 0, budgetVersion: 0, budgetBytes: 0, budgetItems: 9 },
+      {
+        group: 3,
+        charge: 2 ** 40,
+        items: 7,
+        budgetVersion: 2,
+        budgetBytes: 2 ** 41,
+        budgetItems: 0,
+        queueBytes: 2 ** 39,
+        isPressed: true,
+      },
+      {
+        group: 4,
+        charge: 0,
+        items: 0,
+        budgetVersion: 0,
+        budgetBytes: 0,
+        budgetItems: 9,
+        queueBytes: 0,
+        isPressed: false,
+      },
     ];
     const report = { node: 2, bytesMax: 2 ** 42, itemsMax: 5, rows };
     const w = new ByteWriter(16);

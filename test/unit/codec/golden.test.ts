@@ -61,7 +61,18 @@ const MEMORY: MemoryReport = {
   node: 2,
   bytesMax: 2 ** 40,
   itemsMax: 0,
-  rows: [{ group: 3, charge: 2 ** 33, items: 7, budgetVersion: 9, budgetBytes: 2 ** 34, budgetItems: 8 }],
+  rows: [
+    {
+      group: 3,
+      charge: 2 ** 33,
+      items: 7,
+      budgetVersion: 9,
+      budgetBytes: 2 ** 34,
+      budgetItems: 8,
+      queueBytes: 5,
+      isPressed: true,
+    },
+  ],
 };
 const STATEMENT = { node: 2, bootNumber: 2 ** 40, sequence: 3, unreachable: [1, 4] };
 const ADDRESS_RECORD = {

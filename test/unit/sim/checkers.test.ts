@@ -1,5 +1,6 @@
 /** Each rule of the safety checkers, on the shortest story that breaks it. */
 import { expect, test } from 'vitest';
+import { NO_PLACEMENTS } from '../../../src/base/index.js';
 import { SafetyCheckers } from '../../sim/checks/checkers.js';
 import { SimLoop } from '../../sim/world/loop.js';
 
@@ -132,6 +133,7 @@ test('S6 an acknowledged value that no committed entry holds', () => {
 /** Slots up to `split` are shard 1's, the others shard 2's, each with one replica on its node. */
 const map = (version: number, split: number, nodes: readonly [number, number] = [1, 2]) => ({
   version,
+  placements: NO_PLACEMENTS,
   shards: [
     { id: 2, firstSlot: split + 1, lastSlot: 16_383, replicas: [{ id: 1, node: nodes[1] }] },
     { id: 1, firstSlot: 0, lastSlot: split, replicas: [{ id: 1, node: nodes[0] }] },
@@ -165,7 +167,7 @@ test('S7 a slot with two owners, or none', () => {
   ] as const;
   for (const [shards, what] of wrong) {
     const s = story();
-    s.checkers.onMap(1, { version, shards });
+    s.checkers.onMap(1, { version, placements: NO_PLACEMENTS, shards });
     expect(s.checkers.violation).toContain(`S7: map 1 of node 1: ${what}`);
   }
 });

@@ -1,7 +1,7 @@
 /** Routes for keys: one key as a resource, whose ETag is its version; scans; and batches. */
 import type * as z from 'zod';
 
-import { EMPTY_BYTES, encodeUtf8 } from '../../../base/index.js';
+import { EMPTY_BYTES, encodeUtf8, slotOfKey } from '../../../base/index.js';
 import {
   CacheExpiryKind,
   CacheSetCondition,
@@ -38,7 +38,7 @@ import {
   type Route,
   type RouteCall,
 } from '../route.js';
-import { hasKey } from './watch-route.js';
+import { hasSlot } from './watch-route.js';
 
 export const keyEncodingField = () => ({
   keyEncoding: oneOf('`base64url` is for keys that clients would change in a path, such as `..`.', [
@@ -307,7 +307,7 @@ export const scanRoute = (): Route =>
 function keyIn(shard: MapShardMessage): Uint8Array {
   for (let number = 0; ; number++) {
     const key = encodeUtf8(String(number));
-    if (hasKey(shard, key)) return key;
+    if (hasSlot(shard, slotOfKey(key))) return key;
   }
 }
 

@@ -1,8 +1,9 @@
 /** Changes of keys as server-sent events. */
 import { CHANGES_FILTERS_MAX } from '../../../kv/index.js';
-import { QuorateError, slotOfKey } from '../../../base/index.js';
+import { QuorateError, type Slot } from '../../../base/index.js';
 import {
   EventType,
+  placementsIn,
   positionsFromText,
   positionsToText,
   WATCH_REQUEST,
@@ -55,7 +56,9 @@ async function watch(call: RouteCall): Promise<null> {
   const query = call.query as { prefix?: Uint8Array[]; key?: Uint8Array[]; values?: boolean; from?: string };
   const { key: keys = [], prefix: prefixes = keys.length === 0 ? [new Uint8Array(0)] : [] } = query;
   const from = request.header('last-event-id') || (query.from ?? 'now');
-  const { clusterId, shards } = await shardMap(call);
+  const map = await shardMap(call);
+  const { clusterId, shards } = map;
+  const placements = placementsIn(map);
   const start =
     from === 'now' || from === 'oldest'
       ? { clusterId, positions: new Map<number, PositionMessage>() }
@@ -65,7 +68,7 @@ async function watch(call: RouteCall): Promise<null> {
   const { positions } = start;
   const awaited = new Set(
     shards
-      .filter((shard) => prefixes.length > 0 || keys.some((key) => hasKey(shard, key)))
+      .filter((shard) => prefixes.length > 0 || keys.some((key) => hasSlot(shard, placements.slotOf(0, key))))
       .map(({ id }) => id),
   );
   const watchedCount = awaited.size;
@@ -113,8 +116,7 @@ async function watch(call: RouteCall): Promise<null> {
   });
 }
 
-export function hasKey({ firstSlot, lastSlot }: MapShardMessage, key: Uint8Array): boolean {
-  const slot = slotOfKey(key);
+export function hasSlot({ firstSlot, lastSlot }: MapShardMessage, slot: Slot): boolean {
   return slot >= firstSlot && slot <= lastSlot;
 }
 

@@ -2,7 +2,7 @@
  * CLUSTER, and the other commands that clients of Redis Cluster send: READONLY, READWRITE, ASKING. Replies have the form of
  * Redis 7.0. They list the nodes that have a listener of the same kind as the client's (cluster-topology.ts).
  */
-import { SLOT_COUNT, slotOfKey, type ByteWriter, type Slot } from '../../../base/index.js';
+import { SLOT_COUNT, type ByteWriter, type KeyPlacements, type Slot } from '../../../base/index.js';
 import {
   NOT_AN_INTEGER,
   Outcome,
@@ -14,6 +14,7 @@ import {
   writeSimple,
   writeVerbatim,
 } from '../../../kv/index.js';
+import { slotAt } from '../../command-checks.js';
 import type { CommandContext, NodeCommand, Subcommand } from '../command-context.js';
 import { SLOT_DOWN_TEXT } from '../listener-routing.js';
 import { KeyScan } from '../multi-shard/multi-shard-scan.js';
@@ -148,7 +149,7 @@ function runMyId(c: CommandContext): void {
 
 function runKeySlot(c: CommandContext): void {
   const { args } = c;
-  writeInt(c.beginReply(), slotOfKey(args.bytes, args.start(2), args.end(2)));
+  writeInt(c.beginReply(), slotAt(c.server.gateway, c.client.database, args, 2));
   c.endReply(Outcome.ok);
 }
 
@@ -158,14 +159,17 @@ function runCountKeysInSlot(c: CommandContext): void {
   if (Number.isNaN(slot)) return c.replyError(NOT_AN_INTEGER);
   if (slot < 0 || slot >= SLOT_COUNT) return c.replyError('ERR Invalid slot');
   if (server.gateway.shardOf(slot) < 0) return c.replyError(SLOT_DOWN_TEXT);
-  c.startScan(new SlotCountScan(slot));
+  c.startScan(new SlotCountScan(slot, server.gateway.placements));
 }
 
 /** Reads the keys of the shard that owns the slot, and counts those of the slot. */
 class SlotCountScan extends KeyScan {
   private count = 0;
 
-  constructor(private readonly slot: Slot) {
+  constructor(
+    private readonly slot: Slot,
+    private readonly placements: KeyPlacements,
+  ) {
     super(1, null);
     this.moveTo(0, slot, 0);
   }
@@ -175,7 +179,7 @@ class SlotCountScan extends KeyScan {
   }
 
   protected takeKey(bytes: Uint8Array, start: number, end: number): boolean {
-    if (slotOfKey(bytes, start, end) === this.slot) this.count++;
+    if (this.placements.slotOf(this.database, bytes, start, end) === this.slot) this.count++;
     return true;
   }
 

@@ -5,9 +5,11 @@
 import { assert } from '../../../base/index.js';
 import {
   beginScript,
+  commandNamed,
   isWord,
   KEY_BYTES_MAX,
   KEY_TOO_LONG,
+  lengthOf,
   NO_SCRIPT,
   NOT_AN_INTEGER,
   Outcome,
@@ -20,13 +22,12 @@ import {
   writeSimple,
   type Arguments,
 } from '../../../kv/index.js';
+import { SEVERAL_SLOTS, slotAt, withPlacementHint } from '../../command-checks.js';
 import type { CommandContext, CommandServer, NodeCommand, Subcommand } from '../command-context.js';
 import type { StoredScript } from '../script-store.js';
 
 const DIGEST_LENGTH = 40;
-const OTHER_SHARDS =
-  "CROSSSLOT Keys in request don't hash to the same slot: a script runs in one shard. " +
-  'Give its keys a hash tag ({…}), or use a cluster with one shard (--shards 1)';
+const OTHER_SHARDS = `${SEVERAL_SLOTS}: a script runs in one shard`;
 const FIRST_KEY = 3;
 
 function runEval(c: CommandContext, isReadOnly: boolean): void {
@@ -82,16 +83,32 @@ function submitScript(c: CommandContext, script: StoredScript, keyCount: number,
   c.submit(slot, keyCount);
 }
 
-/** A slot of the shard that runs the script; -1 after an error. A script without keys runs in the shard of slot 0. */
+/** A slot of the shard that runs the script; -1 after an error. Empty keys don't count: BullMQ passes them for unused ones. */
 function slotOfScript(c: CommandContext, firstArgument: number): number {
-  const { args, server } = c;
-  if (firstArgument === FIRST_KEY) return 0;
-  const { splitter, gateway } = server;
-  splitter.split(gateway, args, FIRST_KEY, 1, firstArgument);
-  if (splitter.partCount === 1) return splitter.slotOf(0);
-  if (splitter.partCount === 0) c.replyFailure('SHARD_LEADER_UNKNOWN');
-  else c.replyError(OTHER_SHARDS);
-  return -1;
+  const { args } = c;
+  const { gateway } = c.server;
+  const { database } = c.client;
+  let slot = -1;
+  for (let at = FIRST_KEY; at < firstArgument; at++) {
+    if (lengthOf(args, at) === 0) continue;
+    const next = slotAt(gateway, database, args, at);
+    if (slot < 0) slot = next;
+    if (gateway.shardOf(next) === gateway.shardOf(slot)) continue;
+    c.replyError(withPlacementHint(OTHER_SHARDS, commandNamed('eval'), args, database));
+    return -1;
+  }
+  if (slot >= 0) return slot;
+  // A script whose only key is the empty one may mean it.
+  return firstArgument > FIRST_KEY ? slotAt(gateway, database, args, FIRST_KEY) : slotWithoutKeys(c);
+}
+
+/** The slot of a placed database, or of the first argument that begins with a placed prefix; else 0. */
+function slotWithoutKeys({ args, client, server }: CommandContext): number {
+  const { placements } = server.gateway;
+  let placement = placements.ofDatabase(client.database);
+  for (let at = FIRST_KEY; at < args.count && placement === undefined && !placements.isEmpty; at++)
+    placement = placements.match(client.database, args.bytes, args.start(at), args.end(at));
+  return placement?.slot ?? 0;
 }
 
 function runLoad(c: CommandContext): void {

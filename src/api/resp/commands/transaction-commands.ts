@@ -2,7 +2,13 @@
  * MULTI, EXEC, DISCARD, WATCH and UNWATCH. Between MULTI and EXEC the connection queues all commands but these
  * (command-runner.ts); transactions/ has what becomes of them.
  */
-import { copyBytes, slotOfKey, type ByteReader, type ByteWriter, type Slot } from '../../../base/index.js';
+import {
+  copyBytes,
+  type ByteReader,
+  type ByteWriter,
+  type KeyPlacements,
+  type Slot,
+} from '../../../base/index.js';
 import {
   beginCall,
   commandNamed,
@@ -36,6 +42,7 @@ class WatchScan extends MultiShardScan {
   constructor(
     args: Arguments,
     private readonly watched: WatchedKeys,
+    private readonly placements: KeyPlacements,
   ) {
     super(Math.min(args.count - 1, CURSORS_MAX));
     const keys: Uint8Array[] = [];
@@ -48,13 +55,13 @@ class WatchScan extends MultiShardScan {
     const key = this.keyAt(cursor);
     beginCall(w, KEY_VERSION);
     putValue(w, key);
-    return slotOfKey(key);
+    return this.placements.slotOf(this.database, key);
   }
 
   protected takeAnswer(cursor: number, reader: ByteReader): boolean {
     const version = reader.u8() === Tag.nil ? 0 : reader.u64();
     const key = this.keyAt(cursor);
-    this.watched.add(slotOfKey(key), this.database, version, key);
+    this.watched.add(this.placements.slotOf(this.database, key), this.database, version, key);
     const next = (this.keyOfCursor[cursor] as number) + this.cursorCount;
     this.keyOfCursor[cursor] = next;
     return next < this.keys.length;
@@ -119,7 +126,8 @@ function runWatch(c: CommandContext): void {
     }
     bytes += args.end(i) - args.start(i);
   }
-  if (bytes <= WATCHED_BYTES_MAX) return c.startScan(new WatchScan(args, watched));
+  if (bytes <= WATCHED_BYTES_MAX)
+    return c.startScan(new WatchScan(args, watched, c.server.gateway.placements));
   watched.break();
   c.replyError(`ERR a connection may watch at most ${WATCHED_BYTES_MAX} bytes of keys`);
 }

@@ -10,7 +10,6 @@ import {
   ByteReader,
   copyBytes,
   reasonFromNumber,
-  slotOfKey,
   type ByteWriter,
   type ErrorReason,
   type Slot,
@@ -207,11 +206,12 @@ export class KeySplitter {
   private last: number[] = [];
   private count: number[] = [];
 
-  /** The keys are the arguments `first`, `first + step` and so on, before `end`. */
-  split(gateway: CommandGateway, args: Arguments, first: number, step: number, end = args.count): void {
-    this.reset(Math.floor((end - first) / step));
+  /** The keys are the arguments `first`, `first + step` and so on. */
+  split(gateway: CommandGateway, database: number, args: Arguments, first: number, step: number): void {
+    this.reset(Math.floor((args.count - first) / step));
+    const { placements } = gateway;
     for (let key = 0, at = first; key < this.keyCount; key++, at += step) {
-      const slot = slotOfKey(args.bytes, args.start(at), args.end(at));
+      const slot = placements.slotOf(database, args.bytes, args.start(at), args.end(at));
       const shard = gateway.shardOf(slot);
       if (shard < 0) {
         this.partCount = 0;

@@ -5,8 +5,16 @@
  *   none --WATCH--> watching --MULTI--> open --EXEC, DISCARD, RESET--> none
  *                                        \--a command is refused--> failed --EXEC (aborted), DISCARD, RESET--> none
  */
-import { ByteWriter, readU32, SMALL_INPUT_BYTES, type InputBudget, type Slot } from '../../../base/index.js';
-import { putWatchedKey, type Arguments } from '../../../kv/index.js';
+import {
+  ByteReader,
+  ByteWriter,
+  readU32,
+  SMALL_INPUT_BYTES,
+  type InputBudget,
+  type PlacementHint,
+  type Slot,
+} from '../../../base/index.js';
+import { putWatchedKey, readKey, type Arguments } from '../../../kv/index.js';
 import { IDLE_BUFFER_BYTES_MAX, QUEUED_COMMANDS_MAX } from '../limits.js';
 
 const TOO_MANY = `ERR a transaction has at most ${QUEUED_COMMANDS_MAX} commands; send more as several transactions`;
@@ -202,6 +210,15 @@ export class WatchedKeys {
   add(slot: Slot, database: number, version: number, key: Uint8Array): void {
     this.slots.push(slot);
     putWatchedKey(this.encoded, database, version, key);
+  }
+
+  addTo(hint: PlacementHint): void {
+    const reader = new ByteReader(this.encoded.buffer, 0, this.encoded.length);
+    while (reader.remaining > 0) {
+      reader.u8();
+      reader.u64();
+      hint.add(reader.buffer, readKey(reader), reader.position);
+    }
   }
 
   /** Appends all keys to a transaction that has just begun. */

@@ -7,7 +7,7 @@
  * run when the shards have answered (late-commands.ts), so a message is published only after the transaction took effect.
  * SELECT and SCRIPT run at once, because they decide what the later commands mean.
  */
-import { appendCommand, ByteWriter, type Slot } from '../../../base/index.js';
+import { appendCommand, ByteWriter, PlacementHint, type Slot } from '../../../base/index.js';
 import { SCRATCH_BYTES_KEPT_MAX } from '../../../gateway/index.js';
 import {
   beginNestedCommands,
@@ -19,6 +19,7 @@ import {
   type Join,
   type Script,
 } from '../../../kv/index.js';
+import { addKeys, SEVERAL_SLOTS } from '../../command-checks.js';
 import type { CommandSpec } from '../command-context.js';
 import { ShardAccess, type CommandContext } from '../command-context.js';
 import { dispatch, scriptRefusalOf } from '../dispatch.js';
@@ -29,14 +30,13 @@ import { LateCommands } from './late-commands.js';
 import { QueuedContext, type TransactionCaller } from './queued-context.js';
 import { JoinedReply, TransactionReply } from './transaction-reply.js';
 
-const CROSS_SLOT = "CROSSSLOT Keys in request don't hash to the same slot";
 const SEVERAL_SHARDS =
-  'CROSSSLOT the keys of this transaction are in several shards, and nothing was applied. Give them a common hash ' +
-  'tag, as in {user1}:name and {user1}:mail, or use a cluster with one shard (--shards 1)';
+  'CROSSSLOT the keys of this transaction are in several shards, and nothing was applied';
 const TOO_LARGE = failureText('TOO_LARGE', 'when encoded, the transaction exceeds limits.commandBytesMax');
 const RIGHTS_CHANGED = "EXECABORT Transaction discarded because the user's permissions changed";
 /** The reply to a transaction with more results and keys than about this is encoded over several turns. */
 const SMALL_REPLY_ELEMENTS_MAX = 1024;
+const HINT_ARGUMENTS_MAX = 4096;
 const NO_SLOT = -1;
 /** The sequence of a command that is not in the order of replies by itself. */
 const NO_SEQUENCE = -1;
@@ -101,9 +101,26 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
       // Invalidations of tracked keys may have put the client over its output limit. Its queue is gone then.
       if (this.client.isClosed) return false;
     }
+    if (this.refusal === SEVERAL_SHARDS || this.refusal === SEVERAL_SLOTS)
+      this.refusal += `. ${this.placementHint()}`;
     this.finish();
     this.endTransaction();
     return true;
+  }
+
+  /** How to get the watched keys, and those of the first commands, into one shard. */
+  private placementHint(): string {
+    const { args, server, client } = this;
+    const hint = new PlacementHint();
+    this.watched?.addTo(hint);
+    args.rewind();
+    for (
+      let left = args.length, budget = HINT_ARGUMENTS_MAX;
+      left > 0 && budget > 0;
+      left--, budget -= args.count
+    )
+      addKeys(hint, (server.commands[args.moveToNext()] as CommandSpec).command.resolve(args), args);
+    return hint.text(client.database);
   }
 
   /** Ends the client's transaction now, or when the shards have answered if there is more to do then. */
@@ -216,7 +233,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     putDatabase(scratch.buffer, 0, this.client.database);
     if (keys > 0 && this.routing.mode === 'moved') {
       if (this.slot === NO_SLOT) this.slot = slot;
-      else if (this.slot !== slot) this.refusal = CROSS_SLOT;
+      else if (this.slot !== slot) this.refusal = SEVERAL_SLOTS;
     }
     const number = this.partAt(slot);
     this.replyElements++;

@@ -897,15 +897,18 @@ export interface MapMessage {
   readonly nodes: readonly MapNode[];
   /** In the order of their slots. */
   readonly shards: readonly MapShardMessage[];
+  /** A key has the slot of the first placement that matches it, and otherwise its hash slot (docs/placement.md). */
+  readonly placements: readonly MapPlacement[];
 }
 export const MAP_MESSAGE: pb.MessageType<MapMessage> = /* @__PURE__ */ pb.messageType({
-  create: (): MapMessage => ({ clusterId: '', version: 0, nodes: [], shards: [] }),
+  create: (): MapMessage => ({ clusterId: '', version: 0, nodes: [], shards: [], placements: [] }),
   readField(m: pb.Draft<MapMessage>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.clusterId = r.expect(tag, 2).text(); return;
       case 2: m.version = r.expect(tag, 0).uint64(); return;
       case 3: m.nodes = pb.append(m.nodes, pb.readMessage(r, tag, MAP_NODE)); return;
       case 4: m.shards = pb.append(m.shards, pb.readMessage(r, tag, MAP_SHARD_MESSAGE)); return;
+      case 5: m.placements = pb.append(m.placements, pb.readMessage(r, tag, MAP_PLACEMENT)); return;
       default: r.skip(tag);
     }
   },
@@ -914,6 +917,30 @@ export const MAP_MESSAGE: pb.MessageType<MapMessage> = /* @__PURE__ */ pb.messag
     pb.writeUint64(w, 2, m.version);
     pb.writeMessages(w, 3, MAP_NODE, m.nodes);
     pb.writeMessages(w, 4, MAP_SHARD_MESSAGE, m.shards);
+    pb.writeMessages(w, 5, MAP_PLACEMENT, m.placements);
+  },
+});
+
+export interface MapPlacement {
+  /** Either a database, or a prefix, which applies to all databases. */
+  readonly database?: number | undefined;
+  readonly prefix: string;
+  readonly slot: number;
+}
+export const MAP_PLACEMENT: pb.MessageType<MapPlacement> = /* @__PURE__ */ pb.messageType({
+  create: (): MapPlacement => ({ database: undefined, prefix: '', slot: 0 }),
+  readField(m: pb.Draft<MapPlacement>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.database = r.expect(tag, 0).uint32(); return;
+      case 2: m.prefix = r.expect(tag, 2).text(); return;
+      case 3: m.slot = r.expect(tag, 0).uint32(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<MapPlacement>) {
+    pb.writeOptionalUint32(w, 1, m.database);
+    pb.writeString(w, 2, m.prefix);
+    pb.writeUint32(w, 3, m.slot);
   },
 });
 

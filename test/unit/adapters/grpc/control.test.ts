@@ -122,7 +122,11 @@ const SAMPLES: {
     request: {},
     response: {
       ...{ clusterId: 'c', clusterVersion: 6, index: 9, nowMs: 2 ** 41 },
-      content: { settings: [{ name: 'rebalance', value: 'manual' }], users: Uint8Array.of(1) },
+      content: {
+        placements: [{ database: 0, prefix: '', slot: 9, isQueue: true }],
+        settings: [{ name: 'rebalance', value: 'manual' }],
+        users: Uint8Array.of(1),
+      },
     },
   },
   backupCut: { request: { clusterId: 'c', shard: 3 }, response: { cut: 2 ** 33 } },
@@ -191,6 +195,16 @@ const SAMPLES: {
   found: {
     request: { step: 'genesis', founder: INSTANCE, nodeId: 2, state: STATE },
     response: { accepted: false, reason: 'claimed by another' },
+  },
+  place: {
+    request: { action: 'add', database: 0, prefix: '', shard: 2, isQueue: true },
+    response: {
+      placements: [
+        { database: 0, prefix: '', slot: 1024, shard: 2, isQueue: true },
+        { prefix: 'bull:', slot: 7, shard: 1, isQueue: false },
+      ],
+      isChanged: true,
+    },
   },
   upgrade: {
     request: { action: 'finish' },

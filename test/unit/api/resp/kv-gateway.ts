@@ -7,8 +7,10 @@ import {
   ByteWriter,
   Counter,
   KNOWN_VERSIONS,
+  NO_PLACEMENTS,
   type ErrorReason,
   type MonoMs,
+  type PlacementState,
   type Slot,
 } from '../../../../src/base/index.js';
 import { ChangeSubscriptions, CommandFlag, isInLog } from '../../../../src/group/index.js';
@@ -17,6 +19,7 @@ import {
   appendCommand,
   beginEntry,
   createKv,
+  encodeSetPlacements,
   finishEntry,
   isWriteOp,
   putFailed,
@@ -37,6 +40,7 @@ interface Waiting {
 
 export class KvGateway implements CommandGateway {
   hasRoom = true;
+  placements = NO_PLACEMENTS;
   /** Before the first map arrives. */
   mapKnown = true;
   /** Of each command. */
@@ -146,6 +150,13 @@ export class KvGateway implements CommandGateway {
     next.sink.unanswered.remove(next.shard, next.isOrdered);
     next.sink.onResult(next.token, padded, 4, 4 + next.result.length);
     padded.fill(0xee);
+  }
+
+  /** Gives the shards these placements. The gateway's own table is `placements`. */
+  placeInShards(state: PlacementState): void {
+    const w = new ByteWriter();
+    encodeSetPlacements(w, state);
+    for (const { shard } of this.ranges) this.run(shard, w.view(), new ByteWriter());
   }
 
   stateHash(shard: number): string {

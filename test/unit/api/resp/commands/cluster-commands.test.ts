@@ -9,7 +9,7 @@ import { Consistency, slotOfKey } from '../../../../../src/base/index.js';
 import { multibulk, RespHarness, type FakeStream } from '../resp-harness.js';
 
 const SLOT_DOWN = '-CLUSTERDOWN Hash slot not served\r\n';
-const CROSSSLOT = "-CROSSSLOT Keys in request don't hash to the same slot\r\n";
+const CROSSSLOT = /^-CROSSSLOT Keys in request don't hash to the same slot\. .*: quorate place .*\r\n$/;
 /** First slots of the four shards: 0, 4096, 8192, 12288. */
 const SHARD_SLOTS = 4096;
 
@@ -66,7 +66,7 @@ describe('a moved listener', () => {
       ['DEL', a, a, b],
       ['EXISTS', keyOf(1), keyOf(2)],
     ]) {
-      expect(ask(moved, ...words)).toBe(CROSSSLOT);
+      expect(ask(moved, ...words)).toMatch(CROSSSLOT);
     }
     expect(ask(moved, 'MSET', a, b)).toBe('+OK\r\n'); // a value is no key
   });
@@ -298,7 +298,7 @@ describe('READONLY', () => {
     expect(ask(moved, 'SET', key, 'v')).toContain('-MOVED');
     // No replica of shard 2 is here.
     expect(ask(moved, 'GET', keyOf(2))).toContain('-MOVED');
-    expect(ask(moved, 'MGET', key, keyOf(3))).toBe(CROSSSLOT);
+    expect(ask(moved, 'MGET', key, keyOf(3))).toMatch(CROSSSLOT);
   });
 
   it.each([['READWRITE'], ['RESET']])('ends with %s', (name) => {

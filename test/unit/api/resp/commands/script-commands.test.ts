@@ -72,7 +72,7 @@ describe('the shard of a script', () => {
   );
 
   it('must have all of its keys', () => {
-    expect(evaluate('return 1', 'a', other as string)).toMatch(/^-CROSSSLOT .*hash tag.*--shards 1/);
+    expect(evaluate('return 1', 'a', other as string)).toMatch(/^-CROSSSLOT .*hash tag.*quorate place /);
     expect(evaluate(`return redis.call('GET', '${other}')`, 'a')).toContain(
       '-ERR Script attempted to access a non local key',
     );
@@ -95,7 +95,9 @@ describe('the shard of a script', () => {
     'RANDOMKEY',
     'DBSIZE',
   ])('never stands for all shards: %s is refused', (words) => {
-    expect(call(words)).toMatch(/^-ERR '\w+' in a script would miss the keys of other shards.*--shards 1/);
+    expect(call(words)).toMatch(
+      /^-ERR '\w+' in a script would miss the keys of other shards.*quorate place /,
+    );
   });
 
   it.each(["'KEYS'", "'SCAN', 0, 'MATCH'"])('is not chosen by a pattern that is too long: %s', (words) => {

@@ -24,7 +24,7 @@ it('commands whose keys are in several shards say so, and change nothing', () =>
   const before = harness.gateway.submitted;
   for (const words of commands) {
     const reply = ask(...words);
-    expect(reply).toMatch(/^-CROSSSLOT .*nothing was applied.*hash tag.*--shards 1/);
+    expect(reply).toMatch(/^-CROSSSLOT .*nothing was applied.*hash tag.*quorate place database 0/);
   }
   expect(harness.gateway.submitted).toBe(before);
   expect(ask('MGET', 'a', 'b', 'x', 'y')).toBe('*4\r\n$1\r\n1\r\n$1\r\n2\r\n$-1\r\n$-1\r\n');

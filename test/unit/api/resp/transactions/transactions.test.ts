@@ -261,7 +261,7 @@ describe('with keys in several shards', () => {
   it('E182 is refused before anything is applied when keys are watched', () => {
     const harness = new RespHarness();
     const client = harness.connect();
-    const refusal = /\|-CROSSSLOT [^|]*nothing was applied[^|]*hash tag[^|]*--shards 1\)\|$/;
+    const refusal = /\|-CROSSSLOT [^|]*nothing was applied[^|]*hash tag[^|]*quorate place [^|]*\|$/;
     expect(ask(harness, client, 'WATCH a', 'MULTI', 'SET a 1', 'SET b 1', 'EXEC')).toMatch(refusal);
     expect(ask(harness, client, 'WATCH a b', 'MULTI', 'SET a 1', 'EXEC')).toMatch(refusal);
     expect(ask(harness, client, 'MGET a b')).toBe('*2|$-1|$-1|');
@@ -287,7 +287,8 @@ describe('on a listener that redirects', () => {
     harness.directory.leaders.set(2, 3);
     const client = harness.connect(true, 'moved');
     expect(ask(harness, client, 'MULTI', 'SET a 1', 'SET b 1', 'EXEC', 'EXEC')).toBe(
-      "+OK|+QUEUED|+QUEUED|-CROSSSLOT Keys in request don't hash to the same slot|-ERR EXEC without MULTI|",
+      "+OK|+QUEUED|+QUEUED|-CROSSSLOT Keys in request don't hash to the same slot. Give the keys a common hash tag, as in " +
+        '{user1}:a and {user1}:b, or keep them in one shard with: quorate place database 0|-ERR EXEC without MULTI|',
     );
     expect(ask(harness, client, 'MULTI', 'SET {a}1 1', 'SET {a}2 1', 'EXEC')).toMatch(/\*2\|\+OK\|\+OK\|$/);
   });

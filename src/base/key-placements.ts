@@ -1,0 +1,268 @@
+/**
+ * Key placements: "this database lives in one slot" and "this prefix lives in one slot"
+ * (docs/decisions/0105-key-placement.md). Nodes, shards and the SDK all find a key's slot here.
+ *
+ *   table:  u8 count | (u8 database, or 255 | string16 prefix | u16 slot | u8 isQueue)…
+ *   state:  u64 version | u64 versionFloor | table | u8 hasNext | [table]
+ */
+import { encodeUtf8, equalBytes, ShortBytesError, type ByteReader, type ByteWriter } from './bytes.js';
+import { slotOfKey, type MapVersion, type Slot } from './ids.js';
+
+/** Each prefix is compared with every key. */
+export const PLACEMENTS_MAX = 64;
+/** A database for `slotOf`: the key only stands for its hash slot, so no placement applies. */
+export const UNPLACED = -1;
+/** A slot that no shard owns. */
+export const NO_HOME: Slot = 0xffff;
+const PREFIX_BYTES_MAX = 255;
+const DATABASES = 16;
+const OF_PREFIX = 255;
+
+/** The keys of a database, or the keys with a prefix in any database. */
+export interface PlacedKeys {
+  /** Undefined for a prefix. */
+  readonly database?: number | undefined;
+  /** Empty for a database. */
+  readonly prefix: string;
+}
+
+export interface KeyPlacement extends PlacedKeys {
+  readonly slot: Slot;
+  /** The database's keys are never evicted, and its pops are redelivered. A prefix gets both from its rule. */
+  readonly isQueue: boolean;
+}
+
+export function areSameKeys(a: PlacedKeys, b: PlacedKeys): boolean {
+  return a.database === b.database && a.prefix === b.prefix;
+}
+
+/**
+ * An immutable table of placements. Where several match a key, the widest wins: a database before a prefix, and a short prefix
+ * before a long one. So a later placement never takes keys out of an earlier one. Any placement wins over a hash tag.
+ */
+export class KeyPlacements {
+  /** Databases in ascending order, then prefixes from short to long. */
+  readonly list: readonly KeyPlacement[];
+  readonly isEmpty: boolean;
+  readonly hasQueues: boolean;
+  private readonly ofDatabases: (KeyPlacement | undefined)[] = new Array<undefined>(DATABASES).fill(
+    undefined,
+  );
+  private readonly ofPrefixes: readonly KeyPlacement[];
+  private readonly prefixes: readonly Uint8Array[];
+
+  constructor(list: readonly KeyPlacement[]) {
+    this.list = list
+      .map(({ database, prefix, slot, isQueue }) => ({ database, prefix, slot, isQueue }))
+      .sort(byWidth);
+    this.isEmpty = list.length === 0;
+    this.hasQueues = list.some(({ isQueue }) => isQueue);
+    for (const each of this.list) if (each.database !== undefined) this.ofDatabases[each.database] = each;
+    this.ofPrefixes = this.list.filter(({ database }) => database === undefined);
+    this.prefixes = this.ofPrefixes.map(({ prefix }) => encodeUtf8(prefix));
+  }
+
+  /** The slot of the key `bytes[start, end)` in this database. */
+  slotOf(database: number, bytes: Uint8Array, start = 0, end = bytes.length): Slot {
+    if (this.isEmpty) return slotOfKey(bytes, start, end);
+    return this.match(database, bytes, start, end)?.slot ?? slotOfKey(bytes, start, end);
+  }
+
+  /** The placement that decides the slot of this key, and of every key that begins with it. */
+  match(database: number, bytes: Uint8Array, start = 0, end = bytes.length): KeyPlacement | undefined {
+    if (this.isEmpty || database === UNPLACED) return undefined;
+    const ofDatabase = this.ofDatabases[database];
+    if (ofDatabase !== undefined) return ofDatabase;
+    const { prefixes } = this;
+    for (let i = 0; i < prefixes.length; i++) {
+      const prefix = prefixes[i] as Uint8Array;
+      const prefixEnd = start + prefix.length;
+      if (prefixEnd > end) break;
+      if (bytes[start] === prefix[0] && equalBytes(bytes, prefix, start, prefixEnd))
+        return this.ofPrefixes[i];
+    }
+    return undefined;
+  }
+
+  /** Whether a placed prefix begins with these bytes. */
+  hasLongerPrefix(bytes: Uint8Array): boolean {
+    return this.prefixes.some((prefix) => equalBytes(prefix.subarray(0, bytes.length), bytes));
+  }
+
+  ofDatabase(database: number): KeyPlacement | undefined {
+    return this.ofDatabases[database];
+  }
+
+  isQueue(database: number): boolean {
+    return this.ofDatabases[database]?.isQueue === true;
+  }
+
+  find(keys: PlacedKeys): KeyPlacement | undefined {
+    return this.list.find((each) => areSameKeys(each, keys));
+  }
+
+  /** Adds the placement, or replaces the one for the same keys. */
+  with(placement: KeyPlacement): KeyPlacements {
+    return new KeyPlacements([...this.without(placement).list, placement]);
+  }
+
+  without(keys: PlacedKeys): KeyPlacements {
+    return new KeyPlacements(this.list.filter((each) => !areSameKeys(each, keys)));
+  }
+
+  /** Whether every key has the same slot in both tables. */
+  hasSlotsOf(other: KeyPlacements): boolean {
+    return this.ofDatabases.every((_, database) => this.hasSlotsIn(database, other));
+  }
+
+  /** The same for the keys of one database. */
+  hasSlotsIn(database: number, other: KeyPlacements): boolean {
+    const [own, others] = [this.ofDatabase(database), other.ofDatabase(database)];
+    if (own !== undefined || others !== undefined) return own?.slot === others?.slot;
+    return (
+      this.ofPrefixes.length === other.ofPrefixes.length &&
+      this.ofPrefixes.every((each) => other.find(each)?.slot === each.slot)
+    );
+  }
+}
+
+export const NO_PLACEMENTS = new KeyPlacements([]);
+
+function byWidth(a: KeyPlacement, b: KeyPlacement): number {
+  return (
+    (a.database ?? OF_PREFIX) - (b.database ?? OF_PREFIX) ||
+    encodeUtf8(a.prefix).length - encodeUtf8(b.prefix).length ||
+    (a.prefix < b.prefix ? -1 : 1)
+  );
+}
+
+/** The placements as the meta group and each shard store them. */
+export interface PlacementState {
+  /** The map version at which this state began; 0 before the first placement. */
+  readonly version: MapVersion;
+  /** The table by which commands are routed. */
+  readonly current: KeyPlacements;
+  /** The table that is about to replace it, or null. Meanwhile a shard serves only keys that it owns in both. */
+  readonly next: KeyPlacements | null;
+  /** No shard had given a key a higher version when `current` took effect. */
+  readonly versionFloor: number;
+}
+
+export const NEVER_PLACED: PlacementState = {
+  version: 0,
+  current: NO_PLACEMENTS,
+  next: null,
+  versionFloor: 0,
+};
+
+export function putPlacements(w: ByteWriter, { list }: KeyPlacements): void {
+  w.u8(list.length);
+  for (const { database, prefix, slot, isQueue } of list) {
+    w.u8(database ?? OF_PREFIX);
+    w.string16(prefix);
+    w.u16(slot);
+    w.u8(isQueue ? 1 : 0);
+  }
+}
+
+/** @throws ShortBytesError */
+export function readPlacements(r: ByteReader): KeyPlacements {
+  const list: KeyPlacement[] = [];
+  for (let left = r.u8(); left > 0; left--) {
+    const [number, prefix, slot, flag] = [r.u8(), r.string16(), r.u16(), r.u8()];
+    const placement = {
+      database: number === OF_PREFIX ? undefined : number,
+      prefix,
+      slot,
+      isQueue: flag === 1,
+    };
+    const isValid =
+      number === OF_PREFIX
+        ? prefix !== '' && prefix.length <= PREFIX_BYTES_MAX && flag === 0
+        : number < DATABASES && prefix === '' && flag <= 1;
+    if (!isValid || list.length === PLACEMENTS_MAX || list.some((other) => areSameKeys(other, placement)))
+      throw new ShortBytesError('a table of placements');
+    list.push(placement);
+  }
+  return new KeyPlacements(list);
+}
+
+export function putPlacementState(
+  w: ByteWriter,
+  { version, versionFloor, current, next }: PlacementState,
+): void {
+  w.u64(version);
+  w.u64(versionFloor);
+  putPlacements(w, current);
+  w.u8(next === null ? 0 : 1);
+  if (next !== null) putPlacements(w, next);
+}
+
+/** @throws ShortBytesError */
+export function readPlacementState(r: ByteReader): PlacementState {
+  const [version, versionFloor, current] = [r.u64(), r.u64(), readPlacements(r)];
+  // Half of the safe integers are left for the versions that follow.
+  if (versionFloor > 2 ** 52) throw new ShortBytesError('the version floor of placements');
+  return { version, versionFloor, current, next: r.u8() === 0 ? null : readPlacements(r) };
+}
+
+// Words for people.
+
+export function describePlaced({ database, prefix }: PlacedKeys): string {
+  return database === undefined ? `prefix ${prefix}` : `database ${database}`;
+}
+
+/** What `quorate place NAME` places: the keys that each job queue uses by default. */
+export const PLACEMENT_PRESETS: Readonly<Record<string, PlacedKeys & { readonly title: string }>> = {
+  bullmq: { title: 'BullMQ', prefix: 'bull:' },
+  bull: { title: 'Bull', prefix: 'bull:' },
+  'bee-queue': { title: 'bee-queue', prefix: 'bq:' },
+  rq: { title: 'RQ', prefix: 'rq:' },
+  celery: { title: 'Celery', database: 0, prefix: '' },
+  sidekiq: { title: 'Sidekiq', database: 0, prefix: '' },
+};
+
+/** The SDK keeps keys with this prefix in specific shards. */
+const SDK_PREFIX = 'quorate:';
+
+/** Why the keys can't be placed; null if they can. The characters of a prefix are checked as for a rule. */
+export function placementProblem({ database, prefix }: PlacedKeys): string | null {
+  if (database !== undefined) {
+    if (prefix !== '') return 'a placement has either a database or a prefix';
+    return database < DATABASES ? null : `a database has a number from 0 to ${DATABASES - 1}`;
+  }
+  if (prefix === '') return 'a placement needs a database or a prefix';
+  if (prefix.startsWith('{'))
+    return "a prefix can't begin with a brace; keys with the same hash tag are in one shard already";
+  if (prefix.startsWith(SDK_PREFIX) || SDK_PREFIX.startsWith(prefix))
+    return `a prefix can't overlap "${SDK_PREFIX}", which the SDK uses for keys in specific shards`;
+  return null;
+}
+
+/** The longest prefix that a hint suggests. */
+const HINT_BYTES_MAX = 48;
+/** The first segment of a key, if a shell needs no quotes for it. */
+const FIRST_SEGMENT = /^\w[\w.@/-]*:/;
+
+/** Finds the `quorate place` command that puts some keys into one shard. Scripts can see its text, so it is part of the state. */
+export class PlacementHint {
+  /** The beginning that all keys so far have in common, one character for each byte; null before the first. */
+  private common: string | null = null;
+
+  add(bytes: Uint8Array, start = 0, end = bytes.length): this {
+    if (start === end || this.common === '') return this;
+    const head = String.fromCharCode(...bytes.subarray(start, Math.min(end, start + HINT_BYTES_MAX)));
+    const segment = FIRST_SEGMENT.exec(head)?.[0] ?? '';
+    this.common = (this.common ?? segment) === segment ? segment : '';
+    return this;
+  }
+
+  /** The end of an error message. */
+  text(database: number): string {
+    const prefix = this.common ?? '';
+    const preset = Object.keys(PLACEMENT_PRESETS).find((name) => PLACEMENT_PRESETS[name]?.prefix === prefix);
+    const words =
+      placementProblem({ prefix }) === null ? (preset ?? `prefix ${prefix}`) : `database ${database}`;
+    return `Give the keys a common hash tag, as in {user1}:a and {user1}:b, or keep them in one shard with: quorate place ${words}`;
+  }
+}

@@ -1,0 +1,187 @@
+/** `quorate place`: keeps the keys of a prefix, a database or a job queue in one shard (docs/placement.md). */
+import { Argument, InvalidArgumentError, type Command } from 'commander';
+
+import { QuorateError } from '../../base/errors/index.js';
+import { areSameKeys, describePlaced, PLACEMENT_PRESETS, type PlacedKeys } from '../../base/index.js';
+import { ruleArguments } from '../../operations/node-status.js';
+import { place, protectQueue } from '../../operations/placements.js';
+import type { PlaceResponse } from '../../ports/index.js';
+import { alignColumns } from '../output/tables.js';
+import type { CommandRun } from '../runtime/command-run.js';
+import type { CommandSetup } from '../runtime/command-setup.js';
+
+interface PlaceOptions {
+  readonly shard?: number;
+  readonly database?: number;
+  readonly prefix?: string;
+}
+
+/** A change reads the names of all keys twice. */
+const CHANGE = { timeoutMs: 600_000 };
+const SHARD_HELP = 'the shard to use (default: the one that has the keys, or else one with few placements)';
+const GROUP_HELP = `
+Scripts, transactions and commands with several keys need their keys in one shard. A placement puts all keys of a prefix
+or a database there, so programs that were written for a single Redis run unchanged.
+
+Place keys before the program writes them. Existing keys are not moved: if some are in other shards, the command reports
+how many, and changes nothing. Running it again is harmless. See docs/placement.md.`;
+
+export function define(group: Command, { cluster }: CommandSetup): void {
+  group.addHelpText('after', GROUP_HELP);
+  for (const [name, preset] of Object.entries(PLACEMENT_PRESETS)) {
+    const command = group
+      .command(name)
+      .description(
+        `set up ${preset.title}: place ${describePlaced(preset)}, never evict its keys, and redeliver jobs`,
+      );
+    const ofDatabase = preset.database !== undefined;
+    cluster.define(
+      command,
+      (run, options: PlaceOptions) => addQueue(run, keysOfPreset(preset, options), options),
+      {
+        ...CHANGE,
+        examples: [
+          `quorate place ${name} ${ofDatabase ? '--database 1' : '--prefix jobs:'}`,
+          `quorate place ${name}`,
+        ],
+      },
+    );
+    if (ofDatabase)
+      command.option('--database <N>', `the database that ${preset.title} uses (default: 0)`, number);
+    else command.option('--prefix <PREFIX>', `how its keys begin (default: ${preset.prefix})`, prefixOf);
+    command.option('--shard <ID>', SHARD_HELP, number);
+  }
+  cluster
+    .define(
+      group.command('prefix').description('keep all keys with a prefix in one shard, in every database'),
+      (run, prefix: string, options: PlaceOptions) => add(run, { prefix }, options),
+      {
+        ...CHANGE,
+        examples: ['quorate place prefix limiter: --shard 3', 'quorate place prefix spring:session:'],
+      },
+    )
+    .argument('<PREFIX>', 'how the keys begin', prefixOf)
+    .option('--shard <ID>', SHARD_HELP, number);
+  cluster
+    .define(
+      group.command('database').description('keep all keys of a database in one shard'),
+      (run, database: number, options: PlaceOptions) => add(run, { database, prefix: '' }, options),
+      { ...CHANGE, examples: ['quorate place database 1'] },
+    )
+    .argument('<N>', 'the number that clients give to SELECT, from 0 to 15', number)
+    .option('--shard <ID>', SHARD_HELP, number);
+  cluster.define(group.command('list').description('show all placements and their shards'), list, {
+    examples: ['quorate place list'],
+    watches: true,
+  });
+  cluster
+    .define(
+      group
+        .command('remove')
+        .description('spread keys over all shards again; delete the existing ones first'),
+      remove,
+      {
+        ...CHANGE,
+        examples: [
+          'quorate place remove bullmq',
+          'quorate place remove database 1',
+          'quorate place remove prefix jobs:',
+        ],
+      },
+    )
+    .addArgument(
+      new Argument('<KIND>', 'what was placed').choices([
+        'prefix',
+        'database',
+        ...Object.keys(PLACEMENT_PRESETS),
+      ]),
+    )
+    .argument('[VALUE]', 'the prefix, or the number of the database');
+}
+
+function number(text: string): number {
+  if (!/^\d{1,9}$/.test(text)) throw new InvalidArgumentError('expected a whole number');
+  return Number(text);
+}
+
+/** Rules write a prefix with a star, so that form is accepted too. */
+function prefixOf(text: string): string {
+  return text.replace(/\*$/, '');
+}
+
+function keysOfPreset(
+  preset: PlacedKeys,
+  { database = preset.database, prefix = preset.prefix }: PlaceOptions,
+): PlacedKeys {
+  return { database, prefix };
+}
+
+async function add(run: CommandRun, keys: PlacedKeys, { shard }: PlaceOptions): Promise<void> {
+  const response = await place(run, { action: 'add', ...keys, shard });
+  const { result, line } = outcomeOf(response, keys);
+  run.print(result, [line]);
+}
+
+async function addQueue(run: CommandRun, keys: PlacedKeys, { shard }: PlaceOptions): Promise<void> {
+  const isQueue = keys.database !== undefined;
+  const { result, line } = outcomeOf(await place(run, { action: 'add', ...keys, shard, isQueue }), keys);
+  const rule = isQueue ? null : await protectQueue(run, keys.prefix);
+  const source = rule === null ? '' : ` (rule ${ruleArguments(rule)})`;
+  run.print({ ...result, rule }, [line, `its keys are never evicted, and jobs are redelivered${source}`]);
+}
+
+function outcomeOf(
+  { placements, isChanged }: PlaceResponse,
+  keys: PlacedKeys,
+): { result: object; line: string } {
+  const placement = placements.find((each) => areSameKeys(each, keys));
+  if (placement === undefined)
+    throw new QuorateError(
+      'REFUSED',
+      `the placement of ${describePlaced(keys)} was removed at the same time`,
+    );
+  const line = `${describePlaced(keys)} ${isChanged ? 'is now' : 'was already'} placed in shard ${placement.shard}`;
+  return { result: { ...placement, isChanged }, line };
+}
+
+async function remove(run: CommandRun, kind: string, value: string | undefined): Promise<void> {
+  const preset = PLACEMENT_PRESETS[kind];
+  const isValid =
+    preset === undefined
+      ? value !== undefined && (kind === 'prefix' || /^\d{1,9}$/.test(value))
+      : value === undefined;
+  if (!isValid)
+    throw new QuorateError(
+      'INVALID_ARGUMENT',
+      'expected `prefix PREFIX`, `database N`, or the name of a job queue',
+      {
+        next: '`quorate place list` shows the placements',
+      },
+    );
+  const keys = keysOfPreset(
+    preset ??
+      (kind === 'prefix' ? { prefix: prefixOf(value ?? '') } : { database: Number(value), prefix: '' }),
+    {},
+  );
+  const { isChanged } = await place(run, { action: 'remove', ...keys });
+  const hasRule = preset !== undefined && keys.database === undefined;
+  run.print({ ...keys, isChanged }, [
+    `${describePlaced(keys)} ${isChanged ? 'is no longer' : 'was not'} placed`,
+    ...(hasRule ? [`its rule stays; to remove that too: quorate rules remove '${keys.prefix}*'`] : []),
+  ]);
+}
+
+async function list(run: CommandRun): Promise<void> {
+  const { placements } = await run.call('place', { action: 'list', prefix: '' });
+  if (placements.length === 0)
+    return run.print({ placements }, [
+      'there are no placements: `quorate place --help` shows how to add one',
+    ]);
+  const rows = placements.map((each) => [
+    describePlaced(each),
+    String(each.shard),
+    String(each.slot),
+    each.isQueue ? 'never evicted, redelivered' : '-',
+  ]);
+  run.print({ placements }, alignColumns([['KEYS', 'SHARD', 'SLOT', 'OPTIONS'], ...rows]));
+}

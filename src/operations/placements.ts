@@ -1,0 +1,35 @@
+/** Changes key placements, and gives a job queue's prefix its rule (docs/placement.md). */
+import { QuorateError } from '../base/errors/index.js';
+import type { PlaceRequest, PlaceResponse } from '../ports/index.js';
+import { describeRule, readRule, RULE_SETTING, rulesOf, type PrefixRule } from '../settings/rules/index.js';
+import type { AdminClient } from './cluster.js';
+
+/** Makes the call, and adds the next step to its failure. */
+export async function place(admin: AdminClient, request: PlaceRequest): Promise<PlaceResponse> {
+  try {
+    return await admin.call('place', request);
+  } catch (error) {
+    if (!QuorateError.is(error)) throw error;
+    if (error.code === 'OUTCOME_UNKNOWN' || error.code === 'OVERLOADED')
+      throw new QuorateError(error.code, error.message, { next: 'run the same command again' });
+    if (error.code !== 'REFUSED' || !error.message.includes('unreachable')) throw error;
+    const other = request.database === undefined ? 'prefix' : 'database';
+    const next =
+      request.action === 'add'
+        ? `use an empty ${other}, or export and delete these keys, run this command again, and import them (docs/placement.md)`
+        : 'export and delete these keys, run this command again, and import them (docs/placement.md)';
+    throw new QuorateError('REFUSED', error.message, { next });
+  }
+}
+
+/** Turns on `evict=never` and `redeliver` for a prefix. The other options of an existing rule are kept. */
+export async function protectQueue(admin: AdminClient, prefix: string): Promise<PrefixRule> {
+  const pattern = `${prefix}*`;
+  const name = RULE_SETTING + pattern;
+  const [former] = rulesOf((await admin.call('config', { action: 'get', name, value: '' })).settings);
+  const kept = former === undefined ? '' : `${describeRule(former)} `;
+  const read = readRule(pattern, `${kept}evict=never redeliver=true`);
+  if (!read.ok) throw new QuorateError('INVALID_ARGUMENT', read.problem);
+  await admin.call('config', { action: 'set', name, value: describeRule(read.rule) });
+  return read.rule;
+}

@@ -1,0 +1,201 @@
+/** `quorate place` on real nodes in simulated time: the command, crashes in each step, memory, and backups. */
+import { expect, test } from 'vitest';
+
+import { META_GROUP } from '../../../src/base/index.js';
+import type { Kv } from '../../../src/kv/index.js';
+import { placementsOf } from '../../../src/meta/index.js';
+import type { PlaceRequest } from '../../../src/ports/index.js';
+import type { CreateSimNode } from '../world/cluster.js';
+import { BackupWorld } from '../worlds/backup-world.js';
+import { nodeUnderTest } from '../worlds/node-under-test.js';
+import type { PlainWorld } from '../worlds/plain-world.js';
+
+const stateOf = (world: PlainWorld) => placementsOf(world.checkers.truth.state ?? {});
+const countOk = (replies: readonly string[]): number =>
+  replies.filter((reply) => reply.includes('OK')).length;
+
+/** Starts the call, and returns a function that gives its outcome so far. */
+function begin(world: PlainWorld, request: PlaceRequest): () => string {
+  let outcome = 'pending';
+  world.cluster.call(world.leaderOf(META_GROUP), 'place', request, (failure) => {
+    outcome = failure === null ? 'done' : `${failure.code}: ${failure.message}`;
+  });
+  return () => outcome;
+}
+
+test('presets place their keys, protect them, and can be run again', async () => {
+  const world = new BackupWorld(4, 1);
+  await world.json("rules set 'bull:*' --max-memory 1mb --yes");
+  expect(await world.json('place bullmq')).toMatchObject({
+    prefix: 'bull:',
+    shard: 1,
+    changed: true,
+    rule: { evict: 'never', redeliver: true, maxMemoryBytes: 2 ** 20 },
+  });
+  // More than a quarter of the rule's limit.
+  const keys = world.fill('bull:', 90, 10_000);
+  expect(world.ask(['RENAME', 'bull:1', 'bull:2'])[0]).toContain('OK');
+  expect((await world.quorate('place bull')).out).toMatch(/^prefix bull: was already placed in shard 1\n/);
+  expect((await world.quorate('place celery --database 1')).out).toMatch(
+    /^database 1 is now placed in shard 2\n/,
+  );
+  expect((await world.quorate('place list')).out).toMatch(
+    /\ndatabase 1 +2 +4096 +never evicted.*\nprefix bull: +1 /,
+  );
+
+  // The existing keys decide the shard of a wider placement.
+  expect(await world.json('place sidekiq')).toMatchObject({ database: 0, shard: 1, queue: true });
+  expect(await world.json('place remove database 0')).toMatchObject({ changed: true });
+  const refused = await world.quorate('place remove bullmq');
+  expect([refused.code, refused.err]).toEqual([
+    3,
+    expect.stringMatching(/\d+ keys with the prefix "bull:" would become unreachable/),
+  ]);
+  expect(world.number('DEL', ...keys)).toBe(89);
+  expect((await world.quorate('place remove bullmq')).out).toMatch(/^prefix bull: is no longer placed\n/);
+  expect(await world.json('place remove bullmq')).toMatchObject({ changed: false });
+  expect(world.ask(['RENAME', 'bull:1', 'bull:2'])[0]).toContain('CROSSSLOT');
+  expect((await world.quorate('events')).out).toContain('prefix bull: is placed in shard 1');
+  for (const words of [
+    'prefix q',
+    'prefix {a}',
+    'prefix *',
+    'database 16',
+    'rq --shard 9',
+    'remove database',
+    'remove rq 1',
+  ])
+    expect((await world.quorate(`place ${words}`)).code, words).toBe(2);
+});
+
+test('E236 a placement over keys in several shards is refused with their number, and nothing is fenced', async () => {
+  const world = new BackupWorld(4, 2);
+  world.ask(
+    ['MSET', 'rq:{a}1', '1', 'rq:{a}2', '1', 'rq:{a}3', '1', 'rq:{b}', '1'],
+    ['SELECT', '9'],
+    ['SET', 'rq:{c}', '1'],
+  );
+  const { code, err } = await world.quorate('place rq');
+  expect([code, err]).toEqual([
+    3,
+    expect.stringContaining('2 keys with the prefix "rq:" in 2 other shards would become unreachable'),
+  ]);
+  expect(stateOf(world).version).toBe(0);
+  expect(await world.json('rules list')).toMatchObject({ rules: [] });
+});
+
+test('E236 a key that is written between the count and the fence aborts the placement, and stays readable', () => {
+  const world = new BackupWorld(4, 3);
+  const outcome = begin(world, { action: 'add', prefix: 'rq:' });
+  world.stepUntil('begun', 5000, () => stateOf(world).next !== null);
+  const keys = Array.from({ length: 12 }, (_, i) => `rq:${i}`);
+  const written = countOk(world.ask(...keys.map((key) => ['SET', key, 'v'])));
+  world.run(2000);
+  expect(outcome()).toMatch(/^REFUSED: \d+ keys? with the prefix/);
+  expect(stateOf(world)).toMatchObject({ next: null, current: { isEmpty: true } });
+  expect(world.number('EXISTS', ...keys)).toBe(written);
+});
+
+const CRASHES = (['begun', 'fenced', 'committed'] as const).flatMap((step) =>
+  (['the coordinator', 'a leader', 'all nodes'] as const).map((victim) => [victim, step] as const),
+);
+
+test.each(CRASHES)(
+  'E236 a crash of %s when a placement is %s strands no key, and leaves none fenced',
+  async (victim, step) => {
+    const kvs: Kv[] = [];
+    const createNode: CreateSimNode = (ports, settings, onRaft, onKv) =>
+      nodeUnderTest(null)(ports, settings, onRaft, (...told) => {
+        kvs.push(told[0]);
+        onKv?.(...told);
+      });
+    const world = new BackupWorld(3, 4, undefined, { createNode });
+    const coordinator = world.leaderOf(META_GROUP);
+    const leader = [1, 2, 3].map((shard) => world.leaderOf(shard)).find((machine) => machine !== coordinator);
+    const victims =
+      victim === 'all nodes' ? world.three : [victim === 'a leader' ? (leader ?? coordinator) : coordinator];
+    begin(world, { action: 'add', prefix: 'rq:' });
+    world.stepUntil('begun', 5000, () => stateOf(world).next !== null);
+    const { version } = stateOf(world);
+    const hasFence = (): boolean => kvs.some(({ placements }) => placements.version === version);
+    if (step === 'fenced') world.stepUntil(step, 5000, hasFence);
+    if (step === 'committed') world.stepUntil(step, 5000, () => !stateOf(world).current.isEmpty);
+    for (const machine of victims) world.cluster.crash(machine, 'kill');
+    for (const machine of victims) world.cluster.start(machine);
+    world.until('ready', 30_000, () => (world.cluster.ready ? null : 'not ready'));
+
+    // Some nodes and shards still have older placements.
+    const keys = Array.from({ length: 12 }, (_, i) => `rq:${i}`);
+    const written = countOk(world.ask(...keys.map((key) => ['SET', key, 'v'])));
+    world.run(3000);
+    expect(stateOf(world).next).toBeNull();
+    expect([world.number('EXISTS', ...keys), world.number('DBSIZE')]).toEqual([written, written]);
+    expect(countOk(world.ask(...keys.map((key) => ['SET', key, 'v'])))).toBe(keys.length);
+    world.ask(['DEL', ...keys]);
+    await world.json('place rq');
+  },
+);
+
+test.each(['none', 'lfu'])(
+  'a placed queue outgrows its even share without an error, with eviction policy %s',
+  async (policy) => {
+    const world = new BackupWorld(16, 5);
+    await world.json('config set memory.max 64mb --yes');
+    await world.json(`config set eviction.policy ${policy} --yes`);
+    await world.json(policy === 'none' ? 'place bullmq' : 'place sidekiq --database 1');
+    world.run(12000);
+    const value = 'v'.repeat(50_000);
+    const write = (database: string, prefix: string, count: number): number => {
+      let written = 0;
+      for (let at = 0; at < count; at += 10) {
+        const sets = Array.from({ length: 10 }, (_, i) => ['SET', `${prefix}${at + i}`, value]);
+        written += countOk(world.ask(['SELECT', database], ...sets)) - 1;
+      }
+      return written;
+    };
+    // A cache fills all memory first.
+    if (policy === 'lfu') expect(write('0', 'cache:', 1200)).toBe(1200);
+    // 25 MB, where an even share is 3.7 MB.
+    expect(write('1', 'bull:', 500)).toBe(500);
+    expect(world.ask(['SELECT', '1'], ['DBSIZE'])[1]).toContain('500');
+  },
+);
+
+test('a queue that has filled all memory it can get is refused at once, after one wait', async () => {
+  const world = new BackupWorld(2, 6, undefined, { nodes: 1 });
+  await world.json('config set memory.max 4mb --yes');
+  await world.json('place rq');
+  world.run(12000);
+  let number = 0;
+  const push = (): string => world.ask(['SET', `rq:${number++}`, 'v'.repeat(100_000)]).join();
+  while (number < 50 && !push().includes('OOM'));
+  const beganMs = world.loop.now();
+  expect(push()).toContain('OOM');
+  expect(world.loop.now() - beganMs).toBeLessThan(100);
+});
+
+test('a restore brings the placements back before the keys, with any number of shards', async () => {
+  const source = new BackupWorld(4, 7, undefined, { nodes: 1 });
+  await source.json('place bullmq --shard 4');
+  await source.json('place celery --database 2');
+  const keys = [...source.fill('bull:', 50), ...source.fill('other:', 50)];
+  source.ask(['SELECT', '2'], ['MSET', 'a', '1', 'b', '2']);
+  await source.json('backup create backups');
+  const copy = new BackupWorld(3, 8, source.store, { nodes: 1 });
+  await copy.json('restore backups');
+  expect(copy.contents(keys)).toBe(source.contents(keys));
+  expect(copy.ask(['SELECT', '2'], ['RENAME', 'a', 'b'])[1]).toContain('OK');
+  expect(await copy.json('place list')).toMatchObject({
+    placements: [{ database: 2, queue: true }, { prefix: 'bull:' }],
+  });
+});
+
+test('a backup fails if the placements change while it is made', async () => {
+  const world = new BackupWorld(2, 9, undefined, { nodes: 1 });
+  world.beforeCall = (method) => {
+    if (method !== 'backupCut' || stateOf(world).version > 0) return;
+    begin(world, { action: 'add', prefix: 'rq:' });
+    world.run(2000);
+  };
+  expect((await world.quorate('backup create backups')).err).toContain('the key placements changed');
+});

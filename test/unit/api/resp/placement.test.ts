@@ -1,0 +1,110 @@
+/** Redis commands on placed keys, over 16 shards. */
+import { expect, test } from 'vitest';
+
+import { KeyPlacements, NO_PLACEMENTS, type KeyPlacement } from '../../../../src/base/index.js';
+import type { RespRouting } from '../../../../src/settings/index.js';
+import { KvGateway } from './kv-gateway.js';
+import { multibulk, RespHarness } from './resp-harness.js';
+
+const BULL = { prefix: 'bull:', slot: 5000, isQueue: false };
+const database = (number: number, slot: number): KeyPlacement => ({
+  database: number,
+  prefix: '',
+  slot,
+  isQueue: false,
+});
+
+function placed(list: readonly KeyPlacement[], routing: RespRouting = 'forward', shards = 16) {
+  const gateway = new KvGateway(shards);
+  gateway.placements = new KeyPlacements(list);
+  gateway.placeInShards({ version: 1, versionFloor: 0, current: gateway.placements, next: null });
+  const harness = new RespHarness({}, gateway);
+  const client = harness.connect(true, routing, true);
+  /** Commands are separated by `;`, and arguments by a space. */
+  const ask = (text: string): string =>
+    harness
+      .ask(
+        client,
+        text
+          .split('; ')
+          .map((command) => multibulk(...command.split(' ')))
+          .join(''),
+      )
+      .replaceAll('\r\n', '|');
+  return { gateway, harness, ask };
+}
+
+const USE_OTHER_KEY = "return(redis.call('INCR',ARGV[1]))";
+const SCAN = "return(redis.call('SCAN',0,'MATCH',ARGV[1],'COUNT',100)[2])";
+
+test('without a placement, each error names the command that adds one', () => {
+  const { ask } = placed([]);
+  expect(ask('RENAME bull:a bull:b')).toMatch(/^-CROSSSLOT .*: quorate place bullmq\|$/);
+  expect(ask('EVAL return 2 rq:a rq:b')).toMatch(/^-CROSSSLOT .*: quorate place rq\|$/);
+  expect(ask(`EVAL ${USE_OTHER_KEY} 1 bq:a bq:b`)).toMatch(
+    /^-ERR Script attempted to access a non local key.*: quorate place bee-queue/,
+  );
+  expect(ask(`EVAL ${SCAN} 1 bull:a bull:*`)).toMatch(/^-ERR 'scan' in a script.*: quorate place bullmq/);
+  expect(ask('MULTI; SET app:a 1; SET app:b 1; EXEC')).toMatch(/-CROSSSLOT .*: quorate place prefix app:\|$/);
+  expect(ask('SELECT 2; WATCH unacked; MULTI; SET app:a 1; EXEC')).toMatch(
+    /-CROSSSLOT .*: quorate place database 2\|$/,
+  );
+});
+
+test('the keys of a placed prefix work together, in commands, transactions and scripts', () => {
+  const { ask } = placed([BULL]);
+  expect(ask('WATCH bull:w; MULTI; SET bull:a 1; RENAME bull:a bull:{b}; EXEC')).toMatch(
+    /\*2\|\+OK\|\+OK\|$/,
+  );
+  expect(ask(`EVAL ${USE_OTHER_KEY} 2  bull:a bull:{b}`)).toBe(':2|');
+  expect(ask(`EVAL ${USE_OTHER_KEY} 0 bull:{b}`)).toBe(':3|');
+  expect(ask(`EVAL ${SCAN} 1 bull:a bull:*`)).toBe('*1|$8|bull:{b}|');
+  expect(ask(`EVAL ${SCAN} 1 bull:a bul*`)).toMatch(/^-ERR 'scan' in a script/);
+  expect(ask('MSET x 1 bull:c 2; MGET bull:c x; DBSIZE')).toBe('+OK|*2|$1|2|$1|1|:3|');
+  expect(ask('CLUSTER KEYSLOT bull:c; CLUSTER COUNTKEYSINSLOT 5000')).toBe(':5000|:2|');
+});
+
+test('a placed database is like one Redis, and the others stay spread', () => {
+  const { ask } = placed([database(1, 9000)]);
+  expect(ask('MULTI; SELECT 1; SET a 1; SET b 1; EXEC')).toMatch(/\*3\|\+OK\|\+OK\|\+OK\|$/);
+  expect(ask("EVAL return(redis.call('DBSIZE')) 0")).toBe(':2|');
+  expect(ask('WATCH a b; MULTI; RENAME a c; EXEC')).toMatch(/\*1\|\+OK\|$/);
+  expect(ask('SELECT 0; MSET a 1 b 1; RENAME a b')).toMatch(/^\+OK\|\+OK\|-CROSSSLOT/);
+});
+
+test('E237 a cluster client is not redirected for a placed key, and its write lands in the home shard', () => {
+  const { ask, harness, gateway } = placed([BULL], 'moved');
+  for (let shard = 1; shard <= 16; shard++) harness.directory.leaders.set(shard, 2);
+  expect(ask('SET a 1')).toMatch(/^-MOVED/);
+  expect(ask('SPUBLISH bull:channel 1')).toMatch(/^-MOVED/);
+  expect(ask('MSET bull:a 1 bull:b 2')).toBe('+OK|');
+  expect(gateway.lastVersion(gateway.shardOf(5000))).toBe(2);
+  expect(ask('MGET bull:{a} {a}')).toMatch(/^-CROSSSLOT/);
+});
+
+test('E237 a node with an old map writes no placed key into another shard', () => {
+  const { ask, gateway } = placed([BULL]);
+  const { placements } = gateway;
+  gateway.placements = NO_PLACEMENTS;
+  for (const command of ['SET bull:a 1', 'GET bull:a', 'EVAL return 1 bull:a', 'MULTI; SET bull:a 1; EXEC'])
+    expect(ask(command)).toMatch(/-CLUSTERDOWN the shard map has changed; nothing was applied/);
+  gateway.placements = placements;
+  expect(ask('DBSIZE; SET bull:a 1')).toBe(':0|+OK|');
+});
+
+test('E238 SWAPDB, MOVE and COPY strand no key between databases with different placements', () => {
+  const { ask, gateway } = placed([BULL, database(1, 0), database(2, 0), database(3, 9000)]);
+  ask('MSET a 0 b 0 bull:a 0; SELECT 1; MSET a 1 b 1');
+  for (const command of ['SWAPDB 0 1', 'SWAPDB 3 1', 'MOVE a 0', 'MOVE a 3', 'COPY a b DB 3'])
+    expect(ask(command)).toMatch(/^-CROSSSLOT .*quorate place database N --shard ID\|$/);
+  expect(ask('SWAPDB 1 2; SELECT 2; MOVE a 1; COPY b c DB 1; SELECT 1; EXISTS a c')).toBe(
+    '+OK|+OK|:1|:1|+OK|:2|',
+  );
+  expect(ask('SWAPDB 0 4; SELECT 4; MOVE bull:a 5; EXISTS a b')).toBe('+OK|+OK|:1|:2|');
+
+  const { placements: current } = gateway;
+  gateway.placeInShards({ version: 2, versionFloor: 0, current, next: current.with(database(6, 0)) });
+  expect(ask('SWAPDB 4 6')).toMatch(/^-CLUSTERDOWN/);
+  expect(ask('MOVE a 6')).toMatch(/^-CLUSTERDOWN/);
+  expect(placed([database(1, 0)], 'forward', 1).ask('SWAPDB 0 1')).toBe('+OK|');
+});
