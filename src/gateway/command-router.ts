@@ -8,6 +8,7 @@ import type { Host } from '../host/index.js';
 import type { Clock, Timers } from '../ports/index.js';
 import type { LeaderHints } from '../topology/index.js';
 import {
+  Mark,
   PendingState,
   type CommandAnswers,
   type CommandSpans,
@@ -15,9 +16,9 @@ import {
   type ResultSink,
 } from './pending-commands.js';
 import type { Relays } from './forwarding/relays.js';
-import type { SessionForwards } from './forwarding/sessions.js';
 import { encodeHops, type ShardForwarder } from './forwarding/shard-forwarder.js';
 import type { GatewayMetrics } from './gateway-metrics.js';
+import type { SessionWrites } from './session-writes.js';
 
 export interface CommandRouterDeps {
   readonly nodeId: NodeId;
@@ -31,7 +32,7 @@ export interface CommandRouterDeps {
   readonly answers: CommandAnswers;
   readonly spans: CommandSpans | null;
   readonly forwarder: ShardForwarder;
-  readonly sessionForwards: SessionForwards;
+  readonly sessionWrites: SessionWrites;
   /** Gets the results of the replicas here. */
   readonly sink: CommandSink;
 }
@@ -96,15 +97,28 @@ export class CommandRouter {
     this.reroute(route);
   }
 
-  /** A command that was sent did not run: it is sent again. `suggested`: the leader that the target named, or 0. */
-  sendAgain(row: number, suggested: NodeId, command: Uint8Array, start: number, end: number): void {
+  /** A command that was sent did not run: it is sent again. `suggested`: see `ShardRoute.onRefused`. */
+  sendAgain(row: number, suggested: NodeId | null, command: Uint8Array, start: number, end: number): void {
+    const { table } = this.deps;
+    const route = this.takeBack(row, suggested);
+    route.holdRefused(table.handleOf(row), table.sequenceOf(row), command, start, end);
+    this.stepSoon(route);
+  }
+
+  /** A write that was sent is in doubt: the next leader is asked for its outcome. */
+  resolveLater(row: number, suggested: NodeId): void {
+    const route = this.takeBack(row, suggested);
+    route.holdInDoubt(this.deps.table.handleOf(row));
+    this.stepSoon(route);
+  }
+
+  private takeBack(row: number, suggested: NodeId | null): ShardRoute {
     const { table, clock } = this.deps;
     const route = this.routeOf(table.shardOf(row));
     route.onRefused(suggested, clock.monoMs());
     this.rerouting.add(route);
     table.setHeld(row);
-    route.holdRefused(table.handleOf(row), table.sequenceOf(row), command, start, end);
-    this.stepSoon(route);
+    return route;
   }
 
   /** Sends the command to the leader of the shard. Returns false when the command has to wait. */
@@ -116,27 +130,41 @@ export class CommandRouter {
     end: number,
     flags: number,
   ): boolean {
-    const { nodeId, table, host, metrics, sessionForwards, sink } = this.deps;
+    const { nodeId, table, sessionWrites } = this.deps;
     const target = this.leaderOf(route);
-    const via = this.viaOf(target);
-    if (!route.turnTo(target, via)) return false;
     const row = table.rowOf(handle);
-    table.setSent(row, target);
+    if (!route.turnTo(target, this.viaOf(target)) || sessionWrites.mustWait(row)) return false;
     if (hasFlag(flags, CommandFlag.readInLog)) table.setReadInLog(row);
+    if (sessionWrites.wrap(row, target === nodeId, bytes, start, end)) {
+      const { wrapped } = sessionWrites;
+      this.send(route, row, wrapped.buffer, 0, wrapped.length, flags);
+    } else this.send(route, row, bytes, start, end, flags);
+    return true;
+  }
+
+  /** Sends bytes for the command in this row to the route's target. */
+  private send(
+    route: ShardRoute,
+    row: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    flags: number,
+  ): void {
+    const { nodeId, table, host, metrics, forwarder, sink } = this.deps;
+    const { shard, target, via } = route;
+    const handle = table.handleOf(row);
+    table.setSent(row, target);
     route.onSent();
     if (target !== nodeId) {
       metrics.forwards.inc();
-      sessionForwards.forward(row, target, via, encodeHops(flags), bytes, start, end);
-      return true;
+      forwarder.send(target, via, handle, shard, encodeHops(flags), table.deadlineOf(row), bytes, start, end);
+      return;
     }
-    const replica = host.replica(route.shard) as Replica;
+    const replica = host.replica(shard) as Replica;
     this.deps.spans?.onSubmitted(handle, replica, flags);
-    if (sessionForwards.isSessionNeedless(row)) {
-      const plain = sessionForwards.withoutSession(row, bytes, start, end);
-      replica.submitWrite(plain, 0, plain.length, sink, handle, flags);
-    } else if (isInLog(flags)) replica.submitWrite(bytes, start, end, sink, handle, flags);
+    if (isInLog(flags)) replica.submitWrite(bytes, start, end, sink, handle, flags);
     else replica.submitRead(bytes, start, end, sink, handle, flags);
-    return true;
   }
 
   /** The node that leads the shard, as far as this one knows; 0: unknown. */
@@ -214,7 +242,7 @@ export class CommandRouter {
       this.giveUp(route);
       next = this.nextStep(route, nowMs);
     }
-    if (next === 'wait') return;
+    if (next === 'wait' || this.sendResolves(route, nowMs)) return;
     const waiting = route.resume((command) => this.isStillWanted(route, command, nowMs));
     this.rerouting.delete(route);
     for (let i = 0; i < waiting.length; i++) {
@@ -227,7 +255,27 @@ export class CommandRouter {
 
   private nextStep(route: ShardRoute, nowMs: MonoMs): RouteStep {
     const target = this.leaderOf(route);
+    // The replica here learns what became of its entries as soon as it hears from a leader.
+    const { nodeId } = this.deps;
+    if (route.target === nodeId && (target === 0 || target === nodeId)) route.restartGrace(nowMs);
     return route.step(target, this.viaOf(target), nowMs);
+  }
+
+  /** Asks the leader for the outcomes of the writes in doubt. Returns whether other commands have to wait for the answers. */
+  private sendResolves(route: ShardRoute, nowMs: MonoMs): boolean {
+    if (!route.hasWritesInDoubt) return false;
+    const { table, sessionWrites } = this.deps;
+    const target = this.leaderOf(route);
+    let mustWait = false;
+    for (const handle of route.takeInDoubt(target, this.viaOf(target), nowMs)) {
+      const row = table.rowOf(handle);
+      if (row < 0) continue;
+      mustWait ||= !table.has(row, Mark.late);
+      sessionWrites.wrapResolve(row);
+      const { buffer, length } = sessionWrites.wrapped;
+      this.send(route, row, buffer, 0, length, CommandFlag.write + CommandFlag.alone);
+    }
+    return mustWait;
   }
 
   /** Whether the command may still be sent. If not, this call has answered it. */
@@ -235,15 +283,11 @@ export class CommandRouter {
     const { table, answers } = this.deps;
     const row = table.rowOf(handle);
     if (row < 0) return false;
-    if (route.isSuperseded(table.sinkOf(row), sequence)) {
-      answers.fail(handle, 'UNAVAILABLE', 'the shard changed its leader, the command was not run');
-      return false;
-    }
-    if (table.deadlineOf(row) <= nowMs) {
-      answers.fail(handle, 'SHARD_LEADER_UNKNOWN', `shard ${route.shard} had no leader in time`);
-      return false;
-    }
-    return true;
+    const isSuperseded = route.isSuperseded(table.sinkOf(row), sequence);
+    if (!isSuperseded && nowMs < table.deadlineOf(row)) return true;
+    if (!isSuperseded || table.has(row, Mark.waitsForRoom)) answers.failUnsent(row);
+    else answers.fail(handle, 'UNAVAILABLE', 'the shard changed its leader, the command was not run');
+    return false;
   }
 
   private sendHeld(route: ShardRoute, { handle, bytes }: HeldCommand): boolean {
@@ -255,17 +299,19 @@ export class CommandRouter {
   }
 
   /**
-   * The target is silent. Its unanswered commands are sent again where that is safe; the outcome of other writes is unknown.
+   * The target is silent. Its unanswered writes are resolved if they are in the node's session; the outcome of others is unknown.
    */
   private giveUp(route: ShardRoute): void {
-    const { table, answers, forwarder, sessionForwards } = this.deps;
+    const { table, answers, forwarder, sessionWrites } = this.deps;
     forwarder.recall(route.target, (handle, command, start, end) => {
       const row = table.rowOf(handle);
-      const isOfShard = row >= 0 && table.shardOf(row) === route.shard;
-      return isOfShard && sessionForwards.repeat(handle, command, start, end);
+      if (row < 0 || table.shardOf(row) !== route.shard) return false;
+      sessionWrites.keep(row, command, start, end);
+      return true;
     });
     for (let row = 0; row < table.rows; row++) {
       if (table.stateOf(row) !== PendingState.sent || table.shardOf(row) !== route.shard) continue;
+      if (sessionWrites.onLost(row)) continue;
       this.countTimeout(row);
       const isWrite = table.isWrite(row);
       if (isWrite) this.onMayHaveRun(row);
@@ -316,6 +362,7 @@ export type RouteStep = 'wait' | 'give_up' | 'resume';
  * - While the route changes, no new command is sent. When everything that was sent is answered, the refused commands are sent
  *   first, in their old order, and then the commands that came meanwhile. A target that stays silent is given up after
  *   `REROUTE_GRACE_MS`.
+ * - Before that, the writes in doubt are resolved (session-writes.ts): each is then answered, or is one of the refused commands.
  * - A refused command is superseded when a later command of its connection ran, or may have run: it is not sent again.
  */
 export class ShardRoute {
@@ -326,6 +373,8 @@ export class ShardRoute {
   isRerouting = false;
   /** Commands sent and not answered. */
   unanswered = 0;
+  /** The target was asked for the outcomes of writes in doubt, during the present reroute. */
+  private isResolving = false;
   private lastSequence = 0;
   private reroutingSinceMs: MonoMs = 0;
   /** Reroutes since a command ran. */
@@ -337,6 +386,8 @@ export class ShardRoute {
   private suggestedLeader: NodeId = 0;
   private refused: HeldCommand[] = [];
   private held: HeldCommand[] = [];
+  /** Handles of the writes that wait to be resolved. */
+  private inDoubt: number[] = [];
   /**
    * The last command that ran, or may have run, of each connection that has other commands pending. Weak, because connections
    * end.
@@ -349,7 +400,11 @@ export class ShardRoute {
 
   /** Commands that wait here. */
   get waiting(): number {
-    return this.refused.length + this.held.length;
+    return this.refused.length + this.held.length + this.inDoubt.length;
+  }
+
+  get hasWritesInDoubt(): boolean {
+    return this.inDoubt.length > 0;
   }
 
   /** The number of a new command. */
@@ -388,10 +443,11 @@ export class ShardRoute {
     if (this.unanswered === 0 && !this.isRerouting) this.forgetLastRun();
   }
 
-  /** The target did not run a command. `suggested`: the leader that it named; 0: none. */
-  onRefused(suggested: NodeId, nowMs: MonoMs): void {
+  /** The target did not run a command. `suggested`: the leader that it named; 0: none; null: it leads, and may be asked again. */
+  onRefused(suggested: NodeId | null, nowMs: MonoMs): void {
     this.beginReroute(nowMs); // first: `onSettled` would forget which commands ran
     this.onSettled();
+    if (suggested === null) return this.onRan();
     this.avoided = this.target;
     this.avoidedUntilMs = nowMs + AVOID_MS;
     this.suggestedLeader = suggested;
@@ -433,6 +489,25 @@ export class ShardRoute {
     this.refused.push({ handle, sequence, bytes: copyBytes(bytes, start, end) });
   }
 
+  holdInDoubt(handle: number): void {
+    this.inDoubt.push(handle);
+  }
+
+  /** Turns to this target, without ending the reroute, and returns the writes that it is to resolve. */
+  takeInDoubt(target: NodeId, via: NodeId, nowMs: MonoMs): readonly number[] {
+    this.target = target;
+    this.via = via;
+    this.isResolving = true;
+    this.reroutesInRow++;
+    this.restartGrace(nowMs);
+    return this.inDoubt.splice(0);
+  }
+
+  /** The target gets another `REROUTE_GRACE_MS` for its answers. */
+  restartGrace(nowMs: MonoMs): void {
+    this.reroutingSinceMs = nowMs;
+  }
+
   beginReroute(nowMs: MonoMs): void {
     if (this.isRerouting) return;
     this.isRerouting = true;
@@ -449,6 +524,8 @@ export class ShardRoute {
   /** What to do while the route changes. `target` and `via`: where commands would be sent now; 0: no leader is known. */
   step(target: NodeId, via: NodeId, nowMs: MonoMs): RouteStep {
     if (this.unanswered === 0) return this.waiting > 0 && target === 0 ? 'wait' : 'resume';
+    // A slow leader would be no faster if it were asked again.
+    if (this.isResolving && target === this.target) return 'wait';
     // The target is the same node, reached on another way. It will answer the commands that went the old way, and no command
     // may overtake them on the new way.
     const isOnlyWayNew = target === this.target && via !== this.via;
@@ -475,7 +552,7 @@ export class ShardRoute {
     // which was added to `held`.
     const all = wanted.concat(this.held);
     this.held = [];
-    this.isRerouting = false;
+    this.isRerouting = this.isResolving = false;
     this.forgetLastRun();
     return all;
   }

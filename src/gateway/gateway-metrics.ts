@@ -7,6 +7,7 @@ export interface GatewayMetrics {
   readonly forwardFailures: (reason: string) => Counter;
   readonly forwardTimeouts: Counter;
   readonly forwardsRepeated: Counter;
+  readonly popsPutBack: Counter;
   readonly forwardsPassedOn: Counter;
   readonly forwardLatency: Histogram;
   readonly overloaded: (reason: string) => Counter;
@@ -25,7 +26,11 @@ export function createGatewayMetrics(registry: MetricsRegistry): GatewayMetrics 
     ),
     forwardsRepeated: registry.counter(
       'forward_repeated_total',
-      'Writes sent again under the session of this node, whose first attempt is unaccounted for',
+      'Writes whose answer was lost, and whose outcome this node looked up in its session',
+    ),
+    popsPutBack: registry.counter(
+      'pops_put_back_total',
+      "Pops that were undone because the reply couldn't be sent to the client",
     ),
     forwardsPassedOn: registry.counter(
       'forward_passed_on_total',

@@ -1,5 +1,6 @@
 /** What the front ends (RESP and gRPC) know of the gateway and the cluster, and their common limits. */
 import type { GroupId, KeyPlacements, MonoMs, NodeId, Slot, Term } from '../base/index.js';
+import { CommandFlag } from '../group/index.js';
 import type { Span } from '../ports/index.js';
 import type { ShardMap } from '../topology/index.js';
 import type { ResultSink } from './pending-commands.js';
@@ -12,11 +13,17 @@ export interface ShardRange {
   readonly lastSlot: Slot;
 }
 
+/**
+ * The flag for a write whose caller awaits its outcome through any outage. Its deadline only limits how long it may be sent. It
+ * gets its result or a definite failure, and `OUTCOME_UNKNOWN` only if the node stops or its session ends first.
+ */
+export const AWAITS_OUTCOME = CommandFlag.write;
+
 export interface CommandGateway {
   /**
    * Runs one encoded command (kv/encoding/command-encoding.ts; `bytes[start, end)`, copied before the call returns) on the shard that
    * owns `slot`. Exactly one `sink.onResult(token, …)` follows, never from inside this call, by `deadline` at the
-   * latest. Commands of one sink on one shard take effect in the order of the calls. `flags` (of reads alone) are those of
+   * latest. Commands of one sink on one shard take effect in the order of the calls. `flags` of a write may be `AWAITS_OUTCOME`. Those of a read are those of
    * `readFlags`; a read that any replica may answer sees the writes called before it, and may see some that were called
    * after it. `span` is that of the client's request, if it is traced.
    */
@@ -31,7 +38,7 @@ export interface CommandGateway {
     flags?: number,
     span?: Span | null,
   ): void;
-  /** The sink's connection is closed: its results are dropped. */
+  /** The sink's connection is closed: its results are dropped, and what its pops under way take is put back. */
   forget(sink: ResultSink): void;
   /** Gives each key its slot, by the present shard map. */
   readonly placements: KeyPlacements;

@@ -4,9 +4,9 @@
  *   front end -> gateway -> command-router -> replica here, or forwarder -> leader's node
  *   front end <- CommandAnswers <- gateway <-----------------------------------'
  *
- * Invariants: each command gets exactly one answer, by its deadline, and never from inside `submit`. A command is sent again
- * only after a refusal that came before it was appended, or under the node's session, by which it is applied once. Any other
- * write that was sent and whose result is lost is OUTCOME_UNKNOWN. Order within a shard: command-router.ts.
+ * Invariants: each command gets exactly one answer, by its deadline unless it awaits its outcome, and never from inside `submit`.
+ * A command is sent again only when its last attempt can never be applied. A write whose result is lost is looked up in the
+ * node's session (session-writes.ts), or else is OUTCOME_UNKNOWN. Order within a shard: command-router.ts.
  */
 import {
   ANY_STALENESS_MS,
@@ -15,34 +15,47 @@ import {
   isForAnyReplica,
   type ErrorReason,
   type KeyPlacements,
+  type GroupId,
   type MonoMs,
   type NodeId,
   type Slot,
 } from '../base/index.js';
-import { CommandFlag, consistencyOf, isInLog, maxStalenessMsOf, type CommandSink } from '../group/index.js';
+import {
+  CommandFlag,
+  consistencyOf,
+  hasFlag,
+  isInLog,
+  maxStalenessMsOf,
+  type CommandSink,
+} from '../group/index.js';
 import type { Host } from '../host/index.js';
-import { isClientWrite, isWriteOp } from '../kv/index.js';
+import { isClientWrite, isWriteOp, Tag, Taking, takingOf } from '../kv/index.js';
 import type { Clock, Timers, Span } from '../ports/index.js';
 import type { LeaderHints, ShardMap } from '../topology/index.js';
 import {
   CommandAnswers,
   CommandSpans,
+  Mark,
   PendingState,
   PendingTable,
   shardAttributes,
   type ResultSink,
 } from './pending-commands.js';
 import { CommandRouter } from './command-router.js';
-import { ShardForwarder, isSessionRefusal } from './forwarding/shard-forwarder.js';
-import { NodeSession, SessionForwards, type SessionGrants } from './forwarding/sessions.js';
+import { ShardForwarder } from './forwarding/shard-forwarder.js';
+import { NodeSessions, type SessionGrants, type SubmitOwnWrite } from './forwarding/sessions.js';
 import type { Relays } from './forwarding/relays.js';
 import type { GatewayMetrics } from './gateway-metrics.js';
-import type { CommandGateway, ShardRange } from './gateway-port.js';
+import { AWAITS_OUTCOME, type CommandGateway, type ShardRange } from './gateway-port.js';
+import { Pops } from './pops.js';
+import { mayGetSession, SessionWrites } from './session-writes.js';
 
 /** How often routes are checked; only while commands wait for an answer. */
 const POLL_MS = 10;
 /** How often deadlines are checked. */
 const SWEEP_MS = 20;
+/** The deadline of the writes that settle and undo pops. They are repeated after it. */
+const OWN_WRITE_MS = 2000;
 
 export interface GatewayDeps {
   readonly nodeId: NodeId;
@@ -63,7 +76,7 @@ export interface GatewayDeps {
   readonly readOnlyReason: () => string | null;
   /** Whether the cluster is being restored, and so refuses all commands. */
   readonly isRestoring: () => boolean;
-  /** Grants the node's own session. */
+  /** Grants the node's own sessions. */
   readonly sessions: SessionGrants;
 }
 
@@ -71,7 +84,9 @@ export class Gateway implements CommandGateway, CommandSink {
   private readonly table = new PendingTable();
   private readonly answers: CommandAnswers;
   private readonly forwarder: ShardForwarder;
-  private readonly sessionForwards: SessionForwards;
+  private readonly sessions: NodeSessions;
+  private readonly sessionWrites: SessionWrites;
+  private readonly pops: Pops;
   private readonly router: CommandRouter;
   private readonly spans: CommandSpans | null;
   private lastSweepMs: MonoMs = 0;
@@ -102,21 +117,27 @@ export class Gateway implements CommandGateway, CommandSink {
       firstBatch: deps.firstBatch,
       latency: metrics.forwardLatency,
       onLost: (handle, command, start, end) => this.onLost(handle, command, start, end),
-      onUnknown: (handle, command, start, end) => this.sessionForwards.repeat(handle, command, start, end),
-      onSessionRefused: (isFull, handle, command, start, end) =>
-        this.sessionForwards.onSessionRefused(isFull, handle, command, start, end),
+      keep: (handle, command, start, end) => {
+        const row = table.rowOf(handle);
+        if (row >= 0) this.sessionWrites.keep(row, command, start, end);
+      },
     });
-    this.sessionForwards = new SessionForwards({
+    const now = (): MonoMs => clock.monoMs();
+    const isStopped = (): boolean => this.isStopped;
+    const submit: SubmitOwnWrite = (shard, { buffer, length }, sink) =>
+      this.submitTo(shard, buffer, 0, length, now() + OWN_WRITE_MS, sink, 0, AWAITS_OUTCOME, null);
+    this.sessions = new NodeSessions({ grants: deps.sessions, clock, timers, submit, isStopped });
+    this.pops = new Pops({ table, timers, now, submit, isStopped, putBack: metrics.popsPutBack });
+    this.sessionWrites = new SessionWrites({
       table,
-      forwarder: this.forwarder,
-      session: new NodeSession(deps.sessions, clock),
+      spans,
+      now,
+      isStopped,
+      answers: this.answers,
+      sessions: this.sessions,
+      router: () => this.router,
+      abandoned: this.pops.abandoned,
       repeated: metrics.forwardsRepeated,
-      now: () => clock.monoMs(),
-      isStopped: () => this.isStopped,
-      sendAgain: (row, suggested, command, start, end) =>
-        this.router.sendAgain(row, suggested, command, start, end),
-      onMayHaveRun: (row) => this.router.onMayHaveRun(row),
-      failUnknown: (handle) => this.failSessionEnded(handle),
     });
     this.router = new CommandRouter({
       ...deps,
@@ -124,10 +145,15 @@ export class Gateway implements CommandGateway, CommandSink {
       spans,
       answers: this.answers,
       forwarder: this.forwarder,
-      sessionForwards: this.sessionForwards,
+      sessionWrites: this.sessionWrites,
       sink: this,
     });
     metrics.registerForwardPending(() => this.forwarder.pending);
+  }
+
+  /** Whether elements are on their way back to a shard, or would be redelivered if the node stopped now. */
+  get hasUnsettledPops(): boolean {
+    return this.pops.isBusy || this.sessions.hasPopsToSettle;
   }
 
   // ---- CommandGateway ------------------------------------------------------------------------------------------
@@ -163,12 +189,27 @@ export class Gateway implements CommandGateway, CommandSink {
     readFlags = 0,
     span: Span | null = null,
   ): void {
+    const shard = this.shardOf(slot);
+    if (isWriteOp(bytes[start] as number)) this.sessions.beforeWrite(shard);
+    this.submitTo(shard, bytes, start, end, deadline, sink, token, readFlags, span);
+  }
+
+  private submitTo(
+    shard: GroupId,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    deadline: MonoMs,
+    sink: ResultSink,
+    token: number,
+    readFlags: number,
+    span: Span | null,
+  ): void {
     const { table, answers, router } = this;
     if (table.full) {
       answers.refuseSoon(sink, token);
       return;
     }
-    const shard = this.shardOf(slot);
     const isWrite = isWriteOp(bytes[start] as number);
     const asked = isWrite ? CommandFlag.write : readFlags;
     // A read that takes any age doesn't wait behind writes: they may be waiting for a leader.
@@ -204,6 +245,8 @@ export class Gateway implements CommandGateway, CommandSink {
       answers.failSoon(handle, 'UNAVAILABLE', 'the node is stopping');
       return;
     }
+    if (isWrite && mayGetSession(bytes, start, end))
+      table.mark(table.rowOf(handle), marksOf(takingOf(bytes, start, end), readFlags));
     // A read behind writes of its own connection goes through the log, whatever it asks for: so it sees them.
     const mayBeHere = !isInLog(flags) && isForAnyReplica(consistencyOf(flags));
     if (mayBeHere && router.readHere(handle, bytes, start, end, flags)) return;
@@ -213,14 +256,16 @@ export class Gateway implements CommandGateway, CommandSink {
   forget(sink: ResultSink): void {
     const { unanswered } = sink;
     if (unanswered.firstRow < 0) return;
-    while (unanswered.firstRow >= 0) this.release(unanswered.firstRow);
+    for (let row = unanswered.firstRow; row >= 0; row = unanswered.firstRow)
+      if (!this.sessionWrites.onForgotten(row)) this.release(row);
     this.answers.announceRoom();
   }
 
   /** Frees all that the command holds. */
   private release(row: number): void {
+    if (this.table.has(row, Mark.inDoubt)) this.router.onMayHaveRun(row);
     if (this.table.stateOf(row) === PendingState.sent) this.router.onSettled(row);
-    this.sessionForwards.settle(row);
+    this.sessionWrites.leaveSession(row);
     this.spans?.end(this.table.handleOf(row), 'CANCELLED');
     this.table.free(row);
   }
@@ -232,14 +277,13 @@ export class Gateway implements CommandGateway, CommandSink {
     const row = table.rowOf(handle);
     if (row < 0) return;
     if (table.stateOf(row) !== PendingState.local) {
-      if (table.isInDoubt(row) && isSessionRefusal(bytes, start)) {
-        this.failSessionEnded(handle);
-        return;
-      }
+      if (table.sessionOf(row) !== null && this.sessionWrites.onResult(row, bytes, start, end)) return;
       this.router.onRan(row);
       if (table.targetOf(row) !== this.deps.nodeId) this.deps.metrics.forwardSuccess.inc();
     }
-    this.answers.answer(row, bytes, start, end);
+    if (!table.has(row, Mark.pop)) return this.answers.answer(row, bytes, start, end);
+    const pop = this.pops.onResult(row, bytes, start, end);
+    this.answers.answer(row, bytes, bytes[start] === Tag.unsettled ? start + 1 : start, end, pop);
   }
 
   onRefused(
@@ -250,7 +294,7 @@ export class Gateway implements CommandGateway, CommandSink {
     start: number,
     end: number,
   ): void {
-    const { table, isStopped } = this;
+    const { table, sessionWrites, isStopped } = this;
     const row = table.rowOf(handle);
     if (row < 0) return;
     this.spans?.onAttemptFailed(handle, reason);
@@ -258,11 +302,21 @@ export class Gateway implements CommandGateway, CommandSink {
     // Only the front end can repeat after STALE_MAP: it chose the shard, by the map that is out of date.
     const mayRepeat =
       reason !== 'STALE_MAP' && (ERROR_REASONS[reason].retry === 'redirect' || reason === 'UNAVAILABLE');
-    if (!mayRepeat || isStopped || this.deps.clock.monoMs() >= table.deadlineOf(row)) {
+    if (table.has(row, Mark.inDoubt)) {
+      const goesOn = mayRepeat ? sessionWrites.onLost(row, leaderNode) : sessionWrites.onResolveRefused(row);
+      if (!goesOn) this.answers.fail(handle, 'OUTCOME_UNKNOWN', 'its answer was lost', leaderNode);
+    } else if (!mayRepeat || !sessionWrites.mayRepeat(row)) {
       this.answers.fail(handle, isStopped ? 'UNAVAILABLE' : reason, 'the command was not run', leaderNode);
     } else if (table.stateOf(row) === PendingState.local) {
       this.router.sendToLeader(row, command, start, end);
-    } else this.router.sendAgain(row, leaderNode, command, start, end);
+    } else if (table.sessionOf(row) === null) {
+      this.router.sendAgain(row, leaderNode, command, start, end);
+    } else {
+      sessionWrites.keep(row, command, start, end);
+      sessionWrites.leaveSession(row);
+      const plain = table.commandOf(row) as Uint8Array;
+      this.router.sendAgain(row, leaderNode, plain, 0, plain.length);
+    }
   }
 
   /** The link broke with the command on it. */
@@ -276,15 +330,12 @@ export class Gateway implements CommandGateway, CommandSink {
     }
     this.deps.metrics.forwardFailures('link_lost').inc();
     this.spans?.onAttemptFailed(handle, 'OUTCOME_UNKNOWN');
-    if (this.sessionForwards.repeat(handle, command, start, end)) return;
+    this.sessionWrites.keep(row, command, start, end);
+    if (this.sessionWrites.onLost(row)) return;
     router.reroute(router.routeOf(table.shardOf(row)));
     router.onMayHaveRun(row);
     const message = 'the link to the leader broke with the command in flight';
     this.answers.fail(handle, 'OUTCOME_UNKNOWN', message);
-  }
-
-  private failSessionEnded(handle: number): void {
-    this.answers.fail(handle, 'OUTCOME_UNKNOWN', 'the session of the node ended');
   }
 
   // ---- events of peers -----------------------------------------------------------------------------------------
@@ -333,9 +384,10 @@ export class Gateway implements CommandGateway, CommandSink {
     for (let row = 0; row < table.rows; row++) {
       const state = table.stateOf(row);
       if (state === PendingState.free || table.deadlineOf(row) > nowMs) continue;
+      if (this.sessionWrites.onOverdue(row)) continue;
       const handle = table.handleOf(row);
       if (state === PendingState.held) {
-        answers.fail(handle, 'SHARD_LEADER_UNKNOWN', `shard ${table.shardOf(row)} has no leader`);
+        answers.failUnsent(row);
         continue;
       }
       const isUnknown = state === PendingState.sent && table.isWrite(row);
@@ -358,4 +410,10 @@ export class Gateway implements CommandGateway, CommandSink {
     }
     this.forwarder.stopped = true;
   }
+}
+
+function marksOf(taking: Taking, flags: number): number {
+  const awaits = hasFlag(flags, AWAITS_OUTCOME) ? Mark.needsSession | Mark.awaitsOutcome : 0;
+  if (taking === Taking.nothing) return awaits;
+  return awaits | Mark.needsSession | (taking === Taking.pop ? Mark.pop : 0);
 }

@@ -1,11 +1,12 @@
 /** Routes a client's command to the leader of its shard, in order, and brings the result back. */
 export {
+  AWAITS_OUTCOME,
   SCRATCH_BYTES_KEPT_MAX,
   type ClusterDirectory,
   type CommandGateway,
   type ShardRange,
 } from './gateway-port.js';
-export { PendingCounts, type ResultSink } from './pending-commands.js';
+export { PendingCounts, type Pop, type ResultSink } from './pending-commands.js';
 export { SESSION_LIFETIME_MS, SessionGrants } from './forwarding/sessions.js';
 export { KeyChanges, KeyChangeStreams, type KeyChangeListener } from './bus/key-changes.js';
 export {

@@ -35,6 +35,28 @@ const ROWS_RESERVED = 1 << 16;
 export const PendingState = { free: 0, held: 1, sent: 2, local: 3 } as const;
 export type PendingState = (typeof PendingState)[keyof typeof PendingState];
 
+/** What is known of a write, as bits. */
+export const Mark = {
+  /** It is never sent without a session. */
+  needsSession: 1,
+  /** It is a plain pop, which can be undone. */
+  pop: 2,
+  /** See `AWAITS_OUTCOME`. */
+  awaitsOutcome: 4,
+  /** An attempt may have run, and its answer was lost. No refusal of `resolve` says that the write had no effect. */
+  inDoubt: 8,
+  /** Its deadline has passed, or its caller is gone. Its outcome is still wanted, but it isn't sent again. */
+  late: 16,
+  /** Its last attempt was refused because the shard had no room for its session or its reply. */
+  waitsForRoom: 32,
+} as const;
+
+/** A session of the node (forwarding/sessions.ts), as far as the table is concerned. */
+interface WriteSession {
+  /** No answer to that write is expected any more. */
+  end(sequence: number): void;
+}
+
 /**
  * The gateway's commands without an answer, one row each, as parallel arrays: a command costs no object.
  *
@@ -56,8 +78,10 @@ export class PendingTable {
   private targets = new Int32Array(this.capacity);
   /** Sequences in the node's own session; 0: none. */
   private sessionSequences = new Float64Array(this.capacity);
-  /** 1: an attempt may have run, and its answer was lost. */
-  private doubts = new Uint8Array(this.capacity);
+  private sessions: (WriteSession | null)[] = [];
+  /** Copies of writes in the node's session that may have to be sent again or undone, without the session's fields. */
+  private commands: (Uint8Array | null)[] = [];
+  private marks = new Uint8Array(this.capacity);
   /** The rows of each sink are a list, whose first row the sink knows: so a closed connection's commands are found at once. */
   private nextOfSink = new Int32Array(this.capacity);
   private previousOfSink = new Int32Array(this.capacity);
@@ -103,7 +127,8 @@ export class PendingTable {
     this.sizes[row] = bytes;
     this.targets[row] = 0;
     this.sessionSequences[row] = 0;
-    this.doubts[row] = 0;
+    this.sessions[row] = this.commands[row] = null;
+    this.marks[row] = 0;
     this.count++;
     this.bytes += bytes;
     sink.unanswered.add(shard, isInLog(flags));
@@ -128,10 +153,25 @@ export class PendingTable {
     this.count--;
     this.bytes -= this.sizes[row] as number;
     this.unlink(row, sink);
-    this.sinks[row] = null;
+    this.sinks[row] = this.commands[row] = null;
     this.states[row] = PendingState.free;
-    this.generations[row] = ((this.generations[row] as number) + 1) >>> 0;
+    this.renewHandle(row);
     this.freeRows.push(row);
+  }
+
+  /** Answers under the row's present handle are dropped from now on. */
+  renewHandle(row: number): void {
+    this.generations[row] = ((this.generations[row] as number) + 1) >>> 0;
+  }
+
+  /** The write's result goes to another sink. */
+  moveTo(row: number, sink: ResultSink): void {
+    const former = this.sinkOf(row);
+    former.unanswered.remove(this.shardOf(row), true);
+    this.unlink(row, former);
+    this.sinks[row] = sink;
+    this.link(row, sink);
+    sink.unanswered.add(this.shardOf(row), true);
   }
 
   /** The read goes through the log: what its connection sends after it must wait for it as for a write. */
@@ -172,17 +212,34 @@ export class PendingTable {
     return this.sessionSequences[row] as number;
   }
 
-  setSessionSequence(row: number, sequence: number): void {
+  sessionOf(row: number): WriteSession | null {
+    return this.sessions[row] as WriteSession | null;
+  }
+
+  setSession(row: number, session: WriteSession | null, sequence: number): void {
+    this.sessions[row] = session;
     this.sessionSequences[row] = sequence;
   }
 
-  /** An earlier attempt may have run: no refusal of a later one says that the command had no effect. */
-  isInDoubt(row: number): boolean {
-    return this.doubts[row] === 1;
+  commandOf(row: number): Uint8Array | null {
+    return this.commands[row] as Uint8Array | null;
   }
 
-  setInDoubt(row: number): void {
-    this.doubts[row] = 1;
+  setCommand(row: number, command: Uint8Array): void {
+    this.commands[row] = command;
+  }
+
+  /** Whether the row has any of these marks. */
+  has(row: number, marks: number): boolean {
+    return ((this.marks[row] as number) & marks) !== 0;
+  }
+
+  mark(row: number, marks: number): void {
+    this.marks[row] = (this.marks[row] as number) | marks;
+  }
+
+  unmark(row: number, marks: number): void {
+    this.marks[row] = (this.marks[row] as number) & ~marks;
   }
 
   /** Whether no earlier command of the same sink is unanswered. */
@@ -217,6 +274,10 @@ export class PendingTable {
 
   deadlineOf(row: number): MonoMs {
     return this.deadlines[row] as number;
+  }
+
+  setDeadline(row: number, deadline: MonoMs): void {
+    this.deadlines[row] = deadline;
   }
 
   sequenceOf(row: number): number {
@@ -265,7 +326,7 @@ export class PendingTable {
     this.deadlines = f64(this.deadlines);
     this.sequences = f64(this.sequences);
     this.sessionSequences = f64(this.sessionSequences);
-    this.doubts = u8(this.doubts);
+    this.marks = u8(this.marks);
     this.generations = f64(this.generations);
     this.sizes = f64(this.sizes);
     this.shards = i32(this.shards);
@@ -331,13 +392,13 @@ export class CommandAnswers {
     for (const listener of this.roomListeners) listener();
   }
 
-  answer(row: number, bytes: Uint8Array, start: number, end: number): void {
+  answer(row: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
     const { table, release } = this.deps;
     const sink = table.sinkOf(row);
     const token = table.tokenOf(row);
     this.deps.spans?.onAnswer(table.handleOf(row), bytes, start);
     release(row);
-    sink.onResult(token, bytes, start, end);
+    sink.onResult(token, bytes, start, end, pop);
     this.announceRoom();
   }
 
@@ -346,13 +407,38 @@ export class CommandAnswers {
     const { table } = this.deps;
     const row = table.rowOf(handle);
     if (row < 0) return;
-    const isUnknown = table.isInDoubt(row) && ERROR_REASONS[reason].definite;
+    const isUnknown = table.has(row, Mark.inDoubt) && ERROR_REASONS[reason].definite;
     this.scratch.reset();
     putFailed(this.scratch, isUnknown ? 'OUTCOME_UNKNOWN' : reason, message, leaderNode);
     this.answer(row, this.scratch.buffer, 0, this.scratch.length);
   }
 
-  /** The same, for calls from inside `submit`. */
+  /** Fails a command that waited in vain to be sent. */
+  failUnsent(row: number): void {
+    const { table } = this.deps;
+    const handle = table.handleOf(row);
+    if (table.has(row, Mark.waitsForRoom))
+      this.fail(handle, 'SESSIONS_FULL', 'too many replies are undelivered');
+    else this.fail(handle, 'SHARD_LEADER_UNKNOWN', `shard ${table.shardOf(row)} has no leader`);
+  }
+
+  /** Answers that a pop's outcome is unknown, and leaves the pop to `heir`. */
+  abandon(row: number, heir: ResultSink): void {
+    const { table, spans } = this.deps;
+    const sink = table.sinkOf(row);
+    spans?.end(table.handleOf(row), 'OUTCOME_UNKNOWN');
+    table.moveTo(row, heir);
+    this.scratch.reset();
+    putFailed(
+      this.scratch,
+      'OUTCOME_UNKNOWN',
+      'no answer in time; anything that it popped will be put back',
+      0,
+    );
+    sink.onResult(table.tokenOf(row), this.scratch.buffer, 0, this.scratch.length);
+  }
+
+  /** As `fail`, for calls from inside `submit`. */
   failSoon(handle: number, reason: ErrorReason, message: string): void {
     this.failures.push({ handle, reason, message });
     if (this.failures.length > 1) return;
@@ -378,7 +464,22 @@ export class CommandAnswers {
 export interface ResultSink {
   /** Counts the submitted commands without an answer. The gateway keeps it. */
   readonly unanswered: PendingCounts;
-  onResult(token: number, bytes: Uint8Array, start: number, end: number): void;
+  /** The sink gets a `Pop` with each result of a plain pop that took something. For other sinks a result counts as delivered. */
+  readonly settlesPops?: true;
+  onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void;
+}
+
+/** Elements that a plain pop took. One of the methods must be called; later calls do nothing. */
+export interface Pop {
+  /** The reply has been written to the client's socket. */
+  settle(): void;
+  /** The reply will never be written. */
+  putBack(): void;
+}
+
+/** Whether the result says that the cluster certainly did not apply the command. */
+export function isDefiniteFailure(bytes: Uint8Array, start: number): boolean {
+  return bytes[start] === Tag.failed && ERROR_REASONS[reasonFromNumber(bytes[start + 1] as number)].definite;
 }
 
 const BUCKETS = 32;
@@ -489,6 +590,14 @@ export class CommandSpans {
   onAttemptFailed(token: number, reason: ErrorReason): void {
     const command = this.find(token);
     if (command !== undefined) this.endAttempt(command, reason);
+  }
+
+  /** The command has another token from now on. */
+  rename(token: number, newToken: number): void {
+    const command = this.find(token);
+    if (command === undefined) return;
+    this.commands.delete(token);
+    this.commands.set(newToken, command);
   }
 
   /** The command has its answer, which begins at `bytes[start]`. */

@@ -247,9 +247,7 @@ export class EntryApplier implements EntryResults {
     this.entryMs += nowMs - beganMs;
     if (replica.machine.isPaused === true) return;
     this.entry = this.batch = null;
-    if (batch === null) {
-      proposals.answerUpTo(index);
-    } else {
+    if (batch !== null) {
       host.metrics.proposeLatency.observe((nowMs - proposals.take(index)) / 1000);
       host.metrics.readsInLog.inc(batch.reads);
       admission.release(batch);

@@ -36,6 +36,7 @@ export interface GroupMetrics {
   readonly expired: Counter;
   readonly evicted: (reason: 'memory' | 'items') => Counter;
   readonly evictedByRules: Counter;
+  readonly redelivered: Counter;
   readonly feedResyncs: (reason: 'too_old' | 'other_history') => Counter;
   readonly snapshotStreamBytes: (direction: 'in' | 'out') => Counter;
   readonly migrationBytes: Counter;
@@ -90,6 +91,10 @@ export function createGroupMetrics(registry: MetricsRegistry): GroupMetrics {
     evictedByRules: registry.counter(
       'rule_evicted_total',
       'Items dropped because their prefix was above its limit',
+    ),
+    redelivered: registry.counter(
+      'pops_redelivered_total',
+      "Pops that were undone because their client's node went silent",
     ),
     evicted: (reason) =>
       registry.counter(

@@ -14,6 +14,7 @@ import type {
   ItemRef,
   KeySampler,
   Rule,
+  SessionPops,
   ShardRules,
   ValueLengths,
   ReadOnlyMode,
@@ -110,6 +111,8 @@ export interface Machine extends StateMachine {
   sweep?(cursor: number, into: Item, visit: () => void): number;
   /** Tells the sampler how keys are used, until a snapshot is loaded. */
   setSampler?(sampler: KeySampler | null): void;
+  /** Pops that may have to be redelivered, by session. Absent for the meta group. */
+  readonly unsettledPops?: ReadonlyMap<number, SessionPops>;
   /** Absent if the machine keeps no items that could be evicted. */
   readonly memory?: MachineMemory;
 }

@@ -51,7 +51,7 @@ import type { ReplicaContext } from './replica-context.js';
 import { ReplicationLag } from './replication-lag.js';
 import { ReplicaCheckpoints, type CheckpointLimits } from './snapshots/replica-checkpoints.js';
 import { snapshotMessage, type SnapshotOffer, type SnapshotTarget } from './snapshots/snapshot-receiver.js';
-import { ExpiryReaper, RuleUpkeep } from './writes/upkeep.js';
+import { ExpiryReaper, Redelivery, RuleUpkeep } from './writes/upkeep.js';
 import { WriteAdmission } from './writes/write-admission.js';
 import { Proposals, WriteQueue } from './writes/write-queue.js';
 
@@ -140,6 +140,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   private readonly applyBatching: ApplyBatching;
   private readonly reaper: ExpiryReaper;
   private readonly ruleUpkeep: RuleUpkeep;
+  private readonly redelivery: Redelivery;
   private readonly lostTailCheck = new LostTailCheck();
   private readonly lostCommitCheck: LostCommitCheck | null;
   /** Set when the host will visit this replica in its next turn. */
@@ -193,6 +194,9 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     );
     this.ruleUpkeep = new RuleUpkeep(this, host.metrics.evictedByRules, (command, sink) =>
       this.submitWrite(command.buffer, 0, command.length, sink, 0, CommandFlag.alone),
+    );
+    this.redelivery = new Redelivery(this, host.metrics.redelivered, (command) =>
+      this.submitWrite(command.buffer, 0, command.length, this.redelivery, 0, CommandFlag.alone),
     );
     this.quiescence = new ReplicaQuiescence(this, host, () => this.hasWork);
     this.feed.place(this.appliedIndex, this.raft.termAt(this.appliedIndex));
@@ -274,6 +278,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       this.applier.hasEntries ||
       this.reaper.isBusy ||
       this.ruleUpkeep.isBusy ||
+      this.redelivery.isBusy ||
       this.admission.isBusy ||
       this.isInstalling ||
       !this.checkpoints.isQuiet
@@ -376,6 +381,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       this.replicationLag.note(this.raft.lastIndex, nowMs);
       this.reaper.poll();
       this.ruleUpkeep.tick();
+      this.redelivery.tick(nowMs);
       this.admission.tick();
       if (this.quiescence.tick()) this.checkpoints.streams.onQuiesced();
     }
@@ -559,6 +565,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.replicationLag.clear();
     this.reaper.restart();
     this.ruleUpkeep.restart();
+    this.redelivery.restart();
     this.writes.resetHold();
     this.admission.restart();
   }

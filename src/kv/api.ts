@@ -8,6 +8,7 @@ import type { ChangeFeed, FeedLimits } from './feed/feed.js';
 import type { Item } from './table/item.js';
 import type { ValueLengths } from './commands/growth.js';
 import type { DatabaseFigures } from './state/databases.js';
+import type { SessionPops } from './state/unsettled-pops.js';
 import type { ReadOnlyMode } from './state/read-only.js';
 import type { ShardLimits } from './state/shard-state.js';
 import type { ScriptRunner } from './scripts/script-runner.js';
@@ -126,6 +127,8 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly hasPlacedKeys: boolean;
   /** The part of `charge` that is placed keys which are never evicted. */
   readonly queueBytes: number;
+  /** Pops that may have to be redelivered, by session. */
+  readonly unsettledPops: ReadonlyMap<number, SessionPops>;
   /** See `encodeRuleCommand` in kv/requests/rule-commands.ts. */
   encodeRuleCommand(rule: Rule, out: ByteWriter): boolean;
   /** Chooses the items to evict; null without a budget, or if neither the policy nor a rule lets any go. */

@@ -57,7 +57,22 @@ export { encodeSetRules, needsCommand } from './requests/rule-commands.js';
 export type { RuleOptions } from './rules/rule-encoding.js';
 export type { Rule } from './rules/rule.js';
 export type { ShardRules } from './rules/shard-rules.js';
-export { SESSION_LIFETIME_MS_MAX, SESSION_WINDOW } from './sessions.js';
+export {
+  appendPutBack,
+  encodeRedeliver,
+  encodeSettle,
+  hasElements,
+  Taking,
+  takingOf,
+  undoOf,
+} from './requests/pops.js';
+export {
+  NODE_SESSION_WINDOW,
+  SESSION_LIFETIME_MS_MAX,
+  SESSION_SHARE_BYTES,
+  SESSION_WINDOW,
+} from './sessions.js';
+export type { SessionPops } from './state/unsettled-pops.js';
 export { encodeSetReadOnly, type ReadOnlyMode } from './state/read-only.js';
 export { databaseOfCursor, type DatabaseFigures } from './state/databases.js';
 export { SnapshotReader, type SnapshotHeader } from './state/snapshot.js';

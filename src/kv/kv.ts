@@ -43,6 +43,7 @@ import type { DatabaseFigures, Databases } from './state/databases.js';
 import { PREFETCHED_KEYS_MAX, PREFETCHED_KEYS_MIN } from './state/key-prefetcher.js';
 import type { ReadOnlyMode } from './state/read-only.js';
 import { SHARD_LIMITS, ShardState } from './state/shard-state.js';
+import type { SessionPops } from './state/unsettled-pops.js';
 import type { ItemRef } from './table/table.js';
 import { RequestRunner } from './requests/request-runner.js';
 import { encodeRuleCommand } from './requests/rule-commands.js';
@@ -404,6 +405,10 @@ class ShardKv implements Kv, LocalState {
     }
     // A prefix and a database may have keys in common.
     return Math.min(sum, state.charge);
+  }
+
+  get unsettledPops(): ReadonlyMap<number, SessionPops> {
+    return this.state.sessions.pops.bySession;
   }
 
   get rules(): ShardRules {

@@ -9,18 +9,44 @@
  * refused. This is recorded as a session with the number 0, which no client can have, and which lives as long as any
  * refused session could.
  *
+ * Replies are kept whole. Long ones share a bounded room, and a write that takes something is refused before it runs while
+ * that is full (docs/decisions/0106-kept-replies.md).
+ *
  * Invariants: apart from that, a session is never dropped before it expires. An ended session accepts no writes, even
  * before the sweep drops it. The numbers of sessions and replies are bounded, and a write beyond them changes nothing.
  */
-import { ByteWriter, type ByteReader } from '../base/index.js';
-import { SessionFieldsSlot, type SessionGrant } from './encoding/command-encoding.js';
+import {
+  ByteWriter,
+  copyBytes,
+  copyInto,
+  EMPTY_BYTES,
+  readU32,
+  writeU32,
+  type ByteReader,
+  type LogIndex,
+} from '../base/index.js';
+import { putValue, SessionFieldsSlot, type SessionGrant } from './encoding/command-encoding.js';
 import { KvError, putError, Tag } from './encoding/result.js';
+import { UnsettledPops } from './state/unsettled-pops.js';
 import { Digest } from './table/hashing.js';
 
 /** The most sessions of a shard, including ended ones that are not dropped yet. */
 export const SESSIONS_MAX = 16_384;
 /** The most replies of all sessions together. */
 export const KEPT_REPLIES_MAX = 131_072;
+/** Nodes may exceed both limits by this factor, so that no number of SDK clients can stop pops and scripts. */
+const NODES_FACTOR = 2;
+/** The room for long replies. The last one that is admitted may exceed it. */
+export const LONG_REPLY_BYTES_MAX = 16 * 1024 * 1024;
+/**
+ * A session that holds less than this is still admitted, up to twice the room (a node's: four times). So sessions that have
+ * gone silent don't stop the others.
+ */
+export const SESSION_SHARE_BYTES = 64 * 1024;
+/** While the room is full, long replies of this age are dropped. */
+export const LONG_REPLY_KEPT_MS = 60_000;
+/** A reply up to this length, such as a stream id or an error, is kept even when the room is full. */
+const ALWAYS_KEPT_BYTES_MAX = 128;
 /** A longer lifetime is refused, so that every session is dropped in the end, whatever clients ask for. */
 export const SESSION_LIFETIME_MS_MAX = 3_600_000;
 /** A session may be granted at most this far ahead of the log's time. */
@@ -36,9 +62,12 @@ const SWEEP_MS = 5_000;
 const SPARE_PLACES = 8192;
 
 export class Sessions {
+  readonly pops = new UnsettledPops();
+  /** Bytes of all long replies. */
+  longBytes = 0;
   /** Sum of the digests of all sessions, in two lanes. */
-  sumA = 0;
-  sumB = 0;
+  private sessionsA = 0;
+  private sessionsB = 0;
   /** Repeated writes since the program started; not part of the state. */
   duplicates = 0;
   private readonly byNumber = new Map<number, Session>();
@@ -49,8 +78,19 @@ export class Sessions {
   private readonly fields = new SessionFieldsSlot();
   /** The session of the present command. */
   private current: Session | null = null;
+  private isOfNode = false;
+  private timestampMs = 0;
   /** The session that was last found in `byNumber`. The next write usually has the same. */
   private lastFound: Session | undefined = undefined;
+
+  /** Sum of the digests of all sessions and unsettled pops, in two lanes. */
+  get sumA(): number {
+    return (this.sessionsA + this.pops.sumA) | 0;
+  }
+
+  get sumB(): number {
+    return (this.sessionsB + this.pops.sumB) | 0;
+  }
 
   get count(): number {
     return this.byNumber.size;
@@ -68,21 +108,32 @@ export class Sessions {
    * Checks a write whose session's fields are at the reader's position. Returns true when it must run, and its reply
    * be kept (`keep`). Returns false when `out` has its reply already, and nothing must be changed. Throws
    * `ShortBytesError`.
+   *
+   * @param isOfNode See `HeaderFlag.nodeSession`.
+   * @param isTaking The write may run only if its whole reply can be kept.
    */
-  admit(reader: ByteReader, timestampMs: number, out: ByteWriter): boolean {
+  admit(
+    reader: ByteReader,
+    timestampMs: number,
+    out: ByteWriter,
+    isOfNode = false,
+    isTaking = false,
+  ): boolean {
     const fields = this.fields.read(reader);
+    this.isOfNode = isOfNode;
+    this.timestampMs = timestampMs;
     this.current = null;
     const refusal = this.open(timestampMs);
     const session = this.current as Session | null;
     if (refusal !== null || session === null) {
       putError(out, refusal ?? KvError.malformed);
+      // The node's clock may be far from the log's. It dates its next session by this.
+      if (isOfNode && refusal === KvError.sessionExpired)
+        out.u64(Math.max(timestampMs, this.refusedUpToMs + 1));
       return false;
     }
     if (fields.lowestUnanswered > session.lowest) {
-      const { sumA, sumB } = session;
-      this.kept -= session.raiseLowest(fields.lowestUnanswered, this.digest);
-      this.addSums(session, sumA, sumB);
-      session.shrink(SPARE_PLACES / this.byNumber.size);
+      this.raiseLowest(session, fields.lowestUnanswered);
     }
     if (fields.sequence < session.lowest) {
       putError(out, KvError.sequenceAnswered);
@@ -91,34 +142,64 @@ export class Sessions {
     const place = session.find(fields.sequence);
     if (place >= 0) {
       this.duplicates++;
-      out.bytes(session.bytes, session.replyStart(place), session.replyEnd(place));
+      out.bytes(session.bytesOf(place), session.replyStart(place), session.replyEnd(place));
       return false;
     }
-    if (session.count < SESSION_WINDOW && this.kept < KEPT_REPLIES_MAX) return true;
-    putError(out, KvError.sessionsFull);
+    const window = isOfNode ? NODE_SESSION_WINDOW : SESSION_WINDOW;
+    if (session.count >= window || this.kept >= this.limitOf(KEPT_REPLIES_MAX)) {
+      putError(out, KvError.sessionsFull);
+      return false;
+    }
+    if (!isTaking || this.hasRoomFor(session)) return true;
+    putError(out, KvError.repliesFull);
     return false;
   }
 
   /** Keeps `bytes[start, end)` as the reply of the write that was admitted last. */
   keep(bytes: Uint8Array, start: number, end: number): void {
     const session = this.current as Session;
-    const { sumA, sumB } = session;
-    session.keep(this.fields.sequence, bytes, start, end, this.digest);
-    this.kept++;
-    this.addSums(session, sumA, sumB);
+    const { sequence } = this.fields;
+    if (end - start <= ALWAYS_KEPT_BYTES_MAX || this.hasRoomFor(session))
+      this.addReply(session, sequence, bytes, start, end, this.timestampMs);
+    else this.addReply(session, sequence, NOT_KEPT, 0, NOT_KEPT.length, 0);
   }
 
-  /** Drops ended sessions, every few seconds of the log's time. */
+  /** Records the write that was admitted last as an unsettled pop. */
+  addUnsettled(undo: Uint8Array, index: LogIndex): void {
+    this.pops.add(this.fields.session, this.fields.sequence, undo, index);
+  }
+
+  /** Drops the session's replies below this sequence, as its next write would. */
+  release(number: number, lowestUnanswered: number): void {
+    const session = this.byNumber.get(number);
+    if (session !== undefined && number !== REFUSAL) this.raiseLowest(session, lowestUnanswered);
+  }
+
+  /** The write was undone: whoever asks for its reply learns that it was not applied. */
+  revoke(number: number, sequence: number): void {
+    const session = this.byNumber.get(number);
+    const place = session?.find(sequence) ?? -1;
+    if (session !== undefined && place >= 0) this.replaceReply(session, place, NOT_APPLIED);
+  }
+
+  /** Drops ended sessions, and old replies that fill the room, every few seconds of the log's time. */
   onTime(beforeMs: number, nowMs: number): void {
     if (this.byNumber.size === 0 || Math.floor(beforeMs / SWEEP_MS) === Math.floor(nowMs / SWEEP_MS)) return;
+    const isFull = this.longBytes >= LONG_REPLY_BYTES_MAX;
     for (const session of this.byNumber.values()) {
+      if (isFull) this.dropLongReplies(session, nowMs - LONG_REPLY_KEPT_MS);
       session.shrink(0);
       if (session.endMs > nowMs) continue;
       this.byNumber.delete(session.session);
       this.lastFound = undefined;
-      this.kept -= session.count;
-      this.sumA = (this.sumA - session.sumA) | 0;
-      this.sumB = (this.sumB - session.sumB) | 0;
+      this.addTotals(session, -1);
+    }
+  }
+
+  private dropLongReplies(session: Session, keptUpToMs: number): void {
+    for (let place = session.firstPlace; place < session.firstPlace + session.count; place++) {
+      if (session.isLong(place) && session.keptAtMs(place) <= keptUpToMs)
+        this.replaceReply(session, place, NOT_KEPT);
     }
   }
 
@@ -126,33 +207,35 @@ export class Sessions {
   refuseUpTo(grantedMs: number): void {
     this.byNumber.clear();
     this.lastFound = undefined;
-    this.kept = this.sumA = this.sumB = 0;
+    this.kept = this.longBytes = this.sessionsA = this.sessionsB = 0;
     this.restore(REFUSAL, grantedMs, SESSION_LIFETIME_MS_MAX, 0);
   }
 
   /** Adds a session from a snapshot. Returns null when there is one with this number, or there are too many. */
   restore(session: number, grantedMs: number, lifetimeMs: number, lowest: number): Session | null {
-    if (this.byNumber.has(session) || this.byNumber.size >= SESSIONS_MAX) return null;
+    if (this.byNumber.has(session) || this.byNumber.size >= NODES_FACTOR * SESSIONS_MAX) return null;
     if (session === REFUSAL) this.refusedUpToMs = grantedMs;
     const opened = this.add(session, grantedMs, lifetimeMs);
-    const { sumA, sumB } = opened;
-    opened.raiseLowest(lowest, this.digest);
-    this.addSums(opened, sumA, sumB);
+    this.raiseLowest(opened, lowest);
     return opened;
   }
 
-  /**
-   * Adds the session's next reply. Returns false when the sequence isn't above the last one, or there are too many.
-   */
-  restoreReply(session: Session, sequence: number, bytes: Uint8Array, start: number, end: number): boolean {
-    const last =
-      session.count === 0 ? session.lowest - 1 : session.sequenceAt(session.firstPlace + session.count - 1);
-    if (sequence <= last || session.count >= SESSION_WINDOW) return false;
-    const { sumA, sumB } = session;
-    session.keep(sequence, bytes, start, end, this.digest);
-    this.kept++;
-    this.addSums(session, sumA, sumB);
+  /** Adds a reply from a snapshot. Returns false when its session could not have it. */
+  restoreReply(number: number, sequence: number, reply: Uint8Array, keptAtMs: number): boolean {
+    const session = this.byNumber.get(number);
+    if (session === undefined || session.count >= NODE_SESSION_WINDOW) return false;
+    if (sequence < session.lowest || session.find(sequence) >= 0) return false;
+    this.addReply(session, sequence, reply, 0, reply.length, keptAtMs);
     return true;
+  }
+
+  private limitOf(limitForClients: number): number {
+    return this.isOfNode ? NODES_FACTOR * limitForClients : limitForClients;
+  }
+
+  private hasRoomFor(session: Session): boolean {
+    if (this.longBytes < LONG_REPLY_BYTES_MAX) return true;
+    return session.longBytes < SESSION_SHARE_BYTES && this.longBytes < this.limitOf(2 * LONG_REPLY_BYTES_MAX);
   }
 
   /**
@@ -174,7 +257,7 @@ export class Sessions {
       return KvError.sessionExpired;
     }
     if (grantedMs <= this.refusedUpToMs) return KvError.sessionExpired;
-    if (this.byNumber.size >= SESSIONS_MAX) return KvError.sessionsFull;
+    if (this.byNumber.size >= this.limitOf(SESSIONS_MAX)) return KvError.sessionsFull;
     this.current = this.add(session, grantedMs, lifetimeMs);
     return null;
   }
@@ -183,33 +266,70 @@ export class Sessions {
     const session = new Session(number, grantedMs, lifetimeMs);
     this.byNumber.set(number, session);
     session.begin(this.digest);
-    this.addSums(session, 0, 0);
+    this.addTotals(session, 1);
     return session;
   }
 
-  private addSums(session: Session, beforeA: number, beforeB: number): void {
-    this.sumA = (this.sumA + session.sumA - beforeA) | 0;
-    this.sumB = (this.sumB + session.sumB - beforeB) | 0;
+  private raiseLowest(session: Session, lowest: number): void {
+    this.addTotals(session, -1);
+    session.raiseLowest(lowest, this.digest);
+    this.addTotals(session, 1);
+    session.shrink(SPARE_PLACES / this.byNumber.size);
+  }
+
+  private addReply(
+    session: Session,
+    sequence: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    nowMs: number,
+  ): void {
+    this.addTotals(session, -1);
+    session.keep(sequence, bytes, start, end, nowMs, this.digest);
+    this.addTotals(session, 1);
+  }
+
+  private replaceReply(session: Session, place: number, reply: Uint8Array): void {
+    this.addTotals(session, -1);
+    session.replace(place, reply, this.digest);
+    this.addTotals(session, 1);
+  }
+
+  /** A session is taken out of the totals before it changes, and added again afterwards. */
+  private addTotals(session: Session, sign: 1 | -1): void {
+    this.sessionsA = (this.sessionsA + Math.imul(sign, session.sumA)) | 0;
+    this.sessionsB = (this.sessionsB + Math.imul(sign, session.sumB)) | 0;
+    this.kept += Math.imul(sign, session.count);
+    this.longBytes += Math.imul(sign, session.longBytes);
   }
 }
 
 /** The most replies kept for one session in one shard. */
 export const SESSION_WINDOW = 1024;
-/** The session keeps no longer reply, and only remembers that there was one. */
-const KEPT_REPLY_BYTES_MAX = 31;
+/** The same for a node's session, which serves all its connections. */
+export const NODE_SESSION_WINDOW = 16_384;
+/** A longer reply doesn't fit into its slot. */
+const SHORT_REPLY_BYTES_MAX = 31;
 
-/** A slot: u8 length | reply. */
-const PLACE_BYTES = 1 + KEPT_REPLY_BYTES_MAX;
+/** A slot: u8 length | reply, or u8 `LONG` | u32 offset | u32 length | u32 high, u32 low half of the time when it was kept. */
+const PLACE_BYTES = 1 + SHORT_REPLY_BYTES_MAX;
+const LONG = 255;
+const TWO_32 = 4294967296;
+/** A larger buffer for long replies is freed as soon as most of it is unused. */
+const LONG_SPARE_BYTES_PER_PLACE = 128;
 const PLACES_MIN = 4;
-/** Kept instead of a reply that is too long. */
+/** Kept instead of a pop's reply when the pop was undone. */
+const NOT_APPLIED = Uint8Array.of(Tag.error, KvError.notApplied);
+/** Kept instead of a long reply for which there is no room. */
 const NOT_KEPT = Uint8Array.of(Tag.error, KvError.replyNotKept);
 
 /**
  * The replies to a session's writes that a shard keeps, in ascending order of their sequences, from the lowest that
  * the client still waits for. They are in parallel arrays, and each reply has a slot of fixed size, so that keeping
- * one allocates nothing. Writes nearly always arrive in the order of their sequences.
+ * one allocates nothing. Long replies are appended to one buffer. Writes nearly always arrive in the order of their sequences.
  *
- * Invariants: at most `SESSION_WINDOW` replies; none below `lowest`; `lowest` never goes back.
+ * Invariants: at most `NODE_SESSION_WINDOW` replies; none below `lowest`; `lowest` never goes back.
  */
 class Session implements SessionGrant {
   /** The client has the answers to writes with a lower sequence: these are never applied again. */
@@ -219,6 +339,10 @@ class Session implements SessionGrant {
   sumB = 0;
   /** Number of replies: those of `sequences[first, first + count)`. */
   count = 0;
+  /** Bytes of the long replies. They are in `long[0, longEnd)`, with gaps. */
+  longBytes = 0;
+  private long: Uint8Array = EMPTY_BYTES;
+  private longEnd = 0;
   private first = 0;
   /** The digest's lanes after `session` and `grantedMs`, with which all of this session's digests begin. */
   private prefixA = 0;
@@ -247,22 +371,19 @@ class Session implements SessionGrant {
     this.addHead(digest, 1);
   }
 
-  /** Raises `lowest`, and drops the replies below it; returns how many. */
-  raiseLowest(lowest: number, digest: Digest): number {
-    if (lowest <= this.lowest) return 0;
+  /** Raises `lowest`, and drops the replies below it. */
+  raiseLowest(lowest: number, digest: Digest): void {
+    if (lowest <= this.lowest) return;
     this.addHead(digest, -1);
     this.lowest = lowest;
     this.addHead(digest, 1);
     let dropped = 0;
     while (dropped < this.count && (this.sequences[this.first + dropped] as number) < lowest) {
-      const at = 2 * (this.first + dropped++);
-      this.sumA = (this.sumA - (this.sums[at] as number)) | 0;
-      this.sumB = (this.sumB - (this.sums[at + 1] as number)) | 0;
+      this.clear(this.first + dropped++);
     }
     this.first += dropped;
     this.count -= dropped;
     if (this.count === 0) this.first = 0;
-    return dropped;
   }
 
   /** Frees memory if most slots are unused, and there are more than `placesKept`. */
@@ -271,6 +392,8 @@ class Session implements SessionGrant {
     let places = this.sequences.length;
     while (places > placesMin && this.count * 8 <= places) places /= 4;
     if (places !== this.sequences.length) this.move(places);
+    if (this.long.length > Math.max(8 * this.longBytes, LONG_SPARE_BYTES_PER_PLACE * placesKept))
+      this.moveLong(0);
   }
 
   /** Slot of the reply to this sequence; -1: none. */
@@ -279,15 +402,28 @@ class Session implements SessionGrant {
     return at < this.first + this.count && this.sequences[at] === sequence ? at : -1;
   }
 
-  /** Holds all replies: the one in a slot is `bytes[replyStart(slot), replyEnd(slot))`. */
-  get bytes(): Uint8Array {
-    return this.places;
+  isLong(place: number): boolean {
+    return this.places[place * PLACE_BYTES] === LONG;
+  }
+  /** The reply in a slot is `bytesOf(slot)[replyStart(slot), replyEnd(slot))`. */
+  bytesOf(place: number): Uint8Array {
+    return this.isLong(place) ? this.long : this.places;
   }
   replyStart(place: number): number {
-    return place * PLACE_BYTES + 1;
+    const at = place * PLACE_BYTES + 1;
+    return this.isLong(place) ? readU32(this.places, at) : at;
   }
   replyEnd(place: number): number {
-    return place * PLACE_BYTES + 1 + (this.places[place * PLACE_BYTES] as number);
+    const at = place * PLACE_BYTES;
+    return (
+      this.replyStart(place) +
+      (this.isLong(place) ? readU32(this.places, at + 5) : (this.places[at] as number))
+    );
+  }
+  /** For a long reply. */
+  keptAtMs(place: number): number {
+    const at = place * PLACE_BYTES + 9;
+    return readU32(this.places, at) * TWO_32 + readU32(this.places, at + 4);
   }
   sequenceAt(place: number): number {
     return this.sequences[place] as number;
@@ -297,13 +433,11 @@ class Session implements SessionGrant {
   }
 
   /**
-   * Keeps the reply `bytes[start, end)`. There must be none for this sequence yet, and fewer than `SESSION_WINDOW`.
+   * Keeps the reply `bytes[start, end)`. There must be none for this sequence yet.
    */
-  keep(sequence: number, bytes: Uint8Array, start: number, end: number, digest: Digest): void {
-    if (end - start > KEPT_REPLY_BYTES_MAX) {
-      this.keep(sequence, NOT_KEPT, 0, NOT_KEPT.length, digest);
-      return;
-    }
+  keep(sequence: number, bytes: Uint8Array, start: number, end: number, nowMs: number, digest: Digest): void {
+    const length = end - start;
+    if (length > SHORT_REPLY_BYTES_MAX && this.longEnd + length > this.long.length) this.moveLong(length);
     if (this.first + this.count === this.sequences.length) this.makeRoom();
     const place = this.firstFrom(sequence);
     const behind = this.first + this.count;
@@ -314,12 +448,42 @@ class Session implements SessionGrant {
     }
     this.count++;
     this.sequences[place] = sequence;
-    let at = place * PLACE_BYTES;
+    this.fill(place, bytes, start, end, nowMs, digest);
+  }
+
+  /** `reply` must be short. */
+  replace(place: number, reply: Uint8Array, digest: Digest): void {
+    this.clear(place);
+    this.fill(place, reply, 0, reply.length, 0, digest);
+  }
+
+  private fill(
+    place: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    nowMs: number,
+    digest: Digest,
+  ): void {
     const { places } = this;
-    places[at++] = end - start;
-    for (let i = start; i < end; i++) places[at++] = bytes[i] as number;
+    const length = end - start;
+    let at = place * PLACE_BYTES;
     this.beginDigest(digest);
-    digest.integer(sequence);
+    digest.integer(this.sequences[place] as number);
+    if (length <= SHORT_REPLY_BYTES_MAX) {
+      places[at++] = length;
+      for (let i = start; i < end; i++) places[at++] = bytes[i] as number;
+    } else {
+      places[at] = LONG;
+      writeU32(places, at + 1, this.longEnd);
+      writeU32(places, at + 5, length);
+      writeU32(places, at + 9, Math.floor(nowMs / TWO_32));
+      writeU32(places, at + 13, nowMs >>> 0);
+      copyInto(this.long, this.longEnd, bytes, start, end);
+      this.longEnd += length;
+      this.longBytes += length;
+      digest.integer(nowMs);
+    }
     digest.bytes(bytes, start, end);
     digest.end();
     this.sums[2 * place] = digest.a;
@@ -330,7 +494,32 @@ class Session implements SessionGrant {
 
   /** Memory of the arrays, in bytes. */
   get heldBytes(): number {
-    return this.sequences.length * (8 + 8 + PLACE_BYTES);
+    return this.sequences.length * (8 + 8 + PLACE_BYTES) + this.long.length;
+  }
+
+  /** Takes the slot's reply out of the sums. */
+  private clear(place: number): void {
+    this.sumA = (this.sumA - (this.sums[2 * place] as number)) | 0;
+    this.sumB = (this.sumB - (this.sums[2 * place + 1] as number)) | 0;
+    if (this.longBytes === 0 || !this.isLong(place)) return;
+    this.longBytes -= readU32(this.places, place * PLACE_BYTES + 5);
+    if (this.longBytes === 0) this.longEnd = 0;
+  }
+
+  /** Copies the long replies to a new buffer without gaps, with space for `moreBytes`. */
+  private moveLong(moreBytes: number): void {
+    const long = new Uint8Array(2 * this.longBytes + moreBytes);
+    let end = 0;
+    for (let place = this.first; end < this.longBytes; place++) {
+      if (!this.isLong(place)) continue;
+      const from = this.replyStart(place);
+      const to = this.replyEnd(place);
+      copyInto(long, end, this.long, from, to);
+      writeU32(this.places, place * PLACE_BYTES + 1, end);
+      end += to - from;
+    }
+    this.long = long;
+    this.longEnd = end;
   }
 
   private beginDigest(digest: Digest): void {
@@ -385,35 +574,72 @@ class Session implements SessionGrant {
 //   u8 3 (sessions) | (u64 session | u64 grantedMs | u32 lifetimeMs | u64 lowest | u16 replies
 //                      | (u64 sequence | u8 length | reply)…)…
 //
+// with the short replies, followed by chunks of
+//
+//   u8 21 (kept) | (u8 0 (long reply) | u64 session | u64 sequence | u64 keptAtMs | value reply
+//                  or u8 1 (unsettled pop) | u64 session | u64 sequence | u64 heardAt | value undo)…
+//
 // All sessions are copied when the snapshot begins, since they go on changing.
 
 export const CHUNK_SESSIONS = 3;
-/** A chunk ends after the session that makes it this long. */
+export const CHUNK_KEPT = 21;
+const Kept = { longReply: 0, unsettledPop: 1 } as const;
+/** A chunk ends after the session or record that makes it this long. */
 const CHUNK_BYTES = 64 * 1024;
 
 export function encodeSessions(sessions: Sessions): Uint8Array[] {
   const chunks: Uint8Array[] = [];
   const w = new ByteWriter(256);
-  for (const session of sessions.values()) {
-    if (w.length === 0) w.u8(CHUNK_SESSIONS);
-    w.u64(session.session);
-    w.u64(session.grantedMs);
-    w.u32(session.lifetimeMs);
-    w.u64(session.lowest);
-    w.u16(session.count);
-    for (let place = session.firstPlace; place < session.firstPlace + session.count; place++) {
-      w.u64(session.sequenceAt(place));
-      const start = session.replyStart(place);
-      const end = session.replyEnd(place);
-      w.u8(end - start);
-      w.bytes(session.bytes, start, end);
-    }
-    if (w.length < CHUNK_BYTES) continue;
+  const endChunk = (bytesMin: number): void => {
+    if (w.length < bytesMin) return;
     chunks.push(w.take());
     w.reset();
+  };
+  const putKept = (kind: number, session: number, sequence: number, at: number, bytes: Uint8Array): void => {
+    if (w.length === 0) w.u8(CHUNK_KEPT);
+    w.u8(kind);
+    w.u64(session);
+    w.u64(sequence);
+    w.u64(at);
+    putValue(w, bytes);
+    endChunk(CHUNK_BYTES);
+  };
+  for (const session of sessions.values()) {
+    if (w.length === 0) w.u8(CHUNK_SESSIONS);
+    putSession(w, session);
+    endChunk(CHUNK_BYTES);
   }
-  if (w.length > 0) chunks.push(w.take());
+  endChunk(1);
+  for (const session of sessions.values()) {
+    for (let place = session.firstPlace; place < session.firstPlace + session.count; place++) {
+      if (!session.isLong(place)) continue;
+      const reply = session.bytesOf(place).subarray(session.replyStart(place), session.replyEnd(place));
+      putKept(Kept.longReply, session.session, session.sequenceAt(place), session.keptAtMs(place), reply);
+    }
+  }
+  for (const [session, { heardAt, undos }] of sessions.pops.bySession)
+    for (const [sequence, undo] of undos) putKept(Kept.unsettledPop, session, sequence, heardAt, undo);
+  endChunk(1);
   return chunks;
+}
+
+function putSession(w: ByteWriter, session: Session): void {
+  const { firstPlace, count } = session;
+  w.u64(session.session);
+  w.u64(session.grantedMs);
+  w.u32(session.lifetimeMs);
+  w.u64(session.lowest);
+  let shortCount = 0;
+  for (let place = firstPlace; place < firstPlace + count; place++) if (!session.isLong(place)) shortCount++;
+  w.u16(shortCount);
+  for (let place = firstPlace; place < firstPlace + count; place++) {
+    if (session.isLong(place)) continue;
+    w.u64(session.sequenceAt(place));
+    const start = session.replyStart(place);
+    const end = session.replyEnd(place);
+    w.u8(end - start);
+    w.bytes(session.bytesOf(place), start, end);
+  }
 }
 
 /** Reads one session at the reader's position; returns false when this shard could not have it. */
@@ -422,11 +648,20 @@ export function readSession(reader: ByteReader, into: Sessions): boolean {
   if (session === null) return false;
   for (let left = reader.u16(); left > 0; left--) {
     const sequence = reader.u64();
-    const length = reader.u8();
-    const start = reader.position;
-    reader.skip(length);
-    if (length > KEPT_REPLY_BYTES_MAX) return false;
-    if (!into.restoreReply(session, sequence, reader.buffer, start, reader.position)) return false;
+    const reply = reader.view(reader.u8());
+    if (reply.length > SHORT_REPLY_BYTES_MAX || !into.restoreReply(session.session, sequence, reply, 0))
+      return false;
   }
   return true;
+}
+
+/** As `readSession`, for one record of a chunk of the kind `CHUNK_KEPT`. */
+export function readKept(reader: ByteReader, into: Sessions): boolean {
+  const kind = reader.u8();
+  const session = reader.u64();
+  const sequence = reader.u64();
+  const at = reader.u64();
+  const bytes = reader.view(reader.u32());
+  if (kind === Kept.unsettledPop) return into.pops.add(session, sequence, copyBytes(bytes), at);
+  return kind === Kept.longReply && into.restoreReply(session, sequence, bytes, at);
 }

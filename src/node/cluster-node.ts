@@ -429,6 +429,7 @@ export class ClusterNode {
       listeners,
       resp,
       cache,
+      gateway,
       forwardServer,
       clock,
       timers,

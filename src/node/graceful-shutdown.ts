@@ -13,7 +13,7 @@
  */
 import { ByteWriter, type MonoMs, type NodeId } from '../base/index.js';
 import type { CacheServer, RespServer } from '../api/index.js';
-import type { ForwardServer } from '../gateway/index.js';
+import type { ForwardServer, Gateway } from '../gateway/index.js';
 import { encodeLeaving } from '../codec/index.js';
 import { ShutdownTransfers } from '../coordinator/index.js';
 import type { Host } from '../host/index.js';
@@ -36,6 +36,9 @@ const QUORUM_CHECK_MS = 250;
 /** The wait for a quorum leaves this much of the timeout for the later steps, but at most half of it. */
 const LATER_STEPS_MS = 5000;
 
+/** How long to wait for shards to settle pops and take elements back. */
+const POPS_MS_MAX = 2000;
+
 export interface GracefulShutdownDeps {
   readonly nodeId: NodeId;
   readonly host: Host;
@@ -44,6 +47,7 @@ export interface GracefulShutdownDeps {
   readonly resp: RespServer;
   readonly cache: CacheServer;
   readonly forwardServer: ForwardServer;
+  readonly gateway: Pick<Gateway, 'hasUnsettledPops'>;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly peers: PeerNetwork;
@@ -177,7 +181,8 @@ export class GracefulShutdown {
       if (resp.connectionCount + cache.streamCount === 0) this.enter('peers', nowMs);
       else if (sinceMs >= BUSY_MS_MAX && this.closing === null) this.closeClients(() => undefined);
     } else if (this.step === 'peers') {
-      if (forwardServer.hasUnanswered) return;
+      if (forwardServer.hasUnanswered || (this.deps.gateway.hasUnsettledPops && sinceMs < POPS_MS_MAX))
+        return;
       this.enter('checkpoints', nowMs);
       this.writeCheckpoints();
     } else if (this.checkpointsLeft === 0 || sinceMs >= CHECKPOINTS_MS_MAX) this.enter('nothing', nowMs);

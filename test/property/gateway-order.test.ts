@@ -23,9 +23,10 @@ class Shard {
   leader = 1;
   term = 1;
   readonly effects: Effect[] = [];
-  /** Writes that came again after they ran. */
+  /** Writes that were resolved after they ran. */
   repeated = 0;
   private readonly ranInSession = new Set<string>();
+  private readonly ruledOut = new Set<string>();
   private readonly reads = new Map<FakeReplica, Handed[]>();
 
   constructor(
@@ -90,9 +91,12 @@ class Shard {
     if (command === undefined) return;
     if (command.afterReads) while (this.readsOf(replica).length > 0) this.runRead(replica);
     const session = sessionOf(command.bytes);
-    // As the state machine does: a write that comes again gets its answer again.
+    // As the state machine does: `resolve` gets the write's answer, or else keeps the write from ever running.
     if (session !== null && this.ranInSession.has(session)) this.repeated++;
-    else this.effects.push({ key: keyOf(command), isWrite: command.text.startsWith('set') });
+    else if (session !== null && (command.text === 'resolve' || this.ruledOut.has(session))) {
+      this.ruledOut.add(session);
+      return replica.notApplied();
+    } else this.effects.push({ key: keyOf(command), isWrite: command.text.startsWith('set') });
     if (session !== null) this.ranInSession.add(session);
     replica.ok();
   }
@@ -254,12 +258,13 @@ test('C3 under changes of leader commands keep their order, and each is answered
   }
 });
 
-test('C3 C4 with links that break as well the answers stay honest and the order stands', () => {
+test('C3 C4 with links that break as well no outcome is unknown and the order stands', () => {
   let repeated = 0;
   for (let seed = 101; seed <= 115; seed++) {
     try {
       const run = runSchedule(seed, SHORT_CUTS);
       check(run);
+      expect(run.sinks.flatMap(({ lines }) => lines).filter((line) => line.endsWith('UNKNOWN'))).toEqual([]);
       repeated += run.shard.repeated;
     } catch (error) {
       throw new Error(`seed ${seed}: ${String(error)}`, { cause: error });

@@ -75,13 +75,19 @@ export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
     reason: 'SESSIONS_FULL',
     message: 'the shard has no room for more writes in sessions now: send the write without one, or later',
   },
+  // Not SESSIONS_FULL, after which the SDK would send the write without a session.
+  [KvError.repliesFull]: {
+    reason: 'OVERLOADED',
+    message: 'the shard has no room to keep the reply; try again',
+  },
+  [KvError.notApplied]: { reason: 'UNAVAILABLE', message: 'the write was not applied' },
   [KvError.sequenceAnswered]: {
     reason: 'OUTCOME_UNKNOWN',
     message: 'the session has said that it needs no answer to this write',
   },
   [KvError.replyNotKept]: {
     reason: 'OUTCOME_UNKNOWN',
-    message: 'the write was applied before, and its result was too long to be kept',
+    message: 'the write was applied before, and there was no room to keep its result',
   },
 };
 

@@ -29,7 +29,7 @@ import {
   type Join,
 } from '../../kv/index.js';
 import { notServedYetText, unknownCommandText } from '../command-checks.js';
-import { PendingCounts, type ResultSink } from '../../gateway/index.js';
+import { PendingCounts, type Pop, type ResultSink } from '../../gateway/index.js';
 import { ClientAccess } from './client-access.js';
 import type { CommandSpec } from './command-context.js';
 import { DirectReplies, ShardAccess, type NodeCommand } from './command-context.js';
@@ -88,6 +88,7 @@ export class CommandRunner
   readonly client = new ClientState();
   /** Kept by the gateway: commands of this connection without a result. */
   readonly unanswered = new PendingCounts();
+  readonly settlesPops = true;
   readonly login: ClientAccess;
   replies: ReplyQueue;
   nowMs: MonoMs = 0;
@@ -390,6 +391,7 @@ export class CommandRunner
     this.client.isClosed = true;
     this.login.close();
     this.server.gateway.forget(this);
+    this.replies.pops?.close(this.replies.output.takenBytes);
     this.spans?.close();
     this.server.monitors.remove(this);
     this.replies = new ReplyQueue(this.server, this.observer);
@@ -484,9 +486,11 @@ export class CommandRunner
     gateway.submit(slot, scratch.buffer, 0, scratch.length, deadline, this, token);
   }
 
-  onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
-    if (this.isClosed) return;
-    this.replies.onResult(token, bytes, start, end, this.server.clock.monoMs());
+  onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
+    if (this.isClosed) return pop?.putBack();
+    const nowMs = this.server.clock.monoMs();
+    if (pop === undefined) this.replies.onResult(token, bytes, start, end, nowMs);
+    else this.replies.onPopResult(token, bytes, start, end, nowMs, pop);
     const { tracking } = this.client;
     if (tracking !== null) this.server.tracking.onResult(tracking, token, bytes[start]);
     if (this.deferred.length > 0) this.startDeferred();

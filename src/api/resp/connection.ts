@@ -26,7 +26,7 @@ export interface ConnectionDeps extends CommandRunnerDeps {
   readonly limits: CommandRunnerDeps['limits'] & ParserLimits & OutputLimits;
   /** The client reads too slowly: `isStillSlow` has to be called from time to time until it returns false. */
   onSlow(connection: Connection): void;
-  /** The connection holds replies back: `releaseReplies` has to be called soon. */
+  /** The connection holds replies back, or its stream does: `releaseReplies` has to be called soon. */
   onHolding(connection: Connection): void;
   onEnded(connection: Connection): void;
   onClosed(connection: Connection): void;
@@ -139,9 +139,13 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     this.flow.onDrain();
   }
 
-  /** The client still gets the replies to its commands, but no longer counts as a subscriber. */
+  /** The client still gets the replies to its commands, but no longer counts as a subscriber, and gets no popped elements. */
   onEnd(): void {
     if (this.phase === 'closed') return;
+    const { replies } = this.runner;
+    replies.hasInputEnded = true;
+    // An encoded reply can't be taken out from between the others.
+    if (replies.pops?.hasBeyond(replies.output.takenBytes) === true) return this.destroy();
     if (this.flow.isReading) this.runner.forgetMessages();
     this.closeWhenIdle();
   }
@@ -321,6 +325,15 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   releaseReplies(): void {
     this.mayHoldReplies = false;
     if (this.runner.replies.output.length > 0) this.deps.turns.schedule(this);
+    this.settlePops();
+  }
+
+  /** Settles the pops whose replies the stream has passed on to the operating system. No event tells when it has. */
+  private settlePops(): void {
+    const { pops, output } = this.runner.replies;
+    if (pops === null || !pops.hasUpTo(output.takenBytes)) return;
+    pops.settleUpTo(output.takenBytes - this.stream.bufferedBytes());
+    if (pops.hasUpTo(output.takenBytes)) this.deps.onHolding(this);
   }
 
   /** Writes until the stream is full; the rest waits in the reply queue. The last replies of all are left to the stream. */
@@ -334,6 +347,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
       this.runner.login.chargeReply(bytes.length, count === 0 && output.length === 0);
       this.flow.write(bytes);
     }
+    this.settlePops();
     this.checkOutput();
   }
 

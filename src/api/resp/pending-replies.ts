@@ -278,14 +278,15 @@ export class PendingReplies {
     return next;
   }
 
-  /** Moves the early replies whose turn has come to `out`. */
-  moveReadyInto(out: ByteWriter): void {
+  /** Moves the early replies whose turn has come to `out`. Calls `onMoved` after each one. */
+  moveReadyInto(out: ByteWriter, onMoved: ((sequence: number) => void) | null = null): void {
     while (this.head !== this.tail) {
       const slot = this.head & (this.slots.capacity - 1);
       if (this.slots.state[slot] !== EARLY) break;
       const start = this.slots.earlyStart[slot] as number;
       const end = this.slots.earlyEnd[slot] as number;
       out.bytes(this.early.buffer, start, end);
+      onMoved?.(this.head);
       this.earlyBytes -= end - start;
       this.dropFirst();
     }

@@ -32,6 +32,7 @@ import {
 import { COPIED_WRITE_BYTES } from '../../ports/index.js';
 import { UNSENT_BYTES_PAUSE } from '../stream-flow-control.js';
 import { isMuted, type ReplyForm } from './client-state.js';
+import type { Pop } from '../../gateway/index.js';
 import type { CommandSpec } from './command-context.js';
 import { ShardAccess } from './command-context.js';
 import {
@@ -56,7 +57,11 @@ import {
 } from './pending-replies.js';
 import type { ServerStatistics } from './statistics.js';
 import { TransactionReply } from './transactions/transaction-reply.js';
+import { UnwrittenPops } from './unwritten-pops.js';
 
+const POP_AFTER_END = 'ERR the client closed its side of the connection; the popped elements were put back';
+const POP_TOO_LARGE =
+  'ERR the reply is too large for the setting limits.outputBytesMax; the popped elements were put back';
 const NOT_WRITING = -1;
 /** Stands for the size of a result that the shard refused to make because it was too large. */
 const UNKNOWN_BYTES = 2 ** 32 - 1;
@@ -86,6 +91,11 @@ export interface ReadResender extends CommandResender {
 
 export class ReplyQueue {
   readonly output = new ReplyOutput();
+  /** Null until a pop has taken something. */
+  pops: UnwrittenPops | null = null;
+  /** The client will send nothing more. It may be gone, so no popped element is sent to it. */
+  hasInputEnded = false;
+  private onOutput: ((sequence: number) => void) | null = null;
   private readonly pending = new PendingReplies();
   private readonly parts = new PendingParts();
   private readonly budget: ReplyBudget;
@@ -229,8 +239,7 @@ export class ReplyQueue {
       pending.beginEarlyReply(sequence);
       return pending.endEarlyReply(sequence);
     }
-    pending.completeFirst();
-    pending.moveReadyInto(this.output.writer);
+    this.completeFirst(sequence);
   }
 
   /** Keeps the encoded command in `w`, for the shard of `slot`, if it is a read that may be sent again. */
@@ -292,9 +301,38 @@ export class ReplyQueue {
     }
     const w = this.beginReply(token);
     let outcome: Outcome = Outcome.error;
-    if (size > budget.replyBytesMax || this.keptBytes + size > budget.outputBytesMax) this.refuse(w, spec);
+    if (this.isTooLarge(size)) this.refuse(w, spec);
     else outcome = deps.encoder.encode(w, bytes, start, end, pending.versionOf(token), spec.name);
     this.endReply(token, outcome, nowMs);
+  }
+
+  /** As `onResult`, for a plain pop that took something. */
+  onPopResult(
+    sequence: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    nowMs: MonoMs,
+    pop: Pop,
+  ): void {
+    if (this.pending.isMuted(sequence)) pop.settle();
+    else if (this.hasInputEnded || this.isTooLarge(end - start)) {
+      pop.putBack();
+      return this.answerError(sequence, this.hasInputEnded ? POP_AFTER_END : POP_TOO_LARGE, nowMs);
+    } else (this.pops ?? this.createPops()).add(sequence, pop);
+    this.onResult(sequence, bytes, start, end, nowMs);
+  }
+
+  private createPops(): UnwrittenPops {
+    const { output } = this;
+    const pops = (this.pops = new UnwrittenPops());
+    this.onOutput = (sequence) => pops.onOutput(sequence, output.takenBytes + output.length);
+    return pops;
+  }
+
+  private isTooLarge(resultBytes: number): boolean {
+    const { budget } = this;
+    return resultBytes > budget.replyBytesMax || this.keptBytes + resultBytes > budget.outputBytesMax;
   }
 
   private onPart(token: number, reader: ByteReader, nowMs: MonoMs): void {
@@ -366,8 +404,13 @@ export class ReplyQueue {
     this.listener.onReply(sequence, w.buffer, this.replyStart);
     this.finishReply(w, outcome);
     if (!isFirst) return pending.endEarlyReply(sequence);
-    pending.completeFirst();
-    pending.moveReadyInto(this.output.writer);
+    this.completeFirst(sequence);
+  }
+
+  private completeFirst(sequence: number): void {
+    this.onOutput?.(sequence);
+    this.pending.completeFirst();
+    this.pending.moveReadyInto(this.output.writer, this.onOutput);
   }
 
   // Reads that are sent again.
@@ -523,6 +566,8 @@ class ReplyOutput {
   /** Replies that are being handed out, and how many bytes of them were handed out already. */
   private sending: Uint8Array = EMPTY_BYTES;
   private sentBytes = 0;
+  /** All bytes that were ever handed out. */
+  takenBytes = 0;
 
   get length(): number {
     return this.writer.length + this.sending.length - this.sentBytes;
@@ -534,6 +579,7 @@ class ReplyOutput {
       if (this.writer.length < COPIED_WRITE_BYTES) {
         const piece = this.writer.view();
         this.writer.reset();
+        this.takenBytes += piece.length;
         return piece;
       }
       this.sending = this.writer.view();
@@ -541,6 +587,7 @@ class ReplyOutput {
     }
     const piece = this.sending.subarray(this.sentBytes, this.sentBytes + OUTPUT_PIECE_BYTES);
     this.sentBytes += piece.length;
+    this.takenBytes += piece.length;
     if (this.sentBytes === this.sending.length) {
       this.sending = EMPTY_BYTES;
       this.sentBytes = 0;

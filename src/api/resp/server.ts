@@ -289,8 +289,9 @@ class Server implements RespServer, ConnectionDeps {
   }
 
   private readonly releaseReplies = (): void => {
-    for (const connection of this.holding) connection.releaseReplies();
+    const holding = [...this.holding];
     this.holding.clear();
+    for (const connection of holding) connection.releaseReplies();
   };
 
   onEnded(connection: Connection): void {

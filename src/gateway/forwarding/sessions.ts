@@ -1,27 +1,27 @@
 /**
- * Sessions make a write safe to resend (docs/decisions/0012-sessions.md). This file grants them, and forwards writes
- * under the node's own session when the client has none.
+ * Sessions let a shard apply a write at most once and keep its reply (docs/decisions/0012-sessions.md). This file grants them,
+ * and holds the node's own sessions, for the writes of clients that have none.
  */
 import {
   ByteWriter,
   SequenceWindow,
-  type Counter,
   type GroupId,
   type MonoMs,
   type NodeId,
   type WallMs,
 } from '../../base/index.js';
 import {
-  appendWithoutSession,
   appendWithSession,
-  hasSession,
-  SESSION_WINDOW,
+  encodeSettle,
+  HeaderFlag,
+  NODE_SESSION_WINDOW,
+  SESSION_SHARE_BYTES,
   SessionFieldsSlot,
+  Tag,
   type SessionGrant,
 } from '../../kv/index.js';
-import type { Clock, Entropy } from '../../ports/index.js';
-import { PendingState, type PendingTable } from '../pending-commands.js';
-import type { ShardForwarder } from './shard-forwarder.js';
+import type { Clock, Entropy, Timers } from '../../ports/index.js';
+import { PendingCounts, type ResultSink } from '../pending-commands.js';
 
 /**
  * Much longer than any deadline; short enough that shards do not keep much for clients that are gone. A node refuses writes
@@ -59,195 +59,230 @@ export class SessionGrants {
   }
 }
 
-/** How long writes are forwarded without a session after a refusal. */
+/** After a shard had no room for the session, writes that don't need one go without for this long. */
 const WITHOUT_MS = 1_000;
-const WRAPPED_BYTES_KEPT_MAX = 64 * 1024;
+/** How often sessions look whether they have something to settle, while any may have. */
+const SETTLE_MS = 20;
+/** While a pop is unsettled, the shard hears this often that the node is alive. Well below `REDELIVER_AFTER_MS`. */
+const ALIVE_MS = 2_000;
+/** What a kept reply costs a shard besides its bytes. */
+const REPLY_OVERHEAD_BYTES = 64;
 
-/**
- * The node's own session, for forwarded writes that have no session of a client. The gateway may send such a write again when a
- * link or a leader is lost. Sequences ascend over all shards and all sessions of the process; each shard has its own window.
- *
- * A shard may take the session for ended, because its clock is far off. Then writes are forwarded without a session for a while.
- * If a shard has no room for it, only the writes of that shard are. The session stays, since each new one takes room on all shards.
- */
-export class NodeSession {
-  /** The write with its session, valid until the next call of `wrap`. */
-  wrapped = new ByteWriter(256);
-  private readonly fields = new SessionFieldsSlot();
-  private windows = new Map<GroupId, SequenceWindow>();
-  private readonly fullUntilMs = new Map<GroupId, MonoMs>();
-  private renewAtMs: MonoMs = -Infinity;
-  private withoutUntilMs: MonoMs = -Infinity;
+/** Submits a write of the node itself. The sink gets its result or a definite failure, if the write gets a session. */
+export type SubmitOwnWrite = (shard: GroupId, command: ByteWriter, sink: ResultSink) => void;
 
-  constructor(
-    private readonly grants: SessionGrants,
-    private readonly clock: Pick<Clock, 'skippedMs'>,
-  ) {}
+export interface NodeSessionsDeps {
+  readonly grants: SessionGrants;
+  readonly clock: Pick<Clock, 'monoMs' | 'skippedMs'>;
+  readonly timers: Timers;
+  readonly submit: SubmitOwnWrite;
+  readonly isStopped: () => boolean;
+}
 
-  /** Writes the command with its place in the session to `wrapped`. Returns false when it is to be sent without a session. */
-  wrap(shard: GroupId, nowMs: MonoMs, bytes: Uint8Array, start: number, end: number): boolean {
-    if (nowMs < this.withoutUntilMs || nowMs < (this.fullUntilMs.get(shard) ?? -Infinity)) return false;
-    const agedMs = nowMs + (this.clock.skippedMs ?? 0);
-    if (agedMs >= this.renewAtMs) this.renew(agedMs);
-    let window = this.windows.get(shard);
-    if (window === undefined) this.windows.set(shard, (window = new SequenceWindow(SESSION_WINDOW)));
-    if (window.isFull) return false;
-    const { fields } = this;
-    fields.sequence++;
-    fields.lowestUnanswered = window.lowest(fields.sequence);
-    window.add(fields.sequence);
-    if (this.wrapped.buffer.length > WRAPPED_BYTES_KEPT_MAX) this.wrapped = new ByteWriter(256);
-    this.wrapped.reset();
-    appendWithSession(this.wrapped, bytes, start, end, fields);
-    return true;
+/** The node's own sessions: one for each shard, which is replaced at half of its lifetime. Writes that were sent keep the old one. */
+export class NodeSessions {
+  private readonly current = new Map<GroupId, NodeSession>();
+  /** Sessions that have, or soon may have, something to settle. */
+  private readonly unsettled = new Set<NodeSession>();
+  private isTimerSet = false;
+
+  constructor(readonly deps: NodeSessionsDeps) {}
+
+  /** Whether shards still have to learn of pops that were written to their clients. */
+  get hasPopsToSettle(): boolean {
+    for (const session of this.unsettled) if (session.hasPopsToSettle) return true;
+    return false;
   }
 
-  /** Sequence of the last write in `wrapped`. */
-  get sequence(): number {
-    return this.fields.sequence;
+  of(shard: GroupId): NodeSession {
+    const session = this.current.get(shard);
+    return session !== undefined && this.ageMs < session.renewAtMs ? session : this.renew(shard, null);
+  }
+
+  /** The shard takes the session for ended. `shardMs`: a time of grant that it would accept, however far off its clock is. */
+  onExpired(session: NodeSession, shardMs: WallMs | null): void {
+    if (this.current.get(session.shard) === session) this.renew(session.shard, shardMs);
+  }
+
+  /** A write is about to be sent to the shard: settling its pops now costs no entry of its own. */
+  beforeWrite(shard: GroupId): void {
+    if (this.unsettled.size > 0) this.current.get(shard)?.settlePops();
+  }
+
+  /** Calls `tick` of the session until it returns false. */
+  watch(session: NodeSession): void {
+    this.unsettled.add(session);
+    if (this.isTimerSet) return;
+    this.isTimerSet = true;
+    this.deps.timers.after(SETTLE_MS, this.tick);
+  }
+
+  private readonly tick = (): void => {
+    if (this.deps.isStopped()) return;
+    for (const session of this.unsettled) if (!session.tick()) this.unsettled.delete(session);
+    this.isTimerSet = this.unsettled.size > 0;
+    if (this.isTimerSet) this.deps.timers.after(SETTLE_MS, this.tick);
+  };
+
+  private get ageMs(): MonoMs {
+    const { clock } = this.deps;
+    return clock.monoMs() + (clock.skippedMs ?? 0);
+  }
+
+  private renew(shard: GroupId, shardMs: WallMs | null): NodeSession {
+    const grant = this.deps.grants.grant();
+    // What the shard last said of its time holds for later sessions too.
+    const aheadMs = shardMs === null ? (this.current.get(shard)?.aheadMs ?? 0) : shardMs - grant.grantedMs;
+    const dated = { ...grant, grantedMs: Math.max(0, grant.grantedMs + aheadMs) };
+    const session = new NodeSession(this, shard, dated, aheadMs, this.ageMs + grant.lifetimeMs / 2);
+    this.current.set(shard, session);
+    return session;
+  }
+}
+
+/**
+ * A session of this node in one shard. Each write tells the shard which replies it may drop. The op `settle` does so when no
+ * write follows, and also names the unsettled pops whose replies have been written to their clients.
+ */
+export class NodeSession implements ResultSink {
+  /** Counts `settle`, of which at most one is in flight. */
+  readonly unanswered = new PendingCounts();
+  private readonly fields = new SessionFieldsSlot();
+  private readonly window = new SequenceWindow(NODE_SESSION_WINDOW);
+  private lastSequence = 0;
+  private refusedUntilMs: MonoMs = 0;
+  /** At least what the shard keeps for writes that are answered. */
+  private keptBytes = 0;
+  private wasUsed = false;
+  private isWatched = false;
+  /** Pops that the shard has recorded, and that are neither written to their clients nor put back. */
+  private openPops = 0;
+  /** The sequences of those that were written: for the next `settle`, and in the one in flight. */
+  private written: number[] = [];
+  private settling: number[] | null = null;
+  private settledAtMs: MonoMs = 0;
+
+  constructor(
+    private readonly sessions: NodeSessions,
+    readonly shard: GroupId,
+    grant: SessionGrant,
+    /** How far the shard's time is ahead of this node's wall clock. */
+    readonly aheadMs: number,
+    readonly renewAtMs: MonoMs,
+  ) {
+    this.fields.session = grant.session;
+    this.fields.grantedMs = grant.grantedMs;
+    this.fields.lifetimeMs = grant.lifetimeMs;
+  }
+
+  get number(): number {
+    return this.fields.session;
+  }
+
+  get isFull(): boolean {
+    return this.window.isFull;
+  }
+
+  /** Whether the shard had no room for the session a moment ago. */
+  get isRefused(): boolean {
+    return this.refusedUntilMs !== 0 && this.nowMs < this.refusedUntilMs;
+  }
+
+  get hasPopsToSettle(): boolean {
+    return this.written.length + (this.settling?.length ?? 0) > 0;
+  }
+
+  onRefused(): void {
+    this.refusedUntilMs = this.nowMs + WITHOUT_MS;
+  }
+
+  /** Returns the sequence of a new write. The session must not be full. */
+  begin(): number {
+    if (this.isIdle) this.keptBytes = 0;
+    this.wasUsed = true;
+    this.window.add(++this.lastSequence);
+    return this.lastSequence;
+  }
+
+  /** Appends the command with its place in this session. */
+  append(w: ByteWriter, sequence: number, bytes: Uint8Array, start: number, end: number): void {
+    const { fields } = this;
+    fields.sequence = sequence;
+    fields.lowestUnanswered = this.window.lowest(sequence);
+    appendWithSession(w, bytes, start, end, fields, HeaderFlag.nodeSession);
   }
 
   /** No answer to that write is expected any more. */
-  settle(shard: GroupId, sequence: number): void {
-    this.windows.get(shard)?.complete(sequence);
+  end(sequence: number): void {
+    this.window.complete(sequence);
   }
 
-  /** The shard has no room for the session, or for more of its replies. */
-  onShardFull(shard: GroupId, nowMs: MonoMs): void {
-    this.fullUntilMs.set(shard, nowMs + WITHOUT_MS);
+  /** The shard keeps a reply of this length. */
+  onReply(bytes: number): void {
+    if (this.keptBytes >= SESSION_SHARE_BYTES) return;
+    this.keptBytes += REPLY_OVERHEAD_BYTES + bytes;
+    if (this.keptBytes >= SESSION_SHARE_BYTES) this.watch();
   }
 
-  /** A shard takes the session for ended. */
-  onExpired(nowMs: MonoMs): void {
-    this.withoutUntilMs = nowMs + WITHOUT_MS;
-    this.renewAtMs = -Infinity;
+  /** The shard has recorded a pop as unsettled. */
+  onPopBegun(): void {
+    if (this.openPops++ === 0) this.settledAtMs = this.nowMs;
+    this.watch();
   }
 
-  /** Begins a new session; writes that were sent keep the old one. */
-  private renew(nowMs: MonoMs): void {
-    const { session, grantedMs, lifetimeMs } = this.grants.grant();
-    this.fields.session = session;
-    this.fields.grantedMs = grantedMs;
-    this.fields.lifetimeMs = lifetimeMs;
-    this.windows = new Map();
-    this.renewAtMs = nowMs + lifetimeMs / 2;
-  }
-}
-
-/** Shorter commands are malformed, and sent as they are. */
-const COMMAND_BYTES_MIN = 4;
-
-export interface SessionForwardsDeps {
-  readonly table: PendingTable;
-  readonly forwarder: ShardForwarder;
-  readonly session: NodeSession;
-  readonly repeated: Counter;
-  readonly now: () => MonoMs;
-  readonly isStopped: () => boolean;
-  /** Sends the command again, when its route allows it. `suggested`: a node to send it to, or 0. */
-  readonly sendAgain: (
-    row: number,
-    suggested: NodeId,
-    command: Uint8Array,
-    start: number,
-    end: number,
-  ) => void;
-  readonly onMayHaveRun: (row: number) => void;
-  /** Answers that the write's outcome is unknown. */
-  readonly failUnknown: (handle: number) => void;
-}
-
-/**
- * Forwards writes under the node's own session, so that a write whose answer was lost may be sent again.
- *
- *   forwarded --answered--> done
- *      |\--lost, or of unknown outcome--> in doubt --a leader is known--> forwarded again, with the same sequence
- *       \--its session refused--> forwarded without a session; if it was in doubt, its outcome is unknown
- *
- * A write is sent again only while it is the only write of its connection on its shard: so it never comes after a later one.
- * It may have run already, so a read that was sent before it is not sent again.
- */
-export class SessionForwards {
-  constructor(private readonly deps: SessionForwardsDeps) {}
-
-  /** Sends a command to a node: a write without a session under the node's own one, if there is one. */
-  forward(
-    row: number,
-    target: NodeId,
-    via: NodeId,
-    hops: number,
-    bytes: Uint8Array,
-    start: number,
-    end: number,
-  ): void {
-    const { table, session, forwarder } = this.deps;
-    const handle = table.handleOf(row);
-    const shard = table.shardOf(row);
-    const deadline = table.deadlineOf(row);
-    const mayBeWrapped = table.isWrite(row) && end - start >= COMMAND_BYTES_MIN && !hasSession(bytes, start);
-    if (mayBeWrapped && session.wrap(shard, this.deps.now(), bytes, start, end)) {
-      table.setSessionSequence(row, session.sequence);
-      const { wrapped } = session;
-      forwarder.send(target, via, handle, shard, hops, deadline, wrapped.buffer, 0, wrapped.length);
-    } else forwarder.send(target, via, handle, shard, hops, deadline, bytes, start, end);
+  /** `sequence`: that of the pop if its reply was written; 0 if it was put back. */
+  onPopEnded(sequence: number): void {
+    this.openPops--;
+    if (sequence !== 0) this.written.push(sequence);
   }
 
-  /** Sends a write again that may have run. Returns false when it must not be sent again. */
-  repeat(handle: number, command: Uint8Array, start: number, end: number): boolean {
-    const { table } = this.deps;
-    const row = table.rowOf(handle);
-    if (row < 0 || this.deps.isStopped() || table.stateOf(row) !== PendingState.sent) return false;
-    if (table.sessionSequenceOf(row) === 0 || this.deps.now() >= table.deadlineOf(row)) return false;
-    if (table.sinkOf(row).unanswered.orderedOf(table.shardOf(row)) > 1) return false;
-    table.setInDoubt(row);
-    this.deps.onMayHaveRun(row);
-    this.deps.repeated.inc();
-    this.deps.sendAgain(row, 0, command, start, end);
-    return true;
+  settlePops(): void {
+    if (this.written.length > 0 && this.settling === null) this.settle();
   }
 
-  /** The shard has no room for the node's session (`isFull`), or takes it for ended: this attempt was not applied. */
-  onSessionRefused(
-    isFull: boolean,
-    handle: number,
-    command: Uint8Array,
-    start: number,
-    end: number,
-  ): boolean {
-    const { table, session } = this.deps;
-    const row = table.rowOf(handle);
-    if (row < 0 || table.sessionSequenceOf(row) === 0) return false;
-    if (isFull) session.onShardFull(table.shardOf(row), this.deps.now());
-    else session.onExpired(this.deps.now());
-    if (table.isInDoubt(row)) {
-      this.deps.failUnknown(handle);
-      return true;
-    }
-    const plain = this.withoutSession(row, command, start, end);
-    this.deps.sendAgain(row, table.targetOf(row), plain, 0, plain.length);
-    return true;
+  /** Sends `settle` if it is due. Returns false when it won't be until something else happens. */
+  tick(): boolean {
+    const keepsMuch = this.keptBytes >= SESSION_SHARE_BYTES;
+    const isDue =
+      this.written.length > 0 ||
+      (this.openPops > 0 && this.nowMs - this.settledAtMs >= ALIVE_MS) ||
+      (keepsMuch && !this.wasUsed && this.isIdle);
+    this.wasUsed = false;
+    if (isDue && this.settling === null) this.settle();
+    return (this.isWatched = keepsMuch || this.openPops > 0 || this.settling !== null);
   }
 
-  /** Whether a write that has a place in the session needs none when this node leads: it surely never ran. */
-  isSessionNeedless(row: number): boolean {
-    const { table } = this.deps;
-    return table.sessionSequenceOf(row) !== 0 && !table.isInDoubt(row);
+  /** The result of `settle`. After a failure the next tick sends it again. */
+  onResult(_token: number, bytes: Uint8Array, start: number): void {
+    const sequences = this.settling ?? [];
+    this.settling = null;
+    if (bytes[start] !== Tag.failed) return;
+    this.written = sequences.concat(this.written);
+    this.keptBytes = SESSION_SHARE_BYTES;
+    this.settledAtMs = -Infinity;
   }
 
-  /** The write's bytes without the session that `forward` put in. */
-  withoutSession(row: number, command: Uint8Array, start: number, end: number): Uint8Array {
-    this.settle(row);
-    const plain = new ByteWriter(end - start);
-    appendWithoutSession(plain, command, start, end);
-    return plain.take();
+  private settle(): void {
+    const w = new ByteWriter(32 + 8 * this.written.length);
+    encodeSettle(w, this.number, this.window.lowest(this.lastSequence + 1), this.written);
+    this.settling = this.written;
+    this.written = [];
+    this.settledAtMs = this.nowMs;
+    if (this.isIdle) this.keptBytes = 0;
+    this.sessions.deps.submit(this.shard, w, this);
   }
 
-  /** The write needs its place in the session no more. */
-  settle(row: number): void {
-    const { table, session } = this.deps;
-    const sequence = table.sessionSequenceOf(row);
-    if (sequence === 0) return;
-    session.settle(table.shardOf(row), sequence);
-    table.setSessionSequence(row, 0);
+  private watch(): void {
+    if (!this.isWatched) this.sessions.watch(this);
+    this.isWatched = true;
+  }
+
+  /** Whether no write is unanswered. */
+  private get isIdle(): boolean {
+    return this.window.lowest(0) === 0;
+  }
+
+  private get nowMs(): MonoMs {
+    return this.sessions.deps.clock.monoMs();
   }
 }

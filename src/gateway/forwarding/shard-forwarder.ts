@@ -78,16 +78,8 @@ export interface ShardForwarderDeps {
   readonly sink: CommandSink;
   /** The link broke before the command was answered. */
   readonly onLost: (handle: number, command: Uint8Array, start: number, end: number) => void;
-  /** The leader's node does not know whether the command ran. Returns false when the client is to get that answer. */
-  readonly onUnknown: (handle: number, command: Uint8Array, start: number, end: number) => boolean;
-  /** The shard had no room for the command's session, or takes it for ended. Returns false when the client is to get that answer. */
-  readonly onSessionRefused: (
-    isFull: boolean,
-    handle: number,
-    command: Uint8Array,
-    start: number,
-    end: number,
-  ) => boolean;
+  /** The command's result follows, and says that it may have to be sent again. */
+  readonly keep: (handle: number, command: Uint8Array, start: number, end: number) => void;
 }
 
 export class ShardForwarder {
@@ -173,15 +165,8 @@ export class ShardForwarder {
     batch.unanswered--;
     this.deps.latency.observe((this.deps.now() - batch.sentAtMs) / 1000);
     if (bytes[start] === Tag.failed) this.onFailed(batch, position, handle, bytes, start, end);
-    else if (
-      !isSessionRefusal(bytes, start) ||
-      !this.handTo(
-        this.deps.onSessionRefused.bind(null, bytes[start + 1] === KvError.sessionsFull),
-        batch,
-        position,
-        handle,
-      )
-    ) {
+    else {
+      if (isSessionRefusal(bytes, start)) this.handTo(this.deps.keep, batch, position, handle);
       this.deps.sink.onResult(handle, bytes, start, end);
     }
     if (batch.unanswered === 0) this.batches.delete(batch.number);
@@ -218,12 +203,12 @@ export class ShardForwarder {
     }
   }
 
-  private handTo(
-    receiver: (handle: number, command: Uint8Array, start: number, end: number) => boolean,
+  private handTo<T>(
+    receiver: (handle: number, command: Uint8Array, start: number, end: number) => T,
     batch: Batch,
     position: number,
     handle: number,
-  ): boolean {
+  ): T {
     const { commands } = batch;
     const [start, end] = [commands[position * 2] as number, commands[position * 2 + 1] as number];
     return receiver(handle, batch.frame as Uint8Array, start, end);
@@ -249,7 +234,7 @@ export class ShardForwarder {
     r.skip(1);
     const reason = reasonFromNumber(r.u8());
     if (!ERROR_REASONS[reason].definite) {
-      if (reason === 'OUTCOME_UNKNOWN' && this.handTo(this.deps.onUnknown, batch, position, handle)) return;
+      this.handTo(this.deps.keep, batch, position, handle);
       this.deps.sink.onResult(handle, bytes, start, end);
       return;
     }
@@ -318,11 +303,16 @@ export class ShardForwarder {
   }
 }
 
-/** Whether the result says that the command's session was not accepted, and so the command not applied. */
+/** Whether the result comes from the command's session, and says that the command was not applied. */
 export function isSessionRefusal(bytes: Uint8Array, start: number): boolean {
   if (bytes[start] !== Tag.error) return false;
   const error = bytes[start + 1];
-  return error === KvError.sessionExpired || error === KvError.sessionsFull;
+  return (
+    error === KvError.sessionExpired ||
+    error === KvError.sessionsFull ||
+    error === KvError.repliesFull ||
+    error === KvError.notApplied
+  );
 }
 
 // ---- hop flags --------------------------------------------------------------------------------------------------

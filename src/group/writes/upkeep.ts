@@ -1,9 +1,9 @@
 /**
- * The commands that a leader proposes by itself: to remove expired items, enforce prefix rules, and promote cold
- * items.
+ * The commands that a leader proposes by itself: to remove expired items, enforce prefix rules, promote cold
+ * items, and redeliver pops.
  */
-import { ByteReader, ByteWriter, type Counter } from '../../base/index.js';
-import { encodePromote, needsCommand, Tag, type Rule } from '../../kv/index.js';
+import { ByteReader, ByteWriter, type Counter, type LogIndex, type MonoMs } from '../../base/index.js';
+import { encodePromote, encodeRedeliver, needsCommand, Tag, type Rule } from '../../kv/index.js';
 import { NO_ANSWER, type CommandSink } from '../commands.js';
 import type { ReplicaContext } from '../replica-context.js';
 
@@ -144,5 +144,61 @@ export class RuleUpkeep implements CommandSink {
 
   onRefused(): void {
     this.inFlight = false;
+  }
+}
+
+/** A node with unsettled pops reports several times within this time, so one that doesn't is dead or cut off. */
+export const REDELIVER_AFTER_MS = 10_000;
+
+/**
+ * Proposes undoing the unsettled pops of sessions that have gone silent (docs/decisions/0106-kept-replies.md). The silence is
+ * measured by this leader's own clock, so after an outage every node has the whole time to settle its pops.
+ */
+export class Redelivery implements CommandSink {
+  /** For each session with unsettled pops: its `heardAt`, and since when this leader has seen that. */
+  private readonly silences = new Map<number, { heardAt: LogIndex; sinceMs: MonoMs }>();
+
+  constructor(
+    private readonly replica: ReplicaContext,
+    private readonly redelivered: Counter,
+    /** Submits a command to the replica; its result comes back to `onResult`. */
+    private readonly submit: (command: ByteWriter) => void,
+  ) {}
+
+  get isBusy(): boolean {
+    return (this.replica.machine.unsettledPops?.size ?? 0) > 0;
+  }
+
+  /** A leadership begins. */
+  restart(): void {
+    this.silences.clear();
+  }
+
+  tick(nowMs: MonoMs): void {
+    const { silences, replica } = this;
+    const sessions = replica.machine.unsettledPops;
+    if (sessions === undefined || sessions.size + silences.size === 0 || !replica.serves) return;
+    for (const session of silences.keys()) if (!sessions.has(session)) silences.delete(session);
+    for (const [session, { heardAt }] of sessions) {
+      const silence = silences.get(session);
+      if (silence?.heardAt === heardAt) {
+        if (nowMs - silence.sinceMs < REDELIVER_AFTER_MS) continue;
+        const command = new ByteWriter(32);
+        encodeRedeliver(command, session, heardAt);
+        this.submit(command);
+      }
+      // A command that is refused is proposed again after the same time.
+      silences.set(session, { heardAt, sinceMs: nowMs });
+    }
+  }
+
+  /** The result is the number of pops that were undone. */
+  onResult(_token: number, bytes: Uint8Array, start: number, end: number): void {
+    const result = new ByteReader(bytes, start, end);
+    if (result.u8() === Tag.int) this.redelivered.inc(result.u64());
+  }
+
+  onRefused(): void {
+    // See `tick`.
   }
 }

@@ -244,12 +244,12 @@ interface Proposal {
 }
 
 /**
- * The batches that this replica proposed and that are not applied yet, in index order.
+ * The batches that this replica proposed and that are not applied yet, in the order of their proposal.
  *
- * Each batch is bound to the index and the term of its entry. If another entry was committed at that index, the
- * batch was rolled back and its clients get `OUTCOME_UNKNOWN`, never the results of the other entry. When the
- * replica loses its leadership the batches stay: their entries may still be committed. The gateway's deadline
- * bounds how long a client waits for that.
+ * Each batch is bound to the index and the term of its entry. When the replica loses its leadership the batches
+ * stay, and the log decides: either the entry is committed after all and its clients get their results, or it
+ * can never be committed and they are refused, so that their commands can be sent to the new leader. The
+ * gateway's deadline bounds how long a client waits for that.
  */
 export class Proposals {
   /** Places before `head` are empty, so that a batch is garbage while it is still young. */
@@ -262,22 +262,20 @@ export class Proposals {
   }
 
   add(index: LogIndex, term: Term, batch: WriteBatch, proposedAtMs: number): void {
-    // A leader that lost its leadership and won it again may propose below the index of proposals that were
-    // rolled back.
-    while (this.length > 0) {
-      const last = this.queue[this.queue.length - 1] as Proposal;
-      if (last.index < index) break;
-      this.queue.pop();
-      this.answerUnknown(last, 'the entry was rolled back');
-    }
+    // An earlier proposal at this index stays: another replica may have its entry, and may yet commit it.
     this.queue.push({ index, term, batch, proposedAtMs, answered: 0 });
   }
 
   /** The batch of the entry that is about to be applied; null when another replica proposed it. */
   peek(index: LogIndex, term: Term): WriteBatch | null {
-    this.answerUpTo(index - 1);
-    const first = this.queue[this.head];
-    return first !== undefined && first.index === index && first.term === term ? first.batch : null;
+    for (let first = this.queue[this.head]; first !== undefined; first = this.queue[this.head]) {
+      if (first.index === index && first.term === term) return first.batch;
+      // Terms never decrease along the log, so a committed entry also rules out all later ones of earlier terms.
+      if (first.index > index && first.term >= term) break;
+      this.drop();
+      refuseBatch(first.batch, 'NOT_LEADER', 0);
+    }
+    return null;
   }
 
   /** When the oldest batch was proposed; Infinity if there is none. */
@@ -314,17 +312,13 @@ export class Proposals {
     return first.proposedAtMs;
   }
 
-  /**
-   * Other entries were applied up to this index, or a snapshot replaced them: the outcome of the batches up
-   * to it is unknown.
-   */
+  /** A snapshot replaced the entries up to this index: the outcome of the batches up to it is unknown. */
   answerUpTo(index: LogIndex): void {
-    for (;;) {
-      const first = this.queue[this.head];
-      if (first === undefined || first.index > index) return;
-      this.drop();
-      this.answerUnknown(first, 'another entry took its place in the log');
-    }
+    const proposals = this.queue.slice(this.head) as Proposal[];
+    this.queue = proposals.filter((proposal) => proposal.index > index);
+    this.head = 0;
+    for (const proposal of proposals)
+      if (proposal.index <= index) this.answerUnknown(proposal, 'a snapshot replaced the entry');
   }
 
   /** The replica stops, and will not learn the outcomes. */

@@ -66,6 +66,16 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
   readonly returnsValues?: true;
   /** The command may take a value from its key without freeing its memory. Default: if it has several key specs. */
   readonly movesValues?: true;
+  /**
+   * The reply may be the only copy of what the command took, so the command runs only when its session can keep the whole reply.
+   * Default: if its first key has the flags `access` and `delete`.
+   */
+  readonly isTaking?: true;
+  /**
+   * For a plain pop: the push that undoes it if its reply can't be written to the client. The reply's strings, however they are
+   * nested, must be the key (unless the command always has exactly one) and then the elements, each followed by its score if any.
+   */
+  readonly putBack?: Push | ((args: Arguments) => Push);
   /** `quorate explain` shows who sent it. Default: if its first key has the flag `delete`. */
   readonly isDeleting?: true;
   /**
@@ -75,6 +85,8 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
    */
   readonly run: (c: CommandContext) => RestOfWork;
 }
+
+export type Push = 'lpush' | 'rpush' | 'sadd' | 'zadd';
 
 export type Join = 'sum' | 'ok' | 'array';
 
@@ -219,6 +231,7 @@ export class Command implements Act {
   readonly isWrite: boolean;
   readonly needsLogin: boolean;
   readonly isDeleting: boolean;
+  readonly isTaking: boolean;
   readonly keyFlags: CommandFacts['keyFlags'];
   private readonly checkAccess: AccessCheck | undefined;
 
@@ -244,6 +257,9 @@ export class Command implements Act {
     this.isWrite = flags.includes('write');
     this.needsLogin = !flags.includes('no_auth');
     this.isDeleting = definition?.isDeleting ?? first?.flags.includes('delete') ?? false;
+    const readsAndDeletes =
+      first !== undefined && first.flags.includes('access') && first.flags.includes('delete');
+    this.isTaking = definition?.isTaking ?? (readsAndDeletes || definition?.putBack !== undefined);
     this.keyFlags = facts.keyFlags;
     this.checkAccess = facts.checkAccess;
   }

@@ -528,6 +528,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     growth: storesValue(1),
     metric: 'put',
     returnsValues: true,
+    isTaking: true,
     run: runGetset,
   },
   {

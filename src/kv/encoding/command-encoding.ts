@@ -22,6 +22,11 @@
  *   setPlacements: base/key-placements.ts
  *   raiseVersion: u32 cluster version            mark, recovered, scanForRules: nothing
  *
+ * Between a node and a shard, about the node's session (requests/pops.ts):
+ *
+ *   resolve: nothing                             settle: u64 session | u64 lowestUnanswered | u64 sequence…
+ *   redeliver: u64 session | u64 heardAt         putBack: (u64 session | u64 sequence | value undo)…
+ *
  * A request with an unknown op, or with bytes left over, gets the result `malformed`.
  */
 import { EMPTY_BYTES, readU32, ShortBytesError, type ByteReader, type ByteWriter } from '../../base/index.js';
@@ -70,6 +75,14 @@ export const Op = {
   promote: 231,
   /** int: the version of the placements in force. */
   setPlacements: 240,
+  /** The kept reply of the write with the same session and sequence, or else the error `notApplied`, which is then kept. */
+  resolve: 244,
+  /** int: pops settled. */
+  settle: 245,
+  /** int: pops undone. */
+  putBack: 246,
+  /** int: pops undone. */
+  redeliver: 247,
 } as const;
 export type Op = (typeof Op)[keyof typeof Op];
 
@@ -107,10 +120,11 @@ export const GROWN_VALUE_BYTES_MAX = 64 * 1024 * 1024;
 
 /**
  * Bits of the flags in a header; all others are malformed. `withVersion`, for a command with one key, turns the result into
- * `array(2) [result, int version]`, with version 0 for an absent key. An error stays as it is.
+ * `array(2) [result, int version]`, with version 0 for an absent key. An error stays as it is. `nodeSession` says
+ * that the session is a node's own. A node settles its pops, and may use room that clients may not.
  */
-export const HeaderFlag = { withVersion: 2, session: 4 } as const;
-const HEADER_FLAGS = HeaderFlag.withVersion | HeaderFlag.session;
+export const HeaderFlag = { withVersion: 2, session: 4, nodeSession: 8 } as const;
+const HEADER_FLAGS = HeaderFlag.withVersion | HeaderFlag.session | HeaderFlag.nodeSession;
 /** The length of a header without session fields. */
 export const COMMAND_HEADER_BYTES = 4;
 const DATABASE_AT = 2;
@@ -144,6 +158,8 @@ export function readOp(reader: ByteReader): number {
   const op = reader.u8();
   const flags = reader.u8();
   if ((flags & ~HEADER_FLAGS) !== 0) throw malformed(`flags ${flags}`);
+  if ((flags & (HeaderFlag.session | HeaderFlag.nodeSession)) === HeaderFlag.nodeSession)
+    throw malformed('no session');
   if (reader.u8() >= DATABASE_COUNT) throw malformed('database');
   if (reader.u8() !== 0) throw malformed('reserved byte');
   if ((flags & HeaderFlag.session) !== 0) reader.skip(SESSION_FIELDS_BYTES);
@@ -286,11 +302,12 @@ export function appendWithSession(
   start: number,
   end: number,
   fields: SessionFields,
+  headerFlags = 0,
 ): void {
   const commandStart = w.length;
   w.reserve(end - start + SESSION_FIELDS_BYTES);
   w.bytes(bytes, start, start + COMMAND_HEADER_BYTES);
-  w.buffer[commandStart + 1] = (bytes[start + 1] as number) | HeaderFlag.session;
+  w.buffer[commandStart + 1] = (bytes[start + 1] as number) | HeaderFlag.session | headerFlags;
   w.length += SESSION_FIELDS_BYTES;
   w.bytes(bytes, start + COMMAND_HEADER_BYTES, end);
   putSessionFields(w, commandStart, fields);
@@ -300,7 +317,7 @@ export function appendWithSession(
 export function appendWithoutSession(w: ByteWriter, bytes: Uint8Array, start: number, end: number): void {
   const commandStart = w.length;
   w.bytes(bytes, start, start + COMMAND_HEADER_BYTES);
-  w.buffer[commandStart + 1] = (bytes[start + 1] as number) & ~HeaderFlag.session;
+  w.buffer[commandStart + 1] = (bytes[start + 1] as number) & ~(HeaderFlag.session | HeaderFlag.nodeSession);
   w.bytes(bytes, start + COMMAND_HEADER_BYTES + SESSION_FIELDS_BYTES, end);
 }
 

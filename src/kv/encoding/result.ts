@@ -9,6 +9,7 @@
  *     failed: u8 reason number | u16 length + UTF-8 message | u32 leader's node id
  *     reply: u32 length + a script's reply in RESP3
  *     messages: u32 length | (u8 1 for a shard channel | u32 length + channel | u32 length + message)… | result
+ *     unsettled: the result of a pop that its node has to settle. The gateway removes this tag.
  *
  * `error` comes from the state machine: the command was applied and rejected. `failed` comes from the cluster: the command was
  * not applied, or its outcome is unknown. `messages` is what a script published. Every replica runs the script, and a message
@@ -40,6 +41,7 @@ export const Tag = {
   map: 11,
   set: 12,
   nullArray: 13,
+  unsettled: 21,
 } as const;
 export type Tag = (typeof Tag)[keyof typeof Tag];
 
@@ -62,7 +64,7 @@ export const KvError = {
   sessionsFull: 10,
   /** The client reported that it no longer waits for this write. Whether it was applied is not known any more. */
   sequenceAnswered: 11,
-  /** The write was applied before, but its reply was too long to be kept. */
+  /** The write was applied before, but there was no room to keep its reply. */
   replyNotKept: 12,
   /** The shard's log has not reached the cluster version that has this command. Not applied. */
   notServedYet: 13,
@@ -95,6 +97,10 @@ export const KvError = {
   readOnly: 57,
   /** Applying the request threw, and an operator turned it into this error (`quorate shard skip`). Not applied. */
   skipped: 58,
+  /** The write takes something, and there is no room to keep its reply. Not applied. */
+  repliesFull: 65,
+  /** No write with this sequence has taken effect, and none ever will. */
+  notApplied: 66,
 } as const;
 export type KvError = (typeof KvError)[keyof typeof KvError];
 

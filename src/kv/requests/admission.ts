@@ -128,7 +128,7 @@ export function addsNothing(state: ShardState): boolean {
 }
 
 /** The command of the call `bytes[start, end)`; undefined if it is cut off, or this build has no such command. */
-function commandOfCall(bytes: Uint8Array, start: number, end: number): Command | undefined {
+export function commandOfCall(bytes: Uint8Array, start: number, end: number): Command | undefined {
   const at = operandsAt(bytes, start);
   return at + 2 > end ? undefined : commandWithId(((bytes[at] as number) << 8) | (bytes[at + 1] as number));
 }

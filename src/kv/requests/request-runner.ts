@@ -13,6 +13,7 @@ import { ArgumentError } from '../encoding/arguments.js';
 import {
   COMMAND_HEADER_BYTES,
   databaseOf,
+  expectEnd,
   hasSession,
   HeaderFlag,
   isCall,
@@ -43,6 +44,7 @@ import {
   runSetBudget,
   runSetReadOnly,
 } from './internal-commands.js';
+import { recordPop, runPutBack, runRedeliver, runSettle, Taking, takingOf } from './pops.js';
 import { runScanForRules, runSetRules } from './rule-commands.js';
 import { runTransaction } from './transaction.js';
 
@@ -59,6 +61,8 @@ export class RequestRunner {
   private debt: WorkDebt | null = null;
   private allowedSteps = 0;
   private isInSession = false;
+  /** The request, if it is a node's pop in a shard with a `redeliver` rule. */
+  private pop: Uint8Array | null = null;
   /** With `HeaderFlag.withVersion`: the argument with the key. Otherwise 0. */
   private versionedKeyAt = 0;
   // What a paused request needs back, since other code selects databases and looks up keys in between.
@@ -114,6 +118,7 @@ export class RequestRunner {
     this.mark = out.length;
     this.debt = debt;
     this.isInSession = false;
+    this.pop = null;
     this.versionedKeyAt = 0;
     context.beginRequest(out, nowMs);
     this.allowedSteps = debt?.allowance ?? state.limits.requestStepsMax;
@@ -147,7 +152,7 @@ export class RequestRunner {
     context.isWrite = isWriteOp(op);
     if (context.isWrite && context.local !== null) throw malformed(`op ${op} is not a read`);
     state.select(database, !context.isWrite);
-    if (context.isWrite && hasSession(bytes, start) && !this.admit(start)) return;
+    if (context.isWrite && hasSession(bytes, start) && !this.admit(bytes, start, end)) return;
     if (isSkipped) return putError(out, KvError.skipped);
     if (state.readOnly.isOn && isClientWrite(bytes, start, end)) return putError(out, KvError.readOnly);
     const wantsVersion = ((bytes[start + 1] as number) & HeaderFlag.withVersion) !== 0;
@@ -191,6 +196,16 @@ export class RequestRunner {
         return runSetPlacements(context);
       case Op.scanForRules:
         return runScanForRules(context);
+      case Op.resolve:
+        // The session has no reply with this sequence. It keeps this one, so the write can't be applied later.
+        expectEnd(context.reader);
+        return putError(out, KvError.notApplied);
+      case Op.settle:
+        return runSettle(context, state);
+      case Op.putBack:
+        return runPutBack(context, state);
+      case Op.redeliver:
+        return runRedeliver(context, state);
       default:
         throw malformed(`op ${op} is unknown`);
     }
@@ -210,14 +225,24 @@ export class RequestRunner {
   }
 
   /** Returns false when the write is a repetition, or is refused by its session; the result is then written. */
-  private admit(commandStart: number): boolean {
+  private admit(bytes: Uint8Array, start: number, end: number): boolean {
     const { state, out } = this;
     const { reader } = this.context;
     const operandsAt = reader.position;
-    reader.position = commandStart + COMMAND_HEADER_BYTES;
-    this.isInSession = state.sessions.admit(reader, state.timestampMs, out);
+    const isOfNode = ((bytes[start + 1] as number) & HeaderFlag.nodeSession) !== 0;
+    const taking = takingOf(bytes, start, end);
+    reader.position = start + COMMAND_HEADER_BYTES;
+    if (!state.sessions.admit(reader, state.timestampMs, out, isOfNode, taking !== Taking.nothing))
+      return false;
     reader.position = operandsAt;
-    return this.isInSession;
+    if (taking === Taking.pop && isOfNode && state.rules.redelivers) {
+      if (state.sessions.pops.isFull) {
+        putError(out, KvError.repliesFull);
+        return false;
+      }
+      this.pop = bytes.subarray(start, end);
+    }
+    return (this.isInSession = true);
   }
 
   private *finishOrRollBack(rest: Pausable<void>): Pausable<void> {
@@ -293,6 +318,8 @@ export class RequestRunner {
     const { state, out, mark } = this;
     const { work } = state;
     if (this.versionedKeyAt !== 0) this.addVersion();
+    if (this.pop !== null) recordPop(this.context, state, this.pop, mark);
+    this.pop = null;
     if (this.isInSession) state.sessions.keep(out.buffer, mark, out.length);
     work.spend(stepsForBytes(out.length - mark));
     this.debt?.onRequest(Math.min(this.allowedSteps, this.allowedSteps - work.stepsLeft));

@@ -70,6 +70,8 @@ const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
   [KvError.sessionsFull]: FAILURE_TEXTS.SESSIONS_FULL,
   [KvError.sequenceAnswered]: FAILURE_TEXTS.OUTCOME_UNKNOWN,
   [KvError.replyNotKept]: 'OUTCOMEUNKNOWN the command was applied, its reply was lost',
+  [KvError.repliesFull]: FAILURE_TEXTS.SESSIONS_FULL,
+  [KvError.notApplied]: FAILURE_TEXTS.UNAVAILABLE,
   [KvError.notServedYet]:
     'TRYAGAIN the cluster is being upgraded, and does not serve this command yet; nothing was applied',
   [KvError.noSuchKey]: 'ERR no such key',

@@ -34,6 +34,10 @@ export class ShardRules {
   readonly hasTier: boolean;
   /** Whether reads have to be reported (`onRead`). */
   readonly hasEvictors: boolean;
+  /** Whether a rule has `redeliver`. */
+  readonly redelivers: boolean;
+  /** Set while popped elements are put back, which no limit may prevent. */
+  areLimitsSuspended = false;
   private readonly encodedList: Uint8Array;
   private readonly listDigest = new Digest();
   private readonly present = new Item();
@@ -51,6 +55,7 @@ export class ShardRules {
     this.hasLimits = list.rules.some(({ bytesMax }) => bytesMax > 0);
     this.hasTier = this.list.some(({ hasTier }) => hasTier);
     this.hasEvictors = this.list.some(({ evictor }) => evictor !== null);
+    this.redelivers = this.list.some(({ redelivers }) => redelivers);
     const w = new ByteWriter(64);
     putRuleList(w, list);
     this.encodedList = w.take();
@@ -177,7 +182,7 @@ export class ShardRules {
     item.isCold = false;
     if (rule === null) return;
     const replaced = this.chargeIn(table, item.hash, item.keyBytes, item.keyStart, item.keyEnd);
-    grow(rule, database, item.hash, chargeOfItem(item) - replaced, replaced === 0, moved);
+    grow(this, rule, database, item.hash, chargeOfItem(item) - replaced, replaced === 0, moved);
     limitExpiry(rule, item, nowMs);
     const coldBefore = replaced > 0 && this.present.isCold ? replaced : 0;
     if (rule.hasTier || coldBefore > 0) place(rule, shard, item, coldBefore);
@@ -185,7 +190,7 @@ export class ShardRules {
 
   /** To be called before the item's value is edited in place, and becomes longer by `addedBytes`. Throws `PREFIX_FULL`. */
   beforeEdit(database: number, item: StoredItem, addedBytes: number): void {
-    grow(this.ruleOf(item), database, item.hash, addedBytes, false, null);
+    grow(this, this.ruleOf(item), database, item.hash, addedBytes, false, null);
   }
 
   /** To be called before the item is stored with another expiry: shortens that. */
@@ -265,6 +270,7 @@ function addCold(longest: Rule, database: number, hash: number, bytes: number, i
 
 /** Adds `bytes` to the usage of a rule and its parents, or to none of them. A write that adds nothing is never refused. */
 function grow(
+  { areLimitsSuspended }: ShardRules,
   longest: Rule | null,
   database: number,
   hash: number,
@@ -274,7 +280,7 @@ function grow(
 ): void {
   for (let rule = longest; rule !== null; rule = rule.parent) {
     const added = moved !== null && hasPrefixOf(rule, moved) ? bytes - chargeOfItem(moved) : bytes;
-    if (added <= 0 || rule.usage.bytes + added <= rule.ceilingBytes) continue;
+    if (added <= 0 || rule.usage.bytes + added <= rule.ceilingBytes || areLimitsSuspended) continue;
     rule.onWriteRefused();
     throw PREFIX_FULL;
   }

@@ -11,7 +11,7 @@
  *   if it has work debt:  u8 10 | u64 steps (work-budget.ts)
  *   for each stored script:  u8 11 | the script (script-table.ts)
  *   if any are cold:  u8 6 | u64 cold items
- *   if any:       u8 3 (sessions), see sessions.ts; before the items
+ *   if any:       u8 3 (sessions) and u8 21 (kept), see sessions.ts; before the items
  *   each other:   u8 2 (items) | (u64 version | u64 expiryMs | u16 key length | u32 value length | key | value)…
  *   before them:  u8 4 (items of another database than 0) | u8 database | u64 items in it | items as above
  *   behind them:  u8 5 (cold items) | u8 database | items as above
@@ -37,7 +37,7 @@ import type { SnapshotLoader, SnapshotSource } from '../../ports/index.js';
 import type { ColdTierDeps } from '../cold/cold-tier.js';
 import { DATABASE_COUNT } from '../encoding/command-encoding.js';
 import { ShardRules } from '../rules/shard-rules.js';
-import { CHUNK_SESSIONS, encodeSessions, readSession } from '../sessions.js';
+import { CHUNK_KEPT, CHUNK_SESSIONS, encodeSessions, readKept, readSession } from '../sessions.js';
 import { Digest } from '../table/hashing.js';
 import { Item } from '../table/item.js';
 import type { FrozenDatabases, FrozenPart } from './databases.js';
@@ -190,6 +190,8 @@ export class KvSnapshotLoader implements SnapshotLoader {
       refuseIf(this.state.databases.itemCount > 0, 'sessions behind items');
       while (reader.remaining > 0)
         refuseIf(!readSession(reader, this.state.sessions), 'a session that is none');
+    } else if (kind === CHUNK_KEPT) {
+      while (reader.remaining > 0) refuseIf(!readKept(reader, this.state.sessions), 'invalid reply or pop');
     } else {
       refuseIf(
         kind !== CHUNK_ITEMS && kind !== CHUNK_DATABASE_ITEMS,

@@ -11,16 +11,17 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     rule: 'a write whose entry was rolled back is not called done',
     arena: CONFLICTS,
     file: 'src/group/writes/write-queue.ts',
-    find: "    putFailed(scratch, 'OUTCOME_UNKNOWN', message, 0);\n",
-    replace: '    scratch.u8(0);\n',
+    find: "      refuseBatch(first.batch, 'NOT_LEADER', 0);\n",
+    replace:
+      '      for (const [i, sink] of first.batch.sinks.entries()) sink.onResult(first.batch.tokens[i] as number, Uint8Array.of(0), 0, 1);\n',
   },
   {
     name: 'reply-of-another-entry',
     rule: 'who waits for an index is answered only by the entry of its own term',
     arena: CONFLICTS,
     file: 'src/group/writes/write-queue.ts',
-    find: 'return first !== undefined && first.index === index && first.term === term ? first.batch : null;',
-    replace: 'return first !== undefined && first.index === index ? first.batch : null;',
+    find: 'if (first.index === index && first.term === term) return first.batch;',
+    replace: 'if (first.index === index) return first.batch;',
   },
   {
     name: 'hosts-read-without-quorum',

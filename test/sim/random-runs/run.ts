@@ -107,6 +107,8 @@ const FAULTS_MS_MIN = 5_000;
 /** But no longer than it takes to acknowledge so many: quick clients on a quick network say nothing new after that. */
 const OPERATIONS_MAX = 6_000;
 const RECOVERY_MS_MAX = 30_000;
+/** A long run with many stale reads of one key needs a few million. */
+const SEARCH_STEPS_MAX = 10_000_000;
 /** A move waits half a minute for a node that is down before it goes without it. */
 const PLANS_MS_MAX = 90_000;
 /** How often a condition is looked at, in virtual milliseconds. */
@@ -391,7 +393,7 @@ class Run {
 
   private checkHistory(): void {
     const bounds = expiryBounds(this.swarm.kinds, this.faults.jumps, this.faults.clockSteps);
-    const failure = checkHistory(this, bounds);
+    const failure = checkHistory(this, bounds, SEARCH_STEPS_MAX);
     if (failure === null) return;
     const error = new Error(`key ${failure.key}: ${failure.what}\n${failure.lines}`);
     error.name = 'HistoryViolation';

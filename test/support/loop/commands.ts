@@ -16,6 +16,7 @@ import {
   isCall,
   KvError,
   lengthOf,
+  Op,
   operandsAt,
   putValue,
   SessionFieldsSlot,
@@ -109,6 +110,7 @@ export function sessionOf(bytes: Uint8Array): string | null {
 /** The command that a sink was given back, in words: `get a`, `set a=1`. */
 export function describeCommand(bytes: Uint8Array, start = 0, end = bytes.length): string {
   const op = bytes[start] as number;
+  if (op === Op.resolve) return 'resolve';
   if (!isCall(op)) return `op ${op}`;
   const r = new ByteReader(bytes, operandsAt(bytes, start), end);
   const id = r.u16();

@@ -25,7 +25,7 @@ import {
   type CommandSink,
 } from '../../../src/group/index.js';
 import type { Host } from '../../../src/host/index.js';
-import { putFailed, Tag } from '../../../src/kv/index.js';
+import { KvError, putFailed, Tag } from '../../../src/kv/index.js';
 import { LeaderHints, ShardMap } from '../../../src/topology/index.js';
 import type { MetaState } from '../../../src/meta/index.js';
 import { ForwardFrames, type ForwardFramesDeps } from '../../../src/node/listeners/peer-events.js';
@@ -133,6 +133,11 @@ export class FakeReplica {
   answer(...result: readonly number[]): void {
     const { sink, token } = this.next();
     sink.onResult(token, Uint8Array.from([0xee, ...result, 0xee]), 1, 1 + result.length);
+  }
+
+  /** The oldest is a `resolve`, of a write that never ran. */
+  notApplied(): void {
+    this.answer(Tag.error, KvError.notApplied);
   }
 
   /** The oldest ended in a failure that is no refusal. */

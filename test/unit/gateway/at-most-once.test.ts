@@ -1,6 +1,6 @@
 /**
  * Goal: a front end never has a write applied twice. Method: every way in which a write's outcome can become unknown, with
- * a new leader that would gladly take the write again: it gets it only under the session of the first attempt; then the
+ * a new leader that would gladly take the write again: it is only asked what became of the first attempt; then the
  * same with refusals, which must be tried again, once.
  */
 import { describe, expect, it, test } from 'vitest';
@@ -127,13 +127,13 @@ describe('E69 E117 a forwarded write', () => {
     ['whose leader went silent', () => undefined],
   ];
 
-  it.each(lost)('%s is sent to the next leader, under the session of its first attempt', (_, lose) => {
+  it.each(lost)('%s is resolved by the next leader, under the session of its first attempt', (_, lose) => {
     const s = scene(2);
     const first = sessionOf(s.handedBytes());
     expect(first).not.toBe(null);
     lose(s);
     const next = moved(s);
-    expect(s.handed()).toBe(2);
+    expect(next.texts()).toEqual(['resolve']);
     expect(sessionOf(s.handedBytes())).toBe(first);
     next.ok();
     s.w.run(FOR_EVER_MS);
@@ -160,32 +160,49 @@ describe('E69 E117 a forwarded write', () => {
     expect(s.sink.lines).toEqual(['1: OUTCOME_UNKNOWN']);
   });
 
-  it('of a connection that sent others behind it is not sent again: they might come before it', () => {
+  it('E222 in a pipeline is sent again with a new sequence if it never ran, and keeps its place', () => {
+    const s = scene(2);
+    for (const token of [2, 3]) s.w.node(1).submit(s.sink, token, setCommand('k', String(token)), 5000);
+    s.w.run(10);
+    const last = sessionOf(s.handedBytes());
+    s.w.peers.cut(1, 2);
+    s.w.node(1).submit(s.sink, 4, setCommand('k', '4'), 5000);
+    const next = moved(s);
+    expect(next.texts()).toEqual(['resolve', 'resolve', 'resolve']);
+    next.ok();
+    next.notApplied();
+    next.notApplied();
+    s.w.run(10);
+    expect(next.texts()).toEqual(['set k=2', 'set k=3', 'set k=4']);
+    expect(next.handed.map(({ bytes }) => sessionOf(bytes))).not.toContain(last);
+    while (next.handed.length > 0) next.ok();
+    s.w.run(FOR_EVER_MS);
+    expect(s.sink.lines).toEqual(['1: ok', '2: ok', '3: ok', '4: ok']);
+  });
+
+  it('E222 that never ran is refused if a later one of its connection has', () => {
     const s = scene(2);
     s.w.node(1).submit(s.sink, 2, WRITE, 5000);
     s.w.run(10);
     s.w.peers.cut(1, 2);
-    expect(s.sink.lines).toEqual(['1: OUTCOME_UNKNOWN']);
-    moved(s).ok();
+    const next = moved(s);
+    next.notApplied();
+    next.ok();
     s.w.run(FOR_EVER_MS);
-    expect(s.sink.lines).toEqual(['1: OUTCOME_UNKNOWN', '2: ok']);
+    expect([s.sink.lines, next.texts()]).toEqual([['2: ok', '1: UNAVAILABLE'], []]);
   });
 
-  it.each([KvError.sessionExpired, KvError.sessionsFull])(
-    'whose session is refused (%s) goes without one',
-    (error) => {
-      const s = scene(2);
-      s.w.node(2).replica(1).answer(Tag.error, error);
-      s.w.run(200);
-      expect(s.handed()).toBe(2);
-      expect(sessionOf(s.handedBytes())).toBe(null);
-      s.w.node(2).replica(1).ok();
-      s.w.run(FOR_EVER_MS);
-      expect(s.sink.lines).toEqual(['1: ok']);
-    },
-  );
+  it('whose session has ended gets a new one, dated by the time of the shard', () => {
+    const s = scene(2);
+    s.w.node(2).replica(1).answer(Tag.error, KvError.sessionExpired, 0, 0, 0, 0, 0, 1, 0, 0);
+    s.w.run(200);
+    expect(sessionOf(s.handedBytes())).toMatch(/\/65536\/1$/);
+    s.w.node(2).replica(1).ok();
+    s.w.run(FOR_EVER_MS);
+    expect(s.sink.lines).toEqual(['1: ok']);
+  });
 
-  it('goes without a session only on the shard that has no room, and the node begins no other session', () => {
+  it('goes without a session only on the shard that has no room', () => {
     const s = scene(2);
     const identity = sessionOf(s.handedBytes())?.replace(/\/1$/, '');
     const leader = s.w.node(2);
@@ -201,9 +218,9 @@ describe('E69 E117 a forwarded write', () => {
       leader.replica(shard).ok();
       return session;
     };
-    expect([sessionOn(1, 0), sessionOn(2, 16_383)]).toEqual([null, `${identity}/2`]);
+    expect([sessionOn(1, 0), sessionOn(2, 16_383)]).toEqual([null, expect.any(String)]);
     s.w.run(1000);
-    expect(sessionOn(1, 0)).toBe(`${identity}/3`);
+    expect(sessionOn(1, 0)).toBe(`${identity}/2`);
   });
 
   it('whose session ended before it was sent again is unknown', () => {

@@ -221,7 +221,7 @@ test('E101 peers’ commands without an answer are bounded in bytes: past it OVE
   expect(metrics.counter('overloaded_total', '', { reason: 'forward' }).value).toBe(sink.lines.length);
 });
 
-test('a lost link: writes in flight are sent again in their session, reads too, held ones stay', () => {
+test('a lost link: reads in flight are sent again, and so are writes that turn out not to have run', () => {
   const w = new GatewayWorld(3);
   w.lead(1, 2, 1);
   const a = new RecordingSink();
@@ -234,6 +234,9 @@ test('a lost link: writes in flight are sent again in their session, reads too, 
   expect(b.lines).toEqual([]);
   w.lead(1, 3, 2);
   w.run(100);
+  expect(w.node(3).replica(1).texts()).toEqual(['resolve']);
+  w.node(3).replica(1).notApplied();
+  w.run(10);
   expect(w.node(3).replica(1).texts()).toEqual(['set a=1', 'get a']);
   w.node(3).replica(1).ok();
   w.node(3).replica(1).ok();
@@ -253,8 +256,10 @@ test('answers that come after the link was lost are dropped', () => {
   w.node(2).replica(1).ok(); // the answer to the first
   w.run(100);
   expect(sink.lines).toEqual([]);
-  expect(w.node(2).replica(1).texts()).toEqual(['set a=1', 'set a=2']);
+  expect(w.node(2).replica(1).texts()).toEqual(['resolve']);
   w.node(2).replica(1).ok();
+  w.run(10);
+  expect(w.node(2).replica(1).texts()).toEqual(['set a=2']);
   w.node(2).replica(1).ok();
   w.run(10);
   expect(sink.lines).toEqual(['1: ok', '2: ok']);

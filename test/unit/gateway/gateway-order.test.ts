@@ -116,6 +116,8 @@ test('E107 a refused command is not run behind a later one whose outcome is unkn
   w.peers.cut(1, 2); // the second may have run
   w.lead(1, 3, 2);
   w.run(200);
+  w.node(3).replica(1).refuse('OVERLOADED');
+  w.run(200);
   expect(w.node(3).replica(1).texts()).toEqual([]);
   expect(sink.lines.sort()).toEqual(['1: UNAVAILABLE', '2: OUTCOME_UNKNOWN']);
 });
@@ -129,27 +131,24 @@ test.each([
       w.node(2).replica(1).fail('OUTCOME_UNKNOWN');
     },
   ],
-])(
-  'E107 a read is not asked again before a write that is sent again, as that may have run: %s',
-  (_, lose) => {
-    const { w, sink } = cluster();
-    const node = w.node(1);
-    node.submit(sink, 1, getCommand('a'));
-    node.submit(sink, 2, set(2));
-    w.run(10);
-    expect(w.node(2).replica(1).texts()).toEqual(['get a', 'set a=2']);
-    lose(w);
-    w.lead(1, 3, 2);
-    w.run(200);
-    const next = w.node(3).replica(1);
-    expect(next.texts()).toEqual(['set a=2']);
-    next.ok();
-    w.run(10);
-    expect(sink.lines).toEqual(['1: UNAVAILABLE', '2: ok']);
-  },
-);
+])('E107 a read is not asked again after a later write has run: %s', (_, lose) => {
+  const { w, sink } = cluster();
+  const node = w.node(1);
+  node.submit(sink, 1, getCommand('a'));
+  node.submit(sink, 2, set(2));
+  w.run(10);
+  expect(w.node(2).replica(1).texts()).toEqual(['get a', 'set a=2']);
+  lose(w);
+  w.lead(1, 3, 2);
+  w.run(200);
+  const next = w.node(3).replica(1);
+  expect(next.texts()).toEqual(['resolve']);
+  next.ok();
+  w.run(10);
+  expect(sink.lines).toEqual(['2: ok', '1: UNAVAILABLE']);
+});
 
-test('E107 an old leader that stays silent is given up after a second: writes are unknown', () => {
+test('E107 an old leader that stays silent is given up after a second, and its late answers are dropped', () => {
   const { w, sink } = cluster();
   const node = w.node(1);
   node.submit(sink, 1, set(1));
@@ -159,12 +158,16 @@ test('E107 an old leader that stays silent is given up after a second: writes ar
   w.run(900);
   expect(sink.lines).toEqual([]);
   w.run(250);
-  expect(sink.lines).toEqual(['1: OUTCOME_UNKNOWN']);
-  expect(w.node(3).replica(1).texts()).toEqual(['set a=2']);
-  w.node(2).replica(1).ok();
+  expect(w.node(3).replica(1).texts()).toEqual(['resolve']);
+  w.node(3).replica(1).notApplied();
+  w.run(10);
+  w.node(2).replica(1).notApplied();
+  w.run(100);
+  expect(w.node(3).replica(1).texts()).toEqual(['set a=1', 'set a=2']);
+  w.node(3).replica(1).ok();
   w.node(3).replica(1).ok();
   w.run(10);
-  expect(sink.lines).toEqual(['1: OUTCOME_UNKNOWN', '2: ok']);
+  expect(sink.lines).toEqual(['1: ok', '2: ok']);
 });
 
 test('E107 refused by the own replica, commands follow the leadership to another node', () => {

@@ -140,7 +140,7 @@ test('a write that waits for a read goes on when the read is refused', () => {
   expect(sink.lines).toEqual(['1 refused NOT_LEADER 2: get a', '2: ok']);
 });
 
-test('E27 a rolled back write is of unknown outcome, and never gets the reply of what replaced it', () => {
+test('E27 a rolled back write is refused, and never gets the reply of what replaced it', () => {
   const t = leader();
   const sink = new RecordingSink();
   write(t, sink, 1, 'a');
@@ -155,7 +155,7 @@ test('E27 a rolled back write is of unknown outcome, and never gets the reply of
   expect(sink.lines).toEqual([]);
   t.step('heartbeat', { from: 2, term: term + 1, commit: lastIndex + 1 });
   t.settle();
-  expect(sink.lines).toEqual(['1: OUTCOME_UNKNOWN']);
+  expect(sink.lines).toEqual(['1 refused NOT_LEADER 0: set a=1']);
 });
 
 test('E27 an empty entry in its place answers a rolled back write as well', () => {
@@ -174,7 +174,7 @@ test('E27 an empty entry in its place answers a rolled back write as well', () =
     entries,
   });
   t.settle();
-  expect(sink.lines).toEqual(['1: OUTCOME_UNKNOWN']);
+  expect(sink.lines).toEqual(['1 refused NOT_LEADER 0: set a=1']);
 });
 
 test('a write that was appended and survives a change of leader is answered with its own result', () => {

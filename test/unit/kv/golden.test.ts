@@ -12,7 +12,9 @@ import {
   createKv,
   DATA_COMMAND_LIST,
   encodeRaiseVersion,
+  encodeRedeliver,
   encodeSetReadOnly,
+  encodeSettle,
   encodeStoreScript,
   isCall,
   Op,
@@ -138,7 +140,7 @@ function scripts(): Uint8Array[] {
   ];
 }
 
-/** A raise, and then writes: kept, repeated, long, below the lowest, malformed, a read, and one of an ended session. */
+/** A raise, and then writes: kept, repeated, long, below the lowest, malformed, a read, and one of an ended session. Then the ops of nodes. */
 function sessions(): Uint8Array[] {
   const grant = { session: 2 ** 52 + 3, grantedMs: NOW_MS - 5, lifetimeMs: 600_000 };
   const inSession = (sequence: number, lowestUnanswered: number, command: Uint8Array): Uint8Array =>
@@ -157,6 +159,13 @@ function sessions(): Uint8Array[] {
       inSession(3, 9, increment),
       inSession(7, 2, cmd.get('n')),
       cmd.inSession(increment, { ...grant, session: 9, lifetimeMs: 1, sequence: 1 }),
+    ]),
+    encodeEntry(NOW_MS + 2000, [
+      inSession(5, 2, Uint8Array.of(Op.resolve, 0, 0, 0)),
+      inSession(8, 2, Uint8Array.of(Op.resolve, 0, 0, 0)),
+      encoded((w) => encodeSettle(w, grant.session, 3, [4])),
+      inSession(9, 3, Uint8Array.of(Op.putBack, 0, 0, 0)),
+      encoded((w) => encodeRedeliver(w, grant.session, 1)),
     ]),
   ];
 }

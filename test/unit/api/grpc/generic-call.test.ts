@@ -327,14 +327,12 @@ describe('in a session', () => {
     expect(stream(harness, 'k', 'GET k', session)).toBe('$2\r\nab\r\n');
   });
 
-  it('says that a repeated write was applied if its reply was too long to keep', () => {
+  it('gives a repeated write its whole reply', () => {
     const harness = new GrpcHarness();
     call(harness, `SET k ${'v'.repeat(40)}`);
     expect(stream(harness, 'k', 'GETSET k new', sessionOf(harness))).toMatch(/^\$40/);
     call(harness, 'SET k newer');
-    expect(stream(harness, 'k', 'GETSET k new', sessionOf(harness))).toMatch(
-      /^-OUTCOMEUNKNOWN the command was applied/,
-    );
+    expect(stream(harness, 'k', 'GETSET k new', sessionOf(harness))).toMatch(/^\$40/);
     expect(call(harness, 'GET k')).toBe('$5\r\nnewer\r\n');
   });
 

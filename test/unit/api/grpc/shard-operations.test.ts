@@ -106,7 +106,7 @@ describe('a transaction', () => {
     expect(run(harness, { key: A, get: {} })).toEqual({});
   });
 
-  it('is applied once in a session, and says so also when its results were not kept', () => {
+  it('is applied once in a session, and gets all its results again', () => {
     const harness = new GrpcHarness();
     const header = { session: 7, sessionGrantedMs: harness.gateway.nowMs, sessionLifetimeMs: 60_000 };
     const increments = (count: number, sequence: number): object => ({
@@ -115,8 +115,9 @@ describe('a transaction', () => {
     });
     const first = run(harness, increments(2, 1), header);
     expect(run(harness, increments(2, 1), header)).toEqual(first);
-    expect(run(harness, increments(3, 2), header).transaction?.results).toHaveLength(3);
-    expect(run(harness, increments(3, 2), header)).toEqual({ applied: true });
+    const second = run(harness, increments(3, 2), header);
+    expect(second.transaction?.results).toHaveLength(3);
+    expect(run(harness, increments(3, 2), header)).toEqual(second);
     expect(run(harness, { key: A, get: {} })).toMatchObject({ value: Buffer.from('5') });
 
     const gets = transaction([

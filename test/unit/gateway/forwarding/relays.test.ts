@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { createGatewayMetrics, Relays } from '../../../../src/gateway/index.js';
 import { ByteWriter, MetricsRegistry } from '../../../../src/base/index.js';
 import { encodeRelayed, ForwardRequestWriter } from '../../../../src/codec/index.js';
-import { getCommand, RecordingSink, setCommand } from '../../../support/loop/commands.js';
+import { getCommand, RecordingSink, sessionOf, setCommand } from '../../../support/loop/commands.js';
 import { GatewayWorld } from '../../../support/loop/gateway.js';
 import { quietLogger } from '../../../support/loop/world.js';
 
@@ -122,7 +122,7 @@ test('with nobody in between the command ends by its deadline, and surely did no
   expect(w.node(2).replica(1).texts()).toEqual([]);
 });
 
-test('the node in between is lost: what it had is asked again, writes under the session of the node', () => {
+test('the node in between is lost: its reads are sent again, and its writes are resolved', () => {
   const w = cutOff(4);
   const [writer, reader] = [new RecordingSink(), new RecordingSink()];
   w.node(1).submit(writer, 1, set('a', 1));
@@ -133,10 +133,12 @@ test('the node in between is lost: what it had is asked again, writes under the 
   expect(leader.texts()).toEqual(['set a=1', 'get a']);
   w.peers.isolate(3);
   w.run(100);
-  const [first, , ...again] = leader.handed;
-  expect(again.map(({ text }) => text).sort()).toEqual(['get a', 'set a=1']);
-  // The very same write, with its place in the session: the shard applies it once.
-  expect(again.find(({ kind }) => kind === 'write')?.bytes).toEqual(first?.bytes);
+  expect(leader.texts()).toEqual(['set a=1', 'get a', 'resolve']);
+  const [first, , resolve] = leader.handed.map(({ bytes }) => sessionOf(bytes));
+  expect(resolve).toBe(first);
+  while (leader.handed.length > 0) leader.ok();
+  w.run(10);
+  expect(leader.texts()).toEqual(['get a']);
   while (leader.handed.length > 0) leader.ok();
   w.run(10);
   expect([writer.lines, reader.lines]).toEqual([['1: ok'], ['2: ok']]);

@@ -30,17 +30,16 @@ test('a batch is found by index and term, once', () => {
   expect(sink.lines).toEqual([]);
 });
 
-test('E27 another entry at the index is no reply: the waiter learns that nobody knows', () => {
+test('E27 another entry at the index is no reply: the commands are refused, and can be sent again', () => {
   const sink = new RecordingSink();
   const proposals = new Proposals();
   proposals.add(5, 2, batchOf(sink, 1, 2), 100);
   expect(proposals.peek(5, 3)).toBeNull();
-  proposals.peek(6, 3);
-  expect(sink.lines).toEqual(['1: OUTCOME_UNKNOWN', '2: OUTCOME_UNKNOWN']);
+  expect(sink.lines).toEqual(['1 refused NOT_LEADER 0: set k=1', '2 refused NOT_LEADER 0: set k=2']);
   expect(proposals.length).toBe(0);
 });
 
-test('E27 a later term at a lower index rolls the old proposals back', () => {
+test('E27 a committed entry of a later term rules out old proposals, also at higher indexes', () => {
   const sink = new RecordingSink();
   const proposals = new Proposals();
   proposals.add(5, 2, batchOf(sink, 1), 100);
@@ -48,10 +47,23 @@ test('E27 a later term at a lower index rolls the old proposals back', () => {
   proposals.add(7, 2, batchOf(sink, 3), 100);
   const again = batchOf(sink, 4);
   proposals.add(6, 4, again, 300);
-  expect(sink.lines.sort()).toEqual(['2: OUTCOME_UNKNOWN', '3: OUTCOME_UNKNOWN']);
   expect(proposals.peek(5, 2)).not.toBeNull();
   proposals.take(5);
+  expect(sink.lines).toEqual([]);
   expect(proposals.peek(6, 4)).toBe(again);
+  expect(sink.lines).toEqual(['2 refused NOT_LEADER 0: set k=2', '3 refused NOT_LEADER 0: set k=3']);
+});
+
+test('E27 an entry that was overwritten here gets its result if another leader commits it after all', () => {
+  const sink = new RecordingSink();
+  const proposals = new Proposals();
+  const first = batchOf(sink, 1);
+  proposals.add(5, 2, first, 100);
+  proposals.add(5, 4, batchOf(sink, 2), 300);
+  expect(proposals.peek(5, 2)).toBe(first);
+  proposals.take(5);
+  expect(proposals.peek(6, 5)).toBeNull();
+  expect(sink.lines).toEqual(['2 refused NOT_LEADER 0: set k=2']);
 });
 
 test('E27 an index skipped by a snapshot leaves its waiters unknown, and only them', () => {

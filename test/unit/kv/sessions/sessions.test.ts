@@ -50,18 +50,14 @@ describe('a retried write', () => {
     expect(d.run(versioned)).toEqual([3n, 1n]);
   });
 
-  it('learns that it was applied if its reply was too long to be stored', () => {
+  it.each([26, 27, 1000])('gets a value of %i bytes that it took', (length) => {
     const d = new KvDriver();
-    d.run(cmd.set('k', 'v'.repeat(27)));
+    d.run(cmd.set('k', 'v'.repeat(length)));
     const getDel = cmd.inSession(cmd.getDel('k'), { sequence: 1 });
-    expect(d.run(getDel)).toBe('$' + 'v'.repeat(27));
+    expect(d.run(getDel)).toBe('$' + 'v'.repeat(length));
     d.run(cmd.set('k', 'new'));
-    expect(d.run(getDel)).toBe('-replyNotKept');
+    expect(d.run(getDel)).toBe('$' + 'v'.repeat(length));
     expect(value(d, 'k')).toBe('$new');
-    d.run(cmd.set('k', 'v'.repeat(26)));
-    const short = cmd.inSession(cmd.getDel('k'), { sequence: 2 });
-    expect(d.run(short)).toBe('$' + 'v'.repeat(26));
-    expect(d.run(short)).toBe('$' + 'v'.repeat(26));
   });
 
   it('counts as a new write in another session', () => {

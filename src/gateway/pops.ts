@@ -1,0 +1,181 @@
+/**
+ * Popped elements between their shard and their client's socket (docs/decisions/0106-kept-replies.md). A pop ends in one of two
+ * ways: it is settled once its reply has been written, or its elements are put back.
+ */
+import {
+  ByteReader,
+  ByteWriter,
+  EMPTY_BYTES,
+  Slab,
+  type Counter,
+  type GroupId,
+  type MonoMs,
+} from '../base/index.js';
+import { appendPutBack, beginCommand, hasElements, Op, Tag, undoOf } from '../kv/index.js';
+import type { Timers } from '../ports/index.js';
+import type { NodeSession, SubmitOwnWrite } from './forwarding/sessions.js';
+import {
+  isDefiniteFailure,
+  PendingCounts,
+  type PendingTable,
+  type Pop,
+  type ResultSink,
+} from './pending-commands.js';
+
+/** A put-back waits at most this long for its connection's other pops, whose elements have to return first. */
+const ORDER_WAIT_MS_MAX = 1000;
+const RETRY_MS = 20;
+/** A `putBack` with several pops is at most about this long. */
+const PUT_BACK_BYTES = 1024 * 1024;
+
+export interface PopsDeps {
+  readonly table: PendingTable;
+  readonly timers: Timers;
+  readonly now: () => MonoMs;
+  readonly submit: SubmitOwnWrite;
+  readonly putBack: Counter;
+  readonly isStopped: () => boolean;
+}
+
+class TakenPop implements Pop {
+  private isOver = false;
+
+  constructor(
+    private readonly pops: Pops,
+    readonly session: NodeSession,
+    readonly sequence: number,
+    /** Its place among the commands of its shard. */
+    readonly order: number,
+    readonly sink: ResultSink,
+    readonly command: Uint8Array,
+    /** Null if the shard has recorded the pop as unsettled, and so knows how to undo it. */
+    readonly result: Uint8Array | null,
+  ) {}
+
+  settle(): void {
+    if (!this.isOver && this.result === null) this.session.onPopEnded(this.sequence);
+    this.isOver = true;
+  }
+
+  putBack(): void {
+    if (!this.isOver) this.pops.putBack(this);
+    this.isOver = true;
+  }
+}
+
+export class Pops {
+  /** Takes over the pops whose callers no longer wait, and puts back what they bring. */
+  readonly abandoned: ResultSink = {
+    unanswered: new PendingCounts(),
+    settlesPops: true,
+    onResult: (_token, _bytes, _start, _end, pop) => pop?.putBack(),
+  };
+  private readonly queues = new Map<GroupId, PutBackQueue>();
+  private readonly slab = new Slab();
+
+  constructor(private readonly deps: PopsDeps) {}
+
+  /** Whether elements are, or may be, on their way back. */
+  get isBusy(): boolean {
+    return this.abandoned.unanswered.total > 0 || [...this.queues.values()].some(({ isBusy }) => isBusy);
+  }
+
+  /** The pop in this row has its result. Returns what its sink has to settle, if anything. */
+  onResult(row: number, bytes: Uint8Array, start: number, end: number): Pop | undefined {
+    const { table } = this.deps;
+    const isUnsettled = bytes[start] === Tag.unsettled;
+    const sink = table.sinkOf(row);
+    if (!isUnsettled && !(sink.settlesPops && hasElements(bytes, start))) return undefined;
+    const session = table.sessionOf(row) as NodeSession;
+    if (isUnsettled) session.onPopBegun();
+    const pop = new TakenPop(
+      this,
+      session,
+      table.sessionSequenceOf(row),
+      table.sequenceOf(row),
+      sink,
+      table.commandOf(row) as Uint8Array,
+      isUnsettled ? null : this.slab.copy(bytes, start, end),
+    );
+    if (sink.settlesPops) return pop;
+    pop.settle();
+    return undefined;
+  }
+
+  putBack(pop: TakenPop): void {
+    const { shard } = pop.session;
+    let queue = this.queues.get(shard);
+    if (queue === undefined)
+      this.queues.set(shard, (queue = new PutBackQueue(shard, this.abandoned, this.deps)));
+    queue.add(pop);
+  }
+}
+
+/** The pops of one shard that are to be undone. One command is in flight at a time, and is repeated until the shard has applied it. */
+class PutBackQueue implements ResultSink {
+  readonly unanswered = new PendingCounts();
+  private waiting: TakenPop[] = [];
+  private waitingSinceMs: MonoMs = 0;
+  private sent: TakenPop[] = [];
+  private isScheduled = false;
+
+  constructor(
+    private readonly shard: GroupId,
+    private readonly abandoned: ResultSink,
+    private readonly deps: PopsDeps,
+  ) {}
+
+  get isBusy(): boolean {
+    return this.waiting.length + this.sent.length > 0;
+  }
+
+  add(pop: TakenPop): void {
+    if (this.waiting.length === 0) this.waitingSinceMs = this.deps.now();
+    this.waiting.push(pop);
+    this.schedule(0);
+  }
+
+  private schedule(delayMs: number): void {
+    if (this.isScheduled || this.sent.length > 0 || this.waiting.length === 0) return;
+    this.isScheduled = true;
+    const { timers } = this.deps;
+    const run = (): void => {
+      this.isScheduled = false;
+      if (!this.deps.isStopped()) this.send();
+    };
+    if (delayMs === 0) timers.soon(run);
+    else timers.after(delayMs, run);
+  }
+
+  private send(): void {
+    const { waiting, shard, deps } = this;
+    const mayGetMore = ({ unanswered }: ResultSink): boolean => unanswered.orderedOf(shard) > 0;
+    const mustWait = mayGetMore(this.abandoned) || waiting.some(({ sink }) => mayGetMore(sink));
+    if (mustWait && deps.now() - this.waitingSinceMs < ORDER_WAIT_MS_MAX) return this.schedule(RETRY_MS);
+    // The last pop is undone first, which restores a list's order.
+    waiting.sort((a, b) => a.order - b.order);
+    const w = new ByteWriter(256);
+    beginCommand(w, Op.putBack);
+    for (let pop = waiting.at(-1); pop !== undefined; pop = waiting.at(-1)) {
+      if (this.sent.length > 0 && w.length + (pop.result?.length ?? 0) > PUT_BACK_BYTES) break;
+      const undo = pop.result === null ? EMPTY_BYTES : undoOf(pop.command, pop.result);
+      appendPutBack(w, pop.session.number, pop.sequence, undo);
+      this.sent.push(pop);
+      waiting.pop();
+    }
+    deps.submit(shard, w, this);
+  }
+
+  onResult(_token: number, bytes: Uint8Array, start: number, end: number): void {
+    const { sent } = this;
+    this.sent = [];
+    if (isDefiniteFailure(bytes, start)) {
+      this.waiting = this.waiting.concat(sent);
+      return this.schedule(RETRY_MS);
+    }
+    // The outcome is unknown only after the session has ended. The shard then redelivers what it has recorded.
+    for (const { result, session } of sent) if (result === null) session.onPopEnded(0);
+    if (bytes[start] === Tag.int) this.deps.putBack.inc(new ByteReader(bytes, start + 1, end).u64());
+    this.schedule(0);
+  }
+}

@@ -1,0 +1,239 @@
+/**
+ * What keeps a popped element from being lost between a shard and a client (docs/decisions/0106-kept-replies.md): which
+ * requests take something, how a pop is undone, and the ops `settle`, `putBack` and `redeliver`.
+ *
+ *   undo:  u8 database | u8 push (index in `PUSHES`) | key | value argument…
+ *
+ * The arguments are those of the push that restores the elements.
+ */
+import { ByteReader, ByteWriter, EMPTY_BYTES, readU32, type LogIndex } from '../../base/index.js';
+import type { CommandContext } from '../commands/command-context.js';
+import type { Command, Push } from '../commands/command.js';
+import { beginNested, commandNamed, readCall, runCommand, runNested } from '../commands/registry.js';
+import { EncodedArguments } from '../encoding/arguments.js';
+import {
+  beginCommand,
+  DATABASE_COUNT,
+  databaseOf,
+  expectEnd,
+  HeaderFlag,
+  malformed,
+  Op,
+  putKey,
+  putValue,
+  putWord,
+  readKey,
+  readOp,
+  readValue,
+} from '../encoding/command-encoding.js';
+import { putInt, Tag } from '../encoding/result.js';
+import type { ShardState } from '../state/shard-state.js';
+import { REQUEST_STEPS_MAX, type Pausable } from '../work-budget.js';
+import { commandOfCall } from './admission.js';
+
+/** `value`: the reply may be the only copy of something. `pop`: the same, and the command can be undone. */
+export const Taking = { nothing: 0, value: 1, pop: 2 } as const;
+export type Taking = (typeof Taking)[keyof typeof Taking];
+
+/** What the write `bytes[start, end)` takes. No bytes make this throw. */
+export function takingOf(bytes: Uint8Array, start: number, end: number): Taking {
+  const op = bytes[start];
+  if (op !== Op.call) return op === Op.eval || op === Op.transaction ? Taking.value : Taking.nothing;
+  const command = commandOfCall(bytes, start, end);
+  if (command === undefined || !command.isTaking) return Taking.nothing;
+  const isPlain = ((bytes[start + 1] as number) & HeaderFlag.withVersion) === 0;
+  return isPlain && command.definition?.putBack !== undefined ? Taking.pop : Taking.value;
+}
+
+/** Whether the result of a pop, which begins at `start`, has any element. */
+export function hasElements(result: Uint8Array, start: number): boolean {
+  const tag = result[start] as number;
+  return tag === Tag.bytes || (isList(tag) && readU32(result, start + 1) > 0);
+}
+
+function isList(tag: number): boolean {
+  return tag === Tag.array || tag === Tag.set;
+}
+
+// Undoing a pop.
+
+/** The position is on disk. */
+const PUSHES: readonly Push[] = ['lpush', 'rpush', 'sadd', 'zadd'];
+const UNDO_KEY_AT = 4;
+/** One push ends after this many elements or bytes. */
+const PUSH_ELEMENTS_MAX = 1024;
+const PUSH_BYTES_MAX = 1024 * 1024;
+
+const popReader = new ByteReader(EMPTY_BYTES);
+const popArgs = new EncodedArguments();
+
+/** How to undo the pop `call`, whose `result` has elements. */
+export function undoOf(call: Uint8Array, result: Uint8Array): Uint8Array {
+  const command = readCall(popReader, readOp(popReader.reset(call)), popArgs) as Command;
+  const putBack = command.definition?.putBack;
+  const push = (typeof putBack === 'function' ? putBack(popArgs) : putBack) as Push;
+  const strings = stringsIn(result);
+  const w = new ByteWriter(64 + result.length);
+  w.u8(databaseOf(call, 0));
+  w.u8(PUSHES.indexOf(push));
+  // A pop that may have several keys names the one that it used.
+  const { onlyKeyAt } = command;
+  if (onlyKeyAt === 0) putKey(w, result, strings[0], strings[1]);
+  else putKey(w, call, popArgs.start(onlyKeyAt), popArgs.end(onlyKeyAt));
+  // In reverse, a list's elements return to their order, and each score comes before its member.
+  for (let at = strings.length - 2; at >= (onlyKeyAt === 0 ? 2 : 0); at -= 2)
+    putValue(w, result, strings[at], strings[at + 1]);
+  return w.take();
+}
+
+/** The start and end of each string and number in a result, however they are nested. */
+function stringsIn(result: Uint8Array): number[] {
+  const reader = new ByteReader(result);
+  const strings: number[] = [];
+  while (reader.remaining > 0) {
+    const tag = reader.u8();
+    const length = tag === Tag.double ? reader.u8() : reader.u32();
+    if (isList(tag)) continue;
+    reader.skip(length);
+    strings.push(reader.position - length, reader.position);
+  }
+  return strings;
+}
+
+/**
+ * To be called after a node's pop `call` has run, with its result in `c.out` from `mark` on. If its key has a `redeliver` rule,
+ * the pop is recorded as unsettled, and its result says so.
+ */
+export function recordPop(c: CommandContext, state: ShardState, call: Uint8Array, mark: number): void {
+  const { out } = c;
+  if (!hasElements(out.buffer, mark)) return;
+  const undo = undoOf(call, out.buffer.subarray(mark, out.length));
+  const keyEnd = UNDO_KEY_AT + (((undo[2] as number) << 8) | (undo[3] as number));
+  if (state.rules.match(undo, UNDO_KEY_AT, keyEnd)?.redelivers !== true) return;
+  state.sessions.addUnsettled(undo, c.index);
+  out.u8(0);
+  out.buffer.copyWithin(mark + 1, mark, out.length - 1);
+  out.buffer[mark] = Tag.unsettled;
+}
+
+/** @throws ShortBytesError */
+function checkUndo(undo: Uint8Array): void {
+  const reader = new ByteReader(undo);
+  if (reader.u8() >= DATABASE_COUNT || reader.u8() >= PUSHES.length) throw malformed('undo of a pop');
+  readKey(reader);
+  while (reader.remaining > 0) readValue(reader);
+}
+
+/**
+ * Pushes the elements back. No limit of memory or work applies, since they were in the shard a moment ago. Nothing happens if
+ * the key has another type by now.
+ */
+function* undoPop(c: CommandContext, state: ShardState, undo: Uint8Array): Pausable<void> {
+  const { out } = c;
+  const { work, rules } = state;
+  const reader = new ByteReader(undo);
+  const database = reader.u8();
+  const push = PUSHES[reader.u8()] as Push;
+  const key = undo.subarray(readKey(reader), reader.position);
+  const command = commandNamed(push);
+  const args = new EncodedArguments();
+  const w = new ByteWriter(256);
+  const ignored = new ByteWriter(64);
+  while (reader.remaining > 0) {
+    w.reset();
+    putValue(w, key);
+    // A member that was added again since keeps its new score.
+    if (push === 'zadd') putWord(w, 'nx');
+    for (let count = 0; reader.remaining > 0; count++) {
+      if (count % 2 === 0 && (count >= PUSH_ELEMENTS_MAX || w.length >= PUSH_BYTES_MAX)) break;
+      putValue(w, undo, readValue(reader), reader.position);
+    }
+    args.read(w.buffer, 0, w.length);
+    const { sliceStepsLeft } = work;
+    work.reset(REQUEST_STEPS_MAX);
+    work.beginSlice(sliceStepsLeft);
+    ignored.reset();
+    beginNested(c, database, true);
+    rules.areLimitsSuspended = true;
+    const rest = runNested(c, w.length, ignored, () => runCommand(c, command, args));
+    if (rest !== undefined) yield* rest;
+    rules.areLimitsSuspended = false;
+    c.out = out;
+    if (work.shouldPause) yield;
+  }
+}
+
+// The ops.
+
+/** Releases the session's replies below `lowestUnanswered`, and settles the pops with these sequences. */
+export function encodeSettle(
+  w: ByteWriter,
+  session: number,
+  lowestUnanswered: number,
+  sequences: readonly number[],
+): void {
+  beginCommand(w, Op.settle);
+  w.u64(session);
+  w.u64(lowestUnanswered);
+  for (const sequence of sequences) w.u64(sequence);
+}
+
+export function runSettle({ reader, out, index }: CommandContext, { sessions }: ShardState): void {
+  const session = reader.u64();
+  const lowestUnanswered = reader.u64();
+  const sequences: number[] = [];
+  while (reader.remaining > 0) sequences.push(reader.u64());
+  sessions.release(session, lowestUnanswered);
+  let settled = 0;
+  for (const sequence of sequences) if (sessions.pops.remove(session, sequence) !== undefined) settled++;
+  sessions.pops.onHeard(session, index);
+  putInt(out, settled);
+}
+
+/** Adds a pop to a `putBack`. If the shard has recorded it as unsettled, `undo` is empty. */
+export function appendPutBack(w: ByteWriter, session: number, sequence: number, undo: Uint8Array): void {
+  w.u64(session);
+  w.u64(sequence);
+  putValue(w, undo);
+}
+
+export function* runPutBack(c: CommandContext, state: ShardState): Pausable<void> {
+  const { reader } = c;
+  const pops: { session: number; sequence: number; undo: Uint8Array }[] = [];
+  while (reader.remaining > 0) {
+    const pop = { session: reader.u64(), sequence: reader.u64(), undo: reader.view(reader.u32()) };
+    if (pop.undo.length > 0) checkUndo(pop.undo);
+    pops.push(pop);
+  }
+  let undone = 0;
+  for (const { session, sequence, undo: given } of pops) {
+    // An unsettled pop that is gone has been redelivered.
+    const undo = given.length > 0 ? given : state.sessions.pops.remove(session, sequence);
+    if (undo === undefined) continue;
+    yield* undoPop(c, state, undo);
+    undone++;
+  }
+  putInt(c.out, undone);
+}
+
+/** Undoes all unsettled pops of the session, unless its node has been heard since the entry `heardAt`. */
+export function encodeRedeliver(w: ByteWriter, session: number, heardAt: LogIndex): void {
+  beginCommand(w, Op.redeliver);
+  w.u64(session);
+  w.u64(heardAt);
+}
+
+export function* runRedeliver(c: CommandContext, state: ShardState): Pausable<void> {
+  const { reader } = c;
+  const { sessions } = state;
+  const session = reader.u64();
+  const heardAt = reader.u64();
+  expectEnd(reader);
+  const pops = sessions.pops.bySession.get(session);
+  const sequences = pops?.heardAt === heardAt ? [...pops.undos.keys()].reverse() : [];
+  for (const sequence of sequences) {
+    sessions.revoke(session, sequence);
+    yield* undoPop(c, state, sessions.pops.remove(session, sequence) as Uint8Array);
+  }
+  putInt(c.out, sequences.length);
+}
