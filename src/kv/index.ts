@@ -44,7 +44,7 @@ export {
   type Changes,
   type ChangesFilter,
 } from './feed/changes-encoding.js';
-export { EventKind, FeedEvents } from './feed/feed-events.js';
+export { EVENT_CLASSES, EventKind, EventName, FeedEvents } from './feed/feed-events.js';
 export {
   FEED_START,
   NO_FEED,
@@ -76,7 +76,7 @@ export type { SessionPops } from './state/unsettled-pops.js';
 export { encodeSetReadOnly, type ReadOnlyMode } from './state/read-only.js';
 export { databaseOfCursor, type DatabaseFigures } from './state/databases.js';
 export { SnapshotReader, type SnapshotHeader } from './state/snapshot.js';
-export { Item } from './table/item.js';
+export { Item, STRING_TYPE } from './table/item.js';
 export type { ItemRef } from './table/table.js';
 export {
   KEY_BYTES_SHOWN_MAX,

@@ -529,6 +529,7 @@ class ShardKv implements Kv, LocalState {
     this.writes.reset(nextState);
     this.reads.reset(nextState);
     this.state.found.release();
+    this.state.dropJournal();
   }
 
   close(): void {

@@ -279,6 +279,7 @@ export class EditCosts {
   }
 }
 
+/** The bytes that storing the item copies. Trees are shared, not copied. */
 function contentBytes(item: StoredItem): number {
-  return item.keyEnd - item.keyStart + item.valueEnd - item.valueStart;
+  return item.keyEnd - item.keyStart + (item.forest === null ? item.valueEnd - item.valueStart : 0);
 }

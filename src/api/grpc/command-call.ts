@@ -229,6 +229,19 @@ export class CommandCall implements CallCounts {
         for (let left = r.u32(); left > 0; left--) this.putNested(w, ReplyListTag.items, r);
         return w.closeNested(listAt);
       }
+      case Tag.pairs: {
+        const listAt = open(w, ReplyTag.array);
+        for (let left = r.u32(); left > 0; left--) {
+          const itemAt = open(w, ReplyListTag.items);
+          const pairAt = open(w, ReplyTag.array);
+          this.putNested(w, ReplyListTag.items, r);
+          this.putNested(w, ReplyListTag.items, r);
+          w.closeNested(pairAt);
+          w.closeNested(itemAt);
+        }
+        return w.closeNested(listAt);
+      }
+      case Tag.table:
       case Tag.map: {
         const mapAt = open(w, ReplyTag.map);
         for (let left = r.u32(); left > 0; left--) {

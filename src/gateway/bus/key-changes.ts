@@ -4,7 +4,7 @@
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES, type GroupId, type NodeId } from '../../base/index.js';
 import type { FeedReader, Replica } from '../../group/index.js';
-import { FeedEvents, type EventKind, type FeedPosition } from '../../kv/index.js';
+import { FeedEvents, type EventKind, type EventName, type FeedPosition } from '../../kv/index.js';
 import type { CancelTimer, Timers } from '../../ports/index.js';
 import type { ClusterDirectory } from '../gateway-port.js';
 import { BusTopic, Interest, type BusListener, type Interests, type MessageBus } from './cluster-bus.js';
@@ -15,7 +15,14 @@ const IDLE_CHECKS = 10;
 
 export interface KeyChangeListener {
   /** The key is `bytes[start, end)`, valid during the call. */
-  onKeyChange(kind: EventKind, database: number, bytes: Uint8Array, start: number, end: number): void;
+  onKeyChange(
+    kind: EventKind,
+    database: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    name: EventName,
+  ): void;
   /** The changes of a turn, all of this shard, have been told. `isLedHere`: they came from a leader on this node. */
   onKeyChangesEnd?(shard: GroupId, isLedHere: boolean): void;
   /** Changes were missed, or may have been. */
@@ -36,7 +43,7 @@ export interface KeyChangesDeps {
  * The leaders of the shards send them (`KeyChangeStreams`), as long as this node says that it wants them.
  *
  *   keyChangesFrom   u32 shard | u64 from | u64 newest    a leader begins: the changes after version `from` follow
- *   keyChanges       u32 shard | u64 from | (u8 kind | u8 database | u16 length | key)…
+ *   keyChanges       u32 shard | u64 from | (u8 kind | u8 name | u8 database | u16 length | key)…
  *
  * The changes of a shard have versions without gaps, the same on every replica. So a change that comes from two leaders is told
  * once, and one that is missing is noticed. Then `onChangesLost` is called: any key may have changed.
@@ -108,13 +115,14 @@ export class KeyChanges implements BusListener {
     let version = from;
     while (r.remaining > 0) {
       const kind = r.u8() as EventKind;
+      const name = r.u8() as EventName;
       const database = r.u8();
       const length = r.u16();
       const start = r.position;
       r.skip(length);
       if (++version <= last) continue;
       for (const listener of this.listeners) {
-        listener.onKeyChange(kind, database, r.buffer, start, start + length);
+        listener.onKeyChange(kind, database, r.buffer, start, start + length, name);
       }
     }
     if (version > last) this.versions.set(shard, version);
@@ -312,6 +320,7 @@ export class KeyChangeStreams {
     const events = this.events.reset(read.buffer, 0, read.length);
     while (events.next()) {
       w.u8(events.kind);
+      w.u8(events.name);
       w.u8(events.database);
       w.u16(events.keyEnd - events.keyStart);
       w.bytes(events.keyBytes, events.keyStart, events.keyEnd);

@@ -2,7 +2,7 @@
  * Cold items as records of a `ColdSpace`, with the filter that knows them. One record has all items with the same hash, which is
  * nearly always one. So a lookup reads the disk once.
  *
- *   id hash:             u16 stamp | (u64 version | u64 expiryMs | u16 key length | u32 value length | key | short value)…
+ *   id hash:             u16 stamp | (u64 version | u64 expiryMs | u8 type | u16 key length | u32 value length | key | short value)…
  *   id 2^32 + version:   a long value
  *
  * Long values are apart, so that scans and evictions don't read them. Each write of a record has another stamp, which the filter
@@ -42,6 +42,7 @@ export class ColdRecords {
       item.isCold = true;
       item.version = reader.u64();
       item.expiryMs = reader.u64();
+      const type = reader.u8();
       const keyLength = reader.u16();
       const valueLength = reader.u32();
       item.setKey(bytes, reader.position, reader.position + keyLength);
@@ -51,6 +52,7 @@ export class ColdRecords {
         item.setValue(bytes, reader.position, reader.position + valueLength);
         reader.skip(valueLength);
       }
+      item.type = type;
       items.push(item);
     }
     return items;
@@ -58,8 +60,7 @@ export class ColdRecords {
 
   /** Reads the value of an item that `read` has returned, if it is long. */
   loadValue(item: Item): Item {
-    if (item.valueBytes === EMPTY_BYTES)
-      item.setValue(this.space.get(END_OF_HASHES + item.version), 0, item.valueEnd);
+    if (item.valueBytes === EMPTY_BYTES) item.valueBytes = this.space.get(END_OF_HASHES + item.version);
     return item;
   }
 
@@ -72,6 +73,7 @@ export class ColdRecords {
     for (const item of items) {
       writer.u64(item.version);
       writer.u64(item.expiryMs);
+      writer.u8(item.type);
       writer.u16(item.keyEnd - item.keyStart);
       writer.u32(item.valueEnd - item.valueStart);
       writer.bytes(item.keyBytes, item.keyStart, item.keyEnd);

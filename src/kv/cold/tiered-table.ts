@@ -7,6 +7,7 @@
  */
 import { Item } from '../table/item.js';
 import type { FrozenItems, ItemRef, Table } from '../table/table.js';
+import type { Forest } from '../table/tree.js';
 import { ColdItems } from './cold-items.js';
 import type { ColdTier } from './cold-tier.js';
 import { END_OF_HASHES } from './cuckoo-filter.js';
@@ -129,6 +130,10 @@ export class TieredTable implements Table {
 
   canEdit(item: Item): boolean {
     return !item.isCold && this.hot.canEdit(item);
+  }
+
+  forestToEdit(item: Item): Forest {
+    return this.hot.forestToEdit(item);
   }
 
   editAtLookup(...edit: Parameters<Table['editAtLookup']>): void {

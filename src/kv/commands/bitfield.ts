@@ -100,7 +100,7 @@ function runBitfield(c: CommandContext): void {
   const { from, to, writtenFrom, writtenTo } = span;
   if (writtenTo > 0 && !c.isWrite) reject('ERR BITFIELD_RO only supports the GET subcommand');
   if (writtenTo > c.grownBytesMax) reject(BAD_BIT_OFFSET);
-  const exists = c.find(1);
+  const exists = c.findString(1);
   const value = exists ? c.foundValue : EMPTY_BYTES;
   if (writtenTo === 0) return void runActions(c, value, 0, value.length);
 

@@ -44,7 +44,7 @@ function byteWithBit(c: CommandContext, exists: boolean, offset: number): number
 
 function runGetbit(c: CommandContext): void {
   const offset = offsetOf(c.args);
-  putInt(c.out, (Math.max(0, byteWithBit(c, c.find(1), offset)) >>> (7 - (offset & 7))) & 1);
+  putInt(c.out, (Math.max(0, byteWithBit(c, c.findString(1), offset)) >>> (7 - (offset & 7))) & 1);
 }
 
 const changedByte = new Uint8Array(1);
@@ -55,7 +55,7 @@ function runSetbit(c: CommandContext): void {
   const offset = offsetOf(c.args, c.grownBytesMax);
   const bit = integerAt(c.args, 3, BAD_BIT);
   if (bit !== 0 && bit !== 1) reject(BAD_BIT);
-  const exists = c.find(1);
+  const exists = c.findString(1);
   const present = byteWithBit(c, exists, offset);
   const old = Math.max(0, present);
   const mask = 0x80 >>> (offset & 7);
@@ -97,7 +97,7 @@ function runBitcount(c: CommandContext): void {
   const last = args.count > 3 ? int64At(args, 3) : -1;
   const inBits = isInBits(args, 4);
   const isBackwards = first < 0 && last < 0 && first > last;
-  if (!c.find(1) || isBackwards || !chargeRange(c, first, last, inBits)) return putInt(out, 0);
+  if (!c.findString(1) || isBackwards || !chargeRange(c, first, last, inBits)) return putInt(out, 0);
   const { valueBytes, valueStart } = c.state.found;
   putInt(out, countBits(valueBytes, valueStart, range.from, range.to));
 }
@@ -112,7 +112,7 @@ function runBitpos(c: CommandContext): void {
   const inBits = isInBits(args, 5);
   const hasLast = args.count > 4;
   const last = hasLast ? int64At(args, 4) : -1;
-  if (!c.find(1)) return putInt(out, bit === 1 ? NOT_FOUND : 0);
+  if (!c.findString(1)) return putInt(out, bit === 1 ? NOT_FOUND : 0);
   if (!chargeRange(c, first, last, inBits)) return putInt(out, NOT_FOUND);
   const { valueBytes, valueStart } = c.state.found;
   const position = findBit(valueBytes, valueStart, range.from, range.to, bit === 1);
@@ -175,7 +175,7 @@ function* runBitop(c: CommandContext): Pausable<void> {
   let shortest = Infinity;
   let sourceBytes = 0;
   for (let keyAt = TARGET_AT + 1; keyAt < args.count; keyAt++) {
-    const sourceLength = c.find(keyAt) ? c.foundLength : 0;
+    const sourceLength = c.findString(keyAt) ? c.foundLength : 0;
     length = Math.max(length, sourceLength);
     shortest = Math.min(shortest, sourceLength);
     sourceBytes += sourceLength;
@@ -188,7 +188,7 @@ function* runBitop(c: CommandContext): Pausable<void> {
   c.state.work.spend(0, length);
   for (let keyAt = TARGET_AT + 1; keyAt < args.count; keyAt++) {
     // Only a large value has several pieces, and it has a buffer of its own, which stays valid during a pause.
-    const source = c.find(keyAt) ? c.foundValue : EMPTY_BYTES;
+    const source = c.findString(keyAt) ? c.foundValue : EMPTY_BYTES;
     const step = keyAt === TARGET_AT + 1 && operation !== 'not' ? 'or' : operation;
     let at = 0;
     do {

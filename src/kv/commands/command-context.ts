@@ -9,11 +9,15 @@
 import { ByteReader, ByteWriter, EMPTY_BYTES, PlacementHint, Prng, type LogIndex } from '../../base/index.js';
 import { EncodedArguments, lengthOf, reject, type Arguments } from '../encoding/arguments.js';
 import { GROWN_VALUE_BYTES_MAX, KEY_BYTES_MAX } from '../encoding/command-encoding.js';
-import { putBytes } from '../encoding/result.js';
+import { OUT_OF_MEMORY, PREFIX_FULL, putBytes, WRONG_TYPE } from '../encoding/result.js';
 import { chargeLimit } from '../eviction/budget.js';
-import { EventKind } from '../feed/feed-events.js';
+import { EventKind, EventName } from '../feed/feed-events.js';
+import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
 import type { ReplicatedState } from '../state/replicated-state.js';
 import type { ShardState } from '../state/shard-state.js';
+import { STRING_TYPE } from '../table/item.js';
+import type { Forest } from '../table/tree.js';
+import { takeCollection, type Collection, type CollectionHost, type ValueType } from '../types/collection.js';
 import {
   stepsForBytes,
   stepsForKey,
@@ -21,6 +25,7 @@ import {
   stepsForLookup,
   type Pausable,
   type RestOfWork,
+  type WorkBudget,
 } from '../work-budget.js';
 
 /** A larger scratch buffer isn't kept between commands, since there may be thousands of shards. */
@@ -28,6 +33,11 @@ const SCRATCH_KEPT_MAX = 16 * 1024;
 /** A command with up to this many arguments and bytes runs without pausing, and so without allocating. */
 const SHORT_ARGUMENTS_MAX = 17;
 const SHORT_BYTES_MAX = 1024 * 1024;
+
+/** A command may open this many collections without being charged for their memory, … */
+const FREE_COLLECTIONS = 4;
+/** … which is about this much for each, besides its packed bytes. */
+const COLLECTION_BYTES = 1024;
 
 export const KEY_TOO_LONG = `ERR key is longer than ${KEY_BYTES_MAX} bytes`;
 
@@ -63,7 +73,7 @@ export interface LocalState {
   readonly aheadOfWallMs: number;
 }
 
-export class CommandContext {
+export class CommandContext implements CollectionHost {
   /** Reads the request that is running. */
   readonly reader = new ByteReader(EMPTY_BYTES);
   /** Holds the arguments of a command that is read from a request. */
@@ -91,10 +101,19 @@ export class CommandContext {
   keyEnd = 0;
   /** The first key that the running script declared; empty outside a script, or if it has none. */
   scriptKey: Uint8Array = EMPTY_BYTES;
-  /** A counter for the functions that `forEachKey` calls. It starts at 0. */
+  /** A counter for the functions that `forEachKey` and `repeat` call. It is 0 when a command starts. */
   tally = 0;
+  /** Whatever else a command has to pass to those functions. */
+  options = 0;
+  /** Where the result of the running command begins in `out`. */
+  resultAt = 0;
 
   private prng: Prng | null = null;
+  private readonly opened: Collection[] = [];
+  /** The collection whose key was looked up last, if the table hasn't been used since. */
+  private lookedUp: Collection | null = null;
+  /** The running command has begun to change a stored collection. */
+  private isEditing = false;
   private keptScratch = EMPTY_BYTES;
   private largeScratch: Uint8Array | null = null;
 
@@ -109,9 +128,12 @@ export class CommandContext {
     this.out = out;
     this.nowMs = nowMs;
     this.versionBefore = this.state.lastVersion;
-    this.prng = this.largeScratch = null;
     this.scriptKey = EMPTY_BYTES;
-    if (this.local !== null) this.aheadOfWallMs = this.local.aheadOfWallMs;
+    this.largeScratch = null;
+    this.state.isDraining = false;
+    // Reads keep their generator, or SRANDMEMBER would repeat itself until the next write.
+    if (this.local === null) this.prng = null;
+    else this.aheadOfWallMs = this.local.aheadOfWallMs;
   }
 
   // Keys.
@@ -125,12 +147,23 @@ export class CommandContext {
     return this.findKey(args.bytes, args.start(keyAt), args.end(keyAt));
   }
 
+  /**
+   * As `find`, for a command on strings.
+   * @throws WRONG_TYPE
+   */
+  findString(keyAt: number): boolean {
+    if (!this.find(keyAt)) return false;
+    if (this.state.found.type !== STRING_TYPE) throw WRONG_TYPE;
+    return true;
+  }
+
   /** As `find`, for the key `bytes[start, end)`. */
   findKey(bytes: Uint8Array, start: number, end: number): boolean {
     this.checkKey(bytes, start, end);
     this.keyBytes = bytes;
     this.keyStart = start;
     this.keyEnd = end;
+    this.lookedUp = null;
     const { state } = this;
     const isThere = state.find(bytes, start, end, this.nowMs);
     state.work.spend(stepsForLookup(end - start, state.lookupWasCold));
@@ -271,6 +304,165 @@ export class CommandContext {
     return this.keptScratch.fill(0, 0, count);
   }
 
+  // Collections. They stay open until the command ends. Changes that were not saved by then are dropped, which is possible only
+  // for a collection from `create`: a command that changes one from `open` must save it.
+
+  /**
+   * The collection under the key in argument `keyAt`. If the key is absent, it is empty, and `exists` is false.
+   * @throws WRONG_TYPE, and as `find`
+   */
+  open<C extends Collection>(keyAt: number, type: ValueType<C>): C {
+    if (this.find(keyAt)) return this.openFound(keyAt, type);
+    const collection = this.create(type);
+    collection.keyAt = keyAt;
+    return (this.lookedUp = collection);
+  }
+
+  /** As `open`, after `find` has found the key. */
+  openFound<C extends Collection>(keyAt: number, type: ValueType<C>): C {
+    const { found, work } = this.state;
+    if (found.type !== type.code) throw WRONG_TYPE;
+    if (this.opened.length >= FREE_COLLECTIONS)
+      work.spend(0, COLLECTION_BYTES + (found.forest === null ? this.foundLength : 0));
+    const collection = takeCollection(type, this, found);
+    this.opened.push(collection);
+    collection.keyAt = keyAt;
+    return (this.lookedUp = collection);
+  }
+
+  /** An empty collection without a key, for `saveAs` or for intermediate results. */
+  create<C extends Collection>(type: ValueType<C>): C {
+    const collection = takeCollection(type, this, null);
+    this.opened.push(collection);
+    return collection;
+  }
+
+  /**
+   * Stores a collection from `open` under a new version, or deletes its key if it is empty. Does nothing if it is unchanged.
+   * @throws PREFIX_FULL, OUT_OF_MEMORY if it has grown. The stored collection is then unchanged.
+   */
+  save(collection: Collection, event: EventName): void {
+    if (!collection.isChanged) return;
+    const { state } = this;
+    const { draft, found } = state;
+    const exists = this.lookUpAgain(collection);
+    this.lookedUp = null;
+    if (collection.isEmpty) {
+      if (exists) state.removeFound(EventKind.deleted, event);
+    } else {
+      const { args } = this;
+      draft.setKey(args.bytes, args.start(collection.keyAt), args.end(collection.keyAt));
+      collection.show(draft);
+      draft.expiryMs = collection.expiryMs;
+      if (draft.forest !== null && state.rules.hasTier)
+        this.checkMemoryOfTrees(draft.valueEnd - (exists && !found.isCold ? this.foundLength : 0));
+      state.putDraft(null, event);
+      this.storedVersion = state.lastVersion;
+    }
+    collection.onSaved();
+  }
+
+  /**
+   * Replaces the key in argument `keyAt`, whatever its type, by a collection from `create`. It gets no expiry.
+   * @throws PREFIX_FULL, OUT_OF_MEMORY
+   */
+  saveAs(collection: Collection, keyAt: number, event: EventName): void {
+    const exists = this.find(keyAt);
+    const addedBytes = collection.charge - (exists && !this.state.found.isCold ? this.foundLength : 0);
+    if (!collection.isEmpty && addedBytes > 0 && !this.hasMemoryFor(addedBytes)) throw OUT_OF_MEMORY;
+    collection.keyAt = keyAt;
+    collection.exists = exists;
+    collection.isChanged = true;
+    this.lookedUp = collection;
+    this.save(collection, collection.isEmpty ? EventName.ofKind : event);
+  }
+
+  /**
+   * For a command with `growth: null` that must store something in order to take from a queue (`ShardState.isDraining`).
+   * @throws OUT_OF_MEMORY if the overdraft is used up.
+   */
+  beginDraining(): void {
+    if (!this.hasMemoryFor(-DRAIN_OVERDRAFT_BYTES)) throw OUT_OF_MEMORY;
+    this.state.isDraining = true;
+  }
+
+  get work(): WorkBudget {
+    return this.state.work;
+  }
+
+  hash(bytes: Uint8Array, start: number, end: number): number {
+    return this.state.hash(bytes, start, end);
+  }
+
+  beginEdit(collection: Collection, hasStoredTrees: boolean): Forest | null {
+    if (collection.keyAt === 0) return null;
+    this.isEditing = true;
+    if (!hasStoredTrees) return null;
+    this.lookUpAgain(collection);
+    return this.state.forestToEdit();
+  }
+
+  closeCollections(): void {
+    const { opened } = this;
+    if (opened.length === 0) return;
+    while (opened.length > 0) (opened.pop() as Collection).close();
+    this.lookedUp = null;
+    this.isEditing = false;
+  }
+
+  /** Call after a pause, during which other code may have used the table. */
+  forgetLookup(): void {
+    this.lookedUp = null;
+  }
+
+  /** It is not charged, because it depends on where the command paused. */
+  private lookUpAgain(collection: Collection): boolean {
+    if (this.lookedUp === collection) return collection.exists;
+    const { args } = this;
+    const { keyAt } = collection;
+    this.lookedUp = collection;
+    collection.exists = this.state.find(args.bytes, args.start(keyAt), args.end(keyAt), this.nowMs);
+    return collection.exists;
+  }
+
+  /** With a cold tier, the leader admits writes while memory is full, since they can go to disk. Trees can't. */
+  private checkMemoryOfTrees(addedBytes: number): void {
+    const { draft, rules, isDraining } = this.state;
+    if (addedBytes <= 0 || isDraining) return;
+    if (!this.hasMemoryFor(addedBytes)) throw OUT_OF_MEMORY;
+    if (rules.ruleOf(draft)?.hasMemoryFor(addedBytes) === false) throw PREFIX_FULL;
+  }
+
+  /**
+   * Calls `visit` for each number from `from` up to `to`, and then `finish`. If `visit` returns false, the rest is skipped.
+   * It allocates nothing unless it has to pause, so hot commands pass functions that are not closures.
+   */
+  repeat<T>(
+    subject: T,
+    from: number,
+    to: number,
+    visit: (c: CommandContext, subject: T, i: number) => boolean | void,
+    finish: (c: CommandContext, subject: T) => RestOfWork,
+  ): RestOfWork {
+    for (let i = from; i < to && visit(this, subject, i++) !== false;)
+      if (i < to && this.shouldPause()) return this.repeatAfterPause(subject, i, to, visit, finish);
+    return finish(this, subject);
+  }
+
+  private *repeatAfterPause<T>(
+    subject: T,
+    from: number,
+    to: number,
+    visit: (c: CommandContext, subject: T, i: number) => boolean | void,
+    finish: (c: CommandContext, subject: T) => RestOfWork,
+  ): Pausable<void> {
+    yield;
+    for (let i = from; i < to && visit(this, subject, i++) !== false;)
+      if (i < to && this.shouldPause()) yield;
+    const rest = finish(this, subject);
+    if (rest !== undefined) yield* rest;
+  }
+
   // Limits.
 
   /** @throws ArgumentError if argument `valueAt` is too long for a value. */
@@ -311,7 +503,7 @@ export class CommandContext {
   }
 
   private get canStop(): boolean {
-    return this.state.canRollBack || this.state.lastVersion === this.versionBefore;
+    return this.state.canRollBack || (this.state.lastVersion === this.versionBefore && !this.isEditing);
   }
 
   // Time and chance.

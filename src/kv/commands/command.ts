@@ -77,7 +77,7 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
    */
   readonly putBack?: Push | ((args: Arguments) => Push);
   /** `quorate explain` shows who sent it. Default: if its first key has the flag `delete`. */
-  readonly isDeleting?: true;
+  readonly isDeleting?: boolean;
   /**
    * Runs on every replica, and again after a restart, so it must be deterministic. The arity and the keys' slots have been
    * checked. It appends exactly one result to `c.out`. It may throw `ArgumentError`, and whatever the context's methods throw,
@@ -95,6 +95,8 @@ export interface Growth {
   /** The key gets a value of exactly this length. */
   replace(keyAt: number, valueBytes: number): void;
   append(keyAt: number, addedBytes: number): void;
+  /** The key's collection gets elements with at most this charge. The limit for the size of one value doesn't apply. */
+  addElements(keyAt: number, addedBytes: number): void;
   /**
    * The value stays as long as it is, or becomes at most `valueBytes` long. With `tooLongError`, the client's node replies
    * with that error if `valueBytes` exceeds its `limits.valueBytesMax`.
@@ -246,7 +248,10 @@ export class Command implements Act {
     [this.container = name, this.word = name] = name.split('|');
     this.arity = facts.arity;
     this.flags = flags;
-    this.categories = categoriesOf(flags, facts.categories ?? [group === 'generic' ? 'keyspace' : group]);
+    this.categories = categoriesOf(
+      flags,
+      facts.categories ?? [group === 'generic' ? 'keyspace' : group.replace('-', '')],
+    );
     this.tips = facts.tips ?? [];
     this.keySpecs = keys;
     this.keys = keys.filter((spec) => !spec.flags.includes('not_key'));

@@ -69,7 +69,7 @@ function* checksumOf(c: CommandContext, bytes: Uint8Array, start: number, end: n
 
 function* runDump(c: CommandContext): Pausable<void> {
   const { out } = c;
-  if (!c.find(1)) return putNil(out);
+  if (!c.findString(1)) return putNil(out);
   const value = c.foundValue;
   c.state.work.ensure(value.length);
   out.u8(Tag.bytes);

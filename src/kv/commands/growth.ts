@@ -101,6 +101,10 @@ export class GrowthEstimate implements Growth {
     this.replacingBytes = -1;
   }
 
+  addElements(keyAt: number, addedBytes: number): void {
+    this.append(keyAt, addedBytes);
+  }
+
   extend(keyAt: number, valueBytes: number): void {
     this.append(keyAt, valueBytes);
   }
@@ -167,6 +171,10 @@ export class PrefixPlan implements Growth {
 
   append(keyAt: number, addedBytes: number): void {
     this.addWrite(keyAt, addedBytes, true);
+  }
+
+  addElements(keyAt: number, addedBytes: number): void {
+    this.append(keyAt, addedBytes);
   }
 
   extend(keyAt: number, valueBytes: number): void {
@@ -246,6 +254,10 @@ class ValueLimit implements Growth {
 
   extend(_keyAt: number, valueBytes: number, tooLongError = ''): void {
     if (valueBytes > this.bytesMax) this.error ||= tooLongError;
+  }
+
+  addElements(): void {
+    // Parsers limit each element.
   }
 
   copy(): void {

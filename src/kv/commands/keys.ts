@@ -25,7 +25,9 @@ import {
   putText,
 } from '../encoding/result.js';
 import { chargeOfItem } from '../eviction/budget.js';
+import { EventKind, EventName } from '../feed/feed-events.js';
 import { Item } from '../table/item.js';
+import { typeNameOf, valueTypeWithCode } from '../types/value-types.js';
 import { stepsForWrite } from '../work-budget.js';
 import { EXPIRY_MS_MAX, invalidExpireText, type CommandContext } from './command-context.js';
 import { key, keysFrom, type CommandDefinition, type Growth } from './command.js';
@@ -175,7 +177,8 @@ function copyFound(
   const { version, isCold } = found;
   const length = c.foundLength;
   const sourceDatabase = state.database;
-  draft.setValue(found.valueBytes, found.valueStart, found.valueEnd);
+  const isMoveToDatabase = isMove && targetAt === 1;
+  draft.setValueOf(found);
   draft.expiryMs = found.expiryMs;
   try {
     state.select(database);
@@ -186,17 +189,19 @@ function copyFound(
       putError(c.out, KvError.outOfMemory);
       return null;
     }
-    c.chargeBytes(length);
+    if (draft.forest === null) c.chargeBytes(length);
     draft.setKey(args.bytes, args.start(targetAt), args.end(targetAt));
     moved.setKey(args.bytes, args.start(1), args.end(1));
     moved.setValue(EMPTY_BYTES, 0, length);
-    state.putDraft(isMove ? moved : null);
+    if (!isMove) state.putDraft(null, EventName.copy_to);
+    else state.putDraft(moved, isMoveToDatabase ? EventName.move_to : EventName.rename_to);
   } finally {
     moved.release();
     draft.release();
     state.select(sourceDatabase);
   }
-  if (isMove && c.find(1)) c.deleteFound();
+  if (isMove && c.find(1))
+    state.removeFound(EventKind.deleted, isMoveToDatabase ? EventName.move_from : EventName.rename_from);
   return true;
 }
 
@@ -267,8 +272,10 @@ function inspect(put: (c: CommandContext) => void, keyAt = 2): (c: CommandContex
 
 /** Redis' names for a value that was just set. */
 function putEncoding(c: CommandContext): void {
-  const { valueBytes, valueStart, valueEnd } = c.state.found;
-  if (parseInt64(valueBytes, valueStart, valueEnd) !== null) putString(c.out, 'int');
+  const { valueBytes, valueStart, valueEnd, type } = c.state.found;
+  const valueType = valueTypeWithCode(type);
+  if (valueType !== undefined) putString(c.out, c.openFound(2, valueType).encoding);
+  else if (parseInt64(valueBytes, valueStart, valueEnd) !== null) putString(c.out, 'int');
   else putString(c.out, c.foundLength <= EMBEDDED_BYTES_MAX ? 'embstr' : 'raw');
 }
 
@@ -283,7 +290,7 @@ function putFrequency({ state, local, out }: CommandContext): void {
 
 const putMemoryUsage = inspect((c) => putInt(c.out, chargeOfItem(c.state.found)));
 
-/** SAMPLES is for values with many members; a string needs none. */
+/** SAMPLES has no effect, since the charge is always exact. */
 function runMemoryUsage(c: CommandContext): void {
   const { args } = c;
   for (let at = 3; at < args.count; at += 2) {
@@ -346,7 +353,7 @@ const COPYING = {
   ...GENERIC,
   arity: 3,
   flags: ['write', 'fast'],
-  complexity: 'O(N) for a value of N bytes',
+  complexity: 'O(N) for a string of N bytes, O(1) for a collection',
 } as const;
 const RENAME = {
   ...COPYING,
@@ -447,7 +454,7 @@ export const KEY_COMMANDS: readonly CommandDefinition[] = [
     name: 'type',
     keys: [key(1, 'RO')],
     summary: "Get the type of a key's value",
-    run: (c) => putText(c.out, c.find(1) ? 'string' : 'none'),
+    run: (c) => putText(c.out, c.find(1) ? typeNameOf(c.state.found.type) : 'none'),
   },
   {
     ...RENAME,

@@ -15,12 +15,14 @@ import {
   patternAt,
   reject,
   SYNTAX_ERROR,
+  textOf,
   wordAt,
   type Arguments,
 } from '../encoding/arguments.js';
 import { beginCall, putNumber, putValue } from '../encoding/command-encoding.js';
 import { putArray, putBytes, putErrorText, putInt, putNil, putOk, putString } from '../encoding/result.js';
 import { END_OF_HASHES } from '../rules/rule-usage.js';
+import { typeCodeOf } from '../types/value-types.js';
 import type { Pausable } from '../work-budget.js';
 import { WrongShardError, type CommandContext } from './command-context.js';
 import { allKeys, allowsNamesLike, Verdict, type AccessCheck, type CommandDefinition } from './command.js';
@@ -28,7 +30,7 @@ import { checkDatabase, int32At } from './keys.js';
 
 /** The most keys that one page visits, except for those with the same hash as the last one. */
 export const SCAN_COUNT_MAX = 10_000;
-const SCAN_COUNT_DEFAULT = 10;
+export const SCAN_COUNT_DEFAULT = 10;
 const CURSOR_DIGITS_MAX = 16;
 /** A page ends at the next hash once it has this many bytes of keys, … */
 const PAGE_BYTES_MAX = 1024 * 1024;
@@ -45,23 +47,30 @@ const EXPIRED_PASSED_MAX = 10_000;
 /** … and takes at most this many steps, which matters for cold items. */
 const RANDOM_KEY_STEPS_MAX = 3_000_000;
 
+const ANY_KEY = Uint8Array.of(0x2a); // *
+const ANY_TYPE = -1;
+/** What a scan looks for if no type has the name that was given. */
+const NO_TYPE = -2;
+
 const SCAN_PAGE = { id: 157, isWrite: false };
 const KEY_AFTER = { id: 158, isWrite: false };
 
 /**
  * Encodes the read of one page of keys. `fromHash` is 0, or the next hash of the page before. `pattern` is a glob; null for
- * every key. The result is `array(2) [int next hash, or 2^32 at the end; array of keys]`.
+ * every key. `type` is the code of the only type to return. The result is `array(2) [int next hash, or 2^32 at the end; array of keys]`.
  */
 export function encodeScan(
   w: ByteWriter,
   fromHash: number,
   countMax: number,
   pattern: Uint8Array | null,
+  type = ANY_TYPE,
 ): void {
   beginCall(w, SCAN_PAGE);
   putNumber(w, fromHash);
   putNumber(w, countMax);
-  if (pattern !== null) putValue(w, pattern);
+  if (pattern !== null || type !== ANY_TYPE) putValue(w, pattern ?? ANY_KEY);
+  if (type !== ANY_TYPE) putNumber(w, type);
 }
 
 /** Encodes the read of the first key at or after a hash, which the caller draws at random. The result is the key, or nil. */
@@ -80,6 +89,7 @@ function* scanPage(
   countMax: number,
   pattern: Uint8Array | null,
   out: ByteWriter,
+  type = ANY_TYPE,
 ): Pausable<number> {
   const { state } = c;
   const { found, work, database } = state;
@@ -102,7 +112,7 @@ function* scanPage(
     }
     visited++;
     const matches = glob === null || glob.matches(found.keyBytes, found.keyStart, found.keyEnd);
-    if (matches && state.isLive(c.nowMs)) {
+    if (matches && (type === ANY_TYPE || type === found.type) && state.isLive(c.nowMs)) {
       putBytes(out, found.keyBytes, found.keyStart, found.keyEnd);
       c.tally++;
     }
@@ -125,7 +135,7 @@ function hashAt(args: Arguments, at: number): number {
   return hash >= 0 && hash < END_OF_HASHES ? hash : reject(SYNTAX_ERROR);
 }
 
-function countAt(args: Arguments, at: number): number {
+export function countAt(args: Arguments, at: number): number {
   const count = integerAt(args, at);
   return count >= 1 ? Math.min(count, SCAN_COUNT_MAX) : reject(SYNTAX_ERROR);
 }
@@ -137,11 +147,12 @@ function putKeys(c: CommandContext, keys: ByteWriter): void {
 
 function* runScanPage(c: CommandContext): Pausable<void> {
   const { args, out } = c;
-  if (args.count > 4) reject(SYNTAX_ERROR);
-  const pattern = args.count === 4 ? patternAt(args, 3) : null;
+  if (args.count > 5) reject(SYNTAX_ERROR);
+  const pattern = args.count >= 4 ? patternAt(args, 3) : null;
+  const type = args.count === 5 ? integerAt(args, 4) : ANY_TYPE;
   const keys = new ByteWriter();
   c.tally = 0;
-  const nextHash = yield* scanPage(c, hashAt(args, 1), countAt(args, 2), pattern, keys);
+  const nextHash = yield* scanPage(c, hashAt(args, 1), countAt(args, 2), pattern, keys, type);
   putArray(out, 2);
   putInt(out, nextHash);
   putKeys(c, keys);
@@ -152,8 +163,8 @@ export interface ScanOptions {
   readonly cursor: number;
   count: number;
   pattern: Uint8Array | null;
-  /** False if TYPE names a type that no key can have. */
-  typeExists: boolean;
+  /** For `encodeScan`. */
+  type: number;
 }
 
 /**
@@ -165,25 +176,28 @@ export function scanOptionsOf(args: Arguments): ScanOptions {
   const cursor =
     digits > 0 && digits <= CURSOR_DIGITS_MAX ? parseDigits(args.bytes, args.start(1), args.end(1)) : -1;
   if (cursor < 0 || cursor >= SLOT_COUNT * END_OF_HASHES) reject('ERR invalid cursor');
-  const options: ScanOptions = { cursor, count: SCAN_COUNT_DEFAULT, pattern: null, typeExists: true };
+  const options: ScanOptions = { cursor, count: SCAN_COUNT_DEFAULT, pattern: null, type: ANY_TYPE };
   for (let at = 2; at < args.count; at += 2) {
     if (at + 1 === args.count) reject(SYNTAX_ERROR);
     if (isWord(args, at, 'count')) options.count = countAt(args, at + 1);
     else if (isWord(args, at, 'match')) options.pattern = patternAt(args, at + 1);
-    else if (isWord(args, at, 'type')) options.typeExists = isWord(args, at + 1, 'string');
+    else if (isWord(args, at, 'type'))
+      options.type = typeCodeOf(textOf(args, at + 1).toLowerCase()) ?? NO_TYPE;
     else reject(SYNTAX_ERROR);
   }
   return options;
 }
 
 function* runScan(c: CommandContext): Pausable<void> {
-  const { cursor, count, pattern, typeExists } = scanOptionsOf(c.args);
+  const { cursor, count, pattern, type } = scanOptionsOf(c.args);
   const { firstSlot, lastSlot } = c.state.seed;
   const slot = cursor === 0 ? firstSlot : Math.floor(cursor / END_OF_HASHES);
   const keys = new ByteWriter();
   c.tally = 0;
-  const hasKeys = typeExists && slot >= firstSlot && slot <= lastSlot;
-  const nextHash = hasKeys ? yield* scanPage(c, cursor % END_OF_HASHES, count, pattern, keys) : END_OF_HASHES;
+  const hasKeys = slot >= firstSlot && slot <= lastSlot;
+  const nextHash = hasKeys
+    ? yield* scanPage(c, cursor % END_OF_HASHES, count, pattern, keys, type)
+    : END_OF_HASHES;
   putArray(c.out, 2);
   putString(c.out, String(nextHash === END_OF_HASHES ? 0 : slot * END_OF_HASHES + nextHash));
   putKeys(c, keys);
@@ -368,7 +382,7 @@ export const KEYSPACE_COMMANDS: readonly CommandDefinition[] = [
     name: 'scan-page',
     isInternal: true,
     arity: -3,
-    summary: 'HASH COUNT [PATTERN]: see encodeScan',
+    summary: 'HASH COUNT [PATTERN [TYPE]]: see encodeScan',
     run: runScanPage,
   },
   {

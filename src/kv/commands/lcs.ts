@@ -5,6 +5,7 @@
 import { EMPTY_BYTES } from '../../base/index.js';
 import { integerAt, isWord, reject, SYNTAX_ERROR } from '../encoding/arguments.js';
 import { KvError, putArray, putBytes, putError, putInt, putMap, putString } from '../encoding/result.js';
+import { STRING_TYPE } from '../table/item.js';
 import { countBits } from './bitmaps.js';
 import type { CommandContext } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';
@@ -47,8 +48,8 @@ function runLcs(c: CommandContext): void {
   }
   if (wantsLength && wantsPlaces) reject('ERR If you want both the length and indexes, please just use IDX.');
 
-  let a = c.find(1) ? c.foundValue : EMPTY_BYTES;
-  let b = c.find(2) ? c.foundValue : EMPTY_BYTES;
+  let a = valueAt(c, 1);
+  let b = valueAt(c, 2);
   if (a.length === 0 || b.length === 0) a = b = EMPTY_BYTES;
   const product = Math.max(a.length, COUNTED_BYTES_MIN) * Math.max(b.length, COUNTED_BYTES_MIN);
   if (product > LCS_PRODUCT_MAX) return putError(out, KvError.valueTooLong);
@@ -207,4 +208,11 @@ function clearBitsOf(row: Int32Array, count: number): number {
   if (unused > 0) row[last] = (row[last] as number) | (-1 << (WORD_BITS - unused));
   const bytes = new Uint8Array(row.buffer);
   return row.length * WORD_BITS - countBits(bytes, 0, 0, bytes.length * 8 - 1);
+}
+
+function valueAt(c: CommandContext, keyAt: number): Uint8Array {
+  if (!c.find(keyAt)) return EMPTY_BYTES;
+  return c.state.found.type === STRING_TYPE
+    ? c.foundValue
+    : reject('ERR The specified keys must contain string values');
 }

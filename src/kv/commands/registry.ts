@@ -12,8 +12,7 @@ import {
   type EncodedArguments,
 } from '../encoding/arguments.js';
 import { malformed, Op } from '../encoding/command-encoding.js';
-import { KvError, putError, putErrorText } from '../encoding/result.js';
-import { PREFIX_FULL } from '../rules/shard-rules.js';
+import { KvError, putError, putErrorText, Refusal } from '../encoding/result.js';
 import {
   ARGUMENT_STEPS,
   NESTED_COMMAND_STEPS,
@@ -30,7 +29,12 @@ import { DUMP_COMMANDS } from './dump.js';
 import { mayGrow, PrefixPlan } from './growth.js';
 import { KEY_COMMANDS } from './keys.js';
 import { KEYSPACE_COMMANDS } from './keyspace.js';
+import { HASH_COMMANDS } from './hashes.js';
 import { LCS_COMMAND } from './lcs.js';
+import { LIST_COMMANDS } from './lists.js';
+import { ALGEBRA_COMMANDS } from './set-algebra.js';
+import { SET_COMMANDS } from './sets.js';
+import { SORTED_SET_COMMANDS } from './sorted-sets.js';
 import { NODE_COMMANDS } from './node-commands.js';
 import { PLACEMENT_COMMANDS } from './placement.js';
 import { isRedisCommand, isUnservedAclName } from './redis-names.js';
@@ -41,6 +45,11 @@ const DEFINITIONS: readonly CommandDefinition[] = [
   LCS_COMMAND,
   ...BITMAP_COMMANDS,
   ...BITFIELD_COMMANDS,
+  ...LIST_COMMANDS,
+  ...HASH_COMMANDS,
+  ...SET_COMMANDS,
+  ...SORTED_SET_COMMANDS,
+  ...ALGEBRA_COMMANDS,
   ...KEY_COMMANDS,
   ...DUMP_COMMANDS,
   ...KEYSPACE_COMMANDS,
@@ -144,7 +153,7 @@ function hashName(bytes: Uint8Array, start: number, end: number): number {
 /**
  * Runs a data command in the selected database, and appends its result to `c.out`. Undefined stands for a command that this
  * build doesn't have.
- * @throws ArgumentError, WrongShardError, PREFIX_FULL before it changes anything; BudgetExceededError
+ * @throws ArgumentError, WrongShardError, Refusal before it changes anything; BudgetExceededError
  */
 export function runCommand(c: CommandContext, command: Command | undefined, args: Arguments): RestOfWork {
   const { state } = c;
@@ -153,8 +162,11 @@ export function runCommand(c: CommandContext, command: Command | undefined, args
   if (!command.fitsArity(args.count) || !command.hasWholeKeys(args.count))
     reject(wrongArityText(command.name));
   const { run } = command.definition as CommandDefinition;
+  c.closeCollections();
   c.name = command.name;
   c.args = args;
+  c.tally = 0;
+  c.resultAt = c.out.length;
   state.work.spend(ARGUMENT_STEPS * args.count);
   // Every lookup checks its key. With several keys that would be too late for the first write.
   if (command.onlyKeyAt !== 0) return run(c);
@@ -226,6 +238,7 @@ export function runNested(
 /** Selects the database for a nested command. */
 export function beginNested(c: CommandContext, database: number, isWrite: boolean): void {
   c.isWrite = isWrite;
+  c.state.isDraining = false;
   c.state.select(database, !isWrite);
   c.state.countReads(!isWrite);
 }
@@ -248,7 +261,7 @@ function putRejection(c: CommandContext, error: unknown, out: ByteWriter, mark: 
   out.length = mark;
   c.state.work.spend(REJECTION_STEPS);
   if (error instanceof ArgumentError) putErrorText(out, error.text);
-  else if (error === PREFIX_FULL) putError(out, KvError.prefixFull);
+  else if (error instanceof Refusal) putError(out, error.error);
   else if (error instanceof WrongShardError) putErrorText(out, otherShardText(c, error));
   else if (error instanceof ShortBytesError) putError(out, KvError.malformed);
   else throw error;

@@ -28,7 +28,9 @@ import {
   putOk,
   putString,
   RESULT_BYTES_MAX,
+  WRONG_TYPE,
 } from '../encoding/result.js';
+import { STRING_TYPE } from '../table/item.js';
 import { STRING_TOO_LONG } from '../resp/error-texts.js';
 import { stepsForBytes, type Pausable, type RestOfWork } from '../work-budget.js';
 import {
@@ -124,7 +126,7 @@ function digestOfFound(c: CommandContext): string | null {
 function findToCompare(c: CommandContext, condition: Option | undefined, comparedAt: number): boolean {
   if ((condition === 'ifdeq' || condition === 'ifdne') && !/^[0-9a-f]{16}$/i.test(textOf(c.args, comparedAt)))
     reject(`ERR a digest has exactly ${DIGEST_DIGITS} hexadecimal characters`);
-  return c.find(1);
+  return comparedAt === 0 ? c.find(1) : c.findString(1);
 }
 
 /** Whether the condition holds for the key that was looked up; null if its value is too long to digest. */
@@ -164,7 +166,7 @@ function runDelex(c: CommandContext): void {
 }
 
 function runDigest(c: CommandContext): void {
-  if (!c.find(1)) return putNil(c.out);
+  if (!c.findString(1)) return putNil(c.out);
   const digest = digestOfFound(c);
   if (digest === null) putError(c.out, KvError.valueTooLong);
   else putString(c.out, digest);
@@ -174,7 +176,7 @@ function runDigest(c: CommandContext): void {
 
 /** Appends the key's value, or nil. Returns whether the key exists. */
 function putValueOrNil(c: CommandContext, keyAt = 1): boolean {
-  const exists = c.find(keyAt);
+  const exists = c.findString(keyAt);
   if (exists) c.putFoundValue();
   else putNil(c.out);
   return exists;
@@ -186,6 +188,7 @@ function runSet(c: CommandContext): void {
   const exists = findToCompare(c, condition, comparedAt);
   const isMet = condition === undefined || holds(c, exists, condition, comparedAt);
   if (isMet === null) return putError(c.out, KvError.valueTooLong);
+  if (returnsOld && exists && c.state.found.type !== STRING_TYPE) throw WRONG_TYPE;
   if (returnsOld && exists) c.putFoundValue();
   else if (returnsOld || !isMet) putNil(c.out);
   else putOk(c.out);
@@ -227,7 +230,7 @@ function runGetex(c: CommandContext): void {
 /** `c.tally` counts the bytes of the values so far. */
 function putNextValue(c: CommandContext, keyAt: number): boolean {
   const before = c.out.length;
-  if (!c.find(keyAt)) putNil(c.out);
+  if (!c.find(keyAt) || c.state.found.type !== STRING_TYPE) putNil(c.out);
   else if (c.tally + c.foundLength <= RESULT_BYTES_MAX) {
     c.putFoundValue();
     c.state.work.shortenSlice(stepsForBytes(c.foundLength));
@@ -291,7 +294,7 @@ export function toOffset(index: number | bigint, length: number): number {
 function runGetrange(c: CommandContext): void {
   const first = int64At(c.args, 2);
   const last = int64At(c.args, 3);
-  if (!c.find(1) || (first < 0 && last < 0 && first > last)) return putBytes(c.out, EMPTY_BYTES);
+  if (!c.findString(1) || (first < 0 && last < 0 && first > last)) return putBytes(c.out, EMPTY_BYTES);
   const from = toOffset(first, c.foundLength);
   const end = Math.min(toOffset(last, c.foundLength) + 1, c.foundLength);
   if (from >= end) return putBytes(c.out, EMPTY_BYTES);
@@ -301,7 +304,7 @@ function runGetrange(c: CommandContext): void {
 }
 
 function runAppend(c: CommandContext): void {
-  const exists = c.find(1);
+  const exists = c.findString(1);
   splice(c, exists, exists ? c.foundLength : 0, 2);
 }
 
@@ -313,7 +316,7 @@ function offsetOf(args: Arguments): number {
 /** With no bytes to write it only returns the length, whatever the offset. */
 function runSetrange(c: CommandContext): void {
   const offset = offsetOf(c.args);
-  const exists = c.find(1);
+  const exists = c.findString(1);
   if (lengthOf(c.args, 3) === 0) putInt(c.out, exists ? c.foundLength : 0);
   else splice(c, exists, offset, 3);
 }
@@ -339,18 +342,18 @@ function splice(c: CommandContext, exists: boolean, offset: number, partAt: numb
 const digits = new Uint8Array(INT64_TEXT_BYTES_MAX);
 
 function incrementBy(c: CommandContext, delta: number | bigint): void {
-  const exists = c.find(1);
+  const exists = c.findString(1);
   const { valueBytes, valueStart, valueEnd } = c.state.found;
   const present = exists ? parseInt64(valueBytes, valueStart, valueEnd) : 0;
   if (present === null) return putError(c.out, KvError.notInteger);
-  const sum = add(present, delta);
+  const sum = addInt64(present, delta);
   if (sum === null) return putError(c.out, KvError.overflow);
   c.store(exists, KEEP_EXPIRY, digits, printInteger(sum, digits), digits.length);
   putInt(c.out, sum);
 }
 
 /** The sum, as a number if it is a safe one; null if it leaves the 64-bit range. */
-function add(a: number | bigint, b: number | bigint): number | bigint | null {
+export function addInt64(a: number | bigint, b: number | bigint): number | bigint | null {
   if (typeof a === 'number' && typeof b === 'number' && Number.isSafeInteger(a + b)) return a + b;
   const sum = BigInt(a) + BigInt(b);
   return sum >= INT64_MIN && sum <= INT64_MAX ? sum : null;
@@ -366,31 +369,40 @@ const ZERO: Decimal = { coefficient: 0n, exponent: 0 };
 const DECIMAL_STEPS = 200;
 const STEPS_PER_DIGIT = 8;
 
-function runIncrbyfloat(c: CommandContext): void {
-  const { args, out } = c;
-  const { found, work } = c.state;
-  const exists = c.find(1);
+/** The text of the sum of `present` and the number in argument `amountAt`, or why there is none. Null stands for 0. */
+export function addFloat(
+  c: CommandContext,
+  present: Uint8Array | null,
+  amountAt: number,
+): Uint8Array | KvError {
+  const { args } = c;
+  const { work } = c.state;
   const textBytes =
-    Math.min(lengthOf(args, 2), TEXT_BYTES_MAX) + (exists ? Math.min(c.foundLength, TEXT_BYTES_MAX) : 0);
+    Math.min(lengthOf(args, amountAt), TEXT_BYTES_MAX) + Math.min(present?.length ?? 0, TEXT_BYTES_MAX);
   work.spend(STEPS_PER_DIGIT * textBytes);
-  const present = exists ? parseDecimal(found.valueBytes, found.valueStart, found.valueEnd) : ZERO;
-  const amount = parseDecimal(args.bytes, args.start(2), args.end(2));
-  if (present === null || amount === null) return putError(out, KvError.notFloat);
-  if (present === 'infinite' || amount === 'infinite') return putError(out, KvError.infinite);
-  work.spend(DECIMAL_STEPS + STEPS_PER_DIGIT * (Math.abs(present.exponent) + Math.abs(amount.exponent)));
-  const sum = addDecimals(present, amount);
-  if (sum === null) return putError(out, KvError.infinite);
-  const text = encodeUtf8(sum);
-  if (text.length > c.valueBytesMax) return putError(out, KvError.tooLarge);
+  const before = present === null ? ZERO : parseDecimal(present, 0, present.length);
+  const amount = parseDecimal(args.bytes, args.start(amountAt), args.end(amountAt));
+  if (before === null || amount === null) return KvError.notFloat;
+  if (before === 'infinite' || amount === 'infinite') return KvError.infinite;
+  work.spend(DECIMAL_STEPS + STEPS_PER_DIGIT * (Math.abs(before.exponent) + Math.abs(amount.exponent)));
+  const sum = addDecimals(before, amount);
+  if (sum === null) return KvError.infinite;
+  return sum.length > c.valueBytesMax ? KvError.tooLarge : encodeUtf8(sum);
+}
+
+function runIncrbyfloat(c: CommandContext): void {
+  const exists = c.findString(1);
+  const text = addFloat(c, exists ? c.foundValue : null, 2);
+  if (typeof text === 'number') return putError(c.out, text);
   c.store(exists, KEEP_EXPIRY, text, 0, text.length);
-  putBytes(out, text);
+  putBytes(c.out, text);
 }
 
 // Versions, for the SDK. They are unique within a shard and never reused, so an equal version means that the key has not
 // changed. Version 0 means that the key is absent.
 
 function runGetWithMeta(c: CommandContext): void {
-  if (!c.find(1)) return putNil(c.out);
+  if (!c.findString(1)) return putNil(c.out);
   putArray(c.out, 3);
   c.putFoundValue();
   putInt(c.out, c.state.found.version);
@@ -647,7 +659,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     keys: [key(1, 'RO')],
     since: '2.2.0',
     summary: 'Get the length of a value',
-    run: (c) => putInt(c.out, c.find(1) ? c.foundLength : 0),
+    run: (c) => putInt(c.out, c.findString(1) ? c.foundLength : 0),
   },
   { ...GETRANGE, id: 19, name: 'getrange', since: '2.4.0', summary: 'Get a part of a value' },
   { ...GETRANGE, id: 20, name: 'substr', summary: 'Get a part of a value; the old name of GETRANGE' },

@@ -4,6 +4,7 @@
  *   u8 tag, then:
  *     ok, nil, nullArray: nothing             int: i64                bytes: u32 length + bytes
  *     array, set: u32 count | result…         map: u32 count | (result key | result value)…
+ *     pairs: as a map; an array of pairs in RESP3, and flat in RESP2    table: as a map; an array of pairs in RESP2
  *     text: u8 length + ASCII, a status such as `string`              double: u8 length + ASCII, as Redis prints it
  *     error: u8 KvError | for `KvError.other`: u16 length + Redis' error text
  *     failed: u8 reason number | u16 length + UTF-8 message | u32 leader's node id
@@ -41,6 +42,8 @@ export const Tag = {
   map: 11,
   set: 12,
   nullArray: 13,
+  pairs: 14,
+  table: 15,
   unsettled: 21,
 } as const;
 export type Tag = (typeof Tag)[keyof typeof Tag];
@@ -104,6 +107,19 @@ export const KvError = {
 } as const;
 export type KvError = (typeof KvError)[keyof typeof KvError];
 
+/**
+ * Ends a command with an error that depends on the shard's state, before it has changed anything. It doesn't extend `Error`,
+ * since capturing a stack trace would cost more than running the command.
+ */
+export class Refusal {
+  constructor(readonly error: KvError) {}
+}
+
+export const WRONG_TYPE = new Refusal(KvError.wrongType);
+export const OUT_OF_MEMORY = new Refusal(KvError.outOfMemory);
+export const PREFIX_FULL = new Refusal(KvError.prefixFull);
+export const REPLY_TOO_LARGE = new Refusal(KvError.tooLarge);
+
 /** How a command ended: with a result, with an error of its own, certainly not applied, or with an unknown outcome. */
 export const Outcome = { ok: 0, error: 1, failed: 2, unknown: 3 } as const;
 export type Outcome = (typeof Outcome)[keyof typeof Outcome];
@@ -145,9 +161,10 @@ export function putDouble(w: ByteWriter, value: number): void {
 }
 
 /** As Redis 7.0 prints a double: C's `%.17g`. */
-function formatDouble(value: number): string {
+export function formatDouble(value: number): string {
   if (!Number.isFinite(value)) return value > 0 ? 'inf' : value < 0 ? '-inf' : 'nan';
   if (Object.is(value, -0)) return '-0';
+  if (Number.isSafeInteger(value)) return String(value);
   const [mantissa = '', power = ''] = value.toExponential(16).split('e');
   const exponent = Number(power);
   const trimmed = (text: string): string => (text.includes('.') ? text.replace(/\.?0*$/, '') : text);
@@ -183,6 +200,18 @@ export function putSet(w: ByteWriter, count: number): void {
 /** Starts a map; `count` pairs of results follow. */
 export function putMap(w: ByteWriter, count: number): void {
   w.u8(Tag.map);
+  w.u32(count);
+}
+
+/** Starts a list of `count` pairs of results, such as members with their scores. */
+export function putPairs(w: ByteWriter, count: number): void {
+  w.u8(Tag.pairs);
+  w.u32(count);
+}
+
+/** Starts a map whose `count` pairs stay pairs in RESP2, as in the reply of XREAD. */
+export function putTable(w: ByteWriter, count: number): void {
+  w.u8(Tag.table);
   w.u32(count);
 }
 
@@ -250,8 +279,10 @@ export function skipResult(reader: ByteReader): void {
       return;
     case Tag.array:
     case Tag.set:
-    case Tag.map: {
-      const count = reader.u32() * (tag === Tag.map ? 2 : 1);
+    case Tag.map:
+    case Tag.pairs:
+    case Tag.table: {
+      const count = reader.u32() * (tag === Tag.array || tag === Tag.set ? 1 : 2);
       for (let i = 0; i < count; i++) skipResult(reader);
       return;
     }

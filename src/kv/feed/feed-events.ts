@@ -1,7 +1,7 @@
 /**
  * Encoding of the change feed's events:
  *
- *   u8 kind | u8 database | u64 version | u32 hash | u16 length | key
+ *   u8 kind | u8 name | u8 database | u64 version | u32 hash | u16 length | key
  *
  * `version` is the number of the event, one more than that of the event before. For `set` and `expiry` it is also the
  * version of the new item, which can be found by hash and version (`Kv.itemOf`). This encoding is only used in
@@ -29,12 +29,31 @@ export const EventKind = {
 } as const;
 export type EventKind = (typeof EventKind)[keyof typeof EventKind];
 
+/**
+ * What a command did to a key, for keyspace notifications. `ofKind` leaves it to the kind, as for strings, and `silent` has no
+ * notification. The tens of a number are its class in `notify-keyspace-events`: see `EVENT_CLASSES`.
+ */
+// oxfmt-ignore
+export const EventName = {
+  ofKind: 0, silent: 1, rename_from: 2, rename_to: 3, move_from: 4, move_to: 5, copy_to: 6, restore: 7,
+  lpush: 10, rpush: 11, lpop: 12, rpop: 13, linsert: 14, lset: 15, lrem: 16, ltrim: 17,
+  hset: 20, hincrby: 21, hincrbyfloat: 22, hdel: 23,
+  sadd: 30, srem: 31, spop: 32, sinterstore: 33, sunionstore: 34, sdiffstore: 35,
+  zadd: 40, zincr: 41, zrem: 42, zremrangebyscore: 43, zremrangebyrank: 44, zremrangebylex: 45, zpopmin: 46, zpopmax: 47,
+  zinterstore: 50, zunionstore: 51, zdiffstore: 52, zrangestore: 53,
+  xadd: 60, 'xadd xtrim': 61, xtrim: 62, xdel: 63, xsetid: 64, 'xgroup-create': 65, 'xgroup-createconsumer': 66,
+  'xgroup-delconsumer': 67, 'xgroup-destroy': 68, 'xgroup-setid': 69,
+} as const;
+export type EventName = (typeof EventName)[keyof typeof EventName];
+export const EVENT_CLASSES = 'glhszzt';
+
 /** Length of an event without its key. */
-export const EVENT_HEAD_BYTES = 16;
+export const EVENT_HEAD_BYTES = 17;
 
 /** Iterates over the events that `ChangeFeed.read` wrote. `next` fills the fields. */
 export class FeedEvents {
   kind: EventKind = EventKind.flushed;
+  name: EventName = EventName.ofKind;
   database = 0;
   version = 0;
   hash = 0;
@@ -55,6 +74,7 @@ export class FeedEvents {
     const { reader } = this;
     if (reader.remaining === 0) return false;
     this.kind = reader.u8() as EventKind;
+    this.name = reader.u8() as EventName;
     this.database = reader.u8();
     this.version = reader.u64();
     this.hash = reader.u32();

@@ -9,7 +9,7 @@
  */
 import { assert, type ByteWriter, type LogIndex, type Term } from '../../base/index.js';
 import type { Item } from '../table/item.js';
-import { EVENT_HEAD_BYTES, type EventKind } from './feed-events.js';
+import { EVENT_HEAD_BYTES, EventName, type EventKind } from './feed-events.js';
 
 /**
  * A position in the feed: the reader has seen all events up to `version`, and all entries before `index`. `term` is
@@ -89,10 +89,16 @@ export class ChangeFeed {
   }
 
   /** Records a change that the present entry makes. `version` is the state's version after it. */
-  record(kind: EventKind, version: number, database: number, item: Item): void {
+  record(
+    kind: EventKind,
+    version: number,
+    database: number,
+    item: Item,
+    name: EventName = EventName.ofKind,
+  ): void {
     if (version !== this.version + 1) assert(false, `event ${version} after ${this.version}`);
     this.version = version;
-    this.window.push(kind, this.index, database, item);
+    this.window.push((name << 8) | (database << KIND_BITS) | kind, this.index, item);
   }
 
   /** Events after this position are kept. */
@@ -205,7 +211,7 @@ export interface FeedLimits {
 const SLOT_WORDS = 4;
 const SLOT_BYTES = 4 * SLOT_WORDS;
 const KEY_LENGTH_BITS = 16;
-const KIND_BITS = 8;
+const KIND_BITS = 4;
 const SLOTS_MIN = 64;
 const KEY_BYTES_MIN = 1024;
 /** Shorter keys are copied byte by byte: `set(subarray)` allocates a view. */
@@ -262,10 +268,10 @@ class FeedWindow {
   }
 
   /**
-   * Adds an event of the entry `index`. An event that doesn't fit at all empties the window, which then begins after
+   * Adds an event of the entry `index`. `head` has 8 bits of name, 4 of database and 4 of kind. An event that doesn't fit at all empties the window, which then begins after
    * it.
    */
-  push(kind: number, index: LogIndex, database: number, { hash, keyBytes, keyStart, keyEnd }: Item): void {
+  push(head: number, index: LogIndex, { hash, keyBytes, keyStart, keyEnd }: Item): void {
     const length = keyEnd - keyStart;
     if (length > this.keyBytesMax || this.slotsMax === 0) {
       this.clear(index);
@@ -279,7 +285,7 @@ class FeedWindow {
     const slot = this.slotAt(this.count++);
     slots[slot] = hash;
     slots[slot + 1] = keyAt;
-    slots[slot + 2] = (((database << KIND_BITS) | kind) << KEY_LENGTH_BITS) | length;
+    slots[slot + 2] = (head << KEY_LENGTH_BITS) | length;
     slots[slot + 3] = index >>> 0;
     this.keyBytes += length;
     if (keyAt + length > keys.length) {
@@ -304,9 +310,10 @@ class FeedWindow {
     const slot = this.slotAt(n);
     const length = this.keyLengthAt(slot);
     const keyAt = slots[slot + 1] as number;
-    const kindAndDatabase = (slots[slot + 2] as number) >>> KEY_LENGTH_BITS;
-    out.u8(kindAndDatabase & 0xff);
-    out.u8(kindAndDatabase >>> KIND_BITS);
+    const head = (slots[slot + 2] as number) >>> KEY_LENGTH_BITS;
+    out.u8(head & 0xf);
+    out.u8(head >>> 8);
+    out.u8((head >>> KIND_BITS) & 0xf);
     out.u64(version);
     out.u32(slots[slot] as number);
     out.u16(length);

@@ -15,6 +15,7 @@ import {
 import { EventKind, FeedEvents } from '../feed/feed-events.js';
 import type { ChangeFeed, FeedPosition } from '../feed/feed.js';
 import type { ShardState } from '../state/shard-state.js';
+import { STRING_TYPE } from '../table/item.js';
 import type { CommandContext, LocalState } from '../commands/command-context.js';
 
 /** Bytes of the feed that one command goes through: some thousand events. */
@@ -125,6 +126,7 @@ function putValueOf(state: ShardState, event: FeedEvents | null, out: ByteWriter
   const hasValue =
     event !== null &&
     databases.findVersion(event.hash, event.version, found) >= 0 &&
+    found.type === STRING_TYPE &&
     found.valueEnd - found.valueStart <= VALUE_BYTES_MAX;
   out.u8(hasValue ? 1 : 0);
   if (hasValue) putValue(out, found.valueBytes, found.valueStart, found.valueEnd);

@@ -23,10 +23,19 @@ import {
   Op,
   readOp,
 } from '../encoding/command-encoding.js';
-import { KvError, putArray, putError, putErrorText, putFailed, putInt, Tag } from '../encoding/result.js';
-import { PREFIX_FULL } from '../rules/shard-rules.js';
+import {
+  KvError,
+  putArray,
+  putError,
+  putErrorText,
+  putFailed,
+  putInt,
+  Refusal,
+  Tag,
+} from '../encoding/result.js';
 import { MissingScriptError, runEval, runStoreScript, type ScriptRunner } from '../scripts/script-runner.js';
 import type { ShardState } from '../state/shard-state.js';
+import { reclaimPages } from '../table/pages.js';
 import {
   BudgetExceededError,
   stepsForBytes,
@@ -49,6 +58,8 @@ import { runScanForRules, runSetRules } from './rule-commands.js';
 import { runTransaction } from './transaction.js';
 
 const ARRAY_HEAD_BYTES = 5;
+/** Each request frees this many blocks of deleted trees. */
+const RECLAIMED_BLOCKS = 16;
 
 export class RequestRunner {
   /** Steps until the next pause. The caller sets it; all requests until then share it. */
@@ -93,6 +104,7 @@ export class RequestRunner {
   /** Drops a paused request without undoing it, and runs the next ones on this state. */
   reset(state: ShardState): void {
     this.rest = null;
+    this.context.closeCollections();
     this.state = this.context.state = state;
   }
 
@@ -141,6 +153,7 @@ export class RequestRunner {
     state.select(this.database, !this.context.isWrite);
     state.isReading = this.isReading;
     state.hasCaller = this.hasCaller;
+    this.context.forgetLookup();
     state.work.beginSlice(this.sliceSteps);
     return this.proceed(this.rest as Pausable<void>);
   }
@@ -269,6 +282,7 @@ export class RequestRunner {
     this.isReading = state.isReading;
     this.hasCaller = state.hasCaller;
     state.isReading = false;
+    reclaimPages(RECLAIMED_BLOCKS);
     return false;
   }
 
@@ -278,7 +292,7 @@ export class RequestRunner {
     out.length = this.mark;
     this.versionedKeyAt = 0;
     this.state.draft.release();
-    if (error === PREFIX_FULL) return putError(out, KvError.prefixFull);
+    if (error instanceof Refusal) return putError(out, error.error);
     if (error instanceof BudgetExceededError) return putError(out, this.errorFor(error));
     if (error instanceof MissingScriptError) return putError(out, KvError.scriptMissing);
     // These depend on the request's bytes alone, so its session needn't remember them.
@@ -325,5 +339,7 @@ export class RequestRunner {
     this.debt?.onRequest(Math.min(this.allowedSteps, this.allowedSteps - work.stepsLeft));
     this.sliceSteps = work.sliceStepsLeft;
     state.isReading = false;
+    this.context.closeCollections();
+    reclaimPages(RECLAIMED_BLOCKS);
   }
 }

@@ -131,7 +131,7 @@ function scanDatabase(state: ReplicatedState, database: number, fromHash: number
     }
     if (longest !== null && outlives(longest, found, timestampMs)) {
       outliving.push({ hash, version });
-      work += Math.floor(chargeOfItem(found) / REWRITTEN_BYTES_PER_ITEM);
+      if (found.forest === null) work += Math.floor(chargeOfItem(found) / REWRITTEN_BYTES_PER_ITEM);
     }
     return true;
   };

@@ -287,6 +287,19 @@ export class ResultEncoder {
           this.encodeOne(w, reader, version, name);
         return Outcome.ok;
       }
+      case Tag.pairs:
+      case Tag.table: {
+        const count = reader.u32();
+        const isNested = version === (tag === Tag.pairs ? 3 : 2);
+        if (isNested) writeArray(w, count);
+        else writeMap(w, version, count);
+        for (let left = count; left > 0; left--) {
+          if (isNested) writeArray(w, 2);
+          this.encodeOne(w, reader, version, name);
+          this.encodeOne(w, reader, version, name);
+        }
+        return Outcome.ok;
+      }
       case Tag.nullArray:
         writeNullArray(w, version);
         return Outcome.ok;

@@ -4,6 +4,7 @@
  * prefix, and that rule's parents. When the rules change, the shard gets a new object.
  */
 import { ByteWriter, type ByteReader } from '../../base/index.js';
+import { PREFIX_FULL } from '../encoding/result.js';
 import { chargeOfItem } from '../eviction/budget.js';
 import type { EvictionPolicy } from '../eviction/evictor.js';
 import { Digest } from '../table/hashing.js';
@@ -12,14 +13,18 @@ import type { Table } from '../table/table.js';
 import { comparePrefix, putRuleList, readRuleList, type RuleList } from './rule-encoding.js';
 import { Rule } from './rule.js';
 
-/** Thrown before a write changes anything. There is only this one, since a stack trace costs more than a write. */
-export const PREFIX_FULL = new Error('the prefix of the key has reached its memory limit');
+/**
+ * How far a command that drains a queue may go beyond a memory limit (`ShardState.isDraining`). It decides results, so it
+ * belongs to the cluster version.
+ */
+export const DRAIN_OVERDRAFT_BYTES = 4 * 1024 * 1024;
 
 /** What the rules need of the shard in which an item is stored: `ShardState`. */
 interface WrittenShard {
   readonly table: Table;
   readonly database: number;
   readonly timestampMs: number;
+  readonly isDraining: boolean;
   hasRoomInMemory(charge: number): boolean;
 }
 
@@ -136,7 +141,7 @@ export class ShardRules {
 
   /** Whether the item is in memory, and may go to disk. */
   mayDemote(item: StoredItem): boolean {
-    return this.hasTier && !item.isCold && this.ruleOf(item)?.hasDiskRoom === true;
+    return this.hasTier && !item.isCold && item.forest === null && this.ruleOf(item)?.hasDiskRoom === true;
   }
 
   /** Whether the item may go to disk, and one of its rules has too much in memory and a disk for that. */
@@ -182,7 +187,16 @@ export class ShardRules {
     item.isCold = false;
     if (rule === null) return;
     const replaced = this.chargeIn(table, item.hash, item.keyBytes, item.keyStart, item.keyEnd);
-    grow(this, rule, database, item.hash, chargeOfItem(item) - replaced, replaced === 0, moved);
+    grow(
+      this,
+      rule,
+      database,
+      item.hash,
+      chargeOfItem(item) - replaced,
+      replaced === 0,
+      moved,
+      shard.isDraining,
+    );
     limitExpiry(rule, item, nowMs);
     const coldBefore = replaced > 0 && this.present.isCold ? replaced : 0;
     if (rule.hasTier || coldBefore > 0) place(rule, shard, item, coldBefore);
@@ -190,7 +204,7 @@ export class ShardRules {
 
   /** To be called before the item's value is edited in place, and becomes longer by `addedBytes`. Throws `PREFIX_FULL`. */
   beforeEdit(database: number, item: StoredItem, addedBytes: number): void {
-    grow(this, this.ruleOf(item), database, item.hash, addedBytes, false, null);
+    grow(this, this.ruleOf(item), database, item.hash, addedBytes, false, null, false);
   }
 
   /** To be called before the item is stored with another expiry: shortens that. */
@@ -250,12 +264,13 @@ function limitExpiry(longest: Rule, item: StoredItem, nowMs: number): void {
 /**
  * Chooses the tier of an item that is written, and is counted already. `coldBefore` is the charge of the cold item that it
  * replaces, or 0. A cold key stays cold, so a write needs no more memory than the leader has reserved for it. Another key goes
- * straight to disk when writes come faster than the leader demotes.
+ * straight to disk when writes come faster than the leader demotes. A large collection is always in memory.
  */
 function place(longest: Rule, shard: WrittenShard, item: StoredItem, coldBefore: number): void {
   const { database } = shard;
   const charge = chargeOfItem(item);
-  if (coldBefore > 0) item.isCold = charge <= coldBefore || longest.hasDiskRoom;
+  if (item.forest !== null) item.isCold = false;
+  else if (coldBefore > 0) item.isCold = charge <= coldBefore || longest.hasDiskRoom;
   else item.isCold = !(longest.hasMemoryFor(0) && shard.hasRoomInMemory(charge)) && longest.hasDiskRoom;
   if (coldBefore > 0) addCold(longest, database, item.hash, -coldBefore, -1);
   if (item.isCold) addCold(longest, database, item.hash, charge, 1);
@@ -277,10 +292,12 @@ function grow(
   bytes: number,
   isNew: boolean,
   moved: StoredItem | null,
+  isDraining: boolean,
 ): void {
   for (let rule = longest; rule !== null; rule = rule.parent) {
     const added = moved !== null && hasPrefixOf(rule, moved) ? bytes - chargeOfItem(moved) : bytes;
     if (added <= 0 || rule.usage.bytes + added <= rule.ceilingBytes || areLimitsSuspended) continue;
+    if (isDraining && rule.usage.bytes <= rule.ceilingBytes + DRAIN_OVERDRAFT_BYTES) continue;
     rule.onWriteRefused();
     throw PREFIX_FULL;
   }

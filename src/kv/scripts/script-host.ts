@@ -9,7 +9,7 @@ import type { CreateSha1 } from '../../ports/index.js';
 import type { Permissions } from '../acl/index.js';
 import type { CommandContext } from '../commands/command-context.js';
 import { Verdict, type Command } from '../commands/command.js';
-import { GrowthEstimate } from '../commands/growth.js';
+import { GrowthEstimate, mayGrow } from '../commands/growth.js';
 import { checkDatabase, int32At } from '../commands/keys.js';
 import { isRedisCommand, notServedText, REDIS_VERSION } from '../commands/redis-names.js';
 import { beginNested, COMMANDS, findRow, runCommand, runNested } from '../commands/registry.js';
@@ -37,6 +37,7 @@ import {
 } from '../encoding/result.js';
 import { chargeLimit, NO_BUDGET } from '../eviction/budget.js';
 import { ResultEncoder, writeError, writeVerbatim, type RespVersion } from '../resp/reply-writer.js';
+import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
 import { stepsForBytes, type Pausable, type RestOfWork } from '../work-budget.js';
 import type { ScriptHost } from './lua/host.js';
 
@@ -86,6 +87,9 @@ export class ShardScriptHost implements ScriptHost {
   /** What the script has published; null if nothing. */
   messages: ByteWriter | null = null;
   private readonly result = new ByteWriter(64);
+  /** The script has taken or removed something, as a worker's script does first. Its other writes count as draining too. */
+  private isDraining = false;
+  private chargeBefore = 0;
   // The command that is running.
   private command!: Command;
   private args!: Arguments;
@@ -190,8 +194,11 @@ export class ShardScriptHost implements ScriptHost {
   private readonly run = (c: CommandContext): RestOfWork => {
     const { command, args } = this;
     if (command.id === 0) return NODE_COMMANDS.get(command.name)?.(c, args, this);
+    this.isDraining ||= c.state.isDraining || c.state.charge < this.chargeBefore;
+    this.chargeBefore = mayGrow(command) ? 0 : c.state.charge;
     if (this.exceedsMemory(command, args)) return putError(c.out, KvError.outOfMemory);
     beginNested(c, this.database, command.isWrite);
+    c.state.isDraining = this.isDraining;
     return runCommand(c, command, args);
   };
 
@@ -201,7 +208,9 @@ export class ShardScriptHost implements ScriptHost {
     estimate.reset().add(command, args, this.database, null);
     const { budget, charge } = this.context.state;
     const limit = Math.min(chargeLimit(NO_BUDGET), (budget.bytesMax || Infinity) + OVERDRAFT_BYTES);
-    return estimate.items > 0 && charge + estimate.bytes > limit;
+    return (
+      estimate.items > 0 && charge + estimate.bytes > limit + (this.isDraining ? DRAIN_OVERDRAFT_BYTES : 0)
+    );
   }
 
   private *finish(rest: RestOfWork, version: RespVersion, reply: ByteWriter): Pausable<void> {

@@ -21,6 +21,7 @@ export interface ReplicatedRules extends Pick<
   ShardRules,
   'version' | 'hasLimits' | 'mayEvict' | 'isExcess' | 'mayDemote' | 'isToDemote' | 'mayPersist'
 > {
+  readonly hasTier: boolean;
   readonly list: readonly ReplicatedRule[];
   match(bytes: Uint8Array, start: number, end: number): ReplicatedRule | null;
   ruleOf(item: StoredItem): ReplicatedRule | null;
@@ -41,9 +42,15 @@ type Reads =
   | 'isLive'
   | 'scan';
 type Sizes = 'charge' | 'valueLengthOf' | 'hasRoomInMemory';
-type ItemWrites = 'putDraft' | 'editFound' | 'putFoundWithExpiry' | 'removeFound' | 'moveFound';
+type ItemWrites =
+  | 'putDraft'
+  | 'editFound'
+  | 'forestToEdit'
+  | 'putFoundWithExpiry'
+  | 'removeFound'
+  | 'moveFound';
 type ShardWrites = 'clear' | 'clearAll' | 'swap' | 'replaceRules' | 'beginNewHistory';
-type Request = 'work' | 'canRollBack' | 'savepoint' | 'rollBack' | 'countReads' | 'onLookup';
+type Request = 'work' | 'isDraining' | 'canRollBack' | 'savepoint' | 'rollBack' | 'countReads' | 'onLookup';
 
 export interface ReplicatedState extends Pick<
   ShardState,

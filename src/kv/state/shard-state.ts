@@ -25,7 +25,7 @@ import {
   type Budget,
 } from '../eviction/budget.js';
 import type { Evictor } from '../eviction/evictor.js';
-import { EventKind } from '../feed/feed-events.js';
+import { EventKind, EventName } from '../feed/feed-events.js';
 import { ChangeFeed, NO_FEED } from '../feed/feed.js';
 import type { RuleList } from '../rules/rule-encoding.js';
 import { NO_RULES, ShardRules } from '../rules/shard-rules.js';
@@ -35,6 +35,7 @@ import { KeyHasher } from '../table/hashing.js';
 import { SEGMENT_BYTES } from '../table/arenas.js';
 import { Sessions } from '../sessions.js';
 import type { Table } from '../table/table.js';
+import type { Forest } from '../table/tree.js';
 import type { KeyLookup, KeySampler } from '../key-sampler.js';
 import {
   CLEAR_STEPS,
@@ -115,6 +116,11 @@ export class ShardState {
   /** Set while a read command runs: only its lookups count as reads for eviction. */
   isReading = false;
 
+  /**
+   * Set while a command runs that takes from a queue, but must store something to do so, such as LMOVE. It may exceed memory
+   * limits by `DRAIN_OVERDRAFT_BYTES`, or a full queue could never be emptied.
+   */
+  isDraining = false;
   /** The item that the last successful `find` found, or that a scan of the table shows. */
   readonly found = new Item();
   /** The item that `putDraft` stores; the caller fills in key, value and expiry. */
@@ -327,12 +333,12 @@ export class ShardState {
    * Stores `draft`, whose key is that of the last `find`, under a new version. Throws `PREFIX_FULL` before it changes
    * anything; `ShardRules.beforePut` explains `moved`.
    */
-  putDraft(moved: StoredItem | null = null): void {
+  putDraft(moved: StoredItem | null = null, name: EventName = EventName.ofKind): void {
     const { draft, evictor, table } = this;
     draft.hash = this.lookupHash;
     if (!this.rules.isEmpty) this.rules.beforePut(this, draft, moved);
     draft.version = ++this.lastVersion;
-    this.onChange(EventKind.set, draft);
+    this.onChange(EventKind.set, draft, name);
     const before = table.itemCount;
     if (draft.valueBytes === this.entryData) draft.isValueLasting = true;
     this.chargeWrite(draft);
@@ -359,13 +365,23 @@ export class ShardState {
     return true;
   }
 
+  /**
+   * The trees of the large collection that was found, to be changed in place and then stored with `putDraft`. Null if the
+   * change may have to be taken back: the caller must then change a clone. This is the same on every replica.
+   */
+  forestToEdit(): Forest | null {
+    const { found, journal, rules } = this;
+    if (rules.hasLimits || rules.hasTier || journal?.hasSaved(found) === false) return null;
+    return this.table.forestToEdit(found);
+  }
+
   /** Gives the item that was found another expiry (0: none), and a new version. */
   putFoundWithExpiry(expiryMs: number): void {
     const { found } = this;
     found.expiryMs = expiryMs;
     if (!this.rules.isEmpty) this.rules.beforeExpiry(found, this.timestampMs);
     found.version = ++this.lastVersion;
-    this.onChange(EventKind.expiry, found);
+    this.onChange(EventKind.expiry, found, EventName.ofKind);
     // A large item has a buffer of its own, which nothing writes to once the item is replaced.
     found.isValueLasting = this.table.canEdit(found);
     this.chargeWrite(found);
@@ -378,9 +394,9 @@ export class ShardState {
   }
 
   /** Removes the item that was found; `kind` says why. A removal uses up a version, as every change does. */
-  removeFound(kind: EventKind): void {
+  removeFound(kind: EventKind, name: EventName = EventName.ofKind): void {
     this.lastVersion++;
-    this.onChange(kind, this.found);
+    this.onChange(kind, this.found, name);
     if (!this.rules.isEmpty) this.rules.count(this.database, this.found, -1);
     this.work.spend(stepsForRemoval(this.found));
     this.table.remove(this.found);
@@ -398,10 +414,10 @@ export class ShardState {
   }
 
   /** To be called before each change of an item, which gets the version `lastVersion`. */
-  private onChange(kind: EventKind, item: Item): void {
+  private onChange(kind: EventKind, item: Item, name: EventName): void {
     this.sampler?.onChange(kind, item, this.timestampMs, this.hasCaller);
-    if (this.journal === null) this.feed.record(kind, this.lastVersion, this.database, item);
-    else this.journal.saveItem(kind, item);
+    if (this.journal === null) this.feed.record(kind, this.lastVersion, this.database, item, name);
+    else this.journal.saveItem(kind, name, item);
   }
 
   /**
@@ -470,6 +486,12 @@ export class ShardState {
     });
   }
 
+  /** Drops what a request that will never finish has saved. */
+  dropJournal(): void {
+    this.journal?.clear();
+    this.journal = null;
+  }
+
   /** Whether the changes of the running request can be rolled back. */
   get canRollBack(): boolean {
     return this.journal !== null;
@@ -478,6 +500,7 @@ export class ShardState {
   /** From now on changes can be rolled back, until the request calls `commit`. Savepoints may be nested. */
   savepoint(): Savepoint {
     this.journal = this.keptJournal ??= new UndoJournal(this);
+    this.journal.savepointVersion = this.lastVersion;
     return { changeCount: this.journal.length, lastVersion: this.lastVersion };
   }
 

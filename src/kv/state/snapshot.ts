@@ -16,6 +16,12 @@
  *   before them:  u8 4 (items of another database than 0) | u8 database | u64 items in it | items as above
  *   behind them:  u8 5 (cold items) | u8 database | items as above
  *
+ * The value length of a collection has bit 31 set, and is followed by u8 type. That of a large collection is 0, and its value is
+ *
+ *   u8 trees | (u8 isSorted | u32 records)… | (u8 length, or 255 and u32 length | record)…
+ *
+ * The records may continue in the next chunks of the same kind, before their first item.
+ *
  * `itemCount` and the sums are those of all databases and both tiers. At the end the loaded state must have the same. So a lost, repeated or damaged
  * chunk is found even if the checks of the transport missed it.
  */
@@ -24,6 +30,7 @@ import {
   ByteReader,
   ByteWriter,
   concatBytes,
+  copyBytes,
   KNOWN_VERSIONS,
   knowsVersion,
   putPlacementState,
@@ -39,7 +46,11 @@ import { DATABASE_COUNT } from '../encoding/command-encoding.js';
 import { ShardRules } from '../rules/shard-rules.js';
 import { CHUNK_KEPT, CHUNK_SESSIONS, encodeSessions, readKept, readSession } from '../sessions.js';
 import { Digest } from '../table/hashing.js';
-import { Item } from '../table/item.js';
+import { Item, STRING_TYPE } from '../table/item.js';
+import { emptyRecordView, reclaimPages, type RecordView } from '../table/pages.js';
+import { Forest, ForestWalk, Tree } from '../table/tree.js';
+import { PACKED_BYTES_MAX } from '../types/records.js';
+import { valueTypeWithCode } from '../types/value-types.js';
 import type { FrozenDatabases, FrozenPart } from './databases.js';
 import { putReadOnlyMode, readReadOnlyMode } from './read-only.js';
 import { ShardState, type ShardLimits } from './shard-state.js';
@@ -54,6 +65,8 @@ const CHUNK_PLACEMENTS = 20;
 const CHUNK_COLD_ITEMS = 5;
 const CHUNK_COLD_COUNT = 6;
 const LAYOUT = 4;
+const HAS_TYPE = 2 ** 31;
+const LONG_RECORD = 255;
 /** Each cold item is a read of the disk, and nothing else runs while a chunk is made. */
 const CHUNK_COLD_ITEMS_MAX = 512;
 
@@ -64,6 +77,9 @@ export class KvSnapshotSource implements SnapshotSource {
   private readonly items: FrozenDatabases;
   private readonly item = new Item();
   private readonly writer = new ByteWriter(4096);
+  /** The records of `item` that are not written yet, if it is a large collection. */
+  private records: ForestWalk | null = null;
+  private readonly record = emptyRecordView();
 
   constructor(state: ShardState) {
     this.head = [
@@ -88,7 +104,8 @@ export class KvSnapshotSource implements SnapshotSource {
 
   /** Writes a chunk with the next items of the part; false when there are none. */
   private writeItems({ database, isCold, items, itemCount }: FrozenPart, bytesMax: number): boolean {
-    const { writer, item } = this;
+    const { writer, item, record } = this;
+    if (this.records !== null) this.checkIsWhole();
     writer.reset();
     if (isCold) {
       writer.u8(CHUNK_COLD_ITEMS);
@@ -102,13 +119,23 @@ export class KvSnapshotSource implements SnapshotSource {
     const headBytes = writer.length;
     const countMax = isCold ? CHUNK_COLD_ITEMS_MAX : Infinity;
     for (let count = 0; count === 0 || (count < countMax && writer.length < bytesMax); count++) {
+      if (this.records?.next(record) === true) {
+        encodeRecord(writer, record);
+        continue;
+      }
+      this.records = null;
       if (!items.next(item)) {
-        if (this.items.isCutOff) throw new Error('the table was closed while a snapshot of it was read');
+        this.checkIsWhole();
         break;
       }
       encodeItem(writer, item);
+      if (item.forest !== null) this.records = new ForestWalk(item.forest);
     }
     return writer.length > headBytes;
+  }
+
+  private checkIsWhole(): void {
+    if (this.items.isCutOff) throw new Error('the table was closed while a snapshot of it was read');
   }
 
   get garbageShare(): number {
@@ -116,6 +143,7 @@ export class KvSnapshotSource implements SnapshotSource {
   }
 
   release(): void {
+    this.records = null;
     this.items.release();
   }
 }
@@ -138,6 +166,9 @@ export class KvSnapshotLoader implements SnapshotLoader {
   private coldItemCount = 0;
   private readonly reader = new ByteReader(new Uint8Array(0));
   private readonly item = new Item();
+  /** The large collection whose records are being read into `item`, and how many each of its trees must have. */
+  private partial: { readonly forest: Forest; readonly counts: number[]; readonly database: number } | null =
+    null;
 
   constructor(
     private readonly known: VersionRange,
@@ -160,6 +191,8 @@ export class KvSnapshotLoader implements SnapshotLoader {
   }
 
   drop(): void {
+    this.partial?.forest.release();
+    this.partial = null;
     this.state?.databases.clear(); // frees the shared memory of what was built so far
     this.state = null;
   }
@@ -199,7 +232,9 @@ export class KvSnapshotLoader implements SnapshotLoader {
       );
       refuseIf(this.state.databases.coldItemCount > 0, 'items in memory behind cold ones');
       this.selectDatabase(reader, kind, this.state);
+      this.readRecords(reader, this.state);
       while (reader.remaining > 0) this.readItem(reader, this.state);
+      reclaimPages(0);
     }
   }
 
@@ -219,6 +254,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
 
   private check(state: ShardState): void {
     const { expected } = this;
+    refuseIf(this.partial !== null, 'its last collection is incomplete');
     const { itemCount } = state.databases;
     const { a: sumA, b: sumB } = digestsOf(state);
     refuseIf(itemCount !== expected.itemCount, `${itemCount} items instead of ${expected.itemCount}`);
@@ -278,6 +314,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
   private readColdItems(reader: ByteReader, state: ShardState): void {
     const database = reader.u8();
     refuseIf(database >= DATABASE_COUNT, `items of database ${database}`);
+    refuseIf(this.partial !== null, 'cold items inside a collection');
     this.prepareTier(state);
     state.select(database);
     this.item.isCold = true;
@@ -293,7 +330,15 @@ export class KvSnapshotLoader implements SnapshotLoader {
     item.version = reader.u64();
     item.expiryMs = reader.u64();
     const keyLength = reader.u16();
-    const valueLength = reader.u32();
+    let valueLength = reader.u32();
+    const type = valueLength < HAS_TYPE ? STRING_TYPE : reader.u8();
+    if (valueLength >= HAS_TYPE) {
+      valueLength -= HAS_TYPE;
+      refuseIf(
+        valueTypeWithCode(type) === undefined || valueLength > PACKED_BYTES_MAX,
+        `value of type ${type}`,
+      );
+    }
     const start = reader.position;
     reader.skip(keyLength);
     reader.skip(valueLength);
@@ -301,7 +346,38 @@ export class KvSnapshotLoader implements SnapshotLoader {
       refuseIf(true, `item of version ${item.version}`);
     item.setKey(reader.buffer, start, start + keyLength);
     item.setValue(reader.buffer, start + keyLength, reader.position);
-    this.addItem(state, item);
+    item.type = type;
+    if (type === STRING_TYPE || valueLength > 0) return this.addItem(state, item);
+    refuseIf(item.isCold, 'a large collection on disk');
+    item.setKey(copyBytes(reader.buffer, start, start + keyLength), 0, keyLength);
+    const trees: Tree[] = [];
+    const counts: number[] = [];
+    for (let left = reader.u8(); left > 0; left--) {
+      trees.push(new Tree(reader.u8() === 1));
+      counts.push(reader.u32());
+    }
+    this.partial = { forest: new Forest(trees), counts, database: state.database };
+    this.readRecords(reader, state);
+  }
+
+  /** Reads as many records of the partial collection as the chunk has, and adds it once it is complete. */
+  private readRecords(reader: ByteReader, state: ShardState): void {
+    if (this.partial === null) return;
+    const { forest, counts, database } = this.partial;
+    refuseIf(database !== state.database, 'a collection continues in another database');
+    for (const [i, tree] of forest.trees.entries()) {
+      while (tree.count < (counts[i] as number)) {
+        if (reader.remaining === 0) return;
+        const short = reader.u8();
+        const length = short === LONG_RECORD ? reader.u32() : short;
+        reader.skip(length);
+        tree.insert(tree.count, reader.buffer, reader.position - length, reader.position);
+      }
+    }
+    this.item.setForest(this.item.type, forest);
+    this.addItem(state, this.item);
+    forest.release();
+    this.partial = null;
   }
 
   /**
@@ -390,9 +466,25 @@ function encodeItem(w: ByteWriter, item: Item): void {
   w.u64(item.version);
   w.u64(item.expiryMs);
   w.u16(keyLength);
-  w.u32(item.valueEnd - item.valueStart);
+  const { type, forest } = item;
+  if (type === STRING_TYPE) w.u32(item.valueEnd - item.valueStart);
+  else {
+    w.u32(HAS_TYPE + (forest === null ? item.valueEnd - item.valueStart : 0));
+    w.u8(type);
+  }
   w.bytes(item.keyBytes, item.keyStart, item.keyEnd);
-  w.bytes(item.valueBytes, item.valueStart, item.valueEnd);
+  if (forest === null) return w.bytes(item.valueBytes, item.valueStart, item.valueEnd);
+  w.u8(forest.trees.length);
+  for (const { isSorted, count } of forest.trees) {
+    w.u8(isSorted ? 1 : 0);
+    w.u32(count);
+  }
+}
+
+function encodeRecord(w: ByteWriter, { bytes, start, end }: RecordView): void {
+  w.u8(Math.min(end - start, LONG_RECORD));
+  if (end - start >= LONG_RECORD) w.u32(end - start);
+  w.bytes(bytes, start, end);
 }
 
 function refuseIf(condition: boolean, what: string): void {
@@ -410,7 +502,7 @@ export interface SnapshotHeader {
 export class SnapshotReader extends KvSnapshotLoader {
   private itemsRead = 0;
 
-  /** The item is valid during the call. */
+  /** The item, and the trees of a large collection, are valid during the call. */
   constructor(private readonly onItem: (database: number, item: Item) => void) {
     super(KNOWN_VERSIONS, () => undefined);
   }

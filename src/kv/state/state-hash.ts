@@ -3,7 +3,9 @@ import { ByteWriter, putPlacementState, type LogIndex, type PlacementState } fro
 import type { StateRehash } from '../../ports/index.js';
 import { Digest, DIGEST_BLOCK_BYTES } from '../table/hashing.js';
 import { Item } from '../table/item.js';
+import { emptyRecordView } from '../table/pages.js';
 import type { FrozenItems } from '../table/table.js';
+import { chargeOfRecord, ForestWalk, Summary, type Forest } from '../table/tree.js';
 import type { ShardState } from './shard-state.js';
 
 /** Leaves the hash in the digest's two lanes. It takes constant time: the digests of items and sessions are kept as sums. */
@@ -126,6 +128,8 @@ function hex32(value: number): string {
 /** Bounds of one step: some tenths of a millisecond. */
 const STEP_BYTES_MAX = 16 * DIGEST_BLOCK_BYTES;
 const STEP_ITEMS_MAX = 256;
+/** Hashing a record costs about as much as hashing this many more bytes. */
+const RECORD_COST_BYTES = 48;
 
 /**
  * Hashes all items again from their bytes in memory, to find bit rot. The digest sum that the table keeps was
@@ -147,6 +151,8 @@ export class KvRehash implements StateRehash {
   /** Where hashing of the present item's value goes on, while `isInValue`. */
   private valueAt = 0;
   private isInValue = false;
+  /** Set while the present item is a large collection. */
+  private forest: ForestRehash | null = null;
 
   constructor({ databases }: ShardState) {
     this.expectedItems = databases.itemCount;
@@ -171,19 +177,21 @@ export class KvRehash implements StateRehash {
   step(): boolean {
     const { frozen, item } = this;
     if (frozen === null) return false;
+    if (frozen.isCutOff) return true; // the caller gives up in time
     let bytesLeft = STEP_BYTES_MAX;
     for (let left = STEP_ITEMS_MAX; left > 0 && bytesLeft > 0; left--) {
       if (!this.isInValue) {
         if (!frozen.next(item)) {
-          if (frozen.isCutOff) return true; // the caller gives up in time
+          if (frozen.isCutOff) return true;
           this.drop();
           return false;
         }
         bytesLeft -= item.keyEnd - item.keyStart;
         this.digest.beginItem(item);
         this.valueAt = item.valueStart;
+        this.forest = item.forest && new ForestRehash(item.forest);
       }
-      bytesLeft -= this.valuePart();
+      bytesLeft -= this.forest === null ? this.valuePart() : this.forestPart(this.forest);
     }
     return true;
   }
@@ -200,10 +208,51 @@ export class KvRehash implements StateRehash {
     if (!this.isInValue) {
       digest.tail(item.valueBytes, wordsEnd, item.valueEnd);
       digest.end();
-      this.sumA = (this.sumA + digest.a) >>> 0;
-      this.sumB = (this.sumB + digest.b) >>> 0;
-      this.items++;
+      this.countItem();
     }
     return to - from;
+  }
+
+  private forestPart(forest: ForestRehash): number {
+    const bytes = forest.step();
+    this.isInValue = !forest.isDone;
+    if (forest.isDone) {
+      this.digest.endWithTrees(forest.summaries);
+      this.countItem();
+    }
+    return bytes;
+  }
+
+  private countItem(): void {
+    this.sumA = (this.sumA + this.digest.a) >>> 0;
+    this.sumB = (this.sumB + this.digest.b) >>> 0;
+    this.items++;
+  }
+}
+
+/** Computes the figures of a large collection's trees again, from their records. */
+class ForestRehash {
+  isDone = false;
+  readonly summaries: readonly Summary[];
+  private readonly walk: ForestWalk;
+  private readonly record = emptyRecordView();
+  private readonly digest = new Digest();
+
+  constructor(forest: Forest) {
+    this.walk = new ForestWalk(forest);
+    this.summaries = forest.trees.map(({ isSorted }) => new Summary(isSorted));
+  }
+
+  /** Hashes some records, and returns their cost in bytes. */
+  step(): number {
+    const { walk, record, digest } = this;
+    let bytes = 0;
+    while (bytes < STEP_BYTES_MAX && !(this.isDone = !walk.next(record))) {
+      const summary = this.summaries[walk.treeIndex] as Summary;
+      digest.ofRecord(record.bytes, record.start, record.end);
+      summary.append(1, chargeOfRecord(record.end - record.start, summary.isSorted), digest.a, digest.b);
+      bytes += RECORD_COST_BYTES + record.end - record.start;
+    }
+    return bytes;
   }
 }

@@ -4,17 +4,18 @@
  * Each change is saved before it is made, and undone in the opposite order. Events reach the change feed only on commit,
  * since readers must not see changes that are undone. Undo and commit go one change at a time, so the caller can pause.
  *
- *   u8 event kind | u8 database | u64 version | u32 hash | key | u8 `Undo` | what that kind of undo needs
+ *   u8 event kind | u8 event name | u8 database | u64 version | u32 hash | key | u8 `Undo` | what that kind of undo needs
  *
  * The journal is not replicated state, but its memory is charged to the request's budget, so its size is deterministic.
  */
 import { ByteReader, ByteWriter, copyBytes, EMPTY_BYTES } from '../../base/index.js';
-import type { EventKind } from '../feed/feed-events.js';
+import { EventName, type EventKind } from '../feed/feed-events.js';
 import type { ChangeFeed } from '../feed/feed.js';
 import type { ShardRules } from '../rules/shard-rules.js';
-import { Item } from '../table/item.js';
+import { Item, STRING_TYPE } from '../table/item.js';
 import { SMALL_BYTES_MAX } from '../table/segment-store.js';
 import type { Table } from '../table/table.js';
+import type { Forest } from '../table/tree.js';
 import { BYTES_PER_STEP, stepsForBytes, stepsForWrite, type WorkBudget } from '../work-budget.js';
 
 /** Records are kept in pages, since doubling one large buffer would stall the node. A record begins below this offset. */
@@ -26,17 +27,24 @@ const INITIAL_BYTES = 256;
 const CHANGE_STEPS = 50;
 /** A record without its key and value, with its place in `starts`. */
 const RECORD_BYTES = 64;
+/** Keeping the trees of a collection, so that the next change copies a path of pages. */
+const FOREST_STEPS = 200;
+const FOREST_BYTES = 8 * 1024;
 
 const Undo = {
   /** The key was absent. */
   remove: 0,
-  /** u64 version | u64 expiryMs | value */
+  /** u64 version | u64 expiryMs | u8 type | value */
   putHot: 1,
   putCold: 2,
   /** u64 version | u32 length of the value | u32 offset | the bytes that were there */
   edit: 3,
   /** Calls the newest of `callbacks`. */
   call: 4,
+  /** u64 version | u64 expiryMs | u8 type; the value is the newest of `forests`. */
+  putForest: 5,
+  /** An earlier record restores this key. */
+  nothing: 6,
 } as const;
 
 /** The part of `ShardState` that the journal uses. */
@@ -51,18 +59,22 @@ interface JournaledState {
 }
 
 export class UndoJournal {
+  /** The shard's last version at the newest savepoint. */
+  savepointVersion = 0;
   private page = new ByteWriter(INITIAL_BYTES);
   private readonly pages = [this.page];
   /** Where each change begins: number of the page * `PAGE_BYTES` + offset. */
   private readonly starts: number[] = [];
   /** Saved values that are too large for a page, in the order of their records. */
   private readonly largeValues: Uint8Array[] = [];
+  private readonly forests: Forest[] = [];
   private readonly callbacks: (() => void)[] = [];
   private committedCount = 0;
   /** Items up to this version existed before the request. */
   private versionBefore = 0;
-  /** The database of the record that was read last. */
+  /** The database and the event name of the record that was read last. */
   private database = 0;
+  private name: EventName = EventName.ofKind;
   private readonly reader = new ByteReader(EMPTY_BYTES);
   private readonly item = new Item();
   private readonly present = new Item();
@@ -74,17 +86,27 @@ export class UndoJournal {
     return this.starts.length;
   }
 
+  /** Whether the item is a collection whose key was saved since the newest savepoint, and so needn't be saved again. */
+  hasSaved(item: Item): boolean {
+    return item.type !== STRING_TYPE && item.version > this.savepointVersion;
+  }
+
   /** Call before the item with the key and hash of `changed` is stored or removed, as `lastVersion`. */
-  saveItem(kind: EventKind, changed: Item): void {
+  saveItem(kind: EventKind, name: EventName, changed: Item): void {
     const { item, state } = this;
-    const page = this.beginRecord(kind, state.database, changed);
+    const page = this.beginRecord(kind, state.database, changed, name);
     if (!state.table.find(changed.hash, changed.keyBytes, changed.keyStart, changed.keyEnd, item))
       return page.u8(Undo.remove);
-    page.u8(item.isCold ? Undo.putCold : Undo.putHot);
+    if (this.hasSaved(item)) return page.u8(Undo.nothing);
+    page.u8(item.forest !== null ? Undo.putForest : item.isCold ? Undo.putCold : Undo.putHot);
     page.u64(item.version);
     page.u64(item.expiryMs);
+    page.u8(item.type);
     const length = item.valueEnd - item.valueStart;
-    if (length > SMALL_BYTES_MAX && !item.isCold) {
+    if (item.forest !== null) {
+      this.forests.push(item.forest.clone());
+      state.work.spend(FOREST_STEPS, FOREST_BYTES);
+    } else if (length > SMALL_BYTES_MAX && !item.isCold) {
       // A large item has a buffer of its own, which nothing writes to once the item is replaced.
       page.u32(length);
       this.largeValues.push(item.valueBytes.subarray(item.valueStart, item.valueEnd));
@@ -123,6 +145,7 @@ export class UndoJournal {
     const { database } = this;
     state.select(database);
     const undo = reader.u8();
+    if (undo === Undo.nothing) return;
     if (undo === Undo.call) return this.callbacks.pop()?.();
     const { table, rules } = state;
     const { hash, keyBytes, keyStart, keyEnd } = item;
@@ -142,9 +165,13 @@ export class UndoJournal {
     item.isCold = undo === Undo.putCold;
     item.version = reader.u64();
     item.expiryMs = reader.u64();
-    this.readValue();
+    const type = reader.u8();
+    if (undo === Undo.putForest) item.setForest(type, this.forests.pop() as Forest);
+    else this.readValue();
+    item.type = type;
     rules.count(database, item, 1);
     table.put(item);
+    item.forest?.release();
     state.work.shortenSlice(stepsForWrite(item));
   }
 
@@ -156,12 +183,17 @@ export class UndoJournal {
       return false;
     }
     const kind = this.readRecord(start);
-    this.state.feed.record(kind, this.item.version, this.database, this.item);
+    this.state.feed.record(kind, this.item.version, this.database, this.item, this.name);
     this.state.work.shortenSlice(CHANGE_STEPS / 2);
     return true;
   }
 
-  private beginRecord(kind: EventKind, database: number, changed: Item): ByteWriter {
+  private beginRecord(
+    kind: EventKind,
+    database: number,
+    changed: Item,
+    name: EventName = EventName.ofKind,
+  ): ByteWriter {
     const { pages, starts, state } = this;
     if (starts.length === 0) this.versionBefore = state.lastVersion - 1;
     if (this.page.length >= PAGE_BYTES) pages.push((this.page = new ByteWriter(2 * PAGE_BYTES)));
@@ -169,6 +201,7 @@ export class UndoJournal {
     const keyLength = changed.keyEnd - changed.keyStart;
     starts.push((pages.length - 1) * PAGE_BYTES + page.length);
     page.u8(kind);
+    page.u8(name);
     page.u8(database);
     page.u64(state.lastVersion);
     page.u32(changed.hash);
@@ -192,6 +225,7 @@ export class UndoJournal {
     const page = this.pages[Math.floor(start / PAGE_BYTES)] as ByteWriter;
     const reader = this.reader.reset(page.buffer, start % PAGE_BYTES, page.length);
     const kind = reader.u8() as EventKind;
+    this.name = reader.u8() as EventName;
     this.database = reader.u8();
     item.version = reader.u64();
     item.hash = reader.u32();
@@ -211,7 +245,9 @@ export class UndoJournal {
     item.isValueLasting = true;
   }
 
-  private clear(): void {
+  /** Forgets all saved changes. */
+  clear(): void {
+    while (this.forests.length > 0) this.forests.pop()?.release();
     this.item.release();
     this.present.release();
     this.reader.reset(EMPTY_BYTES);

@@ -12,7 +12,7 @@
 import { assert, must } from '../../base/index.js';
 import { SEGMENT_BYTES, SHARED_ARENAS, SHARED_FRAMES } from './arenas.js';
 import { Digest } from './hashing.js';
-import { Item } from './item.js';
+import { Item, STRING_TYPE } from './item.js';
 import {
   BorrowedValue,
   DeferredDigests,
@@ -20,6 +20,8 @@ import {
   type FrozenLargeItems,
   type LargeItem,
 } from './large-items.js';
+import { forgetPages, type Forest } from './tree.js';
+import { reclaimPages } from './pages.js';
 import { DuePages, PageIndex } from './page-index.js';
 import {
   ItemLayout,
@@ -163,7 +165,9 @@ export class CompactTable implements Table {
       const { readCount, version } = scratch;
       this.uncount(old, scratch);
       digest.ofItem(item);
-      if (!store.overwrite(old, item)) {
+      if (item.forest !== null && scratch.forest !== null) {
+        store.large.replaceForest(old - LARGE_FROM, item, digest);
+      } else if (!store.overwrite(old, item)) {
         // `item` may point to the old bytes: they are valid until compaction.
         const versionsAhead = AHEAD_RATIO * (item.version - version);
         index.setPosition(lookupSlot, store.add(item, digest, readCount, versionsAhead));
@@ -219,7 +223,11 @@ export class CompactTable implements Table {
 
   canEdit(item: Item): boolean {
     // Not by its position: a small item is stored as a large one when this replica has no free segment.
-    return contentBytesOf(item) > SMALL_BYTES_MAX;
+    return contentBytesOf(item) > SMALL_BYTES_MAX && item.type === STRING_TYPE;
+  }
+
+  forestToEdit(item: Item): Forest {
+    return this.store.large.forestToEdit(item.position - LARGE_FROM);
   }
 
   editAtLookup(
@@ -401,7 +409,10 @@ export class CompactTable implements Table {
   }
 
   maintain(itemsMax: number): boolean {
-    return this.compact(itemsMax) || SHARED_FRAMES.reclaim() || SHARED_ARENAS.reclaim();
+    forgetPages();
+    return (
+      this.compact(itemsMax) || reclaimPages(itemsMax) || SHARED_FRAMES.reclaim() || SHARED_ARENAS.reclaim()
+    );
   }
 
   compact(itemsMax: number): boolean {

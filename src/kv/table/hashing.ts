@@ -3,7 +3,27 @@
  * compare.
  */
 import { EMPTY_BYTES } from '../../base/index.js';
-import type { Item } from './item.js';
+
+/** What a digest reads of a tree (tree.ts). */
+interface RecordSums {
+  readonly count: number;
+  readonly sumA: number;
+  readonly sumB: number;
+}
+
+/** What a digest reads of an `Item`. */
+interface DigestedItem {
+  readonly version: number;
+  readonly expiryMs: number;
+  readonly keyBytes: Uint8Array;
+  readonly keyStart: number;
+  readonly keyEnd: number;
+  readonly valueBytes: Uint8Array;
+  readonly valueStart: number;
+  readonly valueEnd: number;
+  readonly type: number;
+  readonly forest: { readonly trees: readonly RecordSums[] } | null;
+}
 
 /**
  * The table's hash: HalfSipHash-1-3 (Aumasson and Bernstein) with 32 bits of output, keyed by the shard's seed.
@@ -111,6 +131,12 @@ export class Digest {
     this.view = NO_VIEW;
   }
 
+  /** Spares creating a view of these bytes. */
+  use(bytes: Uint8Array, view: DataView): void {
+    this.source = bytes;
+    this.view = view;
+  }
+
   begin(): void {
     this.a = 0x243f6a88;
     this.b = 0x85a308d3 | 0;
@@ -166,8 +192,16 @@ export class Digest {
     this.b = avalanche((Math.imul(this.b, PRIME_A) + rotate(a, 7)) | 0);
   }
 
-  ofItem(item: Item): void {
+  /** The digest of a record in a tree. */
+  ofRecord(bytes: Uint8Array, start: number, end: number): void {
+    this.begin();
+    this.bytes(bytes, start, end);
+    this.end();
+  }
+
+  ofItem(item: DigestedItem): void {
     this.beginItem(item);
+    if (item.forest !== null) return this.endWithTrees(item.forest.trees);
     const { valueBytes, valueStart, valueEnd } = item;
     const wordsEnd = valueEnd - ((valueEnd - valueStart) & 3);
     this.wholeWords(valueBytes, valueStart, wordsEnd);
@@ -176,12 +210,23 @@ export class Digest {
   }
 
   /** Begins a digest with everything of an item that comes before the value's bytes. */
-  beginItem(item: Item): void {
+  beginItem(item: DigestedItem): void {
     this.begin();
     this.integer(item.version);
     this.integer(item.expiryMs);
     this.bytes(item.keyBytes, item.keyStart, item.keyEnd);
     this.word(item.valueEnd - item.valueStart);
+    if (item.type !== 0) this.word(item.type);
+  }
+
+  /** Ends the digest of a large collection. */
+  endWithTrees(trees: readonly RecordSums[]): void {
+    for (const { count, sumA, sumB } of trees) {
+      this.word(count);
+      this.word(sumA);
+      this.word(sumB);
+    }
+    this.end();
   }
 
   private longBytes(bytes: Uint8Array, start: number, end: number): void {

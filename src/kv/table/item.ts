@@ -3,9 +3,13 @@
  * fills it or changes the table. As long as it is held it keeps the bytes that it points to in memory.
  */
 import { EMPTY_BYTES } from '../../base/index.js';
+import type { Forest } from './tree.js';
 
 /** No item in memory has this position. */
 const COLD_POSITION = -1;
+
+/** `Item.type` of a string. The other codes are those of `ValueType`. */
+export const STRING_TYPE = 0;
 
 /** An item without the fields that differ between replicas. */
 export type StoredItem = Omit<Item, 'readCount' | 'position' | 'show'>;
@@ -29,6 +33,10 @@ export class Item {
   valueEnd = 0;
   /** The value's bytes never change, so the table may show them until it has copied them. `setValue` resets it. */
   isValueLasting = false;
+  /** The data type. `setValue` resets it. */
+  type = STRING_TYPE;
+  /** The trees of a large collection, or null. Its value has no bytes, only a length, which is its charge. */
+  forest: Forest | null = null;
 
   /** Whether the item is on disk (kv/cold/). Of an item that is to be stored it says where it goes. */
   get isCold(): boolean {
@@ -47,7 +55,7 @@ export class Item {
     this.readCount = other.readCount;
     this.position = other.position;
     this.setKey(other.keyBytes, other.keyStart, other.keyEnd);
-    this.setValue(other.valueBytes, other.valueStart, other.valueEnd);
+    this.setValueOf(other);
   }
 
   setKey(bytes: Uint8Array, start: number, end: number): void {
@@ -61,6 +69,22 @@ export class Item {
     this.valueStart = start;
     this.valueEnd = end;
     this.isValueLasting = false;
+    this.type = STRING_TYPE;
+    this.forest = null;
+  }
+
+  setForest(type: number, forest: Forest, charge = forest.charge): void {
+    this.setValue(EMPTY_BYTES, 0, charge);
+    this.type = type;
+    this.forest = forest;
+  }
+
+  /** Shows the value of `other`, whatever its type. */
+  setValueOf(other: StoredItem): void {
+    const { type, forest } = other;
+    this.setValue(other.valueBytes, other.valueStart, other.valueEnd);
+    this.type = type;
+    this.forest = forest;
   }
 
   /** Drops the references to the item's bytes: they keep an arena of the table alive. */

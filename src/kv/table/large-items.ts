@@ -9,10 +9,15 @@
  * The directory is divided into parts. `freeze` takes the list of parts, and a part that a view may use is copied before it
  * is changed (copy on write). A `LargeItem` never changes, except for its read count, its key's hash, a
  * deferred digest, and the copy of a borrowed value.
+ *
+ * A large collection is such an item too, with only its key in the buffer. It and its trees do change in place, as long as no
+ * view may show them.
  */
 import { assert } from '../../base/index.js';
 import { Digest, DIGEST_BLOCK_BYTES } from './hashing.js';
-import type { Item } from './item.js';
+import { STRING_TYPE, type Item } from './item.js';
+import { onFreeze, PAGE_BYTES, releaseInSteps } from './pages.js';
+import type { Forest } from './tree.js';
 
 const PART_BITS = 8;
 const PART_ITEMS = 1 << PART_BITS;
@@ -30,10 +35,16 @@ export class LargeItem {
   isSummed = true;
   /** Set while `bytes` has only the key, and perhaps the beginning of the value. */
   borrowed: BorrowedValue | null = null;
+  type = STRING_TYPE;
+  /** The trees of a large collection, and their charge when the item was last stored. */
+  forest: Forest | null = null;
+  forestBytes = 0;
+  /** The directory, and each view that keeps the item after it was removed. The last one releases the trees. */
+  private users = 1;
 
   constructor(
-    readonly version: number,
-    readonly expiryMs: number,
+    public version: number,
+    public expiryMs: number,
     /** Key and value. */
     readonly bytes: Uint8Array,
     readonly keyLength: number,
@@ -47,6 +58,14 @@ export class LargeItem {
 
   get spareBytes(): number {
     return this.buffer.length - this.bytes.length;
+  }
+
+  get contentBytes(): number {
+    return this.bytes.length + this.forestBytes;
+  }
+
+  addUsers(change: 1 | -1): void {
+    if ((this.users += change) === 0) this.forest?.release();
   }
 }
 
@@ -63,6 +82,9 @@ export class LargeItems {
   spareBytes = 0;
   /** Bytes of removed items that are still in a frozen view; counted once for each view. */
   pinnedBytes = 0;
+  /** The part of `contentBytes` that is in trees. */
+  private forestBytes = 0;
+  private isRetired = false;
   private readonly views: FrozenLargeItems[] = [];
   private epoch = 0;
   private parts: Part[] = [];
@@ -71,9 +93,11 @@ export class LargeItems {
   /** Copies the item, or only its key if its value is `borrowed`. */
   add(item: Item, digest: Digest, readCount: number, borrowed: BorrowedValue | null = null): number {
     const keyLength = item.keyEnd - item.keyStart;
-    const bytes = new Uint8Array(keyLength + item.valueEnd - item.valueStart);
+    const { forest } = item;
+    const bytes = new Uint8Array(keyLength + (forest === null ? item.valueEnd - item.valueStart : 0));
     bytes.set(item.keyBytes.subarray(item.keyStart, item.keyEnd));
-    if (borrowed === null) bytes.set(item.valueBytes.subarray(item.valueStart, item.valueEnd), keyLength);
+    if (borrowed === null && forest === null)
+      bytes.set(item.valueBytes.subarray(item.valueStart, item.valueEnd), keyLength);
     const large = new LargeItem(
       item.version,
       item.expiryMs,
@@ -86,6 +110,11 @@ export class LargeItems {
     large.readCount = readCount;
     large.borrowed = borrowed;
     large.isSummed = borrowed === null;
+    large.type = item.type;
+    if (forest !== null) {
+      large.forest = forest.clone();
+      this.setForestBytes(large, item.valueEnd);
+    }
     let number = this.free.pop();
     if (number === undefined) {
       number = this.parts.length * PART_ITEMS;
@@ -146,30 +175,101 @@ export class LargeItems {
     this.spareBytes += item.spareBytes - old.spareBytes;
   }
 
+  /** Returns the trees of a large collection, which no view shows, so that they may be changed. */
+  forestToEdit(number: number): Forest {
+    return this.unshared(number).forest as Forest;
+  }
+
+  /** Replaces a large collection by a new version. Its trees are cloned, unless they are those of `forestToEdit`. */
+  replaceForest(number: number, item: Item, digest: Digest): void {
+    const forest = item.forest as Forest;
+    const isEdited = forest === this.at(number).forest && !this.isShown(this.at(number));
+    const clone = isEdited ? null : forest.clone();
+    const large = this.unshared(number);
+    // Removing a few records copies their page, which is counted. Removing many drops pages without copying them.
+    const droppedBytes = large.forestBytes - item.valueEnd;
+    const replacedBytes = forest.takeCopiedBytes() + (droppedBytes > PAGE_BYTES ? droppedBytes : 0);
+    for (const view of this.views) this.pinnedBytes += view.keepPages(replacedBytes);
+    if (clone !== null) {
+      large.forest?.release();
+      large.forest = clone;
+    }
+    large.version = item.version;
+    large.expiryMs = item.expiryMs;
+    large.type = item.type;
+    large.digestA = digest.a;
+    large.digestB = digest.b;
+    this.setForestBytes(large, item.valueEnd);
+  }
+
+  private isShown(item: LargeItem): boolean {
+    return this.views.length > 0 && item.epoch !== this.epoch;
+  }
+
+  /** The large collection with this number, after replacing it by a clone if a view may show it. */
+  private unshared(number: number): LargeItem {
+    const old = this.at(number);
+    if (!this.isShown(old)) return old;
+    const { version, expiryMs, bytes, digestA, digestB } = old;
+    const item = new LargeItem(version, expiryMs, bytes, bytes.length, digestA, digestB, this.epoch);
+    item.readCount = old.readCount;
+    item.type = old.type;
+    item.forest = (old.forest as Forest).clone();
+    item.forestBytes = old.forestBytes;
+    this.pin(number, old, 0);
+    old.addUsers(-1);
+    this.writablePart(number)[number & (PART_ITEMS - 1)] = item;
+    return item;
+  }
+
+  private setForestBytes(item: LargeItem, bytes: number): void {
+    this.forestBytes += bytes - item.forestBytes;
+    this.contentBytes += bytes - item.forestBytes;
+    item.forestBytes = bytes;
+  }
+
+  /** Releases all trees, in steps, once the last view has ended. Only views may be used from here on. */
+  retire(): void {
+    this.isRetired = true;
+    if (this.views.length > 0 || this.forestBytes === 0) return;
+    const { parts } = this;
+    this.forestBytes = 0;
+    releaseInSteps(() => {
+      for (const item of parts.pop()?.items ?? []) item?.addUsers(-1);
+      return parts.length > 0;
+    });
+  }
+
   remove(number: number): void {
     const item = this.at(number);
-    this.contentBytes -= item.bytes.length;
+    this.contentBytes -= item.contentBytes;
+    this.forestBytes -= item.forestBytes;
     this.spareBytes -= item.spareBytes;
     this.pin(number, item);
+    item.addUsers(-1);
     this.writablePart(number)[number & (PART_ITEMS - 1)] = null;
     this.count--;
     this.free.push(number);
   }
 
   /** The item is removed from the directory: counts its bytes for each view that still has it. */
-  private pin(number: number, item: LargeItem): void {
+  private pin(number: number, item: LargeItem, bytes = item.contentBytes): void {
     for (const view of this.views) {
-      if (view.keep(number, item)) this.pinnedBytes += item.bytes.length;
+      if (view.keep(number, item, bytes)) this.pinnedBytes += bytes;
     }
   }
 
   freeze(): FrozenLargeItems {
     this.epoch++;
+    onFreeze();
     const view = new FrozenLargeItems(
       this.parts.map((part) => part.items),
+      this.forestBytes,
       (bytes, isOver) => {
         this.pinnedBytes -= bytes;
-        if (isOver) this.views.splice(this.views.indexOf(view), 1);
+        if (!isOver) return;
+        this.views.splice(this.views.indexOf(view), 1);
+        if (this.isRetired) this.retire();
       },
     );
     this.views.push(view);
@@ -191,20 +291,37 @@ export class FrozenLargeItems {
   private index = 0;
   /** By part, bytes of removed items that this view keeps in memory. */
   private readonly keptBytes: number[] = [];
+  /** By part, the large collections among those items. */
+  private readonly keptForests: LargeItem[][] = [];
+  /** An estimate of the pages that collections have replaced, but this view still needs. */
+  private keptPageBytes = 0;
   private isOver = false;
 
   constructor(
     private readonly parts: (readonly (LargeItem | null)[] | null)[],
+    /** The charge of all trees in the view. */
+    private readonly forestBytes: number,
     /** The view no longer keeps this many bytes; `isOver` when it has ended. */
     private readonly onPassed: (bytes: number, isOver: boolean) => void,
   ) {}
 
   /** Called before the item is removed: whether this view still has to show it. */
-  keep(number: number, item: LargeItem): boolean {
+  keep(number: number, item: LargeItem, bytes: number): boolean {
     const part = number >>> PART_BITS;
     if (this.parts[part]?.[number & (PART_ITEMS - 1)] !== item) return false;
-    this.keptBytes[part] = (this.keptBytes[part] ?? 0) + item.bytes.length;
+    this.keptBytes[part] = (this.keptBytes[part] ?? 0) + bytes;
+    if (item.forest !== null) {
+      item.addUsers(1);
+      (this.keptForests[part] ??= []).push(item);
+    }
     return true;
+  }
+
+  /** A collection has replaced this many bytes of pages. Returns how many of them the view may be keeping. */
+  keepPages(bytes: number): number {
+    const kept = Math.min(bytes, this.forestBytes - this.keptPageBytes);
+    this.keptPageBytes += kept;
+    return kept;
   }
 
   next(into: Item): boolean {
@@ -219,6 +336,7 @@ export class FrozenLargeItems {
       this.parts[this.part] = null; // frees items that were read
       this.onPassed(this.keptBytes[this.part] ?? 0, false);
       this.keptBytes[this.part] = 0;
+      for (const item of this.keptForests[this.part]?.splice(0) ?? []) item.addUsers(-1);
     }
     this.release();
     return false;
@@ -227,7 +345,8 @@ export class FrozenLargeItems {
   release(): void {
     if (this.isOver) return;
     this.isOver = true;
-    let bytes = 0;
+    for (const item of this.keptForests.flat()) item.addUsers(-1);
+    let bytes = this.keptPageBytes;
     for (const kept of this.keptBytes) bytes += kept ?? 0;
     this.parts.length = 0;
     this.onPassed(bytes, true);
@@ -240,8 +359,10 @@ export function viewLarge(large: LargeItem, into: Item): void {
   into.expiryMs = large.expiryMs;
   into.readCount = large.readCount;
   into.setKey(large.bytes, 0, large.keyLength);
+  if (large.forest !== null) return into.setForest(large.type, large.forest, large.forestBytes);
   if (large.borrowed === null) into.setValue(large.bytes, large.keyLength, large.bytes.length);
   else into.setValue(large.borrowed.bytes, 0, large.borrowed.bytes.length);
+  into.type = large.type;
 }
 
 /** One step copies and hashes this much, in some tenths of a millisecond. */

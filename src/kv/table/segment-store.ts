@@ -9,7 +9,7 @@
 import { assert, copyInto, EMPTY_BYTES } from '../../base/index.js';
 import { SEGMENT_BITS, SEGMENT_BYTES, type SegmentArenas, type SlotHolder } from './arenas.js';
 import type { Digest } from './hashing.js';
-import type { Item } from './item.js';
+import { STRING_TYPE, type Item } from './item.js';
 import { LargeItems, viewLarge } from './large-items.js';
 
 /** Positions from here on are those of large items. */
@@ -68,7 +68,8 @@ export class SegmentStore {
    */
   add(item: Item, digest: Digest, readCount: number, versionsAhead = 0): number {
     const contentBytes = item.keyEnd - item.keyStart + item.valueEnd - item.valueStart;
-    if (contentBytes > SMALL_BYTES_MAX) return LARGE_FROM + this.large.add(item, digest, readCount);
+    if (contentBytes > SMALL_BYTES_MAX || item.forest !== null)
+      return LARGE_FROM + this.large.add(item, digest, readCount);
     if (this.writing === null && !this.hasFree()) return LARGE_FROM + this.large.add(item, digest, readCount);
     let segment = (this.writing ??= this.begin());
     let before = segment.used;
@@ -89,7 +90,7 @@ export class SegmentStore {
    * exactly, or a frozen view still needs the old one. So an item that is written again and again makes no garbage.
    */
   overwrite(position: number, item: Item): boolean {
-    if (position >= LARGE_FROM) return false;
+    if (position >= LARGE_FROM || item.forest !== null) return false;
     const segment = this.segments[position >>> SEGMENT_BITS] as Segment;
     if (this.views.length > 0 && this.isPinned(segment)) return false;
     const offset = position & OFFSET_MASK;
@@ -295,6 +296,7 @@ export class SegmentStore {
     this.isRetired = true;
     if (this.views.length > 0) return;
     this.arenas.retire(this.segments);
+    this.large.retire();
   }
 
   /** Memory of segments and large items. */
@@ -548,6 +550,8 @@ const HAS_EXPIRY = 8;
 const HAS_KEY_LENGTH = 16;
 const HAS_VALUE_LENGTH = 32;
 const FORM_SHIFT = 6;
+/** A bit in a value length of two bytes. */
+const HAS_TYPE = 0x4000;
 
 /** Length of the version field by its form. */
 const FORM_BYTES = [2, 3, 4, 7] as const;
@@ -572,7 +576,7 @@ const NO_VIEW = new DataView(new ArrayBuffer(0));
  *   u8 head: bits 0-1 read count | 2 dead | 3 has expiry | 4 key length follows | 5 value length follows | 6-7 version form
  *   version       2, 3 or 4 bytes: difference to the version of the segment's first item, offset binary; or 7: the version
  *   key length    1 byte below 128, else 2; absent when equal to that of the segment's first item
- *   value length  the same
+ *   value length  the same; for a packed collection always 2 bytes with bit 14 set, and then u8 type
  *   expiry        in ms, if any: 5 bytes, counted from 2020; before 2020 and from 2054 on 8 bytes, the first of them 0xff
  *   key | value
  *
@@ -626,7 +630,16 @@ export class Segment implements SlotHolder {
     const bodyBytes = expiryBytes + keyLength + valueLength;
     const offset = this.used;
     const form = this.formFor(version, versionsAhead);
-    let at = this.appendHead(version, form, readCount, expiryBytes > 0, keyLength, valueLength, bodyBytes);
+    let at = this.appendHead(
+      version,
+      form,
+      readCount,
+      expiryBytes > 0,
+      keyLength,
+      valueLength,
+      item.type,
+      bodyBytes,
+    );
     if (at < 0) return -1;
     const { bytes } = this;
     if (expiryBytes > 0) at = putExpiry(bytes, at, expiryMs);
@@ -652,7 +665,16 @@ export class Segment implements SlotHolder {
     const hasExpiry = layout.keyStart > bodyStart;
     const version = other.versionAt(from);
     const form = this.formFor(version, 0);
-    const at = this.appendHead(version, form, readCount, hasExpiry, keyLength, valueLength, bodyBytes);
+    const at = this.appendHead(
+      version,
+      form,
+      readCount,
+      hasExpiry,
+      keyLength,
+      valueLength,
+      layout.type,
+      bodyBytes,
+    );
     if (at < 0) return -1;
     copyBetween(this, at, other, other.start + bodyStart, bodyBytes);
     return offset;
@@ -665,7 +687,7 @@ export class Segment implements SlotHolder {
   overwrite(offset: number, layout: ItemLayout, item: Item): boolean {
     const { keyEnd, valueEnd, bodyStart } = layout;
     const { version, expiryMs, valueStart } = item;
-    if (item.valueEnd - valueStart !== valueEnd - keyEnd) return false;
+    if (item.valueEnd - valueStart !== valueEnd - keyEnd || item.type !== layout.type) return false;
     if (expiryBytesOf(expiryMs) !== layout.keyStart - bodyStart) return false;
     const { bytes, start } = this;
     const form = (bytes[start + offset] as number) >>> FORM_SHIFT;
@@ -724,6 +746,7 @@ export class Segment implements SlotHolder {
     hasExpiry: boolean,
     keyLength: number,
     valueLength: number,
+    type: number,
     bodyBytes: number,
   ): number {
     if (this.used === 0) {
@@ -732,7 +755,8 @@ export class Segment implements SlotHolder {
       this.baseVersion = version;
     }
     const keyLengthBytes = keyLength === this.keyLength ? 0 : keyLength < 128 ? 1 : 2;
-    const valueLengthBytes = valueLength === this.valueLength ? 0 : valueLength < 128 ? 1 : 2;
+    let valueLengthBytes = valueLength === this.valueLength ? 0 : valueLength < 128 ? 1 : 2;
+    if (type !== STRING_TYPE) valueLengthBytes = 3;
     const headBytes = 1 + (FORM_BYTES[form] as number) + keyLengthBytes + valueLengthBytes;
     if (this.used + headBytes + bodyBytes > SEGMENT_BYTES) return -1;
     const { bytes } = this;
@@ -746,7 +770,9 @@ export class Segment implements SlotHolder {
     putVersion(bytes, at + 1, form, version, this.baseVersion);
     at += 1 + (FORM_BYTES[form] as number);
     if (keyLengthBytes > 0) at = putLength(bytes, at, keyLength);
-    if (valueLengthBytes > 0) at = putLength(bytes, at, valueLength);
+    if (valueLengthBytes > 0)
+      at = putLength(bytes, at, type === STRING_TYPE ? valueLength : valueLength | HAS_TYPE);
+    if (type !== STRING_TYPE) bytes[at++] = type;
     this.used += headBytes + bodyBytes;
     return at;
   }
@@ -759,6 +785,7 @@ export class ItemLayout {
   keyStart = 0;
   keyEnd = 0;
   valueEnd = 0;
+  type = STRING_TYPE;
 
   read(segment: Segment, offset: number): void {
     const { bytes, start } = segment;
@@ -766,6 +793,7 @@ export class ItemLayout {
     let at = start + offset + 1 + (FORM_BYTES[head >>> FORM_SHIFT] as number);
     let keyLength = segment.keyLength;
     let valueLength = segment.valueLength;
+    this.type = STRING_TYPE;
     if (head & HAS_KEY_LENGTH) {
       keyLength = bytes[at++] as number;
       if (keyLength >= 128) keyLength = ((keyLength & 127) << 8) | (bytes[at++] as number);
@@ -773,6 +801,10 @@ export class ItemLayout {
     if (head & HAS_VALUE_LENGTH) {
       valueLength = bytes[at++] as number;
       if (valueLength >= 128) valueLength = ((valueLength & 127) << 8) | (bytes[at++] as number);
+      if (valueLength >= HAS_TYPE) {
+        valueLength -= HAS_TYPE;
+        this.type = bytes[at++] as number;
+      }
     }
     this.bodyStart = at - start;
     if (head & HAS_EXPIRY) at += bytes[at] === LONG_EXPIRY ? LONG_EXPIRY_BYTES : SHORT_EXPIRY_BYTES;
@@ -801,6 +833,7 @@ function viewItem(segment: Segment, offset: number, layout: ItemLayout, into: It
   into.readCount = segment.readCountAt(offset);
   into.setKey(bytes, start + layout.keyStart, start + layout.keyEnd);
   into.setValue(bytes, start + layout.keyEnd, start + layout.valueEnd);
+  into.type = layout.type;
 }
 
 function formOf(difference: number): number {

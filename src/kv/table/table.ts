@@ -4,6 +4,7 @@
  * asks no clock: an expired item stays until it is removed.
  */
 import type { Item } from './item.js';
+import type { Forest } from './tree.js';
 
 /** Refers to one version of one item without its key: versions are unique within a shard. */
 export interface ItemRef {
@@ -59,7 +60,7 @@ export interface Table {
   prefetch(hashes: readonly number[], count: number): void;
   /** Finds an item by hash and version, and fills `into`. */
   findVersion(hash: number, version: number, into: Item): boolean;
-  /** Inserts the item, or replaces the one with its key. Copies the bytes, but may borrow a large value that is lasting. */
+  /** Inserts the item, or replaces the one with its key. Copies the bytes and clones trees, but may borrow a large value that is lasting. */
   put(item: Item): void;
   /**
    * The same as `put`, without another search: the item's key must be that of the last `find`, with no change since.
@@ -67,8 +68,13 @@ export interface Table {
   putAtLookup(item: Item): void;
   /** Copies and hashes the next piece of a borrowed value, if there is one. Changes no item. */
   copyBorrowedPiece(): void;
-  /** Whether `editAtLookup` can be used for the item that `find` has just found: only for large items. */
+  /** Whether `editAtLookup` can be used for the item that `find` has just found: only for large strings. */
   canEdit(item: Item): boolean;
+  /**
+   * The trees of the large collection that `find` has just found, to be changed in place. The table's figures stay as they
+   * are until the item is stored again with these trees, or removed.
+   */
+  forestToEdit(item: Item): Forest;
   /**
    * Writes bytes over the value that `find` has just found, from `offset` on, as a new version. A gap before the offset is
    * filled with zeros. `valueLength` is the new length: it is less than the old one only to undo an edit of the same entry.

@@ -11,7 +11,7 @@ import {
 import { NO_VALUE, putKeyRecord, KeyRecordKind } from '../../codec/index.js';
 import type { FeedReader, Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
-import { EventKind, FEED_START, FeedEvents, Item, type FeedPosition } from '../../kv/index.js';
+import { EventKind, FEED_START, FeedEvents, Item, STRING_TYPE, type FeedPosition } from '../../kv/index.js';
 import { placementsOf, SETTING_VALUE_MAX, type MetaState } from '../../meta/index.js';
 import type {
   BackupStatus,
@@ -295,6 +295,8 @@ function recordsOf(feed: FeedReader, event: FeedEvents): Uint8Array | 'too_large
       return 'not_of_keys';
     } else if (!feed.itemOf(event.hash, event.version, item)) {
       putKeyRecord(w, KeyRecordKind.superseded, database, 0, event, NO_VALUE);
+    } else if (item.type !== STRING_TYPE) {
+      return 'not_of_keys';
     } else if (w.length + item.valueEnd - item.valueStart > RECORD_BYTES_MAX) {
       return 'too_large';
     } else putKeyRecord(w, KeyRecordKind.put, database, item.expiryMs, event, item);

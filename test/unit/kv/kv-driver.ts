@@ -34,7 +34,7 @@ import { call, callWith, type Argument } from '../../support/loop/commands.js';
 
 export type Bytes = string | Uint8Array;
 
-/** ok: 'OK'; nil: null; int: bigint; bytes: `$text`; text: `+text`; a script's reply: `=RESP`; error: `-name` or `-text`; arrays and maps as arrays. */
+/** ok: 'OK'; nil: null; int: bigint; bytes: `$text`; text: `+text`; double: `,text`; a script's reply: `=RESP`; error: `-name` or `-text`; arrays and maps as arrays. */
 export type Shown = string | null | bigint | Shown[];
 
 const ERROR_NAMES = Object.fromEntries(Object.entries(KvError).map(([name, number]) => [number, name]));
@@ -50,9 +50,16 @@ export function showResult(reader: ByteReader): Shown {
       return reader.i64();
     case Tag.bytes:
       return '$' + latin1(reader.bytes(reader.u32()));
+    case Tag.nullArray:
+      return null;
+    case Tag.double:
+      return ',' + reader.utf8(reader.u8());
     case Tag.array:
+    case Tag.set:
       return Array.from({ length: reader.u32() }, () => showResult(reader));
     case Tag.map:
+    case Tag.pairs:
+    case Tag.table:
       return Array.from({ length: 2 * reader.u32() }, () => showResult(reader));
     case Tag.text:
       return '+' + reader.utf8(reader.u8());

@@ -36,7 +36,7 @@ function runScan(c: CommandContext): void {
   // A scan finishes the shard that it is in, even when another node leads it by now: otherwise keys would be left out.
   const shard =
     cursor === 0 ? firstShardAfter(keyspace, -1) : shards.find((range) => hasSlot(range, cursorSlot));
-  if (shard === undefined || !options.typeExists) return replyNothing(c);
+  if (shard === undefined) return replyNothing(c);
   const next = firstShardAfter(keyspace, shard.lastSlot);
   const slot = cursor === 0 ? shard.firstSlot : cursorSlot;
   c.startScan(new ScanCall(slot, cursor % HASH_END, next?.firstSlot ?? null, options));
@@ -81,7 +81,7 @@ class ScanCall extends KeyScan {
     private readonly nextSlot: Slot | null,
     private readonly options: ScanOptions,
   ) {
-    super(1, options.pattern);
+    super(1, options.pattern, options.type);
     this.moveTo(0, slot, hash);
     this.limitPage(0, Math.min(options.count, PAGE_KEYS_MAX));
   }

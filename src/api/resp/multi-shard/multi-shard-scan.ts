@@ -148,6 +148,7 @@ export abstract class KeyScan extends MultiShardScan {
   constructor(
     cursorCount: number,
     private readonly pattern: Uint8Array | null,
+    private readonly type?: number,
   ) {
     super(cursorCount);
     for (let cursor = 0; cursor < cursorCount; cursor++) this.pageKeys.push(PAGE_KEYS_MAX);
@@ -178,7 +179,7 @@ export abstract class KeyScan extends MultiShardScan {
   }
 
   encodeQuery(cursor: number, w: ByteWriter): Slot {
-    encodeScan(w, this.hashAt(cursor), this.pageKeysAt(cursor), this.pattern);
+    encodeScan(w, this.hashAt(cursor), this.pageKeysAt(cursor), this.pattern, this.type);
     return this.slotAt(cursor);
   }
 

@@ -9,7 +9,7 @@
  * listener get only those of the shards that this node leads, because cluster clients subscribe at every node.
  */
 import { ByteReader, ByteWriter, encodeUtf8, type GroupId } from '../../../base/index.js';
-import { EventKind } from '../../../kv/index.js';
+import { EVENT_CLASSES, EventKind, EventName } from '../../../kv/index.js';
 import type { Timers } from '../../../ports/index.js';
 import { wantsKeyspaceEvents } from '../../../settings/index.js';
 import type { KeyChangeListener, KeyChanges } from '../../../gateway/index.js';
@@ -19,25 +19,45 @@ import type { Subscriptions } from './subscriptions.js';
 /** The work of making the notifications for one change, besides the bytes of its key. */
 const CHANGE_UNITS = 1024;
 
-interface EventName {
+interface Notification {
   readonly name: Uint8Array;
   readonly eventClass: string;
 }
 
-const eventName = (name: string, eventClass: string): EventName => ({ name: encodeUtf8(name), eventClass });
+const notification = (name: string, eventClass: string): Notification => ({
+  name: encodeUtf8(name),
+  eventClass,
+});
+const DEL = notification('del', 'g');
 
-/** The changes for which there are notifications. A flush has none in Redis, either. */
-const NAMES: ReadonlyMap<EventKind, EventName> = new Map([
-  [EventKind.set, eventName('set', '$')],
-  [EventKind.expiry, eventName('expire', 'g')],
-  [EventKind.deleted, eventName('del', 'g')],
-  [EventKind.expired, eventName('expired', 'x')],
-  [EventKind.evicted, eventName('evicted', 'e')],
+/** The notifications for changes without a name. A flush has none in Redis, either. */
+const BY_KIND: ReadonlyMap<number, readonly Notification[]> = new Map([
+  [EventKind.set, [notification('set', '$')]],
+  [EventKind.expiry, [notification('expire', 'g')]],
+  [EventKind.deleted, [DEL]],
+  [EventKind.expired, [notification('expired', 'x')]],
+  [EventKind.evicted, [notification('evicted', 'e')]],
 ]);
+
+const BY_NAME: ReadonlyMap<number, readonly Notification[]> = new Map(
+  Object.entries(EventName).map(([names, number]) => [
+    number,
+    number === EventName.silent
+      ? []
+      : names.split(' ').map((name) => notification(name, EVENT_CLASSES.charAt(number / 10))),
+  ]),
+);
+
+/** A command that removes the last element of a collection also deletes its key. */
+function notificationsOf(kind: number, name: number): readonly Notification[] {
+  if (name === EventName.ofKind) return BY_KIND.get(kind) ?? [];
+  const named = BY_NAME.get(name) ?? [];
+  return kind === EventKind.deleted && named[0]?.eventClass !== 'g' ? [...named, DEL] : named;
+}
 
 export class KeyspaceNotifications implements KeyChangeListener {
   private readonly w = new ByteWriter(64);
-  /** The current batch of changes: (u8 kind | u8 database | u16 length | key)… */
+  /** The current batch of changes: (u8 kind | u8 name | u8 database | u16 length | key)… */
   private readonly batch = new ByteWriter(64);
   private readonly batches: JobQueue;
 
@@ -63,13 +83,21 @@ export class KeyspaceNotifications implements KeyChangeListener {
     return true;
   }
 
-  onKeyChange(kind: EventKind, database: number, bytes: Uint8Array, start: number, end: number): void {
-    const event = NAMES.get(kind);
+  onKeyChange(
+    kind: EventKind,
+    database: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    name: EventName,
+  ): void {
+    if (this.subscriptions.keyspaceCount === 0) return;
     const events = this.events();
-    if (this.subscriptions.keyspaceCount === 0 || event === undefined) return;
-    if (!wantsKeyspaceEvents(events, event.eventClass)) return;
+    if (!notificationsOf(kind, name).some(({ eventClass }) => wantsKeyspaceEvents(events, eventClass)))
+      return;
     if (this.batches.isFull) return this.subscriptions.lost.inc();
     this.batch.u8(kind);
+    this.batch.u8(name);
     this.batch.u8(database);
     this.batch.u16(end - start);
     this.batch.bytes(bytes, start, end);
@@ -86,11 +114,14 @@ export class KeyspaceNotifications implements KeyChangeListener {
     const deliver = (channel: Uint8Array, message: Uint8Array): void =>
       void this.subscriptions.deliver('channel', channel, message, null, !isLedHere);
     for (const r = new ByteReader(changes); r.remaining > 0;) {
-      const { name } = NAMES.get(r.u8() as EventKind) as EventName;
+      const notifications = notificationsOf(r.u8(), r.u8());
       const database = r.u8();
       const key = r.view(r.u16());
-      if (events.includes('K')) deliver(this.channel('keyspace', database, key), name);
-      if (events.includes('E')) deliver(this.channel('keyevent', database, name), key);
+      for (const { name, eventClass } of notifications) {
+        if (!wantsKeyspaceEvents(events, eventClass)) continue;
+        if (events.includes('K')) deliver(this.channel('keyspace', database, key), name);
+        if (events.includes('E')) deliver(this.channel('keyevent', database, name), key);
+      }
       if (this.batches.budget.charge(CHANGE_UNITS + key.length)) yield;
     }
   }

@@ -1,0 +1,346 @@
+/** What the commands on lists, hashes, sets and sorted sets share: parts of definitions, arguments, replies and scans. */
+import { copyBytes, equalBytes, Glob } from '../../base/index.js';
+import {
+  int64At,
+  INT64_MAX,
+  INT64_MIN,
+  integerAt,
+  isWord,
+  lengthOf,
+  parseDigits,
+  patternAt,
+  reject,
+  SYNTAX_ERROR,
+  textOf,
+  wordAt,
+  type Arguments,
+} from '../encoding/arguments.js';
+import {
+  putArray,
+  putBytes,
+  putNil,
+  putPairs,
+  putString,
+  REPLY_TOO_LARGE,
+  RESULT_BYTES_MAX,
+} from '../encoding/result.js';
+import { chargeOfRecord } from '../table/tree.js';
+import type { Collection, ValueType } from '../types/collection.js';
+import type { Members } from '../types/members.js';
+import { stepsForBytes, type Pausable } from '../work-budget.js';
+import type { CommandContext } from './command-context.js';
+import { key, type CommandDefinition } from './command.js';
+import { countAt, SCAN_COUNT_DEFAULT } from './keyspace.js';
+
+// Parts of definitions.
+
+export const READS = { flags: ['readonly'], keys: [key(1, 'RO access')], returnsValues: true } as const;
+export const READS_FAST = { ...READS, flags: ['readonly', 'fast'] } as const;
+/** Its reply has nothing of the value. */
+export const INSPECTS = { flags: ['readonly', 'fast'], keys: [key(1, 'RO')] } as const;
+export const ADDS = { flags: ['write', 'denyoom', 'fast'], keys: [key(1, 'RW insert')] } as const;
+export const REMOVES = {
+  flags: ['write'],
+  keys: [key(1, 'RW delete')],
+  growth: null,
+  isDeleting: false,
+} as const;
+export const POPS = {
+  ...REMOVES,
+  flags: ['write', 'fast'],
+  keys: [key(1, 'RW access delete')],
+  returnsValues: true,
+} as const;
+export const UNORDERED = ['nondeterministic_output_order'];
+export const RANDOM = ['nondeterministic_output'];
+
+/** The most that a record has besides the arguments that it is made of. */
+const RECORD_HEAD_BYTES = 13;
+
+/** The growth of a command whose arguments from `firstAt` on are new elements of `step` arguments each. */
+export function addsElements(
+  { trees }: ValueType,
+  firstAt: number,
+  step = 1,
+): CommandDefinition['growth'] & {} {
+  const isSorted = trees[0] === true;
+  return (growth, args, keyAt) => {
+    let bytes = 0;
+    for (let at = firstAt; at < args.count; at += step) {
+      const length = args.end(Math.min(at + step, args.count) - 1) - args.start(at);
+      bytes += chargeOfRecord(isSorted ? length + RECORD_HEAD_BYTES : length, isSorted);
+    }
+    growth.addElements(keyAt, bytes * trees.length);
+  };
+}
+
+/** The growth of a command that stores a result. Its size is not known in advance, so `saveAs` checks the memory. */
+export const storesResult: CommandDefinition['growth'] & {} = (growth, _args, keyAt) =>
+  growth.addElements(keyAt, 0);
+
+// Arguments. All of these throw `ArgumentError`.
+
+export const MUST_BE_POSITIVE = 'ERR value is out of range, must be positive';
+const FLOAT_TEXT_BYTES_MAX = 5 * 1024;
+const SHORT_INTEGER_DIGITS_MAX = 15;
+const DECIMAL = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i;
+const HEXADECIMAL = /^[+-]?0x(?=\.?[\da-f])([\da-f]*)(?:\.([\da-f]*))?(?:p([+-]?\d+))?$/i;
+const FLOAT_STEPS = 40;
+
+/** An integer that is at least `min`. Anything else gets `errorText`. */
+export function integerFrom(args: Arguments, at: number, min: number, errorText: string): number {
+  const number = integerAt(args, at, errorText);
+  return number >= min ? number : reject(errorText);
+}
+
+/** The number that C's `strtod` reads from the whole text; NaN if there is none. It may overflow to infinity, or underflow to 0. */
+export function parseFloatText(text: string): number {
+  if (DECIMAL.test(text)) return Number(text);
+  const sign = text.startsWith('-') ? -1 : 1;
+  if (/^[+-]?inf(inity)?$/i.test(text)) return sign * Infinity;
+  const [, whole, fraction = '', power = '0'] = HEXADECIMAL.exec(text) ?? [];
+  if (whole === undefined) return NaN;
+  let value = Number(BigInt(`0x0${whole}${fraction}`));
+  // Exact, unlike `**`, whose result depends on the platform.
+  for (
+    let left = Math.max(-4096, Math.min(4096, Number(power) - 4 * fraction.length));
+    left !== 0;
+    left -= Math.sign(left)
+  )
+    value *= left > 0 ? 2 : 0.5;
+  return sign * value;
+}
+
+/** The text of a number in argument `at`; one that is no number if it is too long. */
+export function floatTextOf(args: Arguments, at: number): string {
+  return lengthOf(args, at) > FLOAT_TEXT_BYTES_MAX ? '?' : textOf(args, at, FLOAT_TEXT_BYTES_MAX);
+}
+
+/** A double that is neither NaN nor out of range. It may be infinite. With `c`, it charges for the work. */
+export function floatAt(
+  args: Arguments,
+  at: number,
+  errorText = 'ERR value is not a valid float',
+  c?: CommandContext,
+): number {
+  const length = lengthOf(args, at);
+  const digits =
+    length > 0 && length <= SHORT_INTEGER_DIGITS_MAX
+      ? parseDigits(args.bytes, args.start(at), args.end(at))
+      : -1;
+  if (digits >= 0) return digits;
+  const text = floatTextOf(args, at);
+  c?.state.work.spend(FLOAT_STEPS + (/x/i.test(text) ? 2048 : 0) + text.length);
+  const value = parseFloatText(text);
+  const isOverflow = Math.abs(value) === Infinity && !/inf/i.test(text);
+  const isUnderflow = value === 0 && /^[+-]?(0x[0.]*[1-9a-f]|[0.]*[1-9])/i.test(text);
+  return Number.isNaN(value) || isOverflow || isUnderflow ? reject(errorText) : value;
+}
+
+/** The timeout of a blocking command, which is given in seconds. Returns milliseconds; 0 means no limit. */
+export function timeoutMsAt(args: Arguments, at: number): number {
+  const timeoutMs = 1000 * floatAt(args, at, 'ERR timeout is not a float or out of range');
+  if (timeoutMs <= -1 || timeoutMs >= 2 ** 63) reject('ERR timeout is negative');
+  return Math.max(0, Math.ceil(timeoutMs));
+}
+
+/** The arguments of LMPOP and its relatives: `numkeys key… end [COUNT count]`. The keys are in `[firstAt, endAt)`. */
+export function multiPopOf(
+  args: Arguments,
+  numkeysAt: number,
+  ends: readonly [string, string],
+): { firstAt: number; endAt: number; isFirstEnd: boolean; count: number } {
+  const endAt = numkeysAt + 1 + integerFrom(args, numkeysAt, 1, 'ERR numkeys should be greater than 0');
+  const end = (endAt < args.count ? wordAt(args, endAt, ends) : undefined) ?? reject(SYNTAX_ERROR);
+  const hasCount = endAt + 2 < args.count && isWord(args, endAt + 1, 'count');
+  const count = hasCount ? integerFrom(args, endAt + 2, 1, 'ERR count should be greater than 0') : 1;
+  if (args.count !== endAt + (hasCount ? 3 : 1)) reject(SYNTAX_ERROR);
+  return { firstAt: numkeysAt + 1, endAt, isFirstEnd: end === ends[0], count };
+}
+
+/** Converts inclusive indexes, which count from the end if they are negative, to a range `[from, to)` of `size` elements. */
+export function rangeOf(first: number, last: number, size: number): [from: number, to: number] {
+  const from = Math.max(0, first < 0 ? size + first : first);
+  const to = Math.min(size, (last < 0 ? size + last : last) + 1);
+  return from < to ? [from, to] : [0, 0];
+}
+
+/** Whether two arguments have the same bytes. */
+export function isSameArgument(args: Arguments, a: number, b: number): boolean {
+  return equalBytes(args.bytes, args.bytes, args.start(a), args.end(a), args.start(b), args.end(b));
+}
+
+/** Opens the first of the keys in `[firstAt, endAt)` that exists; null if there is none. */
+export function* openFirst<C extends Collection>(
+  c: CommandContext,
+  firstAt: number,
+  endAt: number,
+  type: ValueType<C>,
+): Pausable<C | null> {
+  for (let at = firstAt; at < endAt; at++) {
+    if (c.find(at)) return c.openFound(at, type);
+    if (c.shouldPause()) yield;
+  }
+  return null;
+}
+
+// Replies. A command writes its reply before it removes anything, so one that is too large loses nothing.
+
+/** The least that an element takes in a result. */
+const ELEMENT_BYTES_MIN = 5;
+
+/** @throws REPLY_TOO_LARGE */
+export function putElement(c: CommandContext, bytes: Uint8Array, start: number, end: number): void {
+  if (c.out.length - c.resultAt + end - start > RESULT_BYTES_MAX) throw REPLY_TOO_LARGE;
+  putBytes(c.out, bytes, start, end);
+  c.state.work.shortenSlice(stepsForBytes(end - start));
+}
+
+/**
+ * Returns `count`, after checking that a reply can have so many elements.
+ * @throws REPLY_TOO_LARGE
+ */
+export function replyCount(count: number): number {
+  if (count * ELEMENT_BYTES_MIN > RESULT_BYTES_MAX) throw REPLY_TOO_LARGE;
+  return count;
+}
+
+export function putArgument(c: CommandContext, at: number): void {
+  putBytes(c.out, c.args.bytes, c.args.start(at), c.args.end(at));
+}
+
+/** Appends something about the member that `members` shows. */
+export type PutMember<M extends Members> = (c: CommandContext, members: M) => void;
+
+export function putMember(c: CommandContext, { bytes, memberStart, memberEnd }: Members): void {
+  putElement(c, bytes, memberStart, memberEnd);
+}
+
+/** Calls `put` for each member, in the order of a scan. */
+export function* putEach<M extends Members>(
+  c: CommandContext,
+  members: M,
+  put: PutMember<M>,
+): Pausable<void> {
+  for (let rank = 0, size = replyCount(members.size); rank < size; rank++) {
+    members.read(rank);
+    put(c, members);
+    if (c.shouldPause()) yield;
+  }
+}
+
+/** Shows the member in argument `at`, and returns its rank, or `ABSENT`. */
+export function findArgument({ args }: CommandContext, members: Members, at: number): number {
+  return members.find(args.bytes, args.start(at), args.end(at));
+}
+
+// Random members.
+
+const SAMPLE_STEPS = 30;
+
+/** `count` distinct random ranks below `size`, in random order. */
+export function* sampleRanks(c: CommandContext, size: number, count: number): Pausable<number[]> {
+  c.state.work.ensure(SAMPLE_STEPS * count);
+  c.state.work.allocate(64 * count);
+  // A shuffle that keeps only the places that it has changed.
+  const moved = new Map<number, number>();
+  const ranks: number[] = [];
+  for (let i = 0; i < count; i++) {
+    const place = i + c.random.below(size - i);
+    ranks.push(moved.get(place) ?? place);
+    moved.set(place, moved.get(i) ?? i);
+    c.state.work.spend(SAMPLE_STEPS);
+    if (c.shouldPause()) yield;
+  }
+  return ranks;
+}
+
+/** HRANDFIELD, SRANDMEMBER and ZRANDMEMBER: `key [count [word]]`. With `word`, `putPair` appends the member and its value. */
+export function* runRandomMembers<M extends Members>(
+  c: CommandContext,
+  type: ValueType<M>,
+  word = '',
+  putPair: PutMember<M> = putMember,
+): Pausable<void> {
+  const { args, out } = c;
+  if (word === '' && args.count > 3) reject(SYNTAX_ERROR);
+  const exact = args.count === 2 ? 1 : int64At(args, 2);
+  if (exact === INT64_MIN)
+    reject(`ERR value is out of range, value must between -${INT64_MAX} and ${INT64_MAX}`);
+  const hasValues = args.count > 3;
+  if (hasValues && (args.count > 4 || !isWord(args, 3, word))) reject(SYNTAX_ERROR);
+  if (hasValues && (exact > INT64_MAX / 2n || exact < -INT64_MAX / 2n)) reject('ERR value is out of range');
+  const members = c.open(1, type);
+  const { size } = members;
+  if (size === 0) return args.count === 2 ? putNil(out) : putArray(out, 0);
+  const count = replyCount(exact < 0 ? -Number(exact) : Math.min(size, Number(exact)));
+  const put = hasValues ? putPair : putMember;
+  if (args.count > 2) (hasValues ? putPairs : putArray)(out, count);
+  if (exact >= size) return yield* putEach(c, members, put);
+  const ranks = exact > 1 ? yield* sampleRanks(c, size, count) : null;
+  for (let i = 0; i < count; i++) {
+    members.read(ranks?.[i] ?? c.random.below(size));
+    put(c, members);
+    if (c.shouldPause()) yield;
+  }
+}
+
+// Scans.
+
+const CURSOR_DIGITS_MAX = 20;
+const END_OF_CURSORS = 2 ** 32;
+/** A page ends at the next hash once it has this many bytes. */
+const PAGE_BYTES_MAX = 1024 * 1024;
+
+/**
+ * HSCAN, SSCAN and ZSCAN. A packed collection is returned whole. In a large one the cursor is the hash of the next member, so
+ * a scan can continue on any replica, and returns every member that exists throughout. `put` appends `width` results.
+ */
+export function* runMemberScan<M extends Members>(
+  c: CommandContext,
+  type: ValueType<M>,
+  width: number,
+  put: PutMember<M>,
+): Pausable<void> {
+  const { args, out } = c;
+  const { work } = c.state;
+  const cursor =
+    lengthOf(args, 2) <= CURSOR_DIGITS_MAX ? parseDigits(args.bytes, args.start(2), args.end(2)) : -1;
+  if (cursor < 0 || cursor > 2 ** 64) reject('ERR invalid cursor');
+  const members = c.open(1, type);
+  let countMax = SCAN_COUNT_DEFAULT;
+  let pattern: Uint8Array | null = null;
+  for (let at = 3; at < args.count && members.exists; at += 2) {
+    if (at + 1 === args.count) reject(SYNTAX_ERROR);
+    if (isWord(args, at, 'count')) countMax = countAt(args, at + 1);
+    else pattern = isWord(args, at, 'match') ? patternAt(args, at + 1) : reject(SYNTAX_ERROR);
+  }
+  const glob = pattern === null ? null : new Glob(pattern);
+  const { isPacked, size } = members;
+  const first = isPacked ? 0 : cursor < END_OF_CURSORS ? members.rankOfHash(cursor) : size;
+  const mark = out.length;
+  let matched = 0;
+  let nextCursor = 0;
+  for (let rank = first, lastHash = 0; rank < size; rank++) {
+    members.read(rank);
+    const { bytes, memberStart, memberEnd, memberHash } = members;
+    const isFull = rank - first >= countMax || out.length - mark > PAGE_BYTES_MAX;
+    if (!isPacked && isFull && memberHash !== lastHash) {
+      nextCursor = memberHash;
+      break;
+    }
+    lastHash = memberHash;
+    if (pattern !== null) work.charge((memberEnd - memberStart) * (1 + (pattern.length >>> 5)));
+    if (glob === null || glob.matches(bytes, memberStart, memberEnd)) {
+      put(c, members);
+      matched++;
+    }
+    if (c.shouldPause()) yield;
+  }
+  const page = copyBytes(out.buffer, mark, out.length);
+  out.length = mark;
+  putArray(out, 2);
+  putString(out, String(nextCursor));
+  putArray(out, width * matched);
+  out.bytes(page);
+}

@@ -1,0 +1,314 @@
+/** Commands on hashes. */
+import {
+  INT64_TEXT_BYTES_MAX,
+  int64At,
+  parseInt64,
+  printInteger,
+  reject,
+  wrongArityText,
+} from '../encoding/arguments.js';
+import {
+  KvError,
+  putArray,
+  putBytes,
+  putError,
+  putErrorText,
+  putInt,
+  putMap,
+  putNil,
+  putOk,
+} from '../encoding/result.js';
+import { EventName } from '../feed/feed-events.js';
+import { ABSENT, HASH, type Hash } from '../types/members.js';
+import type { RestOfWork } from '../work-budget.js';
+import {
+  ADDS,
+  addsElements,
+  findArgument,
+  INSPECTS,
+  putEach,
+  putElement,
+  putMember,
+  RANDOM,
+  READS,
+  READS_FAST,
+  REMOVES,
+  runMemberScan,
+  runRandomMembers,
+  UNORDERED,
+  type PutMember,
+} from './collections.js';
+import type { CommandContext } from './command-context.js';
+import { key, type CommandDefinition } from './command.js';
+import { parseDecimal, SUM_TEXT_BYTES_MAX } from './decimal.js';
+import { addFloat, addInt64 } from './strings.js';
+
+function putValue(c: CommandContext, { bytes, valueStart, valueEnd }: Hash): void {
+  putElement(c, bytes, valueStart, valueEnd);
+}
+
+function putPair(c: CommandContext, hash: Hash): void {
+  putMember(c, hash);
+  putValue(c, hash);
+}
+
+function putValueOrNil(c: CommandContext, hash: Hash, fieldAt: number): void {
+  if (findArgument(c, hash, fieldAt) === ABSENT) putNil(c.out);
+  else putValue(c, hash);
+}
+
+function runHmget(c: CommandContext): RestOfWork {
+  const hash = c.open(1, HASH);
+  putArray(c.out, c.args.count - 2);
+  return c.repeat(hash, 2, c.args.count, putValueOrNil, doNothing);
+}
+
+function doNothing(): void {
+  // The result is complete.
+}
+
+function runGetAll(c: CommandContext, putHead: typeof putArray, put: PutMember<Hash>): RestOfWork {
+  const hash = c.open(1, HASH);
+  putHead(c.out, hash.size);
+  return putEach(c, hash, put);
+}
+
+function runHstrlen(c: CommandContext): void {
+  const hash = c.open(1, HASH);
+  putInt(c.out, findArgument(c, hash, 2) === ABSENT ? 0 : hash.valueEnd - hash.valueStart);
+}
+
+/** Sets the field in argument `at`, for which `findArgument` has just returned `rank`. */
+function setField(
+  { args }: CommandContext,
+  hash: Hash,
+  rank: number,
+  at: number,
+  value: Uint8Array,
+  start: number,
+  end: number,
+): void {
+  hash.set(rank, args.bytes, args.start(at), args.end(at), value, start, end);
+}
+
+/** Sets the field in argument `2 * pair`, and counts it if it is new. */
+function setPair(c: CommandContext, hash: Hash, pair: number): void {
+  const { args } = c;
+  const at = 2 * pair;
+  const rank = findArgument(c, hash, at);
+  if (rank === ABSENT) c.tally++;
+  setField(c, hash, rank, at, args.bytes, args.start(at + 1), args.end(at + 1));
+}
+
+function finishSet(c: CommandContext, hash: Hash): void {
+  c.save(hash, EventName.hset);
+  if (c.name === 'hmset') putOk(c.out);
+  else putInt(c.out, c.tally);
+}
+
+function runHset(c: CommandContext): RestOfWork {
+  if (c.args.count % 2 !== 0) reject(wrongArityText(c.name));
+  return c.repeat(c.open(1, HASH), 1, c.args.count >>> 1, setPair, finishSet);
+}
+
+function runHsetnx(c: CommandContext): void {
+  const hash = c.open(1, HASH);
+  if (findArgument(c, hash, 2) === ABSENT) setPair(c, hash, 1);
+  finishSet(c, hash);
+}
+
+function deleteField(c: CommandContext, hash: Hash, at: number): void {
+  const rank = findArgument(c, hash, at);
+  if (rank === ABSENT) return;
+  hash.removeAt(rank);
+  c.tally++;
+}
+
+function finishDelete(c: CommandContext, hash: Hash): void {
+  c.save(hash, EventName.hdel);
+  putInt(c.out, c.tally);
+}
+
+const digits = new Uint8Array(INT64_TEXT_BYTES_MAX);
+
+function runHincrby(c: CommandContext): void {
+  const delta = int64At(c.args, 3);
+  const hash = c.open(1, HASH);
+  const rank = findArgument(c, hash, 2);
+  const present = rank === ABSENT ? 0 : parseInt64(hash.bytes, hash.valueStart, hash.valueEnd);
+  if (present === null) return putErrorText(c.out, 'ERR hash value is not an integer');
+  const sum = addInt64(present, delta);
+  if (sum === null) return putError(c.out, KvError.overflow);
+  setField(c, hash, rank, 2, digits, printInteger(sum, digits), digits.length);
+  c.save(hash, EventName.hincrby);
+  putInt(c.out, sum);
+}
+
+function runHincrbyfloat(c: CommandContext): void {
+  const { args, out } = c;
+  const amount = parseDecimal(args.bytes, args.start(3), args.end(3));
+  if (amount === null) return putError(out, KvError.notFloat);
+  if (amount === 'infinite') reject('ERR value is NaN or Infinity');
+  const hash = c.open(1, HASH);
+  const rank = findArgument(c, hash, 2);
+  const text = addFloat(c, rank === ABSENT ? null : hash.bytes.subarray(hash.valueStart, hash.valueEnd), 3);
+  if (text === KvError.notFloat) return putErrorText(out, 'ERR hash value is not a float');
+  if (typeof text === 'number') return putError(out, text);
+  setField(c, hash, rank, 2, text, 0, text.length);
+  c.save(hash, EventName.hincrbyfloat);
+  putBytes(out, text);
+}
+
+const GROUP = { group: 'hash', since: '2.0.0', complexity: 'O(log N)' } as const;
+const FOR_EACH_FIELD = 'O(log N) for each field';
+const SET = {
+  ...GROUP,
+  ...ADDS,
+  arity: -4,
+  keys: [key(1, 'RW update')],
+  complexity: FOR_EACH_FIELD,
+  growth: addsElements(HASH, 2, 2),
+  run: runHset,
+} as const;
+const INCREMENT = {
+  ...SET,
+  arity: 4,
+  keys: [key(1, 'RW access update')],
+  complexity: GROUP.complexity,
+} as const;
+const ALL = { ...GROUP, ...READS, arity: 2, tips: UNORDERED, complexity: 'O(N)' } as const;
+
+export const HASH_COMMANDS: readonly CommandDefinition[] = [
+  { ...SET, id: 240, name: 'hset', summary: 'Set fields of a hash' },
+  { ...SET, id: 241, name: 'hmset', summary: 'The same as HSET, but replies OK' },
+  {
+    ...GROUP,
+    ...ADDS,
+    id: 242,
+    name: 'hsetnx',
+    arity: 4,
+    summary: 'Set a field of a hash unless it exists',
+    growth: SET.growth,
+    run: runHsetnx,
+  },
+  {
+    ...INCREMENT,
+    id: 243,
+    name: 'hincrby',
+    summary: 'Add to the integer in a field of a hash',
+    run: runHincrby,
+  },
+  {
+    ...INCREMENT,
+    id: 244,
+    name: 'hincrbyfloat',
+    since: '2.6.0',
+    summary: 'Add to the decimal number in a field of a hash',
+    growth: (growth, args) => growth.addElements(1, 2 * (args.end(2) - args.start(2) + SUM_TEXT_BYTES_MAX)),
+    run: runHincrbyfloat,
+  },
+  {
+    ...GROUP,
+    ...REMOVES,
+    id: 245,
+    name: 'hdel',
+    arity: -3,
+    flags: ['write', 'fast'],
+    complexity: FOR_EACH_FIELD,
+    summary: 'Delete fields of a hash',
+    run: (c) => c.repeat(c.open(1, HASH), 2, c.args.count, deleteField, finishDelete),
+  },
+  {
+    ...GROUP,
+    ...READS_FAST,
+    id: 246,
+    name: 'hget',
+    arity: 3,
+    summary: 'Get the value of a field of a hash',
+    run: (c) => putValueOrNil(c, c.open(1, HASH), 2),
+  },
+  {
+    ...GROUP,
+    ...READS_FAST,
+    id: 247,
+    name: 'hmget',
+    arity: -3,
+    complexity: FOR_EACH_FIELD,
+    summary: 'Get the values of several fields of a hash',
+    run: runHmget,
+  },
+  {
+    ...GROUP,
+    ...INSPECTS,
+    id: 248,
+    name: 'hexists',
+    arity: 3,
+    summary: 'Check whether a hash has a field',
+    run: (c) => putInt(c.out, findArgument(c, c.open(1, HASH), 2) === ABSENT ? 0 : 1),
+  },
+  {
+    ...GROUP,
+    ...INSPECTS,
+    id: 249,
+    name: 'hlen',
+    arity: 2,
+    complexity: 'O(1)',
+    summary: 'Count the fields of a hash',
+    run: (c) => putInt(c.out, c.open(1, HASH).size),
+  },
+  {
+    ...GROUP,
+    ...INSPECTS,
+    id: 250,
+    name: 'hstrlen',
+    arity: 3,
+    since: '3.2.0',
+    summary: 'Get the length of the value of a field',
+    run: runHstrlen,
+  },
+  {
+    ...ALL,
+    id: 251,
+    name: 'hgetall',
+    summary: 'Get all fields and values of a hash',
+    run: (c) => runGetAll(c, putMap, putPair),
+  },
+  {
+    ...ALL,
+    id: 252,
+    name: 'hkeys',
+    summary: 'Get all fields of a hash',
+    run: (c) => runGetAll(c, putArray, putMember),
+  },
+  {
+    ...ALL,
+    id: 253,
+    name: 'hvals',
+    summary: 'Get all values of a hash',
+    run: (c) => runGetAll(c, putArray, putValue),
+  },
+  {
+    ...GROUP,
+    ...READS,
+    id: 254,
+    name: 'hrandfield',
+    arity: -2,
+    tips: RANDOM,
+    since: '6.2.0',
+    complexity: FOR_EACH_FIELD,
+    summary: 'Get random fields of a hash',
+    run: (c) => runRandomMembers(c, HASH, 'withvalues', putPair),
+  },
+  {
+    ...GROUP,
+    ...READS,
+    id: 255,
+    name: 'hscan',
+    arity: -3,
+    tips: RANDOM,
+    since: '2.8.0',
+    complexity: 'O(log N) for each call',
+    summary: 'Get some fields and values of a hash, and a cursor for the next call',
+    run: (c) => runMemberScan(c, HASH, 2, putPair),
+  },
+];

@@ -1,0 +1,486 @@
+/** Commands on lists. A blocking command runs here in its non-blocking form, as it does in a transaction. */
+import {
+  integerAt,
+  isWord,
+  reject,
+  SYNTAX_ERROR,
+  wordAt,
+  wrongArityText,
+  type Arguments,
+} from '../encoding/arguments.js';
+import {
+  KvError,
+  putArray,
+  putError,
+  putErrorText,
+  putInt,
+  putNil,
+  putNullArray,
+  putOk,
+} from '../encoding/result.js';
+import { EventName } from '../feed/feed-events.js';
+import { LIST, type List } from '../types/list.js';
+import type { Pausable, RestOfWork } from '../work-budget.js';
+import {
+  ADDS,
+  addsElements,
+  INSPECTS,
+  integerFrom,
+  isSameArgument,
+  multiPopOf,
+  MUST_BE_POSITIVE,
+  openFirst,
+  POPS,
+  putArgument,
+  putElement,
+  rangeOf,
+  READS,
+  REMOVES,
+  replyCount,
+  timeoutMsAt,
+} from './collections.js';
+import type { CommandContext } from './command-context.js';
+import { countedKeys, key, type CommandDefinition } from './command.js';
+
+const ENDS = ['left', 'right'] as const;
+
+function insertArgument({ args }: CommandContext, list: List, index: number, at: number): void {
+  list.insert(index, args.bytes, args.start(at), args.end(at));
+}
+
+function isArgumentAt({ args }: CommandContext, list: List, index: number, at: number): boolean {
+  return list.isAt(index, args.bytes, args.start(at), args.end(at));
+}
+
+function putAt(c: CommandContext, list: List, index: number): void {
+  const { bytes, start, end } = list.at(index);
+  putElement(c, bytes, start, end);
+}
+
+// Pushing and popping.
+
+function pusher(isLeft: boolean, needsKey: boolean): CommandDefinition['run'] {
+  const push = (c: CommandContext, list: List, at: number): void =>
+    insertArgument(c, list, isLeft ? 0 : list.size, at);
+  const finish = (c: CommandContext, list: List): void => {
+    c.save(list, isLeft ? EventName.lpush : EventName.rpush);
+    putInt(c.out, list.size);
+  };
+  return (c) => {
+    const list = c.open(1, LIST);
+    return needsKey && !list.exists ? putInt(c.out, 0) : c.repeat(list, 2, c.args.count, push, finish);
+  };
+}
+
+function removeAtEnd(c: CommandContext, list: List, isLeft: boolean, count: number): void {
+  if (isLeft) list.remove(0, count);
+  else list.remove(list.size - count, list.size);
+  c.save(list, isLeft ? EventName.lpop : EventName.rpop);
+}
+
+function popOne(c: CommandContext, list: List, isLeft: boolean): void {
+  putAt(c, list, isLeft ? 0 : list.size - 1);
+  removeAtEnd(c, list, isLeft, 1);
+}
+
+function* popMany(c: CommandContext, list: List, isLeft: boolean, countMax: number): Pausable<void> {
+  const count = replyCount(Math.min(countMax, list.size));
+  putArray(c.out, count);
+  for (let i = 0; i < count; i++) {
+    putAt(c, list, isLeft ? i : list.size - 1 - i);
+    if (c.shouldPause()) yield;
+  }
+  removeAtEnd(c, list, isLeft, count);
+}
+
+function runPop(c: CommandContext, isLeft: boolean): RestOfWork {
+  const { args, out } = c;
+  if (args.count > 3) reject(wrongArityText(c.name));
+  const count = args.count === 3 ? integerFrom(args, 2, 0, MUST_BE_POSITIVE) : null;
+  if (!c.find(1)) return count === null ? putNil(out) : putNullArray(out);
+  const list = c.openFound(1, LIST);
+  return count === null ? popOne(c, list, isLeft) : popMany(c, list, isLeft, count);
+}
+
+function* runBlockingPop(c: CommandContext, isLeft: boolean): Pausable<void> {
+  timeoutMsAt(c.args, c.args.count - 1);
+  const list = yield* openFirst(c, 1, c.args.count - 1, LIST);
+  if (list === null) return putNullArray(c.out);
+  putArray(c.out, 2);
+  putArgument(c, list.keyAt);
+  popOne(c, list, isLeft);
+}
+
+function* runMultiPop(c: CommandContext, hasTimeout: boolean): Pausable<void> {
+  const { firstAt, endAt, isFirstEnd, count } = multiPopOf(c.args, hasTimeout ? 2 : 1, ENDS);
+  if (hasTimeout) timeoutMsAt(c.args, 1);
+  const list = yield* openFirst(c, firstAt, endAt, LIST);
+  if (list === null) return putNullArray(c.out);
+  putArray(c.out, 2);
+  putArgument(c, list.keyAt);
+  yield* popMany(c, list, isFirstEnd, count);
+}
+
+function isLeftAt(args: Arguments, at: number): boolean {
+  return (wordAt(args, at, ENDS) ?? reject(SYNTAX_ERROR)) === 'left';
+}
+
+/** The element is stored in the target before it is removed from the source, since only storing can be refused. */
+function runMove(c: CommandContext, fromLeft: boolean, toLeft: boolean, timeoutAt = 0): void {
+  const { args, out } = c;
+  if (timeoutAt !== 0) timeoutMsAt(args, timeoutAt);
+  if (!c.find(1)) return putNil(out);
+  const source = c.openFound(1, LIST);
+  const target = isSameArgument(args, 1, 2) ? source : c.open(2, LIST);
+  c.beginDraining();
+  const index = fromLeft ? 0 : source.size - 1;
+  const { bytes, start, end } = source.at(index);
+  putElement(c, bytes, start, end);
+  target.insert(toLeft ? 0 : target.size, out.buffer, out.length - (end - start), out.length);
+  c.save(target, toLeft ? EventName.lpush : EventName.rpush);
+  removeAtEnd(c, source, fromLeft, 1);
+}
+
+// By index.
+
+/** The index in argument 2, counted from the start; -1 if the list has no such element. */
+function indexIn(list: List, args: Arguments): number {
+  const given = integerAt(args, 2);
+  const index = given < 0 ? list.size + given : given;
+  return index >= 0 && index < list.size ? index : -1;
+}
+
+function runLindex(c: CommandContext): void {
+  const list = c.open(1, LIST);
+  const index = list.exists ? indexIn(list, c.args) : -1;
+  if (index < 0) putNil(c.out);
+  else putAt(c, list, index);
+}
+
+function runLset(c: CommandContext): void {
+  const list = c.open(1, LIST);
+  if (!list.exists) return putError(c.out, KvError.noSuchKey);
+  const index = indexIn(list, c.args);
+  if (index < 0) return putErrorText(c.out, 'ERR index out of range');
+  list.remove(index, index + 1);
+  insertArgument(c, list, index, 3);
+  c.save(list, EventName.lset);
+  putOk(c.out);
+}
+
+function* runLrange(c: CommandContext): Pausable<void> {
+  const [first, last] = [integerAt(c.args, 2), integerAt(c.args, 3)];
+  const list = c.open(1, LIST);
+  const [from, to] = rangeOf(first, last, list.size);
+  putArray(c.out, replyCount(to - from));
+  for (let index = from; index < to; index++) {
+    putAt(c, list, index);
+    if (c.shouldPause()) yield;
+  }
+}
+
+function runLtrim(c: CommandContext): void {
+  const [first, last] = [integerAt(c.args, 2), integerAt(c.args, 3)];
+  const list = c.open(1, LIST);
+  const [from, to] = rangeOf(first, last, list.size);
+  list.remove(to, list.size);
+  list.remove(0, from);
+  c.save(list, EventName.ltrim);
+  putOk(c.out);
+}
+
+// By value.
+
+interface Search {
+  readonly isBackwards?: boolean;
+  /** Matches to pass over. */
+  readonly skipped?: number;
+  /** The most matches to return, and the most elements to compare; 0 means no limit. */
+  readonly countMax: number;
+  readonly comparedMax?: number;
+}
+
+/** The indexes of the elements that equal argument `at`, in the order in which they were found. */
+function* indexesOf(c: CommandContext, list: List, at: number, search: Search): Pausable<number[]> {
+  const { isBackwards = false, countMax, comparedMax = 0 } = search;
+  const indexes: number[] = [];
+  let { skipped = 0 } = search;
+  for (let i = 0, end = Math.min(list.size, comparedMax || Infinity); i < end; i++) {
+    const index = isBackwards ? list.size - 1 - i : i;
+    if (isArgumentAt(c, list, index, at) && --skipped < 0) {
+      c.state.work.allocate(32);
+      if (indexes.push(index) === countMax) break;
+    }
+    if (c.shouldPause()) yield;
+  }
+  return indexes;
+}
+
+function* runLinsert(c: CommandContext): Pausable<void> {
+  const side = wordAt(c.args, 2, ['before', 'after']) ?? reject(SYNTAX_ERROR);
+  const list = c.open(1, LIST);
+  const [index] = yield* indexesOf(c, list, 3, { countMax: 1 });
+  if (index === undefined) return putInt(c.out, list.exists ? -1 : 0);
+  insertArgument(c, list, side === 'before' ? index : index + 1, 4);
+  c.save(list, EventName.linsert);
+  putInt(c.out, list.size);
+}
+
+function* runLrem(c: CommandContext): Pausable<void> {
+  const count = integerAt(c.args, 2);
+  const list = c.open(1, LIST);
+  const indexes = yield* indexesOf(c, list, 3, { isBackwards: count < 0, countMax: Math.abs(count) });
+  yield* list.removeAll(count < 0 ? indexes.reverse() : indexes);
+  c.save(list, EventName.lrem);
+  putInt(c.out, indexes.length);
+}
+
+const RANK_IS_ZERO =
+  "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list";
+
+function* runLpos(c: CommandContext): Pausable<void> {
+  const { args, out } = c;
+  let rank = 1;
+  let count: number | null = null;
+  let comparedMax = 0;
+  for (let at = 3; at < args.count; at += 2) {
+    if (at + 1 === args.count) reject(SYNTAX_ERROR);
+    if (isWord(args, at, 'rank')) rank = integerAt(args, at + 1) || reject(RANK_IS_ZERO);
+    else if (isWord(args, at, 'count')) count = integerFrom(args, at + 1, 0, "ERR COUNT can't be negative");
+    else if (isWord(args, at, 'maxlen'))
+      comparedMax = integerFrom(args, at + 1, 0, "ERR MAXLEN can't be negative");
+    else reject(SYNTAX_ERROR);
+  }
+  const search = { isBackwards: rank < 0, skipped: Math.abs(rank) - 1, countMax: count ?? 1, comparedMax };
+  const indexes = yield* indexesOf(c, c.open(1, LIST), 2, search);
+  if (count !== null) putArray(out, replyCount(2 * indexes.length) / 2);
+  else if (indexes.length === 0) putNil(out);
+  for (const index of indexes) {
+    putInt(out, index);
+    c.state.work.spend(2);
+    if (c.shouldPause()) yield;
+  }
+}
+
+// Definitions.
+
+const GROUP = { group: 'list', since: '1.0.0' } as const;
+const LOGARITHMIC = 'O(log N)';
+const PUSH = {
+  ...GROUP,
+  ...ADDS,
+  arity: -3,
+  complexity: 'O(log N) for each element',
+  growth: addsElements(LIST, 2),
+} as const;
+const POP = { ...GROUP, ...POPS, arity: -2, complexity: 'O(log N + M) for M elements' } as const;
+const BLOCKING_POP = {
+  ...POP,
+  arity: -3,
+  flags: ['write', 'noscript', 'blocking'],
+  keys: [key(1, 'RW access delete', -2)],
+  since: '2.0.0',
+  complexity: 'O(K + log N) for K keys',
+} as const;
+const MULTI_POP = {
+  ...POP,
+  since: '7.0.0',
+  complexity: 'O(K + log N + M) for K keys and M elements',
+} as const;
+const MOVE = {
+  ...POP,
+  flags: ['write', 'denyoom'],
+  keys: [key(1, 'RW access delete'), key(2, 'RW insert')],
+  complexity: LOGARITHMIC,
+} as const;
+const BLOCKING_MOVE = { ...MOVE, flags: ['write', 'denyoom', 'noscript', 'blocking'] } as const;
+
+export const LIST_COMMANDS: readonly CommandDefinition[] = [
+  { ...PUSH, id: 215, name: 'lpush', summary: 'Prepend elements to a list', run: pusher(true, false) },
+  { ...PUSH, id: 216, name: 'rpush', summary: 'Append elements to a list', run: pusher(false, false) },
+  {
+    ...PUSH,
+    id: 217,
+    name: 'lpushx',
+    since: '2.2.0',
+    summary: 'Prepend elements to a list that exists',
+    run: pusher(true, true),
+  },
+  {
+    ...PUSH,
+    id: 218,
+    name: 'rpushx',
+    since: '2.2.0',
+    summary: 'Append elements to a list that exists',
+    run: pusher(false, true),
+  },
+  {
+    ...POP,
+    id: 219,
+    name: 'lpop',
+    summary: 'Remove and get the first elements of a list',
+    run: (c) => runPop(c, true),
+  },
+  {
+    ...POP,
+    id: 220,
+    name: 'rpop',
+    summary: 'Remove and get the last elements of a list',
+    run: (c) => runPop(c, false),
+  },
+  {
+    ...BLOCKING_POP,
+    id: 221,
+    name: 'blpop',
+    summary: 'Remove and get the first element of a list, or wait for one',
+    run: (c) => runBlockingPop(c, true),
+  },
+  {
+    ...BLOCKING_POP,
+    id: 222,
+    name: 'brpop',
+    summary: 'Remove and get the last element of a list, or wait for one',
+    run: (c) => runBlockingPop(c, false),
+  },
+  {
+    ...MULTI_POP,
+    id: 223,
+    name: 'lmpop',
+    arity: -4,
+    flags: ['write', 'movablekeys'],
+    keys: [countedKeys(1, 'RW access delete')],
+    summary: 'Remove and get elements of the first list that has any',
+    run: (c) => runMultiPop(c, false),
+  },
+  {
+    ...MULTI_POP,
+    id: 224,
+    name: 'blmpop',
+    arity: -5,
+    flags: ['write', 'blocking', 'movablekeys'],
+    keys: [countedKeys(2, 'RW access delete')],
+    summary: 'Remove and get elements of the first list that has any, or wait for one',
+    run: (c) => runMultiPop(c, true),
+  },
+  {
+    ...MOVE,
+    id: 225,
+    name: 'lmove',
+    arity: 5,
+    since: '6.2.0',
+    summary: 'Move an element from one list to another',
+    run: (c) => runMove(c, isLeftAt(c.args, 3), isLeftAt(c.args, 4)),
+  },
+  {
+    ...BLOCKING_MOVE,
+    id: 226,
+    name: 'blmove',
+    arity: 6,
+    since: '6.2.0',
+    summary: 'Move an element from one list to another, or wait for one',
+    run: (c) => runMove(c, isLeftAt(c.args, 3), isLeftAt(c.args, 4), 5),
+  },
+  {
+    ...MOVE,
+    id: 227,
+    name: 'rpoplpush',
+    arity: 3,
+    since: '1.2.0',
+    summary: 'The same as LMOVE with RIGHT LEFT',
+    run: (c) => runMove(c, false, true),
+  },
+  {
+    ...BLOCKING_MOVE,
+    id: 228,
+    name: 'brpoplpush',
+    arity: 4,
+    since: '2.2.0',
+    summary: 'The same as BLMOVE with RIGHT LEFT',
+    run: (c) => runMove(c, false, true, 3),
+  },
+  {
+    ...GROUP,
+    ...INSPECTS,
+    id: 229,
+    name: 'llen',
+    arity: 2,
+    summary: 'Get the length of a list',
+    run: (c) => putInt(c.out, c.open(1, LIST).size),
+  },
+  {
+    ...GROUP,
+    ...READS,
+    id: 230,
+    name: 'lindex',
+    arity: 3,
+    complexity: LOGARITHMIC,
+    summary: 'Get the element of a list at an index',
+    run: runLindex,
+  },
+  {
+    ...GROUP,
+    ...READS,
+    id: 231,
+    name: 'lrange',
+    arity: 4,
+    complexity: 'O(log N + M) for M elements',
+    summary: 'Get a range of elements of a list',
+    run: runLrange,
+  },
+  {
+    ...GROUP,
+    ...READS,
+    id: 232,
+    name: 'lpos',
+    arity: -3,
+    since: '6.0.6',
+    complexity: 'O(N)',
+    summary: 'Get the indexes of matching elements of a list',
+    run: runLpos,
+  },
+  {
+    ...GROUP,
+    id: 233,
+    name: 'lset',
+    arity: 4,
+    flags: ['write', 'denyoom'],
+    keys: [key(1, 'RW update')],
+    complexity: LOGARITHMIC,
+    summary: 'Set the element of a list at an index',
+    growth: addsElements(LIST, 3),
+    run: runLset,
+  },
+  {
+    ...GROUP,
+    ...ADDS,
+    id: 234,
+    name: 'linsert',
+    arity: 5,
+    flags: ['write', 'denyoom'],
+    since: '2.2.0',
+    complexity: 'O(N)',
+    summary: 'Insert an element before or after another one',
+    growth: addsElements(LIST, 4),
+    run: runLinsert,
+  },
+  {
+    ...GROUP,
+    ...REMOVES,
+    id: 235,
+    name: 'lrem',
+    arity: 4,
+    complexity: 'O(N)',
+    summary: 'Remove matching elements from a list',
+    run: runLrem,
+  },
+  {
+    ...GROUP,
+    ...REMOVES,
+    id: 236,
+    name: 'ltrim',
+    arity: 4,
+    complexity: LOGARITHMIC,
+    summary: 'Remove all but a range of elements from a list',
+    run: runLtrim,
+  },
+];

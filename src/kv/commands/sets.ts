@@ -1,0 +1,222 @@
+/** Commands on sets. Unions, intersections and differences are in set-algebra.ts. */
+import { reject, SYNTAX_ERROR } from '../encoding/arguments.js';
+import { putArray, putInt, putNil, putSet } from '../encoding/result.js';
+import { EventName } from '../feed/feed-events.js';
+import { ABSENT, SET, type MemberSet } from '../types/members.js';
+import type { Pausable, RestOfWork } from '../work-budget.js';
+import {
+  ADDS,
+  addsElements,
+  findArgument,
+  INSPECTS,
+  integerFrom,
+  isSameArgument,
+  MUST_BE_POSITIVE,
+  POPS,
+  putEach,
+  putMember,
+  RANDOM,
+  READS,
+  READS_FAST,
+  REMOVES,
+  replyCount,
+  runMemberScan,
+  runRandomMembers,
+  sampleRanks,
+  UNORDERED,
+} from './collections.js';
+import type { CommandContext } from './command-context.js';
+import { key, type CommandDefinition } from './command.js';
+
+/** Sorting the rank of a popped member, and removing it. */
+const POP_STEPS = 100;
+
+function addMember(c: CommandContext, set: MemberSet, at: number): void {
+  const { args } = c;
+  if (set.add(args.bytes, args.start(at), args.end(at))) c.tally++;
+}
+
+function removeMember(c: CommandContext, set: MemberSet, at: number): void {
+  const rank = findArgument(c, set, at);
+  if (rank === ABSENT) return;
+  set.removeAt(rank);
+  c.tally++;
+}
+
+/** SADD and SREM. */
+function changer(change: typeof addMember, event: EventName): CommandDefinition['run'] {
+  const finish = (c: CommandContext, set: MemberSet): void => {
+    c.save(set, event);
+    putInt(c.out, c.tally);
+  };
+  return (c) => c.repeat(c.open(1, SET), 2, c.args.count, change, finish);
+}
+
+function putIsMember(c: CommandContext, set: MemberSet, at: number): void {
+  putInt(c.out, findArgument(c, set, at) === ABSENT ? 0 : 1);
+}
+
+function runSmismember(c: CommandContext): RestOfWork {
+  const set = c.open(1, SET);
+  putArray(c.out, c.args.count - 2);
+  return c.repeat(set, 2, c.args.count, putIsMember, () => undefined);
+}
+
+export function putMembers(c: CommandContext, set: MemberSet): Pausable<void> {
+  putSet(c.out, set.size);
+  return putEach(c, set, putMember);
+}
+
+function runSmove(c: CommandContext): void {
+  const source = c.open(1, SET);
+  if (!source.exists || isSameArgument(c.args, 1, 2)) return putIsMember(c, source, 3);
+  const target = c.open(2, SET);
+  const rank = findArgument(c, source, 3);
+  putInt(c.out, rank === ABSENT ? 0 : 1);
+  if (rank === ABSENT) return;
+  c.beginDraining();
+  addMember(c, target, 3);
+  // Redis reports the removal first. But if a rule can refuse the new member, that must happen before the removal.
+  if (c.state.rules.hasLimits) c.save(target, EventName.sadd);
+  source.removeAt(rank);
+  c.save(source, EventName.srem);
+  c.save(target, EventName.sadd);
+}
+
+function* runSpop(c: CommandContext): Pausable<void> {
+  const { args, out } = c;
+  if (args.count > 3) reject(SYNTAX_ERROR);
+  const hasCount = args.count === 3;
+  const countMax = hasCount ? integerFrom(args, 2, 0, MUST_BE_POSITIVE) : 1;
+  const set = c.open(1, SET);
+  if (!hasCount && !set.exists) return putNil(out);
+  const count = replyCount(Math.min(countMax, set.size));
+  if (hasCount) putSet(out, count);
+  if (count === set.size) {
+    yield* putEach(c, set, putMember);
+    set.clear();
+  } else {
+    const ranks = Uint32Array.from(yield* sampleRanks(c, set.size, count));
+    c.state.work.ensure(POP_STEPS * count);
+    for (const rank of ranks.sort()) {
+      set.read(rank);
+      putMember(c, set);
+      if (c.shouldPause()) yield;
+    }
+    for (const rank of ranks.reverse()) {
+      set.removeAt(rank);
+      if (c.shouldPause()) yield;
+    }
+  }
+  c.save(set, EventName.spop);
+}
+
+const GROUP = { group: 'set', since: '1.0.0', complexity: 'O(log N) for each member' } as const;
+
+export const SET_COMMANDS: readonly CommandDefinition[] = [
+  {
+    ...GROUP,
+    ...ADDS,
+    id: 270,
+    name: 'sadd',
+    arity: -3,
+    summary: 'Add members to a set',
+    growth: addsElements(SET, 2),
+    run: changer(addMember, EventName.sadd),
+  },
+  {
+    ...GROUP,
+    ...REMOVES,
+    id: 271,
+    name: 'srem',
+    arity: -3,
+    flags: ['write', 'fast'],
+    summary: 'Remove members from a set',
+    run: changer(removeMember, EventName.srem),
+  },
+  {
+    ...GROUP,
+    ...POPS,
+    id: 272,
+    name: 'spop',
+    arity: -2,
+    tips: RANDOM,
+    summary: 'Remove and get random members of a set',
+    run: runSpop,
+  },
+  {
+    ...GROUP,
+    ...REMOVES,
+    id: 273,
+    name: 'smove',
+    arity: 4,
+    flags: ['write', 'fast'],
+    keys: [key(1, 'RW access delete'), key(2, 'RW insert')],
+    complexity: 'O(log N)',
+    summary: 'Move a member from one set to another',
+    run: runSmove,
+  },
+  {
+    ...GROUP,
+    ...INSPECTS,
+    id: 274,
+    name: 'scard',
+    arity: 2,
+    complexity: 'O(1)',
+    summary: 'Count the members of a set',
+    run: (c) => putInt(c.out, c.open(1, SET).size),
+  },
+  {
+    ...GROUP,
+    ...INSPECTS,
+    id: 275,
+    name: 'sismember',
+    arity: 3,
+    complexity: 'O(log N)',
+    summary: 'Check whether a set has a member',
+    run: (c) => putIsMember(c, c.open(1, SET), 2),
+  },
+  {
+    ...GROUP,
+    ...READS_FAST,
+    id: 276,
+    name: 'smismember',
+    arity: -3,
+    since: '6.2.0',
+    summary: 'Check which of several members a set has',
+    run: runSmismember,
+  },
+  {
+    ...GROUP,
+    ...READS,
+    id: 277,
+    name: 'smembers',
+    arity: 2,
+    tips: UNORDERED,
+    complexity: 'O(N)',
+    summary: 'Get all members of a set',
+    run: (c) => putMembers(c, c.open(1, SET)),
+  },
+  {
+    ...GROUP,
+    ...READS,
+    id: 278,
+    name: 'srandmember',
+    arity: -2,
+    tips: RANDOM,
+    summary: 'Get random members of a set',
+    run: (c) => runRandomMembers(c, SET),
+  },
+  {
+    ...GROUP,
+    ...READS,
+    id: 279,
+    name: 'sscan',
+    arity: -3,
+    tips: RANDOM,
+    since: '2.8.0',
+    complexity: 'O(log N) for each call',
+    summary: 'Get some members of a set, and a cursor for the next call',
+    run: (c) => runMemberScan(c, SET, 1, putMember),
+  },
+];

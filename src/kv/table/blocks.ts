@@ -1,0 +1,177 @@
+/**
+ * The memory of trees: numbered, reference-counted blocks in the arenas that all tables of the process share.
+ *
+ * Blocks of one size fill their slots without gaps. When one is freed, the last one of its size moves into its place. So
+ * memory never fragments, and a block's address is valid only until the next `freeBlock`.
+ */
+import { EMPTY_BYTES, must } from '../../base/index.js';
+import { SEGMENT_BYTES, SHARED_ARENAS, type SlotHolder } from './arenas.js';
+
+/** A block begins with its own number, by which it is found when it moves. */
+export const BLOCK_HEAD_BYTES = 4;
+export const NO_BLOCK = 0;
+/** A larger block gets a buffer of its own. */
+const SHARED_BYTES_MAX = SEGMENT_BYTES / 4;
+const SIZE_STEP_BYTES = 16;
+const NO_VIEW: DataView = new DataView(new ArrayBuffer(0));
+
+class Slot implements SlotHolder {
+  bytes: Uint8Array = EMPTY_BYTES;
+  view = NO_VIEW;
+  start = 0;
+  used = 0;
+  readonly number = freeSlotNumbers.pop() ?? slots.length;
+
+  /** `size` is null for the buffer of a single large block. */
+  constructor(readonly size: BlockSize | null) {
+    slots[this.number] = this;
+  }
+
+  drop(): void {
+    slots[this.number] = null;
+    freeSlotNumbers.push(this.number);
+    if (this.size !== null) SHARED_ARENAS.free(this);
+  }
+}
+
+interface BlockSize {
+  readonly bytes: number;
+  /** All but the last one are full. */
+  readonly slots: Slot[];
+}
+
+const slots: (Slot | null)[] = [];
+const freeSlotNumbers: number[] = [];
+
+/** By bytes / `SIZE_STEP_BYTES`. There are at least eight sizes for each doubling, and each fills a slot almost exactly. */
+const SIZES: BlockSize[] = [];
+for (let power = 256; power < SHARED_BYTES_MAX; power *= 2) {
+  for (let wanted = power + power / 8; wanted <= 2 * power; wanted += power / 8) {
+    const bytes = Math.floor(SEGMENT_BYTES / Math.floor(SEGMENT_BYTES / wanted)) & -SIZE_STEP_BYTES;
+    for (const size = { bytes, slots: [] }; SIZES.length * SIZE_STEP_BYTES <= bytes;) SIZES.push(size);
+  }
+}
+
+// The directory has three words for each block: its slot, its offset in the slot, and the number of references to it. A
+// free number has the next free one instead of a slot. The directory grows in parts, since copying it would stall the node.
+const PART_BITS = 12;
+const PART_MASK = (1 << PART_BITS) - 1;
+const directory: Int32Array[] = [];
+let numberCount = 1;
+let firstFreeNumber = NO_BLOCK;
+
+/** Blocks in use, and how many were allocated since the process started. */
+export const blockCounts = { live: 0, allocated: 0 };
+
+/** Shows one block at a time. */
+export class Block {
+  number = NO_BLOCK;
+  /** The block begins at `at` in both. */
+  bytes: Uint8Array = EMPTY_BYTES;
+  view = NO_VIEW;
+  at = 0;
+
+  open(number: number): this {
+    const part = directory[number >>> PART_BITS] as Int32Array;
+    const entry = 3 * (number & PART_MASK);
+    const slot = slots[part[entry] as number] as Slot;
+    this.number = number;
+    this.bytes = slot.bytes;
+    this.view = slot.view;
+    this.at = slot.start + (part[entry + 1] as number);
+    return this;
+  }
+
+  /** Shows a new block with one reference. `byteCount` includes `BLOCK_HEAD_BYTES`. The bytes are not zeroed. */
+  allocate(byteCount: number): this {
+    const size = SIZES[Math.ceil(byteCount / SIZE_STEP_BYTES)];
+    const slot = size === undefined ? createBuffer(byteCount) : slotWithRoom(size);
+    const number = takeNumber();
+    place(number, slot, slot.used);
+    slot.used += size?.bytes ?? 0;
+    addReferences(number, 1);
+    this.open(number).view.setInt32(this.at, number, true);
+    blockCounts.live++;
+    blockCounts.allocated++;
+    return this;
+  }
+
+  /** Drops the reference to the arena, which would keep it in memory. */
+  close(): void {
+    this.bytes = EMPTY_BYTES;
+    this.view = NO_VIEW;
+  }
+}
+
+/** Returns the number of references after the change. */
+export function addReferences(number: number, change: number): number {
+  const part = directory[number >>> PART_BITS] as Int32Array;
+  const at = 3 * (number & PART_MASK) + 2;
+  return (part[at] = (part[at] as number) + change);
+}
+
+/** Frees a block without references. Moves another block. */
+export function freeBlock(number: number): void {
+  const part = directory[number >>> PART_BITS] as Int32Array;
+  const entry = 3 * (number & PART_MASK);
+  const slot = slots[part[entry] as number] as Slot;
+  const offset = part[entry + 1] as number;
+  const { size } = slot;
+  part[entry] = firstFreeNumber;
+  firstFreeNumber = number;
+  blockCounts.live--;
+  if (size === null) return slot.drop();
+  const last = size.slots[size.slots.length - 1] as Slot;
+  last.used -= size.bytes;
+  if (last !== slot || last.used !== offset) {
+    const from = last.start + last.used;
+    place(last.view.getInt32(from, true), slot, offset);
+    moveBytes(slot.bytes, slot.start + offset, last.bytes, from, from + size.bytes);
+  }
+  if (last.used === 0) must(size.slots.pop(), 'a slot').drop();
+}
+
+/** Copies a long range from one arena to the same or another one. */
+export function moveBytes(
+  target: Uint8Array,
+  at: number,
+  source: Uint8Array,
+  start: number,
+  end: number,
+): void {
+  if (target === source) target.copyWithin(at, start, end);
+  else target.set(source.subarray(start, end), at);
+}
+
+function place(number: number, slot: Slot, offset: number): void {
+  const part = directory[number >>> PART_BITS] as Int32Array;
+  const entry = 3 * (number & PART_MASK);
+  part[entry] = slot.number;
+  part[entry + 1] = offset;
+}
+
+function takeNumber(): number {
+  const number = firstFreeNumber;
+  if (number !== NO_BLOCK) {
+    firstFreeNumber = (directory[number >>> PART_BITS] as Int32Array)[3 * (number & PART_MASK)] as number;
+    return number;
+  }
+  directory[numberCount >>> PART_BITS] ??= new Int32Array(3 << PART_BITS);
+  return numberCount++;
+}
+
+function slotWithRoom(size: BlockSize): Slot {
+  const last = size.slots.at(-1);
+  if (last !== undefined && last.used + size.bytes <= SEGMENT_BYTES) return last;
+  const slot = new Slot(size);
+  SHARED_ARENAS.allocate(slot);
+  size.slots.push(slot);
+  return slot;
+}
+
+function createBuffer(byteCount: number): Slot {
+  const slot = new Slot(null);
+  slot.bytes = new Uint8Array(byteCount);
+  slot.view = new DataView(slot.bytes.buffer);
+  return slot;
+}

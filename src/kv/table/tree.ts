@@ -1,0 +1,561 @@
+/**
+ * The B+tree that holds every large collection, outside the JavaScript heap (docs/decisions/0104-collections.md).
+ *
+ * A tree is a sequence of records, which are byte strings, addressed by rank. In a sorted tree the caller keeps them in
+ * ascending byte order, and can search for them. `clone` takes constant time, since pages are shared until they change.
+ *
+ * Each branch has the count, the charge and the digest sums of each subtree, so removing a range never reads what it removes.
+ * These figures depend only on the records, never on how they are divided into pages.
+ */
+import { copyInto, EMPTY_BYTES } from '../../base/index.js';
+import { addReferences, NO_BLOCK } from './blocks.js';
+import { Digest } from './hashing.js';
+import {
+  BLOB_CELL_BYTES,
+  BLOB_MARK,
+  CHILDREN_MAX,
+  Column,
+  COLUMN_BYTES,
+  createBlob,
+  emptyRecordView,
+  INLINE_BYTES_MAX,
+  Kind,
+  Page,
+  PAGE_BYTES,
+  PREFIX_WORDS,
+  release,
+  type RecordView,
+} from './pages.js';
+
+/** Two neighbors are merged if they fill at most this much of one page. */
+const MERGED_FILL_MAX = 0.9;
+/** A range of up to this many records is removed one by one, which spares hashing the rest of their page. */
+const FEW_RECORDS = 8;
+
+/**
+ * What a record counts against the memory limit: its cell, and in a sorted tree its share of the free space, since those
+ * pages are about two thirds full. It decides results, so changing it needs a new cluster version.
+ */
+export function chargeOfRecord(length: number, isSorted: boolean): number {
+  if (length > INLINE_BYTES_MAX) return length + (length >>> 4) + 48;
+  return isSorted ? length + (length >>> 1) + 5 : length + 3;
+}
+
+/**
+ * The figures of a sequence of records. `sumA` and `sumB` add up the two lanes of their digests. If they are not sorted,
+ * `sumB` also has each record's rank times its first lane, so that their order counts.
+ */
+export class Summary {
+  count = 0;
+  charge = 0;
+  sumA = 0;
+  sumB = 0;
+
+  constructor(public isSorted: boolean) {}
+
+  reset(isSorted: boolean): this {
+    this.isSorted = isSorted;
+    this.count = this.charge = this.sumA = this.sumB = 0;
+    return this;
+  }
+
+  /** Adds the figures of records that follow. */
+  append(count: number, charge: number, sumA: number, sumB: number): void {
+    this.sumB = (this.sumB + sumB + (this.isSorted ? 0 : Math.imul(this.count, sumA))) | 0;
+    this.sumA = (this.sumA + sumA) | 0;
+    this.count += count;
+    this.charge += charge;
+  }
+
+  copy(other: Summary): void {
+    this.reset(other.isSorted).append(other.count, other.charge, other.sumA, other.sumB);
+  }
+}
+
+// Edits never pause, so all trees share these. `path[0]` is the root, and `indexes[level]` the child or cell on the way down.
+const path: Page[] = [];
+const indexes: number[] = [];
+const left = new Page();
+const right = new Page();
+const probed = new Page();
+const total = new Summary(false);
+const shown = emptyRecordView();
+/** The digest and the charge of the record that is being inserted, and of one in a page. */
+const added = new Digest();
+const stored = new Digest();
+let storedCharge = 0;
+/** Set by `childAt`: the number of records in the children before the one that it returns. */
+let skipped = 0;
+
+function pageAt(level: number): Page {
+  return (path[level] ??= new Page());
+}
+
+export class Tree extends Summary {
+  root = NO_BLOCK;
+  /** Bytes of pages that were copied while a frozen view may have shown them. The table reads and resets it. */
+  copiedBytes = 0;
+
+  /** Each clone must be released. */
+  clone(): Tree {
+    const tree = new Tree(this.isSorted);
+    tree.copy(this);
+    tree.root = this.root;
+    if (this.root !== NO_BLOCK) addReferences(this.root, 1);
+    return tree;
+  }
+
+  /** Removes all records in constant time. */
+  release(): void {
+    if (this.root !== NO_BLOCK) release(this.root);
+    this.root = NO_BLOCK;
+    this.reset(this.isSorted);
+  }
+
+  /** Copies `bytes[start, end)` to a new record with this rank, from 0 to `count`. The bytes must not be in this tree. */
+  insert(rank: number, bytes: Uint8Array, start: number, end: number): void {
+    const length = end - start;
+    const isBlob = length > INLINE_BYTES_MAX;
+    const cellBytes = isBlob ? BLOB_CELL_BYTES : 1 + length;
+    if (this.root === NO_BLOCK) this.root = left.create(Kind.leaf).number;
+    let depth = this.descend(rank);
+    for (; !pageAt(depth).hasRoomFor(cellBytes); depth = this.descend(rank)) this.split(depth, rank);
+    const leaf = pageAt(depth);
+    const index = indexes[depth] as number;
+    const at = leaf.insertCell(index, cellBytes, isBlob);
+    added.ofRecord(bytes, start, end);
+    leaf.bytes[at] = isBlob ? BLOB_MARK : length;
+    if (isBlob) {
+      leaf.view.setInt32(at + 1, createBlob(bytes, start, end), true);
+      leaf.view.setInt32(at + 5, length, true);
+      leaf.view.setInt32(at + 9, added.a, true);
+      leaf.view.setInt32(at + 13, added.b, true);
+    } else copyInto(leaf.bytes, at + 1, bytes, start, end);
+    if (this.isSorted || rank === 0 || rank === this.count) {
+      this.countOnPath(depth, 1, added, chargeOfRecord(length, this.isSorted), rank === 0);
+    } else {
+      for (let level = depth; level > 0; level--)
+        this.describe(pageAt(level - 1), indexes[level - 1] as number, pageAt(level));
+      this.copy(this.summarize(pageAt(0)));
+    }
+  }
+
+  /** Removes the records with the ranks in `[from, to)`. */
+  remove(from: number, to: number): void {
+    if (from >= to) return;
+    if (to - from === this.count) return this.release();
+    const isAtEnd = from === 0 || to === this.count;
+    if (to - from <= FEW_RECORDS && (this.isSorted || isAtEnd)) {
+      while (to > from && this.removeQuickly(from === 0 ? 0 : to - 1)) to--;
+      if (to === from) return;
+    }
+    this.root = this.openToEdit(pageAt(0), this.root);
+    this.removeBelow(0, from, to);
+    this.copy(this.summarize(pageAt(0)));
+    this.shorten();
+  }
+
+  /** Removes a record of a sorted tree, or one at an end. Returns false, and leaves it, if it is alone in its page. */
+  private removeQuickly(rank: number): boolean {
+    const depth = this.descend(rank);
+    const leaf = pageAt(depth);
+    const index = indexes[depth] as number;
+    if (leaf.count === 1) return false;
+    this.digestCell(leaf, index);
+    leaf.addReferences(index, index + 1, -1);
+    leaf.remove(index, index + 1);
+    this.countOnPath(depth, -1, stored, storedCharge, rank === 0);
+    if (leaf.fill < 0.5) {
+      let level = depth - 1;
+      while (level >= 0 && this.mergeAround(pageAt(level), indexes[level] as number)) level--;
+      if (level < 0) this.shorten();
+    }
+    return true;
+  }
+
+  /** Removes a part of the records below `path[level]`, which is open to edit. */
+  private removeBelow(level: number, from: number, to: number): void {
+    const page = pageAt(level);
+    if (page.isLeaf) {
+      page.addReferences(from, to, -1);
+      return page.remove(from, to);
+    }
+    const first = childAt(page, from);
+    let index = first;
+    for (let offset = from - skipped, count = to - from; count > 0; offset = 0) {
+      const available = page.get(Column.count, index);
+      const taken = Math.min(count, available - offset);
+      count -= taken;
+      if (taken === available) {
+        page.addReferences(index, index + 1, -1);
+        page.remove(index, index + 1);
+      } else {
+        const child = pageAt(level + 1);
+        page.set(Column.child, index, this.openToEdit(child, page.get(Column.child, index)));
+        this.removeBelow(level + 1, offset, offset + taken);
+        this.describe(page, index++, child);
+      }
+    }
+    if (first + 1 < page.count) this.mergeAround(page, first + 1);
+    this.mergeAround(page, Math.min(first, page.count - 1));
+  }
+
+  /** Opens `path` down to the leaf with this rank, and copies the pages that are shared. Returns the leaf's level. */
+  private descend(rank: number): number {
+    let level = 0;
+    let page = pageAt(0);
+    let count = this.count;
+    this.root = this.openToEdit(page, this.root);
+    while (!page.isLeaf) {
+      const index = (indexes[level] = childAt(page, rank, count));
+      const parent = page;
+      rank -= skipped;
+      count = parent.get(Column.count, index);
+      page = pageAt(++level);
+      parent.set(Column.child, index, this.openToEdit(page, parent.get(Column.child, index)));
+    }
+    indexes[level] = rank;
+    return level;
+  }
+
+  /** Returns the number of the page, which is a copy if the original is shared. */
+  private openToEdit(page: Page, number: number): number {
+    page.open(number);
+    if (addReferences(number, 0) === 1) return number;
+    if (page.mayBeFrozen) this.copiedBytes += PAGE_BYTES;
+    page.unshare();
+    return page.number;
+  }
+
+  /** Updates the figures along `path` for one record that was added (1) or removed (-1). Unless sorted, it is at an end. */
+  private countOnPath(depth: number, sign: number, { a, b }: Digest, charge: number, isFirst: boolean): void {
+    let isNewFirst = this.isSorted && indexes[depth] === 0;
+    for (let level = depth - 1; level >= 0; level--) {
+      const page = pageAt(level);
+      const index = indexes[level] as number;
+      const shift = this.shiftOf(
+        page.get(Column.count, index),
+        page.get(Column.sumA, index),
+        sign,
+        a,
+        isFirst,
+      );
+      page.add(Column.count, index, sign);
+      page.add(Column.charge, index, sign * charge);
+      page.add(Column.sumA, index, Math.imul(sign, a));
+      page.add(Column.sumB, index, Math.imul(sign, (b + shift) | 0));
+      if (isNewFirst) setPrefix(page, index, pageAt(level + 1));
+      isNewFirst &&= index === 0;
+    }
+    const shift = this.shiftOf(this.count, this.sumA, sign, a, isFirst);
+    this.count += sign;
+    this.charge += sign * charge;
+    this.sumA = (this.sumA + Math.imul(sign, a)) | 0;
+    this.sumB = (this.sumB + Math.imul(sign, (b + shift) | 0)) | 0;
+  }
+
+  /** What ranks contribute to `sumB` because of a first or last record: it shifts all the others, or has their count as its rank. */
+  private shiftOf(count: number, sumA: number, sign: number, a: number, isFirst: boolean): number {
+    if (this.isSorted) return 0;
+    if (isFirst) return sign > 0 ? sumA : (sumA - a) | 0;
+    return Math.imul(sign > 0 ? count : count - 1, a);
+  }
+
+  /** Splits the full page `path[level]`, or first its parent if that is full too. The figures above them stay the same. */
+  private split(level: number, rank: number): void {
+    const page = pageAt(level);
+    if (level === 0) {
+      this.root = left.create(Kind.branch).number;
+      left.insertChild(0, page.number);
+      return this.describe(left, 0, page);
+    }
+    const parent = pageAt(level - 1);
+    const index = indexes[level - 1] as number;
+    if (parent.count === CHILDREN_MAX) return this.split(level - 1, rank);
+    // A tree that grows at an end leaves full pages behind.
+    const isLast = rank === this.count;
+    right.create(page.isLeaf ? Kind.leaf : Kind.branch);
+    if (page.isLeaf && (isLast || rank === 0))
+      return parent.insertChild(isLast ? index + 1 : 0, right.number);
+    const kept = isLast ? page.count - 1 : rank === 0 ? 1 : page.count >>> 1;
+    right.append(page, kept);
+    page.remove(kept, page.count);
+    parent.insertChild(index + 1, right.number);
+    this.describe(parent, index, page);
+    this.describe(parent, index + 1, right);
+  }
+
+  /** Merges a child with one of its neighbors, if they fit into one page. */
+  private mergeAround(parent: Page, index: number): boolean {
+    return (
+      (index > 0 && this.merge(parent, index - 1)) || (index + 1 < parent.count && this.merge(parent, index))
+    );
+  }
+
+  private merge(parent: Page, index: number): boolean {
+    left.open(parent.get(Column.child, index));
+    right.open(parent.get(Column.child, index + 1));
+    if (left.fill + right.fill > MERGED_FILL_MAX) return false;
+    parent.set(Column.child, index, this.openToEdit(left, left.number));
+    left.append(right, 0);
+    right.addReferences(0, right.count, 1);
+    release(right.number);
+    setFigures(parent, index, sumOfChildren(parent, index, index + 2, this.isSorted));
+    parent.remove(index + 1, index + 2);
+    return true;
+  }
+
+  /** Drops roots that have only one child. */
+  private shorten(): void {
+    while (!left.open(this.root).isLeaf && left.count === 1) {
+      this.root = left.get(Column.child, 0);
+      addReferences(this.root, 1);
+      release(left.number);
+    }
+  }
+
+  /** Computes everything that `parent` has about a child. */
+  private describe(parent: Page, index: number, child: Page): void {
+    setFigures(parent, index, this.summarize(child));
+    if (this.isSorted) setPrefix(parent, index, child);
+  }
+
+  private summarize(page: Page): Summary {
+    if (!page.isLeaf) return sumOfChildren(page, 0, page.count, this.isSorted);
+    total.reset(this.isSorted);
+    for (let i = 0, { count } = page; i < count; i++) {
+      this.digestCell(page, i);
+      total.append(1, storedCharge, stored.a, stored.b);
+    }
+    return total;
+  }
+
+  /** Sets `stored` and `storedCharge`. */
+  private digestCell(leaf: Page, index: number): void {
+    const { bytes, view } = leaf;
+    const at = leaf.cellAt(index);
+    let length = bytes[at] as number;
+    if (length === BLOB_MARK) {
+      length = view.getInt32(at + 5, true);
+      stored.a = view.getInt32(at + 9, true);
+      stored.b = view.getInt32(at + 13, true);
+    } else {
+      stored.use(bytes, view);
+      stored.ofRecord(bytes, at + 1, at + 1 + length);
+    }
+    storedCharge = chargeOfRecord(length, this.isSorted);
+  }
+}
+
+/**
+ * The child of a branch that has this rank, or the last child for the rank after the last record. Sets `skipped`. With the
+ * branch's `count` of records, it searches from the nearer end.
+ */
+function childAt(branch: Page, rank: number, count = -1): number {
+  if (count < 0 || rank === 0 || rank < count >>> 1) {
+    let index = 0;
+    let before = 0;
+    for (let next = 0; rank > 0 && (next = before + branch.get(Column.count, index)) <= rank; index++)
+      before = next;
+    skipped = before;
+    return index;
+  }
+  let index = branch.count;
+  do count -= branch.get(Column.count, --index);
+  while (count > rank);
+  skipped = count;
+  return index;
+}
+
+function sumOfChildren(branch: Page, from: number, to: number, isSorted: boolean): Summary {
+  total.reset(isSorted);
+  for (let i = from; i < to; i++) {
+    const charge = branch.get(Column.charge, i) >>> 0;
+    total.append(branch.get(Column.count, i), charge, branch.get(Column.sumA, i), branch.get(Column.sumB, i));
+  }
+  return total;
+}
+
+function setFigures(branch: Page, index: number, { count, charge, sumA, sumB }: Summary): void {
+  branch.set(Column.count, index, count);
+  branch.set(Column.charge, index, charge | 0);
+  branch.set(Column.sumA, index, sumA);
+  branch.set(Column.sumB, index, sumB);
+}
+
+/** A branch of a sorted tree has the first 12 bytes of each child's first record, which decide most comparisons. */
+function setPrefix(branch: Page, index: number, child: Page): void {
+  const { isLeaf } = child;
+  if (isLeaf) child.show(0, shown);
+  for (let word = 0; word < PREFIX_WORDS; word++) {
+    const column = Column.prefix + word * COLUMN_BYTES;
+    branch.set(
+      column,
+      index,
+      isLeaf ? wordAt(shown.bytes, shown.start + 4 * word, shown.end) : child.get(column, 0),
+    );
+  }
+}
+
+/** Four bytes, padded with zeros from `end` on, as a signed integer that sorts as they do. */
+function wordAt(bytes: Uint8Array, at: number, end: number): number {
+  let word = 0;
+  for (let i = at; i < at + 4; i++) word = (word << 8) | (i < end ? (bytes[i] as number) : 0);
+  return word ^ 0x80000000;
+}
+
+/** Negative, zero or positive, as the record sorts before, with or after `bytes[start, end)`. */
+export function compareRecord(record: RecordView, bytes: Uint8Array, start: number, end: number): number {
+  const { bytes: own, start: from } = record;
+  const length = Math.min(record.end - from, end - start);
+  for (let i = 0; i < length; i++) {
+    const difference = (own[from + i] as number) - (bytes[start + i] as number);
+    if (difference !== 0) return difference;
+  }
+  return record.end - from - (end - start);
+}
+
+/** Reads a tree. Ranks that are close together cost no search. Call `reset` again after the tree has changed. */
+export class TreeReader {
+  tree = NO_TREE;
+  /** The leaf that was read last, which has the ranks in `[from, to)`. */
+  private leaf = NO_BLOCK;
+  private from = 0;
+  private to = 0;
+
+  reset(tree: Tree): this {
+    this.tree = tree;
+    this.from = this.to = 0;
+    return this;
+  }
+
+  /** Shows the record with this rank, until any tree is changed or `reclaimPages` runs. */
+  read(rank: number, into: RecordView): void {
+    if (rank >= this.from && rank < this.to) probed.open(this.leaf);
+    else {
+      let { count } = this.tree;
+      let from = 0;
+      for (probed.open(this.tree.root); !probed.isLeaf;) {
+        const index = childAt(probed, rank - from, count);
+        from += skipped;
+        count = probed.get(Column.count, index);
+        probed.open(probed.get(Column.child, index));
+      }
+      this.setLeaf(from);
+    }
+    probed.show(rank - this.from, into);
+  }
+
+  /** In a sorted tree, the number of records that sort before `bytes[start, end)`. */
+  rankOf(bytes: Uint8Array, start: number, end: number): number {
+    if (this.tree.root === NO_BLOCK) return 0;
+    const first = wordAt(bytes, start, end);
+    const second = wordAt(bytes, start + 4, end);
+    const third = wordAt(bytes, start + 8, end);
+    let from = 0;
+    for (probed.open(this.tree.root); !probed.isLeaf;) {
+      // Finds the last child whose first record sorts before the bytes, or else the first child.
+      let low = 0;
+      for (let high = probed.count - 1; low < high;) {
+        const middle = (low + high + 1) >>> 1;
+        const order =
+          compareWords(probed.get(Column.prefix, middle), first) ||
+          compareWords(probed.get(Column.prefix + COLUMN_BYTES, middle), second) ||
+          compareWords(probed.get(Column.prefix + 2 * COLUMN_BYTES, middle), third) ||
+          compareRecord(firstRecordBelow(probed.get(Column.child, middle)), bytes, start, end);
+        if (order < 0) low = middle;
+        else high = middle - 1;
+      }
+      for (let i = 0; i < low; i++) from += probed.get(Column.count, i);
+      probed.open(probed.get(Column.child, low));
+    }
+    this.setLeaf(from);
+    let low = 0;
+    for (let high = probed.count; low < high;) {
+      const middle = (low + high) >>> 1;
+      probed.show(middle, shown);
+      if (compareRecord(shown, bytes, start, end) < 0) low = middle + 1;
+      else high = middle;
+    }
+    return from + low;
+  }
+
+  private setLeaf(from: number): void {
+    this.leaf = probed.number;
+    this.from = from;
+    this.to = from + probed.count;
+  }
+}
+
+function compareWords(a: number, b: number): number {
+  return a < b ? -1 : a > b ? 1 : 0;
+}
+
+function firstRecordBelow(number: number): RecordView {
+  for (left.open(number); !left.isLeaf;) left.open(left.get(Column.child, 0));
+  left.show(0, shown);
+  return shown;
+}
+
+const NO_TREE = new Tree(false);
+
+/** Drops the references to the bytes that trees used last: they would keep a dropped arena or a log entry in memory. */
+export function forgetPages(): void {
+  for (const page of [...path, left, right, probed]) page.close();
+  shown.bytes = EMPTY_BYTES;
+  added.forget();
+  stored.forget();
+}
+
+/** The trees of one large collection. The table stores it as the value of an item. */
+export class Forest {
+  constructor(readonly trees: Tree[]) {}
+
+  /** What it counts against the memory limit. Each tree takes at least a page. */
+  get charge(): number {
+    let charge = 0;
+    for (const tree of this.trees) charge += PAGE_BYTES + tree.charge;
+    return charge;
+  }
+
+  /** Takes constant time. Each clone must be released. */
+  clone(): Forest {
+    return new Forest(this.trees.map((tree) => tree.clone()));
+  }
+
+  release(): void {
+    for (const tree of this.trees) tree.release();
+  }
+
+  /** Returns `Tree.copiedBytes` of all trees, and resets it. */
+  takeCopiedBytes(): number {
+    let bytes = 0;
+    for (const tree of this.trees) {
+      bytes += tree.copiedBytes;
+      tree.copiedBytes = 0;
+    }
+    return bytes;
+  }
+}
+
+/** Visits the records of all trees of a forest, in order. The forest must not change meanwhile. */
+export class ForestWalk {
+  /** The tree of the last record. */
+  treeIndex = 0;
+  private rank = 0;
+  private readonly reader = new TreeReader();
+
+  constructor(private readonly forest: Forest) {}
+
+  /** Shows the next record; false at the end. */
+  next(into: RecordView): boolean {
+    for (const { trees } = this.forest; this.treeIndex < trees.length; this.treeIndex++, this.rank = 0) {
+      const tree = trees[this.treeIndex] as Tree;
+      if (this.rank === tree.count) continue;
+      if (this.rank === 0) this.reader.reset(tree);
+      this.reader.read(this.rank++, into);
+      return true;
+    }
+    return false;
+  }
+}

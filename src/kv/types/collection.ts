@@ -1,0 +1,221 @@
+/**
+ * What all data types except strings have in common (docs/decisions/0104-collections.md).
+ *
+ * A type is a `ValueType` and a subclass of `Collection`, which turns its elements into records. The table, checkpoints, the
+ * state hash and the undo journal see only records, and commands see only the subclass.
+ */
+import { ByteWriter, EMPTY_BYTES } from '../../base/index.js';
+import type { StoredItem } from '../table/item.js';
+import { Forest, Tree } from '../table/tree.js';
+import { stepsForBytes, stepsForKey, type Pausable, type WorkBudget } from '../work-budget.js';
+import { Records, type RecordsOwner } from './records.js';
+
+export interface ValueType<C extends Collection = Collection> {
+  /** Identifies the type in items and checkpoints, so it must never change or be reused. From 1 to 255. */
+  readonly code: number;
+  /** What TYPE replies. */
+  readonly name: string;
+  /** For each tree of the large form, whether it is sorted. */
+  readonly trees: readonly boolean[];
+  /** Whether a new collection starts packed. Once it is large, it never becomes packed again. */
+  readonly canPack: boolean;
+  create(): C;
+}
+
+/** Where a collection is used: `CommandContext`. */
+export interface CollectionHost {
+  readonly work: WorkBudget;
+  /** A hash that clients can't predict, and that is the same on all replicas. From 0 to 2^32 - 1. */
+  hash(bytes: Uint8Array, start: number, end: number): number;
+  /** Called before the first change. Returns the stored trees if they may be changed in place, else null. */
+  beginEdit(collection: Collection, hasStoredTrees: boolean): Forest | null;
+  /** @throws BudgetExceededError */
+  shouldPause(): boolean;
+}
+
+/** Cloning trees, and copying a path of their pages. */
+const CLONE_STEPS = 200;
+/** Copying a record to the end of a new tree. */
+const APPEND_STEPS = 12;
+const SPARE_COLLECTIONS_MAX = 8;
+const SCRATCH_KEPT_MAX = 64 * 1024;
+
+/** Closed collections by type code. They are reused, so that a command allocates nothing. */
+const spare: Collection[][] = [];
+const scratch = new ByteWriter(1024);
+
+/** An empty writer to build a record in. It is shared by all shards, so it is valid only until the next call or pause. */
+export function beginRecord(): ByteWriter {
+  if (scratch.buffer.length > SCRATCH_KEPT_MAX) scratch.buffer = new Uint8Array(1024);
+  scratch.reset();
+  return scratch;
+}
+
+/** Opens the value of an item, or an empty collection. It must be closed. */
+export function takeCollection<C extends Collection>(
+  type: ValueType<C>,
+  host: CollectionHost,
+  item: StoredItem | null,
+): C {
+  const collection = (spare[type.code]?.pop() as C | undefined) ?? type.create();
+  collection.open(host, item);
+  return collection;
+}
+
+/** One collection while a command uses it. */
+export abstract class Collection implements RecordsOwner {
+  /** The argument with its key; 0 if it has none. */
+  keyAt = 0;
+  /** Whether its key exists. */
+  exists = false;
+  expiryMs = 0;
+  /** Whether it has changed since it was opened or saved. */
+  isChanged = false;
+  work!: WorkBudget;
+  private host: CollectionHost | null = null;
+  /** The packed records, or those of the first tree. */
+  protected readonly records: Records;
+  /** Those of each tree. */
+  protected readonly parts: readonly Records[];
+  private forest: Forest | null = null;
+  /** The trees are a clone or new, so the table doesn't have them. */
+  private ownsForest = false;
+  private isEditable = false;
+  /** The tree that `retain` is building. It must be released even if the command never continues. */
+  private unfinished: Tree | null = null;
+
+  constructor(readonly type: ValueType) {
+    this.parts = type.trees.map(() => new Records(this));
+    this.records = this.parts[0] as Records;
+  }
+
+  /** What OBJECT ENCODING replies: Redis' name for the most similar form. */
+  abstract get encoding(): string;
+
+  /** The number of elements. */
+  get size(): number {
+    return this.records.count;
+  }
+
+  /** Whether its key should be deleted. */
+  get isEmpty(): boolean {
+    return this.size === 0;
+  }
+
+  get isPacked(): boolean {
+    return this.forest === null;
+  }
+
+  /** What its value counts against the memory limit, in bytes. */
+  get charge(): number {
+    return this.forest?.charge ?? this.records.packedBytes;
+  }
+
+  open(host: CollectionHost, item: StoredItem | null): void {
+    this.host = host;
+    this.work = host.work;
+    this.keyAt = 0;
+    this.exists = item !== null;
+    this.expiryMs = item?.expiryMs ?? 0;
+    this.isChanged = this.isEditable = this.ownsForest = false;
+    if (item?.forest) this.useForest(item.forest);
+    else if (item !== null) this.records.usePacked(item.valueBytes, item.valueStart, item.valueEnd);
+    else if (this.type.canPack) this.records.usePacked(EMPTY_BYTES, 0, 0);
+    else this.createForest();
+  }
+
+  close(): void {
+    if (this.ownsForest) this.forest?.release();
+    this.forest = null;
+    this.unfinished?.release();
+    this.host = this.unfinished = null;
+    for (const part of this.parts) part.close();
+    const list = (spare[this.type.code] ??= []);
+    if (list.length < SPARE_COLLECTIONS_MAX) list.push(this);
+  }
+
+  /** Makes it the value of `item`. */
+  show(item: StoredItem): void {
+    if (this.forest !== null) return item.setForest(this.type.code, this.forest);
+    item.setValue(this.records.packed, 0, this.records.packedBytes);
+    item.type = this.type.code;
+  }
+
+  onSaved(): void {
+    this.isChanged = false;
+    this.exists = !this.isEmpty;
+  }
+
+  beforeEdit(): void {
+    this.isChanged = true;
+    if (this.isEditable) return;
+    this.isEditable = true;
+    const stored = this.ownsForest ? null : this.forest;
+    const editable = (this.host as CollectionHost).beginEdit(this, stored !== null);
+    if (stored === null) return;
+    this.ownsForest = editable === null;
+    if (this.ownsForest) this.work.spend(CLONE_STEPS);
+    this.useForest(editable ?? stored.clone());
+  }
+
+  protected hash(bytes: Uint8Array, start: number, end: number): number {
+    this.work.spend(stepsForKey(end - start));
+    return (this.host as CollectionHost).hash(bytes, start, end);
+  }
+
+  protected shouldPause(): boolean {
+    return (this.host as CollectionHost).shouldPause();
+  }
+
+  /** Call before a record of this length is inserted. Turns a packed collection into trees if it doesn't fit. */
+  protected makeRoom(length: number): void {
+    const { records } = this;
+    if (!this.isPacked || records.fitsPacked(length)) return;
+    const { count } = records;
+    this.beforeEdit();
+    this.createForest();
+    for (let rank = 0; rank < count; rank++) {
+      const { bytes, start, end } = records.readPacked(rank);
+      this.addUnpacked(bytes, start, end);
+    }
+  }
+
+  /** Adds the next record of the packed form to the trees. */
+  protected addUnpacked(bytes: Uint8Array, start: number, end: number): void {
+    this.records.insert(this.records.count, bytes, start, end);
+  }
+
+  /**
+   * Removes the records of a tree for which `keeps` returns false, by copying the others to a new tree. This is faster than
+   * removing many of them one by one. `keeps` is called in order, with the record shown.
+   */
+  protected *retain(part: Records, keeps: (rank: number) => boolean): Pausable<void> {
+    this.beforeEdit();
+    const tree = part.tree as Tree;
+    const kept = new Tree(tree.isSorted);
+    this.unfinished = kept;
+    for (let rank = 0; rank < tree.count; rank++) {
+      const { bytes, start, end } = part.read(rank);
+      if (keeps(rank)) {
+        kept.insert(kept.count, bytes, start, end);
+        this.work.spend(APPEND_STEPS + stepsForBytes(end - start));
+      }
+      if (this.shouldPause()) yield;
+    }
+    this.unfinished = null;
+    tree.release();
+    tree.copy(kept);
+    tree.root = kept.root;
+    part.useTree(tree);
+  }
+
+  private createForest(): void {
+    this.ownsForest = true;
+    this.useForest(new Forest(this.type.trees.map((isSorted) => new Tree(isSorted))));
+  }
+
+  private useForest(forest: Forest): void {
+    this.forest = forest;
+    for (let i = 0; i < this.parts.length; i++) (this.parts[i] as Records).useTree(forest.trees[i] as Tree);
+  }
+}

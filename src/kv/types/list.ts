@@ -1,0 +1,67 @@
+/** Lists. Each element is one record, in both forms. */
+import type { RecordView } from '../table/pages.js';
+import { stepsForBytes, type Pausable } from '../work-budget.js';
+import { Collection, type ValueType } from './collection.js';
+import { PAGE_STEPS } from './records.js';
+
+/** Copying an element to a new tree costs about this many steps. */
+const COPY_STEPS = 16;
+
+export const LIST: ValueType<List> = {
+  code: 1,
+  name: 'list',
+  trees: [false],
+  canPack: true,
+  create: () => new List(LIST),
+};
+
+export class List extends Collection {
+  override get encoding(): string {
+    return 'quicklist';
+  }
+
+  /** The element at an index below `size`. It is valid until the collection changes or the command pauses. */
+  at(index: number): RecordView {
+    return this.records.read(index);
+  }
+
+  /** Whether the element at `index` is `bytes[start, end)`. */
+  isAt(index: number, bytes: Uint8Array, start: number, end: number): boolean {
+    const record = this.records.read(index);
+    return record.end - record.start === end - start && record.startsWith(bytes, start, end);
+  }
+
+  /** `index` is from 0 to `size`. The bytes must not be an element of this list. */
+  insert(index: number, bytes: Uint8Array, start: number, end: number): void {
+    this.makeRoom(end - start);
+    this.records.insert(index, bytes, start, end);
+  }
+
+  /** Removes the elements in `[from, to)`. */
+  remove(from: number, to: number): void {
+    this.records.remove(from, to);
+  }
+
+  /**
+   * Removes the elements at these indexes, which are ascending.
+   * @throws BudgetExceededError before it changes anything.
+   */
+  *removeAll(indexes: readonly number[]): Pausable<void> {
+    const oneByOneSteps = PAGE_STEPS * indexes.length;
+    const copySteps = this.isPacked ? Infinity : COPY_STEPS * this.size + stepsForBytes(this.charge);
+    this.work.ensure(Math.min(oneByOneSteps, copySteps));
+    let next = 0;
+    if (copySteps < oneByOneSteps) {
+      return yield* this.retain(this.records, (index) => {
+        const isRemoved = index === indexes[next];
+        if (isRemoved) next++;
+        return !isRemoved;
+      });
+    }
+    for (; next < indexes.length; next++) {
+      const index = (indexes[next] as number) - next;
+      this.remove(index, index + 1);
+      if (this.shouldPause()) yield;
+    }
+  }
+}

@@ -1,0 +1,193 @@
+/**
+ * The records of a collection: a sequence of byte strings that is either packed into an item's value, or a tree
+ * (table/tree.ts). Data types decide what a record means, and use both forms through this one class.
+ *
+ *   packed value:  (length | record)…      length: one byte below 128, else two with the top bit set
+ *
+ * The limits and the charged steps decide results, so changing them needs a new cluster version.
+ */
+import { copyInto, EMPTY_BYTES } from '../../base/index.js';
+import type { RecordView } from '../table/pages.js';
+import { compareRecord, TreeReader, type Tree } from '../table/tree.js';
+import { stepsForBytes, type WorkBudget } from '../work-budget.js';
+
+export const PACKED_COUNT_MAX = 128;
+export const PACKED_BYTES_MAX = 4096;
+
+/** Reading the record next to the last one, and any other. */
+const NEXT_STEPS = 3;
+const SEEK_STEPS = 25;
+const SEARCH_STEPS = 50;
+const EDIT_STEPS = 40;
+/** An edit in the middle of a list hashes a page again, and so does the removal of a long range. */
+export const PAGE_STEPS = 300;
+const SHORT_RANGE_MAX = 8;
+
+/** The collection that records belong to. */
+export interface RecordsOwner {
+  readonly work: WorkBudget;
+  /** Called before each change. It may call `useTree` to switch to a tree that can be changed. */
+  beforeEdit(): void;
+}
+
+/**
+ * `bytes[start, end)` is the record that was read last. It is valid until the collection changes or the command pauses, so
+ * read it again after either.
+ */
+export class Records implements RecordView {
+  bytes: Uint8Array = EMPTY_BYTES;
+  start = 0;
+  end = 0;
+  /** Null while the records are packed. */
+  tree: Tree | null = null;
+  /** A copy of the packed value. Record `i`, with its length, is `packed[offsets[i], offsets[i + 1])`. */
+  packed: Uint8Array = EMPTY_BYTES;
+  private readonly offsets = [0];
+  private packedCount = 0;
+  private readonly reader = new TreeReader();
+  private lastRank = 0;
+
+  constructor(private readonly owner: RecordsOwner) {}
+
+  get count(): number {
+    return this.tree === null ? this.packedCount : this.tree.count;
+  }
+
+  get packedBytes(): number {
+    return this.offsets[this.packedCount] as number;
+  }
+
+  /** Starts with the packed value `bytes[start, end)`. */
+  usePacked(bytes: Uint8Array, start: number, end: number): void {
+    const { offsets } = this;
+    this.tree = null;
+    this.packedCount = this.lastRank = 0;
+    this.reserve(end - start);
+    const { packed } = this;
+    copyInto(packed, 0, bytes, start, end);
+    let count = 0;
+    for (let at = 0; at < end - start; offsets[++count] = at) {
+      const first = packed[at] as number;
+      at += first < 128 ? 1 + first : 2 + (((first & 127) << 8) | (packed[at + 1] as number));
+    }
+    this.packedCount = count;
+    this.owner.work.spend(count + (stepsForBytes(end - start) >>> 2));
+  }
+
+  useTree(tree: Tree): void {
+    this.tree = tree;
+    this.reader.reset(tree);
+  }
+
+  /** Drops the references to trees and their memory. */
+  close(): void {
+    this.tree = null;
+    this.bytes = EMPTY_BYTES;
+    this.packedCount = this.lastRank = 0;
+  }
+
+  /** Whether one more record of this length leaves a packed value within its limits. */
+  fitsPacked(length: number): boolean {
+    return this.packedCount < PACKED_COUNT_MAX && this.packedBytes + 2 + length <= PACKED_BYTES_MAX;
+  }
+
+  /** Shows the record with this rank, which must be below `count`. */
+  read(rank: number): this {
+    if (this.tree === null) {
+      this.owner.work.spend(1);
+      return this.readPacked(rank);
+    }
+    this.owner.work.spend(Math.abs(rank - this.lastRank) <= 1 ? NEXT_STEPS : SEEK_STEPS);
+    this.lastRank = rank;
+    this.reader.read(rank, this);
+    return this;
+  }
+
+  /** Shows a record of the packed value, even after `useTree`. */
+  readPacked(rank: number): this {
+    const at = this.offsets[rank] as number;
+    this.bytes = this.packed;
+    this.start = at + ((this.packed[at] as number) < 128 ? 1 : 2);
+    this.end = this.offsets[rank + 1] as number;
+    return this;
+  }
+
+  /** If the records are sorted: how many of them sort before `bytes[start, end)`. */
+  rankOf(bytes: Uint8Array, start: number, end: number): number {
+    this.owner.work.spend(SEARCH_STEPS + ((end - start) >>> 1));
+    if (this.tree !== null) return (this.lastRank = this.reader.rankOf(bytes, start, end));
+    let low = 0;
+    for (let high = this.packedCount; low < high;) {
+      const middle = (low + high) >>> 1;
+      if (compareRecord(this.readPacked(middle), bytes, start, end) < 0) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+
+  /** Whether the record that was read last begins with `bytes[start, end)`. */
+  startsWith(bytes: Uint8Array, start: number, end: number): boolean {
+    const { bytes: own, start: from } = this;
+    if (this.end - from < end - start) return false;
+    let same = 0;
+    while (start + same < end && own[from + same] === bytes[start + same]) same++;
+    if (same >= 8) this.owner.work.spend(same >>> 3);
+    return start + same === end;
+  }
+
+  /**
+   * Inserts a copy of `bytes[start, end)`, which must not be one of these records. `rank` is from 0 to `count`. If they are
+   * packed, it must fit: see `Collection.makeRoom`.
+   */
+  insert(rank: number, bytes: Uint8Array, start: number, end: number): void {
+    const length = end - start;
+    this.owner.beforeEdit();
+    const { tree, offsets, packedBytes } = this;
+    this.owner.work.spend(EDIT_STEPS + stepsForBytes(length) + this.extraStepsOf(rank, rank));
+    if (tree !== null) {
+      tree.insert(rank, bytes, start, end);
+      return this.useTree(tree);
+    }
+    const size = length + (length < 128 ? 1 : 2);
+    const at = offsets[rank] as number;
+    this.reserve(packedBytes + size);
+    const { packed } = this;
+    if (at < packedBytes) packed.copyWithin(at + size, at, packedBytes);
+    packed[at] = 128 | (length >>> 8);
+    packed[at + size - length - 1] = length;
+    copyInto(packed, at + size - length, bytes, start, end);
+    for (let i = this.packedCount++; i >= rank; i--) offsets[i + 1] = (offsets[i] as number) + size;
+  }
+
+  /** Removes the records with the ranks in `[from, to)`. In a tree this takes about the same time for any number of them. */
+  remove(from: number, to: number): void {
+    if (from >= to) return;
+    this.owner.beforeEdit();
+    const { tree, offsets } = this;
+    this.owner.work.spend(EDIT_STEPS + this.extraStepsOf(from, to));
+    if (tree !== null) {
+      tree.remove(from, to);
+      return this.useTree(tree);
+    }
+    const size = (offsets[to] as number) - (offsets[from] as number);
+    this.packed.copyWithin(offsets[from] as number, offsets[to] as number, this.packedBytes);
+    for (let i = to; i <= this.packedCount; i++) offsets[i - to + from] = (offsets[i] as number) - size;
+    this.packedCount -= to - from;
+  }
+
+  private extraStepsOf(from: number, to: number): number {
+    const { tree } = this;
+    if (tree === null) return 0;
+    if (to - from > SHORT_RANGE_MAX) return 2 * PAGE_STEPS;
+    return tree.isSorted || from === 0 || to === tree.count
+      ? EDIT_STEPS * Math.max(0, to - from - 1)
+      : PAGE_STEPS;
+  }
+
+  private reserve(byteCount: number): void {
+    if (byteCount <= this.packed.length) return;
+    const larger = new Uint8Array(Math.min(PACKED_BYTES_MAX, 2 * byteCount));
+    larger.set(this.packed);
+    this.packed = larger;
+  }
+}

@@ -1,0 +1,23 @@
+/** All data types except strings, by their codes and names. */
+import { STRING_TYPE } from '../table/item.js';
+import type { ValueType } from './collection.js';
+import { LIST } from './list.js';
+import { HASH, SET } from './members.js';
+import { SORTED_SET } from './sorted-set.js';
+
+const VALUE_TYPES: readonly ValueType[] = [LIST, HASH, SET, SORTED_SET];
+
+/** Undefined for a string, and for a code that this build doesn't have. */
+export function valueTypeWithCode(code: number): ValueType | undefined {
+  return VALUE_TYPES.find((type) => type.code === code);
+}
+
+/** What TYPE replies for an item with this `Item.type`. */
+export function typeNameOf(code: number): string {
+  return valueTypeWithCode(code)?.name ?? 'string';
+}
+
+/** The inverse of `typeNameOf`; undefined for any other name. */
+export function typeCodeOf(name: string): number | undefined {
+  return name === 'string' ? STRING_TYPE : VALUE_TYPES.find((type) => type.name === name)?.code;
+}
