@@ -52,8 +52,8 @@ describe('failures', () => {
 
 describe('commands of Redis that are not served', () => {
   it.each([
-    ['XADD s * a b', 'xadd'],
-    ['lpush l a', 'lpush'],
+    ['GEOADD g 1 2 a', 'geoadd'],
+    ['pfadd h a', 'pfadd'],
     ['MODULE LOAD x', 'module|load'],
   ])('%s is called not served, and not unknown', (command, name) => {
     const harness = new RespHarness();

@@ -25,7 +25,7 @@ describe('E134 of a transaction that is refused nothing is applied, and each com
     );
   });
 
-  it.each([['NOSUCH'], ['GET'], ['HSET', 'h', 'f', 'v']])('with the command %s', (...words) => {
+  it.each([['NOSUCH'], ['GET'], ['PFADD', 'h', 'a']])('with the command %s', (...words) => {
     const { harness, client } = connected();
     const queued = multibulk('SET', 'a', '1') + multibulk(...words) + multibulk('FLUSHALL');
     const replies = harness.ask(client, multibulk('MULTI') + queued + multibulk('EXEC')).split('\r\n');
