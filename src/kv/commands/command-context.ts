@@ -107,6 +107,8 @@ export class CommandContext implements CollectionHost {
   options = 0;
   /** Where the result of the running command begins in `out`. */
   resultAt = 0;
+  /** The running command has `growth: null`. */
+  needsNoMemory = false;
 
   private prng: Prng | null = null;
   private readonly opened: Collection[] = [];
@@ -346,6 +348,7 @@ export class CommandContext implements CollectionHost {
     const { state } = this;
     const { draft, found } = state;
     const exists = this.lookUpAgain(collection);
+    state.isDraining ||= this.needsNoMemory;
     this.lookedUp = null;
     if (collection.isEmpty) {
       if (exists) state.removeFound(EventKind.deleted, event);
@@ -383,7 +386,6 @@ export class CommandContext implements CollectionHost {
    */
   beginDraining(): void {
     if (!this.hasMemoryFor(-DRAIN_OVERDRAFT_BYTES)) throw OUT_OF_MEMORY;
-    this.state.isDraining = true;
   }
 
   get work(): WorkBudget {
@@ -435,7 +437,7 @@ export class CommandContext implements CollectionHost {
 
   /**
    * Calls `visit` for each number from `from` up to `to`, and then `finish`. If `visit` returns false, the rest is skipped.
-   * It allocates nothing unless it has to pause, so hot commands pass functions that are not closures.
+   * A long loop pauses. A short one allocates nothing, so hot commands pass functions that are not closures.
    */
   repeat<T>(
     subject: T,
@@ -444,21 +446,21 @@ export class CommandContext implements CollectionHost {
     visit: (c: CommandContext, subject: T, i: number) => boolean | void,
     finish: (c: CommandContext, subject: T) => RestOfWork,
   ): RestOfWork {
-    for (let i = from; i < to && visit(this, subject, i++) !== false;)
-      if (i < to && this.shouldPause()) return this.repeatAfterPause(subject, i, to, visit, finish);
+    // Whether it returns a generator must not depend on where a replica pauses, since scripts are charged for one.
+    if (to - from > SHORT_ARGUMENTS_MAX || !this.isShort)
+      return this.repeatPausing(subject, from, to, visit, finish);
+    for (let i = from; i < to; i++) if (visit(this, subject, i) === false) break;
     return finish(this, subject);
   }
 
-  private *repeatAfterPause<T>(
+  private *repeatPausing<T>(
     subject: T,
     from: number,
     to: number,
     visit: (c: CommandContext, subject: T, i: number) => boolean | void,
     finish: (c: CommandContext, subject: T) => RestOfWork,
   ): Pausable<void> {
-    yield;
-    for (let i = from; i < to && visit(this, subject, i++) !== false;)
-      if (i < to && this.shouldPause()) yield;
+    for (let i = from; i < to && visit(this, subject, i) !== false; i++) if (this.shouldPause()) yield;
     const rest = finish(this, subject);
     if (rest !== undefined) yield* rest;
   }

@@ -81,7 +81,8 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
   /**
    * Runs on every replica, and again after a restart, so it must be deterministic. The arity and the keys' slots have been
    * checked. It appends exactly one result to `c.out`. It may throw `ArgumentError`, and whatever the context's methods throw,
-   * but only before its first change. Long work returns a generator that yields whenever `c.state.work.shouldPause`.
+   * but only before its first change. Long work returns a generator that yields whenever `c.shouldPause()`.
+   * Neither its charges nor whether it returns a generator may depend on where it pauses.
    */
   readonly run: (c: CommandContext) => RestOfWork;
 }

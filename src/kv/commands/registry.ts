@@ -161,11 +161,12 @@ export function runCommand(c: CommandContext, command: Command | undefined, args
     return putError(c.out, KvError.notServedYet);
   if (!command.fitsArity(args.count) || !command.hasWholeKeys(args.count))
     reject(wrongArityText(command.name));
-  const { run } = command.definition as CommandDefinition;
+  const { run, growth } = command.definition as CommandDefinition;
   c.closeCollections();
   c.name = command.name;
   c.args = args;
   c.tally = 0;
+  c.needsNoMemory = growth === null;
   c.resultAt = c.out.length;
   state.work.spend(ARGUMENT_STEPS * args.count);
   // Every lookup checks its key. With several keys that would be too late for the first write.

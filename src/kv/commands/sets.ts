@@ -98,7 +98,7 @@ function* runSpop(c: CommandContext): Pausable<void> {
   } else {
     const ranks = Uint32Array.from(yield* sampleRanks(c, set.size, count));
     c.state.work.ensure(POP_STEPS * count);
-    for (const rank of ranks.sort()) {
+    for (const rank of ranks.sort((a, b) => a - b)) {
       set.read(rank);
       putMember(c, set);
       if (c.shouldPause()) yield;

@@ -9,7 +9,7 @@ import type { CreateSha1 } from '../../ports/index.js';
 import type { Permissions } from '../acl/index.js';
 import type { CommandContext } from '../commands/command-context.js';
 import { Verdict, type Command } from '../commands/command.js';
-import { GrowthEstimate, mayGrow } from '../commands/growth.js';
+import { GrowthEstimate } from '../commands/growth.js';
 import { checkDatabase, int32At } from '../commands/keys.js';
 import { isRedisCommand, notServedText, REDIS_VERSION } from '../commands/redis-names.js';
 import { beginNested, COMMANDS, findRow, runCommand, runNested } from '../commands/registry.js';
@@ -87,9 +87,8 @@ export class ShardScriptHost implements ScriptHost {
   /** What the script has published; null if nothing. */
   messages: ByteWriter | null = null;
   private readonly result = new ByteWriter(64);
-  /** The script has taken or removed something, as a worker's script does first. Its other writes count as draining too. */
+  /** The script has taken or removed an element, as a worker's script does first. Its other writes count as draining too. */
   private isDraining = false;
-  private chargeBefore = 0;
   // The command that is running.
   private command!: Command;
   private args!: Arguments;
@@ -194,8 +193,7 @@ export class ShardScriptHost implements ScriptHost {
   private readonly run = (c: CommandContext): RestOfWork => {
     const { command, args } = this;
     if (command.id === 0) return NODE_COMMANDS.get(command.name)?.(c, args, this);
-    this.isDraining ||= c.state.isDraining || c.state.charge < this.chargeBefore;
-    this.chargeBefore = mayGrow(command) ? 0 : c.state.charge;
+    this.isDraining ||= c.state.isDraining;
     if (this.exceedsMemory(command, args)) return putError(c.out, KvError.outOfMemory);
     beginNested(c, this.database, command.isWrite);
     c.state.isDraining = this.isDraining;

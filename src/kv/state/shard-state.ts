@@ -117,8 +117,8 @@ export class ShardState {
   isReading = false;
 
   /**
-   * Set while a command runs that takes from a queue, but must store something to do so, such as LMOVE. It may exceed memory
-   * limits by `DRAIN_OVERDRAFT_BYTES`, or a full queue could never be emptied.
+   * Set once a command takes from a collection. It may have to store something to do so, as LMOVE does, and may exceed memory
+   * limits by `DRAIN_OVERDRAFT_BYTES`. Otherwise a full queue could never be emptied.
    */
   isDraining = false;
   /** The item that the last successful `find` found, or that a scan of the table shows. */

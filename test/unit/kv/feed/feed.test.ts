@@ -140,7 +140,7 @@ describe('positions', () => {
   test('a reader can stop anywhere, also inside an entry, and continue there', () => {
     const d = new KvDriver();
     for (let i = 0; i < 3; i++) d.apply(...['x', 'y', 'z'].map((key) => cmd.set(`${key}${i}`, 'v')));
-    const oneEvent = 16 + 2;
+    const oneEvent = 17 + 2;
     let from = FEED_START;
     const seen: string[] = [];
     const wholes: boolean[] = [];

@@ -6,11 +6,7 @@ import { blockCounts } from '../../../../src/kv/table/blocks.js';
 import { Digest } from '../../../../src/kv/table/hashing.js';
 import { emptyRecordView, PAGE_BYTES, reclaimPages } from '../../../../src/kv/table/pages.js';
 import { chargeOfRecord, Summary, Tree, TreeReader } from '../../../../src/kv/table/tree.js';
-
-function liveBlocks(): number {
-  while (reclaimPages(1000));
-  return blockCounts.live;
-}
+import { liveBlocks } from '../types/types-driver.js';
 
 function check(tree: Tree, model: readonly Buffer[]): void {
   const reader = new TreeReader().reset(tree);
