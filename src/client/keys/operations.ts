@@ -191,8 +191,7 @@ type ResultsOf<Steps extends readonly Call<unknown>[]> = {
 
 /**
  * The outcome of a transaction. `results` is null if it was not applied. It may also be null if the transaction was sent twice:
- * a session keeps only results of up to 31 bytes. That is 5, and 1 for each set, 23 for a comparing one, and 9 for each other
- * operation that has no value.
+ * a shard whose room for replies is full drops those that are older than a minute.
  */
 export interface Transacted<Results> {
   readonly applied: boolean;

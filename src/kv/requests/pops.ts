@@ -101,15 +101,16 @@ function stringsIn(result: Uint8Array): number[] {
 }
 
 /**
- * To be called after a node's pop `call` has run, with its result in `c.out` from `mark` on. If its key has a `redeliver` rule,
- * the pop is recorded as unsettled, and its result says so.
+ * To be called after a node's pop `call` has run, with its result in `c.out` from `mark` on. If its key has a `redeliver` rule
+ * or its database is placed as a queue, the pop is recorded as unsettled, and its result says so.
  */
 export function recordPop(c: CommandContext, state: ShardState, call: Uint8Array, mark: number): void {
   const { out } = c;
   if (!hasElements(out.buffer, mark)) return;
   const undo = undoOf(call, out.buffer.subarray(mark, out.length));
   const keyEnd = UNDO_KEY_AT + (((undo[2] as number) << 8) | (undo[3] as number));
-  if (state.rules.match(undo, UNDO_KEY_AT, keyEnd)?.redelivers !== true) return;
+  const isQueue = state.placements.current.isQueue(databaseOf(call, 0));
+  if (!isQueue && state.rules.match(undo, UNDO_KEY_AT, keyEnd)?.redelivers !== true) return;
   state.sessions.addUnsettled(undo, c.index);
   out.u8(0);
   out.buffer.copyWithin(mark + 1, mark, out.length - 1);

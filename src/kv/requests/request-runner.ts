@@ -72,7 +72,7 @@ export class RequestRunner {
   private debt: WorkDebt | null = null;
   private allowedSteps = 0;
   private isInSession = false;
-  /** The request, if it is a node's pop in a shard with a `redeliver` rule. */
+  /** The request, if it is a node's pop in a shard that redelivers some. */
   private pop: Uint8Array | null = null;
   /** With `HeaderFlag.withVersion`: the argument with the key. Otherwise 0. */
   private versionedKeyAt = 0;
@@ -248,7 +248,7 @@ export class RequestRunner {
     if (!state.sessions.admit(reader, state.timestampMs, out, isOfNode, taking !== Taking.nothing))
       return false;
     reader.position = operandsAt;
-    if (taking === Taking.pop && isOfNode && state.rules.redelivers) {
+    if (taking === Taking.pop && isOfNode && (state.rules.redelivers || state.placements.current.hasQueues)) {
       if (state.sessions.pops.isFull) {
         putError(out, KvError.repliesFull);
         return false;

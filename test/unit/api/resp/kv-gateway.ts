@@ -141,14 +141,14 @@ export class KvGateway implements CommandGateway {
   }
 
   /** Delivers the result at a position among those that wait. */
-  deliver(position: number): void {
+  deliver(position: number, pop?: Pop): void {
     const [next] = this.waiting.splice(position, 1);
     if (!next) throw new Error(`no result at ${position}`);
     // Not at the start of a buffer, so that a sink that ignores `start` is found out.
     const padded = new Uint8Array(next.result.length + 8).fill(0xee);
     padded.set(next.result, 4);
     next.sink.unanswered.remove(next.shard, next.isOrdered);
-    next.sink.onResult(next.token, padded, 4, 4 + next.result.length);
+    next.sink.onResult(next.token, padded, 4, 4 + next.result.length, pop);
     padded.fill(0xee);
   }
 

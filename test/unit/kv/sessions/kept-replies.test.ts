@@ -1,0 +1,103 @@
+/** Sessions keep whole replies in a bounded room, which can't stay full (docs/decisions/0106-kept-replies.md). */
+import { expect, test } from 'vitest';
+import { ByteReader, Prng } from '../../../../src/base/index.js';
+import { encodeSettle } from '../../../../src/kv/index.js';
+import { LONG_REPLY_BYTES_MAX, LONG_REPLY_KEPT_MS, SESSIONS_MAX } from '../../../../src/kv/sessions.js';
+import { evalCommand } from '../../../support/script-engine.js';
+import { call, chunksOf, cmd, encodeEntry, loadedFrom } from '../kv-driver.js';
+import { encoded, RuleDriver } from '../rules/rule-driver.js';
+import { ofNode, RESOLVE, resultOf } from './node-requests.js';
+
+const TEXT = 'v'.repeat(1000);
+const MIB = 1024 * 1024;
+
+test.each([
+  ['GETDEL', cmd.getDel('k')],
+  ['SET with GET, which has no mark', cmd.set('k', 'new', { flags: 'get' })],
+  ['a transaction', cmd.transaction([cmd.get('k'), call('del', 'k')])],
+  ['a script', evalCommand("return redis.call('GETDEL', KEYS[1])", ['k'])],
+])('E221 the whole reply of %s is kept, also in a checkpoint', (_what, command) => {
+  const d = new RuleDriver();
+  d.run(cmd.set('k', TEXT));
+  const reply = d.run(ofNode(command, 1));
+  expect(String(reply)).toContain(TEXT);
+  const hash = d.kv.stateHash();
+  d.kv = loadedFrom(chunksOf(d.kv));
+  expect(d.kv.stateHash()).toBe(hash);
+  expect(d.run(ofNode(RESOLVE, 1))).toEqual(reply);
+});
+
+test('a write that was resolved as not applied never runs', () => {
+  const d = new RuleDriver();
+  expect(d.run(ofNode(RESOLVE, 1))).toBe('-notApplied');
+  expect(d.run(ofNode(cmd.set('k', 'late'), 1))).toBe('-notApplied');
+  expect(d.read(cmd.get('k'))).toBeNull();
+});
+
+test('long and short replies stay intact while they are added out of order, released and moved', () => {
+  const d = new RuleDriver();
+  const prng = new Prng(1);
+  const kept = new Map<number, unknown>();
+  let lowestUnanswered = 1;
+  for (let round = 0; round < 200; round++) {
+    for (const sequence of prng.shuffle([1, 2, 3].map((i) => 3 * round + i))) {
+      d.run(cmd.set('k', String(sequence).repeat(prng.pick([1, 20, 300]))));
+      kept.set(sequence, d.run(ofNode(cmd.getDel('k'), sequence, { lowestUnanswered })));
+    }
+    lowestUnanswered = Math.min(3 * round + 3, lowestUnanswered + prng.below(7));
+    if (round % 50 === 49) d.kv = loadedFrom(chunksOf(d.kv));
+    const asked = prng.between(lowestUnanswered, 3 * round + 3);
+    expect(d.run(ofNode(RESOLVE, asked, { lowestUnanswered }))).toBe(kept.get(asked));
+  }
+});
+
+/** Session 77 holds so many MiB of replies, and the key `k` has a value. */
+function filled(mebibytes = LONG_REPLY_BYTES_MAX / MIB): RuleDriver {
+  const d = new RuleDriver({}, { valueBytesMax: mebibytes * MIB });
+  d.run(call('setrange', 'big', mebibytes * MIB - 1, 'x'));
+  d.kv.apply(d.log.length + 1, 1, encodeEntry(d.nowMs, [ofNode(cmd.getDel('big'), 1)]), null);
+  d.run(cmd.set('k', TEXT));
+  return d;
+}
+
+test('E225 while the room is full, what takes something is refused and takes nothing, until replies are released', () => {
+  const d = filled();
+  for (const command of [cmd.getDel('k'), cmd.transaction([cmd.getDel('k')]), evalCommand('return 1', ['k'])])
+    expect(d.run(ofNode(command, 2))).toBe('-repliesFull');
+  // Other writes run. Only a long reply is not kept.
+  const replace = ofNode(cmd.set('k', TEXT, { flags: 'get' }), 3);
+  expect([d.run(replace), d.run(replace)]).toEqual([`$${TEXT}`, '-replyNotKept']);
+  const add = ofNode(cmd.incrByFloat('n', '1e40'), 4);
+  expect(d.run(add)).toHaveLength(42);
+  expect(d.run(add)).toHaveLength(42);
+  d.run(encoded((w) => encodeSettle(w, 77, 2, [])));
+  expect(d.run(ofNode(cmd.getDel('k'), 5))).toBe(`$${TEXT}`);
+});
+
+test('E225 a silent session that fills the room stops no other, and loses its replies after a minute', () => {
+  const d = filled((2 * LONG_REPLY_BYTES_MAX) / MIB);
+  const ofClient = cmd.inSession(cmd.getDel('none'), { session: 79, sequence: 1 });
+  expect(d.run(ofClient)).toBe('-repliesFull');
+  expect(d.run(ofNode(cmd.getDel('k'), 1, { session: 78 }))).toBe(`$${TEXT}`);
+  d.nowMs += LONG_REPLY_KEPT_MS - 5000;
+  expect(d.run(ofClient)).toBe('-repliesFull');
+  d.nowMs += 5000;
+  expect([d.run(ofClient), d.run(ofNode(RESOLVE, 1))]).toEqual([null, '-replyNotKept']);
+  expect(loadedFrom(chunksOf(d.kv)).stateHash()).toBe(d.kv.stateHash());
+});
+
+test('E225 no number of clients takes the room for the sessions of nodes', () => {
+  const d = new RuleDriver();
+  const write = cmd.set('k', 'v');
+  const opening = Array.from({ length: SESSIONS_MAX + 1 }, (_, i) => cmd.inSession(write, { session: 100 + i, sequence: 1 }));
+  expect(d.applyEntry(encodeEntry(d.nowMs, opening)).at(-1)).toBe('-sessionsFull');
+  expect(d.run(ofNode(write, 1))).toBe('OK');
+  expect(loadedFrom(chunksOf(d.kv)).stateHash()).toBe(d.kv.stateHash());
+});
+
+test('a node whose session is refused learns a time of grant that the shard accepts', () => {
+  const d = new RuleDriver();
+  d.nowMs = 9_000_000_000;
+  const grantedMs = new ByteReader(resultOf(d, ofNode(cmd.set('k', 'v'), 1)), 2).u64();
+  expect(d.run(ofNode(cmd.set('k', 'v'), 1, { grantedMs }))).toBe('OK');
+});

@@ -1,0 +1,139 @@
+/** How a shard undoes pops: for a node that puts them back, and for one that has gone silent. */
+import { expect, test } from 'vitest';
+import { EMPTY_BYTES } from '../../../../src/base/index.js';
+import {
+  appendPutBack,
+  beginCommand,
+  DATA_COMMAND_LIST,
+  encodeRedeliver,
+  encodeSetBudget,
+  encodeSettle,
+  Op,
+  Tag,
+  undoOf,
+} from '../../../../src/kv/index.js';
+import { evalCommand } from '../../../support/script-engine.js';
+import { call, chunksOf, cmd, loadedFrom } from '../kv-driver.js';
+import { encoded, RuleDriver } from '../rules/rule-driver.js';
+import { ofNode, RESOLVE, resultOf } from './node-requests.js';
+
+const REDELIVERS = { q: { redeliver: true } };
+
+function request(line: string): Uint8Array {
+  const [name = '', ...args] = line.split(' ');
+  return call(name, ...args);
+}
+
+function putBack(sequence: number, undo: Uint8Array = EMPTY_BYTES): Uint8Array {
+  return encoded((w) => {
+    beginCommand(w, Op.putBack);
+    appendPutBack(w, 77, sequence, undo);
+  });
+}
+
+function redeliver(d: RuleDriver, heardAt = d.kv.unsettledPops.get(77)?.heardAt ?? 0): unknown {
+  return d.run(encoded((w) => encodeRedeliver(w, 77, heardAt)));
+}
+
+const settle = (...sequences: number[]): Uint8Array => encoded((w) => encodeSettle(w, 77, 1, sequences));
+
+const LIST = ['rpush q a b c d', 'lrange q 0 -1'] as const;
+const SET = ['sadd q 1 2 3 4', 'smembers q'] as const;
+const SORTED_SET = ['zadd q -inf a 0.1 b 3 c 1e300 d', 'zrange q 0 -1 withscores'] as const;
+const POPS = [
+  ...['lpop q', 'lpop q 3', 'rpop q', 'rpop q 9', 'blpop none q 0', 'brpop q 0'].map((pop) => [pop, ...LIST]),
+  ...['lmpop 2 none q LEFT count 2', 'lmpop 1 q right count 2'].map((pop) => [pop, ...LIST]),
+  ...['blmpop 0 1 q left', 'blmpop 0 2 left q RIGHT count 3'].map((pop) => [pop, ...LIST]),
+  ...['spop q', 'spop q 2', 'spop q 9'].map((pop) => [pop, ...SET]),
+  ...['zpopmin q', 'zpopmin q 2', 'zpopmax q 9', 'bzpopmin none q 0', 'bzpopmax q 0'].map((pop) => [pop, ...SORTED_SET]),
+  ...['zmpop 2 none q min count 2', 'bzmpop 0 1 q max count 3'].map((pop) => [pop, ...SORTED_SET]),
+] as [pop: string, fill: string, show: string][];
+
+test('the commands that can be undone are the plain pops', () => {
+  const marked = DATA_COMMAND_LIST.filter(({ definition }) => definition?.putBack !== undefined);
+  expect(new Set(marked.map(({ name }) => name))).toEqual(new Set(POPS.map(([pop]) => pop.split(' ')[0])));
+});
+
+test.each(POPS)('E223 E224 %s is undone exactly, in its database', (pop, fill, show) => {
+  const d = new RuleDriver();
+  const inDatabase = (line: string): Uint8Array => cmd.inDatabase(3, request(line));
+  const contents = (): Uint8Array => resultOf(d, inDatabase(show));
+  d.run(inDatabase(fill));
+  const before = contents();
+  const result = resultOf(d, ofNode(inDatabase(pop), 1));
+  expect(contents()).not.toEqual(before);
+  expect(d.run(putBack(1, undoOf(inDatabase(pop), result)))).toBe(1n);
+  expect(contents()).toEqual(before);
+
+  d.setRules(REDELIVERS);
+  expect(resultOf(d, ofNode(inDatabase(pop), 2))[0]).toBe(Tag.unsettled);
+  expect(redeliver(d)).toBe(1n);
+  expect(contents()).toEqual(before);
+});
+
+test('E223 neither a full prefix, a full shard nor the work budget keeps elements from being put back', () => {
+  const d = new RuleDriver(REDELIVERS, { sliceSteps: 1e9, limits: { requestStepsMax: 400_000, paidStepsPerMs: 1e9 } });
+  const elements = Array.from({ length: 3000 }, (_, i) => `element ${i}`);
+  d.run(cmd.many('rpush', ['q', ...elements]));
+  expect(resultOf(d, ofNode(request('lpop q 2999'), 1))[0]).toBe(Tag.unsettled);
+  d.setRules({ q: { redeliver: true, bytesMax: 1, eviction: 'never' } });
+  d.run(encoded((w) => encodeSetBudget(w, { version: 1, bytesMax: 1, itemsMax: 0 })));
+  expect(d.run(putBack(1))).toBe(1n);
+  expect(d.read(request('lrange q 0 -1'))).toEqual(elements.map((element) => `$${element}`));
+  expect(d.run(request('set q2 v'))).toBe('-prefixFull');
+});
+
+test('E223 a newer score, and a key of another type, are left alone', () => {
+  const d = new RuleDriver(REDELIVERS);
+  d.apply(request('zadd q 1 a'), request('rpush q2 a'));
+  resultOf(d, ofNode(request('zpopmin q'), 1));
+  resultOf(d, ofNode(request('lpop q2'), 2));
+  d.apply(request('zadd q 5 a'), request('set q2 text'));
+  expect(redeliver(d)).toBe(2n);
+  expect([d.read(request('zcount q 5 5')), d.read(cmd.get('q2'))]).toEqual([1n, '$text']);
+});
+
+test('E224 unsettled pops return in order, once, also after a checkpoint, and the node then finds them not applied', () => {
+  const d = new RuleDriver(REDELIVERS);
+  d.run(request(LIST[0]));
+  for (const sequence of [1, 2, 3]) resultOf(d, ofNode(request('lpop q'), sequence));
+  expect(d.run(settle(2, 9))).toBe(1n);
+  const hash = d.kv.stateHash();
+  const chunks = chunksOf(d.kv);
+  expect(() => loadedFrom(chunks.filter(([kind]) => kind !== 21))).toThrow('sessions are not those');
+  d.kv = loadedFrom(chunks);
+  expect(d.kv.stateHash()).toBe(hash);
+  expect([redeliver(d), redeliver(d), d.run(putBack(1)), d.run(settle(3))]).toEqual([2n, 0n, 0n, 0n]);
+  expect([d.run(ofNode(RESOLVE, 1)), d.run(ofNode(request('lpop q'), 3))]).toEqual(['-notApplied', '-notApplied']);
+  expect(d.read(request(LIST[1]))).toEqual(['$a', '$c', '$d']);
+});
+
+test('E224 a node that was heard meanwhile keeps its pops, and they outlive its session', () => {
+  const d = new RuleDriver(REDELIVERS);
+  d.run(request(LIST[0]));
+  resultOf(d, ofNode(request('lpop q'), 1));
+  const heardAt = d.kv.unsettledPops.get(77)?.heardAt;
+  d.run(settle());
+  expect(redeliver(d, heardAt)).toBe(0n);
+  d.nowMs += 3_600_000;
+  expect(redeliver(d)).toBe(1n);
+});
+
+test('E224 only a plain pop of a node that took something from a key with the rule is recorded', () => {
+  const d = new RuleDriver({ ...REDELIVERS, 'q:': { ttlMs: 1000 } });
+  d.apply(request('rpush q a b c d e'), request('rpush other a'), request('rpush q:inherits a'), request('set qs v'));
+  const others = [
+    ...['lpop other', 'lpop qnone', 'lpop q 0', 'lpop qs', 'getdel qs', 'lmove q q2 left left'].map(request),
+    cmd.transaction([request('lpop q')]),
+    evalCommand("return redis.call('LPOP', KEYS[1])", ['q']),
+  ];
+  others.forEach((command, i) => resultOf(d, ofNode(command, i + 1)));
+  d.run(cmd.inSession(request('lpop q'), { session: 5, sequence: 1 }));
+  expect(d.kv.unsettledPops.size).toBe(0);
+  resultOf(d, ofNode(request('lpop q:inherits'), 99));
+  expect(d.kv.unsettledPops.size).toBe(1);
+});
+
+test.each([[[16, 0, 0, 0]], [[0, 4, 0, 0]], [[0, 0, 0, 1, 113, 0, 0, 0, 9]]])('the undo %j is malformed', (undo) => {
+  expect(new RuleDriver().run(putBack(1, Uint8Array.from(undo)))).toBe('-malformed');
+});
