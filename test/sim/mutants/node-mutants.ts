@@ -78,7 +78,7 @@ const TIME_MUTANTS: readonly Mutant[] = [
 const ROUTING_MUTANTS: readonly Mutant[] = [
   {
     name: 'lost-write-sent-again',
-    rule: 'a write whose link broke is of unknown outcome, and never sent again',
+    rule: 'a write whose link broke is not sent again before it is resolved',
     arena: { kind: 'node', faults: ['bad_network', 'one_way', 'partition'] },
     file: 'src/gateway/gateway.ts',
     find: '    if (!table.isWrite(row)) {\n',
@@ -89,8 +89,8 @@ const ROUTING_MUTANTS: readonly Mutant[] = [
     rule: 'a write that may have been appended is never called refused',
     arena: { kind: 'node', faults: ['bad_network', 'crash', 'isolate_leader'] },
     file: 'src/gateway/gateway.ts',
-    find: "    this.answers.fail(handle, 'OUTCOME_UNKNOWN', message);\n",
-    replace: "    this.answers.fail(handle, 'UNAVAILABLE', message);\n",
+    find: '    if (this.sessionWrites.onLost(row)) return;\n',
+    replace: "    if (row >= 0) return this.answers.fail(handle, 'UNAVAILABLE', 'the link broke');\n",
   },
 ];
 

@@ -14,7 +14,7 @@ import {
   type Slot,
 } from '../../../../src/base/index.js';
 import { ChangeSubscriptions, CommandFlag, isInLog } from '../../../../src/group/index.js';
-import type { CommandGateway, ResultSink, ShardRange } from '../../../../src/gateway/index.js';
+import type { CommandGateway, Pop, ResultSink, ShardRange } from '../../../../src/gateway/index.js';
 import {
   appendCommand,
   beginEntry,
