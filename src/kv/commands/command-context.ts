@@ -430,7 +430,7 @@ export class CommandContext implements CollectionHost {
   /** With a cold tier, the leader admits writes while memory is full, since they can go to disk. Trees can't. */
   private checkMemoryOfTrees(addedBytes: number): void {
     const { draft, rules, isDraining } = this.state;
-    if (addedBytes <= 0 || isDraining) return;
+    if (addedBytes <= 0 || isDraining || rules.areLimitsSuspended) return;
     if (!this.hasMemoryFor(addedBytes)) throw OUT_OF_MEMORY;
     if (rules.ruleOf(draft)?.hasMemoryFor(addedBytes) === false) throw PREFIX_FULL;
   }

@@ -40,7 +40,7 @@ import {
   timeoutMsAt,
 } from './collections.js';
 import type { CommandContext } from './command-context.js';
-import { countedKeys, key, type CommandDefinition } from './command.js';
+import { countedKeys, key, type CommandDefinition, type Push } from './command.js';
 
 const ENDS = ['left', 'right'] as const;
 
@@ -119,6 +119,11 @@ function* runMultiPop(c: CommandContext, hasTimeout: boolean): Pausable<void> {
   putArray(c.out, 2);
   putArgument(c, list.keyAt);
   yield* popMany(c, list, isFirstEnd, count);
+}
+
+/** What undoes a multi-pop whose number of keys is in argument `numkeysAt`. */
+function pushAtEnd(numkeysAt: number): (args: Arguments) => Push {
+  return (args) => (multiPopOf(args, numkeysAt, ENDS).isFirstEnd ? 'lpush' : 'rpush');
 }
 
 function isLeftAt(args: Arguments, at: number): boolean {
@@ -318,6 +323,7 @@ export const LIST_COMMANDS: readonly CommandDefinition[] = [
     ...POP,
     id: 219,
     name: 'lpop',
+    putBack: 'lpush',
     summary: 'Remove and get the first elements of a list',
     run: (c) => runPop(c, true),
   },
@@ -325,6 +331,7 @@ export const LIST_COMMANDS: readonly CommandDefinition[] = [
     ...POP,
     id: 220,
     name: 'rpop',
+    putBack: 'rpush',
     summary: 'Remove and get the last elements of a list',
     run: (c) => runPop(c, false),
   },
@@ -332,6 +339,7 @@ export const LIST_COMMANDS: readonly CommandDefinition[] = [
     ...BLOCKING_POP,
     id: 221,
     name: 'blpop',
+    putBack: 'lpush',
     summary: 'Remove and get the first element of a list, or wait for one',
     run: (c) => runBlockingPop(c, true),
   },
@@ -339,6 +347,7 @@ export const LIST_COMMANDS: readonly CommandDefinition[] = [
     ...BLOCKING_POP,
     id: 222,
     name: 'brpop',
+    putBack: 'rpush',
     summary: 'Remove and get the last element of a list, or wait for one',
     run: (c) => runBlockingPop(c, false),
   },
@@ -346,6 +355,7 @@ export const LIST_COMMANDS: readonly CommandDefinition[] = [
     ...MULTI_POP,
     id: 223,
     name: 'lmpop',
+    putBack: pushAtEnd(1),
     arity: -4,
     flags: ['write', 'movablekeys'],
     keys: [countedKeys(1, 'RW access delete')],
@@ -356,6 +366,7 @@ export const LIST_COMMANDS: readonly CommandDefinition[] = [
     ...MULTI_POP,
     id: 224,
     name: 'blmpop',
+    putBack: pushAtEnd(2),
     arity: -5,
     flags: ['write', 'blocking', 'movablekeys'],
     keys: [countedKeys(2, 'RW access delete')],

@@ -139,6 +139,7 @@ export const SET_COMMANDS: readonly CommandDefinition[] = [
     ...POPS,
     id: 272,
     name: 'spop',
+    putBack: 'sadd',
     arity: -2,
     tips: RANDOM,
     summary: 'Remove and get random members of a set',

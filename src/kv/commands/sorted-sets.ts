@@ -423,7 +423,14 @@ const ADD = { ...GROUP, ...ADDS, growth: addsElements(SORTED_SET, 2, 2) } as con
 const LOOKUP = { ...GROUP, ...READS_FAST, arity: 3, since: '2.0.0' } as const;
 const RANGE = { ...GROUP, ...READS, arity: -4, complexity: 'O(log N + M) for M members' } as const;
 const REMOVE_RANGE = { ...GROUP, ...REMOVES, arity: 4, complexity: FOR_EACH_MEMBER } as const;
-const POP = { ...GROUP, ...POPS, arity: -2, since: '5.0.0', complexity: FOR_EACH_MEMBER } as const;
+const POP = {
+  ...GROUP,
+  ...POPS,
+  putBack: 'zadd',
+  arity: -2,
+  since: '5.0.0',
+  complexity: FOR_EACH_MEMBER,
+} as const;
 const BLOCKING_POP = {
   ...POP,
   arity: -3,

@@ -52,7 +52,7 @@ export function hasElements(result: Uint8Array, start: number): boolean {
 }
 
 function isList(tag: number): boolean {
-  return tag === Tag.array || tag === Tag.set;
+  return tag === Tag.array || tag === Tag.set || tag === Tag.pairs;
 }
 
 // Undoing a pop.

@@ -19,7 +19,14 @@ export interface ReplicatedRule extends Pick<
 
 export interface ReplicatedRules extends Pick<
   ShardRules,
-  'version' | 'hasLimits' | 'mayEvict' | 'isExcess' | 'mayDemote' | 'isToDemote' | 'mayPersist'
+  | 'version'
+  | 'hasLimits'
+  | 'areLimitsSuspended'
+  | 'mayEvict'
+  | 'isExcess'
+  | 'mayDemote'
+  | 'isToDemote'
+  | 'mayPersist'
 > {
   readonly hasTier: boolean;
   readonly list: readonly ReplicatedRule[];

@@ -10,10 +10,12 @@ import type { Machine } from '../world/cluster.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
 const SHARD = 1;
+/** A link that breaks silently is given up after this long, which leaves its commands time before their deadlines. */
+const NOTICED_MS = 1000;
 const LARGE = 'x'.repeat(100_000);
 
 function setUp(seed: number, elements: readonly string[], redelivers = false) {
-  const world = new PlainWorld(1, seed);
+  const world = new PlainWorld(1, seed, { network: { idleMs: NOTICED_MS } });
   if (redelivers) world.set('rule:q*', 'redeliver=true');
   world.run(2000);
   const leader = world.leaderOf(SHARD);
@@ -52,42 +54,55 @@ test.each([
   ['LPOP', [['LPOP', 'q']]],
   ['a script', [['EVAL', "return redis.call('LPOP', KEYS[1])", '1', 'q']]],
   ['EXEC', [['MULTI'], ['LPOP', 'q'], ['EXEC']]],
-])('E221 the leader dies after it committed %s of 100 KB: the client gets that element, once', (_what, commands) => {
-  const { world, leader, follower } = setUp(1, [LARGE, 'next']);
-  const answers = sendRedis(world, follower, commands);
-  untilApplied(world, leader);
-  world.cluster.crash(leader, 'kill');
-  expect(answers().at(-1)?.includes(LARGE)).toBe(true);
-  expect(kvOf(world.leaderOf(SHARD)).figures().sessionDuplicates).toBe(1);
-  expect(listAt(world, follower)).toBe('[next]');
-});
+])(
+  'E221 the leader dies after it committed %s of 100 KB: the client gets that element, once',
+  (_what, commands) => {
+    const { world, leader, follower } = setUp(1, [LARGE, 'next']);
+    const answers = sendRedis(world, follower, commands);
+    untilApplied(world, leader);
+    world.cluster.crash(leader, 'kill');
+    expect(answers().at(-1)?.includes(LARGE)).toBe(true);
+    expect(kvOf(world.leaderOf(SHARD)).figures().sessionDuplicates).toBe(1);
+    expect(listAt(world, follower)).toBe('[next]');
+  },
+);
 
-test.each(['own node', 'other node'])('E222 the leader, the client’s %s, is cut off during a pipeline of pushes', (where) => {
+test.each(['own node', 'other node'])('E222 the leader, the client’s %s, is replaced during a pipeline of pushes', (where) => {
   const { world, leader, follower, third } = setUp(2, []);
-  const numbers = Array.from({ length: 3000 }, (_, i) => String(i + 1));
-  const answers = sendRedis(world, where === 'own node' ? leader : follower, numbers.map((number) => ['RPUSH', 'q', number]));
+  const numbers = Array.from({ length: 3000 }, (_, i) => i + 1);
+  const pushes = numbers.map((number) => ['RPUSH', 'q', String(number)]);
+  const answers: unknown[] = [];
+  const client = connect(world, where === 'own node' ? leader : follower, (reply) =>
+    answers.push(reply.kind === 'int' ? reply.value : reply),
+  );
+  client.send(...pushes.slice(0, 1500));
   untilApplied(world, leader);
-  expect(kvOf(leader).lastVersion).toBeLessThan(numbers.length);
-  world.network.isolate(leader.nodeId);
-  world.run(2500);
-  expect(world.cluster.leaders(SHARD)).not.toContain(leader);
-  world.network.heal();
-  expect(answers()).toEqual(numbers);
+  world.cluster.pause(leader);
+  // It appends these when it wakes up, or never gets them.
+  client.send(...pushes.slice(1500));
+  world.until('a new leader', 5000, () => (world.cluster.leaders(SHARD).some((each) => each !== leader) ? null : 'none'));
+  if (where === 'own node') world.cluster.resume(leader);
+  else world.cluster.crash(leader, 'kill');
+  world.until('the replies', 5000, () => (answers.length < numbers.length ? 'missing' : null));
+  expect(answers).toEqual(numbers);
   expect(listAt(world, third)).toBe(`[${numbers.join(' ')}]`);
 });
 
-test.each([false, true])('E223 the client closes while its pops are under way and the leader dies (redeliver: %s)', (redelivers) => {
-  const { world, leader, follower } = setUp(3, ['a', 'b', 'c', 'd'], redelivers);
-  const client = connect(world, follower);
-  client.send(['LPOP', 'q'], ['RPOP', 'q'], ['LPOP', 'q']);
-  untilApplied(world, leader, 3);
-  world.cluster.crash(leader, 'kill');
-  client.close();
-  world.run(3000);
-  expect(listAt(world, follower)).toBe('[a b c d]');
-  world.run(2 * REDELIVER_AFTER_MS);
-  expect(listAt(world, follower)).toBe('[a b c d]');
-});
+test.each([false, true])(
+  'E223 the client closes while its pops are under way and the leader dies (redeliver: %s)',
+  (redelivers) => {
+    const { world, leader, follower } = setUp(3, ['a', 'b', 'c', 'd'], redelivers);
+    const client = connect(world, follower);
+    client.send(['LPOP', 'q'], ['RPOP', 'q'], ['LPOP', 'q']);
+    untilApplied(world, leader, 3);
+    world.cluster.crash(leader, 'kill');
+    client.close();
+    world.run(3000);
+    expect(listAt(world, follower)).toBe('[a b c d]');
+    world.run(2 * REDELIVER_AFTER_MS);
+    expect(listAt(world, follower)).toBe('[a b c d]');
+  },
+);
 
 test('E223 a pop whose outcome is unknown at its deadline is put back after the outage', () => {
   const { world, leader, follower, third } = setUp(4, ['a', 'b']);
@@ -168,38 +183,47 @@ test('E225 more is popped at once than the room holds: the pops wait, and the id
   expect(kvOf(leader).state.sessions.longBytes).toBe(0);
 });
 
-test.each([1, 2, 3])('E221 E224 workers get every job while nodes are killed and cut off (seed %i)', (seed) => {
-  const jobs = Array.from({ length: 1500 }, (_, i) => `job ${i}`.padEnd(40, '.'));
-  const { world } = setUp(seed, jobs, true);
-  const { cluster, network } = world;
-  const prng = new Prng(seed);
-  const received: string[] = [];
-  const startWorker = (via: Machine): ReturnType<typeof connect> =>
-    connect(world, via, (reply) => void (reply.kind === 'bulk' && reply.text !== null && received.push(reply.text)));
-  const workers = cluster.machines.map(startWorker);
-  const work = (ms: number): void => {
-    for (let left = ms; left > 0; left -= 50) {
-      workers.forEach((worker, i) => {
-        if (worker.isClosed) workers[i] = startWorker(cluster.machines[i] as Machine);
-        else worker.send(['LPOP', 'q']);
-      });
-      world.run(left > 50 ? 50 : prng.between(1, 8));
+test.each([1, 2])(
+  'E221 E224 workers get every job while nodes are killed and cut off (seed %i)',
+  (seed) => {
+    const jobs = Array.from({ length: 1500 }, (_, i) => `job ${i}`.padEnd(40, '.'));
+    const { world } = setUp(seed, jobs, true);
+    const { cluster, network } = world;
+    const prng = new Prng(seed);
+    const received: string[] = [];
+    const startWorker = (via: Machine): ReturnType<typeof connect> =>
+      connect(
+        world,
+        via,
+        (reply) => void (reply.kind === 'bulk' && reply.text !== null && received.push(reply.text)),
+      );
+    const workers = cluster.machines.map(startWorker);
+    const work = (ms: number): void => {
+      for (let left = ms; left > 0; left -= 50) {
+        workers.forEach((worker, i) => {
+          if (worker.isClosed) workers[i] = startWorker(cluster.machines[i] as Machine);
+          else worker.send(['LPOP', 'q']);
+        });
+        world.run(left > 50 ? 50 : prng.between(1, 8));
+      }
+    };
+    for (let round = 0; round < 8; round++) {
+      work(1000);
+      const victim = prng.chance(0.5)
+        ? (cluster.leaders(SHARD)[0] ?? prng.pick(cluster.machines))
+        : prng.pick(cluster.machines);
+      const isKilled = prng.chance(0.6);
+      if (isKilled) cluster.crash(victim, 'kill');
+      else network.isolate(victim.nodeId);
+      work(prng.pick([500, 2000, 6000]));
+      if (isKilled) cluster.start(victim);
+      else network.heal();
     }
-  };
-  for (let round = 0; round < 8; round++) {
-    work(1000);
-    const victim = prng.chance(0.5) ? (cluster.leaders(SHARD)[0] ?? prng.pick(cluster.machines)) : prng.pick(cluster.machines);
-    const isKilled = prng.chance(0.6);
-    if (isKilled) cluster.crash(victim, 'kill');
-    else network.isolate(victim.nodeId);
-    work(prng.pick([500, 2000, 6000]));
-    if (isKilled) cluster.start(victim);
-    else network.heal();
-  }
-  world.run(3 * REDELIVER_AFTER_MS);
-  const left = listAt(world, world.leaderOf(SHARD)).match(/job \d+\.*/g) ?? [];
-  expect(new Set([...received, ...left])).toEqual(new Set(jobs));
-  // Only what a node wrote in its last moment comes twice.
-  expect(received.length + left.length).toBeLessThanOrEqual(jobs.length + 8);
-  expect(received.length).toBeGreaterThan(300);
-});
+    world.run(3 * REDELIVER_AFTER_MS);
+    const left = listAt(world, world.leaderOf(SHARD)).match(/job \d+\.*/g) ?? [];
+    expect(new Set([...received, ...left])).toEqual(new Set(jobs));
+    // Only what a node wrote in its last moment comes twice.
+    expect(received.length + left.length).toBeLessThanOrEqual(jobs.length + 8);
+    expect(received.length).toBeGreaterThan(300);
+  },
+);

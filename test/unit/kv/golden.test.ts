@@ -9,6 +9,8 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { ByteReader, ENTRY_HEADER_BYTES, toHex, withWallClock } from '../../../src/base/index.js';
 import {
+  appendPutBack,
+  beginCommand,
   createKv,
   DATA_COMMAND_LIST,
   encodeRaiseVersion,
@@ -24,7 +26,8 @@ import {
 } from '../../../src/kv/index.js';
 import { evalCommand, scriptOf, scriptRunner } from '../../support/script-engine.js';
 import { call, chunksOf, cmd, DEFAULTS, encodeEntry, loadedFrom } from './kv-driver.js';
-import { encoded, RuleDriver, SCAN_FOR_RULES } from './rules/rule-driver.js';
+import { encoded, RuleDriver, SCAN_FOR_RULES, setRules } from './rules/rule-driver.js';
+import { ofNode } from './sessions/node-requests.js';
 
 const NOW_MS = 1_700_000_000_000;
 const NOW_S = NOW_MS / 1000;
@@ -170,6 +173,22 @@ function sessions(): Uint8Array[] {
   ];
 }
 
+/** Pops of a node under `redeliver`: one is settled, one put back, one redelivered, and one stays. One more needs no rule. */
+function pops(): Uint8Array[] {
+  const pop = (sequence: number, session = 77): Uint8Array => ofNode(call('lpop', 'q', 2), sequence, { session, grantedMs: NOW_MS });
+  const putBack = encoded((w) => {
+    beginCommand(w, Op.putBack);
+    appendPutBack(w, 77, 2, fromHex(''));
+    appendPutBack(w, 77, 9, fromHex('000300017a0000000131000000016d'));
+  });
+  return [
+    encodeEntry(NOW_MS, [setRules(1, { q: { redeliver: true } }), call('rpush', 'q', ...'a b c d e f g h i'.split(' '))]),
+    encodeEntry(NOW_MS + 1000, [pop(1), pop(2), pop(3), pop(1, 78)]),
+    encodeEntry(NOW_MS + 2000, [encoded((w) => encodeSettle(w, 77, 2, [1])), putBack]),
+    encodeEntry(NOW_MS + 3000, [encoded((w) => encodeRedeliver(w, 77, 3)), call('lrange', 'q', 0, -1)]),
+  ];
+}
+
 function rules(): Uint8Array[] {
   const shard = new RuleDriver({}, OPTIONS);
   shard.apply(cmd.set('a:1', 'one'), cmd.inDatabase(2, cmd.set('a:b:2', 'two')));
@@ -189,7 +208,7 @@ function readOnly(): Uint8Array[] {
   ];
 }
 
-const LOGS = { commands, transactions, scripts, sessions, rules, 'read-only': readOnly };
+const LOGS = { commands, transactions, scripts, sessions, pops, rules, 'read-only': readOnly };
 
 interface Sample {
   readonly entries: readonly string[];

@@ -10,9 +10,13 @@ function setUp(element = 'job', takes = true, limits: Partial<RespLimits> = {}) 
   harness.settle();
   const client = harness.connect(takes);
   const fates: string[] = [];
-  const send = (...lines: string[]): void => harness.send(client, lines.map((line) => multibulk(...line.split(' '))).join(''));
+  const send = (...lines: string[]): void =>
+    harness.send(client, lines.map((line) => multibulk(...line.split(' '))).join(''));
   const deliver = (name: string, position = 0): void => {
-    const pop = { settle: () => fates.push(`${name} settled`), putBack: () => fates.push(`${name} put back`) };
+    const pop = {
+      settle: () => fates.push(`${name} settled`),
+      putBack: () => fates.push(`${name} put back`),
+    };
     harness.gateway.deliver(position, pop);
     harness.time.runTurn();
   };

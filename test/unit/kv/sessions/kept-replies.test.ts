@@ -55,7 +55,7 @@ test('long and short replies stay intact while they are added out of order, rele
 function filled(mebibytes = LONG_REPLY_BYTES_MAX / MIB): RuleDriver {
   const d = new RuleDriver({}, { valueBytesMax: mebibytes * MIB });
   d.run(call('setrange', 'big', mebibytes * MIB - 1, 'x'));
-  d.kv.apply(d.log.length + 1, 1, encodeEntry(d.nowMs, [ofNode(cmd.getDel('big'), 1)]), null);
+  resultOf(d, ofNode(cmd.getDel('big'), 1));
   d.run(cmd.set('k', TEXT));
   return d;
 }
@@ -89,7 +89,9 @@ test('E225 a silent session that fills the room stops no other, and loses its re
 test('E225 no number of clients takes the room for the sessions of nodes', () => {
   const d = new RuleDriver();
   const write = cmd.set('k', 'v');
-  const opening = Array.from({ length: SESSIONS_MAX + 1 }, (_, i) => cmd.inSession(write, { session: 100 + i, sequence: 1 }));
+  const opening = Array.from({ length: SESSIONS_MAX + 1 }, (_, i) =>
+    cmd.inSession(write, { session: 100 + i, sequence: 1 }),
+  );
   expect(d.applyEntry(encodeEntry(d.nowMs, opening)).at(-1)).toBe('-sessionsFull');
   expect(d.run(ofNode(write, 1))).toBe('OK');
   expect(loadedFrom(chunksOf(d.kv)).stateHash()).toBe(d.kv.stateHash());

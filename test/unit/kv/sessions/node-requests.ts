@@ -6,7 +6,11 @@ import { cmd, encodeEntry, type KvDriver } from '../kv-driver.js';
 export const RESOLVE = Uint8Array.of(Op.resolve, 0, 0, 0);
 
 /** The session is 77, unless `fields` names another. */
-export function ofNode(command: Uint8Array, sequence: number, fields: Partial<SessionFields> = {}): Uint8Array {
+export function ofNode(
+  command: Uint8Array,
+  sequence: number,
+  fields: Partial<SessionFields> = {},
+): Uint8Array {
   const request = cmd.inSession(command, { ...fields, sequence });
   request[1] = (request[1] as number) | HeaderFlag.nodeSession;
   return request;

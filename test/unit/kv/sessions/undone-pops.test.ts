@@ -45,7 +45,10 @@ const POPS = [
   ...['lmpop 2 none q LEFT count 2', 'lmpop 1 q right count 2'].map((pop) => [pop, ...LIST]),
   ...['blmpop 0 1 q left', 'blmpop 0 2 left q RIGHT count 3'].map((pop) => [pop, ...LIST]),
   ...['spop q', 'spop q 2', 'spop q 9'].map((pop) => [pop, ...SET]),
-  ...['zpopmin q', 'zpopmin q 2', 'zpopmax q 9', 'bzpopmin none q 0', 'bzpopmax q 0'].map((pop) => [pop, ...SORTED_SET]),
+  ...['zpopmin q', 'zpopmin q 2', 'zpopmax q 9', 'bzpopmin none q 0', 'bzpopmax q 0'].map((pop) => [
+    pop,
+    ...SORTED_SET,
+  ]),
   ...['zmpop 2 none q min count 2', 'bzmpop 0 1 q max count 3'].map((pop) => [pop, ...SORTED_SET]),
 ] as [pop: string, fill: string, show: string][];
 
@@ -72,7 +75,10 @@ test.each(POPS)('E223 E224 %s is undone exactly, in its database', (pop, fill, s
 });
 
 test('E223 neither a full prefix, a full shard nor the work budget keeps elements from being put back', () => {
-  const d = new RuleDriver(REDELIVERS, { sliceSteps: 1e9, limits: { requestStepsMax: 400_000, paidStepsPerMs: 1e9 } });
+  const d = new RuleDriver(REDELIVERS, {
+    sliceSteps: 1e9,
+    limits: { requestStepsMax: 400_000, paidStepsPerMs: 1e9 },
+  });
   const elements = Array.from({ length: 3000 }, (_, i) => `element ${i}`);
   d.run(cmd.many('rpush', ['q', ...elements]));
   expect(resultOf(d, ofNode(request('lpop q 2999'), 1))[0]).toBe(Tag.unsettled);
@@ -104,7 +110,10 @@ test('E224 unsettled pops return in order, once, also after a checkpoint, and th
   d.kv = loadedFrom(chunks);
   expect(d.kv.stateHash()).toBe(hash);
   expect([redeliver(d), redeliver(d), d.run(putBack(1)), d.run(settle(3))]).toEqual([2n, 0n, 0n, 0n]);
-  expect([d.run(ofNode(RESOLVE, 1)), d.run(ofNode(request('lpop q'), 3))]).toEqual(['-notApplied', '-notApplied']);
+  expect([d.run(ofNode(RESOLVE, 1)), d.run(ofNode(request('lpop q'), 3))]).toEqual([
+    '-notApplied',
+    '-notApplied',
+  ]);
   expect(d.read(request(LIST[1]))).toEqual(['$a', '$c', '$d']);
 });
 
@@ -121,7 +130,12 @@ test('E224 a node that was heard meanwhile keeps its pops, and they outlive its 
 
 test('E224 only a plain pop of a node that took something from a key with the rule is recorded', () => {
   const d = new RuleDriver({ ...REDELIVERS, 'q:': { ttlMs: 1000 } });
-  d.apply(request('rpush q a b c d e'), request('rpush other a'), request('rpush q:inherits a'), request('set qs v'));
+  d.apply(
+    request('rpush q a b c d e'),
+    request('rpush other a'),
+    request('rpush q:inherits a'),
+    request('set qs v'),
+  );
   const others = [
     ...['lpop other', 'lpop qnone', 'lpop q 0', 'lpop qs', 'getdel qs', 'lmove q q2 left left'].map(request),
     cmd.transaction([request('lpop q')]),
@@ -134,6 +148,9 @@ test('E224 only a plain pop of a node that took something from a key with the ru
   expect(d.kv.unsettledPops.size).toBe(1);
 });
 
-test.each([[[16, 0, 0, 0]], [[0, 4, 0, 0]], [[0, 0, 0, 1, 113, 0, 0, 0, 9]]])('the undo %j is malformed', (undo) => {
-  expect(new RuleDriver().run(putBack(1, Uint8Array.from(undo)))).toBe('-malformed');
-});
+test.each([[[16, 0, 0, 0]], [[0, 4, 0, 0]], [[0, 0, 0, 1, 113, 0, 0, 0, 9]]])(
+  'the undo %j is malformed',
+  (undo) => {
+    expect(new RuleDriver().run(putBack(1, Uint8Array.from(undo)))).toBe('-malformed');
+  },
+);
