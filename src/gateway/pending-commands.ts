@@ -422,12 +422,12 @@ export class CommandAnswers {
     else this.fail(handle, 'SHARD_LEADER_UNKNOWN', `shard ${table.shardOf(row)} has no leader`);
   }
 
-  /** Answers that a pop's outcome is unknown, and leaves the pop to `heir`. */
-  abandon(row: number, heir: ResultSink): void {
+  /** Answers that a pop's outcome is unknown, and leaves the pop to `newSink`. */
+  abandon(row: number, newSink: ResultSink): void {
     const { table, spans } = this.deps;
     const sink = table.sinkOf(row);
     spans?.end(table.handleOf(row), 'OUTCOME_UNKNOWN');
-    table.moveTo(row, heir);
+    table.moveTo(row, newSink);
     this.scratch.reset();
     putFailed(
       this.scratch,

@@ -175,7 +175,7 @@ export class Sessions {
     if (session !== undefined && number !== REFUSAL) this.raiseLowest(session, lowestUnanswered);
   }
 
-  /** The write was undone: whoever asks for its reply learns that it was not applied. */
+  /** The write was undone: a node that asks for its reply learns that it was not applied. */
   revoke(number: number, sequence: number): void {
     const session = this.byNumber.get(number);
     const place = session?.find(sequence) ?? -1;

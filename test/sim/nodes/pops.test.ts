@@ -67,26 +67,31 @@ test.each([
   },
 );
 
-test.each(['own node', 'other node'])('E222 the leader, the client’s %s, is replaced during a pipeline of pushes', (where) => {
-  const { world, leader, follower, third } = setUp(2, []);
-  const numbers = Array.from({ length: 3000 }, (_, i) => i + 1);
-  const pushes = numbers.map((number) => ['RPUSH', 'q', String(number)]);
-  const answers: unknown[] = [];
-  const client = connect(world, where === 'own node' ? leader : follower, (reply) =>
-    answers.push(reply.kind === 'int' ? reply.value : reply),
-  );
-  client.send(...pushes.slice(0, 1500));
-  untilApplied(world, leader);
-  world.cluster.pause(leader);
-  // It appends these when it wakes up, or never gets them.
-  client.send(...pushes.slice(1500));
-  world.until('a new leader', 5000, () => (world.cluster.leaders(SHARD).some((each) => each !== leader) ? null : 'none'));
-  if (where === 'own node') world.cluster.resume(leader);
-  else world.cluster.crash(leader, 'kill');
-  world.until('the replies', 5000, () => (answers.length < numbers.length ? 'missing' : null));
-  expect(answers).toEqual(numbers);
-  expect(listAt(world, third)).toBe(`[${numbers.join(' ')}]`);
-});
+test.each(['own node', 'other node'])(
+  'E222 the leader, the client’s %s, is replaced during a pipeline of pushes',
+  (where) => {
+    const { world, leader, follower, third } = setUp(2, []);
+    const numbers = Array.from({ length: 3000 }, (_, i) => i + 1);
+    const pushes = numbers.map((number) => ['RPUSH', 'q', String(number)]);
+    const answers: unknown[] = [];
+    const client = connect(world, where === 'own node' ? leader : follower, (reply) =>
+      answers.push(reply.kind === 'int' ? reply.value : reply),
+    );
+    client.send(...pushes.slice(0, 1500));
+    untilApplied(world, leader);
+    world.cluster.pause(leader);
+    // It appends these when it wakes up, or never gets them.
+    client.send(...pushes.slice(1500));
+    world.until('a new leader', 5000, () =>
+      world.cluster.leaders(SHARD).some((each) => each !== leader) ? null : 'none',
+    );
+    if (where === 'own node') world.cluster.resume(leader);
+    else world.cluster.crash(leader, 'kill');
+    world.until('the replies', 5000, () => (answers.length < numbers.length ? 'missing' : null));
+    expect(answers).toEqual(numbers);
+    expect(listAt(world, third)).toBe(`[${numbers.join(' ')}]`);
+  },
+);
 
 test.each([false, true])(
   'E223 the client closes while its pops are under way and the leader dies (redeliver: %s)',
@@ -183,47 +188,44 @@ test('E225 more is popped at once than the room holds: the pops wait, and the id
   expect(kvOf(leader).state.sessions.longBytes).toBe(0);
 });
 
-test.each([1, 2])(
-  'E221 E224 workers get every job while nodes are killed and cut off (seed %i)',
-  (seed) => {
-    const jobs = Array.from({ length: 1500 }, (_, i) => `job ${i}`.padEnd(40, '.'));
-    const { world } = setUp(seed, jobs, true);
-    const { cluster, network } = world;
-    const prng = new Prng(seed);
-    const received: string[] = [];
-    const startWorker = (via: Machine): ReturnType<typeof connect> =>
-      connect(
-        world,
-        via,
-        (reply) => void (reply.kind === 'bulk' && reply.text !== null && received.push(reply.text)),
-      );
-    const workers = cluster.machines.map(startWorker);
-    const work = (ms: number): void => {
-      for (let left = ms; left > 0; left -= 50) {
-        workers.forEach((worker, i) => {
-          if (worker.isClosed) workers[i] = startWorker(cluster.machines[i] as Machine);
-          else worker.send(['LPOP', 'q']);
-        });
-        world.run(left > 50 ? 50 : prng.between(1, 8));
-      }
-    };
-    for (let round = 0; round < 8; round++) {
-      work(1000);
-      const victim = prng.chance(0.5)
-        ? (cluster.leaders(SHARD)[0] ?? prng.pick(cluster.machines))
-        : prng.pick(cluster.machines);
-      const isKilled = prng.chance(0.6);
-      if (isKilled) cluster.crash(victim, 'kill');
-      else network.isolate(victim.nodeId);
-      work(prng.pick([500, 2000, 6000]));
-      if (isKilled) cluster.start(victim);
-      else network.heal();
+test.each([1, 2])('E221 E224 workers get every job while nodes are killed and cut off (seed %i)', (seed) => {
+  const jobs = Array.from({ length: 1500 }, (_, i) => `job ${i}`.padEnd(40, '.'));
+  const { world } = setUp(seed, jobs, true);
+  const { cluster, network } = world;
+  const prng = new Prng(seed);
+  const received: string[] = [];
+  const startWorker = (via: Machine): ReturnType<typeof connect> =>
+    connect(
+      world,
+      via,
+      (reply) => void (reply.kind === 'bulk' && reply.text !== null && received.push(reply.text)),
+    );
+  const workers = cluster.machines.map(startWorker);
+  const work = (ms: number): void => {
+    for (let left = ms; left > 0; left -= 50) {
+      workers.forEach((worker, i) => {
+        if (worker.isClosed) workers[i] = startWorker(cluster.machines[i] as Machine);
+        else worker.send(['LPOP', 'q']);
+      });
+      world.run(left > 50 ? 50 : prng.between(1, 8));
     }
-    world.run(3 * REDELIVER_AFTER_MS);
-    const left = listAt(world, world.leaderOf(SHARD)).match(/job \d+\.*/g) ?? [];
-    expect(new Set([...received, ...left])).toEqual(new Set(jobs));
-    // Only what a node wrote in its last moment comes twice.
-    expect(received.length + left.length).toBeLessThanOrEqual(jobs.length + 8);
-    expect(received.length).toBeGreaterThan(300);
-  },
-);
+  };
+  for (let round = 0; round < 8; round++) {
+    work(1000);
+    const victim = prng.chance(0.5)
+      ? (cluster.leaders(SHARD)[0] ?? prng.pick(cluster.machines))
+      : prng.pick(cluster.machines);
+    const isKilled = prng.chance(0.6);
+    if (isKilled) cluster.crash(victim, 'kill');
+    else network.isolate(victim.nodeId);
+    work(prng.pick([500, 2000, 6000]));
+    if (isKilled) cluster.start(victim);
+    else network.heal();
+  }
+  world.run(3 * REDELIVER_AFTER_MS);
+  const left = listAt(world, world.leaderOf(SHARD)).match(/job \d+\.*/g) ?? [];
+  expect(new Set([...received, ...left])).toEqual(new Set(jobs));
+  // Only what a node wrote in its last moment comes twice.
+  expect(received.length + left.length).toBeLessThanOrEqual(jobs.length + 8);
+  expect(received.length).toBeGreaterThan(300);
+});

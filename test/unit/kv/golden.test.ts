@@ -175,14 +175,18 @@ function sessions(): Uint8Array[] {
 
 /** Pops of a node under `redeliver`: one is settled, one put back, one redelivered, and one stays. One more needs no rule. */
 function pops(): Uint8Array[] {
-  const pop = (sequence: number, session = 77): Uint8Array => ofNode(call('lpop', 'q', 2), sequence, { session, grantedMs: NOW_MS });
+  const pop = (sequence: number, session = 77): Uint8Array =>
+    ofNode(call('lpop', 'q', 2), sequence, { session, grantedMs: NOW_MS });
   const putBack = encoded((w) => {
     beginCommand(w, Op.putBack);
     appendPutBack(w, 77, 2, fromHex(''));
     appendPutBack(w, 77, 9, fromHex('000300017a0000000131000000016d'));
   });
   return [
-    encodeEntry(NOW_MS, [setRules(1, { q: { redeliver: true } }), call('rpush', 'q', ...'a b c d e f g h i'.split(' '))]),
+    encodeEntry(NOW_MS, [
+      setRules(1, { q: { redeliver: true } }),
+      call('rpush', 'q', ...'a b c d e f g h i'.split(' ')),
+    ]),
     encodeEntry(NOW_MS + 1000, [pop(1), pop(2), pop(3), pop(1, 78)]),
     encodeEntry(NOW_MS + 2000, [encoded((w) => encodeSettle(w, 77, 2, [1])), putBack]),
     encodeEntry(NOW_MS + 3000, [encoded((w) => encodeRedeliver(w, 77, 3)), call('lrange', 'q', 0, -1)]),
