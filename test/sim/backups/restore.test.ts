@@ -231,8 +231,9 @@ test('H7 a cluster that is too small stays closed, whether it refuses keys or ev
 
 test('H7 keys with an expiry do not make up for evicted ones, and a rule that gives keys an expiry is no loss', async () => {
   const source = new BackupWorld(1, 6, undefined, { nodes: 1 });
-  source.ask(...Array.from({ length: 1500 }, (_, i) => ['SET', `short:${i}`, 'v', 'EX', '100000']));
+  // These are restored first, and so are evicted first.
   source.fill('key:', 1500);
+  source.ask(...Array.from({ length: 1500 }, (_, i) => ['SET', `short:${i}`, 'v', 'EX', '100000']));
   await source.json('backup create backups');
   const copy = new BackupWorld(1, 7, source.store, { nodes: 1 });
   for (const setting of ['memory.maxItems 2500', 'eviction.policy lru'])
