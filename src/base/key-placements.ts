@@ -241,6 +241,8 @@ export function placementProblem({ database, prefix }: PlacedKeys): string | nul
 
 /** The longest prefix that a hint suggests. */
 const HINT_BYTES_MAX = 48;
+/** Later keys don't change the hint. */
+const HINT_KEYS_MAX = 1024;
 /** The first segment of a key, if a shell needs no quotes for it. */
 const FIRST_SEGMENT = /^\w[\w.@/-]*:/;
 
@@ -248,9 +250,10 @@ const FIRST_SEGMENT = /^\w[\w.@/-]*:/;
 export class PlacementHint {
   /** The beginning that all keys so far have in common, one character for each byte; null before the first. */
   private common: string | null = null;
+  private keysLeft = HINT_KEYS_MAX;
 
   add(bytes: Uint8Array, start = 0, end = bytes.length): this {
-    if (start === end || this.common === '') return this;
+    if (start === end || this.common === '' || this.keysLeft-- <= 0) return this;
     const head = String.fromCharCode(...bytes.subarray(start, Math.min(end, start + HINT_BYTES_MAX)));
     const segment = FIRST_SEGMENT.exec(head)?.[0] ?? '';
     this.common = (this.common ?? segment) === segment ? segment : '';

@@ -4,10 +4,28 @@ import type { PlaceRequest, PlaceResponse } from '../ports/index.js';
 import { describeRule, readRule, RULE_SETTING, rulesOf, type PrefixRule } from '../settings/rules/index.js';
 import type { AdminClient } from './cluster.js';
 
+/** Two programs may place their keys at the same time, or right after the cluster has started. */
+const PASSING: readonly string[] = ['OVERLOADED', 'NOT_LEADER', 'SHARD_LEADER_UNKNOWN'];
+const PATIENCE_MS = 15_000;
+const PAUSE_MS = 200;
+
+async function callPatiently(admin: AdminClient, request: PlaceRequest): Promise<PlaceResponse> {
+  const { ports, timeoutMs } = admin;
+  const endMs = ports.monoMs() + Math.min(PATIENCE_MS, timeoutMs);
+  for (;;) {
+    try {
+      return await admin.call('place', request);
+    } catch (error) {
+      if (!QuorateError.is(error) || !PASSING.includes(error.code) || ports.monoMs() >= endMs) throw error;
+    }
+    await ports.sleep(PAUSE_MS);
+  }
+}
+
 /** Makes the call, and adds the next step to its failure. */
 export async function place(admin: AdminClient, request: PlaceRequest): Promise<PlaceResponse> {
   try {
-    return await admin.call('place', request);
+    return await callPatiently(admin, request);
   } catch (error) {
     if (!QuorateError.is(error)) throw error;
     if (error.code === 'OUTCOME_UNKNOWN' || error.code === 'OVERLOADED')

@@ -5,6 +5,7 @@
 import {
   ByteReader,
   ByteWriter,
+  EMPTY_BYTES,
   putPlacements,
   putPlacementState,
   readPlacements,
@@ -21,9 +22,11 @@ import {
   Op,
   putNumber,
   putValue,
+  readKey,
 } from '../encoding/command-encoding.js';
 import { putArray, putInt, Tag } from '../encoding/result.js';
 import { END_OF_HASHES } from '../rules/rule-usage.js';
+import type { ShardState } from '../state/shard-state.js';
 import type { CommandContext } from './command-context.js';
 import type { CommandDefinition } from './command.js';
 
@@ -72,13 +75,28 @@ export function readStrayCount(r: ByteReader): StrayCount | null {
   return { nextCursor: next(), strays: next(), placementsVersion: next(), lastVersion: next() };
 }
 
-function runCountStrays({ args, state, out }: CommandContext): void {
+/** An unsettled pop may bring its key back. Its undo begins with the database, one more byte, and the key (requests/pops.ts). */
+function countStrayPops(state: ShardState, table: KeyPlacements): number {
+  const reader = new ByteReader(EMPTY_BYTES);
+  let strays = 0;
+  for (const { undos } of state.sessions.pops.bySession.values()) {
+    for (const undo of undos.values()) {
+      const database = reader.reset(undo).u8();
+      reader.skip(1);
+      if (!state.ownsSlot(table.slotOf(database, undo, readKey(reader), reader.position))) strays++;
+    }
+  }
+  return strays;
+}
+
+function runCountStrays({ args, state, local, out }: CommandContext): void {
   let cursor = integerAt(args, 1);
   if (cursor < 0 || cursor > STRAYS_END) reject(SYNTAX_ERROR);
   const table = readPlacements(new ByteReader(args.bytes, args.start(2), args.end(2)));
   const { found, work } = state;
   const pageEnd = work.stepsLeft - PAGE_STEPS;
-  let strays = 0;
+  // Pops come first: one that is undone later may put its key behind the cursor.
+  let strays = cursor === 0 && local !== null ? countStrayPops(local.state, table) : 0;
   while (cursor < STRAYS_END && work.stepsLeft > pageEnd) {
     const database = Math.floor(cursor / END_OF_HASHES);
     let lastHash = cursor % END_OF_HASHES;

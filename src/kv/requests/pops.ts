@@ -129,7 +129,12 @@ function checkUndo(undo: Uint8Array): void {
  * Pushes the elements back. No limit of memory or work applies, since they were in the shard a moment ago. Nothing happens if
  * the key has another type by now.
  */
-function* undoPop(c: CommandContext, state: ShardState, undo: Uint8Array): Pausable<void> {
+function* undoPop(
+  c: CommandContext,
+  state: ShardState,
+  undo: Uint8Array,
+  wasUnsettled: boolean,
+): Pausable<void> {
   const { out } = c;
   const { work, rules } = state;
   const reader = new ByteReader(undo);
@@ -156,9 +161,10 @@ function* undoPop(c: CommandContext, state: ShardState, undo: Uint8Array): Pausa
     ignored.reset();
     beginNested(c, database, true);
     rules.areLimitsSuspended = true;
+    state.isFenceLifted = wasUnsettled;
     const rest = runNested(c, w.length, ignored, () => runCommand(c, command, args));
     if (rest !== undefined) yield* rest;
-    rules.areLimitsSuspended = false;
+    rules.areLimitsSuspended = state.isFenceLifted = false;
     c.out = out;
     if (work.shouldPause) yield;
   }
@@ -211,7 +217,7 @@ export function* runPutBack(c: CommandContext, state: ShardState): Pausable<void
     // An unsettled pop that is gone has been redelivered.
     const undo = given.length > 0 ? given : state.sessions.pops.remove(session, sequence);
     if (undo === undefined) continue;
-    yield* undoPop(c, state, undo);
+    yield* undoPop(c, state, undo, given.length === 0);
     undone++;
   }
   putInt(c.out, undone);
@@ -234,7 +240,7 @@ export function* runRedeliver(c: CommandContext, state: ShardState): Pausable<vo
   const sequences = pops?.heardAt === heardAt ? [...pops.undos.keys()].reverse() : [];
   for (const sequence of sequences) {
     sessions.revoke(session, sequence);
-    yield* undoPop(c, state, sessions.pops.remove(session, sequence) as Uint8Array);
+    yield* undoPop(c, state, sessions.pops.remove(session, sequence) as Uint8Array, true);
   }
   putInt(c.out, sequences.length);
 }

@@ -99,6 +99,8 @@ export class ShardState {
   rules = NO_RULES;
   readOnly = NEVER_READ_ONLY;
   placements = NEVER_PLACED;
+  /** Set while an unsettled pop is undone. It has counted as a stray, so the next placements can't take effect. */
+  isFenceLifted = false;
   readonly scripts: ScriptTable;
   readonly debt: WorkDebt;
   /** The budget of the running request. Scans and changes are charged to it here. */
@@ -214,7 +216,9 @@ export class ShardState {
     if (this.ownsAllSlots) return true;
     const { current, next } = this.placements;
     if (!this.ownsSlot(current.slotOf(this.database, bytes, start, end))) return false;
-    return next === null || this.ownsSlot(next.slotOf(this.database, bytes, start, end));
+    return (
+      next === null || this.isFenceLifted || this.ownsSlot(next.slotOf(this.database, bytes, start, end))
+    );
   }
 
   /**

@@ -80,7 +80,9 @@ export class Memory {
   private divideAtMs: MonoMs = 0;
   private isDividing = false;
   private polledAtMs: MonoMs = 0;
+  /** Until then, each report is followed by a division. */
   private hurriesUntilMs: MonoMs = 0;
+  private isDivisionUrgent = false;
 
   constructor(private readonly deps: MemoryDeps) {
     this.settings = clusterSettingsOf(deps.view.state);
@@ -283,6 +285,7 @@ export class Memory {
     this.limits.set(from, { bytesMax, itemsMax });
     for (const row of rows) this.uses.set(row.group, row);
     if (rows.some(({ isPressed }) => isPressed)) this.hurriesUntilMs = this.polledAtMs + PRESSED_MS;
+    this.isDivisionUrgent ||= this.polledAtMs < this.hurriesUntilMs;
   }
 
   // ---- division, on the leader of the meta group ------------------------------------------------------------------
@@ -302,11 +305,12 @@ export class Memory {
       this.divideAtMs = 0;
     }
     if (this.divideAtMs === 0) this.divideAtMs = nowMs + SOON_MS;
-    if ((nowMs < this.divideAtMs && nowMs >= this.hurriesUntilMs) || this.isDividing) return;
+    if ((nowMs < this.divideAtMs && !this.isDivisionUrgent) || this.isDividing) return;
     const { state } = view;
     const isComplete = view.map.nodes.every(({ id }) => this.limits.has(id));
     if (!isComplete && nowMs - this.leadsMetaSinceMs < PATIENCE_MS) return;
     this.divideAtMs = nowMs + DIVIDE_MS;
+    this.isDivisionUrgent = false;
     const limits = new Map([...this.limits].map(([node, own]) => [node, this.effective(own)]));
     const shares = nextShares({
       shards: shardsByMachine(state, limits),

@@ -37,7 +37,8 @@ export type Plain = Record<string, unknown>;
 export function toTheirs(message: object): Plain {
   const plain: Plain = {};
   for (const [name, value] of Object.entries(message as Plain)) {
-    const converted = fieldToTheirs(value);
+    // A placement's database is `optional`, so its zero is sent.
+    const converted = name === 'database' && 'slot' in message && value === 0 ? 0 : fieldToTheirs(value);
     if (converted !== undefined) plain[name] = converted;
   }
   return plain;
@@ -373,7 +374,7 @@ export const REQUEST_SHAPE: Shape = {
   },
 };
 export const RESPONSE_SHAPE: Shape = { 1: { 2: {} }, 2: {}, 4: {} };
-export const MAP_SHAPE: Shape = { 3: {}, 4: { 4: 'packed' } };
+export const MAP_SHAPE: Shape = { 3: {}, 4: { 4: 'packed' }, 5: {} };
 
 interface RawField {
   readonly field: number;

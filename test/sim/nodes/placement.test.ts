@@ -96,6 +96,35 @@ test('E236 a key that is written between the count and the fence aborts the plac
   expect(world.number('EXISTS', ...keys)).toBe(written);
 });
 
+test('other keys are served in order behind the fence', () => {
+  const world = new BackupWorld(3, 10);
+  begin(world, { action: 'add', prefix: 'rq:' });
+  world.stepUntil('begun', 5000, () => stateOf(world).next !== null);
+  const counters = ['{a}', '{b}', '{c}'];
+  let refused = 0;
+  for (let round = 1; stateOf(world).next !== null; round++) {
+    const replies = world.ask(
+      ...counters.flatMap((tag) => [
+        ['DEL', `rq:${tag}`],
+        ['INCR', tag],
+      ]),
+    );
+    refused += replies.filter((reply) => reply.includes('CLUSTERDOWN')).length;
+    expect(replies.filter((_, i) => i % 2 === 1)).toEqual(
+      counters.map(() => expect.stringContaining(`:${round}}`) as string),
+    );
+  }
+  expect(refused).toBeGreaterThan(0);
+});
+
+test('a command that meets another change waits its turn', async () => {
+  const world = new BackupWorld(2, 11, undefined, { nodes: 1 });
+  begin(world, { action: 'add', prefix: 'rq:' });
+  world.stepUntil('begun', 5000, () => stateOf(world).next !== null);
+  await world.json('place bullmq');
+  expect(stateOf(world).current.list).toHaveLength(2);
+});
+
 const CRASHES = (['begun', 'fenced', 'committed'] as const).flatMap((step) =>
   (['the coordinator', 'a leader', 'all nodes'] as const).map((victim) => [victim, step] as const),
 );

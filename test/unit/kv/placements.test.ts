@@ -16,7 +16,16 @@ import {
   UNPLACED,
   type PlacementState,
 } from '../../../src/base/index.js';
-import { encodeCountStrays, encodeSetPlacements, readStrayCount, STRAYS_END } from '../../../src/kv/index.js';
+import {
+  appendWithSession,
+  encodeCountStrays,
+  encodeSetPlacements,
+  encodeSetRules,
+  HeaderFlag,
+  readStrayCount,
+  STRAYS_END,
+} from '../../../src/kv/index.js';
+import { encodeRedeliver } from '../../../src/kv/requests/pops.js';
 import {
   applyMetaCommand,
   decodeMetaState,
@@ -27,7 +36,7 @@ import {
   encodeMetaState,
   placementsOf,
 } from '../../../src/meta/index.js';
-import { cmd, KvDriver, toBytes } from './kv-driver.js';
+import { applyTo, call, cmd, encodeEntry, KvDriver, toBytes } from './kv-driver.js';
 
 const BULL = { prefix: 'bull:', slot: 7, isQueue: false };
 const DATABASE = { database: 1, prefix: '', slot: 4096, isQueue: true };
@@ -126,6 +135,42 @@ test('E236 strays are counted once over many pages, and a fenced shard makes no 
   const placed = keys.filter((key) => key.startsWith('bull:'));
   expect([strays, pages > 1]).toEqual([placed.length, true]);
   expect(d.run(cmd.set(placed[0] as string, 'v'))).toBe('!STALE_MAP 0');
+});
+
+test('E236 an unsettled pop counts as a key, and can be put back behind the fence', () => {
+  const d = new KvDriver(UPPER_HALF);
+  const [key, next] = ['bull:{a}', new KeyPlacements([BULL])];
+  const w = new ByteWriter();
+  const rule = {
+    prefix: toBytes('bull:'),
+    bytesMax: 0,
+    ttlMs: 0,
+    eviction: 'never',
+    redeliver: true,
+  } as const;
+  encodeSetRules(w, { version: 1, rules: [rule] });
+  d.apply(w.view(), call('rpush', key, 'job'));
+  const pop = call('lpop', key);
+  const fields = { session: 1, grantedMs: d.nowMs, lifetimeMs: 60_000, sequence: 1, lowestUnanswered: 1 };
+  w.reset();
+  appendWithSession(w, pop, 0, pop.length, fields, HeaderFlag.nodeSession);
+  d.kv.apply(
+    100,
+    1,
+    encodeEntry(d.nowMs, [w.view(), setPlacements({ ...NEVER_PLACED, version: 1, next })]),
+    null,
+  );
+  const [read, out] = [new ByteWriter(), new ByteWriter()];
+  encodeCountStrays(read, 0, next);
+  d.kv.read(read.buffer, 0, read.length, 0, out);
+  expect([d.kv.itemCount, readStrayCount(new ByteReader(out.view()))?.strays]).toEqual([0, 1]);
+  w.reset();
+  encodeRedeliver(w, 1, 100);
+  expect(applyTo(d.kv, encodeEntry(d.nowMs, [w.view(), call('del', key)]), 101)).toEqual([
+    1n,
+    '!STALE_MAP 0',
+  ]);
+  expect(d.kv.itemCount).toBe(1);
 });
 
 test.each([
