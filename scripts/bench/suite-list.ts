@@ -50,6 +50,11 @@ export const SUITES: readonly { name: string; summary: string; load(): Promise<S
     load: () => import('./suites/scripts.js'),
   },
   {
+    name: 'types',
+    summary: 'lists, hashes, sets, sorted sets and streams: rates, memory, and removing millions of elements',
+    load: () => import('./suites/types.js'),
+  },
+  {
     name: 'tier',
     summary: 'Zipf reads with 90 % of the keys in the cold tier',
     load: () => import('./suites/tier.js'),

@@ -5,7 +5,7 @@ export type Command = readonly (string | number)[];
 export interface LongRequest {
   readonly name: string;
   /** Sent and answered before the measurement. */
-  readonly before?: () => readonly Command[];
+  readonly before?: () => Iterable<Command>;
   readonly commands: () => readonly Command[];
 }
 

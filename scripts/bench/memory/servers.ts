@@ -48,7 +48,7 @@ async function measure(port: number, pid: number, keys: number): Promise<number>
   return overheadBytes(residentBytesOf(pid) - before, keys);
 }
 
-function residentBytesOf(pid: number): number {
+export function residentBytesOf(pid: number): number {
   const line = /^VmRSS:\s+(\d+) kB/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'));
   return Number(line?.[1]) * 1024;
 }

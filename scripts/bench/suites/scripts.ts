@@ -1,7 +1,6 @@
 /** `npm run bench -- scripts`: what a script call costs, and how long the longest requests hold the event loop. */
 import { createHash } from 'node:crypto';
 import path from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { Redis } from 'ioredis';
 
@@ -9,11 +8,11 @@ import { numberOption, say, UsageError, type BenchContext } from '../bench-conte
 import { buildCommit } from '../guard/base-build.js';
 import { LIMITER } from '../load/resp-connection.js';
 import { cpuSecondsOf } from '../processes/children.js';
-import { electionsOf } from '../../../chaos/processes/parse-metrics.js';
 import { rotate } from '../results/rows.js';
 import { spreadOf } from '../results/statistics.js';
 import { withCluster, type RunningQuorate } from '../systems/quorate.js';
-import { LONG_REQUESTS, type Command, type LongRequest } from '../load/long-requests.js';
+import { LONG_REQUESTS } from '../load/long-requests.js';
+import { measureLong, send } from '../load/measure-long.js';
 
 export const HELP = `npm run bench -- scripts [options]
 
@@ -30,7 +29,6 @@ Exit codes: 0 no election; 1 otherwise; 2 usage.`;
 
 const CALLS = 40_000;
 const CALLS_IN_FLIGHT = 500;
-const PING_PAUSE_MS = 5;
 const TEXTS = { short: LIMITER, long: `-- ${'x'.repeat(40_000)}\n${LIMITER}` };
 
 export async function run(context: BenchContext, args: string[]): Promise<number> {
@@ -123,52 +121,3 @@ async function cpuUsPerCall(cluster: RunningQuorate, text: string): Promise<numb
   return (1e6 * (cpuSecondsOf(cluster.pids) - cpuBefore)) / CALLS;
 }
 
-/** Prints one line, and returns the number of elections. */
-async function measureLong(
-  cluster: RunningQuorate,
-  { name, before, commands }: LongRequest,
-): Promise<number> {
-  const [client, ...pingers] = [cluster.forwardPorts[0], ...cluster.forwardPorts].map(
-    (port) => new Redis(port as number, '127.0.0.1'),
-  ) as [Redis, ...Redis[]];
-  await send(client, [['FLUSHALL'], ...(before?.() ?? [])]);
-  await sleep(2000);
-  const electionsBefore = electionsOf(await cluster.metrics());
-  // Encoded first, so that this process doesn't delay its own PINGs.
-  const answered = send(client, commands());
-  const beganMs = performance.now();
-  let isOver = false;
-  const waits = pingers.map(async (pinger) => {
-    let longestMs = 0;
-    for (; !isOver; await sleep(PING_PAUSE_MS)) {
-      const sentMs = performance.now();
-      await pinger.ping();
-      longestMs = Math.max(longestMs, performance.now() - sentMs);
-    }
-    return longestMs;
-  });
-  const reply = (await answered).at(-1);
-  while ((await send(client, [['SET', '{s}after', 1]]))[0] !== 'OK') await sleep(100);
-  const tookMs = performance.now() - beganMs;
-  // Followers finish later than the leader.
-  await sleep(2000);
-  isOver = true;
-  const longestMs = Math.max(...(await Promise.all(waits)));
-  const elections = electionsOf(await cluster.metrics()) - electionsBefore;
-  for (const each of [client, ...pingers]) each.disconnect();
-  const outcome = reply instanceof Error ? reply.message.split(';')[0] : 'succeeded';
-  say(
-    `${name}: ${tookMs.toFixed(0)} ms, longest PING ${longestMs.toFixed(0)} ms, ${elections} elections; ${outcome}`,
-  );
-  return elections;
-}
-
-/** Sends the commands as one pipeline. Returns their replies, with an `Error` for each one that failed. */
-function send(client: Redis, commands: readonly Command[]): Promise<unknown[]> {
-  client.stream?.cork();
-  const replies = commands.map(([name, ...args]) =>
-    client.call(String(name), args).catch((error: unknown) => error),
-  );
-  client.stream?.uncork();
-  return Promise.all(replies);
-}
