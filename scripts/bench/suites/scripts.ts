@@ -120,4 +120,3 @@ async function cpuUsPerCall(cluster: RunningQuorate, text: string): Promise<numb
   client.disconnect();
   return (1e6 * (cpuSecondsOf(cluster.pids) - cpuBefore)) / CALLS;
 }
-

@@ -52,7 +52,7 @@ export async function run(context: BenchContext, args: string[]): Promise<number
       return elections === 0 ? 0 : 1;
     },
     1,
-    ['--memory', '3GiB'],
+    ['--memory-max', '3gb'],
   );
 }
 
@@ -80,7 +80,8 @@ async function compareRates(context: BenchContext, rounds: number): Promise<void
     await withCluster(
       context,
       async ({ forwardPorts }) => {
-        for (const shape of SHAPES) await printRates(context, shape, rounds, [forwardPorts[0] as number, redis.port]);
+        for (const shape of SHAPES)
+          await printRates(context, shape, rounds, [forwardPorts[0] as number, redis.port]);
       },
       1,
     );
@@ -88,16 +89,34 @@ async function compareRates(context: BenchContext, rounds: number): Promise<void
   });
 }
 
-async function printRates(context: BenchContext, shape: (typeof SHAPES)[number], rounds: number, ports: readonly [number, number]): Promise<void> {
+async function printRates(
+  context: BenchContext,
+  shape: (typeof SHAPES)[number],
+  rounds: number,
+  ports: readonly [number, number],
+): Promise<void> {
   const rates = new Map(RATE_GROUPS.flat().map((command) => [command, ports.map((): number[] => [])]));
   // Round 0 warms up.
   for (let round = 0; round <= rounds; round++) {
     for (const [system, port] of ports.entries()) {
       for (const command of rotate(RATE_GROUPS, round).flat()) {
-        const words = ['-p', port, '-c', shape.clients, '-P', shape.pipeline, '-n', shape.count, '-r', 1e9, '--csv'];
+        const words = [
+          '-p',
+          port,
+          '-c',
+          shape.clients,
+          '-P',
+          shape.pipeline,
+          '-n',
+          shape.count,
+          '-r',
+          1e9,
+          '--csv',
+        ];
         const line = ['redis-benchmark', ...words.map(String), ...command.split(' ')];
         const { out } = await context.children.run('redis-benchmark', line, RUN_MS_MAX, context.scratch);
-        if (round > 0) rates.get(command)?.[system]?.push(Number(out.trim().split('\n').at(-1)?.split('","')[1]));
+        if (round > 0)
+          rates.get(command)?.[system]?.push(Number(out.trim().split('\n').at(-1)?.split('","')[1]));
       }
     }
   }
@@ -105,7 +124,9 @@ async function printRates(context: BenchContext, shape: (typeof SHAPES)[number],
   const [[setRates = []] = []] = rates.values();
   for (const [command, [ours = [], theirs = []]] of rates) {
     const ratio = median(ours.map((rate, round) => rate / (setRates[round] as number)));
-    say(`| ${command.split(' ')[0]} | ${rounded(median(ours))} | ${ratio.toFixed(2)} | ${rounded(median(theirs))} |`);
+    say(
+      `| ${command.split(' ')[0]} | ${rounded(median(ours))} | ${ratio.toFixed(2)} | ${rounded(median(theirs))} |`,
+    );
   }
 }
 
@@ -136,9 +157,18 @@ async function compareMemory(context: BenchContext): Promise<void> {
   for (const [type, command] of Object.entries(ADDING)) {
     const words = command.split(' ');
     // A small nursery, whose size would otherwise vary by megabytes.
-    const line = [process.execPath, '--expose-gc', '--max-semi-space-size=1', file, String(MEMORY_ELEMENTS), ...words];
-    const ours = Number((await context.children.run(type, line, RUN_MS_MAX, context.root)).out) / MEMORY_ELEMENTS;
-    const theirs = (await inFolder(context, (folder) => redisBytes(context, folder, words))) / MEMORY_ELEMENTS;
+    const line = [
+      process.execPath,
+      '--expose-gc',
+      '--max-semi-space-size=1',
+      file,
+      String(MEMORY_ELEMENTS),
+      ...words,
+    ];
+    const ours =
+      Number((await context.children.run(type, line, RUN_MS_MAX, context.root)).out) / MEMORY_ELEMENTS;
+    const theirs =
+      (await inFolder(context, (folder) => redisBytes(context, folder, words))) / MEMORY_ELEMENTS;
     say(`| ${type} | ${ours.toFixed(1)} | ${theirs.toFixed(1)} | ${(ours / theirs).toFixed(2)} |`);
   }
 }
@@ -149,7 +179,10 @@ async function redisBytes(context: BenchContext, folder: string, words: readonly
   await client.ping();
   const before = residentBytesOf(redis.pids[0] as number);
   for (let first = 0; first < MEMORY_ELEMENTS; first += 1000)
-    await send(client, Array.from({ length: 1000 }, (_, i) => words.map((word) => wordOf(word, first + i))));
+    await send(
+      client,
+      Array.from({ length: 1000 }, (_, i) => words.map((word) => wordOf(word, first + i))),
+    );
   const bytes = residentBytesOf(redis.pids[0] as number) - before;
   client.disconnect();
   await redis.stop();
@@ -174,6 +207,10 @@ function removals(count: number): LongRequest[] {
     { name: `DEL ${of}`, before: list, commands: () => [['DEL', 'key']] },
     { name: `LTRIM ${of}`, before: list, commands: () => [['LTRIM', 'key', -10, -1]] },
     { name: `XTRIM ${of}`, before: stream, commands: () => [['XTRIM', 'key', 'MAXLEN', 10]] },
-    { name: `ZREMRANGEBYSCORE ${of}`, before: sortedSet, commands: () => [['ZREMRANGEBYSCORE', 'key', 10, '+inf']] },
+    {
+      name: `ZREMRANGEBYSCORE ${of}`,
+      before: sortedSet,
+      commands: () => [['ZREMRANGEBYSCORE', 'key', 10, '+inf']],
+    },
   ];
 }

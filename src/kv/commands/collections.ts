@@ -186,8 +186,8 @@ export function* openFirst<C extends Collection>(
 
 // Replies. A command writes its reply before it removes anything, so one that is too large loses nothing.
 
-/** The least that an element takes in a result. */
-const ELEMENT_BYTES_MIN = 5;
+/** The client's node encodes a reply in one turn, so the number of its elements is limited as well as its size. */
+const REPLY_ELEMENTS_MAX = 2_000_000;
 
 /** @throws REPLY_TOO_LARGE */
 export function putElement(c: CommandContext, bytes: Uint8Array, start: number, end: number): void {
@@ -201,7 +201,7 @@ export function putElement(c: CommandContext, bytes: Uint8Array, start: number, 
  * @throws REPLY_TOO_LARGE
  */
 export function replyCount(count: number): number {
-  if (count * ELEMENT_BYTES_MIN > RESULT_BYTES_MAX) throw REPLY_TOO_LARGE;
+  if (count > REPLY_ELEMENTS_MAX) throw REPLY_TOO_LARGE;
   return count;
 }
 

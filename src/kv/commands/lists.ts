@@ -258,7 +258,7 @@ function* runLpos(c: CommandContext): Pausable<void> {
   }
   const search = { isBackwards: rank < 0, skipped: Math.abs(rank) - 1, countMax: count ?? 1, comparedMax };
   const indexes = yield* indexesOf(c, c.open(1, LIST), 2, search);
-  if (count !== null) putArray(out, replyCount(2 * indexes.length) / 2);
+  if (count !== null) putArray(out, replyCount(indexes.length));
   else if (indexes.length === 0) putNil(out);
   for (const index of indexes) {
     putInt(out, index);

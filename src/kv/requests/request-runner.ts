@@ -58,8 +58,10 @@ import { runScanForRules, runSetRules } from './rule-commands.js';
 import { runTransaction } from './transaction.js';
 
 const ARRAY_HEAD_BYTES = 5;
-/** Each request frees this many blocks of deleted trees. */
+/** Each slice frees this many blocks of deleted trees, and one more for each 2 KiB that its steps could have stored. */
 const RECLAIMED_BLOCKS = 16;
+const STEPS_PER_RECLAIMED_BLOCK = 256;
+const RECLAIMED_BLOCKS_MAX = 8192;
 
 export class RequestRunner {
   /** Steps until the next pause. The caller sets it; all requests until then share it. */
@@ -282,7 +284,7 @@ export class RequestRunner {
     this.isReading = state.isReading;
     this.hasCaller = state.hasCaller;
     state.isReading = false;
-    reclaimPages(RECLAIMED_BLOCKS);
+    this.reclaim();
     return false;
   }
 
@@ -337,9 +339,16 @@ export class RequestRunner {
     if (this.isInSession) state.sessions.keep(out.buffer, mark, out.length);
     work.spend(stepsForBytes(out.length - mark));
     this.debt?.onRequest(Math.min(this.allowedSteps, this.allowedSteps - work.stepsLeft));
-    this.sliceSteps = work.sliceStepsLeft;
     state.isReading = false;
     this.context.closeCollections();
-    reclaimPages(RECLAIMED_BLOCKS);
+    this.reclaim();
+    this.sliceSteps = work.sliceStepsLeft;
+  }
+
+  private reclaim(): void {
+    const usedSteps = this.sliceSteps - this.state.work.sliceStepsLeft;
+    reclaimPages(
+      Math.min(RECLAIMED_BLOCKS_MAX, RECLAIMED_BLOCKS + usedSteps / STEPS_PER_RECLAIMED_BLOCK) | 0,
+    );
   }
 }

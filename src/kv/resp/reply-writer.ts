@@ -306,9 +306,15 @@ export class ResultEncoder {
       case Tag.text:
         writeSimple(w, reader.utf8(reader.u8()));
         return Outcome.ok;
-      case Tag.double:
-        writeDouble(w, version, reader.utf8(reader.u8()));
+      case Tag.double: {
+        const length = reader.u8();
+        reader.skip(length);
+        if (version === 2) writeHeader(w, BULK, length);
+        else w.u8(DOUBLE);
+        w.bytes(reader.buffer, reader.position - length, reader.position);
+        crlf(w);
         return Outcome.ok;
+      }
       case Tag.reply: {
         const length = reader.u32();
         reader.skip(length);

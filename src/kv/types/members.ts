@@ -8,6 +8,7 @@
 import { EMPTY_BYTES, readU32, type ByteWriter } from '../../base/index.js';
 import { INT64_TEXT_BYTES_MAX, parseInt64 } from '../encoding/arguments.js';
 import type { RecordView } from '../table/pages.js';
+import { stepsForBytes } from '../work-budget.js';
 import { beginRecord, Collection, type ValueType } from './collection.js';
 import type { Records } from './records.js';
 
@@ -67,6 +68,7 @@ export abstract class Members extends Collection {
   /** A record up to its value. */
   protected beginEntry(bytes: Uint8Array, start: number, end: number): ByteWriter {
     const w = beginRecord();
+    this.work.spend(stepsForBytes(end - start));
     if (!this.isPacked) w.u32(this.hash(bytes, start, end));
     w.u8(Math.min(end - start, LONG_LENGTH));
     if (end - start >= LONG_LENGTH) w.u32(end - start);

@@ -137,6 +137,7 @@ export class SortedSet extends Members {
       yield* this.retain(byHash, () => {
         this.showEntry(byHash);
         const { buffer, length } = beginOrdered(this.score, this.bytes, this.memberStart, this.memberEnd);
+        this.work.spend(length >>> 2);
         return compareRecord(first, buffer, 0, length) > 0 || compareRecord(last, buffer, 0, length) < 0;
       });
     } else {

@@ -108,8 +108,8 @@ const STATE_MUTANTS: readonly Mutant[] = [
     rule: 'versions of a key never come back, also not after a deletion',
     arena: ANY,
     file: 'src/kv/state/shard-state.ts',
-    find: '    this.lastVersion++;\n    this.onChange(kind, this.found);',
-    replace: '    this.lastVersion--;\n    this.onChange(kind, this.found);',
+    find: '    this.lastVersion++;\n    this.onChange(kind, this.found, name);',
+    replace: '    this.lastVersion--;\n    this.onChange(kind, this.found, name);',
     without: [
       {
         file: 'src/kv/feed/feed.ts',
