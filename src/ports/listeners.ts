@@ -18,6 +18,8 @@ export interface ByteStream {
   write(bytes: Uint8Array): boolean;
   /** Queued bytes. */
   bufferedBytes(): number;
+  /** The connection is lost, so writes are dropped. `onClose` follows, or has been called. */
+  readonly isLost?: boolean;
   pause(): void;
   resume(): void;
   /** Closes the stream once everything queued was sent. */

@@ -96,6 +96,10 @@ class TcpStream implements ByteStream {
     socket.on('close', () => handler.onClose());
   }
 
+  get isLost(): boolean {
+    return this.socket.destroyed;
+  }
+
   write(bytes: Uint8Array): boolean {
     if (this.socket.destroyed || this.socket.writableEnded) return false;
     if (bytes.length >= COPIED_WRITE_BYTES) return this.socket.write(bytes);

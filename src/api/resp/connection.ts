@@ -338,8 +338,9 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
 
   /** Writes until the stream is full; the rest waits in the reply queue. The last replies of all are left to the stream. */
   private flush(): void {
-    const { output, count } = this.runner.replies;
+    const { output, count, pops } = this.runner.replies;
     if (output.length === 0 || this.phase === 'closed') return;
+    if (pops !== null && this.stream.isLost === true) return this.destroy();
     const isLast = this.phase === 'draining' && count === 0;
     while (output.length > 0 && (!this.flow.isFull || isLast)) {
       const bytes = output.take();

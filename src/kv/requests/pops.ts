@@ -63,9 +63,12 @@ const UNDO_KEY_AT = 4;
 /** One push ends after this many elements or bytes. */
 const PUSH_ELEMENTS_MAX = 1024;
 const PUSH_BYTES_MAX = 1024 * 1024;
+const UNDO_WRITER_BYTES = 16 * 1024;
 
 const popReader = new ByteReader(EMPTY_BYTES);
 const popArgs = new EncodedArguments();
+/** Reused for all but large pops. */
+const undoWriter = new ByteWriter(UNDO_WRITER_BYTES);
 
 /** How to undo the pop `call`, whose `result` has elements. */
 export function undoOf(call: Uint8Array, result: Uint8Array): Uint8Array {
@@ -73,7 +76,8 @@ export function undoOf(call: Uint8Array, result: Uint8Array): Uint8Array {
   const putBack = command.definition?.putBack;
   const push = (typeof putBack === 'function' ? putBack(popArgs) : putBack) as Push;
   const strings = stringsIn(result);
-  const w = new ByteWriter(64 + result.length);
+  const w = call.length + result.length < UNDO_WRITER_BYTES / 2 ? undoWriter : new ByteWriter(result.length);
+  w.reset();
   w.u8(databaseOf(call, 0));
   w.u8(PUSHES.indexOf(push));
   // A pop that may have several keys names the one that it used.
@@ -83,6 +87,9 @@ export function undoOf(call: Uint8Array, result: Uint8Array): Uint8Array {
   // In reverse, a list's elements return to their order, and each score comes before its member.
   for (let at = strings.length - 2; at >= (onlyKeyAt === 0 ? 2 : 0); at -= 2)
     putValue(w, result, strings[at], strings[at + 1]);
+  // The arguments must not keep a log entry alive.
+  popReader.reset(EMPTY_BYTES);
+  popArgs.read(EMPTY_BYTES, 0, 0);
   return w.take();
 }
 

@@ -142,7 +142,7 @@ test('the majority goes on when the leader is cut off; the old leader acknowledg
   hosts.peers.healAll();
   write(hosts.leader(1), sink, 4, 'b');
   hosts.world.until(() => hosts.agree(1) && lost.lines.length === 2, 'the old leader caught up');
-  expect(lost.lines).toContain('1: OUTCOME_UNKNOWN');
+  expect(lost.lines).toContainEqual(expect.stringMatching(/^1 refused NOT_LEADER/));
   expect(old.machines.get(1)?.itemCount).toBe(2);
 });
 

@@ -108,6 +108,7 @@ export class FakeStream implements ByteStream {
   paused = false;
   ended = false;
   destroyed = false;
+  isLost = false;
   handler: StreamHandler | null = null;
   private waiting = 0;
 

@@ -58,6 +58,14 @@ test('E223 after the client closed its side, a pop gets an error and is put back
   expect(client.text).toMatch(/^-ERR .* put back\r\n:1\r\n$/);
 });
 
+test('E223 a reply for a socket that has failed is put back, even before the stream reports its end', () => {
+  const { client, fates, send, deliver } = setUp();
+  send('LPOP a');
+  client.isLost = true;
+  deliver('a');
+  expect([fates, client.text]).toEqual([['a put back'], '']);
+});
+
 test('E223 a reply that was written in part is put back', () => {
   const { client, fates, send, deliver } = setUp('x'.repeat(300_000), false);
   send('LPOP a');

@@ -1,0 +1,116 @@
+/** Writes that need the node's session: which ones get it, how long they wait for it, and how long their outcome is awaited. */
+import { expect, test } from 'vitest';
+import { AWAITS_OUTCOME } from '../../../src/gateway/index.js';
+import { KvError, NODE_SESSION_WINDOW, Op, Tag } from '../../../src/kv/index.js';
+import { call, RecordingSink, sessionOf, setCommand } from '../../support/loop/commands.js';
+import { GatewayWorld } from '../../support/loop/gateway.js';
+
+const POP = call('lpop', 'q');
+const ELEMENT = [Tag.bytes, 0, 0, 0, 1, 97];
+
+/** Commands are submitted at node 1. */
+function setUp(leaderNode: number) {
+  const w = new GatewayWorld(3, { inflightBytesMax: 1 << 30 });
+  w.lead(1, leaderNode, 1);
+  return { w, node: w.node(1), leader: w.node(leaderNode).replica(1), sink: new RecordingSink() };
+}
+
+function loseLeader(w: GatewayWorld, forMs: number): void {
+  w.peers.isolate(2);
+  w.lead(1, 0, 2);
+  w.run(forMs);
+  w.lead(1, 3, 3);
+  w.run(100);
+}
+
+test('in a shard that the node leads, only what takes something gets a session, and is resolved', () => {
+  const { w, node, leader, sink } = setUp(1);
+  node.submit(sink, 1, setCommand('k', 'v'));
+  node.submit(sink, 2, POP);
+  expect(leader.handed.map(({ bytes }) => sessionOf(bytes))).toEqual([null, expect.any(String)]);
+  w.lead(1, 3, 2);
+  leader.fail('OUTCOME_UNKNOWN');
+  leader.fail('OUTCOME_UNKNOWN');
+  w.run(100);
+  w.node(3)
+    .replica(1)
+    .answer(...ELEMENT);
+  w.run(10);
+  expect(sink.lines).toEqual(['1: OUTCOME_UNKNOWN', '2: "a"']);
+});
+
+test.each([
+  [ELEMENT, '1: "a"'],
+  [[Tag.error, KvError.notApplied], '1: SHARD_LEADER_UNKNOWN'],
+])(
+  'a write that awaits its outcome gets it after an outage, and is not sent again past its deadline',
+  (result, line) => {
+    const { w, node, sink } = setUp(2);
+    node.submit(sink, 1, call('rpoplpush', 'q', 'q'), 1000, 0, AWAITS_OUTCOME);
+    w.run(10);
+    loseLeader(w, 60_000);
+    expect(sink.lines).toEqual([]);
+    const next = w.node(3).replica(1);
+    next.refuse('OVERLOADED');
+    w.run(100);
+    next.answer(...result);
+    w.run(100);
+    expect([sink.lines, next.texts()]).toEqual([[line], []]);
+  },
+);
+
+test('a write that awaits its outcome is resolved if its answer never comes, and fails by its deadline if it was never sent', () => {
+  const { w, node, leader, sink } = setUp(2);
+  node.submit(sink, 1, POP, 1000, 0, AWAITS_OUTCOME);
+  w.run(7000);
+  expect(leader.texts()).toEqual(['lpop q', 'resolve']);
+  w.lead(1, 0, 2);
+  node.submit(sink, 2, POP, 1000, 0, AWAITS_OUTCOME);
+  w.run(1100);
+  expect(sink.lines).toEqual(['2: SHARD_LEADER_UNKNOWN']);
+});
+
+test.each([KvError.repliesFull, KvError.sessionsFull])(
+  'E225 a pop that finds no room (%i) never goes without a session',
+  (error) => {
+    const { w, node, leader, sink } = setUp(2);
+    node.submit(sink, 1, POP, 1000);
+    let attempts = 0;
+    for (let ms = 0; ms < 1100; ms++) {
+      w.run(1);
+      const [attempt] = leader.handed;
+      if (attempt === undefined) continue;
+      expect(sessionOf(attempt.bytes)).not.toBeNull();
+      leader.answer(Tag.error, error);
+      attempts++;
+    }
+    expect(sink.lines).toEqual(['1: SESSIONS_FULL']);
+    expect(attempts).toBeGreaterThan(10);
+    expect(attempts).toBeLessThan(50);
+  },
+);
+
+test('E225 a pop waits while the session has too many unanswered writes', () => {
+  const { w, node, leader, sink } = setUp(1);
+  for (let token = 0; token <= NODE_SESSION_WINDOW; token++) node.submit(sink, token, POP);
+  w.run(100);
+  expect(leader.handed).toHaveLength(NODE_SESSION_WINDOW);
+  while (leader.handed.length > 0) leader.answer(Tag.nil);
+  w.run(10);
+  expect(leader.texts()).toEqual(['lpop q']);
+});
+
+test('E223 what a forgotten pop took is put back, until the shard has applied that', () => {
+  const { w, node, leader, sink } = setUp(2);
+  node.submit(sink, 1, POP);
+  w.run(10);
+  node.gateway.forget(sink);
+  leader.answer(...ELEMENT);
+  w.run(10);
+  leader.refuse('DISK_FULL');
+  w.run(100);
+  expect([leader.texts(), node.gateway.hasUnsettledPops]).toEqual([[`op ${Op.putBack}`], true]);
+  leader.answer(Tag.int, 0, 0, 0, 0, 0, 0, 0, 1);
+  w.run(10_000);
+  expect([sink.lines, leader.texts(), node.gateway.hasUnsettledPops]).toEqual([[], [], false]);
+});
