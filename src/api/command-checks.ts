@@ -40,7 +40,7 @@ export function countKeysInShard(
   const shard = gateway.shardOf(slot);
   let keys = 0;
   for (const spec of command.keys) {
-    for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step, keys++)
+    for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step, keys++)
       if (gateway.shardOf(slotAt(gateway, database, args, at)) !== shard) return -1;
   }
   return keys;
@@ -64,7 +64,7 @@ export function withPlacementHint(
 
 export function addKeys(hint: PlacementHint, command: Command, args: Arguments): PlacementHint {
   for (const spec of command.keys) {
-    for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step)
+    for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step)
       hint.add(args.bytes, args.start(at), args.end(at));
   }
   return hint;
@@ -125,7 +125,7 @@ export function sampledKeysOf(
 ): string[] | null {
   let sampled: string[] | null = null;
   for (const spec of command.keys) {
-    for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
+    for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
       if (trail !== null && !trail.samples(user, args.bytes, args.start(at), args.end(at))) continue;
       if ((sampled ??= []).push(detailOf(args, at)) === AUDITED_KEYS_MAX) return sampled;
     }
@@ -144,6 +144,6 @@ export function noteDeletion(
 ): void {
   if (database !== 0 && name !== 'flushall') return;
   if (spec === undefined) return deletions.addAllKeys(login, name, nowMs);
-  for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step)
+  for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step)
     deletions.addKey(login, name, args.bytes, args.start(at), args.end(at), nowMs);
 }

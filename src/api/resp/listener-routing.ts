@@ -57,7 +57,7 @@ export class ListenerRouting {
     let slot = -1;
     let isPlaced = false;
     for (const spec of keySpecs) {
-      for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
+      for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
         const start = args.start(at);
         const end = args.end(at);
         if (start === end && categories.includes('scripting')) continue;

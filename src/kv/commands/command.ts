@@ -58,6 +58,8 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
   readonly acrossShards?: Join;
   /** The error for clients of Redis Cluster, or '' if they may send these arguments. */
   readonly clusterModeError?: (args: Arguments) => string;
+  /** The error for a script, or '' if it may call the command with these arguments. */
+  readonly scriptError?: (args: Arguments) => string;
   /** For a read without keys: the argument with a pattern that all keys in its reply match; 0 for none. */
   readonly patternAt?: (args: Arguments) => number;
   /** Which cache metrics count the command. Default: none. */
@@ -120,6 +122,11 @@ export interface KeySpec {
   readonly step: number;
   /** The argument at `firstAt` is the number of keys that follow. */
   readonly isCounted: boolean;
+  /**
+   * The keys are the first half of the arguments after this word. `firstAt` is then only what COMMAND reports. `firstKeyAt` must
+   * agree with the command's own parser, and returns `args.count` if there are no keys.
+   */
+  readonly keyword: { readonly word: string; readonly firstKeyAt: (args: Arguments) => number } | null;
   /** The `KeyUse` that an ACL pattern must allow. */
   readonly uses: number;
   /** Whether the command may store something under these keys. */
@@ -130,7 +137,16 @@ export interface KeySpec {
 export function key(at: number, flags: string, more = 0): KeySpec {
   const list = flags.split(' ');
   const isWritten = list.includes('RW') || list.includes('OW');
-  return { flags: list, firstAt: at, last: more, step: 1, isCounted: false, uses: usesOf(list), isWritten };
+  return {
+    flags: list,
+    firstAt: at,
+    last: more,
+    step: 1,
+    isCounted: false,
+    keyword: null,
+    uses: usesOf(list),
+    isWritten,
+  };
 }
 
 /** Every `step`-th argument from `at` to the end. */
@@ -143,12 +159,14 @@ export function countedKeys(countAt: number, flags: string, step = 1): KeySpec {
   return { ...key(countAt, flags), step, isCounted: true };
 }
 
-export function firstKeyAt({ firstAt, isCounted }: KeySpec): number {
+export function firstKeyAt({ firstAt, isCounted, keyword }: KeySpec, args: Arguments): number {
+  if (keyword !== null) return keyword.firstKeyAt(args);
   return isCounted ? firstAt + 1 : firstAt;
 }
 
 /** Never past the last argument. It is below `firstKeyAt` if there are no keys. */
-export function lastKeyAt({ firstAt, last, step, isCounted }: KeySpec, args: Arguments): number {
+export function lastKeyAt({ firstAt, last, step, isCounted, keyword }: KeySpec, args: Arguments): number {
+  if (keyword !== null) return ((keyword.firstKeyAt(args) + args.count) >>> 1) - 1;
   if (last < 0) return args.count + last;
   if (!isCounted || firstAt >= args.count) return Math.min(firstAt + last, args.count - 1);
   const count = parseInteger(args.bytes, args.start(firstAt), args.end(firstAt)) || 0;
@@ -290,7 +308,8 @@ export class Command implements Act {
 
   /** The index of the first key in these arguments; 0 if there is none. */
   firstKeyIn(args: Arguments): number {
-    for (const spec of this.keys) if (firstKeyAt(spec) <= lastKeyAt(spec, args)) return firstKeyAt(spec);
+    for (const spec of this.keys)
+      if (firstKeyAt(spec, args) <= lastKeyAt(spec, args)) return firstKeyAt(spec, args);
     return 0;
   }
 
@@ -323,7 +342,7 @@ export class Command implements Act {
   private checkKeys(grant: Grant, args: Arguments, budget: MatchBudget): number {
     for (const spec of this.keys) {
       const uses = this.usesOf(spec, args);
-      for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
+      for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
         if (!grant.allowsKey(uses, args.bytes, args.start(at), args.end(at), budget)) return at;
       }
     }
@@ -346,7 +365,7 @@ export class Command implements Act {
     if (this.categories.includes('pubsub'))
       return namesErrorOf(args, 1, this.name.endsWith('publish') ? 1 : args.count - 1, 1, bytesMax);
     for (const spec of this.keys) {
-      const error = namesErrorOf(args, firstKeyAt(spec), lastKeyAt(spec, args), spec.step, bytesMax);
+      const error = namesErrorOf(args, firstKeyAt(spec, args), lastKeyAt(spec, args), spec.step, bytesMax);
       if (error !== '') return error;
     }
     return '';

@@ -47,7 +47,7 @@ function declare(growth: Growth, command: Command, args: Arguments): void {
   if (!mayGrow(command) || !command.fitsArity(args.count)) return;
   for (const spec of command.keys) {
     if (!spec.isWritten) continue;
-    for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step)
+    for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step)
       if (!declareKey(growth, command, args, spec, at)) return;
   }
 }
@@ -147,7 +147,7 @@ export class PrefixPlan implements Growth {
     this.database = database;
     for (const spec of command.keys) {
       if (!spec.isWritten) continue;
-      for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
+      for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
         if (!declareKey(this, command, args, spec, at)) return;
         work.check();
         if (work.shouldPause) yield;
@@ -278,7 +278,7 @@ const valueLimit = new ValueLimit();
 export function limitErrorOf(command: Command, args: Arguments, valueBytesMax: number): string {
   if (args.end(args.count - 1) - args.start(0) > KEY_BYTES_MAX) {
     for (const spec of command.keys) {
-      for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step)
+      for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step)
         if (lengthOf(args, at) > KEY_BYTES_MAX) return KEY_TOO_LONG;
     }
   }

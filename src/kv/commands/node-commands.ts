@@ -23,6 +23,8 @@ import {
  */
 const LINES = `
 object -2 - - - -
+xgroup -2 - - - -
+xinfo -2 - - - -
 wait 3 noscript connection request_policy:all_shards,response_policy:agg_min -
 waitaof 4 noscript connection - -
 discard 1 noscript,loading,stale,fast,allow_busy transaction - -

@@ -40,9 +40,8 @@ const UNSERVED_ACL_NAMES = `
   client|capa client|import-source cluster|cancelslotmigrations cluster|flushslot
   cluster|getslotmigrations cluster|migrateslots cluster|migration cluster|myshardid cluster|slot-stats
   cluster|syncslots commandlog|get commandlog|help commandlog|len commandlog|reset hotkeys|get
-  hotkeys|help hotkeys|reset hotkeys|start hotkeys|stop script|show xgroup|create xgroup|createconsumer
-  xgroup|delconsumer xgroup|destroy xgroup|help xgroup|setid xinfo|consumers xinfo|groups xinfo|help
-  xinfo|stream function|delete function|dump function|flush function|help function|kill function|list
+  hotkeys|help hotkeys|reset hotkeys|start hotkeys|stop script|show
+  function|delete function|dump function|flush function|help function|kill function|list
   function|load function|restore function|stats @array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk
 `
   .trim()

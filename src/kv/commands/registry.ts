@@ -38,6 +38,9 @@ import { SORTED_SET_COMMANDS } from './sorted-sets.js';
 import { NODE_COMMANDS } from './node-commands.js';
 import { PLACEMENT_COMMANDS } from './placement.js';
 import { isRedisCommand, isUnservedAclName } from './redis-names.js';
+import { STREAM_GROUP_COMMANDS } from './stream-groups.js';
+import { STREAM_INFO_COMMANDS } from './stream-info.js';
+import { STREAM_COMMANDS } from './streams.js';
 import { STRING_COMMANDS } from './strings.js';
 
 const DEFINITIONS: readonly CommandDefinition[] = [
@@ -50,6 +53,9 @@ const DEFINITIONS: readonly CommandDefinition[] = [
   ...SET_COMMANDS,
   ...SORTED_SET_COMMANDS,
   ...ALGEBRA_COMMANDS,
+  ...STREAM_COMMANDS,
+  ...STREAM_GROUP_COMMANDS,
+  ...STREAM_INFO_COMMANDS,
   ...KEY_COMMANDS,
   ...DUMP_COMMANDS,
   ...KEYSPACE_COMMANDS,
@@ -179,7 +185,7 @@ export function runCommand(c: CommandContext, command: Command | undefined, args
 /** @throws WrongShardError, ArgumentError */
 export function checkKeys(c: CommandContext, command: Command, args: Arguments): void {
   for (const spec of command.keys) {
-    for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step)
+    for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step)
       c.checkKey(args.bytes, args.start(at), args.end(at));
   }
 }
@@ -191,7 +197,7 @@ function* runWithManyKeys(
 ): Pausable<void> {
   const { args, state } = c;
   for (const spec of command.keys) {
-    for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
+    for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
       c.checkKey(args.bytes, args.start(at), args.end(at));
       if (c.shouldPause()) yield;
     }

@@ -147,7 +147,10 @@ export class ShardScriptHost implements ScriptHost {
     // Redis allows FLUSHALL and SWAPDB, but here they would reach only one shard.
     if (command.flags.includes('noscript') || (command.isWrite && command.keys.length === 0))
       return NOT_ALLOWED;
-    const error = command.sizeErrorOf(args) || this.denialOf(command, args);
+    const error =
+      command.sizeErrorOf(args) ||
+      this.denialOf(command, args) ||
+      (command.definition?.scriptError?.(args) ?? '');
     if (error !== '') return error;
     if (this.isReadOnly && (command.isWrite || command.flags.includes('pubsub'))) return NO_WRITES;
     return isData && this.needsOtherShards(command, args) ? this.otherShardsText(command, args) : '';

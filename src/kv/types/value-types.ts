@@ -4,8 +4,9 @@ import type { ValueType } from './collection.js';
 import { LIST } from './list.js';
 import { HASH, SET } from './members.js';
 import { SORTED_SET } from './sorted-set.js';
+import { STREAM } from './stream.js';
 
-const VALUE_TYPES: readonly ValueType[] = [LIST, HASH, SET, SORTED_SET];
+const VALUE_TYPES: readonly ValueType[] = [LIST, HASH, SET, SORTED_SET, STREAM];
 
 /** Undefined for a string, and for a code that this build doesn't have. */
 export function valueTypeWithCode(code: number): ValueType | undefined {

@@ -34,6 +34,8 @@ const NODE_COMMANDS: readonly NodeCommand[] = [
   LATENCY_COMMAND,
   MEMORY_COMMAND,
   OBJECT_COMMAND,
+  { name: 'xgroup', group: 'stream', since: '5.0.0', summary: 'Manage the consumer groups of a stream' },
+  { name: 'xinfo', group: 'stream', since: '5.0.0', summary: 'Describe a stream and its consumer groups' },
   ...SERVER_COMMANDS,
   ...CLUSTER_COMMANDS,
   ACL_COMMAND,

@@ -89,7 +89,7 @@ export class Tracking implements KeyChangeListener {
   onCommand(client: TrackingClient, { keys, readsKeys }: Command, args: Arguments): void {
     if (!readsKeys || !client.remembersReads) return;
     for (const spec of keys) {
-      for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
+      for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
         this.keys.add(trackedNameOf(args.bytes, args.start(at), args.end(at)), client);
         client.hasKeys = true;
       }

@@ -151,7 +151,10 @@ describe('every command with keys', () => {
   it('needs the same rights for the key in each position, and is logged alike', () => {
     for (const [command, example] of examples) {
       const positions = (command as kv.Command).keys.flatMap((spec) => {
-        const [first, last] = [kv.firstKeyAt(spec), kv.lastKeyAt(spec, argumentsOf(example))];
+        const [first, last] = [
+          kv.firstKeyAt(spec, argumentsOf(example)),
+          kv.lastKeyAt(spec, argumentsOf(example)),
+        ];
         return example
           .map((_, at) => at)
           .filter((at) => at >= first && at <= last && (at - first) % spec.step === 0);

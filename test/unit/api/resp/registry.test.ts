@@ -108,14 +108,20 @@ function propose(shard: KvDriver, request: Uint8Array): Shown {
 
 // Keys.
 
+function argumentsOfCall(call: Call): EncodedArguments {
+  const request = requestOf(call);
+  return new EncodedArguments().read(request, COMMAND_HEADER_BYTES + 2, request.length);
+}
+
 /** The arguments that the definition calls keys. */
 function declaredKeys(call: Call): number[] {
-  const request = requestOf(call);
-  const args = new EncodedArguments().read(request, COMMAND_HEADER_BYTES + 2, request.length);
+  const args = argumentsOfCall(call);
   return call.command.keys.flatMap((spec) =>
     [...call.words.keys()].filter(
       (at) =>
-        at >= firstKeyAt(spec) && at <= lastKeyAt(spec, args) && (at - firstKeyAt(spec)) % spec.step === 0,
+        at >= firstKeyAt(spec, args) &&
+        at <= lastKeyAt(spec, args) &&
+        (at - firstKeyAt(spec, args)) % spec.step === 0,
     ),
   );
 }
@@ -197,7 +203,8 @@ describe.each(DATA_COMMAND_LIST.map((command) => [command.name, command] as cons
         used.filter((at) => !declared.includes(at)),
         `keys of ${nameOf(example)} that no spec names`,
       ).toEqual([]);
-      for (const spec of command.keys) if (used.includes(firstKeyAt(spec))) unusedSpecs.delete(spec);
+      for (const spec of command.keys)
+        if (used.includes(firstKeyAt(spec, argumentsOfCall(example)))) unusedSpecs.delete(spec);
       const shard = shardFor(example);
       const { lastVersion } = shard.kv;
       shard.run(requestOf(example));

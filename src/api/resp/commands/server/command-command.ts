@@ -141,7 +141,7 @@ function writeNamedInfo(
 
 /** The first key, the last and the step, as clients of older versions ask for them; zeros for none. */
 function positionsOf({ keySpecs }: Command): readonly [first: number, last: number, step: number] {
-  const fixed = keySpecs.filter(({ isCounted }) => !isCounted);
+  const fixed = keySpecs.filter(({ isCounted, keyword }) => !isCounted && keyword === null);
   const first = fixed[0];
   const last = fixed.at(-1);
   if (first === undefined || last === undefined) return [0, 0, 0];
@@ -183,7 +183,12 @@ function writeKeySpec(w: ByteWriter, version: RespVersion, key: KeySpec): void {
   writeBulkText(w, 'flags');
   writeWords(w, version, key.flags);
   writeBulkText(w, 'begin_search');
-  writeSearch(w, version, 'index', [['index', key.firstAt]]);
+  if (key.keyword === null) writeSearch(w, version, 'index', [['index', key.firstAt]]);
+  else
+    writeSearch(w, version, 'keyword', [
+      ['keyword', key.keyword.word],
+      ['startfrom', key.firstAt],
+    ]);
   writeBulkText(w, 'find_keys');
   if (key.isCounted) {
     writeSearch(w, version, 'keynum', [
@@ -195,7 +200,7 @@ function writeKeySpec(w: ByteWriter, version: RespVersion, key: KeySpec): void {
     writeSearch(w, version, 'range', [
       ['lastkey', key.last],
       ['keystep', key.step],
-      ['limit', 0],
+      ['limit', key.keyword === null ? 0 : 2],
     ]);
   }
 }
@@ -204,7 +209,7 @@ function writeSearch(
   w: ByteWriter,
   version: RespVersion,
   type: string,
-  fields: readonly (readonly [name: string, value: number])[],
+  fields: readonly (readonly [name: string, value: number | string])[],
 ): void {
   writeMap(w, version, 2);
   writeBulkText(w, 'type');
@@ -213,7 +218,8 @@ function writeSearch(
   writeMap(w, version, fields.length);
   for (const [name, value] of fields) {
     writeBulkText(w, name);
-    writeInt(w, value);
+    if (typeof value === 'string') writeBulkText(w, value);
+    else writeInt(w, value);
   }
 }
 
@@ -258,7 +264,8 @@ function runGetKeys(c: CommandContext, withFlags: boolean): void {
 /** The arguments that a key specification means; none when the number of keys is wrong. */
 function keysOf(args: Arguments, spec: KeySpec): number[] {
   const found: number[] = [];
-  for (let at = firstKeyAt(spec), last = lastKeyAt(spec, args); at <= last; at += spec.step) found.push(at);
+  for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step)
+    found.push(at);
   const { firstAt, isCounted } = spec;
   return !isCounted || parseInteger(args.bytes, args.start(firstAt), args.end(firstAt)) === found.length
     ? found

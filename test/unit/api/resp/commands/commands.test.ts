@@ -3,13 +3,7 @@
  * agrees with itself and with Redis' names.
  */
 import { describe, expect, it } from 'vitest';
-import {
-  COMMANDS,
-  DATA_COMMAND_LIST,
-  findRow,
-  firstKeyAt,
-  isRedisCommand,
-} from '../../../../../src/kv/index.js';
+import { COMMANDS, DATA_COMMAND_LIST, findRow, isRedisCommand } from '../../../../../src/kv/index.js';
 import { COMMAND_TABLE } from '../../../../../src/api/resp/commands/command-table.js';
 import { KvGateway } from '../kv-gateway.js';
 import { multibulk, RespHarness } from '../resp-harness.js';
@@ -42,7 +36,7 @@ describe('the table', () => {
     for (const { name, flags, keys, arity } of DATA_COMMAND_LIST) {
       if (keys[0] === undefined) continue;
       expect(flags.includes('readonly'), name).toBe(!flags.includes('write'));
-      expect(Math.abs(arity), name).toBeGreaterThan(firstKeyAt(keys[0]));
+      expect(Math.abs(arity), name).toBeGreaterThan(keys[0].firstAt + (keys[0].isCounted ? 1 : 0));
     }
   });
 });

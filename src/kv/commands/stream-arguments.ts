@@ -1,0 +1,203 @@
+/** What the commands on streams share: IDs and the options of XREAD in arguments, and IDs and entries in replies. */
+import {
+  integerAt,
+  isWord,
+  lengthOf,
+  reject,
+  SYNTAX_ERROR,
+  textOf,
+  type Arguments,
+} from '../encoding/arguments.js';
+import { putArray } from '../encoding/result.js';
+import { PAGE_BYTES } from '../table/pages.js';
+import { ID_TEXT_BYTES_MAX, StreamId } from '../types/stream-id.js';
+import { STREAM, type Stream } from '../types/stream.js';
+import type { Pausable } from '../work-budget.js';
+import { putElement, replyCount } from './collections.js';
+import type { CommandContext } from './command-context.js';
+import { key, type Growth, type KeySpec } from './command.js';
+
+export const STREAM_DOCS = { group: 'stream', since: '5.0.0' } as const;
+
+/** What a stream without entries and groups is charged, at most. */
+const EMPTY_STREAM_BYTES = STREAM.trees.length * PAGE_BYTES + 128;
+
+/** Declares the growth of a command that may create the stream. */
+export function addToStream(growth: Growth, keyAt: number, addedBytes: number): void {
+  growth.addElements(keyAt, addedBytes + (growth.valueLengthOf(keyAt) === 0 ? EMPTY_STREAM_BYTES : 0));
+}
+
+/** The stream in argument `keyAt`; null if the key is absent. */
+export function findStream(c: CommandContext, keyAt: number): Stream | null {
+  return c.find(keyAt) ? c.openFound(keyAt, STREAM) : null;
+}
+
+/** The time for new IDs and for idle times, in milliseconds since the epoch. In a write it comes from the log entry. */
+export function streamTimeMs(c: CommandContext): number {
+  return Math.max(0, Math.floor(c.wallMs));
+}
+
+// IDs. The functions that return one throw `ArgumentError`.
+
+export const INVALID_ID = 'ERR Invalid stream ID specified as stream command argument';
+export const ID_ARGUMENT_BYTES_MAX = 127;
+const OPEN_PARENTHESIS = 0x28;
+
+/** Reads `ms-sequence` or `ms` into `id`, and returns whether argument `at` is one of them. */
+export function parseId(args: Arguments, at: number, id: StreamId): boolean {
+  return lengthOf(args, at) <= ID_ARGUMENT_BYTES_MAX && id.parse(args.bytes, args.start(at), args.end(at), 0);
+}
+
+export function idAt(args: Arguments, at: number, id = new StreamId()): StreamId {
+  return parseId(args, at, id) ? id : reject(INVALID_ID);
+}
+
+/** As `idAt`, or `-` for the lowest ID and `+` for the highest. */
+export function idOrExtremeAt(args: Arguments, at: number): StreamId {
+  if (isWord(args, at, '-')) return new StreamId();
+  return isWord(args, at, '+') ? new StreamId().fill(-1) : idAt(args, at);
+}
+
+/** The first or last ID of a range. The argument may begin with `(` to exclude its ID. */
+export function boundAt(args: Arguments, at: number, side: 'start' | 'end'): StreamId {
+  if (isWord(args, at, '-') || isWord(args, at, '+')) return idOrExtremeAt(args, at);
+  const isExcluded = lengthOf(args, at) > 1 && args.bytes[args.start(at)] === OPEN_PARENTHESIS;
+  const [start, end] = [args.start(at) + (isExcluded ? 1 : 0), args.end(at)];
+  const id = new StreamId();
+  if (end - start > ID_ARGUMENT_BYTES_MAX || !id.parse(args.bytes, start, end, side === 'start' ? 0 : -1))
+    reject(INVALID_ID);
+  if (isExcluded && !id.step(side === 'start' ? 1 : -1)) reject(`ERR invalid ${side} ID for the interval`);
+  return id;
+}
+
+/** Checks that all arguments from `firstAt` on are IDs. */
+export function* checkIds(c: CommandContext, firstAt: number): Pausable<void> {
+  const id = new StreamId();
+  for (let at = firstAt; at < c.args.count; at++) {
+    idAt(c.args, at, id);
+    c.work.spend(lengthOf(c.args, at));
+    if (c.shouldPause()) yield;
+  }
+}
+
+// XREAD and XREADGROUP.
+
+/** The number of arguments of the option at `at`, with its name; 0 if there is no such option. STREAMS is none. */
+function optionLengthAt(args: Arguments, at: number): number {
+  const isPair = isWord(args, at, 'count') || isWord(args, at, 'block');
+  const length = isPair ? 2 : isWord(args, at, 'group') ? 3 : isWord(args, at, 'noack') ? 1 : 0;
+  return at + length <= args.count ? length : 0;
+}
+
+/** The index of the first key; `args.count` without STREAMS. A group or consumer may be named "streams". */
+function firstStreamAt(args: Arguments): number {
+  let at = 1;
+  for (let length = 0; (length = optionLengthAt(args, at)) > 0;) at += length;
+  return isWord(args, at, 'streams') ? at + 1 : args.count;
+}
+
+/** The first half of the arguments after STREAMS. Redis looks for that word from argument `searchAt` on. */
+export function streamKeys(searchAt: number): KeySpec {
+  return { ...key(searchAt, 'RO access', -1), keyword: { word: 'STREAMS', firstKeyAt: firstStreamAt } };
+}
+
+export interface ReadOptions {
+  /** The argument with the first key. The ID for the key in argument `at` is in `at + keyCount`. */
+  firstAt: number;
+  keyCount: number;
+  /** The most entries from each stream. */
+  countMax: number;
+  /** The argument of BLOCK, where 0 means no limit; null without that option. */
+  timeoutMs: number | null;
+  /** The argument with the group's name, which the consumer's follows; 0 for XREAD. */
+  groupAt: number;
+  isNoAck: boolean;
+}
+
+/**
+ * The options of XREAD, or with `hasGroup` of XREADGROUP. It doesn't check the IDs.
+ * @throws ArgumentError
+ */
+export function readOptionsOf(args: Arguments, hasGroup: boolean): ReadOptions {
+  let countMax = Infinity;
+  let timeoutMs: number | null = null;
+  let groupAt = 0;
+  let isNoAck = false;
+  let at = 1;
+  for (let length = 0; (length = optionLengthAt(args, at)) > 0; at += length) {
+    if (isWord(args, at, 'count')) countMax = Math.max(0, integerAt(args, at + 1)) || Infinity;
+    else if (isWord(args, at, 'block')) {
+      timeoutMs = integerAt(args, at + 1, 'ERR timeout is not an integer or out of range');
+      if (timeoutMs < 0) reject('ERR timeout is negative');
+    } else if (!hasGroup) {
+      const option = textOf(args, at).toUpperCase();
+      reject(`ERR The ${option} option is only supported by XREADGROUP. You called XREAD instead.`);
+    } else if (isWord(args, at, 'group')) groupAt = at + 1;
+    else isNoAck = true;
+  }
+  const left = args.count - at - 1;
+  if (left <= 0 || !isWord(args, at, 'streams')) reject(SYNTAX_ERROR);
+  if (left % 2 !== 0)
+    reject("ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.");
+  if (hasGroup && groupAt === 0) reject('ERR Missing GROUP option for XREADGROUP');
+  return { firstAt: at + 1, keyCount: left / 2, countMax, timeoutMs, groupAt, isNoAck };
+}
+
+/** `CommandDefinition.scriptError` of both commands. */
+export function blockInScriptError(args: Arguments): string {
+  for (let at = 1, length = 0; (length = optionLengthAt(args, at)) > 0; at += length) {
+    if (isWord(args, at, 'block'))
+      return `ERR ${textOf(args, 0)} command is not allowed with BLOCK option from scripts`;
+  }
+  return '';
+}
+
+// Replies.
+
+/** Writing an ID as text, and one field or value without its bytes. */
+const ID_STEPS = 12;
+const STRING_STEPS = 3;
+const idText = new Uint8Array(ID_TEXT_BYTES_MAX);
+
+export function putId(c: CommandContext, id: StreamId): void {
+  c.work.spend(ID_STEPS);
+  putElement(c, idText, id.print(idText), idText.length);
+}
+
+/** Starts an array, or what `put` starts, and returns the position for `setCount`. */
+export function beginCounted({ out }: CommandContext, put = putArray): number {
+  put(out, 0);
+  return out.length - 4;
+}
+
+export function setCount({ out }: CommandContext, begunAt: number, count: number): void {
+  out.putU32(begunAt, count);
+}
+
+export function putEntry(c: CommandContext, stream: Stream, index: number): void {
+  putArray(c.out, 2);
+  putId(c, stream.at(index));
+  const begunAt = beginCounted(c);
+  let count = 0;
+  for (const { shown } = stream; shown.at < shown.end; count++) {
+    const length = shown.number();
+    putElement(c, shown.bytes, shown.at, (shown.at += length));
+  }
+  c.work.spend(STRING_STEPS * count);
+  setCount(c, begunAt, count);
+}
+
+/** An array of `count` entries from the index `first` on, in the direction of `step`. */
+export function* putEntries(
+  c: CommandContext,
+  stream: Stream,
+  first: number,
+  count: number,
+  step: 1 | -1 = 1,
+): Pausable<void> {
+  putArray(c.out, replyCount(count));
+  for (let i = 0; i < count; i++) {
+    putEntry(c, stream, first + step * i);
+    if (c.shouldPause()) yield;
+  }
+}

@@ -1,0 +1,649 @@
+/**
+ * Commands that change consumer groups. XREADGROUP runs here in its non-blocking form, as it does in a transaction.
+ *
+ * Delivering an entry stores a pending entry. The commands that do so run even when memory is full, up to the overdraft for
+ * draining, since consumers could otherwise never empty a full stream.
+ */
+import { KeyUse } from '../acl/index.js';
+import {
+  integerAt,
+  isWord,
+  lengthOf,
+  reject,
+  SYNTAX_ERROR,
+  textOf,
+  type Arguments,
+} from '../encoding/arguments.js';
+import {
+  OUT_OF_MEMORY,
+  putArray,
+  putErrorText,
+  putInt,
+  putNullArray,
+  putOk,
+  putTable,
+  putText,
+} from '../encoding/result.js';
+import { EventName } from '../feed/feed-events.js';
+import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
+import { chargeOfRecord } from '../table/tree.js';
+import { NAME_BYTES_MAX, type Consumer, type Group, type Pending } from '../types/stream-groups.js';
+import { StreamId } from '../types/stream-id.js';
+import { STREAM, type Stream } from '../types/stream.js';
+import type { Pausable, RestOfWork } from '../work-budget.js';
+import { integerFrom, putArgument, RANDOM, REMOVES } from './collections.js';
+import type { CommandContext } from './command-context.js';
+import { key, type CommandDefinition } from './command.js';
+import {
+  addToStream,
+  beginCounted,
+  blockInScriptError,
+  boundAt,
+  checkIds,
+  findStream,
+  idAt,
+  idOrExtremeAt,
+  parseId,
+  putEntry,
+  putId,
+  readOptionsOf,
+  setCount,
+  STREAM_DOCS,
+  streamKeys,
+  streamTimeMs,
+  type ReadOptions,
+} from './stream-arguments.js';
+
+/** Finding and removing the two records of a pending entry, at most. */
+const ACK_STEPS = 350;
+/** The most that the record of a group or a consumer has besides its name. */
+const NAMED_RECORD_BYTES = 48;
+
+export function nameAt(args: Arguments, at: number): Uint8Array {
+  return args.bytes.subarray(args.start(at), args.end(at));
+}
+
+/** The name of a group or consumer that the command may create. */
+function newNameAt(args: Arguments, at: number): Uint8Array {
+  if (lengthOf(args, at) > NAME_BYTES_MAX)
+    reject(`ERR the name of a consumer group or consumer is longer than ${NAME_BYTES_MAX} bytes`);
+  return nameAt(args, at);
+}
+
+/** For error texts. Redis ends an argument at its first zero byte. */
+function quoted(args: Arguments, at: number): string {
+  return textOf(args, at).split('\0', 1)[0] as string;
+}
+
+export interface OpenGroup {
+  readonly stream: Stream;
+  readonly group: Group;
+}
+
+/** Null if the key or the group is absent. */
+export function findGroup(c: CommandContext, keyAt: number, groupAt: number): OpenGroup | null {
+  const stream = findStream(c, keyAt);
+  const group = stream?.groups.findGroup(nameAt(c.args, groupAt)) ?? null;
+  return stream === null || group === null ? null : { stream, group };
+}
+
+export function putNoKeyOrGroup(
+  { args, out }: CommandContext,
+  keyAt: number,
+  groupAt: number,
+  more = '',
+): void {
+  putErrorText(
+    out,
+    `NOGROUP No such key '${quoted(args, keyAt)}' or consumer group '${quoted(args, groupAt)}'${more}`,
+  );
+}
+
+/** For XGROUP and XINFO. */
+export function putNoGroup({ args, out }: CommandContext): void {
+  putErrorText(out, `NOGROUP No such consumer group '${quoted(args, 3)}' for key name '${quoted(args, 2)}'`);
+}
+
+export function rejectSubcommand(args: Arguments, container: string): never {
+  reject(
+    `ERR unknown subcommand or wrong number of arguments for '${quoted(args, 1)}'. Try ${container} HELP.`,
+  );
+}
+
+/** Runs work that may fail after it has changed something: its reply, its steps or its memory may turn out too large. */
+function* allOrNothing(c: CommandContext, work: Pausable<void>): Pausable<void> {
+  const savepoint = c.state.savepoint();
+  try {
+    yield* work;
+  } catch (error) {
+    c.closeCollections();
+    yield* c.state.rollBack(savepoint);
+    throw error;
+  }
+}
+
+/** Hands entries of one stream to one consumer. As in Redis 7.0, the consumer is created or seen only if it gets to act. */
+class Delivery {
+  readonly stream: Stream;
+  readonly group: Group;
+  readonly nowMs: number;
+  private acting: Consumer | null = null;
+  private event: EventName = EventName.silent;
+  private readonly chargeBefore: number;
+
+  constructor(
+    private readonly c: CommandContext,
+    { stream, group }: OpenGroup,
+    private readonly name: Uint8Array,
+  ) {
+    this.stream = stream;
+    this.group = group;
+    this.nowMs = streamTimeMs(c);
+    this.chargeBefore = stream.charge;
+  }
+
+  /** Marks the consumer as seen. */
+  consumer(): Consumer {
+    if (this.acting !== null) return this.acting;
+    const { group, name, nowMs } = this;
+    const { groups } = this.stream;
+    const known = groups.findConsumer(group, name);
+    if (known === null) this.event = EventName['xgroup-createconsumer'];
+    else groups.putConsumer(group, { ...known, seenMs: nowMs });
+    return (this.acting = known ?? groups.addConsumer(group, name, nowMs));
+  }
+
+  assign(id: StreamId, deliveries: number, deliveredMs = this.nowMs): void {
+    this.stream.groups.putPending(this.group, {
+      id,
+      consumer: this.consumer().number,
+      deliveredMs,
+      deliveries,
+    });
+  }
+
+  save(): void {
+    const { c, stream } = this;
+    const addedBytes = stream.charge - this.chargeBefore;
+    if (addedBytes > 0) {
+      if (!c.hasMemoryFor(addedBytes - DRAIN_OVERDRAFT_BYTES)) throw OUT_OF_MEMORY;
+      c.beginDraining();
+    }
+    c.save(stream, this.event);
+  }
+}
+
+/** The clock may have gone back since the delivery. */
+export function idleMsOf({ deliveredMs }: Pending, nowMs: number): number {
+  return Math.max(0, nowMs - deliveredMs);
+}
+
+// XREADGROUP and XACK.
+
+const DOLLAR_IN_GROUP =
+  'ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by specifying a ' +
+  'proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set.';
+
+/** The ID after which XREADGROUP reads the consumer's pending entries; null if it reads new entries. */
+export function historyIdAt(args: Arguments, at: number): StreamId | null {
+  if (isWord(args, at, '$')) reject(DOLLAR_IN_GROUP);
+  const id = isWord(args, at, '>') ? null : idAt(args, at);
+  return id === null || id.isMax ? null : id;
+}
+
+function* deliverNew(
+  c: CommandContext,
+  delivery: Delivery,
+  { countMax, isNoAck }: ReadOptions,
+): Pausable<void> {
+  const { stream, group } = delivery;
+  const from = stream.indexOf(group.lastId, true);
+  const to = Math.min(stream.size, from + countMax);
+  delivery.consumer();
+  putArray(c.out, to - from);
+  for (let index = from; index < to; index++) {
+    putEntry(c, stream, index);
+    stream.advance(group, stream.shownId);
+    if (!isNoAck) delivery.assign(group.lastId, 1);
+    if (c.shouldPause()) yield;
+  }
+  stream.groups.putGroup(group);
+}
+
+function* deliverAgain(
+  c: CommandContext,
+  delivery: Delivery,
+  after: StreamId,
+  countMax: number,
+): Pausable<void> {
+  const { stream, group } = delivery;
+  after.step(1);
+  const [from, end] = stream.groups.pendingRanks(group, delivery.consumer(), after);
+  const to = Math.min(end, from + countMax);
+  putArray(c.out, to - from);
+  for (let rank = from; rank < to; rank++) {
+    const { id, deliveries } = stream.groups.pendingAt(group, rank);
+    const index = stream.find(id);
+    if (index >= 0) {
+      putEntry(c, stream, index);
+      delivery.assign(id, deliveries + 1);
+    } else {
+      putArray(c.out, 2);
+      putId(c, id);
+      putNullArray(c.out);
+    }
+    if (c.shouldPause()) yield;
+  }
+}
+
+function* runXreadgroup(c: CommandContext): Pausable<void> {
+  const { args, out } = c;
+  const options = readOptionsOf(args, true);
+  const { firstAt, keyCount, groupAt } = options;
+  const name = newNameAt(args, groupAt + 1);
+  for (let at = firstAt; at < firstAt + keyCount; at++) {
+    if (findGroup(c, at, groupAt) === null)
+      return putNoKeyOrGroup(c, at, groupAt, ' in XREADGROUP with GROUP option');
+    historyIdAt(args, at + keyCount);
+    c.closeCollections();
+    if (c.shouldPause()) yield;
+  }
+  const begunAt = beginCounted(c, putTable);
+  let served = 0;
+  for (let at = firstAt; at < firstAt + keyCount; at++) {
+    // A key may be given twice, so each stream is opened only after the one before was saved.
+    const delivery = new Delivery(c, findGroup(c, at, groupAt) as OpenGroup, name);
+    const after = historyIdAt(args, at + keyCount);
+    if (after !== null || delivery.stream.hasEntriesAfter(delivery.group.lastId)) {
+      putArgument(c, at);
+      yield* after === null
+        ? deliverNew(c, delivery, options)
+        : deliverAgain(c, delivery, after, options.countMax);
+      delivery.save();
+      served++;
+    }
+    c.closeCollections();
+    if (c.shouldPause()) yield;
+  }
+  if (served > 0) return setCount(c, begunAt, served);
+  out.length = c.resultAt;
+  putNullArray(out);
+}
+
+function* runXack(c: CommandContext): Pausable<void> {
+  const { args } = c;
+  const found = findGroup(c, 1, 2);
+  if (found === null) return putInt(c.out, 0);
+  yield* checkIds(c, 3);
+  c.work.ensure(ACK_STEPS * (args.count - 3));
+  const { stream, group } = found;
+  let acknowledged = 0;
+  for (let at = 3; at < args.count; at++) {
+    if (stream.groups.removePending(group, idAt(args, at))) acknowledged++;
+    if (c.shouldPause()) yield;
+  }
+  c.save(stream, EventName.silent);
+  putInt(c.out, acknowledged);
+}
+
+// Claiming.
+
+interface ClaimOptions {
+  isForced: boolean;
+  isJustId: boolean;
+  deliveredMs: number;
+  /** Negative if it isn't given. */
+  deliveries: number;
+  readonly lastId: StreamId;
+}
+
+function claimOptionsOf(args: Arguments, firstAt: number, nowMs: number): ClaimOptions {
+  const options = {
+    isForced: false,
+    isJustId: false,
+    deliveredMs: nowMs,
+    deliveries: -1,
+    lastId: new StreamId(),
+  };
+  const valueOf = (option: string, at: number): number =>
+    integerAt(args, at, `ERR Invalid ${option} option argument for XCLAIM`);
+  for (let at = firstAt; at < args.count; at++) {
+    const hasValue = at + 1 < args.count;
+    if (isWord(args, at, 'force')) options.isForced = true;
+    else if (isWord(args, at, 'justid')) options.isJustId = true;
+    else if (hasValue && isWord(args, at, 'idle')) options.deliveredMs = nowMs - valueOf('IDLE', ++at);
+    else if (hasValue && isWord(args, at, 'time')) options.deliveredMs = valueOf('TIME', ++at);
+    else if (hasValue && isWord(args, at, 'retrycount')) options.deliveries = valueOf('RETRYCOUNT', ++at);
+    else if (hasValue && isWord(args, at, 'lastid')) idAt(args, ++at, options.lastId);
+    else reject(`ERR Unrecognized XCLAIM option '${quoted(args, at)}'`);
+  }
+  if (options.deliveredMs < 0 || options.deliveredMs > nowMs) options.deliveredMs = nowMs;
+  return options;
+}
+
+function* runXclaim(c: CommandContext): Pausable<void> {
+  const { args } = c;
+  const found = findGroup(c, 1, 2);
+  if (found === null) return putNoKeyOrGroup(c, 1, 2);
+  const idleMsMin = integerAt(args, 4, 'ERR Invalid min-idle-time argument for XCLAIM');
+  const id = new StreamId();
+  let endAt = 5;
+  for (; endAt < args.count && parseId(args, endAt, id); endAt++) {
+    c.work.spend(lengthOf(args, endAt));
+    if (c.shouldPause()) yield;
+  }
+  const delivery = new Delivery(c, found, newNameAt(args, 3));
+  const { stream, group, nowMs } = delivery;
+  const { isForced, isJustId, deliveredMs, deliveries, lastId } = claimOptionsOf(args, endAt, nowMs);
+  if (lastId.compare(group.lastId) > 0) stream.groups.putGroup({ ...group, lastId });
+  const begunAt = beginCounted(c);
+  let claimed = 0;
+  for (let at = 5; at < endAt; at++) {
+    const index = stream.find(idAt(args, at, id));
+    const pending = stream.groups.findPending(group, id);
+    if (index < 0) stream.groups.removePending(group, id);
+    else if (pending === null ? isForced : idleMsOf(pending, nowMs) >= idleMsMin) {
+      const counted = (pending?.deliveries ?? 1) + (isJustId ? 0 : 1);
+      delivery.assign(id, deliveries < 0 ? counted : deliveries, deliveredMs);
+      if (isJustId) putId(c, id);
+      else putEntry(c, stream, index);
+      claimed++;
+    }
+    if (c.shouldPause()) yield;
+  }
+  setCount(c, begunAt, claimed);
+  delivery.save();
+}
+
+const AUTOCLAIM_COUNT_DEFAULT = 100;
+const AUTOCLAIM_COUNT_MAX = 2 ** 59;
+/** XAUTOCLAIM looks at this many pending entries for each one that it may claim. */
+const ATTEMPTS_PER_CLAIM = 10;
+const ID_OBJECT_BYTES = 128;
+
+function* runXautoclaim(c: CommandContext): Pausable<void> {
+  const { args, out } = c;
+  const idleMsMin = integerAt(args, 4, 'ERR Invalid min-idle-time argument for XAUTOCLAIM');
+  const first = boundAt(args, 5, 'start');
+  let countMax = AUTOCLAIM_COUNT_DEFAULT;
+  let isJustId = false;
+  for (let at = 6; at < args.count; at++) {
+    if (isWord(args, at, 'justid')) isJustId = true;
+    else if (at + 1 === args.count || !isWord(args, at, 'count')) reject(SYNTAX_ERROR);
+    else if ((countMax = integerFrom(args, ++at, 1, 'ERR COUNT must be > 0')) > AUTOCLAIM_COUNT_MAX)
+      reject('ERR COUNT must be > 0');
+  }
+  const found = findGroup(c, 1, 2);
+  if (found === null) return putNoKeyOrGroup(c, 1, 2);
+  const delivery = new Delivery(c, found, newNameAt(args, 3));
+  const { stream, group, nowMs } = delivery;
+  const { groups } = stream;
+  // The cursor comes first in the reply, so the entries are chosen before any is claimed.
+  const claimed: (readonly [Pending, index: number])[] = [];
+  const deleted: StreamId[] = [];
+  const [from, end] = groups.pendingRanks(group, null, first);
+  const to = Math.min(end, from + ATTEMPTS_PER_CLAIM * countMax);
+  let rank = from;
+  for (; rank < to && claimed.length + deleted.length < countMax; rank++) {
+    const pending = groups.pendingAt(group, rank);
+    const index = stream.find(pending.id);
+    c.work.allocate(2 * ID_OBJECT_BYTES);
+    if (index < 0) deleted.push(pending.id);
+    else if (idleMsOf(pending, nowMs) >= idleMsMin) claimed.push([pending, index]);
+    if (c.shouldPause()) yield;
+  }
+  putArray(out, 3);
+  putId(c, rank < end ? groups.pendingAt(group, rank).id : new StreamId());
+  putArray(out, claimed.length);
+  for (const [{ id, deliveries }, index] of claimed) {
+    delivery.assign(id, deliveries + (isJustId ? 0 : 1));
+    if (isJustId) putId(c, id);
+    else putEntry(c, stream, index);
+    if (c.shouldPause()) yield;
+  }
+  putArray(out, deleted.length);
+  for (const id of deleted) {
+    groups.removePending(group, id);
+    putId(c, id);
+    if (c.shouldPause()) yield;
+  }
+  delivery.save();
+}
+
+// XGROUP.
+
+const KEY_REQUIRED =
+  'ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to ' +
+  'create an empty stream automatically.';
+
+/** The options of CREATE and SETID. */
+function groupOptionsOf(
+  args: Arguments,
+  isCreate: boolean,
+): { createsStream: boolean; entriesRead: number | null } {
+  let createsStream = false;
+  let entriesRead = -1;
+  for (let at = 5; at < args.count; at++) {
+    if (isCreate && isWord(args, at, 'mkstream')) createsStream = true;
+    else if (at + 1 === args.count || !isWord(args, at, 'entriesread')) rejectSubcommand(args, 'XGROUP');
+    else if ((entriesRead = integerAt(args, ++at)) < -1)
+      reject('ERR value for ENTRIESREAD must be positive or -1');
+  }
+  return { createsStream, entriesRead: entriesRead < 0 ? null : entriesRead };
+}
+
+/** Calls `run` if the stream and the group of a subcommand exist. */
+function withGroup(c: CommandContext, run: (stream: Stream, group: Group) => RestOfWork): RestOfWork {
+  const stream = findStream(c, 2);
+  if (stream === null) return putErrorText(c.out, KEY_REQUIRED);
+  const group = stream.groups.findGroup(nameAt(c.args, 3));
+  return group === null ? putNoGroup(c) : run(stream, group);
+}
+
+function runCreate(c: CommandContext): void {
+  const { args, out } = c;
+  const { createsStream, entriesRead } = groupOptionsOf(args, true);
+  const stream = c.open(2, STREAM);
+  if (!stream.exists && !createsStream) return putErrorText(out, KEY_REQUIRED);
+  if (args.count > 8) rejectSubcommand(args, 'XGROUP');
+  const lastId = isWord(args, 4, '$') ? stream.lastId : idAt(args, 4);
+  const name = newNameAt(args, 3);
+  if (stream.groups.findGroup(name) !== null)
+    return putErrorText(out, 'BUSYGROUP Consumer Group name already exists');
+  stream.groups.addGroup(name, lastId, entriesRead);
+  c.save(stream, EventName['xgroup-create']);
+  putOk(out);
+}
+
+function runSetId(c: CommandContext): RestOfWork {
+  const { args } = c;
+  const { entriesRead } = groupOptionsOf(args, false);
+  return withGroup(c, (stream, group) => {
+    if (args.count > 7) rejectSubcommand(args, 'XGROUP');
+    const lastId = isWord(args, 4, '$') ? stream.lastId : idOrExtremeAt(args, 4);
+    stream.groups.putGroup({ ...group, lastId, entriesRead });
+    c.save(stream, EventName['xgroup-setid']);
+    putOk(c.out);
+  });
+}
+
+function runDestroy(c: CommandContext): void {
+  const stream = findStream(c, 2);
+  if (stream === null) return putErrorText(c.out, KEY_REQUIRED);
+  const group = stream.groups.findGroup(nameAt(c.args, 3));
+  if (group !== null) stream.groups.removeGroup(group);
+  c.save(stream, EventName['xgroup-destroy']);
+  putInt(c.out, group === null ? 0 : 1);
+}
+
+function createConsumer(c: CommandContext, stream: Stream, group: Group): void {
+  const name = newNameAt(c.args, 4);
+  const isNew = stream.groups.findConsumer(group, name) === null;
+  if (isNew) stream.groups.addConsumer(group, name, streamTimeMs(c));
+  c.save(stream, EventName['xgroup-createconsumer']);
+  putInt(c.out, isNew ? 1 : 0);
+}
+
+function* deleteConsumer(c: CommandContext, stream: Stream, group: Group): Pausable<void> {
+  const { groups } = stream;
+  const consumer = groups.findConsumer(group, nameAt(c.args, 4));
+  if (consumer === null) return putInt(c.out, 0);
+  const [from, to] = groups.pendingRanks(group, consumer);
+  // Each removal also takes a record from before this range.
+  for (let i = 0; i < to - from; i++) {
+    groups.removePending(group, groups.pendingAt(group, from - i).id);
+    if (c.shouldPause()) yield;
+  }
+  groups.removeConsumer(group, consumer);
+  c.save(stream, EventName['xgroup-delconsumer']);
+  putInt(c.out, to - from);
+}
+
+/** The most that a record with the name in argument `at` is charged. Escaping may double a name. */
+function chargeOfName(args: Arguments, at: number): number {
+  const length = 2 * lengthOf(args, at) + NAMED_RECORD_BYTES;
+  return 2 * chargeOfRecord(length, true);
+}
+
+/** The definition of a HELP subcommand. */
+export function helpOf(id: number, container: string, lines: readonly string[]): CommandDefinition {
+  const title = container.toUpperCase();
+  const all = [
+    `${title} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:`,
+    ...lines,
+    'HELP',
+    '    Prints this help.',
+  ];
+  return {
+    ...STREAM_DOCS,
+    id,
+    name: `${container}|help`,
+    arity: 2,
+    flags: ['loading', 'stale'],
+    summary: `List the subcommands of ${title}`,
+    run({ out }) {
+      putArray(out, all.length);
+      for (const line of all) putText(out, line);
+    },
+  };
+}
+
+// Definitions.
+
+const UPDATES = {
+  ...STREAM_DOCS,
+  flags: ['write', 'fast'],
+  keys: [key(1, 'RW update')],
+  growth: null,
+} as const;
+const DELIVERS = { ...UPDATES, returnsValues: true, isTaking: true, isDeleting: false } as const;
+const XGROUP = { ...STREAM_DOCS, ...REMOVES, keys: [key(2, 'RW delete')], complexity: 'O(log N)' } as const;
+const XGROUP_ADDS = { ...XGROUP, flags: ['write', 'denyoom'], keys: [key(2, 'RW insert')] } as const;
+
+export const STREAM_GROUP_COMMANDS: readonly CommandDefinition[] = [
+  {
+    ...DELIVERS,
+    id: 358,
+    name: 'xreadgroup',
+    arity: -7,
+    flags: ['write', 'blocking', 'movablekeys'],
+    // Redis reports these keys as read-only, and lets a user who may only read them take entries from other consumers.
+    keys: [{ ...streamKeys(4), uses: KeyUse.read | KeyUse.write, isWritten: true }],
+    complexity: 'O(log N) for each entry',
+    summary: 'Deliver entries of streams to a consumer of a group, or wait for one',
+    scriptError: blockInScriptError,
+    run: (c) => allOrNothing(c, runXreadgroup(c)),
+  },
+  {
+    ...UPDATES,
+    id: 359,
+    name: 'xack',
+    arity: -4,
+    complexity: 'O(log N) for each ID',
+    summary: 'Acknowledge pending entries of a consumer group',
+    run: runXack,
+  },
+  {
+    ...DELIVERS,
+    id: 360,
+    name: 'xclaim',
+    arity: -6,
+    tips: RANDOM,
+    complexity: 'O(log N) for each ID',
+    summary: 'Transfer pending entries to another consumer',
+    run: (c) => allOrNothing(c, runXclaim(c)),
+  },
+  {
+    ...DELIVERS,
+    id: 361,
+    name: 'xautoclaim',
+    arity: -6,
+    keys: [key(1, 'RW delete')],
+    tips: RANDOM,
+    since: '6.2.0',
+    complexity: 'O(log N) for each entry',
+    summary: 'Transfer pending entries that have been idle to another consumer',
+    run: (c) => allOrNothing(c, runXautoclaim(c)),
+  },
+  {
+    ...XGROUP_ADDS,
+    id: 362,
+    name: 'xgroup|create',
+    arity: -5,
+    summary: 'Create a consumer group',
+    growth: (growth, args, keyAt) => addToStream(growth, keyAt, chargeOfName(args, 3)),
+    run: runCreate,
+  },
+  {
+    ...XGROUP,
+    id: 363,
+    name: 'xgroup|setid',
+    arity: -5,
+    keys: [key(2, 'RW update')],
+    summary: 'Set the last delivered ID of a consumer group',
+    run: runSetId,
+  },
+  {
+    ...XGROUP,
+    id: 364,
+    name: 'xgroup|destroy',
+    arity: 4,
+    summary: 'Remove a consumer group',
+    run: runDestroy,
+  },
+  {
+    ...XGROUP_ADDS,
+    id: 365,
+    name: 'xgroup|createconsumer',
+    arity: 5,
+    since: '6.2.0',
+    summary: 'Create a consumer in a group',
+    growth: (growth, args, keyAt) => growth.addElements(keyAt, chargeOfName(args, 4)),
+    run: (c) => withGroup(c, (stream, group) => createConsumer(c, stream, group)),
+  },
+  {
+    ...XGROUP,
+    id: 366,
+    name: 'xgroup|delconsumer',
+    arity: 5,
+    complexity: 'O(log N) for each pending entry of the consumer',
+    summary: 'Remove a consumer and its pending entries from a group',
+    run: (c) => withGroup(c, (stream, group) => allOrNothing(c, deleteConsumer(c, stream, group))),
+  },
+  helpOf(367, 'xgroup', [
+    'CREATE <key> <groupname> <id|$> [option]',
+    '    Create a new consumer group. Options are:',
+    '    * MKSTREAM',
+    '      Create the empty stream if it does not exist.',
+    '    * ENTRIESREAD entries_read',
+    "      Set the group's entries_read counter (internal use).",
+    'CREATECONSUMER <key> <groupname> <consumer>',
+    '    Create a new consumer in the specified group.',
+    'DELCONSUMER <key> <groupname> <consumer>',
+    '    Remove the specified consumer.',
+    'DESTROY <key> <groupname>',
+    '    Remove the specified group.',
+    'SETID <key> <groupname> <id|$> [ENTRIESREAD entries_read]',
+    '    Set the current group ID and entries_read counter.',
+  ]),
+];

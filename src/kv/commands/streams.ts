@@ -1,0 +1,365 @@
+/** Commands on the entries of streams. XREAD runs here in its non-blocking form, as it does in a transaction. */
+import {
+  integerAt,
+  isWord,
+  lengthOf,
+  reject,
+  SYNTAX_ERROR,
+  wrongArityText,
+  type Arguments,
+} from '../encoding/arguments.js';
+import {
+  KvError,
+  putArray,
+  putError,
+  putErrorText,
+  putInt,
+  putNil,
+  putNullArray,
+  putOk,
+  putTable,
+} from '../encoding/result.js';
+import { EventName } from '../feed/feed-events.js';
+import { chargeOfRecord } from '../table/tree.js';
+import { NUMBER_BYTES_MAX, StreamId } from '../types/stream-id.js';
+import { STREAM, type Stream } from '../types/stream.js';
+import type { Pausable } from '../work-budget.js';
+import { INSPECTS, putArgument, RANDOM, READS, REMOVES } from './collections.js';
+import type { CommandContext } from './command-context.js';
+import { key, type CommandDefinition } from './command.js';
+import {
+  addToStream,
+  beginCounted,
+  blockInScriptError,
+  boundAt,
+  checkIds,
+  findStream,
+  ID_ARGUMENT_BYTES_MAX,
+  idAt,
+  INVALID_ID,
+  putEntries,
+  putId,
+  readOptionsOf,
+  setCount,
+  STREAM_DOCS,
+  streamKeys,
+  streamTimeMs,
+} from './stream-arguments.js';
+
+/** Trimming with `~` removes multiples of this many entries: Redis' default for `stream-node-max-entries`. */
+export const TRIM_UNIT = 100;
+const TRIM_LIMIT_DEFAULT = 100 * TRIM_UNIT;
+/** Finding an entry and removing it from the middle of a page, at most. */
+const DELETE_STEPS = 1200;
+const STAR = 0x2a;
+const DASH = 0x2d;
+
+// Adding and trimming.
+
+/** The arguments of XADD and XTRIM. Neither pauses, so one object serves all commands. */
+class AddOptions {
+  strategy: 'none' | 'maxlen' | 'minid' = 'none';
+  lengthMax = 0;
+  readonly minId = new StreamId();
+  isApproximate = false;
+  /** The most entries to trim; 0 for no limit, and -1 if it isn't given. */
+  limit = -1;
+  createsStream = true;
+  /** What the client has chosen of `id`. */
+  given: 'nothing' | 'ms' | 'all' = 'nothing';
+  readonly id = new StreamId();
+
+  /**
+   * Returns the index of XADD's first field.
+   * @throws ArgumentError
+   */
+  read(args: Arguments, isAdd: boolean): number {
+    this.strategy = 'none';
+    this.isApproximate = false;
+    this.limit = -1;
+    this.createsStream = true;
+    let at = 2;
+    for (; at < args.count; at++) {
+      const hasValue = at + 1 < args.count;
+      if (hasValue && isWord(args, at, 'maxlen')) at = this.readThreshold(args, at + 1, 'maxlen');
+      else if (hasValue && isWord(args, at, 'minid')) at = this.readThreshold(args, at + 1, 'minid');
+      else if (hasValue && isWord(args, at, 'limit')) {
+        if ((this.limit = integerAt(args, ++at)) < 0) reject('ERR The LIMIT argument must be >= 0.');
+      } else if (!isAdd) reject(SYNTAX_ERROR);
+      else if (isWord(args, at, 'nomkstream')) this.createsStream = false;
+      else break;
+    }
+    if (at < args.count) this.readId(args, at);
+    if (this.strategy === 'none' && this.limit > 0)
+      reject('ERR syntax error, LIMIT cannot be used without specifying a trimming strategy');
+    if (this.strategy === 'none' && !isAdd)
+      reject('ERR syntax error, XTRIM must be called with a trimming strategy');
+    if (this.limit >= 0 && !this.isApproximate)
+      reject('ERR syntax error, LIMIT cannot be used without the special ~ option');
+    return at + 1;
+  }
+
+  /** The number of entries to trim. */
+  excessOf(stream: Stream): number {
+    if (this.strategy === 'none') return 0;
+    const { size } = stream;
+    const excess =
+      this.strategy === 'minid' ? stream.indexOf(this.minId) : Math.max(0, size - this.lengthMax);
+    if (!this.isApproximate) return excess;
+    const allowed = Math.min(excess, this.limit < 0 ? TRIM_LIMIT_DEFAULT : this.limit || excess);
+    return allowed === size ? size : allowed - (allowed % TRIM_UNIT);
+  }
+
+  /** Returns the index of its last argument. */
+  private readThreshold(args: Arguments, at: number, strategy: 'maxlen' | 'minid'): number {
+    if (this.strategy !== 'none')
+      reject('ERR syntax error, MAXLEN and MINID options at the same time are not compatible');
+    this.strategy = strategy;
+    this.isApproximate = at + 1 < args.count && isWord(args, at, '~');
+    if (this.isApproximate || (at + 1 < args.count && isWord(args, at, '='))) at++;
+    if (strategy === 'minid') idAt(args, at, this.minId);
+    else if ((this.lengthMax = integerAt(args, at)) < 0) reject('ERR The MAXLEN argument must be >= 0.');
+    return at;
+  }
+
+  private readId(args: Arguments, at: number): void {
+    const { bytes } = args;
+    const end = args.end(at);
+    const length = lengthOf(args, at);
+    this.given = length === 0 || bytes[end - 1] !== STAR ? 'all' : length === 1 ? 'nothing' : 'ms';
+    if (this.given === 'all') idAt(args, at, this.id);
+    if (this.given !== 'ms') return;
+    if (
+      length > ID_ARGUMENT_BYTES_MAX ||
+      bytes[end - 2] !== DASH ||
+      !this.id.ms.parse(bytes, end - length, end - 2)
+    )
+      reject(INVALID_ID);
+  }
+}
+
+const options = new AddOptions();
+
+/** Fills in what the client has left to the server. Returns false unless the ID is higher than the stream's last. */
+function completeId(c: CommandContext, { id, given }: AddOptions, lastId: StreamId): boolean {
+  if (given === 'all') return id.compare(lastId) > 0;
+  if (given === 'nothing') id.ms.value = streamTimeMs(c);
+  id.sequence.setWords(0, 0);
+  const order = id.ms.compare(lastId.ms);
+  if (order > 0) return true;
+  return given === 'nothing' ? id.copy(lastId).step(1) : order === 0 && id.copy(lastId).sequence.step(1);
+}
+
+function runXadd(c: CommandContext): void {
+  const { args, out } = c;
+  const fieldsAt = options.read(args, true);
+  if (fieldsAt >= args.count || (args.count - fieldsAt) % 2 !== 0) reject(wrongArityText('xadd'));
+  if (options.given === 'all' && options.id.isZero)
+    reject('ERR The ID specified in XADD must be greater than 0-0');
+  const stream = c.open(1, STREAM);
+  if (!stream.exists && !options.createsStream) return putNil(out);
+  if (stream.lastId.isMax)
+    return putErrorText(out, 'ERR The stream has exhausted the last possible ID, unable to add more items');
+  if (!completeId(c, options, stream.lastId))
+    return putErrorText(
+      out,
+      'ERR The ID specified in XADD is equal or smaller than the target stream top item',
+    );
+  putId(c, options.id);
+  stream.appendArguments(options.id, args, fieldsAt);
+  const excess = options.excessOf(stream);
+  stream.trim(excess);
+  c.save(stream, excess > 0 ? EventName['xadd xtrim'] : EventName.xadd);
+}
+
+function runXtrim(c: CommandContext): void {
+  options.read(c.args, false);
+  const stream = findStream(c, 1);
+  if (stream === null) return putInt(c.out, 0);
+  const excess = options.excessOf(stream);
+  stream.trim(excess);
+  c.save(stream, EventName.xtrim);
+  putInt(c.out, excess);
+}
+
+function* runXdel(c: CommandContext): Pausable<void> {
+  const { args } = c;
+  const stream = findStream(c, 1);
+  if (stream === null) return putInt(c.out, 0);
+  yield* checkIds(c, 2);
+  c.work.ensure(DELETE_STEPS * (args.count - 2));
+  const { size } = stream;
+  for (let at = 2; at < args.count; at++) {
+    const index = stream.find(idAt(args, at));
+    if (index >= 0) stream.delete(index);
+    if (c.shouldPause()) yield;
+  }
+  c.save(stream, EventName.xdel);
+  putInt(c.out, size - stream.size);
+}
+
+function runXsetid(c: CommandContext): void {
+  const { args, out } = c;
+  const lastId = idAt(args, 2);
+  const maxDeletedId = new StreamId();
+  let entriesAdded: number | null = null;
+  for (let at = 3; at < args.count; at += 2) {
+    if (at + 1 === args.count) reject(SYNTAX_ERROR);
+    if (isWord(args, at, 'entriesadded')) {
+      if ((entriesAdded = integerAt(args, at + 1)) < 0) reject('ERR entries_added must be positive');
+    } else if (!isWord(args, at, 'maxdeletedid')) reject(SYNTAX_ERROR);
+    else if (lastId.compare(idAt(args, at + 1, maxDeletedId)) < 0)
+      reject('ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id');
+  }
+  const stream = findStream(c, 1);
+  if (stream === null) return putError(out, KvError.noSuchKey);
+  if (stream.hasEntriesAfter(lastId))
+    return putErrorText(out, 'ERR The ID specified in XSETID is smaller than the target stream top item');
+  if (entriesAdded !== null && entriesAdded < stream.size)
+    return putErrorText(
+      out,
+      'ERR The entries_added specified in XSETID is smaller than the target stream length',
+    );
+  stream.setCounters(
+    lastId,
+    maxDeletedId.isZero ? stream.maxDeletedId : maxDeletedId,
+    entriesAdded ?? stream.entriesAdded,
+  );
+  c.save(stream, EventName.xsetid);
+  putOk(out);
+}
+
+// Reading.
+
+function* runRange(c: CommandContext, isReversed: boolean): Pausable<void> {
+  const { args, out } = c;
+  const first = boundAt(args, isReversed ? 3 : 2, 'start');
+  const last = boundAt(args, isReversed ? 2 : 3, 'end');
+  let countMax = Infinity;
+  for (let at = 4; at < args.count; at += 2) {
+    if (at + 1 === args.count || !isWord(args, at, 'count')) reject(SYNTAX_ERROR);
+    countMax = integerAt(args, at + 1);
+  }
+  const stream = findStream(c, 1);
+  if (stream === null) return putArray(out, 0);
+  if (countMax <= 0) return putNullArray(out);
+  const [from, to] = [stream.indexOf(first), stream.indexOf(last, true)];
+  const count = Math.min(countMax, Math.max(0, to - from));
+  yield* putEntries(c, stream, isReversed ? to - 1 : from, count, isReversed ? -1 : 1);
+}
+
+function* runXread(c: CommandContext): Pausable<void> {
+  const { args, out } = c;
+  const { firstAt, keyCount, countMax } = readOptionsOf(args, false);
+  const begunAt = beginCounted(c, putTable);
+  let served = 0;
+  for (let at = firstAt; at < firstAt + keyCount; at++) {
+    const stream = findStream(c, at);
+    if (isWord(args, at + keyCount, '>'))
+      reject(
+        'ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.',
+      );
+    const after = isWord(args, at + keyCount, '$') ? null : idAt(args, at + keyCount);
+    if (after !== null && stream?.hasEntriesAfter(after) === true) {
+      const from = stream.indexOf(after, true);
+      putArgument(c, at);
+      yield* putEntries(c, stream, from, Math.min(countMax, stream.size - from));
+      served++;
+    }
+    c.closeCollections();
+    if (c.shouldPause()) yield;
+  }
+  if (served > 0) return setCount(c, begunAt, served);
+  out.length = c.resultAt;
+  putNullArray(out);
+}
+
+// Definitions.
+
+const RANGE = { ...STREAM_DOCS, ...READS, arity: -4, complexity: 'O(log N + M) for M entries' } as const;
+
+export const STREAM_COMMANDS: readonly CommandDefinition[] = [
+  {
+    ...STREAM_DOCS,
+    id: 350,
+    name: 'xadd',
+    arity: -5,
+    flags: ['write', 'denyoom', 'fast'],
+    keys: [key(1, 'RW update')],
+    tips: RANDOM,
+    complexity: 'O(log N), with or without trimming',
+    summary: 'Append an entry to a stream',
+    growth(growth, args, keyAt) {
+      const bytes = 2 * NUMBER_BYTES_MAX + args.end(args.count - 1) - args.end(2) + 4 * args.count;
+      addToStream(growth, keyAt, chargeOfRecord(bytes, false));
+    },
+    run: runXadd,
+  },
+  {
+    ...STREAM_DOCS,
+    ...INSPECTS,
+    id: 351,
+    name: 'xlen',
+    arity: 2,
+    summary: 'Get the number of entries in a stream',
+    run: (c) => putInt(c.out, findStream(c, 1)?.size ?? 0),
+  },
+  {
+    ...RANGE,
+    id: 352,
+    name: 'xrange',
+    summary: 'Get the entries of a stream in a range of IDs',
+    run: (c) => runRange(c, false),
+  },
+  {
+    ...RANGE,
+    id: 353,
+    name: 'xrevrange',
+    summary: 'Get the entries of a stream in a range of IDs, newest first',
+    run: (c) => runRange(c, true),
+  },
+  {
+    ...STREAM_DOCS,
+    ...REMOVES,
+    id: 354,
+    name: 'xdel',
+    arity: -3,
+    flags: ['write', 'fast'],
+    complexity: 'O(log N) for each ID',
+    summary: 'Remove entries from a stream',
+    run: runXdel,
+  },
+  {
+    ...STREAM_DOCS,
+    ...REMOVES,
+    id: 355,
+    name: 'xtrim',
+    arity: -4,
+    tips: RANDOM,
+    complexity: 'O(log N)',
+    summary: 'Remove the oldest entries of a stream',
+    run: runXtrim,
+  },
+  {
+    ...STREAM_DOCS,
+    id: 356,
+    name: 'xsetid',
+    arity: -3,
+    flags: ['write', 'denyoom', 'fast'],
+    keys: [key(1, 'RW update')],
+    summary: 'Set the last ID and the counters of a stream',
+    growth: (growth, _args, keyAt) => growth.addElements(keyAt, 0),
+    run: runXsetid,
+  },
+  {
+    ...RANGE,
+    id: 357,
+    name: 'xread',
+    flags: ['readonly', 'blocking', 'movablekeys'],
+    keys: [streamKeys(1)],
+    complexity: 'O(log N + M) for each stream and its M entries',
+    summary: 'Get the entries of streams after an ID, or wait for one',
+    scriptError: blockInScriptError,
+    run: runXread,
+  },
+];

@@ -1,0 +1,237 @@
+/**
+ * Streams (docs/decisions/0109-streams.md). The first tree has the entries in the order of their IDs. The second, which is
+ * sorted, has the head and then the consumer groups (stream-groups.ts). stream-id.ts has the encoding of numbers and IDs.
+ *
+ *   entry:  ID | (length | field | length | value)…
+ *   head:   u8 0 | last ID | highest deleted ID | entries added minus length | next number of a group or consumer    all wide
+ *
+ * The head's last ID is 0-0 while it is that of the last entry. So adding an entry doesn't change the head.
+ */
+import { copyBytes, EMPTY_BYTES, type ByteWriter } from '../../base/index.js';
+import type { Arguments } from '../encoding/arguments.js';
+import type { StoredItem } from '../table/item.js';
+import { beginRecord, Collection, type CollectionHost, type ValueType } from './collection.js';
+import type { Records } from './records.js';
+import { StreamGroups, type Group } from './stream-groups.js';
+import { RecordCursor, StreamId, writeNumber } from './stream-id.js';
+
+export const STREAM: ValueType<Stream> = {
+  code: 5,
+  name: 'stream',
+  // Entries are only added at the end, so they fill their pages as a list does, and are charged as little.
+  trees: [false, true],
+  canPack: false,
+  create: () => new Stream(STREAM),
+};
+
+const HEAD_TAG = 0;
+const ZERO_ID = new StreamId();
+
+/** An index is the position of an entry, from 0 to `size`. */
+export class Stream extends Collection {
+  /** The ID of the last entry that was ever added, unless XSETID has changed it. */
+  readonly lastId = new StreamId();
+  /** The highest ID that XDEL has removed. */
+  readonly maxDeletedId = new StreamId();
+  /** The ID of the entry that was shown last, … */
+  readonly shownId = new StreamId();
+  /** … and its fields and values, each after its length. Valid until the stream is used again, or the command pauses. */
+  readonly shown = new RecordCursor();
+  private readonly tagged = this.parts[1] as Records;
+  readonly groups = new StreamGroups(this.tagged, this.shown, this);
+  private removedCount = 0;
+  private nextNumber = 0;
+  /** The head is stored, and leaves the last ID to the last entry. */
+  private isLastIdImplied = false;
+
+  override get encoding(): string {
+    return 'stream';
+  }
+
+  /** A stream without entries keeps its key, its last ID and its groups. */
+  override get isEmpty(): boolean {
+    return false;
+  }
+
+  get entriesAdded(): number {
+    return Math.min(this.removedCount + this.size, Number.MAX_SAFE_INTEGER);
+  }
+
+  /** 0-0 if there is no entry. Valid until another entry is shown. */
+  get firstId(): StreamId {
+    return this.size === 0 ? ZERO_ID : this.at(0);
+  }
+
+  override open(host: CollectionHost, item: StoredItem | null): void {
+    super.open(host, item);
+    this.lastId.fill(0);
+    this.maxDeletedId.fill(0);
+    this.removedCount = this.nextNumber = 0;
+    this.isLastIdImplied = false;
+    if (this.tagged.count === 0) return;
+    const head = this.shown.reset(this.tagged.read(0), 1);
+    head.id(this.lastId);
+    head.id(this.maxDeletedId);
+    this.removedCount = head.number();
+    this.nextNumber = head.number();
+    this.isLastIdImplied = this.lastId.isZero;
+    if (this.isLastIdImplied && this.size > 0) this.lastId.copy(this.at(this.size - 1));
+  }
+
+  override close(): void {
+    this.shown.bytes = EMPTY_BYTES;
+    super.close();
+  }
+
+  // Entries.
+
+  /** Shows the entry at an index below `size`, and returns `shownId`. */
+  at(index: number): StreamId {
+    return this.shown.reset(this.records.read(index)).id(this.shownId);
+  }
+
+  /** A copy of the entry at an index below `size`. `strings` are its fields and values, alternating. */
+  entryAt(index: number): { id: StreamId; strings: Uint8Array[] } {
+    const id = this.at(index).clone();
+    const strings: Uint8Array[] = [];
+    for (const { shown } = this; shown.at < shown.end;) {
+      const length = shown.number();
+      strings.push(copyBytes(shown.bytes, shown.at, (shown.at += length)));
+    }
+    return { id, strings };
+  }
+
+  /** The number of entries with a lower ID, or with `isAfter`, with at most this ID. `id` must not be `shownId`. */
+  indexOf(id: StreamId, isAfter = false): number {
+    const bound = isAfter ? 1 : 0;
+    let high = this.size - 1;
+    // Most searches end at an end: readers have caught up, and there is nothing to trim.
+    if (high < 0 || this.at(high).compare(id) < bound) return high + 1;
+    if (this.at(0).compare(id) >= bound) return 0;
+    let low = 1;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if (this.at(middle).compare(id) < bound) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+
+  /** The index of the entry with this ID; -1 if there is none. */
+  find(id: StreamId): number {
+    const index = this.indexOf(id);
+    return index < this.size && this.at(index).compare(id) === 0 ? index : -1;
+  }
+
+  hasEntriesAfter(id: StreamId): boolean {
+    return this.size > 0 && this.at(this.size - 1).compare(id) > 0;
+  }
+
+  /** Adds an entry whose fields and values are the arguments from `firstAt` on. `id` must be higher than `lastId`. */
+  appendArguments(id: StreamId, args: Arguments, firstAt: number): void {
+    const w = beginRecord();
+    id.write(w);
+    for (let at = firstAt; at < args.count; at++) writeString(w, args.bytes, args.start(at), args.end(at));
+    this.appendRecord(id, w);
+  }
+
+  /** The inverse of `entryAt`. `id` must be higher than `lastId`. */
+  append(id: StreamId, strings: readonly Uint8Array[]): void {
+    const w = beginRecord();
+    id.write(w);
+    for (const string of strings) writeString(w, string, 0, string.length);
+    this.appendRecord(id, w);
+  }
+
+  /** Removes the oldest entries, in about the same time for any number of them. */
+  trim(count: number): void {
+    if (count > 0) this.remove(0, count);
+  }
+
+  /** Removes one entry, as XDEL does. */
+  delete(index: number): void {
+    if (this.at(index).compare(this.maxDeletedId) > 0) this.maxDeletedId.copy(this.shownId);
+    this.remove(index, index + 1);
+  }
+
+  /** `lastId` must be at least the ID of the last entry. */
+  setCounters(lastId: StreamId, maxDeletedId: StreamId, entriesAdded: number): void {
+    this.lastId.copy(lastId);
+    this.maxDeletedId.copy(maxDeletedId);
+    this.removedCount = Math.max(0, entriesAdded - this.size);
+    this.writeHead();
+  }
+
+  /** An unused number for a group or a consumer. */
+  takeNumber(): number {
+    this.nextNumber++;
+    this.writeHead();
+    return this.nextNumber - 1;
+  }
+
+  // How far a group has read. As in Redis, this is unknown (null) where deleted entries make it ambiguous.
+
+  /** Moves a group on to the entry `id`, which follows its last one. The caller stores the group. */
+  advance(group: Group, id: StreamId): void {
+    group.lastId.copy(id);
+    const { entriesRead, lastId } = group;
+    group.entriesRead =
+      entriesRead === null || this.hasGapsFrom(lastId) ? this.entriesUpTo(lastId) : entriesRead + 1;
+  }
+
+  /** The number of entries that the group has yet to read. */
+  lagOf({ entriesRead, lastId }: Group): number | null {
+    if (this.entriesAdded === 0) return 0;
+    const read = entriesRead === null || this.hasGapsFrom(lastId) ? this.entriesUpTo(lastId) : entriesRead;
+    return read === null ? null : this.entriesAdded - read;
+  }
+
+  /** Whether XDEL may have removed an entry that is neither before `id` nor before the first entry. */
+  private hasGapsFrom(id: StreamId): boolean {
+    const { maxDeletedId } = this;
+    if (this.size === 0 || maxDeletedId.isZero) return false;
+    return id.compare(maxDeletedId) <= 0 && this.firstId.compare(maxDeletedId) <= 0;
+  }
+
+  /** How many of all entries ever added have at most this ID. It is known only at the ends. */
+  private entriesUpTo(id: StreamId): number | null {
+    const order = id.compare(this.lastId);
+    if (order > 0) return null;
+    if (order === 0 || this.size === 0) return this.entriesAdded;
+    if (this.hasGapsFrom(ZERO_ID)) return null;
+    const toFirst = id.compare(this.firstId);
+    return toFirst > 0 ? null : this.removedCount + (toFirst === 0 ? 1 : 0);
+  }
+
+  private appendRecord(id: StreamId, w: ByteWriter): void {
+    this.lastId.copy(id);
+    this.records.insert(this.size, w.buffer, 0, w.length);
+    if (!this.isLastIdImplied) this.writeHead();
+  }
+
+  private remove(from: number, to: number): void {
+    this.records.remove(from, to);
+    this.removedCount += to - from;
+    this.writeHead();
+  }
+
+  private writeHead(): void {
+    const { tagged, size } = this;
+    this.isLastIdImplied = size > 0 && this.at(size - 1).compare(this.lastId) === 0;
+    const w = beginRecord();
+    w.u8(HEAD_TAG);
+    (this.isLastIdImplied ? ZERO_ID : this.lastId).write(w, true);
+    this.maxDeletedId.write(w, true);
+    writeNumber(w, this.removedCount, true);
+    writeNumber(w, this.nextNumber, true);
+    // In this order the tree keeps its page.
+    const hasHead = tagged.count > 0;
+    tagged.insert(0, w.buffer, 0, w.length);
+    if (hasHead) tagged.remove(1, 2);
+  }
+}
+
+function writeString(w: ByteWriter, bytes: Uint8Array, start: number, end: number): void {
+  writeNumber(w, end - start);
+  w.bytes(bytes, start, end);
+}
