@@ -5,7 +5,7 @@
 import { beforeEach, expect, test } from 'vitest';
 import { BusTopic, Interests, KeyChanges } from '../../../../src/gateway/index.js';
 import { ByteWriter } from '../../../../src/base/index.js';
-import { EventKind } from '../../../../src/kv/index.js';
+import { EventKind, EventName } from '../../../../src/kv/index.js';
 import { LoopWorld } from '../../../support/loop/world.js';
 import { FakeBuses } from '../../api/resp/fake-bus.js';
 import { FakeDirectory } from '../../api/resp/fake-directory.js';
@@ -54,6 +54,7 @@ function send(from: number, to: number): void {
   for (let version = from + 1; version <= to; version++) {
     const key = String(version);
     w.u8(EventKind.set);
+    w.u8(EventName.ofKind);
     w.u8(0);
     w.u16(key.length);
     w.bytes(Buffer.from(key));
