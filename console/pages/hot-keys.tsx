@@ -90,6 +90,7 @@ export function HotKeysPage(): VNode {
                       <Meter share={key.valueBytes / largest} label="Size, compared with the largest key" />
                     ),
                   },
+                  { title: 'Type', value: (key) => key.type },
                   { title: 'Size', value: (key) => key.valueBytes, format: size },
                   {
                     title: 'Time to live',

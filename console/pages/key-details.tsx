@@ -8,6 +8,7 @@ import { duration, sentence, size, whole } from '../data/format.js';
 import { linkTo } from '../data/place.js';
 import { Card, Choice, Empty, Facts, NodeChip, Notice } from '../parts/basics.js';
 import { act, ask, type Field } from '../parts/dialog.js';
+import { Elements } from './key-elements.js';
 
 const SHOWN_BYTES_MAX = 64 * 1024;
 const HEX_BYTES_MAX = 4 * 1024;
@@ -33,7 +34,13 @@ interface Explanation {
   readonly shard: number;
   readonly leader: number;
   readonly replicas: readonly number[];
-  readonly stored: { readonly version: number; readonly bytes: number; readonly ttlMs: number | null } | null;
+  readonly stored: {
+    readonly type: string;
+    readonly elements: number | null;
+    readonly version: number;
+    readonly bytes: number;
+    readonly ttlMs: number | null;
+  } | null;
   readonly gone: {
     readonly cause: string;
     readonly version: number | null;
@@ -75,6 +82,11 @@ async function readValue(encodedKey: string): Promise<Value | null> {
   }
 }
 
+async function readKey(encodedKey: string): Promise<readonly [Explanation, Value | null]> {
+  const explanation = await get<Explanation>(pathOf('explain', encodedKey));
+  return [explanation, explanation.stored?.type === 'string' ? await readValue(encodedKey) : null];
+}
+
 export function KeyDetails({
   encodedKey,
   changes,
@@ -87,7 +99,7 @@ export function KeyDetails({
   const [read, setRead] = useState<readonly [Explanation, Value | null] | string | null>(null);
   useEffect(() => {
     let isWanted = true;
-    void Promise.all([get<Explanation>(pathOf('explain', encodedKey)), readValue(encodedKey)])
+    void readKey(encodedKey)
       .catch(messageOf)
       .then((outcome) => isWanted && setRead(outcome));
     return () => void (isWanted = false);
@@ -110,7 +122,17 @@ export function KeyDetails({
   return (
     <Card
       title={title}
-      actions={value && <Actions encodedKey={encodedKey} name={name} value={value} onChange={onChange} />}
+      actions={
+        stored && (
+          <Actions
+            encodedKey={encodedKey}
+            name={name}
+            value={value}
+            etag={value?.etag ?? `"${stored.version}"`}
+            onChange={onChange}
+          />
+        )
+      }
     >
       {gone && (
         <Notice tone="warning">
@@ -127,6 +149,8 @@ export function KeyDetails({
       <Facts
         rows={{
           ...(stored && {
+            Type: stored.type,
+            ...(stored.elements !== null && { Elements: whole(stored.elements) }),
             Size: size(stored.bytes),
             'Time to live': stored.ttlMs === null ? 'none' : duration(stored.ttlMs),
             Version: whole(stored.version),
@@ -142,6 +166,15 @@ export function KeyDetails({
         }}
       />
       {value && <ValueView value={value} />}
+      {stored && stored.elements !== null && (
+        <Elements
+          key={stored.version}
+          encodedKey={encodedKey}
+          type={stored.type}
+          count={stored.elements}
+          bytes={stored.bytes}
+        />
+      )}
       {notes.map((note) => (
         <small key={note} class="muted">
           {sentence(note)}.
@@ -190,17 +223,20 @@ function Actions({
   encodedKey,
   name,
   value,
+  etag,
   onChange,
 }: {
   encodedKey: string;
   name: string;
-  value: Value;
+  /** Null for a collection. */
+  value: Value | null;
+  etag: string;
   onChange: () => void;
 }): VNode {
   const path = pathOf('keys', encodedKey);
   // A text field would change carriage returns.
-  const text = value.isCut || value.bytes.includes(0x0d) ? null : textOf(value.bytes);
-  const ifUnchanged = { 'if-match': value.etag };
+  const text = value === null || value.isCut || value.bytes.includes(0x0d) ? null : textOf(value.bytes);
+  const ifUnchanged = { 'if-match': etag };
   const change = async (request: Promise<unknown>, message: string): Promise<string> => {
     await request.finally(onChange);
     return message;
@@ -261,7 +297,7 @@ function Actions({
     <>
       {text !== null && may('set') && <button onClick={edit}>Edit</button>}
       {may('pexpire') && <button onClick={expire}>Time to live</button>}
-      <button onClick={() => act(download)}>Download</button>
+      {value && <button onClick={() => act(download)}>Download</button>}
       {may('del') && <button onClick={remove}>Delete</button>}
     </>
   );

@@ -13,6 +13,12 @@ import {
   type ConnectOptions,
   type WriteOptions,
 } from './client-options.js';
+import { CollectionKey, type CollectionOptions, type WriteListener } from './collections/collection-key.js';
+import { Hash } from './collections/hash.js';
+import { List } from './collections/list.js';
+import { SortedSet } from './collections/sorted-set.js';
+import { Stream } from './collections/stream.js';
+import { UnorderedSet } from './collections/unordered-set.js';
 import { idempotent, type IdempotentContext, type IdempotentOptions } from './coordination/idempotent.js';
 import {
   lock,
@@ -28,7 +34,7 @@ import { RequestDispatcher } from './dispatch/request-dispatcher.js';
 import type { Key, Value } from './keys-and-values.js';
 import { clear, deletePrefix, scan, type ClearOptions, type ScanOptions } from './keys/all-shards.js';
 import { CommandCalls, type CommandArgument, type CommandOptions, type Reply } from './keys/command-calls.js';
-import type { KeyClient, Written } from './keys/key-client.js';
+import type { AsJson, AsString, KeyClient, Written } from './keys/key-client.js';
 import { KeyOperations } from './keys/key-operations.js';
 import { Namespaces } from './namespaces/cached-namespace.js';
 import type {
@@ -59,6 +65,26 @@ export interface CacheClient extends KeyClient {
     ...args: CommandArgument[] | [...CommandArgument[], CommandOptions]
   ): Promise<T>;
 
+  /** The list under this key. Sends nothing, and throws INVALID_ARGUMENT. */
+  list(key: Key, options?: AsString): List<string>;
+  list(key: Key, options: { readonly as: 'bytes' }): List<Uint8Array>;
+  list<T = unknown>(key: Key, options: AsJson): List<T>;
+  /** The hash under this key. Sends nothing, and throws INVALID_ARGUMENT. */
+  hash(key: Key, options?: AsString): Hash<string>;
+  hash(key: Key, options: { readonly as: 'bytes' }): Hash<Uint8Array>;
+  hash<T = unknown>(key: Key, options: AsJson): Hash<T>;
+  /** The set under this key. Sends nothing, and throws INVALID_ARGUMENT. */
+  unorderedSet(key: Key, options?: AsString): UnorderedSet<string>;
+  unorderedSet(key: Key, options: { readonly as: 'bytes' }): UnorderedSet<Uint8Array>;
+  unorderedSet<T = unknown>(key: Key, options: AsJson): UnorderedSet<T>;
+  /** The sorted set under this key. Sends nothing, and throws INVALID_ARGUMENT. */
+  sortedSet(key: Key, options?: AsString): SortedSet<string>;
+  sortedSet(key: Key, options: { readonly as: 'bytes' }): SortedSet<Uint8Array>;
+  sortedSet<T = unknown>(key: Key, options: AsJson): SortedSet<T>;
+  /** The stream under this key. Sends nothing, and throws INVALID_ARGUMENT. */
+  stream(key: Key, options?: AsString): Stream<string>;
+  stream(key: Key, options: { readonly as: 'bytes' }): Stream<Uint8Array>;
+  stream<T = unknown>(key: Key, options: AsJson): Stream<T>;
   /**
    * The keys that begin with `NAME:`, as a typed cache. Without options, or with the same ones, a second call returns the same
    * namespace. Throws INVALID_ARGUMENT.
@@ -144,12 +170,13 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
   private readonly wrappers: Wrappers;
   private readonly commands: CommandCalls;
   private readonly updates = new KeyedQueue();
+  private readonly onCommand: WriteListener = (keys, isDone) => this.namespaces.onCommand(keys, isDone);
 
   constructor(private readonly deps: ClientDeps) {
     super(deps.runner);
     this.namespaces = new Namespaces(deps);
     this.wrappers = new Wrappers(this.namespaces);
-    this.commands = new CommandCalls(deps, (args, isDone) => this.namespaces.onCommand(args, isDone));
+    this.commands = new CommandCalls(deps, this.onCommand);
   }
 
   /** For inspect-key.ts and bulk-client.ts. */
@@ -174,6 +201,30 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
 
   call<T>(command: string, ...args: unknown[]): Promise<T> {
     return this.commands.call(command, args) as Promise<T>;
+  }
+
+  list<T>(key: Key, options?: CollectionOptions): List<T> {
+    return new List(this.collectionKey(key, options));
+  }
+
+  hash<T>(key: Key, options?: CollectionOptions): Hash<T> {
+    return new Hash(this.collectionKey(key, options));
+  }
+
+  unorderedSet<T>(key: Key, options?: CollectionOptions): UnorderedSet<T> {
+    return new UnorderedSet(this.collectionKey(key, options));
+  }
+
+  sortedSet<T>(key: Key, options?: CollectionOptions): SortedSet<T> {
+    return new SortedSet(this.collectionKey(key, options));
+  }
+
+  stream<T>(key: Key, options?: CollectionOptions): Stream<T> {
+    return new Stream(this.collectionKey(key, options));
+  }
+
+  private collectionKey<T>(key: Key, options: CollectionOptions | undefined): CollectionKey<T> {
+    return new CollectionKey(this.deps.runner, this.onCommand, key, options);
   }
 
   namespace<T>(name: string, options?: NamespaceOptions<T>): Namespace<T> {

@@ -18,7 +18,13 @@ export {
   type RequestDispatcherPorts,
 } from './dispatch/request-dispatcher.js';
 export { parseDuration } from './arguments.js';
-export { inspectKey, type InspectedEntry, type InspectedKey, type Removal } from './inspect-key.js';
+export {
+  inspectKey,
+  type InspectedEntry,
+  type InspectedKey,
+  type Removal,
+  type StoredKey,
+} from './inspect-key.js';
 
 // The types that `quorate/client` exports.
 export type { CacheClient } from './cache-client.js';
@@ -35,6 +41,28 @@ export type {
   ReadOptions,
   WriteOptions,
 } from './client-options.js';
+export type { ElementScanOptions } from './collections/collection-key.js';
+export type { Hash } from './collections/hash.js';
+export type { List, ListEnd, MoveOptions } from './collections/list.js';
+export type {
+  RankOptions,
+  ScoreBound,
+  ScoredMember,
+  ScoreOptions,
+  ScoreRangeOptions,
+  SortedSet,
+} from './collections/sorted-set.js';
+export type {
+  ClaimedEntries,
+  ClaimOptions,
+  CreateGroupOptions,
+  ReadGroupOptions,
+  Stream,
+  StreamAddOptions,
+  StreamEntry,
+  StreamRangeOptions,
+} from './collections/stream.js';
+export type { UnorderedSet } from './collections/unordered-set.js';
 export type { IdempotentContext, IdempotentOptions } from './coordination/idempotent.js';
 export type { Lock, LockOptions, TryLockOptions } from './coordination/lock.js';
 export type { RateLimitOptions, RateLimitResult } from './coordination/rate-limit.js';

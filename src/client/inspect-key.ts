@@ -6,6 +6,8 @@ import type { GroupId, Slot } from '../base/index.js';
 import { MalformedMessage } from '../base/protobuf/index.js';
 import { ConnectedClient, type CacheClient } from './cache-client.js';
 import type { ClientDeps } from './client-deps.js';
+import { isWrongType } from './connections/operation.js';
+import { keyInfoCall } from './keys/operations.js';
 import type { ValueWithMeta } from './keys/key-client.js';
 import type { Key } from './keys-and-values.js';
 import { decodeEntry, EntryKind, type StoredEntry } from './namespaces/value-coder.js';
@@ -22,11 +24,19 @@ export interface InspectedKey {
   readonly leader: string;
   readonly replicas: readonly string[];
   /** Null: the key is absent. */
-  readonly stored: ValueWithMeta<Uint8Array> | null;
+  readonly stored: StoredKey | null;
   /** Null unless the value has the fields of a namespace. Plain JSON and plain bytes have none. */
   readonly entry: InspectedEntry | null;
   /** Null if the key exists, or its history was not asked for. */
   readonly removal: Removal | null;
+}
+
+export interface StoredKey extends ValueWithMeta<Uint8Array | null> {
+  /** As Redis' TYPE names it. Only a string has a `value`, and only the other types have `elements`. */
+  readonly type: string;
+  /** The length of a string, or what a collection counts against the memory limit. */
+  readonly bytes: number;
+  readonly elements: number | null;
 }
 
 export interface InspectedEntry {
@@ -73,7 +83,7 @@ export async function inspectKey(
   const deps = ConnectedClient.depsOf(cache);
   const { stored, removal } = withHistory
     ? await readWithHistory(cache, key)
-    : { stored: await cache.getWithMeta(key), removal: null };
+    : { stored: await readStored(cache, key), removal: null };
   const entry = stored && withEntry ? await inspectEntry(cache, deps, key, stored, withHistory) : null;
   const { routes } = deps.dispatcher;
   const slot = routes.placements.slotOf(0, key);
@@ -87,13 +97,26 @@ export async function inspectKey(
   return { ...place, stored, entry, removal };
 }
 
+async function readStored(cache: CacheClient, key: Key): Promise<StoredKey | null> {
+  for (let reads = 1; ; reads++) {
+    try {
+      const found = await cache.getWithMeta(key);
+      return found && { ...found, type: 'string', bytes: found.value.length, elements: null };
+    } catch (error) {
+      if (!isWrongType(error) || reads === READS_MAX) throw error;
+    }
+    const info = await ConnectedClient.depsOf(cache).runner.run('inspect', undefined, () => keyInfoCall(key));
+    if (info?.type !== 'string') return info && { ...info, value: null };
+  }
+}
+
 async function readWithHistory(
   cache: CacheClient,
   key: Key,
 ): Promise<Pick<InspectedKey, 'stored' | 'removal'>> {
   let earlierWrite: number | null = null;
   for (let reads = 0; reads < READS_MAX; reads++) {
-    const stored = await cache.getWithMeta(key);
+    const stored = await readStored(cache, key);
     if (stored !== null) return { stored, removal: null };
     const { removal, writtenAt } = await readHistory(cache, key);
     if (writtenAt === null) return { stored, removal };
@@ -153,10 +176,10 @@ async function inspectEntry(
   cache: CacheClient,
   deps: ClientDeps,
   key: Uint8Array,
-  { value, ttlMs }: ValueWithMeta<Uint8Array>,
+  { value, ttlMs }: StoredKey,
   withHistory: boolean,
 ): Promise<InspectedEntry | null> {
-  const entry = entryIn(value);
+  const entry = value && entryIn(value);
   if (entry === null) return null;
   const { codec, isCompressed } = entry;
   const { formats } = deps;

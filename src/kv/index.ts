@@ -77,6 +77,7 @@ export { encodeSetReadOnly, type ReadOnlyMode } from './state/read-only.js';
 export { databaseOfCursor, type DatabaseFigures } from './state/databases.js';
 export { SnapshotReader, type SnapshotHeader } from './state/snapshot.js';
 export { Item, STRING_TYPE } from './table/item.js';
+export { typeNameOf } from './types/value-types.js';
 export type { ItemRef } from './table/table.js';
 export {
   KEY_BYTES_SHOWN_MAX,

@@ -20,7 +20,9 @@ export interface Explanation {
   readonly shard: number;
   readonly leader: Placement | null;
   readonly replicas: readonly Placement[];
-  /** These three are null for an absent key. `bytes` is the size of the stored value. */
+  /** These five are null for an absent key, and `elements` also for a string. `bytes` is the size of the stored value. */
+  readonly type: string | null;
+  readonly elements: number | null;
   readonly version: number | null;
   readonly ttlMs: number | null;
   readonly bytes: number | null;
@@ -110,9 +112,11 @@ export async function explainKey(admin: AdminClient, options: ExplainOptions): P
     shard,
     leader: leader === '' ? null : placementOf(leader),
     replicas: replicas.map(placementOf).sort((a, b) => (a.node ?? 0) - (b.node ?? 0)),
+    type: stored?.type ?? null,
+    elements: stored?.elements ?? null,
     version: stored?.version ?? null,
     ttlMs: stored?.ttlMs ?? null,
-    bytes: stored?.value.length ?? null,
+    bytes: stored?.bytes ?? null,
     tier,
     rules: matching,
     entry: entry && {

@@ -8,7 +8,12 @@ import {
   type ErrorReason,
   type NodeId,
 } from '../../base/index.js';
-import { encodeError, OperationKind, type PipelineResponseWriter } from '../../codec/cache/index.js';
+import {
+  encodeError,
+  KEY_INFO,
+  OperationKind,
+  type PipelineResponseWriter,
+} from '../../codec/cache/index.js';
 import type { ClusterDirectory } from '../../gateway/index.js';
 import { KvError, readErrorText, Tag } from '../../kv/index.js';
 import type { CacheFailure } from '../../ports/index.js';
@@ -18,7 +23,10 @@ import { invalid, ResultFlag, type Refusal } from './operation.js';
 export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
   [KvError.notInteger]: { reason: 'NOT_A_NUMBER', message: 'the value is not a 64-bit integer' },
   [KvError.overflow]: { reason: 'OVERFLOW', message: 'the number would not fit into 64 bits' },
-  [KvError.wrongType]: { reason: 'WRONG_TYPE', message: 'the key holds another type of value' },
+  [KvError.wrongType]: {
+    reason: 'WRONG_TYPE',
+    message: 'the key holds another type of value, such as a list or a hash',
+  },
   [KvError.malformed]: { reason: 'INVALID_ARGUMENT', message: 'the command is malformed' },
   [KvError.tooLarge]: {
     reason: 'TOO_LARGE',
@@ -193,8 +201,10 @@ export class OperationOutcome {
     const isNested = (flags & ResultFlag.nested) !== 0;
     switch (kind) {
       case OperationKind.get:
-        if ((flags & ResultFlag.ttlOnly) !== 0)
+        if ((flags & ResultFlag.ttlOnly) !== 0) {
+          if ((flags & ResultFlag.withMeta) !== 0) return this.readKeyInfo(tag, reader);
           return this.readTtl(expectSafeInt(tag, reader, TTL_OF_ABSENT));
+        }
         if (tag === Tag.nil) return;
         if ((flags & ResultFlag.withMeta) !== 0) {
           expectPair(tag, reader, 3);
@@ -237,6 +247,17 @@ export class OperationOutcome {
       case OperationKind.none:
         assert(false, `the result of kind ${kind} is not read here`);
     }
+  }
+
+  private readKeyInfo(tag: number, reader: ByteReader): void {
+    if (tag === Tag.nil) return;
+    expectPair(tag, reader, 5);
+    reader.skip(1); // the tag of the type's name
+    const type = reader.utf8(reader.u32());
+    this.bytes = KEY_INFO.encode({ type, bytes: this.readNumber(reader), elements: this.readNumber(reader) });
+    this.valueEnd = this.bytes.length;
+    this.version = this.readNumber(reader);
+    this.readTtl(expectSafeInt(reader.u8(), reader, TTL_OF_ABSENT));
   }
 
   /** Clients get 0 for an absent key, and for one without an expiry. */

@@ -69,6 +69,7 @@ const STALENESS_MS_DEFAULT = 10_000;
 
 const GET = commandNamed('get');
 const GET_WITH_META = commandNamed('get-with-meta');
+const KEY_INFO = commandNamed('key-info');
 const PTTL = commandNamed('pttl');
 const SET = commandNamed('set');
 const COMPARE_AND_SET = commandNamed('compare-and-set');
@@ -161,7 +162,7 @@ export function readFlagsOf({ consistency, maxStalenessMs }: RequestHeader): num
 export const ResultFlag = { withMeta: 1, expectsAbsent: 2, ttlOnly: 4, nested: 8 } as const;
 
 export function resultFlags(op: OperationFields): number {
-  if (op.ttlOnly) return ResultFlag.ttlOnly;
+  if (op.ttlOnly) return ResultFlag.ttlOnly | (op.withMeta ? ResultFlag.withMeta : 0);
   return (op.withMeta ? ResultFlag.withMeta : 0) | (op.expectedVersion === 0 ? ResultFlag.expectsAbsent : 0);
 }
 
@@ -184,7 +185,8 @@ export function encodeOperation(
   if (keyEnd - keyStart > KEY_BYTES_MAX) return KEY_TOO_LARGE;
   switch (op.kind) {
     case OperationKind.get:
-      beginKeyCall(w, op.ttlOnly ? PTTL : op.withMeta ? GET_WITH_META : GET, 0, op, keySource);
+      if (op.ttlOnly) beginKeyCall(w, op.withMeta ? KEY_INFO : PTTL, 0, op, keySource);
+      else beginKeyCall(w, op.withMeta ? GET_WITH_META : GET, 0, op, keySource);
       return null;
     case OperationKind.set:
     case OperationKind.compareAndSet: {

@@ -304,7 +304,7 @@ export class ShardOperation {
         skipResult(reader);
         const tag = result.u8();
         if (tag === Tag.int) return Math.min(Math.max(0, Number(result.i64())), Number.MAX_SAFE_INTEGER);
-        if (tag !== Tag.nil) outcome.refuse(KV_REFUSALS[KvError.tooLarge]);
+        if (tag !== Tag.nil && outcome.failure === null) outcome.refuse(KV_REFUSALS[KvError.tooLarge]);
         return 0;
       };
       if (this.withExpiryTimes) outcome.ttlMs = nextNumber();

@@ -32,6 +32,7 @@ import {
   decodeChanges,
   encodeChanges,
   EventKind,
+  EventName,
   Tag,
   type Change,
   type Changes,
@@ -489,8 +490,23 @@ function changesIn(bytes: Uint8Array, start: number, end: number, allDatabases: 
   }
 }
 
+/** Of a command with two notifications, the first one. Changes of consumer groups for which Redis has none still get a name. */
+const EVENT_NAMES = new Map<number, string>([
+  ...Object.entries(EventName).map(([names, number]) => [number, names.split(' ')[0] as string] as const),
+  [EventName.ofKind, ''],
+  [EventName.silent, 'xgroup-update'],
+]);
+
 /** The protocol has the numbers of the feed, except that clients of one database need only one kind of clearing. */
-function eventOf({ kind, database, key, position, value }: Change): EventMessage {
+function eventOf({ kind, name, database, key, position, value }: Change): EventMessage {
   const type = kind === EventKind.allFlushed ? EventType.cleared : kind;
-  return { type, database, key, position, hasValue: value !== null, value: value ?? key.subarray(0, 0) };
+  return {
+    type,
+    name: EVENT_NAMES.get(name) ?? '',
+    database,
+    key,
+    position,
+    hasValue: value !== null,
+    value: value ?? key.subarray(0, 0),
+  };
 }

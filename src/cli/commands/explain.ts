@@ -40,7 +40,9 @@ const TIER_TEXTS = {
 function explanationLines(explanation: Explanation): string[] {
   const { key, slot, shard, leader, replicas, version, ttlMs, bytes, tier, rules, entry, gone, notes } =
     explanation;
+  const { type, elements } = explanation;
   const ofValue: Row[] = [
+    ['type', elements === null ? String(type) : `${type} with ${count(elements, 'element')}`],
     ['version', String(version)],
     ['ttl', ttlMs === null ? 'none' : durationText(ttlMs)],
     ['size', bytesText(bytes ?? 0)],

@@ -7,13 +7,13 @@ import type {
   Applied,
   CacheClient,
   InspectedEntry,
-  InspectedKey,
+  StoredKey,
   Watch,
   WatchEvent,
 } from '../../client/index.js';
 import { fieldOf, jsonLineOf, lineOf, terminalTextOf } from '../../operations/bytes-text.js';
 import { unlessInterrupted, usageError, withCache } from '../../operations/cluster.js';
-import { bytesText, count } from '../../operations/text.js';
+import { bytesText, count, shellWord } from '../../operations/text.js';
 import { indent } from '../output/tables.js';
 import { countBetween, durationMs } from '../runtime/arguments.js';
 import { writeOut, type CommandRun } from '../runtime/command-run.js';
@@ -22,7 +22,7 @@ import { EXIT } from '../runtime/exit-codes.js';
 
 const GET_HELP = `
 A pipe or a file gets the value's bytes, and nothing else. On a terminal control characters are escaped.
-It ends with 1 if the key has no value.`;
+It ends with 1 if the key has no value, or isn't a string.`;
 
 export function defineGet(command: Command, { cluster }: CommandSetup): void {
   cluster
@@ -35,13 +35,17 @@ export function defineGet(command: Command, { cluster }: CommandSetup): void {
 }
 
 async function get(run: CommandRun, key: string, { raw }: { readonly raw?: boolean }): Promise<number> {
-  const { stored, entry } = await withCache(run, (cache) => readKey(cache, key, raw === true));
+  const { inspectKey } = await import('../../client/index.js');
+  const { stored, entry } = await withCache(run, (cache) =>
+    inspectKey(cache, Buffer.from(key), { withHistory: false, withEntry: raw !== true }),
+  );
   const whyNot = stored === null ? 'is absent' : entry && whyNoValue(entry);
   if (stored === null || whyNot !== null) {
     if (run.options.json === true) await writeOut(run, jsonLineOf({ key, found: false }));
     else run.printNote(`${lineOf(key)} ${whyNot}; \`quorate explain\` tells more`);
     return EXIT.failed;
   }
+  if (stored.value === null) throw notAString(key, stored);
   const value = entry === null ? stored.value : readableValue(entry);
   const isStale = (entry?.freshMs ?? 1) <= 0 || entry?.tags.some(({ state }) => state === 'soft') === true;
   if (run.options.json === true) {
@@ -58,14 +62,21 @@ async function get(run: CommandRun, key: string, { raw }: { readonly raw?: boole
   return EXIT.done;
 }
 
-async function readKey(
-  cache: CacheClient,
-  key: string,
-  isRaw: boolean,
-): Promise<Pick<InspectedKey, 'stored' | 'entry'>> {
-  if (isRaw) return { stored: await cache.getWithMeta(key), entry: null };
-  const { inspectKey } = await import('../../client/index.js');
-  return inspectKey(cache, Buffer.from(key), { withHistory: false });
+/** For each type of collection, a Redis command that shows some elements, and its arguments after the key. */
+const SAMPLE_COMMANDS: Readonly<Record<string, readonly [string, string]>> = {
+  list: ['LRANGE', '0 99'],
+  hash: ['HSCAN', '0'],
+  set: ['SSCAN', '0'],
+  zset: ['ZRANGE', '0 99 WITHSCORES'],
+  stream: ['XRANGE', '- + COUNT 100'],
+};
+
+function notAString(key: string, { type, elements }: StoredKey): QuorateError {
+  const sample = SAMPLE_COMMANDS[type]?.join(` ${shellWord(lineOf(key))} `);
+  const what = `${lineOf(key)} is a ${type} with ${count(elements ?? 0, 'element')}, and not a string`;
+  return new QuorateError('WRONG_TYPE', what, {
+    next: `see its elements in the console, or with a Redis client${sample === undefined ? '' : `: ${sample}`}`,
+  });
 }
 
 /** Null if the entry has a value that a program may get. */
@@ -312,7 +323,8 @@ interface WatchOptions {
 const WATCH_HELP = `
 Without keys and prefixes it watches all keys. It runs until Ctrl-C, and then tells its position.
 Lines begin with set, touched (only the time to live changed), deleted, expired, evicted, cleared (a whole shard),
-or resync: changes of that shard are missing. With --json each line is an object, with its position.`;
+or resync: changes of that shard are missing. With --json each line is an object, with its position.
+A change of a collection shows its event, such as (lpush), and never a value.`;
 
 /** `quorate watch`: prints changes of keys, one a line, and at its end the position from which another watch goes on. */
 export function defineWatch(command: Command, { cluster }: CommandSetup): void {
@@ -395,12 +407,14 @@ function changeText(event: WatchEvent<Value>): string {
   const type = event.type.padEnd('expired'.length);
   if (!('key' in event)) return `${type}  shard ${event.shard}`;
   const value = event.value === undefined ? '' : `  ${lineOf(event.value)}`;
-  return `${type}  ${lineOf(event.keyBytes)}  version ${event.version}${value}`;
+  const name = event.name === undefined ? '' : `  (${event.name})`;
+  return `${type}  ${lineOf(event.keyBytes)}  version ${event.version}${name}${value}`;
 }
 
 function changeData(event: WatchEvent<Value>): object {
   const { type, shard, version, position } = event;
   const ofKey = 'key' in event && {
+    ...(event.name !== undefined && { name: event.name }),
     ...fieldOf('key', event.keyBytes),
     ...(event.value && fieldOf('value', event.value)),
   };

@@ -227,11 +227,14 @@ function describeBig(answer: TopKeysResponse): string[] {
     expiresMs === 0 ? '-' : durationText(Math.max(0, expiresMs - Date.now()));
   const rows = big.map((row) => [
     keyText(row),
+    row.type,
     bytesText(row.valueBytes),
     String(row.shard),
     ttlText(row.expiresMs),
   ]);
-  return rows.length === 0 ? [title] : [title, ...alignColumns([['key', 'size', 'shard', 'ttl'], ...rows])];
+  return rows.length === 0
+    ? [title]
+    : [title, ...alignColumns([['key', 'type', 'size', 'shard', 'ttl'], ...rows])];
 }
 
 function isSearching({ searchedKeys, totalKeys }: TopKeysResponse): boolean {

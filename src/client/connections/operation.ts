@@ -53,6 +53,8 @@ export interface ClientOperation {
   readonly delta: number | bigint;
   readonly withMeta: boolean;
   readonly ttlOnly?: boolean;
+  /** A generic call whose command is known not to write. */
+  readonly isReadCommand?: boolean;
   readonly consistency: Consistency;
   /** With `stale`; absent or 0: the server's default. */
   readonly maxStalenessMs?: number;
@@ -71,7 +73,7 @@ export const NO_KEYS: readonly Uint8Array[] = [];
 
 /** Reads may be sent again whatever became of the first attempt. */
 export function isRead(operation: ClientOperation): boolean {
-  return isReadKind(operation.kind);
+  return isReadKind(operation.kind) || operation.isReadCommand === true;
 }
 
 /** A read that any replica may answer: it has no order with the other operations on its key. */
@@ -240,6 +242,10 @@ export function lostWithStream(address: string, why: string): QuorateError {
     `the connection to ${address} was lost before the answer: the write may have taken effect (${why})`,
     { address },
   );
+}
+
+export function isWrongType(error: unknown): boolean {
+  return QuorateError.is(error) && error.code === 'WRONG_TYPE';
 }
 
 export function clusterWasReplaced(): QuorateError {

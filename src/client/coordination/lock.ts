@@ -7,7 +7,7 @@ import type { PlatformSignal } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
 import { messageOf } from '../client-events.js';
 import { callOptionsOf, type CallOptions } from '../client-options.js';
-import { clientIsClosed } from '../connections/operation.js';
+import { clientIsClosed, isWrongType } from '../connections/operation.js';
 import { drawLockValue, encodeKey, type Key } from '../keys-and-values.js';
 import type { ValueWithMeta } from '../keys/key-client.js';
 import { CALL_OPTIONS } from '../keys/key-operations.js';
@@ -180,9 +180,13 @@ export class Lease {
   }
 
   read(options: CallOptions): Promise<ValueWithMeta<Uint8Array> | null> {
-    return this.deps.runner.run('getWithMeta', options, () =>
+    const found = this.deps.runner.run('getWithMeta', options, () =>
       readWithMetaCall(this.key, undefined, readBytes),
     );
+    // For the holder, a collection under the key means that the lock is lost.
+    return this.token === 0
+      ? found
+      : found.catch((error: unknown) => (isWrongType(error) ? null : Promise.reject(error)));
   }
 
   /** Ends the lease, and deletes the key or gives it another value. Returns false if the key was not ours any more. */

@@ -117,7 +117,7 @@ export async function deleteAllButLocks(deps: ClientDeps, prefix: Key, options?:
         keys,
         callOf: (index) => readCall(keys[index] as Key, undefined, isNoLock),
       }))
-      .catch(allowTooLarge);
+      .catch(allowUnreadable);
     await deleteKeys(
       deps,
       'clear',
@@ -127,11 +127,11 @@ export async function deleteAllButLocks(deps: ClientDeps, prefix: Key, options?:
   }
 }
 
-/** A value that is too large to be read is no lock. Any other failure is thrown again. */
-function allowTooLarge(error: unknown): boolean[] {
+/** A collection, or a value that is too large to be read, isn't a lock. Any other failure is thrown again. */
+function allowUnreadable(error: unknown): boolean[] {
   if (!(error instanceof BatchError)) throw error;
   return error.results.map((result) => {
-    if (!result.ok && result.error.code !== 'TOO_LARGE') throw error;
+    if (!result.ok && result.error.code !== 'TOO_LARGE' && result.error.code !== 'WRONG_TYPE') throw error;
     return !result.ok || result.value === true;
   });
 }

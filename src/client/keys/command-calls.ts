@@ -91,7 +91,7 @@ export class CommandCalls {
 }
 
 /** Its result is the reply, or the position of the first key if that is not `key`. */
-function commandCall(key: Uint8Array, body: Uint8Array): Call<DecodedReply | number> {
+export function commandCall(key: Uint8Array, body: Uint8Array): Call<DecodedReply | number> {
   const routedBy = key.length > KEY_BYTES_MAX ? EMPTY_BYTES : key;
   const call = new Call(OperationKind.call, routedBy, ({ bytes, valueStart, valueEnd, number }) => {
     try {
@@ -108,7 +108,7 @@ function commandCall(key: Uint8Array, body: Uint8Array): Call<DecodedReply | num
   return call;
 }
 
-function encodeArgument(given: unknown, index: number): Uint8Array {
+export function encodeArgument(given: unknown, index: number): Uint8Array {
   if (typeof given === 'string' || isBytes(given)) return encodeValue(given);
   if (typeof given === 'bigint' || (typeof given === 'number' && !Number.isNaN(given)))
     return encodeValue(String(given).replace('Infinity', 'inf'));

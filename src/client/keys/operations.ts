@@ -11,7 +11,9 @@ import {
 import {
   CacheExpiryKind,
   CacheSetCondition,
+  KEY_INFO,
   OperationKind,
+  type KeyInfo,
   PipelineRequestWriter,
   PipelineResponseReader,
   SCAN_OPERATION,
@@ -67,6 +69,17 @@ export function readWithMetaCall<T>(
 export function ttlCall(key: Key, options?: ReadOptions): Call<number | null> {
   const call = readCall(key, options, ({ found, ttlMs }) => (found ? ttlMs || Infinity : null));
   call.ttlOnly = true;
+  return call;
+}
+
+/** Reads what there is to know of a key of any type, except for its value. */
+export function keyInfoCall(key: Key): Call<(KeyInfo & Omit<ValueWithMeta<never>, 'value'>) | null> {
+  const call = readCall(key, undefined, ({ found, bytes, valueStart, valueEnd, version, ttlMs }) =>
+    found
+      ? { ...KEY_INFO.decode(bytes.subarray(valueStart, valueEnd)), version, ttlMs: ttlMs || null }
+      : null,
+  );
+  call.ttlOnly = call.withMeta = true;
   return call;
 }
 

@@ -44,11 +44,16 @@ interface EventOfShard {
 export interface KeyEvent<T> extends EventOfShard {
   /** Why the key changed. `touched`: only its time to live did. */
   readonly type: 'set' | 'touched' | 'deleted' | 'expired' | 'evicted';
+  /**
+   * The event's name in Redis' keyspace notifications, such as `lpush` or `rename_to`. Writes of strings, deletions and
+   * expiries have none.
+   */
+  readonly name?: string;
   readonly key: string;
   readonly keyBytes: Uint8Array;
   /**
    * With the option `as`. It is undefined if the key has changed again, which a later event tells; if the value has more than
-   * 64 KiB; and if it is not JSON although that was asked for.
+   * 64 KiB or is a collection; and if it is not JSON although that was asked for.
    */
   readonly value: T | undefined;
 }
@@ -257,8 +262,9 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     const type = message === 'resync' ? message : TYPE_NAMES.get(message.type);
     const event: object = { type, shard, version };
     if (message !== 'resync' && message.type !== EventType.cleared) {
-      const { key, hasValue, value } = message;
+      const { key, name, hasValue, value } = message;
       Object.assign(event, {
+        ...(name !== '' && { name }),
         key: decodeString(key, 0, key.length),
         value: hasValue ? this.decode(value) : undefined,
       });

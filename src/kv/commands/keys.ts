@@ -270,6 +270,18 @@ function inspect(put: (c: CommandContext) => void, keyAt = 2): (c: CommandContex
   };
 }
 
+function putKeyInfo(c: CommandContext): void {
+  const { out } = c;
+  const { type, version } = c.state.found;
+  const valueType = valueTypeWithCode(type);
+  putArray(out, 5);
+  putString(out, typeNameOf(type));
+  putInt(out, c.foundLength);
+  putInt(out, valueType === undefined ? 0 : c.openFound(1, valueType).size);
+  putInt(out, version);
+  putInt(out, ttlMsOfFound(c));
+}
+
 /** Redis' names for a value that was just set. */
 function putEncoding(c: CommandContext): void {
   const { valueBytes, valueStart, valueEnd, type } = c.state.found;
@@ -557,5 +569,13 @@ export const KEY_COMMANDS: readonly CommandDefinition[] = [
     isInternal: true,
     summary: "KEY: the key's version, or nil",
     run: inspect((c) => putInt(c.out, c.state.found.version), 1),
+  },
+  {
+    ...READ,
+    id: 129,
+    name: 'key-info',
+    isInternal: true,
+    summary: 'KEY: nil, or [type, bytes, elements, version, time to live in milliseconds or -1]',
+    run: inspect(putKeyInfo, 1),
   },
 ];

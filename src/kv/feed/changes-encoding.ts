@@ -3,14 +3,14 @@
  * (docs/decisions/0048-watch.md).
  *
  *   operands:  u8 start | position | u8 flags | u16 count | (u8 isPrefix | key)…
- *   result:    bytes: u8 status | position | (u8 kind | [u8 database] | position | key | u8 hasValue | [value])…
+ *   result:    bytes: u8 status | position | (u8 kind | u8 name | [u8 database] | position | key | u8 hasValue | [value])…
  *   position:  u64 index | u64 term | u64 version
  *
  * Events have their database only if the changes of all databases are wanted.
  */
 import { ByteReader, type ByteWriter } from '../../base/index.js';
 import { beginCommand, Op, putKey } from '../encoding/command-encoding.js';
-import type { EventKind } from './feed-events.js';
+import type { EventKind, EventName } from './feed-events.js';
 import { FEED_START, type FeedPosition } from './feed.js';
 
 /** Where the read begins. Only `position` uses the position in the operands. */
@@ -39,11 +39,12 @@ export interface ChangesFilter {
 
 export interface Change {
   readonly kind: EventKind;
+  readonly name: EventName;
   readonly database: number;
   /** The position behind this change. */
   readonly position: FeedPosition;
   readonly key: Uint8Array;
-  /** Null if it was not asked for, is large, or was replaced since. */
+  /** Null if it was not asked for, is large, isn't a string, or was replaced since. */
   readonly value: Uint8Array | null;
 }
 
@@ -79,6 +80,7 @@ export function decodeChanges(bytes: Uint8Array, start: number, end: number, all
   while (reader.remaining > 0) {
     changes.push({
       kind: reader.u8() as EventKind,
+      name: reader.u8() as EventName,
       database: allDatabases ? reader.u8() : 0,
       position: readPosition(reader),
       key: readView(reader, reader.u16()),

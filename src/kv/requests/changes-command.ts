@@ -95,6 +95,7 @@ function select(
     const position = feed.recent(feed.version - event.version);
     if (event.kind === EventKind.swapped) return { status: ChangesStatus.resync, position };
     out.u8(event.kind);
+    out.u8(event.name);
     if (allDatabases) out.u8(event.database);
     putPosition(out, position);
     putKey(out, event.keyBytes, event.keyStart, event.keyEnd);

@@ -6,7 +6,7 @@
 import { copyBytes, type GroupId, type MonoMs } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
-import { databaseOfCursor, Item, KEY_BYTES_SHOWN_MAX, textOfBytes } from '../../kv/index.js';
+import { databaseOfCursor, Item, KEY_BYTES_SHOWN_MAX, textOfBytes, typeNameOf } from '../../kv/index.js';
 import type { BigKey, Clock, Timers, TopKeysResponse } from '../../ports/index.js';
 
 export const TOP_KEYS_MAX = 100;
@@ -94,7 +94,14 @@ export class BigKeys {
       const valueBytes = item.valueEnd - item.valueStart;
       if (valueBytes <= (found[TOP_KEYS_MAX - 1]?.valueBytes ?? 0)) return;
       const key = copyBytes(item.keyBytes, item.keyStart, item.keyEnd);
-      const row = { key, database: databaseOfCursor(cursor), shard, valueBytes, expiresMs: item.expiryMs };
+      const row = {
+        key,
+        database: databaseOfCursor(cursor),
+        shard,
+        type: typeNameOf(item.type),
+        valueBytes,
+        expiresMs: item.expiryMs,
+      };
       found.splice(found.findLastIndex((other) => other.valueBytes >= valueBytes) + 1, 0, row);
       found.length = Math.min(found.length, TOP_KEYS_MAX);
     };
@@ -105,7 +112,10 @@ export class BigKeys {
   private result(): BigKeysResult {
     const { host, clock } = this.deps;
     const big = new Map<string, BigKey>();
-    for (const { key, database, shard, expiresMs } of [...this.lastFound, ...(this.search?.found ?? [])]) {
+    for (const { key, database, shard, type, expiresMs } of [
+      ...this.lastFound,
+      ...(this.search?.found ?? []),
+    ]) {
       const replica = host.replica(shard);
       if (replica?.serves !== true) continue;
       const valueBytes = replica.machine.memory?.valueLengthOf(database, key, 0, key.length) ?? 0;
@@ -116,6 +126,7 @@ export class BigKeys {
         isHidden: false,
         database,
         shard,
+        type,
         valueBytes,
         expiresMs,
       };

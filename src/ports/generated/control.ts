@@ -3013,12 +3013,15 @@ export interface BigKey {
   readonly isHidden: boolean;
   readonly database: number;
   readonly shard: number;
+  /** The length of a string, or what a collection counts against the memory limit. */
   readonly valueBytes: number;
   /** 0: never. */
   readonly expiresMs: number;
+  /** As Redis' TYPE names it. */
+  readonly type: string;
 }
 export const BIG_KEY: pb.JsonMessageType<BigKey> = /* @__PURE__ */ pb.messageType({
-  create: (): BigKey => ({ key: pb.EMPTY_BYTES, keyBytes: 0, isHidden: false, database: 0, shard: 0, valueBytes: 0, expiresMs: 0 }),
+  create: (): BigKey => ({ key: pb.EMPTY_BYTES, keyBytes: 0, isHidden: false, database: 0, shard: 0, valueBytes: 0, expiresMs: 0, type: '' }),
   readField(m: pb.Draft<BigKey>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.key = r.expect(tag, 2).view(); return;
@@ -3028,6 +3031,7 @@ export const BIG_KEY: pb.JsonMessageType<BigKey> = /* @__PURE__ */ pb.messageTyp
       case 5: m.shard = r.expect(tag, 0).uint32(); return;
       case 6: m.valueBytes = r.expect(tag, 0).uint64(); return;
       case 7: m.expiresMs = r.expect(tag, 0).uint64(); return;
+      case 8: m.type = r.expect(tag, 2).text(); return;
       default: r.skip(tag);
     }
   },
@@ -3039,8 +3043,9 @@ export const BIG_KEY: pb.JsonMessageType<BigKey> = /* @__PURE__ */ pb.messageTyp
     pb.writeUint32(w, 5, pb.clamp32(m.shard));
     pb.writeUint64(w, 6, pb.clamp64(m.valueBytes));
     pb.writeUint64(w, 7, pb.clamp64(m.expiresMs));
+    pb.writeString(w, 8, m.type);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { key: pb.SCALAR_SCHEMAS.bytes, keyBytes: pb.SCALAR_SCHEMAS.uint32, isHidden: pb.SCALAR_SCHEMAS.bool, database: pb.SCALAR_SCHEMAS.uint32, shard: pb.SCALAR_SCHEMAS.uint32, valueBytes: pb.SCALAR_SCHEMAS.uint64, expiresMs: pb.SCALAR_SCHEMAS.uint64 }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { key: pb.SCALAR_SCHEMAS.bytes, keyBytes: pb.SCALAR_SCHEMAS.uint32, isHidden: pb.SCALAR_SCHEMAS.bool, database: pb.SCALAR_SCHEMAS.uint32, shard: pb.SCALAR_SCHEMAS.uint32, valueBytes: pb.SCALAR_SCHEMAS.uint64, expiresMs: pb.SCALAR_SCHEMAS.uint64, type: pb.SCALAR_SCHEMAS.string }, [], []),
 });
 
 export interface ListRequest {

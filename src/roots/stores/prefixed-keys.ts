@@ -1,5 +1,5 @@
 /** What the stores for other libraries share: each keeps its keys behind a prefix, and gets times to live as plain numbers. */
-import { QuorateError, type CacheClient, type ExpiryOptions } from '../../sdk.js';
+import { BatchError, QuorateError, type CacheClient, type ExpiryOptions } from '../../sdk.js';
 
 const PAGE_KEYS = 500;
 
@@ -31,17 +31,27 @@ export async function* keysOf(cache: CacheClient, prefix: string): AsyncGenerato
   for await (const key of cache.scan({ prefix, order: 'none' })) yield key.slice(prefix.length);
 }
 
-/** The same with their values. A key that is deleted meanwhile is left out. */
+/** The same with their values. A key that is deleted meanwhile, or isn't a string, is left out. */
 export async function* entriesOf(cache: CacheClient, prefix: string): AsyncGenerator<[string, string], void> {
   const page: string[] = [];
   async function readPage(): Promise<[string, string][]> {
     const keys = page.splice(0);
-    const values = await cache.getMany(
-      keys.map((key) => prefix + key),
-      { as: 'string' },
-    );
+    const values = await cache
+      .getMany(
+        keys.map((key) => prefix + key),
+        { as: 'string' },
+      )
+      .catch(skipCollections);
     return keys.flatMap((key, i) => (typeof values[i] === 'string' ? [[key, values[i]]] : []));
   }
   for await (const key of keysOf(cache, prefix)) if (page.push(key) === PAGE_KEYS) yield* await readPage();
   yield* await readPage();
+}
+
+function skipCollections(error: unknown): unknown[] {
+  if (!(error instanceof BatchError)) throw error;
+  return error.results.map((result) => {
+    if (!result.ok && result.error.code !== 'WRONG_TYPE') throw error;
+    return result.ok ? result.value : null;
+  });
 }

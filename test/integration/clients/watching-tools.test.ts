@@ -89,3 +89,24 @@ it.skipIf(!hasTool(EXPORTER))('the exporter understands every figure', async () 
     exporter.kill();
   }
 });
+
+it.skipIf(!hasTool('redis-cli'))('redis-cli finds the biggest key of each type', async () => {
+  const cli = (line: string): Promise<string> =>
+    runCli(['-p', String(portOf(0)), '-n', '1', ...line.split(' ')]);
+  for (const line of ['RPUSH l a b', 'HSET h a b', 'SADD s a b c', 'ZADD z 1 a', 'XADD x * f v'])
+    await cli(line);
+  const biggest = async (option: string): Promise<string[]> =>
+    [...(await cli(option)).matchAll(/^Biggest +(\w+) found .* has (\d+ \w+)/gm)]
+      .map(([, type, size]) => `${type} ${size}`)
+      .sort();
+  expect(await biggest('--bigkeys')).toEqual([
+    'hash 1 fields',
+    'list 2 items',
+    'set 3 members',
+    'stream 1 entries',
+    'zset 1 members',
+  ]);
+  expect((await biggest('--memkeys')).join()).toMatch(
+    /^hash \d+ bytes,list \d+ bytes,set \d+ bytes,stream \d+ bytes,zset \d+ bytes$/,
+  );
+});

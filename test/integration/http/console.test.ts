@@ -118,6 +118,35 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await api.call('deleteKey', { key: 'Li4', keyEncoding: 'base64url' });
   });
 
+  it('pages through the elements of each type, and deletes the key', async () => {
+    const numbers = Array.from({ length: 130 }, (_, i) => String(i));
+    const types = {
+      list: [['RPUSH', ...numbers.map((n) => `${SCRIPT}${n}`)]],
+      hash: [['HSET', ...numbers.flatMap((n) => [`field ${n}`, n])]],
+      set: [['SADD', ...numbers]],
+      zset: [['ZADD', ...numbers.flatMap((n) => [n, `member ${n}`])]],
+      stream: numbers.map((n) => ['XADD', '*', 'number', n]),
+    };
+    for (const [key, commands] of Object.entries(types)) {
+      await Promise.all(
+        commands.map(([command, ...args]) => api.call('call', { body: { command, args: [key, ...args] } })),
+      );
+      expect(await api.call('getKey', { key })).toMatchObject({ body: { error: { code: 'WRONG_TYPE' } } });
+      await page.getByRole('searchbox').fill(key);
+      await press('Explain');
+      const rows = new Set<string>();
+      for (const number of [1, 2, 3]) {
+        if (number > 1) await press('Next');
+        await see(`Page ${number}`);
+        for (const row of await page.locator('tbody tr').allTextContents()) rows.add(row);
+      }
+      expect([key, rows.size, await count('main img, main script')]).toEqual([key, numbers.length, 0]);
+      await press('Delete');
+      await answer('Delete');
+      await see(/It was deleted/);
+    }
+  });
+
   it('has every page within the width of a phone, and goes there by the keyboard', async () => {
     await page.setViewportSize({ width: 375, height: 700 });
     const links = await page.getByRole('navigation').getByRole('link').all();

@@ -186,6 +186,30 @@ describe('explain', () => {
     expect(replicas).toContainEqual(leader);
   });
 
+  it("shows a collection's type and size, which get and watch name too", async () => {
+    const elements = await cache.list('queue').pushRight(Array.from({ length: 200 }, String));
+    await cache.touch('queue', '1d');
+    const usage = await cache.call<number>('MEMORY', 'USAGE', 'queue');
+    expect(await explained('queue')).toMatchObject({
+      state: 'present',
+      type: 'list',
+      elements,
+      bytes: usage - 'queue'.length - 16,
+      version: (await cache.setIfAbsent('queue', '')).version,
+      ttlMs: expect.any(Number) as number,
+    });
+    expect(await out('explain queue')).toMatch(/^type +list with 200 elements$/m);
+    for (const line of ['get queue', 'get queue --raw'])
+      expect(await run(line)).toMatchObject({
+        code: 1,
+        out: '',
+        err: expect.stringMatching(/is a list with 200 elements[^]*LRANGE queue 0 99/) as string,
+      });
+    expect(await out('watch queue --from oldest --values --limit 1')).toMatch(
+      /^set +queue {2}version \d+ {2}\(rpush\)\n$/,
+    );
+  });
+
   it('names the client that deleted a key, at whichever node', async () => {
     const redis = new Redis(cluster.nodes[2]?.redisUrl ?? '');
     await redis.set('gone', 'x');

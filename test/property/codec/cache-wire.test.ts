@@ -156,6 +156,7 @@ const event = fc.record({
   key: bytes,
   position,
   hasValue: flag,
+  name: fc.constantFrom('', 'lpush'),
   database: uint32,
   value: bytes,
 });

@@ -74,6 +74,13 @@ test('big keys are found after a restart, and with a node that is down', async (
   expect(silentNodes).toEqual([3]);
   world.ask(['DEL', 'big:4']);
   expect((await topKeys(world)).big[0]?.key).toBe('big:3');
+  world.ask(['RPUSH', 'large', ...small.slice(0, 1000).flat()], ['HSET', 'packed', 'f', 'x'.repeat(3500)]);
+  world.run(2000);
+  expect((await topKeys(world)).big.slice(0, 3)).toMatchObject([
+    { key: 'large', type: 'list' },
+    { key: 'packed', type: 'hash' },
+    { key: 'big:3', type: 'string' },
+  ]);
 });
 
 test('slow commands and clients of all nodes are listed; names only for those who may read them', async () => {

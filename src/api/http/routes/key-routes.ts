@@ -73,7 +73,8 @@ export const singleKeyRoutes = (): readonly Route[] => [
     id: 'getKey',
     tag: 'Keys',
     summary: 'Read the value of a key',
-    description: 'The read is linearizable. HEAD returns the headers alone.',
+    description:
+      'The read is linearizable. HEAD returns the headers alone. A key that is not a string fails with WRONG_TYPE.',
     query: object({}, keyEncodingField()),
     headers: {
       'If-None-Match': 'An ETag: the answer is 304 if the key still has it.',

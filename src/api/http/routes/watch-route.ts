@@ -31,7 +31,8 @@ export const watchRoute = (): Route => ({
   summary: 'Follow the changes of keys',
   description:
     'The data of each event is JSON. `change` has `type` (set, touched, deleted, expired, evicted or cleared), `shard`, `version`, ' +
-    '`key` or `keyBase64`, and with `values` also `value` or `valueBase64`, up to 64 KiB. `ready` comes once: no later change is missed. ' +
+    '`key` or `keyBase64`, and with `values` also `value` or `valueBase64`, for strings up to 64 KiB. ' +
+    'A change of a collection has a `name`, such as lpush, and no value. `ready` comes once: no later change is missed. ' +
     '`resync` names a `shard` of which changes are missing. `position` follows each group of changes; its id says where to go on, at ' +
     'any node. `failure` has an `error`, and ends the stream. The changes of a shard come in their order.',
   query: object(
@@ -121,9 +122,10 @@ export function hasSlot({ firstSlot, lastSlot }: MapShardMessage, slot: Slot): b
 }
 
 function sendChanges(events: EventStream, { shard, events: changes, resync }: ShardChangesMessage): void {
-  for (const { type, key, position, hasValue, value } of changes) {
+  for (const { type, name, key, position, hasValue, value } of changes) {
     const change = {
       type: EVENT_NAMES.get(type),
+      ...(name !== '' && { name }),
       shard,
       version: position.version,
       ...(type !== EventType.cleared && bytesField('key', key)),

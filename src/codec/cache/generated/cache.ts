@@ -116,6 +116,31 @@ export type OperationKind = (typeof OperationKind)[keyof typeof OperationKind];
 
 export const GetOperationTag = { withMeta: 8, ttlOnly: 16, fieldMax: 2 } as const;
 
+export interface KeyInfo {
+  /** As Redis' TYPE names it. */
+  readonly type: string;
+  /** The length of a string, or what a collection counts against the memory limit. */
+  readonly bytes: number;
+  /** The number of elements; 0 for a string. */
+  readonly elements: number;
+}
+export const KEY_INFO: pb.MessageType<KeyInfo> = /* @__PURE__ */ pb.messageType({
+  create: (): KeyInfo => ({ type: '', bytes: 0, elements: 0 }),
+  readField(m: pb.Draft<KeyInfo>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.type = r.expect(tag, 2).text(); return;
+      case 2: m.bytes = r.expect(tag, 0).uint64(); return;
+      case 3: m.elements = r.expect(tag, 0).uint64(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<KeyInfo>) {
+    pb.writeString(w, 1, m.type);
+    pb.writeUint64(w, 2, m.bytes);
+    pb.writeUint64(w, 3, m.elements);
+  },
+});
+
 export const SetOperationTag = { value: 10, expiry: 18, condition: 24, keepTtl: 32, fieldMax: 4 } as const;
 
 export const DeleteOperationTag = { fieldMax: 0 } as const;
@@ -443,14 +468,16 @@ export interface EventMessage {
   readonly key: Uint8Array;
   /** Where to go on behind this event. */
   readonly position: PositionMessage;
-  /** With `with_values`, unless the value has more than 64 KiB, or was changed again: then a later event follows. */
+  /** With `with_values`, for a string of up to 64 KiB, unless it was changed again: then a later event follows. */
   readonly hasValue: boolean;
   readonly value: Uint8Array;
   /** With `all_databases`: that of the key. */
   readonly database: number;
+  /** The event's name in Redis' keyspace notifications, such as `lpush`, `hdel` or `rename_to`. Empty for writes of strings, and for deletions and expiries. A command that removes the last element of a collection has its name, and the type DELETED. */
+  readonly name: string;
 }
 export const EVENT_MESSAGE: pb.MessageType<EventMessage> = /* @__PURE__ */ pb.messageType({
-  create: (): EventMessage => ({ type: 0, key: pb.EMPTY_BYTES, position: POSITION_MESSAGE.create(), hasValue: false, value: pb.EMPTY_BYTES, database: 0 }),
+  create: (): EventMessage => ({ type: 0, key: pb.EMPTY_BYTES, position: POSITION_MESSAGE.create(), hasValue: false, value: pb.EMPTY_BYTES, database: 0, name: '' }),
   readField(m: pb.Draft<EventMessage>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.type = r.expect(tag, 0).uint32(); return;
@@ -459,6 +486,7 @@ export const EVENT_MESSAGE: pb.MessageType<EventMessage> = /* @__PURE__ */ pb.me
       case 4: m.hasValue = r.expect(tag, 0).bool(); return;
       case 5: m.value = r.expect(tag, 2).view(); return;
       case 6: m.database = r.expect(tag, 0).uint32(); return;
+      case 7: m.name = r.expect(tag, 2).text(); return;
       default: r.skip(tag);
     }
   },
@@ -469,6 +497,7 @@ export const EVENT_MESSAGE: pb.MessageType<EventMessage> = /* @__PURE__ */ pb.me
     pb.writeBool(w, 4, m.hasValue);
     pb.writeBytes(w, 5, m.value);
     pb.writeUint32(w, 6, m.database);
+    pb.writeString(w, 7, m.name);
   },
 });
 

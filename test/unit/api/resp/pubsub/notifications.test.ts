@@ -18,6 +18,12 @@ function subscribed(events: string, pattern = '__key*'): [HarnessCluster, (() =>
 
 const push = (channel: string, text: string): string => multibulk('pmessage', '__key*', channel, text);
 
+/** The messages for a list such as `set a, del b`. */
+function keyEvents(events: string): string {
+  const pairs = [...events.matchAll(/([\w-]+) ([^,]+)/g)];
+  return pairs.map(([, event, key = '']) => push(`__keyevent@0__:${event}`, key)).join('');
+}
+
 describe('keyspace notifications', () => {
   it('tell of writes, expiries and deletions, on both kinds of channels', () => {
     const [w, news] = subscribed('KEA');
@@ -52,6 +58,34 @@ describe('keyspace notifications', () => {
     const [w, [news]] = subscribed('Eg');
     w.ask(1, w.connect(1), 'SET k 1\r\nDEL k\r\n');
     expect(news?.()).toBe(push('__keyevent@0__:del', 'k'));
+  });
+
+  it.each([
+    ['l', 'lpush l, rpush l, lset l, lpop l, rpop l'],
+    ['h', 'hset h, hincrby h, hdel h'],
+    ['s', 'sadd s, srem s'],
+    ['z', 'zadd z, zincr z, zpopmin z'],
+    ['t', 'xadd x, xadd x, xtrim x, xgroup-create x, xgroup-createconsumer x, xdel x'],
+    ['g', 'del l, del h, del s, del z'],
+    ['$', ''],
+  ])('of collections are in the class %s', (eventClass, events) => {
+    const [w, [news]] = subscribed(`E${eventClass}`);
+    const commands = `LPUSH l a, RPUSH l b, LSET l 0 c, LPOP l, RPOP l, RPOP l, HSET h f 1, HINCRBY h f 1, HDEL h f,
+      SADD s a, SADD s a, SREM s a, ZADD z 1 a, ZINCRBY z 1 a, ZPOPMIN z,
+      XADD x 1 f v, XADD x MAXLEN 1 2 f v, XGROUP CREATE x g 0, XREADGROUP GROUP g c STREAMS x >, XACK x g 2, XDEL x 2`;
+    const client = w.connect(1);
+    for (const command of commands.split(/,\s*/)) w.ask(1, client, `${command}\r\n`);
+    expect(news?.()).toBe(keyEvents(events));
+  });
+
+  it('name both keys of RENAME, COPY and MOVE', () => {
+    const [w, [news]] = subscribed('Eg');
+    w.ask(1, w.connect(1), 'SET {t}a 1\r\nRENAME {t}a {t}b\r\nCOPY {t}b {t}c\r\nMOVE {t}c 1\r\n');
+    expect(news?.()).toBe(
+      keyEvents('rename_to {t}b, rename_from {t}a, copy_to {t}c') +
+        push('__keyevent@1__:move_to', '{t}c') +
+        keyEvents('move_from {t}c'),
+    );
   });
 
   it('cost nothing while nobody is subscribed to them, or the setting is empty', () => {

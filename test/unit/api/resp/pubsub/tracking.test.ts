@@ -32,6 +32,23 @@ describe('a tracking client', () => {
     expect(news()).toBe(invalidate('a'));
   });
 
+  it.each([
+    ['LRANGE k 0 -1', 'RPUSH k a', 'LPOP k'],
+    ['HGET k f', 'HSET k f v', 'HDEL k f'],
+    ['SINTERCARD 1 k', 'SADD k a', 'SPOP k'],
+    ['ZSCORE k a', 'ZADD k 1 a', 'ZINCRBY k 1 a'],
+    ['XREAD COUNT 1 STREAMS k 0', 'XADD k 1 f v', 'XDEL k 1'],
+  ])('is told of changes after %s, which also abort a transaction under WATCH', (read, ...writes) => {
+    const { w, client, writer } = tracking();
+    for (const write of writes) {
+      w.ask(2, client, `WATCH k\r\n${read}\r\n`);
+      const news = newsOf(client);
+      w.ask(1, writer, `${write}\r\n`);
+      expect(news()).toBe(invalidate('k'));
+      expect(w.ask(2, client, 'MULTI\r\nDEL k\r\nEXEC\r\n')).toBe('+OK\r\n+QUEUED\r\n_\r\n');
+    }
+  });
+
   it('gets the reply to a read before it is told that the value is old', () => {
     const { w, client, writer } = tracking();
     w.node(2).send(client, 'GET a\r\n');

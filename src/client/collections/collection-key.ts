@@ -1,0 +1,250 @@
+/**
+ * What the classes for lists, hashes, sets, sorted sets and streams share: they send their commands as generic calls
+ * (docs/decisions/0097-generic-call.md), and convert elements and replies. Unlike `cache.call`, they know each command's keys and
+ * whether it writes. So a read is retried like any other read, and a call keeps its order with all calls on its keys.
+ */
+import { equalBytes, QuorateError } from '../../base/index.js';
+import { CALL_OPERATION, errorOfReply, type DecodedReply } from '../../codec/cache/index.js';
+import { checkOptions, invalidArgument, readChoice, readInteger } from '../arguments.js';
+import type { CallRunner } from '../calls/call-runner.js';
+import type { Call } from '../calls/call.js';
+import { readConsistency, readMaxStaleness, type CallOptions, type ReadOptions } from '../client-options.js';
+import {
+  decodeValue,
+  encodeJson,
+  encodeKey,
+  encodeValue,
+  isPlainObject,
+  type Key,
+} from '../keys-and-values.js';
+import { commandCall, encodeArgument, type CommandArgument } from '../keys/command-calls.js';
+import type { ValueForm } from '../keys/key-client.js';
+import { CALL_OPTIONS } from '../keys/key-operations.js';
+
+export interface CollectionOptions {
+  /** The form of the elements. Default: `'string'`. */
+  readonly as?: ValueForm;
+}
+
+export interface ElementScanOptions extends ReadOptions {
+  /** Only the fields or members that match this glob-style pattern. */
+  readonly match?: string;
+}
+
+/** Called before and after a command that may change these keys. */
+export type WriteListener = (keys: readonly Uint8Array[], isDone: boolean) => void;
+
+export interface CollectionCommand<Result> {
+  /** The method, for traces and events. */
+  readonly method: string;
+  /** The command's name and arguments. What this throws rejects the call. */
+  readonly words: () => readonly [string, ...CommandArgument[]];
+  readonly result: (reply: DecodedReply) => Result;
+  readonly options: CallOptions | undefined;
+  /** The options that this method has besides the usual ones. */
+  readonly ownOptions?: readonly string[];
+  /** A second key that the command changes. */
+  readonly otherKey?: Key;
+}
+
+const READ_OPTIONS = [...CALL_OPTIONS, 'consistency', 'maxStaleness'];
+const SCAN_PAGE_ELEMENTS = 500;
+
+export class CollectionKey<T> {
+  readonly key: Uint8Array;
+  private readonly form: ValueForm;
+
+  /** Throws INVALID_ARGUMENT. */
+  constructor(
+    private readonly runner: CallRunner,
+    private readonly onWrite: WriteListener,
+    key: Key,
+    options: CollectionOptions | undefined,
+  ) {
+    checkOptions(options, ['as']);
+    // The caller may reuse its bytes, and `slice` of a Buffer is not a copy.
+    this.key = new Uint8Array(encodeKey(key));
+    this.form = readChoice('as', options?.as, ['string', 'bytes', 'json']);
+  }
+
+  read<Result>(command: CollectionCommand<Result> & { options: ReadOptions | undefined }): Promise<Result> {
+    const { method, options, result } = command;
+    return this.runner.run(method, options, () => {
+      const call = this.callOf(command, READ_OPTIONS).map(result);
+      call.isReadCommand = true;
+      call.consistency = readConsistency(options?.consistency);
+      call.maxStalenessMs = readMaxStaleness(options?.maxStaleness, call.consistency);
+      return call;
+    });
+  }
+
+  write<Result>(command: CollectionCommand<Result>): Promise<Result> {
+    const { method, options, result, otherKey } = command;
+    const keys = [this.key];
+    const answer = this.runner.run(method, options, () => {
+      const call = this.callOf(command, CALL_OPTIONS).map((reply) => resultOfWrite(reply, result));
+      if (otherKey !== undefined) keys.push(encodeKey(otherKey));
+      call.otherKeys = keys.slice(1).filter((key) => !equalBytes(key, this.key));
+      this.onWrite(keys, false);
+      return call;
+    });
+    return answer.finally(() => this.onWrite(keys, true));
+  }
+
+  /** Runs HSCAN, SSCAN or ZSCAN to its end. `itemsIn` converts the elements of one page. */
+  async *scan<Item>(
+    method: string,
+    name: string,
+    options: ElementScanOptions | undefined,
+    itemsIn: (page: DecodedReply) => Item[],
+  ): AsyncGenerator<Item, void> {
+    let cursor = '0';
+    do {
+      const from = cursor;
+      const [next, page] = await this.read({
+        method,
+        options,
+        ownOptions: ['match'],
+        words: () => [
+          name,
+          this.key,
+          from,
+          'COUNT',
+          SCAN_PAGE_ELEMENTS,
+          ...optional('MATCH', options?.match),
+        ],
+        result: pairOf,
+      });
+      cursor = textOf(next);
+      yield* itemsIn(page);
+    } while (cursor !== '0');
+  }
+
+  /** Throws INVALID_ARGUMENT. */
+  encode(name: string, element: T): Uint8Array {
+    return this.form === 'json' ? encodeJson(element, name) : encodeValue(element, name);
+  }
+
+  /** Throws INVALID_ARGUMENT. */
+  encodeAll(name: string, elements: readonly T[]): Uint8Array[] {
+    return nonEmpty(name, elements).map((element, i) => this.encode(`${name}[${i}]`, element));
+  }
+
+  /** Returns fields and values in turn. Throws INVALID_ARGUMENT. */
+  encodeFields(fields: Readonly<Record<string, T>>): CommandArgument[] {
+    const entries = isPlainObject(fields) ? Object.entries(fields) : [];
+    if (entries.length === 0)
+      throw invalidArgument('fields', fields, 'a plain object with at least one field');
+    return entries.flatMap(([field, value]) => [field, this.encode(`fields.${field}`, value)]);
+  }
+
+  readonly elementOf = (reply: DecodedReply): T => decodeValue(bytesOf(reply), this.form) as T;
+
+  readonly elementOrNull = (reply: DecodedReply): T | null => orNull(reply, this.elementOf);
+
+  readonly elementsOf = (reply: DecodedReply): T[] => itemsOf(reply).map(this.elementOf);
+
+  /** For a reply with fields and values in turn. */
+  readonly fieldsOf = (reply: DecodedReply): [string, T][] =>
+    inPairs(reply).map(([field, value]) => [textOf(field), this.elementOf(value)]);
+
+  private callOf(command: CollectionCommand<unknown>, usualOptions: readonly string[]): Call<DecodedReply> {
+    checkOptions(command.options, [...usualOptions, ...(command.ownOptions ?? [])]);
+    const [name, ...args] = command.words();
+    const body = CALL_OPERATION.encode({ command: name, args: args.map(encodeArgument) });
+    return commandCall(this.key, body).map((reply) => {
+      if (typeof reply === 'number')
+        throw new QuorateError('INTERNAL', `the server expects another key in ${name}; it was not run`);
+      if (reply.type === 'error') throw errorOfReply(reply.text);
+      return reply;
+    });
+  }
+}
+
+/** Any other error would say that the write had no effect. And after a pop, the reply is the only copy of its elements. */
+function resultOfWrite<Result>(reply: DecodedReply, result: (reply: DecodedReply) => Result): Result {
+  try {
+    return result(reply);
+  } catch (cause) {
+    const message = `the command was applied, but ${cause instanceof Error ? cause.message : String(cause)}`;
+    throw new QuorateError('OUTCOME_UNKNOWN', message, { reply: JSON.stringify(plainOf(reply)) }, { cause });
+  }
+}
+
+function plainOf(reply: DecodedReply): unknown {
+  if ('items' in reply) return reply.items.map(plainOf);
+  if (reply.type === 'string') return textOf(reply);
+  return 'number' in reply ? String(reply.number) : 'text' in reply ? reply.text : null;
+}
+
+// Arguments. These throw INVALID_ARGUMENT.
+
+export function nonEmpty<Item>(name: string, given: readonly Item[]): readonly Item[] {
+  if (Array.isArray(given) && given.length > 0) return given as readonly Item[];
+  throw invalidArgument(name, given, 'an array that is not empty');
+}
+
+/** A position in a list or a sorted set. Negative ones count from the end. */
+export function readIndex(name: string, given: unknown): number {
+  return readInteger(name, given, Number.MIN_SAFE_INTEGER);
+}
+
+/** An option of a Redis command with its value, or nothing. */
+export function optional(word: string, value: CommandArgument | undefined): CommandArgument[] {
+  return value === undefined ? [] : [word, value];
+}
+
+/** As `optional`, for a count. */
+export function optionalCount(word: string, name: string, given: unknown, min = 1): CommandArgument[] {
+  return given === undefined ? [] : [word, readInteger(name, given, min)];
+}
+
+// Replies.
+
+function unexpected({ type }: DecodedReply): never {
+  throw new QuorateError('INTERNAL', `the reply has the unexpected type ${type}`);
+}
+
+function bytesOf(reply: DecodedReply): Uint8Array {
+  return reply.type === 'string' ? reply.bytes : unexpected(reply);
+}
+
+export function textOf(reply: DecodedReply): string {
+  return decodeValue(bytesOf(reply), 'string') as string;
+}
+
+/** An integer or a score. ZSCAN returns scores as strings. */
+export function numberOf(reply: DecodedReply): number {
+  return Number('number' in reply ? reply.number : textOf(reply).replace('inf', 'Infinity'));
+}
+
+export function isPositive(reply: DecodedReply): boolean {
+  return numberOf(reply) > 0;
+}
+
+export function orNull<Result>(reply: DecodedReply, result: (reply: DecodedReply) => Result): Result | null {
+  return reply.type === 'nil' ? null : result(reply);
+}
+
+/** Nil counts as empty. A map has its keys and values in turn. */
+export function itemsOf(reply: DecodedReply): readonly DecodedReply[] {
+  return reply.type === 'nil' ? [] : 'items' in reply ? reply.items : unexpected(reply);
+}
+
+/** The first two items. */
+export function pairOf(reply: DecodedReply): [DecodedReply, DecodedReply] {
+  const [first = unexpected(reply), second = unexpected(reply)] = itemsOf(reply);
+  return [first, second];
+}
+
+export function inPairs(reply: DecodedReply): [DecodedReply, DecodedReply][] {
+  const items = itemsOf(reply);
+  return Array.from({ length: items.length >> 1 }, (_, i) => [
+    items[2 * i] as DecodedReply,
+    items[2 * i + 1] as DecodedReply,
+  ]);
+}
+
+export function ignore(): void {
+  // The reply is always OK.
+}

@@ -1,0 +1,114 @@
+/** `cache.hash(key)`: the methods for a Redis hash. */
+import type { CallOptions, ReadOptions } from '../client-options.js';
+import {
+  isPositive,
+  itemsOf,
+  nonEmpty,
+  numberOf,
+  type CollectionKey,
+  type ElementScanOptions,
+} from './collection-key.js';
+
+/** Fields are strings, and values are of the type `T`. An absent key is an empty hash. */
+export class Hash<T> {
+  constructor(private readonly at: CollectionKey<T>) {}
+
+  /** HGET. */
+  get(field: string, options?: ReadOptions): Promise<T | null> {
+    const { at } = this;
+    return at.read({
+      method: 'hash.get',
+      options,
+      words: () => ['HGET', at.key, field],
+      result: at.elementOrNull,
+    });
+  }
+
+  /** HMGET: the values in the order of the fields. */
+  getMany(fields: readonly string[], options?: ReadOptions): Promise<(T | null)[]> {
+    const { at } = this;
+    return at.read({
+      method: 'hash.getMany',
+      options,
+      words: () => ['HMGET', at.key, ...nonEmpty('fields', fields)],
+      result: (reply) => itemsOf(reply).map(at.elementOrNull),
+    });
+  }
+
+  /** HGETALL. Use `scan` for a large hash. */
+  getAll(options?: ReadOptions): Promise<Record<string, T>> {
+    const { at } = this;
+    return at.read({
+      method: 'hash.getAll',
+      options,
+      words: () => ['HGETALL', at.key],
+      result: (reply) => Object.fromEntries(at.fieldsOf(reply)),
+    });
+  }
+
+  /** HEXISTS. */
+  has(field: string, options?: ReadOptions): Promise<boolean> {
+    const { at } = this;
+    return at.read({
+      method: 'hash.has',
+      options,
+      words: () => ['HEXISTS', at.key, field],
+      result: isPositive,
+    });
+  }
+
+  /** HSET: sets these fields atomically, and leaves the others. Returns how many are new. */
+  set(fields: Readonly<Record<string, T>>, options?: CallOptions): Promise<number> {
+    const { at } = this;
+    return at.write({
+      method: 'hash.set',
+      options,
+      words: () => ['HSET', at.key, ...at.encodeFields(fields)],
+      result: numberOf,
+    });
+  }
+
+  /** HSETNX. Returns whether the field was set. */
+  setIfAbsent(field: string, value: T, options?: CallOptions): Promise<boolean> {
+    const { at } = this;
+    return at.write({
+      method: 'hash.setIfAbsent',
+      options,
+      words: () => ['HSETNX', at.key, field, at.encode('value', value)],
+      result: isPositive,
+    });
+  }
+
+  /** HINCRBY: adds an integer, and returns the sum: as a number where that is exact, else as a bigint. */
+  increment(field: string, delta: number | bigint = 1, options?: CallOptions): Promise<number | bigint> {
+    const { at } = this;
+    return at.write({
+      method: 'hash.increment',
+      options,
+      words: () => ['HINCRBY', at.key, field, delta],
+      result: (reply) => (reply.type === 'integer' ? reply.number : numberOf(reply)),
+    });
+  }
+
+  /** HDEL. Returns how many of the fields existed. */
+  remove(fields: readonly string[], options?: CallOptions): Promise<number> {
+    const { at } = this;
+    return at.write({
+      method: 'hash.remove',
+      options,
+      words: () => ['HDEL', at.key, ...nonEmpty('fields', fields)],
+      result: numberOf,
+    });
+  }
+
+  /** HLEN. */
+  size(options?: ReadOptions): Promise<number> {
+    const { at } = this;
+    return at.read({ method: 'hash.size', options, words: () => ['HLEN', at.key], result: numberOf });
+  }
+
+  /** HSCAN: every field that exists during the whole scan, in no particular order. `deadline` is that of each page. */
+  scan(options?: ElementScanOptions): AsyncIterable<[field: string, value: T]> {
+    return this.at.scan('hash.scan', 'HSCAN', options, this.at.fieldsOf);
+  }
+}

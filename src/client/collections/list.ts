@@ -1,0 +1,148 @@
+/** `cache.list(key)`: the methods for a Redis list. */
+import { readChoice, readInteger } from '../arguments.js';
+import type { CallOptions, ReadOptions } from '../client-options.js';
+import { encodeKey, type Key } from '../keys-and-values.js';
+import { ignore, numberOf, readIndex, type CollectionKey } from './collection-key.js';
+
+export type ListEnd = 'left' | 'right';
+
+export interface MoveOptions extends CallOptions {
+  /** Default: `'left'`. */
+  readonly from?: ListEnd;
+  /** Default: `'right'`. */
+  readonly to?: ListEnd;
+}
+
+type PopOptions = CallOptions & { readonly count?: number };
+
+/** Index 0 is the left end, and -1 the right end. An absent key is an empty list. */
+export class List<T> {
+  constructor(private readonly at: CollectionKey<T>) {}
+
+  /** LPUSH: adds the elements one after the other, so the last one ends up first. Returns the new length. */
+  pushLeft(elements: readonly T[], options?: CallOptions): Promise<number> {
+    return this.push('list.pushLeft', 'LPUSH', elements, options);
+  }
+
+  /** RPUSH. Returns the new length. */
+  pushRight(elements: readonly T[], options?: CallOptions): Promise<number> {
+    return this.push('list.pushRight', 'RPUSH', elements, options);
+  }
+
+  /** LPOP: removes the first element, or up to `count` of them. It doesn't wait for one. */
+  popLeft(options: CallOptions & { readonly count: number }): Promise<T[]>;
+  popLeft(options?: CallOptions): Promise<T | null>;
+  popLeft(options?: PopOptions): Promise<T[] | T | null> {
+    return this.pop('list.popLeft', 'LPOP', options);
+  }
+
+  /** RPOP: removes the last element, or up to `count` of them. It doesn't wait for one. */
+  popRight(options: CallOptions & { readonly count: number }): Promise<T[]>;
+  popRight(options?: CallOptions): Promise<T | null>;
+  popRight(options?: PopOptions): Promise<T[] | T | null> {
+    return this.pop('list.popRight', 'RPOP', options);
+  }
+
+  /** LMOVE: moves one element to a list in the same shard, atomically. Returns it, or null if this list is empty. */
+  move(destination: Key, options?: MoveOptions): Promise<T | null> {
+    const { at } = this;
+    return at.write({
+      method: 'list.move',
+      options,
+      ownOptions: ['from', 'to'],
+      otherKey: destination,
+      words: () => [
+        'LMOVE',
+        at.key,
+        encodeKey(destination, 'destination'),
+        readChoice('from', options?.from, ['left', 'right']),
+        readChoice('to', options?.to, ['right', 'left']),
+      ],
+      result: at.elementOrNull,
+    });
+  }
+
+  /** LINDEX. Null if the index is out of range. */
+  get(index: number, options?: ReadOptions): Promise<T | null> {
+    const { at } = this;
+    return at.read({
+      method: 'list.get',
+      options,
+      words: () => ['LINDEX', at.key, readIndex('index', index)],
+      result: at.elementOrNull,
+    });
+  }
+
+  /** LSET. Rejects with INVALID_ARGUMENT if the index is out of range. */
+  set(index: number, element: T, options?: CallOptions): Promise<void> {
+    const { at } = this;
+    return at.write({
+      method: 'list.set',
+      options,
+      words: () => ['LSET', at.key, readIndex('index', index), at.encode('element', element)],
+      result: ignore,
+    });
+  }
+
+  /** LRANGE: the elements from `start` through `stop`. */
+  range(start = 0, stop = -1, options?: ReadOptions): Promise<T[]> {
+    const { at } = this;
+    return at.read({
+      method: 'list.range',
+      options,
+      words: () => ['LRANGE', at.key, readIndex('start', start), readIndex('stop', stop)],
+      result: at.elementsOf,
+    });
+  }
+
+  /** LTRIM: keeps only the elements from `start` through `stop`. */
+  trim(start: number, stop: number, options?: CallOptions): Promise<void> {
+    const { at } = this;
+    return at.write({
+      method: 'list.trim',
+      options,
+      words: () => ['LTRIM', at.key, readIndex('start', start), readIndex('stop', stop)],
+      result: ignore,
+    });
+  }
+
+  /** LREM: removes all equal elements, or the first `count` of them (from the right if it is negative). Returns their number. */
+  remove(element: T, options?: CallOptions & { readonly count?: number }): Promise<number> {
+    const { at } = this;
+    return at.write({
+      method: 'list.remove',
+      options,
+      ownOptions: ['count'],
+      words: () => ['LREM', at.key, readIndex('count', options?.count ?? 0), at.encode('element', element)],
+      result: numberOf,
+    });
+  }
+
+  /** LLEN. */
+  size(options?: ReadOptions): Promise<number> {
+    const { at } = this;
+    return at.read({ method: 'list.size', options, words: () => ['LLEN', at.key], result: numberOf });
+  }
+
+  private push(method: string, name: string, elements: readonly T[], options?: CallOptions): Promise<number> {
+    const { at } = this;
+    return at.write({
+      method,
+      options,
+      words: () => [name, at.key, ...at.encodeAll('elements', elements)],
+      result: numberOf,
+    });
+  }
+
+  private pop(method: string, name: string, options?: PopOptions): Promise<T[] | T | null> {
+    const { at } = this;
+    const count = options?.count;
+    return at.write<T[] | T | null>({
+      method,
+      options,
+      ownOptions: ['count'],
+      words: () => (count === undefined ? [name, at.key] : [name, at.key, readInteger('count', count, 0)]),
+      result: count === undefined ? at.elementOrNull : at.elementsOf,
+    });
+  }
+}

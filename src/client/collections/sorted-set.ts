@@ -1,0 +1,237 @@
+/** `cache.sortedSet(key)`: the methods for a Redis sorted set. */
+import type { DecodedReply } from '../../codec/cache/index.js';
+import { invalidArgument, readChoice, readFlag, readInteger } from '../arguments.js';
+import type { CallOptions, ReadOptions } from '../client-options.js';
+import {
+  inPairs,
+  itemsOf,
+  nonEmpty,
+  numberOf,
+  orNull,
+  pairOf,
+  readIndex,
+  type CollectionKey,
+  type ElementScanOptions,
+} from './collection-key.js';
+
+export interface ScoredMember<T> {
+  readonly member: T;
+  readonly score: number;
+}
+
+/** A number, which may be infinite, is included in the range. `'(5'` leaves 5 out. */
+export type ScoreBound = number | `(${number}`;
+
+export interface ScoreOptions extends CallOptions {
+  /** Which members are written. `'greater'` and `'less'` compare with the present score, and also add new members. */
+  readonly only?: 'absent' | 'present' | 'greater' | 'less';
+}
+
+export interface RankOptions extends ReadOptions {
+  /** The highest score comes first. */
+  readonly reverse?: boolean;
+}
+
+export interface ScoreRangeOptions extends RankOptions {
+  /** How many members to skip. */
+  readonly offset?: number;
+  readonly limit?: number;
+}
+
+const CONDITIONS = { absent: 'NX', present: 'XX', greater: 'GT', less: 'LT' } as const;
+
+type PopOptions = CallOptions & { readonly count?: number };
+
+/** Members are ordered by score, and then by their bytes. Rank 0 is the first, and -1 the last. An absent key is an empty set. */
+export class SortedSet<T> {
+  constructor(private readonly at: CollectionKey<T>) {}
+
+  /** ZADD: adds members, or changes their scores. Returns how many are new. */
+  add(members: readonly ScoredMember<T>[], options?: ScoreOptions): Promise<number> {
+    const { at } = this;
+    const only = options?.only;
+    return at.write({
+      method: 'sortedSet.add',
+      options,
+      ownOptions: ['only'],
+      words: () => [
+        'ZADD',
+        at.key,
+        ...(only === undefined
+          ? []
+          : [CONDITIONS[readChoice('only', only, ['absent', 'present', 'greater', 'less'])]]),
+        ...nonEmpty('members', members).flatMap((item, i) => [
+          readScore(`members[${i}].score`, item?.score),
+          at.encode(`members[${i}].member`, item.member),
+        ]),
+      ],
+      result: numberOf,
+    });
+  }
+
+  /** ZINCRBY. An absent member starts at 0. Returns the new score. */
+  increment(member: T, delta = 1, options?: CallOptions): Promise<number> {
+    const { at } = this;
+    return at.write({
+      method: 'sortedSet.increment',
+      options,
+      words: () => ['ZINCRBY', at.key, readScore('delta', delta), at.encode('member', member)],
+      result: numberOf,
+    });
+  }
+
+  /** ZREM. Returns how many of the members existed. */
+  remove(members: readonly T[], options?: CallOptions): Promise<number> {
+    const { at } = this;
+    return at.write({
+      method: 'sortedSet.remove',
+      options,
+      words: () => ['ZREM', at.key, ...at.encodeAll('members', members)],
+      result: numberOf,
+    });
+  }
+
+  /** ZREMRANGEBYSCORE. Returns how many members were removed. */
+  removeByScore(min: ScoreBound, max: ScoreBound, options?: CallOptions): Promise<number> {
+    const { at } = this;
+    return at.write({
+      method: 'sortedSet.removeByScore',
+      options,
+      words: () => ['ZREMRANGEBYSCORE', at.key, min, max],
+      result: numberOf,
+    });
+  }
+
+  /** ZPOPMIN: removes the member with the lowest score, or up to `count` of them. It doesn't wait for one. */
+  popMin(options: CallOptions & { readonly count: number }): Promise<ScoredMember<T>[]>;
+  popMin(options?: CallOptions): Promise<ScoredMember<T> | null>;
+  popMin(options?: PopOptions): Promise<ScoredMember<T>[] | ScoredMember<T> | null> {
+    return this.pop('sortedSet.popMin', 'ZPOPMIN', options);
+  }
+
+  /** ZPOPMAX: removes the member with the highest score, or up to `count` of them. It doesn't wait for one. */
+  popMax(options: CallOptions & { readonly count: number }): Promise<ScoredMember<T>[]>;
+  popMax(options?: CallOptions): Promise<ScoredMember<T> | null>;
+  popMax(options?: PopOptions): Promise<ScoredMember<T>[] | ScoredMember<T> | null> {
+    return this.pop('sortedSet.popMax', 'ZPOPMAX', options);
+  }
+
+  /** ZSCORE. Null for an absent member. */
+  score(member: T, options?: ReadOptions): Promise<number | null> {
+    const { at } = this;
+    return at.read({
+      method: 'sortedSet.score',
+      options,
+      words: () => ['ZSCORE', at.key, at.encode('member', member)],
+      result: (reply) => orNull(reply, numberOf),
+    });
+  }
+
+  /** ZRANK. Null for an absent member. */
+  rank(member: T, options?: RankOptions): Promise<number | null> {
+    const { at } = this;
+    return at.read({
+      method: 'sortedSet.rank',
+      options,
+      ownOptions: ['reverse'],
+      words: () => [isReverse(options) ? 'ZREVRANK' : 'ZRANK', at.key, at.encode('member', member)],
+      result: (reply) => orNull(reply, numberOf),
+    });
+  }
+
+  /** ZRANGE: the members from rank `start` through `stop`. */
+  range(start = 0, stop = -1, options?: RankOptions): Promise<ScoredMember<T>[]> {
+    const { at } = this;
+    return at.read({
+      method: 'sortedSet.range',
+      options,
+      ownOptions: ['reverse'],
+      words: () => [
+        'ZRANGE',
+        at.key,
+        readIndex('start', start),
+        readIndex('stop', stop),
+        ...(isReverse(options) ? ['REV'] : []),
+        'WITHSCORES',
+      ],
+      result: this.membersOf,
+    });
+  }
+
+  /** ZRANGE BYSCORE. `min` is the lower bound, also with `reverse`. */
+  rangeByScore(min: ScoreBound, max: ScoreBound, options?: ScoreRangeOptions): Promise<ScoredMember<T>[]> {
+    const { at } = this;
+    return at.read({
+      method: 'sortedSet.rangeByScore',
+      options,
+      ownOptions: ['reverse', 'offset', 'limit'],
+      words: () => [
+        'ZRANGE',
+        at.key,
+        ...(isReverse(options) ? [max, min, 'REV'] : [min, max]),
+        'BYSCORE',
+        'WITHSCORES',
+        'LIMIT',
+        readInteger('offset', options?.offset ?? 0, 0),
+        options?.limit === undefined ? -1 : readInteger('limit', options.limit, 1),
+      ],
+      result: this.membersOf,
+    });
+  }
+
+  /** ZCOUNT. */
+  countByScore(min: ScoreBound, max: ScoreBound, options?: ReadOptions): Promise<number> {
+    const { at } = this;
+    return at.read({
+      method: 'sortedSet.countByScore',
+      options,
+      words: () => ['ZCOUNT', at.key, min, max],
+      result: numberOf,
+    });
+  }
+
+  /** ZCARD. */
+  size(options?: ReadOptions): Promise<number> {
+    const { at } = this;
+    return at.read({ method: 'sortedSet.size', options, words: () => ['ZCARD', at.key], result: numberOf });
+  }
+
+  /** ZSCAN: every member that exists during the whole scan, in no particular order. `deadline` is that of each page. */
+  scan(options?: ElementScanOptions): AsyncIterable<ScoredMember<T>> {
+    return this.at.scan('sortedSet.scan', 'ZSCAN', options, (page) => inPairs(page).map(this.memberOf));
+  }
+
+  private pop(
+    method: string,
+    name: string,
+    options?: PopOptions,
+  ): Promise<ScoredMember<T>[] | ScoredMember<T> | null> {
+    const { at } = this;
+    const count = options?.count;
+    return at.write({
+      method,
+      options,
+      ownOptions: ['count'],
+      words: () => [name, at.key, readInteger('count', count ?? 1, 0)],
+      result: (reply) => (count === undefined ? (this.membersOf(reply)[0] ?? null) : this.membersOf(reply)),
+    });
+  }
+
+  private readonly memberOf = ([member, score]: [DecodedReply, DecodedReply]): ScoredMember<T> => ({
+    member: this.at.elementOf(member),
+    score: numberOf(score),
+  });
+
+  private readonly membersOf = (reply: DecodedReply): ScoredMember<T>[] =>
+    itemsOf(reply).map(pairOf).map(this.memberOf);
+}
+
+function isReverse(options: RankOptions | undefined): boolean {
+  return readFlag('reverse', options?.reverse, false);
+}
+
+/** A string would be taken for an option of ZADD. */
+function readScore(name: string, given: unknown): number {
+  if (typeof given === 'number' && !Number.isNaN(given)) return given;
+  throw invalidArgument(name, given, 'a number');
+}

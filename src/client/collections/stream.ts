@@ -1,0 +1,247 @@
+/** `cache.stream(key)`: the methods for a Redis stream and its consumer groups. */
+import { QuorateError } from '../../base/index.js';
+import type { DecodedReply } from '../../codec/cache/index.js';
+import { invalidArgument, parseDuration, readFlag, readInteger, type Duration } from '../arguments.js';
+import type { CallOptions, ReadOptions } from '../client-options.js';
+import {
+  inPairs,
+  isPositive,
+  itemsOf,
+  nonEmpty,
+  numberOf,
+  optionalCount,
+  pairOf,
+  textOf,
+  type CollectionKey,
+} from './collection-key.js';
+
+export interface StreamEntry<T> {
+  /** Milliseconds and a sequence number, such as `'1700000000000-0'`. */
+  readonly id: string;
+  /** Empty for a pending entry that was removed from the stream. */
+  readonly fields: Record<string, T>;
+}
+
+export interface StreamAddOptions extends CallOptions {
+  /** Must be higher than all earlier ids. Default: the shard's time. */
+  readonly id?: string;
+  /** Removes the oldest entries beyond this number. */
+  readonly maxLength?: number;
+}
+
+export interface StreamRangeOptions extends ReadOptions {
+  /** The lowest id, which is included unless it begins with `(`. Default: the oldest entry. */
+  readonly start?: string;
+  /** The highest id, in the same form. Default: the newest entry. */
+  readonly end?: string;
+  readonly limit?: number;
+  /** The newest entry comes first. */
+  readonly reverse?: boolean;
+}
+
+export interface CreateGroupOptions extends CallOptions {
+  /** The group gets the entries after this id; `'0'` gives it all. Default: only entries that are added later. */
+  readonly after?: string;
+}
+
+export interface ReadGroupOptions extends CallOptions {
+  /** Default: 100. */
+  readonly limit?: number;
+  /** Returns this consumer's unacknowledged entries after this id, and no new ones. Begin with `'0'`. */
+  readonly pendingAfter?: string;
+}
+
+export interface ClaimOptions extends CallOptions {
+  /** Default: 100. */
+  readonly limit?: number;
+  /** The `cursor` of the previous call. */
+  readonly cursor?: string;
+}
+
+export interface ClaimedEntries<T> {
+  readonly entries: StreamEntry<T>[];
+  /** Null once all pending entries have been checked. */
+  readonly cursor: string | null;
+}
+
+const LIMIT_DEFAULT = 100;
+const ID_FORM = /^\d+(-(\d+|\*))?$/;
+
+/** Fields are strings, and values are of the type `T`. No method waits for entries. */
+export class Stream<T> {
+  constructor(private readonly at: CollectionKey<T>) {}
+
+  /** XADD. Returns the entry's id. */
+  add(fields: Readonly<Record<string, T>>, options?: StreamAddOptions): Promise<string> {
+    const { at } = this;
+    return at.write({
+      method: 'stream.add',
+      options,
+      ownOptions: ['id', 'maxLength'],
+      words: () => [
+        'XADD',
+        at.key,
+        ...optionalCount('MAXLEN', 'maxLength', options?.maxLength, 0),
+        options?.id === undefined ? '*' : readId('id', options.id),
+        ...at.encodeFields(fields),
+      ],
+      result: textOf,
+    });
+  }
+
+  /** XRANGE. */
+  range(options?: StreamRangeOptions): Promise<StreamEntry<T>[]> {
+    const { at } = this;
+    const [start, end] = [options?.start ?? '-', options?.end ?? '+'];
+    return at.read({
+      method: 'stream.range',
+      options,
+      ownOptions: ['start', 'end', 'limit', 'reverse'],
+      words: () => {
+        const count = optionalCount('COUNT', 'limit', options?.limit);
+        return readFlag('reverse', options?.reverse, false)
+          ? ['XREVRANGE', at.key, end, start, ...count]
+          : ['XRANGE', at.key, start, end, ...count];
+      },
+      result: this.entriesOf,
+    });
+  }
+
+  /** XDEL. Returns how many of the entries existed. */
+  remove(ids: readonly string[], options?: CallOptions): Promise<number> {
+    const { at } = this;
+    return at.write({
+      method: 'stream.remove',
+      options,
+      words: () => ['XDEL', at.key, ...nonEmpty('ids', ids)],
+      result: numberOf,
+    });
+  }
+
+  /** XTRIM: keeps the newest `maxLength` entries, or those from `minId` on. Returns how many were removed. */
+  trim(
+    keep: { readonly maxLength: number } | { readonly minId: string },
+    options?: CallOptions,
+  ): Promise<number> {
+    const { at } = this;
+    return at.write({
+      method: 'stream.trim',
+      options,
+      words: () => {
+        const { maxLength, minId }: { maxLength?: number; minId?: string } = keep ?? {};
+        if ((maxLength === undefined) === (minId === undefined))
+          throw invalidArgument('keep', keep, 'an object with either maxLength or minId');
+        return minId === undefined
+          ? ['XTRIM', at.key, 'MAXLEN', readInteger('maxLength', maxLength, 0)]
+          : ['XTRIM', at.key, 'MINID', readId('minId', minId)];
+      },
+      result: numberOf,
+    });
+  }
+
+  /** XLEN. */
+  size(options?: ReadOptions): Promise<number> {
+    const { at } = this;
+    return at.read({ method: 'stream.size', options, words: () => ['XLEN', at.key], result: numberOf });
+  }
+
+  /** XGROUP CREATE, which also creates the stream. Returns false, and changes nothing, if the group exists. */
+  createGroup(group: string, options?: CreateGroupOptions): Promise<boolean> {
+    const { at } = this;
+    const created = at.write({
+      method: 'stream.createGroup',
+      options,
+      ownOptions: ['after'],
+      words: () => ['XGROUP', 'CREATE', at.key, group, options?.after ?? '$', 'MKSTREAM'],
+      result: () => true,
+    });
+    return created.catch((error: unknown) => {
+      if (QuorateError.is(error) && error.message.startsWith('BUSYGROUP ')) return false;
+      throw error;
+    });
+  }
+
+  /** XGROUP DESTROY. Returns whether the group existed. */
+  deleteGroup(group: string, options?: CallOptions): Promise<boolean> {
+    const { at } = this;
+    return at.write({
+      method: 'stream.deleteGroup',
+      options,
+      words: () => ['XGROUP', 'DESTROY', at.key, group],
+      result: isPositive,
+    });
+  }
+
+  /** XREADGROUP: takes entries that the group hasn't delivered yet. They stay pending until `acknowledge`. */
+  readGroup(group: string, consumer: string, options?: ReadGroupOptions): Promise<StreamEntry<T>[]> {
+    const { at } = this;
+    return at.write({
+      method: 'stream.readGroup',
+      options,
+      ownOptions: ['limit', 'pendingAfter'],
+      words: () => [
+        'XREADGROUP',
+        'GROUP',
+        group,
+        consumer,
+        'COUNT',
+        readInteger('limit', options?.limit ?? LIMIT_DEFAULT, 1),
+        'STREAMS',
+        at.key,
+        options?.pendingAfter ?? '>',
+      ],
+      result: (reply) => inPairs(reply).flatMap(([, entries]) => this.entriesOf(entries)),
+    });
+  }
+
+  /** XACK. Returns how many of the entries were pending. */
+  acknowledge(group: string, ids: readonly string[], options?: CallOptions): Promise<number> {
+    const { at } = this;
+    return at.write({
+      method: 'stream.acknowledge',
+      options,
+      words: () => ['XACK', at.key, group, ...nonEmpty('ids', ids)],
+      result: numberOf,
+    });
+  }
+
+  /** XAUTOCLAIM: takes over entries that were delivered at least `minIdle` ago, and are still pending. */
+  claim(
+    group: string,
+    consumer: string,
+    minIdle: Duration,
+    options?: ClaimOptions,
+  ): Promise<ClaimedEntries<T>> {
+    const { at } = this;
+    return at.write({
+      method: 'stream.claim',
+      options,
+      ownOptions: ['limit', 'cursor'],
+      words: () => [
+        'XAUTOCLAIM',
+        at.key,
+        group,
+        consumer,
+        minIdle === 0 ? 0 : parseDuration('minIdle', minIdle),
+        options?.cursor ?? '0',
+        'COUNT',
+        readInteger('limit', options?.limit ?? LIMIT_DEFAULT, 1),
+      ],
+      result: (reply) => {
+        const [next, entries] = pairOf(reply);
+        return { entries: this.entriesOf(entries), cursor: textOf(next) === '0-0' ? null : textOf(next) };
+      },
+    });
+  }
+
+  private readonly entriesOf = (reply: DecodedReply): StreamEntry<T>[] =>
+    itemsOf(reply)
+      .map(pairOf)
+      .map(([id, fields]) => ({ id: textOf(id), fields: Object.fromEntries(this.at.fieldsOf(fields)) }));
+}
+
+/** Anything else could be taken for an option of the command. */
+function readId(name: string, given: unknown): string {
+  if (typeof given === 'string' && ID_FORM.test(given)) return given;
+  throw invalidArgument(name, given, "an entry's id, such as '1700000000000-0'");
+}

@@ -1,0 +1,79 @@
+/** `cache.unorderedSet(key)`: the methods for a Redis set. */
+import type { CallOptions, ReadOptions } from '../client-options.js';
+import { isPositive, numberOf, type CollectionKey, type ElementScanOptions } from './collection-key.js';
+
+/** Members are equal if their bytes are. An absent key is an empty set. */
+export class UnorderedSet<T> {
+  constructor(private readonly at: CollectionKey<T>) {}
+
+  /** SADD. Returns how many of the members are new. */
+  add(members: readonly T[], options?: CallOptions): Promise<number> {
+    const { at } = this;
+    return at.write({
+      method: 'unorderedSet.add',
+      options,
+      words: () => ['SADD', at.key, ...at.encodeAll('members', members)],
+      result: numberOf,
+    });
+  }
+
+  /** SREM. Returns how many of the members existed. */
+  remove(members: readonly T[], options?: CallOptions): Promise<number> {
+    const { at } = this;
+    return at.write({
+      method: 'unorderedSet.remove',
+      options,
+      words: () => ['SREM', at.key, ...at.encodeAll('members', members)],
+      result: numberOf,
+    });
+  }
+
+  /** SPOP: removes a random member. */
+  pop(options?: CallOptions): Promise<T | null> {
+    const { at } = this;
+    return at.write({
+      method: 'unorderedSet.pop',
+      options,
+      words: () => ['SPOP', at.key],
+      result: at.elementOrNull,
+    });
+  }
+
+  /** SISMEMBER. */
+  has(member: T, options?: ReadOptions): Promise<boolean> {
+    const { at } = this;
+    return at.read({
+      method: 'unorderedSet.has',
+      options,
+      words: () => ['SISMEMBER', at.key, at.encode('member', member)],
+      result: isPositive,
+    });
+  }
+
+  /** SMEMBERS, in no particular order. Use `scan` for a large set. */
+  members(options?: ReadOptions): Promise<T[]> {
+    const { at } = this;
+    return at.read({
+      method: 'unorderedSet.members',
+      options,
+      words: () => ['SMEMBERS', at.key],
+      result: at.elementsOf,
+    });
+  }
+
+  /** SCARD. */
+  size(options?: ReadOptions): Promise<number> {
+    const { at } = this;
+    return at.read({
+      method: 'unorderedSet.size',
+      options,
+      words: () => ['SCARD', at.key],
+      result: numberOf,
+    });
+  }
+
+  /** SSCAN: every member that exists during the whole scan. `deadline` is that of each page. */
+  scan(options?: ElementScanOptions): AsyncIterable<T> {
+    return this.at.scan('unorderedSet.scan', 'SSCAN', options, this.at.elementsOf);
+  }
+}
