@@ -21,3 +21,6 @@ export { ForwardServer } from './forwarding/forward-server.js';
 export { Gateway, type GatewayDeps } from './gateway.js';
 export { createGatewayMetrics, type GatewayMetrics } from './gateway-metrics.js';
 export { Relays } from './forwarding/relays.js';
+export { TICKET_RENEWAL_MS, TicketBus } from './waiting/ticket-messages.js';
+export { Ticket, Tickets, type TicketHolder } from './waiting/tickets.js';
+export { WaitingRoom } from './waiting/waiting-room.js';

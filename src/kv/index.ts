@@ -28,6 +28,7 @@ export {
 } from './commands/keyspace.js';
 export { isRedisCommand, notServedText, REDIS_VERSION } from './commands/redis-names.js';
 export { commandNamed, COMMANDS, DATA_COMMAND_LIST, findRow, isRedisName } from './commands/registry.js';
+export { beginReadiness, encodeForKey, READINESS_STEP } from './commands/waiting.js';
 export * from './encoding/arguments.js';
 export * from './encoding/command-encoding.js';
 export * from './encoding/result.js';

@@ -24,6 +24,9 @@ import {
   KeyChangeStreams,
   Relays,
   SessionGrants,
+  TicketBus,
+  Tickets,
+  WaitingRoom,
 } from '../gateway/index.js';
 import { LeaderBalance, SuspectRepair } from '../coordinator/index.js';
 import { Host } from '../host/index.js';
@@ -390,6 +393,14 @@ export class ClusterNode {
     const changes = new KeyChanges({ bus, interests, directory, timers, isHeard });
     const streams = new KeyChangeStreams({ bus, interests, changes, timers, replicas: () => host.all() });
     directory.onChange(() => streams.update());
+    const ticketBus = new TicketBus(bus, nodeId, timers);
+    const waitingRoom = new WaitingRoom({
+      nodeId,
+      clock,
+      timers,
+      bus: ticketBus,
+      replica: (shard) => host.replica(shard),
+    });
     /** What both front ends use. */
     const frontEnd = {
       gateway,
@@ -409,6 +420,7 @@ export class ClusterNode {
       interests,
       entropy,
       input: ports.input,
+      tickets: new Tickets({ bus: ticketBus, directory, bootNumber }),
       scripts: new ScriptStore({ compiled: options.compiledScripts, bus, timers }),
       keyspaceEvents: () => clusterSettingsOf(view.state).keyspaceEvents,
       scriptsEnabled: () => clusterSettingsOf(view.state).scriptsEnabled,
@@ -562,6 +574,7 @@ export class ClusterNode {
       this.monitor,
       this.loader,
       this.peerEvents,
+      waitingRoom,
       bus,
       streams,
       // These three tell others which node leads what: first clients, then the other nodes.

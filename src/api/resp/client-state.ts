@@ -138,6 +138,8 @@ export interface ClientConnection {
   readonly unsentBytes: number;
   /** Whether commands are read from the client at the moment. */
   readonly isReading: boolean;
+  /** The blocking command that is under way. */
+  readonly waiter: { readonly isBlocked: boolean; unblock(withError: boolean): boolean } | null;
   /** Closes the connection now. */
   destroy(): void;
 }

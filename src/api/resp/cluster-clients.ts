@@ -1,5 +1,5 @@
 /**
- * Runs CLIENT LIST, KILL, PAUSE and UNPAUSE on all nodes, so that a client behind a shared address sees one server
+ * Runs CLIENT LIST, KILL, UNBLOCK, PAUSE and UNPAUSE on all nodes, so that a client behind a shared address sees one server
  * (docs/decisions/0081-one-server-behind-a-shared-address.md).
  *
  *   clientsRequest   u32 request | u8 action | u64 milliseconds | (u8 filter kind | u32 length + value)…
@@ -15,7 +15,15 @@ import type { Scope } from './listener-routing.js';
 import { JobQueue, type Job } from './pubsub/sliced-work.js';
 
 /** These numbers, and those of `ClientsStatus`, are sent to other nodes. */
-export const ClientsAction = { list: 0, kill: 1, pauseAll: 2, pauseWrites: 3, unpause: 4 } as const;
+export const ClientsAction = {
+  list: 0,
+  kill: 1,
+  pauseAll: 2,
+  pauseWrites: 3,
+  unpause: 4,
+  unblock: 5,
+  unblockWithError: 6,
+} as const;
 /** If nodes answer differently, the highest number counts. */
 export const ClientsStatus = { ok: 0, unanswered: 1, overloaded: 2, tooLarge: 3 } as const;
 
@@ -48,6 +56,7 @@ export interface ClusterClientsDeps {
   readonly timers: Timers;
   readonly pause: ClientPause;
   readonly clients: () => Iterable<ClientConnection>;
+  readonly client: (id: number) => ClientConnection | undefined;
 }
 
 interface OpenRequest {
@@ -125,6 +134,13 @@ export class ClusterClients implements BusListener {
       if (this.jobs.isFull) return answer(ClientsStatus.overloaded);
       const bytes = filters.reduce((sum, { value }) => sum + value.length, 0);
       return void this.jobs.add(this.visit(action === ClientsAction.kill, filters, callerId, answer), bytes);
+    }
+    if (action === ClientsAction.unblock || action === ClientsAction.unblockWithError) {
+      const waiter = this.deps.client(Number(filters[0]?.value))?.waiter;
+      return answer(
+        ClientsStatus.ok,
+        waiter?.unblock(action === ClientsAction.unblockWithError) === true ? 1 : 0,
+      );
     }
     if (action === ClientsAction.unpause) pause.end();
     else pause.begin(durationMs, action === ClientsAction.pauseAll);

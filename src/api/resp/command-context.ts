@@ -28,6 +28,7 @@ import type { KeySplitter } from './multi-shard/scatter-gather.js';
 import type { MultiShardScan } from './multi-shard/multi-shard-scan.js';
 import type { ScriptStore, ShardScripts } from './script-store.js';
 import type { ClientConnection, ClientState } from './client-state.js';
+import type { BlockedClients } from './blocking.js';
 import type { ClientPause, ClusterClients } from './cluster-clients.js';
 import type { Redirects } from './pubsub/redirects.js';
 import type { NodeOperations, RuntimeSettings } from './node-operations.js';
@@ -73,6 +74,7 @@ export interface CommandServer {
   readonly statistics: ServerStatistics;
   readonly monitors: MonitorFeed;
   readonly pause: ClientPause;
+  readonly blocked: BlockedClients;
   readonly clusterClients: ClusterClients;
   readonly redirects: Redirects;
   /** All connections of Redis clients to this node. */

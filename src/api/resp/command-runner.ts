@@ -19,6 +19,7 @@ import {
 import { readFlags } from '../../group/index.js';
 import type { Command } from '../../kv/index.js';
 import {
+  ArgumentError,
   findRow,
   isWord,
   Outcome,
@@ -27,9 +28,11 @@ import {
   writeSimple,
   type Arguments,
   type Join,
+  type Wait,
 } from '../../kv/index.js';
 import { notServedYetText, unknownCommandText } from '../command-checks.js';
 import { PendingCounts, type Pop, type ResultSink } from '../../gateway/index.js';
+import { needsWaiter, Waiter, type BlockingDeps, type WaiterOwner } from './blocking.js';
 import { ClientAccess } from './client-access.js';
 import type { CommandSpec } from './command-context.js';
 import { DirectReplies, ShardAccess, type NodeCommand } from './command-context.js';
@@ -53,7 +56,7 @@ const UNKNOWN_ROW = -1;
 const OK_RESULT = Uint8Array.of(Tag.ok);
 
 /** What the server gives to the commands of all its connections. */
-export interface CommandRunnerDeps extends TransactionServer, ReplyQueueDeps {
+export interface CommandRunnerDeps extends TransactionServer, ReplyQueueDeps, BlockingDeps {
   readonly limits: TransactionServer['limits'] & { readonly requestTimeoutMs: number };
   transactions: TransactionBuilder;
   readonly tracer: Tracer | null;
@@ -83,7 +86,14 @@ interface Deferred {
 
 export class CommandRunner
   extends DirectReplies
-  implements TransactionCaller, ResultSink, ScanQuerySender, ReadResender, PushReceiver, MonitoringClient
+  implements
+    TransactionCaller,
+    ResultSink,
+    ScanQuerySender,
+    ReadResender,
+    PushReceiver,
+    MonitoringClient,
+    WaiterOwner
 {
   readonly client = new ClientState();
   /** Kept by the gateway: commands of this connection without a result. */
@@ -94,6 +104,14 @@ export class CommandRunner
   nowMs: MonoMs = 0;
   /** The command that ran last only had to be passed on to one shard, so its size says how long that took. */
   wasPassedOn = false;
+  /** The blocking command that is under way. No other command is, and those behind it wait. */
+  waiter: Waiter | null = null;
+  private waiterSequence = 0;
+  private waiterCounts: PendingCounts | null = null;
+  /** The last blocking command didn't have to wait. */
+  private isBusyWorker = false;
+  /** The command read last was put back, since it may block, and earlier ones have no replies yet. */
+  private waitsToBlock = false;
   /** The command read last was put back, since it has to wait for reads before it. */
   private isPutBack = false;
   /** The command read last was put back until other nodes have answered (`NodeCommand.prepare`). */
@@ -153,6 +171,8 @@ export class CommandRunner
     return (
       this.isPreparing ||
       this.awaitsNode ||
+      this.waiter !== null ||
+      (this.waitsToBlock && replies.count > 0) ||
       this.continuation !== null ||
       replies.isBlocked ||
       replies.hasReadsToResend ||
@@ -179,7 +199,7 @@ export class CommandRunner
     const { args, server, client, replies } = this;
     const wasPrepared = this.isPrepared;
     if (client.wantedReplies !== 'on' && !this.isPutBack && !this.isPaused && !wasPrepared) client.endSkip();
-    this.isPutBack = this.isPaused = this.isPrepared = this.wasPassedOn = false;
+    this.isPutBack = this.waitsToBlock = this.isPaused = this.isPrepared = this.wasPassedOn = false;
     this.row = findRow(args);
     const spec = server.commands[this.row];
     const node = spec?.node;
@@ -214,7 +234,9 @@ export class CommandRunner
     }
     if (node?.prepare !== undefined && !wasPrepared && !this.prepare(node)) return;
     const isQueued = client.transaction.isOpen && !node?.runsInTransaction;
-    if (!isQueued && this.mustWait && spec.access === ShardAccess.once) {
+    const wait = command.waitOf === undefined || isQueued ? null : this.waitOf(command);
+    if (wait !== null) this.waitsToBlock = replies.count > 0;
+    if (this.waitsToBlock || (!isQueued && this.mustWait && spec.access === ShardAccess.once)) {
       args.putBack();
       this.isPutBack = true;
       return;
@@ -230,7 +252,9 @@ export class CommandRunner
       !isChecked &&
       client.tracking === null &&
       !server.monitors.isActive;
-    dispatch(this, spec, command);
+    if (wait === null) dispatch(this, spec, command);
+    else if (wait instanceof ArgumentError) this.replyErrorBytes(wait.text);
+    else this.startWaiter(command, wait);
     if (client.tracking !== null) endCaching(client, spec);
     assert(!replies.isWriting, 'a command began a reply and did not end it');
     if (server.monitors.isActive) this.observer.tellMonitors(command);
@@ -386,6 +410,8 @@ export class CommandRunner
   close(): void {
     this.isClosed = true;
     this.continuation = null;
+    this.waiter?.close();
+    this.waiter = null;
     this.client.transaction.end();
     this.forgetMessages();
     this.client.isClosed = true;
@@ -395,6 +421,48 @@ export class CommandRunner
     this.spans?.close();
     this.server.monitors.remove(this);
     this.replies = new ReplyQueue(this.server, this.observer);
+  }
+
+  // Blocking commands.
+
+  /** Null if the command at hand is sent like any other. */
+  private waitOf(command: Command): Wait | ArgumentError | null {
+    const { args, server, client } = this;
+    try {
+      const wait = command.waitOf?.(args) ?? null;
+      return wait !== null && needsWaiter(server.gateway, client.database, command, args, wait) ? wait : null;
+    } catch (error) {
+      if (error instanceof ArgumentError) return error;
+      throw error;
+    }
+  }
+
+  private startWaiter(command: Command, wait: Wait): void {
+    const { args, server, client } = this;
+    this.waiterSequence = this.addCommand(wait.endAt - wait.firstAt, args.argumentBytes);
+    const counts = (this.waiterCounts ??= new PendingCounts());
+    const span = this.spans?.current ?? null;
+    const waiter = new Waiter(server, this, counts, command, args, wait, client.database, span);
+    this.waiter = waiter;
+    if (this.replies.hasInputEnded && command.isWrite) waiter.stop();
+    else waiter.start(this.isBusyWorker);
+  }
+
+  denialOf(command: Command, args: Arguments): string {
+    return this.login.isNeededFor(command) ? this.login.refusalOf(command, args) : '';
+  }
+
+  onWaitEnded(result: Uint8Array | null, startMs: MonoMs, pop?: Pop): void {
+    const { replies, waiterSequence: sequence } = this;
+    this.isBusyWorker = this.waiter?.hasServedAtOnce === true;
+    this.waiter = null;
+    // The client has not been idle while it waited.
+    this.nowMs = this.server.clock.monoMs();
+    replies.setStart(sequence, startMs);
+    if (result !== null) return this.onResult(sequence, result, 0, result.length, pop);
+    replies.endWithoutReply(sequence);
+    this.quit();
+    this.source.onReply();
   }
 
   // Commands for shards.
@@ -512,7 +580,7 @@ export class CommandRunner
 
   push(bytes: Uint8Array, end: number, isUrgent = false): void {
     if (this.isClosed || this.isExpelled) return;
-    this.replies.push(this.client.version, bytes, end, isUrgent);
+    this.replies.push(this.client.version, bytes, end, isUrgent, this.waiter !== null);
     this.source.onReply();
   }
 

@@ -11,6 +11,8 @@
 import { SMALL_INPUT_BYTES, type MonoMs, type PartialInput } from '../../base/index.js';
 import type { ByteStream, StreamHandler } from '../../ports/index.js';
 import { StreamFlowControl, type OutputLimits, type TurnTaker } from '../stream-flow-control.js';
+import type { Waiter } from './blocking.js';
+import { BEHIND_BLOCKED_BYTES_MAX } from './limits.js';
 import { CommandRunner, type CommandRunnerDeps, type CommandSource } from './command-runner.js';
 import { clientIdOf, type ClientConnection, type ClientState } from './client-state.js';
 import type { ListenerRouting } from './listener-routing.js';
@@ -52,6 +54,8 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   private readonly flow: StreamFlowControl;
   /** Reading stopped only because the work of the turn was done. */
   private waitsForTurn = false;
+  /** The stream is read behind a blocking command, and its commands have yet to run. */
+  private readsAhead = false;
   /** The unfinished command counts in the input budget. */
   private holdsInput = false;
   /** Reading stopped because the input budget is used up. */
@@ -106,6 +110,10 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     return this.runner.client;
   }
 
+  get waiter(): Waiter | null {
+    return this.runner.waiter;
+  }
+
   get receiver(): PushReceiver {
     return this.runner;
   }
@@ -146,6 +154,8 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     replies.hasInputEnded = true;
     // An encoded reply can't be taken out from between the others.
     if (replies.pops?.hasBeyond(replies.output.takenBytes) === true) return this.destroy();
+    // Only closing keeps a try that waits for a leader from being sent.
+    if (this.waiter?.isTaking === true && replies.output.length === 0) return this.destroy();
     if (this.flow.isReading) this.runner.forgetMessages();
     this.closeWhenIdle();
   }
@@ -169,16 +179,18 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     if (!this.runner.continueCommands()) return this.cutOff('half_reply');
     const mayRead = this.waitsForTurn || this.mayReadAgain();
     this.waitsForTurn = false;
-    if (this.phase === 'open' && !this.flow.isReading && mayRead) this.readCommands();
+    const hasCommands = this.flow.isReading ? this.readsAhead && this.waiter === null : mayRead;
+    if (this.phase === 'open' && hasCommands) this.readCommands();
     const { replies } = this.runner;
     if (replies.count > 0 || replies.output.length > 0) return;
     if (this.closesWhenIdle && this.phase === 'open' && this.parser.buffered === 0) this.phase = 'draining';
     if (this.phase === 'draining') this.end();
   }
 
-  /** Goes on serving, and ends the connection at the first moment at which no command is unanswered. */
+  /** Goes on serving, and ends the connection at the first moment at which no command is unanswered, or one would block. */
   closeWhenIdle(): void {
     this.closesWhenIdle = true;
+    this.waiter?.stop();
     this.deps.turns.schedule(this);
   }
 
@@ -186,6 +198,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   quit(): void {
     if (this.phase !== 'open') return;
     this.phase = 'draining';
+    this.waiter?.stop();
     this.deps.turns.schedule(this);
   }
 
@@ -219,7 +232,9 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   private readCommands(): void {
     this.runner.startClock();
     this.deps.turns.startTiming();
+    this.readsAhead = false;
     while (this.phase === 'open') {
+      if (this.runner.waiter !== null) return this.readAhead();
       if (this.mustPause()) return this.flow.pause();
       if (this.deps.turns.isWorkDone) {
         this.waitsForTurn = true;
@@ -235,6 +250,14 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
       // Reading the clock would be a large part of the cost of a GET or SET.
       if (!this.runner.wasPassedOn) this.deps.turns.addTime();
     }
+  }
+
+  /** A paused stream wouldn't report that the client has closed. */
+  private readAhead(): void {
+    if (this.closesWhenIdle) this.waiter?.stop();
+    this.readsAhead = true;
+    if (this.parser.unparsedBytes > BEHIND_BLOCKED_BYTES_MAX) this.flow.pause();
+    else this.flow.resume();
   }
 
   private mustPause(): boolean {

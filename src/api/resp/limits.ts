@@ -14,6 +14,10 @@ export const REDIS_ARGUMENTS_MAX = 2 ** 31 - 1;
 /** Commands between MULTI and EXEC. */
 export const QUEUED_COMMANDS_MAX = 100_000;
 
+/** Keys of one blocking command. */
+export const BLOCKED_KEYS_MAX = 4096;
+/** What is read behind a blocked command. Reading goes on until then, to notice when the client closes. */
+export const BEHIND_BLOCKED_BYTES_MAX = 64 * 1024;
 /** The name of a connection, or of its library. */
 export const NAME_BYTES_MAX = 1024;
 

@@ -84,6 +84,11 @@ export class RespParser implements Arguments, WordSink {
     return this.filled - this.base;
   }
 
+  /** Bytes that haven't been parsed. */
+  get unparsedBytes(): number {
+    return this.filled - this.position;
+  }
+
   get isSkipping(): boolean {
     return this.skippedName !== null;
   }

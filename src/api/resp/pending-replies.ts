@@ -220,6 +220,10 @@ export class PendingReplies {
     return this.slots.startMs[this.waitingSlot(sequence)] as number;
   }
 
+  setStart(sequence: number, startMs: number): void {
+    this.slots.startMs[this.waitingSlot(sequence)] = startMs;
+  }
+
   isFirst(sequence: number): boolean {
     return sequence === this.head;
   }

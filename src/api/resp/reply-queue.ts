@@ -199,11 +199,11 @@ export class ReplyQueue {
   /**
    * Adds a message that answers no command: `bytes[0, end)`, an array in RESP2, whose first byte is another in RESP3. It comes
    * behind the replies to all commands so far, and never within a reply. If it `isUrgent`, it also comes at once, unless a reply
-   * has been sent in part.
+   * has been sent in part. If the client `isWaiting` in a blocking command, it comes before that one's reply.
    */
-  push(version: RespVersion, bytes: Uint8Array, end: number, isUrgent: boolean): void {
+  push(version: RespVersion, bytes: Uint8Array, end: number, isUrgent: boolean, isWaiting = false): void {
     const { pending, output } = this;
-    const isNext = pending.count === 0;
+    const isNext = pending.count === 0 || isWaiting;
     if (isUrgent && !isNext && this.pagedMget === null) writePush(output.writer, version, bytes, end);
     const w = isNext ? output.writer : pending.beginPush();
     writePush(w, version, bytes, end);
@@ -229,6 +229,11 @@ export class ReplyQueue {
       if (deps.commands[pending.rowOf(next)]?.access === ShardAccess.once) return true;
       this.writesAnsweredTo = next + 1;
     }
+  }
+
+  /** The command's duration counts from this time. */
+  setStart(sequence: number, startMs: MonoMs): void {
+    this.pending.setStart(sequence, startMs);
   }
 
   /** A command gets no reply: it only held back those behind it. */

@@ -17,8 +17,10 @@ import {
   type Interests,
   type KeyChanges,
   type MessageBus,
+  type Tickets,
 } from '../../gateway/index.js';
 import { StreamTurns } from '../stream-flow-control.js';
+import { BlockedClients } from './blocking.js';
 import { clientTypeOf } from './commands/client-list.js';
 import { COMMAND_TABLE } from './commands/command-table.js';
 import { Connection, type ConnectionDeps } from './connection.js';
@@ -69,6 +71,8 @@ export interface RespServerDeps {
   readonly interests: Interests;
   /** Tells which keys change in the cluster. */
   readonly changes: KeyChanges;
+  /** Wakes blocked clients. */
+  readonly tickets: Tickets;
   /** The setting `notify.keyspaceEvents`. */
   readonly keyspaceEvents: () => string;
   /** The setting `scripts.enabled`. */
@@ -125,6 +129,9 @@ class Server implements RespServer, ConnectionDeps {
   readonly gateway: CommandGateway;
   readonly directory: ClusterDirectory;
   readonly clock: Clock;
+  readonly timers: Timers;
+  readonly tickets: Tickets;
+  readonly blocked: BlockedClients;
   readonly entropy: Entropy;
   readonly input: InputBudget;
   readonly limits: RespLimits;
@@ -168,6 +175,9 @@ class Server implements RespServer, ConnectionDeps {
     this.gateway = gateway;
     this.directory = directory;
     this.clock = deps.clock;
+    this.timers = timers;
+    this.tickets = deps.tickets;
+    this.blocked = new BlockedClients(directory);
     this.entropy = deps.entropy;
     this.input = deps.input;
     this.limits = deps.limits;
@@ -175,6 +185,11 @@ class Server implements RespServer, ConnectionDeps {
     this.node = deps.node;
     this.tracer = deps.tracer ?? null;
     this.metrics = new RespMetrics(deps.metrics, this.commands, () => this.connections.size);
+    deps.metrics.gaugeValue(
+      'blocked_clients',
+      'Redis clients that wait in a blocking command',
+      () => this.blocked.waiters.size,
+    );
     this.settings = new RuntimeSettings(deps.limits.connectionsMax);
     this.statistics = new ServerStatistics(this.commands, this.metrics, this.settings, clock, {
       traffic: () => this.traffic(),
@@ -205,6 +220,7 @@ class Server implements RespServer, ConnectionDeps {
       timers,
       pause,
       clients: () => this.clients(),
+      client: (id) => this.client(id),
     });
     this.redirects = new Redirects({ bus, timers, connections });
     this.routings = RESP_ROUTINGS.flatMap((mode) =>

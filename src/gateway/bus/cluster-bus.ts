@@ -46,6 +46,10 @@ export const BusTopic = {
   invalidation: 24,
   // api/resp/monitor-feed.ts
   monitorLine: 25,
+  // gateway/waiting/ticket-messages.ts
+  ticketPark: 26,
+  ticketLeave: 27,
+  ticketNews: 28,
 } as const;
 export type BusTopic = (typeof BusTopic)[keyof typeof BusTopic];
 

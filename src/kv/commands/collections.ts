@@ -29,7 +29,7 @@ import type { Collection, ValueType } from '../types/collection.js';
 import type { Members } from '../types/members.js';
 import { stepsForBytes, type Pausable } from '../work-budget.js';
 import type { CommandContext } from './command-context.js';
-import { key, type CommandDefinition } from './command.js';
+import { key, type CommandDefinition, type Wait } from './command.js';
 import { countAt, SCAN_COUNT_DEFAULT } from './keyspace.js';
 
 // Parts of definitions.
@@ -156,6 +156,25 @@ export function multiPopOf(
   const count = hasCount ? integerFrom(args, endAt + 2, 1, 'ERR count should be greater than 0') : 1;
   if (args.count !== endAt + (hasCount ? 3 : 1)) reject(SYNTAX_ERROR);
   return { firstAt: numkeysAt + 1, endAt, isFirstEnd: end === ends[0], count };
+}
+
+/** `waitOf` for a command whose last argument is the timeout, and whose keys are the first `keyCount` or all others. */
+export function waitsForOne(condition: Wait['condition'], keyCount = Infinity): (args: Arguments) => Wait {
+  return (args) => {
+    const timeoutMs = timeoutMsAt(args, args.count - 1);
+    return { timeoutMs, condition, firstAt: 1, endAt: Math.min(1 + keyCount, args.count - 1), count: 1 };
+  };
+}
+
+/** `waitOf` for BLMPOP and BZMPOP. */
+export function waitsForMany(
+  condition: Wait['condition'],
+  ends: readonly [string, string],
+): (args: Arguments) => Wait {
+  return (args) => {
+    const { firstAt, endAt, count } = multiPopOf(args, 2, ends);
+    return { timeoutMs: timeoutMsAt(args, 1), condition, firstAt, endAt, count };
+  };
 }
 
 /** Converts inclusive indexes, which count from the end if they are negative, to a range `[from, to)` of `size` elements. */

@@ -78,6 +78,12 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
    * nested, must be the key (unless the command always has exactly one) and then the elements, each followed by its score if any.
    */
   readonly putBack?: Push | ((args: Arguments) => Push);
+  /**
+   * For a blocking command: what a Redis client's node waits for before it sends the command; null if these arguments never
+   * wait. `run` must then give nil or a null array, and change nothing, while no key is ready.
+   * @throws ArgumentError
+   */
+  readonly waitOf?: (args: Arguments) => Wait | null;
   /** `quorate explain` shows who sent it. Default: if its first key has the flag `delete`. */
   readonly isDeleting?: boolean;
   /**
@@ -87,6 +93,20 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
    * Neither its charges nor whether it returns a generator may depend on where it pauses.
    */
   readonly run: (c: CommandContext) => RestOfWork;
+}
+
+/** What a blocking command waits for (waiting.ts). */
+export interface Wait {
+  /** 0 means no limit, and null that the command doesn't block. */
+  readonly timeoutMs: number | null;
+  /** Elements of a list or a sorted set, stream entries after an id, or entries that are new to a consumer group. */
+  readonly condition: 'list' | 'zset' | 'stream' | 'group';
+  /** The keys are the arguments in `[firstAt, endAt)`. The ids of streams follow them. */
+  readonly firstAt: number;
+  readonly endAt: number;
+  /** How many elements the command takes at most. */
+  readonly count: number;
+  readonly groupAt?: number;
 }
 
 export type Push = 'lpush' | 'rpush' | 'sadd' | 'zadd';
@@ -254,6 +274,7 @@ export class Command implements Act {
   readonly isDeleting: boolean;
   readonly isTaking: boolean;
   readonly keyFlags: CommandFacts['keyFlags'];
+  readonly waitOf: CommandDefinition['waitOf'];
   private readonly checkAccess: AccessCheck | undefined;
 
   /** `definition` is null unless it is a data command. */
@@ -285,6 +306,7 @@ export class Command implements Act {
       first !== undefined && first.flags.includes('access') && first.flags.includes('delete');
     this.isTaking = definition?.isTaking ?? (readsAndDeletes || definition?.putBack !== undefined);
     this.keyFlags = facts.keyFlags;
+    this.waitOf = definition?.waitOf;
     this.checkAccess = facts.checkAccess;
   }
 

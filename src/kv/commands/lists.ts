@@ -38,6 +38,8 @@ import {
   REMOVES,
   replyCount,
   timeoutMsAt,
+  waitsForMany,
+  waitsForOne,
 } from './collections.js';
 import type { CommandContext } from './command-context.js';
 import { countedKeys, key, type CommandDefinition, type Push } from './command.js';
@@ -286,6 +288,7 @@ const BLOCKING_POP = {
   keys: [key(1, 'RW access delete', -2)],
   since: '2.0.0',
   complexity: 'O(K + log N) for K keys',
+  waitOf: waitsForOne('list'),
 } as const;
 const MULTI_POP = {
   ...POP,
@@ -299,6 +302,7 @@ const MOVE = {
   complexity: LOGARITHMIC,
 } as const;
 const BLOCKING_MOVE = { ...MOVE, flags: ['write', 'denyoom', 'noscript', 'blocking'] } as const;
+const waitsForSource = waitsForOne('list', 1);
 
 export const LIST_COMMANDS: readonly CommandDefinition[] = [
   { ...PUSH, id: 215, name: 'lpush', summary: 'Prepend elements to a list', run: pusher(true, false) },
@@ -371,6 +375,7 @@ export const LIST_COMMANDS: readonly CommandDefinition[] = [
     flags: ['write', 'blocking', 'movablekeys'],
     keys: [countedKeys(2, 'RW access delete')],
     summary: 'Remove and get elements of the first list that has any, or wait for one',
+    waitOf: waitsForMany('list', ENDS),
     run: (c) => runMultiPop(c, true),
   },
   {
@@ -389,6 +394,10 @@ export const LIST_COMMANDS: readonly CommandDefinition[] = [
     arity: 6,
     since: '6.2.0',
     summary: 'Move an element from one list to another, or wait for one',
+    waitOf(args) {
+      for (const at of [3, 4]) isLeftAt(args, at);
+      return waitsForSource(args);
+    },
     run: (c) => runMove(c, isLeftAt(c.args, 3), isLeftAt(c.args, 4), 5),
   },
   {
@@ -407,6 +416,7 @@ export const LIST_COMMANDS: readonly CommandDefinition[] = [
     arity: 4,
     since: '2.2.0',
     summary: 'The same as BLMOVE with RIGHT LEFT',
+    waitOf: waitsForSource,
     run: (c) => runMove(c, false, true, 3),
   },
   {

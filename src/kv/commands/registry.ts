@@ -42,6 +42,7 @@ import { STREAM_GROUP_COMMANDS } from './stream-groups.js';
 import { STREAM_INFO_COMMANDS } from './stream-info.js';
 import { STREAM_COMMANDS } from './streams.js';
 import { STRING_COMMANDS } from './strings.js';
+import { READINESS_COMMAND } from './waiting.js';
 
 const DEFINITIONS: readonly CommandDefinition[] = [
   ...STRING_COMMANDS,
@@ -60,6 +61,7 @@ const DEFINITIONS: readonly CommandDefinition[] = [
   ...DUMP_COMMANDS,
   ...KEYSPACE_COMMANDS,
   ...PLACEMENT_COMMANDS,
+  READINESS_COMMAND,
 ];
 
 /** The commands and subcommands that run on a shard, including internal ones. */

@@ -51,6 +51,8 @@ import {
   runRandomMembers,
   storesResult,
   timeoutMsAt,
+  waitsForMany,
+  waitsForOne,
   type PutMember,
 } from './collections.js';
 import type { CommandContext } from './command-context.js';
@@ -437,6 +439,7 @@ const BLOCKING_POP = {
   flags: ['write', 'noscript', 'blocking', 'fast'],
   keys: [key(1, 'RW access delete', -2)],
   complexity: 'O(K + log N) for K keys',
+  waitOf: waitsForOne('zset'),
 } as const;
 const MULTI_POP = { ...POP, since: '7.0.0', complexity: 'O(K + M log N) for K keys and M members' } as const;
 
@@ -658,6 +661,7 @@ export const SORTED_SET_COMMANDS: readonly CommandDefinition[] = [
     flags: ['write', 'blocking', 'movablekeys'],
     keys: [countedKeys(2, 'RW access delete')],
     summary: 'Remove and get members of the first sorted set that has any, or wait for one',
+    waitOf: waitsForMany('zset', ['min', 'max']),
     run: (c) => runMultiPop(c, true),
   },
   {

@@ -214,6 +214,9 @@ interface CallTarget {
   readonly isWrite: boolean;
 }
 
+/** The length of a call without session fields, up to its arguments. */
+export const CALL_HEAD_BYTES = COMMAND_HEADER_BYTES + 2;
+
 /** Starts a call. The caller appends the arguments after the name, with `putValue`, `putWord` and `putNumber`. */
 export function beginCall(w: ByteWriter, { id, isWrite }: CallTarget, headerFlags = 0): void {
   beginCommand(w, isWrite ? Op.call : Op.callRead, headerFlags);

@@ -31,7 +31,7 @@ export function sendRedis(
   };
 }
 
-function show(reply: RespReply): string {
+export function show(reply: RespReply): string {
   if (reply.kind === 'array' || reply.kind === 'push') return `[${reply.items.map(show).join(' ')}]`;
   return reply.kind === 'int' ? String(reply.value) : (reply.text ?? '(nil)');
 }

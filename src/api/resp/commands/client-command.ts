@@ -216,16 +216,18 @@ function runUnpause(c: CommandContext): void {
   replyForClients(c, { action: ClientsAction.unpause }, (w) => writeSimple(w, 'OK'));
 }
 
-/** No command that is served blocks its client. */
 function runUnblock(c: CommandContext): void {
   const { args } = c;
   if (args.count > 4) return c.replyError(SYNTAX_ERROR);
   if (args.count === 4 && !isWord(args, 3, 'timeout') && !isWord(args, 3, 'error')) {
     return c.replyError('ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR');
   }
-  if (Number.isNaN(parseInteger(args.bytes, args.start(2), args.end(2)))) return c.replyError(NOT_AN_INTEGER);
-  writeInt(c.beginReply(), 0);
-  c.endReply(Outcome.ok);
+  const id = parseInteger(args.bytes, args.start(2), args.end(2));
+  if (Number.isNaN(id)) return c.replyError(NOT_AN_INTEGER);
+  const action =
+    args.count === 4 && isWord(args, 3, 'error') ? ClientsAction.unblockWithError : ClientsAction.unblock;
+  const filters = [{ kind: FilterKind.ids, value: String(id) }];
+  replyForClients(c, { action, filters }, (w, { count }) => writeInt(w, count));
 }
 
 const SERVED: readonly Subcommand[] = [

@@ -69,7 +69,7 @@ export function describeClient(connection: ClientConnection, lastCommand: string
     ['name', client.name],
     ['age', secondsSince(connection.connectedMs, nowMs)],
     ['idle', secondsSince(connection.activeMs, nowMs)],
-    ['flags', flagsOf(client)],
+    ['flags', flagsOf(connection)],
     ['db', client.database],
     ['sub', names?.channel.size ?? 0],
     ['psub', names?.pattern.size ?? 0],
@@ -96,13 +96,14 @@ export function describeClient(connection: ClientConnection, lastCommand: string
   return fields.map(([name, value]) => `${name}=${value}`).join(' ');
 }
 
-function flagsOf(client: ClientState): string {
+function flagsOf({ client, waiter }: ClientConnection): string {
   const isSubscriber = clientTypeOf(client) === 'pubsub';
   const { tracking } = client;
   const flags = [
     client.isMonitor ? 'O' : '',
     isSubscriber ? 'P' : '',
     client.transaction.isOpen ? 'x' : '',
+    waiter?.isBlocked === true ? 'b' : '',
     tracking === null ? '' : 't',
     tracking?.isRedirectBroken === true ? 'R' : '',
     tracking?.options.isBroadcast === true ? 'B' : '',

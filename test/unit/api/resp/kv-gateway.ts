@@ -28,6 +28,8 @@ import {
 } from '../../../../src/kv/index.js';
 import { slotRanges } from '../../../../src/topology/index.js';
 import { scriptRunner } from '../../../support/script-engine.js';
+import type { RoomReplica } from '../../../../src/gateway/waiting/waiting-room.js';
+import type { Timers } from '../../../../src/ports/index.js';
 
 interface Waiting {
   readonly shard: number;
@@ -57,6 +59,7 @@ export class KvGateway implements CommandGateway {
   private readonly machines: Kv[];
   private readonly indexes: number[];
   private readonly feeds: ChangeSubscriptions[];
+  private readonly roomReplicas: RoomReplica[] = [];
   private roomListener: () => void = () => undefined;
 
   constructor(
@@ -86,6 +89,20 @@ export class KvGateway implements CommandGateway {
   /** The shards as the replicas of their leader, as far as readers of changes see them. */
   replicas(): { group: number; serves: boolean; feed: ChangeSubscriptions }[] {
     return this.feeds.map((feed, i) => ({ group: i + 1, serves: true, feed }));
+  }
+
+  /** A shard as the waiting room of its leader sees it. */
+  replica(shard: number, leaderNode: number, timers: Timers): RoomReplica {
+    return (this.roomReplicas[shard] ??= {
+      leaderNode,
+      feed: this.feeds[shard - 1] as ChangeSubscriptions,
+      submitRead: (command, start, end, sink, token) =>
+        timers.soon(() => {
+          const out = new ByteWriter();
+          this.machines[shard - 1]?.read(command, start, end, this.nowMs, out);
+          sink.onResult(token, out.buffer, 0, out.length);
+        }),
+    });
   }
 
   submit(

@@ -28,7 +28,14 @@ import {
   type RespServer,
 } from '../../../../src/api/resp/index.js';
 import { clientIdOf } from '../../../../src/api/resp/client-state.js';
-import { Interests, KeyChanges, KeyChangeStreams } from '../../../../src/gateway/index.js';
+import {
+  Interests,
+  KeyChanges,
+  KeyChangeStreams,
+  TicketBus,
+  Tickets,
+  WaitingRoom,
+} from '../../../../src/gateway/index.js';
 import type { RespRouting } from '../../../../src/settings/index.js';
 import { compiledScripts } from '../../../support/script-engine.js';
 import { FakeBuses, type FakeBus } from './fake-bus.js';
@@ -270,6 +277,7 @@ export class RespHarness {
   readonly auditFiles = new MemoryAuditFiles();
   readonly access: AccessControl;
   readonly server: RespServer;
+  readonly room: WaitingRoom;
   readonly node = new FakeNode();
   /** This node is node 3, unless its bus has another number. */
   readonly directory: FakeDirectory;
@@ -308,7 +316,21 @@ export class RespHarness {
         access.setTable(changed.table);
         done(null);
       });
+    const { nodeId } = this.directory;
+    const ticketBus = new TicketBus(bus, nodeId, this.time);
+    this.room = new WaitingRoom({
+      nodeId,
+      bus: ticketBus,
+      clock: this.time,
+      timers: this.time,
+      replica: (shard) => gateway.replica(shard, nodeId, this.time),
+    });
     this.server = createRespServer({
+      tickets: new Tickets({
+        bus: ticketBus,
+        directory: { leaderOf: () => nodeId, onChange: () => undefined },
+        bootNumber: 1,
+      }),
       access,
       gateway,
       directory: this.directory,

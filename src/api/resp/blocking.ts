@@ -1,0 +1,548 @@
+/**
+ * Runs a connection's blocking commands, as a loop at the client's node (docs/decisions/0107-blocking-commands.md).
+ *
+ *   look   a linearizable read of whether any key is ready
+ *   park   a ticket at the leader of each shard, which wakes the client when it is its turn
+ *   try    the command itself, which never blocks in a shard
+ *
+ *   start --> look --nothing--> parked --woken--> try --something--> reply
+ *               \--ready--> try    ^---nothing-----'
+ *
+ * Invariants. At most one round of looks or tries is under way. A try that may take something is awaited, also past the
+ * timeout. An outage never causes an error: the client waits, and gets nil at its timeout.
+ */
+import {
+  ByteReader,
+  ByteWriter,
+  copyBytes,
+  EMPTY_BYTES,
+  ERROR_REASONS,
+  reasonFromNumber,
+  SMALL_INPUT_BYTES,
+  type GroupId,
+  type InputBudget,
+  type KeyPlacements,
+  type MonoMs,
+  type Slot,
+} from '../../base/index.js';
+import {
+  AWAITS_OUTCOME,
+  Ticket,
+  TICKET_RENEWAL_MS,
+  type ClusterDirectory,
+  type CommandGateway,
+  type PendingCounts,
+  type Pop,
+  type ResultSink,
+  type TicketHolder,
+  type Tickets,
+} from '../../gateway/index.js';
+import {
+  beginReadiness,
+  CALL_HEAD_BYTES,
+  encodeCall,
+  EncodedArguments,
+  encodeForKey,
+  KvError,
+  putDatabase,
+  putErrorText,
+  putTable,
+  putValue,
+  putWord,
+  RESULT_BYTES_MAX,
+  skipResult,
+  Tag,
+  type Arguments,
+  type Command,
+  type Wait,
+} from '../../kv/index.js';
+import type { CancelTimer, Clock, Span, Timers } from '../../ports/index.js';
+import { countKeysInShard, SEVERAL_SHARDS, slotAt, withPlacementHint } from '../command-checks.js';
+import type { ClientPause } from './cluster-clients.js';
+import { BLOCKED_KEYS_MAX } from './limits.js';
+
+/** A command may take this long to find out whether it has to block, however short its timeout is. */
+const FIRST_ANSWER_MS = 1000;
+/** A client without a parked ticket looks at this interval, … */
+const POLL_MS = 250;
+/** … or less often if all of a node's blocked clients would otherwise look more often than this. */
+const LOOKS_PER_SECOND_MAX = 2000;
+/** The memory that a blocked command takes for each key, besides its arguments. */
+const KEY_OVERHEAD_BYTES = 64;
+/** Tag and length of an array or a table. */
+const HEAD_BYTES = 5;
+const TOKENS_MAX = 2 ** 29;
+const DOLLAR = 0x24;
+
+const TIMED_OUT = Uint8Array.of(Tag.nullArray);
+const TOO_LARGE = Uint8Array.of(Tag.error, KvError.tooLarge);
+const UNBLOCKED = 'UNBLOCKED client unblocked via CLIENT UNBLOCK';
+const TOO_MANY_KEYS = `ERR too many keys for a blocking command: the limit is ${BLOCKED_KEYS_MAX}`;
+const NO_MEMORY = 'TRYAGAIN too much memory is held by commands that wait; nothing was applied';
+
+/** What the blocking commands of all connections share. */
+export interface BlockingDeps {
+  readonly gateway: CommandGateway;
+  readonly tickets: Tickets;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly pause: ClientPause;
+  readonly input: InputBudget;
+  readonly limits: { readonly requestTimeoutMs: number };
+  readonly blocked: BlockedClients;
+}
+
+/** The clients that have found nothing to take, and wait. */
+export class BlockedClients {
+  readonly waiters = new Set<Waiter>();
+  /** How many of them have a timeout. */
+  timedCount = 0;
+
+  constructor(directory: ClusterDirectory) {
+    let { placements } = directory.map();
+    directory.onChange(() => {
+      const former = placements;
+      ({ placements } = directory.map());
+      if (!placements.hasSlotsOf(former)) for (const waiter of [...this.waiters]) waiter.onTicketLost(true);
+    });
+  }
+}
+
+/** The connection of a blocking command. */
+export interface WaiterOwner {
+  /** The error if the user may no longer run the command; else ''. */
+  denialOf(command: Command, args: Arguments): string;
+  /**
+   * Called once, unless the waiter is closed. `result` is null if the command ends without a reply, and the connection with it.
+   * `startMs`: when the command would have begun if it had not waited.
+   */
+  onWaitEnded(result: Uint8Array | null, startMs: MonoMs, pop?: Pop): void;
+}
+
+/** The keys of a command that are in one shard. */
+interface Part {
+  readonly slot: Slot;
+  /** Indexes of arguments. */
+  readonly keys: number[];
+  readonly ticket: Ticket;
+  /** The encoded read that looks at the keys. */
+  look: Uint8Array;
+}
+
+/** Requests that are under way together. */
+interface Round {
+  /** The token of the first request. A refusal may still come for a round that was given up. */
+  readonly firstToken: number;
+  readonly kind: 'look' | 'try';
+  /** A try of the whole command, not of some of its keys. */
+  readonly isWhole: boolean;
+  readonly startMs: MonoMs;
+  readonly results: Uint8Array[];
+  missing: number;
+  bytes: number;
+}
+
+/** Whether the command needs a `Waiter`: it may block, or it reads streams of several shards. */
+export function needsWaiter(
+  gateway: CommandGateway,
+  database: number,
+  command: Command,
+  args: Arguments,
+  wait: Wait,
+): boolean {
+  if (wait.timeoutMs !== null) return true;
+  const slot = slotAt(gateway, database, args, wait.firstAt);
+  return !command.isWrite && countKeysInShard(gateway, database, slot, command, args) < 0;
+}
+
+/** One blocking command, from its start to its reply. */
+export class Waiter implements ResultSink, TicketHolder {
+  readonly settlesPops = true;
+  /** The command has found nothing, or no answer, at least once. */
+  isBlocked = false;
+  /** The first try has taken something, so there may be more. */
+  hasServedAtOnce = false;
+  /** A look or a try has shown that all keys were empty. Until then the command gets the errors of a new one. */
+  private hasSeenNothing = false;
+  private isOver = false;
+  /** How the command ends unless the try under way takes something. Undefined while it goes on. */
+  private ending: Uint8Array | null | undefined = undefined;
+
+  private readonly call: Uint8Array;
+  private readonly args: EncodedArguments;
+  /** For streams, the ids that `$` stood for, by the index of the key's argument. */
+  private resolvedIds: Map<number, Uint8Array> | null = null;
+  private parts: Part[] = [];
+  /** What `parts` were computed from. */
+  private placements: KeyPlacements | null = null;
+  private round: Round | null = null;
+  private nextToken = 0;
+
+  private readonly startMs: MonoMs;
+  private readonly endMs: MonoMs;
+  private cancelTimer: CancelTimer | null = null;
+  private heldBytes = 0;
+
+  constructor(
+    private readonly deps: BlockingDeps,
+    private readonly owner: WaiterOwner,
+    /** The connection's waiters share it, one after the other. */
+    readonly unanswered: PendingCounts,
+    private readonly command: Command,
+    args: Arguments,
+    private readonly wait: Wait,
+    private readonly database: number,
+    private readonly span: Span | null,
+  ) {
+    const w = new ByteWriter(CALL_HEAD_BYTES + 4 * args.count + args.end(args.count - 1) - args.start(0));
+    encodeCall(w, command, args);
+    putDatabase(w.buffer, 0, database);
+    this.call = w.view();
+    this.args = new EncodedArguments().read(this.call, CALL_HEAD_BYTES, this.call.length);
+    this.startMs = deps.clock.monoMs();
+    this.endMs = this.startMs + (wait.timeoutMs || Infinity);
+  }
+
+  /** `isBusy`: the connection's last blocking command didn't have to wait, so this one probably won't either. */
+  start(isBusy: boolean): void {
+    const { wait, command, deps } = this;
+    const keyCount = wait.endAt - wait.firstAt;
+    if (keyCount > BLOCKED_KEYS_MAX) return this.finish(errorOf(TOO_MANY_KEYS));
+    const bytes = 2 * this.call.length + KEY_OVERHEAD_BYTES * keyCount;
+    if (bytes > SMALL_INPUT_BYTES) {
+      if (!deps.input.take(bytes)) return this.finish(errorOf(NO_MEMORY));
+      this.heldBytes = bytes;
+    }
+    if (!this.plan()) return;
+    if (this.parts.length === 1 && (isBusy || !command.isWrite) && !this.needsIds) this.try(null);
+    else this.look();
+  }
+
+  /** Whether a try that may take something is under way. */
+  get isTaking(): boolean {
+    return this.round?.kind === 'try' && this.command.isWrite;
+  }
+
+  /** CLIENT UNBLOCK. Returns whether the client was blocked. A try under way may still bring an element. */
+  unblock(withError: boolean): boolean {
+    if (!this.isBlocked || this.ending !== undefined) return false;
+    this.endWith(withError ? errorOf(UNBLOCKED) : TIMED_OUT);
+    return true;
+  }
+
+  /** The connection is ending. The command makes no further try, and ends without a reply unless it has one already. */
+  stop(): void {
+    this.ending = null;
+    this.leave();
+    // A read that hasn't had to block yet is answered like any other.
+    if (!this.isTaking && (this.command.isWrite || this.isBlocked)) this.finish(null);
+  }
+
+  /** The connection is closed. What a pop under way takes is put back. */
+  close(): void {
+    if (this.isOver) return;
+    this.isOver = true;
+    this.round = null;
+    this.leave();
+    this.deps.gateway.forget(this);
+    if (this.heldBytes > 0) this.deps.input.give(this.heldBytes);
+  }
+
+  private endWith(result: Uint8Array): void {
+    this.ending = result;
+    if (!this.isTaking) this.finish(result);
+  }
+
+  private finish(result: Uint8Array | null, pop?: Pop): void {
+    const hasWaited = this.isBlocked || this.hasSeenNothing;
+    const triedMs = this.round?.kind === 'try' ? this.round.startMs : this.deps.clock.monoMs();
+    const startMs = hasWaited ? triedMs : this.startMs;
+    this.close();
+    this.owner.onWaitEnded(result, startMs, pop);
+  }
+
+  private leave(): void {
+    const { tickets, blocked } = this.deps;
+    this.cancelTimer?.();
+    for (const { ticket } of this.parts) tickets.leave(ticket);
+    if (blocked.waiters.delete(this) && this.endMs !== Infinity) blocked.timedCount--;
+  }
+
+  // Keys and shards.
+
+  /** Groups the keys by shard, unless the placements are unchanged. Returns false if the command has ended, or has to wait. */
+  private plan(): boolean {
+    const { gateway, tickets } = this.deps;
+    const { args, command, database, wait } = this;
+    if (this.isPlanCurrent) return true;
+    const byShard = new Map<GroupId, Part>();
+    const rank = this.parts[0]?.ticket.rank ?? 0;
+    for (let at = wait.firstAt; at < wait.endAt; at++) {
+      const slot = slotAt(gateway, database, args, at);
+      const shard = gateway.shardOf(slot);
+      let part = byShard.get(shard);
+      if (part === undefined) {
+        part = { slot, keys: [], ticket: new Ticket(this, shard, database, wait.count), look: EMPTY_BYTES };
+        part.ticket.rank = rank;
+        byShard.set(shard, part);
+      }
+      part.keys.push(at);
+    }
+    for (const { ticket } of this.parts) tickets.leave(ticket);
+    this.parts = [...byShard.values()];
+    // Without a shard map every request fails, and the keys are grouped again.
+    this.placements = byShard.has(-1) ? null : gateway.placements;
+
+    // A move has a second key, and a group read takes from all its streams at once.
+    const needsOneShard = command.keys.length > 1 || wait.condition === 'group';
+    const { slot } = this.parts[0] as Part;
+    if (!needsOneShard || countKeysInShard(gateway, database, slot, command, args) >= 0) return true;
+    this.finish(errorOf(withPlacementHint(SEVERAL_SHARDS, command, args, database)));
+    return false;
+  }
+
+  private get isPlanCurrent(): boolean {
+    const { placements } = this.deps.gateway;
+    return this.placements === placements || this.placements?.hasSlotsOf(placements) === true;
+  }
+
+  private argument(at: number): Uint8Array {
+    return this.call.subarray(this.args.start(at), this.args.end(at));
+  }
+
+  /** The id to read after; null unless the key is a stream. */
+  private idOf(keyAt: number): Uint8Array | null {
+    const { condition, firstAt, endAt } = this.wait;
+    if (condition !== 'stream' && condition !== 'group') return null;
+    return this.resolvedIds?.get(keyAt) ?? this.argument(keyAt + endAt - firstAt);
+  }
+
+  /** Whether some id is still `$`. */
+  private get needsIds(): boolean {
+    const isDollar = (id: Uint8Array | null): boolean => id?.length === 1 && id[0] === DOLLAR;
+    return (
+      this.wait.condition === 'stream' &&
+      this.parts.some(({ keys }) => keys.some((at) => isDollar(this.idOf(at))))
+    );
+  }
+
+  private lookOf(part: Part): Uint8Array {
+    if (part.look.length > 0) return part.look;
+    const { condition, groupAt } = this.wait;
+    const w = new ByteWriter(64);
+    beginReadiness(w);
+    putDatabase(w.buffer, 0, this.database);
+    for (const at of part.keys) {
+      putValue(w, this.argument(at));
+      putWord(w, condition);
+      putValue(w, groupAt === undefined ? (this.idOf(at) ?? EMPTY_BYTES) : this.argument(groupAt));
+    }
+    return (part.look = w.view());
+  }
+
+  // Waiting.
+
+  /** Nothing was found, or a request has failed. Parks the tickets that aren't, and waits. */
+  private block(hasFailed: boolean): void {
+    const { blocked, clock } = this.deps;
+    if (this.wait.timeoutMs === null) return this.finish(TIMED_OUT);
+    if (this.ending !== undefined) return this.finish(this.ending);
+    if (clock.monoMs() >= this.timeoutAtMs) return this.endWith(TIMED_OUT);
+    if (!this.isBlocked && this.endMs !== Infinity) blocked.timedCount++;
+    this.isBlocked = true;
+    blocked.waiters.add(this);
+    // After a failure the leader would wake the client again at once.
+    if (!hasFailed && !this.park(false)) return;
+    this.setTimer();
+  }
+
+  /** Returns false if the command has ended. */
+  private park(renews: boolean): boolean {
+    if (!this.plan()) return false;
+    if (!this.hasSeenNothing) return true;
+    for (const part of this.parts) {
+      if (renews || part.ticket.state === 'idle')
+        this.deps.tickets.park(part.ticket, this.lookOf(part).subarray(CALL_HEAD_BYTES));
+    }
+    return true;
+  }
+
+  private get isParked(): boolean {
+    return this.parts.every(({ ticket }) => ticket.isParked);
+  }
+
+  private get timeoutAtMs(): MonoMs {
+    return this.hasSeenNothing ? this.endMs : Math.max(this.endMs, this.startMs + FIRST_ANSWER_MS);
+  }
+
+  /** There is one timer, for whatever comes first: the timeout, the next look, or the renewal of the tickets. */
+  private setTimer(isRenewal = false): void {
+    const { clock, timers, blocked } = this.deps;
+    const pollMs = Math.max(POLL_MS, (1000 * blocked.waiters.size) / LOOKS_PER_SECOND_MAX);
+    const delayMs = Math.min(isRenewal ? TICKET_RENEWAL_MS : pollMs, this.timeoutAtMs - clock.monoMs());
+    this.cancelTimer?.();
+    this.cancelTimer = timers.after(Math.max(0, Math.ceil(delayMs)), () => this.onTimer(isRenewal));
+  }
+
+  private onTimer(isRenewal: boolean): void {
+    if (this.deps.clock.monoMs() >= this.timeoutAtMs) return this.endWith(this.ending ?? TIMED_OUT);
+    if (this.round !== null) {
+      // A command that gets no answer counts as blocked.
+      if (this.wait.timeoutMs !== null && this.ending === undefined) this.block(true);
+    } else if (!this.isParked) {
+      if (this.park(true)) this.look();
+    } else if (!isRenewal || this.park(true)) this.setTimer(true);
+  }
+
+  onWoken(ticket: Ticket, keyIndex: number, hasFailed: boolean): void {
+    // The ticket is parked again after a try that brings nothing, and is then woken again.
+    if (this.round?.kind === 'try') return;
+    const keyAt = this.parts.find((part) => part.ticket === ticket)?.keys[keyIndex];
+    this.deps.gateway.forget(this);
+    if (hasFailed || keyAt === undefined) this.look();
+    else this.try([keyAt]);
+  }
+
+  onTicketLost(hasNewLeader: boolean): void {
+    if (this.isOver || this.round?.kind === 'try') return;
+    // A look under way belongs to the old parts.
+    if (this.round !== null && !this.isPlanCurrent) return;
+    if (!hasNewLeader || this.park(false)) this.setTimer();
+  }
+
+  // Looks and tries.
+
+  private look(): void {
+    const round = this.beginRound('look', this.parts.length, false);
+    this.parts.forEach((part, index) => this.submit(round, part.slot, this.lookOf(part), index));
+    this.setTimer();
+  }
+
+  /** Sends the command for each of these keys, or as it is. */
+  private try(keys: readonly number[] | null): void {
+    const { args, command, database, deps, wait } = this;
+    this.round = null;
+    const denial = this.owner.denialOf(command, args);
+    if (denial !== '') return this.finish(errorOf(denial));
+    if (deps.pause.holds(command.isWrite)) return this.block(true);
+    const round = this.beginRound('try', keys?.length ?? 1, keys === null);
+    if (keys === null) this.submit(round, (this.parts[0] as Part).slot, this.call, 0);
+    keys?.forEach((keyAt, index) => {
+      const w = new ByteWriter(64);
+      encodeForKey(w, command, args, wait, keyAt, this.idOf(keyAt));
+      putDatabase(w.buffer, 0, database);
+      this.submit(round, slotAt(deps.gateway, database, args, keyAt), w.view(), index);
+    });
+    this.setTimer();
+  }
+
+  private beginRound(kind: Round['kind'], missing: number, isWhole: boolean): Round {
+    const firstToken = this.nextToken < TOKENS_MAX ? this.nextToken : 0;
+    this.nextToken = firstToken + missing;
+    const startMs = this.deps.clock.monoMs();
+    return (this.round = { firstToken, kind, isWhole, startMs, results: [], missing, bytes: 0 });
+  }
+
+  private submit({ startMs, firstToken }: Round, slot: Slot, bytes: Uint8Array, index: number): void {
+    const { gateway, limits } = this.deps;
+    const wantedMs = Math.max(this.endMs, startMs + FIRST_ANSWER_MS);
+    const deadline = Math.min(wantedMs, startMs + limits.requestTimeoutMs);
+    const flags = this.isTaking ? AWAITS_OUTCOME : 0;
+    gateway.submit(
+      slot,
+      bytes,
+      0,
+      bytes.length,
+      deadline,
+      this,
+      firstToken + index,
+      flags,
+      this.isBlocked ? null : this.span,
+    );
+  }
+
+  onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
+    const { round } = this;
+    if (round === null || token < round.firstToken) return pop?.putBack();
+    const isError = bytes[start] === Tag.failed || bytes[start] === Tag.error;
+    const isOnlyTry = round.kind === 'try' && round.missing === 1 && round.results.length === 0;
+    if (isError) return this.onError(bytes.subarray(start, end));
+    if (isOnlyTry && !isEmpty(bytes, start)) {
+      this.hasServedAtOnce = !this.hasSeenNothing;
+      return this.finish(bytes.subarray(start, end), pop);
+    }
+    round.bytes += end - start;
+    if (round.bytes > RESULT_BYTES_MAX) return this.finish(TOO_LARGE);
+    round.results[token - round.firstToken] = copyBytes(bytes, start, end);
+    if (--round.missing > 0) return;
+    this.round = null;
+    if (round.kind === 'look') this.onLooked(round);
+    else this.onTried(round);
+  }
+
+  private onError(result: Uint8Array): void {
+    const reason = result[0] === Tag.failed ? reasonFromNumber(result[1] as number) : null;
+    // An error would end many workers. They reconnect after a closed connection, which also means an unknown outcome.
+    if (reason === 'OUTCOME_UNKNOWN' && this.isTaking) return this.finish(null);
+    const isPassing =
+      reason === null ? result[1] === KvError.shardBusy : ERROR_REASONS[reason].retry !== 'never';
+    if (!isPassing || this.wait.timeoutMs === null) return this.finish(result);
+    this.round = null;
+    this.deps.gateway.forget(this);
+    this.block(true);
+  }
+
+  private onLooked({ results }: Round): void {
+    const ready: number[] = [];
+    for (const [index, part] of this.parts.entries()) {
+      const result = results[index] as Uint8Array;
+      const r = new ByteReader(result, HEAD_BYTES, result.length);
+      for (const keyAt of part.keys) {
+        const start = r.position;
+        const tag = result[start];
+        skipResult(r);
+        if (tag === Tag.bytes) {
+          (this.resolvedIds ??= new Map()).set(keyAt, result.subarray(start + HEAD_BYTES, r.position));
+          part.look = EMPTY_BYTES;
+        } else if (tag === Tag.int) {
+          // The leader serves a parked ticket in its turn.
+          if (new ByteReader(result, start + 1, r.position).u64() > 0 && !part.ticket.isParked)
+            ready.push(keyAt);
+        } else if (!this.hasSeenNothing) ready.push(keyAt);
+        else if (tag === Tag.error) return this.finish(result.subarray(start, r.position));
+      }
+    }
+    if (ready.length === 0) {
+      this.hasSeenNothing = true;
+      return this.block(false);
+    }
+    ready.sort((a, b) => a - b);
+    if (this.parts.length === 1 && !this.hasSeenNothing && this.resolvedIds === null) this.try(null);
+    else this.try(this.command.isWrite ? ready.slice(0, 1) : ready);
+  }
+
+  /** The command has taken nothing, or it has read several streams one by one. */
+  private onTried({ results, isWhole }: Round): void {
+    const tables = results.filter((result) => !isEmpty(result, 0));
+    if (tables.length > 0) {
+      const w = new ByteWriter(256);
+      putTable(w, tables.length);
+      for (const table of tables) w.bytes(table, HEAD_BYTES, table.length);
+      return this.finish(w.view());
+    }
+    this.hasSeenNothing ||= isWhole;
+    // Another client was faster. Nil would be wrong while one of the other keys has elements.
+    if (this.hasSeenNothing || this.ending !== undefined) this.block(false);
+    else this.look();
+  }
+}
+
+function isEmpty(result: Uint8Array, start: number): boolean {
+  return result[start] === Tag.nil || result[start] === Tag.nullArray;
+}
+
+function errorOf(text: string): Uint8Array {
+  const w = new ByteWriter(128);
+  putErrorText(w, text);
+  return w.view();
+}

@@ -1,0 +1,56 @@
+/**
+ * The messages between a node with blocked clients and the leaders of their shards (docs/decisions/0107-blocking-commands.md).
+ *
+ *   ticketPark    u32 ticket | u32 shard | u8 database | u64 rank | u32 count | value argument…
+ *   ticketLeave   u32 ticket
+ *   ticketNews    u32 ticket | u8 news | u64 rank | u32 index of a key
+ *
+ * The arguments are those of the read `readiness`. A new ticket has rank 0, and gets its rank from the leader.
+ */
+import { copyBytes, type ByteWriter, type NodeId } from '../../base/index.js';
+import type { Timers } from '../../ports/index.js';
+import type { BusListener, BusTopic, MessageBus } from '../bus/cluster-bus.js';
+
+/** Numbers are sent on the wire, and must never be reused. The leader keeps a ticket only after `parked`. */
+export const TicketNews = {
+  parked: 0,
+  /** The key has something to take. */
+  ready: 1,
+  /** The key's stream or group is gone. */
+  failed: 2,
+  /** The node doesn't lead the shard, or has no room. */
+  refused: 3,
+} as const;
+export type TicketNews = (typeof TicketNews)[keyof typeof TicketNews];
+
+/** A parked ticket is sent again at this interval. */
+export const TICKET_RENEWAL_MS = 5000;
+/** A ticket with longer arguments isn't parked, so its client polls. */
+export const TICKET_BYTES_MAX = 256 * 1024;
+
+/** The cluster bus, extended to reach this node too. */
+export class TicketBus {
+  private readonly listeners = new Map<BusTopic, BusListener>();
+
+  constructor(
+    private readonly bus: MessageBus,
+    private readonly nodeId: NodeId,
+    private readonly timers: Timers,
+  ) {}
+
+  listen(topics: readonly BusTopic[], listener: BusListener): void {
+    this.bus.listen(topics, listener);
+    for (const topic of topics) this.listeners.set(topic, listener);
+  }
+
+  reaches(node: NodeId): boolean {
+    return node === this.nodeId || this.bus.isUp(node);
+  }
+
+  /** The message is copied, and never arrives during the call. */
+  send(to: NodeId, topic: BusTopic, { buffer, length }: ByteWriter): void {
+    if (to !== this.nodeId) return this.bus.send(to, topic, buffer, 0, length);
+    const bytes = copyBytes(buffer, 0, length);
+    this.timers.soon(() => this.listeners.get(topic)?.onMessage(to, topic, bytes, 0, length));
+  }
+}

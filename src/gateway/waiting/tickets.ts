@@ -1,0 +1,149 @@
+/**
+ * The tickets of this node's blocked clients. A ticket is a client's place in line for the keys of one shard, and is kept by
+ * that shard's leader (waiting-room.ts). Any message may be lost, so a client must not rely on a ticket unless it `isParked`.
+ *
+ *   idle --park--> asked --the leader confirms--> parked
+ *    ^---------------'------------------------------'  woken, refused, another leader, or messages lost
+ */
+import { ByteReader, ByteWriter, EMPTY_BYTES, type GroupId, type NodeId } from '../../base/index.js';
+import { BusTopic, type BusListener } from '../bus/cluster-bus.js';
+import type { ClusterDirectory } from '../gateway-port.js';
+import { TICKET_BYTES_MAX, TicketNews, type TicketBus } from './ticket-messages.js';
+
+/** The first ids of two starts are far apart, so that a leader doesn't confuse their tickets. */
+const IDS_PER_START = 0x9e3779b1;
+
+export interface TicketHolder {
+  /** The ticket's key with this index has something to take or, if `hasFailed`, an error. The ticket is idle again. */
+  onWoken(ticket: Ticket, keyIndex: number, hasFailed: boolean): void;
+  /** The ticket is idle again. `hasNewLeader`: parking it is worth trying right away. */
+  onTicketLost(hasNewLeader: boolean): void;
+}
+
+export class Ticket {
+  state: 'idle' | 'asked' | 'parked' = 'idle';
+  /** Kept when the ticket is parked again, also at another leader. */
+  rank = 0;
+  /** 0 until it is first parked. */
+  id = 0;
+  /** The shard's leader when it was last parked; 0 if none could be reached. */
+  node: NodeId = 0;
+
+  constructor(
+    readonly holder: TicketHolder,
+    readonly shard: GroupId,
+    readonly database: number,
+    /** How many elements the client takes at most. */
+    readonly count: number,
+  ) {}
+
+  get isParked(): boolean {
+    return this.state === 'parked';
+  }
+}
+
+export interface TicketsDeps {
+  readonly bus: TicketBus;
+  readonly directory: Pick<ClusterDirectory, 'leaderOf' | 'onChange'>;
+  readonly bootNumber: number;
+}
+
+export class Tickets implements BusListener {
+  /** From the oldest to the newest. */
+  private readonly tickets = new Map<number, Ticket>();
+  /** The leader of each shard that has had tickets, as last seen. */
+  private readonly leaders = new Map<GroupId, NodeId>();
+  private lastId: number;
+  private readonly w = new ByteWriter(256);
+  private readonly reader = new ByteReader(EMPTY_BYTES);
+
+  constructor(private readonly deps: TicketsDeps) {
+    this.lastId = Math.imul(deps.bootNumber, IDS_PER_START) >>> 0;
+    deps.bus.listen([BusTopic.ticketNews], this);
+    deps.directory.onChange(() => this.followLeaders());
+  }
+
+  /** Parks or renews the ticket. `conditions` are the encoded arguments of the read `readiness`. */
+  park(ticket: Ticket, conditions: Uint8Array): void {
+    const { w } = this;
+    const { shard } = ticket;
+    if (ticket.id === 0) {
+      do this.lastId = (this.lastId + 1) >>> 0;
+      while (this.lastId === 0 || this.tickets.has(this.lastId));
+      this.tickets.set((ticket.id = this.lastId), ticket);
+    }
+    const node = conditions.length > TICKET_BYTES_MAX ? 0 : this.leaderOf(shard);
+    if (node !== ticket.node) this.withdraw(ticket);
+    if (!this.leaders.has(shard)) this.leaders.set(shard, node);
+    if (node === 0) return;
+    ticket.node = node;
+    if (ticket.state === 'idle') ticket.state = 'asked';
+    w.reset();
+    w.u32(ticket.id);
+    w.u32(shard);
+    w.u8(ticket.database);
+    w.u64(ticket.rank);
+    w.u32(Math.min(ticket.count, 0xffff_ffff));
+    w.bytes(conditions);
+    this.deps.bus.send(node, BusTopic.ticketPark, w);
+  }
+
+  /** The client no longer waits. If it was woken, the next one in line gets its turn. */
+  leave(ticket: Ticket): void {
+    this.withdraw(ticket);
+    this.tickets.delete(ticket.id);
+    ticket.id = 0;
+  }
+
+  private withdraw(ticket: Ticket): void {
+    const { w } = this;
+    if (ticket.node !== 0) {
+      w.reset();
+      w.u32(ticket.id);
+      this.deps.bus.send(ticket.node, BusTopic.ticketLeave, w);
+    }
+    ticket.node = 0;
+    ticket.state = 'idle';
+  }
+
+  onMessage(from: NodeId, _topic: number, bytes: Uint8Array, start: number, end: number): void {
+    const r = this.reader.reset(bytes, start, end);
+    const ticket = this.tickets.get(r.u32());
+    if (ticket?.node !== from) return;
+    const news = r.u8();
+    const rank = r.u64();
+    ticket.rank ||= rank;
+    ticket.state = news === TicketNews.parked ? 'parked' : 'idle';
+    if (news === TicketNews.refused) ticket.holder.onTicketLost(false);
+    else if (news !== TicketNews.parked) ticket.holder.onWoken(ticket, r.u32(), news === TicketNews.failed);
+  }
+
+  onGap(node: NodeId): void {
+    for (const ticket of [...this.tickets.values()]) {
+      if (ticket.node !== node) continue;
+      ticket.state = 'idle';
+      ticket.holder.onTicketLost(true);
+    }
+  }
+
+  onLinkUp(): void {
+    this.followLeaders();
+  }
+
+  private leaderOf(shard: GroupId): NodeId {
+    const node = this.deps.directory.leaderOf(shard);
+    return node !== 0 && this.deps.bus.reaches(node) ? node : 0;
+  }
+
+  private followLeaders(): void {
+    const changed = new Set<GroupId>();
+    for (const [shard, node] of this.leaders) if (this.leaderOf(shard) !== node) changed.add(shard);
+    if (changed.size === 0) return;
+    for (const shard of changed) this.leaders.set(shard, this.leaderOf(shard));
+    for (const ticket of [...this.tickets.values()]) {
+      if (!changed.has(ticket.shard) || ticket.node === this.leaders.get(ticket.shard)) continue;
+      this.withdraw(ticket);
+      ticket.holder.onTicketLost(true);
+    }
+  }
+}

@@ -1,0 +1,431 @@
+/**
+ * Keeps the tickets of blocked clients for the shards that this node leads, and wakes them in order
+ * (docs/decisions/0107-blocking-commands.md). Nothing here is replicated, and a wake-up is only a hint: the client's node then
+ * sends an ordinary command.
+ *
+ * A line holds the tickets that wait for the same thing under one key. It is checked against the applied state whenever its key
+ * changes or its tickets do, so no order of events loses a wake-up. A woken ticket leaves all lines, and claims its elements
+ * until its node reports back or the claim expires.
+ */
+import {
+  ANY_STALENESS_MS,
+  ByteReader,
+  ByteWriter,
+  Consistency,
+  copyBytes,
+  EMPTY_BYTES,
+  type GroupId,
+  type MonoMs,
+  type NodeId,
+} from '../../base/index.js';
+import { readFlags, type CommandSink, type FeedReader, type Replica } from '../../group/index.js';
+import {
+  beginReadiness,
+  EncodedArguments,
+  EventKind,
+  FEED_START,
+  FeedEvents,
+  putDatabase,
+  putValue,
+  READINESS_STEP,
+  Tag,
+  textOf,
+  type FeedPosition,
+} from '../../kv/index.js';
+import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
+import { BusTopic, type BusListener } from '../bus/cluster-bus.js';
+import { TICKET_RENEWAL_MS, TicketNews, type TicketBus } from './ticket-messages.js';
+
+/** After this time, the elements of a woken client that hasn't reported back are offered to the next ones. */
+export const CLAIM_MS = 100;
+/** A ticket that isn't renewed is dropped after this time. */
+const TICKET_LIFETIME_MS = 3 * TICKET_RENEWAL_MS;
+/** The memory for all tickets, and what a ticket takes for each key besides its arguments. */
+export const ROOM_BYTES_MAX = 64 * 1024 * 1024;
+const KEY_OVERHEAD_BYTES = 512;
+/** Keeps ranks safe integers, whatever a clock or another node says. */
+const RANK_MAX = 2 ** 53 - 2;
+/** What one shard does in one turn of the event loop. */
+const FEED_BYTES_MAX = 256 * 1024;
+const CHECKS_MAX = 256;
+/** The checks read whatever is applied, so they send no message and don't wake a quiesced group. */
+const APPLIED_STATE = readFlags(Consistency.stale, ANY_STALENESS_MS);
+
+export type RoomReplica = Pick<Replica, 'leaderNode' | 'feed' | 'submitRead'>;
+
+export interface WaitingRoomDeps {
+  readonly nodeId: NodeId;
+  readonly bus: TicketBus;
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly replica: (shard: GroupId) => RoomReplica | null;
+}
+
+interface ParkedTicket {
+  readonly node: NodeId;
+  readonly id: number;
+  readonly rank: number;
+  readonly count: number;
+  readonly bytes: number;
+  readonly shard: ShardLines;
+  /** By the index of the key. Empty once the ticket is woken. */
+  lines: Line[];
+  claim: { readonly line: Line; readonly cancel: CancelTimer } | null;
+  renewedMs: MonoMs;
+}
+
+interface Line {
+  readonly name: string;
+  readonly hash: number;
+  /** The encoded read that checks it. */
+  readonly check: Uint8Array;
+  /** By rank. */
+  readonly tickets: ParkedTicket[];
+  /** The elements that woken tickets are expected to take. */
+  claimed: number;
+  /** Claims that expired in a row. Each one wakes one more ticket, so that those of a silent node are soon passed over. */
+  expired: number;
+}
+
+export class WaitingRoom implements BusListener {
+  private readonly shards = new Map<GroupId, ShardLines>();
+  private readonly byNode = new Map<NodeId, Map<number, ParkedTicket>>();
+  private bytes = 0;
+  private lastRank = 0;
+  private sweptMs: MonoMs = 0;
+  private isStopped = false;
+  private readonly w = new ByteWriter(32);
+  private readonly reader = new ByteReader(EMPTY_BYTES);
+
+  constructor(private readonly deps: WaitingRoomDeps) {
+    deps.bus.listen([BusTopic.ticketPark, BusTopic.ticketLeave], this);
+  }
+
+  get ticketCount(): number {
+    let count = 0;
+    for (const tickets of this.byNode.values()) count += tickets.size;
+    return count;
+  }
+
+  onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
+    const r = this.reader.reset(bytes, start, end);
+    const id = r.u32();
+    const known = this.byNode.get(from)?.get(id);
+    if (topic === BusTopic.ticketPark && known?.claim === null) {
+      known.renewedMs = this.deps.clock.monoMs();
+      return this.tell(known, TicketNews.parked);
+    }
+    if (known !== undefined) {
+      if (known.claim !== null) known.claim.line.expired = 0;
+      this.remove(known);
+    }
+    if (topic === BusTopic.ticketPark) this.park(from, id, r);
+  }
+
+  onLinkDown(node: NodeId): void {
+    for (const ticket of this.byNode.get(node)?.values() ?? []) this.remove(ticket);
+  }
+
+  /** Sends away the tickets of shards that this node no longer leads, and drops those that weren't renewed. */
+  poll(nowMs: MonoMs): void {
+    for (const [group, shard] of this.shards) {
+      if (shard.isEmpty || this.ledReplica(group) !== shard.replica) this.close(group, shard);
+    }
+    if (nowMs - this.sweptMs < TICKET_RENEWAL_MS) return;
+    this.sweptMs = nowMs;
+    this.refuseAll(({ renewedMs }) => nowMs - renewedMs > TICKET_LIFETIME_MS);
+  }
+
+  stop(): void {
+    this.isStopped = true;
+    for (const [group, shard] of this.shards) this.close(group, shard);
+  }
+
+  private close(group: GroupId, shard: ShardLines): void {
+    if (!shard.isEmpty) this.refuseAll((ticket) => ticket.shard === shard);
+    shard.close();
+    this.shards.delete(group);
+  }
+
+  private refuseAll(isRefused: (ticket: ParkedTicket) => boolean): void {
+    for (const tickets of this.byNode.values()) {
+      for (const ticket of tickets.values()) if (isRefused(ticket)) this.refuse(ticket);
+    }
+  }
+
+  private refuse(ticket: ParkedTicket): void {
+    this.remove(ticket);
+    this.tell(ticket, TicketNews.refused);
+  }
+
+  private park(node: NodeId, id: number, r: ByteReader): void {
+    const { clock } = this.deps;
+    const [group, database, givenRank, count] = [r.u32(), r.u8(), r.u64(), r.u32()];
+    const args = new EncodedArguments().read(r.buffer, r.position, r.end);
+    const keyCount = Math.floor((args.count - 1) / READINESS_STEP);
+    // A line has its arguments twice: in its name and in its read.
+    const bytes = 2 * r.remaining + KEY_OVERHEAD_BYTES * keyCount;
+    // Ranks follow the clock, so that they still compare with those from the previous leader.
+    const rank =
+      givenRank || Math.max(this.lastRank + 1, Math.min(Math.floor(clock.wallMs()) * 1000, RANK_MAX));
+    this.lastRank = Math.min(Math.max(this.lastRank, rank), RANK_MAX);
+    const shard = keyCount > 0 && this.bytes + bytes <= ROOM_BYTES_MAX ? this.open(group) : null;
+    if (shard === null) return this.tell({ node, id, rank }, TicketNews.refused);
+
+    const ticket: ParkedTicket = {
+      node,
+      id,
+      rank,
+      count: Math.max(1, count),
+      bytes,
+      shard,
+      lines: [],
+      claim: null,
+      renewedMs: clock.monoMs(),
+    };
+    for (let at = 1; at + READINESS_STEP <= args.count; at += READINESS_STEP)
+      ticket.lines.push(shard.join(ticket, database, args, at));
+    this.bytes += bytes;
+    this.byNode.set(node, (this.byNode.get(node) ?? new Map<number, ParkedTicket>()).set(id, ticket));
+    this.tell(ticket, TicketNews.parked);
+  }
+
+  private ledReplica(group: GroupId): RoomReplica | null {
+    const replica = this.deps.replica(group);
+    return !this.isStopped && replica?.leaderNode === this.deps.nodeId ? replica : null;
+  }
+
+  private open(group: GroupId): ShardLines | null {
+    const replica = this.ledReplica(group);
+    const known = this.shards.get(group);
+    if (known?.replica === replica) return known;
+    if (known !== undefined) this.close(group, known);
+    if (replica === null) return null;
+    const shard = new ShardLines(replica, this.deps.timers, (line, supply) => this.offer(line, supply));
+    if (!shard.isOpen) return null;
+    this.shards.set(group, shard);
+    return shard;
+  }
+
+  /** Wakes the first tickets of a line that has been checked. */
+  private offer(line: Line, supply: Supply): void {
+    const { tickets } = line;
+    if (supply === 0) line.expired = 0;
+    for (let ticket = tickets[0]; ticket !== undefined; ticket = tickets[0]) {
+      if (supply === 'unknown') this.refuse(ticket);
+      else if (supply === 'failed') this.wake(ticket, line, TicketNews.failed);
+      else if (line.claimed < supply + line.expired) this.wake(ticket, line, TicketNews.ready);
+      else return;
+    }
+  }
+
+  private wake(ticket: ParkedTicket, line: Line, news: TicketNews): void {
+    this.tell(ticket, news, ticket.lines.indexOf(line));
+    line.claimed += ticket.count;
+    const cancel = this.deps.timers.after(CLAIM_MS, () => {
+      line.expired++;
+      this.remove(ticket);
+    });
+    ticket.claim = { line, cancel };
+    ticket.shard.leaveLines(ticket);
+  }
+
+  private remove(ticket: ParkedTicket): void {
+    const { claim, shard } = ticket;
+    this.byNode.get(ticket.node)?.delete(ticket.id);
+    this.bytes -= ticket.bytes;
+    shard.leaveLines(ticket);
+    if (claim === null) return;
+    claim.cancel();
+    claim.line.claimed -= ticket.count;
+    shard.update(claim.line);
+  }
+
+  private tell(to: Pick<ParkedTicket, 'node' | 'id' | 'rank'>, news: TicketNews, keyIndex = 0): void {
+    const { w } = this;
+    w.reset();
+    w.u32(to.id);
+    w.u8(news);
+    w.u64(to.rank);
+    w.u32(keyIndex);
+    this.deps.bus.send(to.node, BusTopic.ticketNews, w);
+  }
+}
+
+/** The elements that a line could take. `failed`: its clients get an error. `unknown`: this replica can't tell. */
+type Supply = number | 'failed' | 'unknown';
+
+/** Tag and length of the result's array. */
+const ARRAY_HEAD_BYTES = 5;
+
+/** The lines of one shard. It follows the shard's change feed, and checks the lines whose keys change. */
+class ShardLines implements CommandSink {
+  private readonly byName = new Map<string, Line>();
+  /** By the hash of the key, so that a change of another key allocates nothing. A collision only costs a check. */
+  private readonly byHash = new Map<number, Set<Line>>();
+  private readonly due = new Set<Line>();
+  private readonly checking = new Map<number, Line>();
+  private lastToken = 0;
+  private feed: FeedReader | null;
+  private position: FeedPosition | null = null;
+  private isScheduled = false;
+  private readonly events = new FeedEvents();
+  private readonly read = new ByteWriter(1024);
+
+  constructor(
+    readonly replica: RoomReplica,
+    private readonly timers: Timers,
+    private readonly onChecked: (line: Line, supply: Supply) => void,
+  ) {
+    this.feed = replica.feed.open(() => this.work());
+  }
+
+  get isOpen(): boolean {
+    return this.feed !== null;
+  }
+
+  get isEmpty(): boolean {
+    return this.byName.size === 0;
+  }
+
+  close(): void {
+    this.feed?.close();
+    this.feed = null;
+  }
+
+  /** Adds the ticket to the line for the arguments from `at` on. */
+  join(ticket: ParkedTicket, database: number, args: EncodedArguments, at: number): Line {
+    const text = (index: number): string => textOf(args, index, Infinity);
+    const operand = text(at + 2);
+    const name = `${database} ${text(at + 1)} ${operand.length} ${operand}${text(at)}`;
+    const line = this.byName.get(name) ?? this.createLine(name, database, args, at);
+    const { tickets } = line;
+    const index = indexAfter(tickets, ticket.rank);
+    // A command may name a key twice.
+    if (tickets[index - 1] !== ticket) tickets.splice(index, 0, ticket);
+    this.update(line);
+    return line;
+  }
+
+  private createLine(name: string, database: number, args: EncodedArguments, at: number): Line {
+    const w = new ByteWriter(64);
+    beginReadiness(w);
+    putDatabase(w.buffer, 0, database);
+    for (let i = at; i < at + READINESS_STEP; i++) putValue(w, args.bytes, args.start(i), args.end(i));
+    const hash = hashOf(database, args.bytes, args.start(at), args.end(at));
+    const line = { name, hash, check: copyBytes(w.buffer, 0, w.length), tickets: [], claimed: 0, expired: 0 };
+    this.byName.set(name, line);
+    this.byHash.set(hash, (this.byHash.get(hash) ?? new Set<Line>()).add(line));
+    return line;
+  }
+
+  leaveLines(ticket: ParkedTicket): void {
+    for (const line of ticket.lines) {
+      const index = line.tickets.lastIndexOf(ticket, indexAfter(line.tickets, ticket.rank));
+      if (index < 0) continue;
+      line.tickets.splice(index, 1);
+      if (line.tickets.length === 0) this.update(line);
+    }
+    ticket.lines = [];
+  }
+
+  /** Has the line checked soon, or drops it if it is unused. */
+  update(line: Line): void {
+    if (line.tickets.length > 0) {
+      this.due.add(line);
+      return this.schedule();
+    }
+    this.due.delete(line);
+    if (line.claimed > 0) return;
+    this.byName.delete(line.name);
+    const lines = this.byHash.get(line.hash);
+    if (lines?.delete(line) === true && lines.size === 0) this.byHash.delete(line.hash);
+  }
+
+  private schedule(): void {
+    if (this.isScheduled) return;
+    this.isScheduled = true;
+    this.timers.soon(() => {
+      this.isScheduled = false;
+      this.work();
+    });
+  }
+
+  private work(): void {
+    if (this.feed === null) return;
+    this.readFeed(this.feed);
+    for (const line of this.due) {
+      if (this.checking.size >= CHECKS_MAX) return;
+      this.due.delete(line);
+      this.lastToken = (this.lastToken + 1) % 2 ** 30;
+      this.checking.set(this.lastToken, line);
+      this.replica.submitRead(line.check, 0, line.check.length, this, this.lastToken, APPLIED_STATE);
+    }
+  }
+
+  /** Reads until the feed has no more; it then calls back. */
+  private readFeed(feed: FeedReader): void {
+    const { read } = this;
+    for (let bytes = 0; bytes < FEED_BYTES_MAX; bytes += read.length + 1) {
+      read.reset();
+      const answer = feed.read(this.position ?? feed.newest ?? FEED_START, FEED_BYTES_MAX / 4, read);
+      if (answer.kind === 'unavailable' || answer.kind === 'ahead') return;
+      const isInOrder = answer.kind === 'changes' || answer.kind === 'end';
+      if (!isInOrder || this.position === null) this.checkAll();
+      this.position = isInOrder ? answer.next : answer.newest;
+      if (answer.kind === 'end') return;
+      if (answer.kind === 'changes') this.onEvents(this.events.reset(read.buffer, 0, read.length));
+    }
+    this.schedule();
+  }
+
+  private onEvents(events: FeedEvents): void {
+    let hasDatabaseChanged = false;
+    while (events.next()) {
+      if (events.kind >= EventKind.flushed) hasDatabaseChanged = true;
+      const lines = this.byHash.get(hashOf(events.database, events.keyBytes, events.keyStart, events.keyEnd));
+      if (lines !== undefined) for (const line of lines) if (line.tickets.length > 0) this.due.add(line);
+    }
+    if (hasDatabaseChanged) this.checkAll();
+  }
+
+  private checkAll(): void {
+    for (const line of this.byName.values()) if (line.tickets.length > 0) this.due.add(line);
+  }
+
+  onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
+    const at = start + ARRAY_HEAD_BYTES;
+    if (bytes[start] !== Tag.array) this.finishCheck(token, 'unknown');
+    else if (bytes[at] === Tag.int) this.finishCheck(token, new ByteReader(bytes, at + 1, end).u64());
+    else this.finishCheck(token, bytes[at] === Tag.error ? 'failed' : 0);
+  }
+
+  onRefused(token: number): void {
+    this.finishCheck(token, 'unknown');
+  }
+
+  private finishCheck(token: number, supply: Supply): void {
+    const line = this.checking.get(token);
+    this.checking.delete(token);
+    if (line !== undefined) this.onChecked(line, supply);
+    if (this.due.size > 0) this.schedule();
+  }
+}
+
+/** The index of the first ticket with a higher rank. */
+function indexAfter(tickets: readonly ParkedTicket[], rank: number): number {
+  let [low, high] = [0, tickets.length];
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((tickets[middle] as ParkedTicket).rank <= rank) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+/** FNV-1a, cut to a small integer. */
+function hashOf(database: number, bytes: Uint8Array, start: number, end: number): number {
+  let hash = 0x11c9dc5 + database;
+  for (let at = start; at < end; at++) hash = Math.imul(hash ^ (bytes[at] as number), 0x01000193);
+  return hash >>> 2;
+}

@@ -1,0 +1,86 @@
+/**
+ * What blocking commands wait for, and the internal read that checks it (docs/decisions/0107-blocking-commands.md). No command
+ * blocks inside a shard: the client's node waits, and then sends the command.
+ *
+ *   readiness (key condition operand)…
+ *
+ * The result is an array with one element for each key:
+ *
+ *   int     how many elements a waiter could take now
+ *   nil     the key has another type, which is an error for a new command, but doesn't concern a blocked one
+ *   bytes   nothing yet, and this id replaces the operand `$`
+ *   error   the reply for a blocked client, whose stream or group is gone
+ */
+import type { ByteWriter } from '../../base/index.js';
+import { reject, SYNTAX_ERROR, wordAt, type Arguments } from '../encoding/arguments.js';
+import { beginCall, putValue } from '../encoding/command-encoding.js';
+import { putArray, putInt, putNil } from '../encoding/result.js';
+import type { ValueType } from '../types/collection.js';
+import { LIST } from '../types/list.js';
+import { SORTED_SET } from '../types/sorted-set.js';
+import type { RestOfWork } from '../work-budget.js';
+import type { CommandContext } from './command-context.js';
+import { keysFrom, type Command, type CommandDefinition, type Wait } from './command.js';
+
+const CONDITIONS: readonly Wait['condition'][] = ['list', 'zset'];
+const READINESS = { id: 400, isWrite: false };
+/** The arguments for each key: the key, the condition and its operand. */
+export const READINESS_STEP = 3;
+
+/** Starts the read. The caller appends `READINESS_STEP` arguments for each key. */
+export function beginReadiness(w: ByteWriter): void {
+  beginCall(w, READINESS);
+}
+
+/** Encodes a blocking command with only one of its keys. `id` is the id to read after, for a stream. */
+export function encodeForKey(
+  w: ByteWriter,
+  command: Command,
+  args: Arguments,
+  { firstAt, endAt }: Wait,
+  keyAt: number,
+  id: Uint8Array | null,
+): void {
+  const put = (at: number): void => putValue(w, args.bytes, args.start(at), args.end(at));
+  const countAt = command.keys[0]?.isCounted === true && id === null ? firstAt - 1 : 0;
+  beginCall(w, command);
+  for (let at = 1; at < firstAt; at++) {
+    if (at === countAt) putValue(w, ONE);
+    else put(at);
+  }
+  put(keyAt);
+  if (id !== null) putValue(w, id);
+  else for (let at = endAt; at < args.count; at++) put(at);
+}
+
+const ONE = Uint8Array.of(0x31);
+
+function putSize(c: CommandContext, keyAt: number, type: ValueType): void {
+  if (!c.find(keyAt)) putInt(c.out, 0);
+  else if (c.state.found.type !== type.code) putNil(c.out);
+  else putInt(c.out, c.openFound(keyAt, type).size);
+}
+
+function putReadiness(c: CommandContext, keyAt: number): void {
+  const condition = wordAt(c.args, keyAt + 1, CONDITIONS) ?? reject(SYNTAX_ERROR);
+  putSize(c, keyAt, condition === 'list' ? LIST : SORTED_SET);
+  c.closeCollections();
+}
+
+function runReadiness(c: CommandContext): RestOfWork {
+  putArray(c.out, (c.args.count - 1) / READINESS_STEP);
+  return c.forEachKey(READINESS_STEP, putReadiness, () => undefined);
+}
+
+export const READINESS_COMMAND: CommandDefinition = {
+  id: READINESS.id,
+  name: 'readiness',
+  isInternal: true,
+  arity: -4,
+  flags: ['readonly'],
+  keys: [keysFrom(1, 'RO', READINESS_STEP)],
+  group: 'generic',
+  since: '1.0.0',
+  summary: 'KEY CONDITION OPERAND ...: whether blocked commands could be served',
+  run: runReadiness,
+};

@@ -1,0 +1,311 @@
+/** Blocking commands on real nodes in simulated time: order across nodes, outages, idle clients, and shutdown. */
+import { expect, test } from 'vitest';
+
+import { Prng } from '../../../src/base/index.js';
+import type { ByteStream } from '../../../src/ports/index.js';
+import { whatIsAwake } from '../checks/converge.js';
+import { askRedis, show } from '../clients/resp-call.js';
+import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
+import type { Machine } from '../world/cluster.js';
+import { PlainWorld } from '../worlds/plain-world.js';
+
+/** The null array, as `show` prints it. */
+const NIL = '[]';
+
+class Client {
+  readonly replies: string[] = [];
+  readonly stream: ByteStream;
+  isClosed = false;
+
+  constructor(world: PlainWorld, via: Machine, onReply: (reply: string) => void = () => undefined) {
+    const parser = new RespReplies();
+    this.stream = world.network.connectStream(world.loop.owner(), via.settings.resp[0]?.address ?? '', {
+      onData: (bytes) => {
+        for (const reply of parser.push(bytes).map(show)) {
+          this.replies.push(reply);
+          onReply(reply);
+        }
+      },
+      onDrain: () => undefined,
+      onClose: () => (this.isClosed = true),
+    });
+  }
+
+  send(command: string): this {
+    this.stream.write(encodeRequest(command.split(' ')));
+    return this;
+  }
+}
+
+/** With three shards, the keys b, c and a are in shards 1, 2 and 3. */
+class BlockingWorld extends PlainWorld {
+  get machines(): [Machine, Machine, Machine] {
+    return this.cluster.machines as [Machine, Machine, Machine];
+  }
+
+  /** The leader of shard 1, and the two other nodes. */
+  get roles(): [Machine, Machine, Machine] {
+    const leader = this.leaderOf(1);
+    return [leader, ...(this.machines.filter((machine) => machine !== leader) as [Machine, Machine])];
+  }
+
+  block(via: Machine, command: string): Client {
+    const client = new Client(this, via).send(command);
+    this.run(60);
+    return client;
+  }
+
+  call(via: Machine, command: string): string {
+    return askRedis(this, via, command.split(' '));
+  }
+
+  /** The client's next reply. */
+  reply(client: Client, msMax = 100): string {
+    this.until('a reply', msMax, () => (client.replies.length > 0 ? null : 'none'));
+    return client.replies.shift() as string;
+  }
+
+  blockedAt(via: Machine): number {
+    return Number(/blocked_clients:(\d+)/.exec(this.call(via, 'INFO clients'))?.[1]);
+  }
+
+  get lastIndex(): number | undefined {
+    return this.cluster.status(this.leaderOf(1))?.replicas.find(({ group }) => group === 1)?.lastIndex;
+  }
+}
+
+test('E228 clients at three nodes are served in the order in which they blocked, also by the next leader', () => {
+  const world = new BlockingWorld(1, 1, { nodes: 4 });
+  const leader = world.leaderOf(1);
+  const others = world.cluster.machines.filter((machine) => machine !== leader);
+  const vias = [2, 0, 1, 1, 2, 0].map((at) => others[at] as Machine);
+  const clients = vias.map((via) => world.block(via, 'BLPOP q 0'));
+  const local = world.block(leader, 'BLPOP q 0');
+  clients.forEach((client, i) => {
+    if (i === 3) {
+      world.cluster.crash(leader, 'kill');
+      world.run(4000);
+    }
+    world.call(others[0] as Machine, `RPUSH q ${i}`);
+    expect(world.reply(client)).toBe(`[q ${i}]`);
+  });
+  expect(local.replies).toEqual([]);
+});
+
+test('one push of several elements serves as many clients, and a count takes its share first', () => {
+  const world = new BlockingWorld(1, 2);
+  const [a, b, c] = world.machines;
+  const clients = [
+    world.block(b, 'BZMPOP 0 1 z MIN COUNT 3'),
+    world.block(a, 'BZPOPMIN z 0'),
+    world.block(c, 'BZPOPMAX z 0'),
+    world.block(a, 'BZPOPMIN z 0'),
+  ] as const;
+  world.call(a, 'ZADD z 1 a 2 b');
+  expect(world.reply(clients[0])).toBe('[z [[a 1] [b 2]]]');
+  world.call(a, 'ZADD z 1 a 2 b');
+  expect([world.reply(clients[1]), world.reply(clients[2])]).toEqual(['[z a 1]', '[z b 2]']);
+  world.run(500);
+  expect([clients[3].replies, world.blockedAt(a)]).toEqual([[], 1]);
+});
+
+test('E227 a push at any moment after the command is sent serves the client', () => {
+  const world = new BlockingWorld(1, 3);
+  const [leader, follower] = world.roles;
+  const producer = new Client(world, leader);
+  for (let events = 0; events < 60; events++) {
+    const client = new Client(world, follower).send('BRPOP q 0');
+    for (let i = 0; i < events; i++) world.loop.step(Infinity);
+    producer.send(`LPUSH q ${events}`);
+    expect(world.reply(client)).toBe(`[q ${events}]`);
+  }
+});
+
+test('E227 a client is served while its node has no link to the leader, and so gets no wake-up', () => {
+  const world = new BlockingWorld(1, 4);
+  const [leader, follower] = world.roles;
+  const client = world.block(follower, 'BRPOP q 0');
+  world.network.cut(leader.nodeId, follower.nodeId);
+  world.call(leader, 'LPUSH q job');
+  expect(world.reply(client, 15_000)).toBe('[q job]');
+});
+
+test('the turn of clients whose node is paused passes on', () => {
+  const world = new BlockingWorld(1, 5);
+  const [leader, paused, other] = world.roles;
+  for (let i = 0; i < 50; i++) new Client(world, paused).send('BRPOP q 0');
+  world.run(100);
+  const client = world.block(other, 'BRPOP q 0');
+  world.cluster.pause(paused);
+  world.call(leader, 'LPUSH q job');
+  expect(world.reply(client, 1000)).toBe('[q job]');
+});
+
+test('without a quorum clients get nil at their timeouts and no error, and the others are served afterwards', () => {
+  const world = new BlockingWorld(1, 6);
+  const [leader, follower, third] = world.roles;
+  world.call(leader, 'RPUSH busy 1');
+  const busy = world.block(follower, 'BLPOP busy 0');
+  expect(world.reply(busy)).toBe('[busy 1]');
+  const before = [
+    world.block(follower, 'BLPOP q 3'),
+    world.block(follower, 'BLMOVE m n LEFT LEFT 0'),
+  ] as const;
+  for (const machine of [leader, third]) world.cluster.crash(machine, 'kill');
+  world.run(1500);
+  const during = [world.block(follower, 'BZPOPMIN z 8'), world.block(follower, 'BRPOP q 0')] as const;
+  busy.send('BLPOP busy 0');
+  expect(world.reply(before[0], 1500)).toBe(NIL);
+  expect(world.blockedAt(follower)).toBe(4);
+  expect(world.reply(during[0], 7000)).toBe(NIL);
+  world.run(20_000);
+  for (const machine of [leader, third]) world.cluster.start(machine);
+  world.run(5000);
+  for (const key of ['m', 'q', 'busy']) world.call(leader, `RPUSH ${key} job`);
+  expect([before[1], during[1], busy].map((client) => world.reply(client))).toEqual([
+    'job',
+    '[q job]',
+    '[busy job]',
+  ]);
+});
+
+test('E226 a try whose answer is lost past the timeout still brings its element', () => {
+  const world = new BlockingWorld(1, 7);
+  const [leader, follower, third] = world.roles;
+  const client = world.block(follower, 'BRPOPLPUSH q active 0.3');
+  const before = world.lastIndex as number;
+  new Client(world, leader).send('LPUSH q job');
+  world.stepUntil('the try is in the log', 100, () => (world.lastIndex as number) >= before + 2);
+  world.network.cutOneWay(leader.nodeId, follower.nodeId);
+  world.run(400);
+  expect([client.replies, world.call(third, 'LRANGE active 0 -1')]).toEqual([[], '[job]']);
+  world.cluster.crash(leader, 'kill');
+  expect(world.reply(client, 10_000)).toBe('job');
+});
+
+test('E223 a client that closes while it is parked, or during its try, takes nothing', () => {
+  const world = new BlockingWorld(1, 8);
+  const [leader, follower] = world.roles;
+  const producer = new Client(world, leader);
+  const parked = world.block(follower, 'BLPOP q 0');
+  parked.stream.destroy();
+  world.run(20);
+  expect(world.blockedAt(follower)).toBe(0);
+  const [trying, next] = [world.block(follower, 'BLPOP q 0'), world.block(leader, 'BLPOP q 0')];
+  const before = world.lastIndex as number;
+  producer.send('LPUSH q job');
+  world.stepUntil('the try is in the log', 100, () => (world.lastIndex as number) >= before + 2);
+  trying.stream.destroy();
+  expect(world.reply(next, 500)).toBe('[q job]');
+});
+
+test('E232 a pop on keys of several shards takes exactly one element, from the first key that has one', () => {
+  const world = new BlockingWorld(3, 9);
+  const [first, second] = world.machines;
+  const client = world.block(first, 'BRPOP a b c 0');
+  new Client(world, second).send('LPUSH b 1').send('LPUSH c 2');
+  expect(['[b 1]', '[c 2]']).toContain(world.reply(client));
+  world.run(500);
+  expect(world.call(first, 'EXISTS b c')).toBe('1');
+  for (const key of ['a', 'b', 'c']) world.call(first, `LPUSH ${key} x`);
+  expect(world.call(first, 'BLMPOP 0 4 {a}none c a b LEFT')).toBe('[c [x]]');
+});
+
+test('a blocked client follows its key to the shard of a new placement', () => {
+  const world = new BlockingWorld(3, 10);
+  const [first, second] = world.machines;
+  const clients = ['a', 'b', 'c'].map((tag) => world.block(first, `BLPOP rq:{${tag}} 0`));
+  let isPlaced = false;
+  world.cluster.call(second, 'place', { action: 'add', prefix: 'rq:' }, (failure) => (isPlaced = !failure));
+  world.until('placed', 5000, () => (isPlaced ? null : 'not yet'));
+  for (const tag of ['a', 'b', 'c']) world.call(second, `LPUSH rq:{${tag}} job`);
+  expect(clients.map((client) => world.reply(client, 600))).toEqual(
+    ['a', 'b', 'c'].map((tag) => `[rq:{${tag}} job]`),
+  );
+});
+
+test('CLIENT UNBLOCK, LIST and KILL reach a blocked client at another node', () => {
+  const world = new BlockingWorld(1, 11);
+  const [first, second] = world.machines;
+  const client = world.block(first, 'CLIENT ID');
+  const id = world.reply(client);
+  expect(world.call(second, `CLIENT UNBLOCK ${id}`)).toBe('0');
+  for (const [how, reply] of [
+    ['TIMEOUT', NIL],
+    ['ERROR', 'UNBLOCKED client unblocked via CLIENT UNBLOCK'],
+  ]) {
+    client.send('BLPOP q 0');
+    world.run(50);
+    expect(world.call(second, `CLIENT LIST ID ${id}`)).toMatch(/ flags=b .* cmd=blpop /);
+    expect(world.call(second, `CLIENT UNBLOCK ${id} ${how}`)).toBe('1');
+    expect(world.reply(client)).toBe(reply);
+  }
+  client.send('BLPOP q 0');
+  world.run(50);
+  expect(world.call(second, `CLIENT KILL ID ${id}`)).toBe('1');
+  expect([world.call(second, 'LPUSH q job'), world.blockedAt(first)]).toEqual(['1', 0]);
+  expect(world.call(second, 'LLEN q')).toBe('1');
+});
+
+test('E234 10,000 idle clients write nothing and let their group quiesce, and their node shuts down within seconds', () => {
+  const world = new BlockingWorld(1, 12);
+  world.run(12_000);
+  const [leader, follower] = world.roles;
+  const before = world.lastIndex;
+  const clients = Array.from({ length: 9_999 }, (_, i) =>
+    new Client(world, follower).send(`BLPOP q${i % 100} 0`),
+  );
+  world.run(1000);
+  expect(world.blockedAt(follower)).toBe(9_999);
+  clients.push(world.block(leader, 'BLPOP q 0'));
+  world.until('quiet', 10_000, () => whatIsAwake(world.cluster));
+  for (let ms = 0; ms < 11_000; ms += 100) {
+    world.run(100);
+    expect(whatIsAwake(world.cluster)).toBeNull();
+  }
+  expect(world.lastIndex).toBe(before);
+  let isStopped = false;
+  world.cluster.stop(follower, () => (isStopped = true));
+  world.until('stopped', 2000, () => (isStopped ? null : 'not yet'));
+  world.run(100);
+  expect(clients.filter(({ isClosed }) => isClosed)).toHaveLength(9_999);
+  expect(clients.flatMap(({ replies }) => replies)).toEqual([]);
+});
+
+test.each([21, 22, 23])(
+  'workers get every job once and no error while leaders crash and links break (seed %i)',
+  (seed) => {
+    const world = new BlockingWorld(3, seed, { nodes: 5 });
+    const prng = new Prng(seed);
+    const homes = world.cluster.machines.slice(0, 2);
+    const victims = world.cluster.machines.slice(2);
+    const got: string[] = [];
+    const commands = ['BRPOP a b c 0', 'BLPOP c b 0.05', 'BLMPOP 1 2 b a LEFT', 'BRPOPLPUSH a {a}done 2'];
+    for (const [i, command] of [...commands, ...commands, ...commands].entries()) {
+      const worker: Client = new Client(world, homes[i % 3 === 0 ? 0 : 1] as Machine, (reply) => {
+        if (reply !== NIL) got.push(/job\d+/.exec(reply)?.[0] ?? reply);
+        worker.send(command);
+      }).send(command);
+    }
+    const producer = new Client(world, homes[0] as Machine);
+    let jobs = 0;
+    for (let round = 0; round < 6; round++) {
+      const victim = victims[prng.below(victims.length)] as Machine;
+      for (let step = 0; step < 60; step++) {
+        if (step === 10 && round % 2 === 0) world.cluster.crash(victim, 'kill');
+        if (step === 10 && round % 2 === 1) world.network.cut(victim.nodeId, (homes[1] as Machine).nodeId);
+        for (let i = prng.below(4); i > 0; i--) producer.send(`LPUSH ${'abc'[prng.below(3)]} job${jobs++}`);
+        world.run(prng.below(60));
+      }
+      world.network.heal();
+      if (victim.life === null) world.cluster.start(victim);
+      world.run(1500);
+    }
+    world.run(5000);
+    const pushed = producer.replies.flatMap((reply, job) => (/^\d+$/.test(reply) ? [`job${job}`] : []));
+    expect(pushed.length).toBeGreaterThan(jobs / 2);
+    expect(got.filter((reply) => !reply.startsWith('job'))).toEqual([]);
+    expect(new Set(got).size).toBe(got.length);
+    expect(pushed.filter((job) => !got.includes(job))).toEqual([]);
+  },
+);

@@ -1,0 +1,310 @@
+/** Blocking commands at one node, over real state machines: replies, pipelines, rights, limits and statistics. */
+import { expect, test } from 'vitest';
+
+import { BLOCKED_KEYS_MAX } from '../../../../src/api/resp/limits.js';
+import { multibulk, RespHarness, type FakeStream } from './resp-harness.js';
+
+const NIL = '*-1\r\n';
+const pair = (key: string, element: string): string => multibulk(key, element);
+
+/** With four shards, the keys b, c and a are in shards 1, 2 and 4. */
+class Harness extends RespHarness {
+  private readonly admin = this.connect();
+
+  call(...commands: string[]): string {
+    return this.ask(this.admin, commands.map((command) => `${command}\r\n`).join(''));
+  }
+
+  /** A new client that has sent these commands. */
+  client(...commands: string[]): FakeStream {
+    const stream = this.connect();
+    this.ask(stream, commands.map((command) => `${command}\r\n`).join(''));
+    return stream;
+  }
+
+  pass(ms: number): void {
+    for (let left = ms; left > 0; left -= 50) {
+      this.time.advance(Math.min(50, left));
+      this.settle();
+    }
+  }
+
+  /** Pushes, and stops when the woken client's try has run but its result is not delivered. */
+  pushUntilTried(command: string): void {
+    this.send(this.admin, `${command}\r\n`);
+    this.gateway.deliverAll();
+    while (this.time.runTurn());
+    expect(this.gateway.waiting).toHaveLength(1);
+  }
+
+  get blocked(): number {
+    return Number(/blocked_clients:(\d+)/.exec(this.call('INFO clients'))?.[1]);
+  }
+}
+
+test.each([
+  ['BLPOP q 0', 'RPUSH q x y', pair('q', 'x')],
+  ['BRPOP other q 0', 'RPUSH q x y', pair('q', 'y')],
+  ['BLPOP q q 0', 'RPUSH q x', pair('q', 'x')],
+  ['BLMOVE q {q}2 RIGHT LEFT 0', 'RPUSH q x y', '$1\r\ny\r\n'],
+  ['BRPOPLPUSH q q 0', 'RPUSH q x', '$1\r\nx\r\n'],
+  ['BLMPOP 0 2 other q LEFT COUNT 5', 'RPUSH q x y', `*2\r\n$1\r\nq\r\n${pair('x', 'y')}`],
+  ['BZPOPMIN other q 0', 'ZADD q 1 x 2 y', multibulk('q', 'x', '1')],
+  ['BZPOPMAX q 0', 'ZADD q 1 x 2 y', multibulk('q', 'y', '2')],
+  ['BZMPOP 0 2 other q MAX', 'ZADD q 1 x 2 y', `*2\r\n$1\r\nq\r\n*1\r\n${pair('y', '2')}`],
+])('%s waits for %s, and needs no wait once it has happened', (command, push, reply) => {
+  const h = new Harness();
+  const client = h.client(command);
+  h.pass(20_000);
+  expect([client.text, h.blocked, h.room.ticketCount > 0]).toEqual(['', 1, true]);
+  h.call(push);
+  expect([client.text, h.blocked, h.room.ticketCount]).toEqual([reply, 0, 0]);
+  h.call('FLUSHALL', push);
+  expect(h.client(command).text).toBe(reply);
+});
+
+test('the timeout gives a null array, and a tiny one still finds what is there', () => {
+  const h = new Harness();
+  const clients = [
+    h.client('BLPOP q 1.5'),
+    h.client('BRPOPLPUSH q q 1.5'),
+    h.client('HELLO 3', 'BLPOP a b 1.5'),
+  ];
+  const before = clients.map(({ text }) => text.length);
+  expect(h.call('INFO clients')).toContain('clients_in_timeout_table:3');
+  h.pass(1499);
+  expect(h.blocked).toBe(3);
+  h.pass(1);
+  expect(clients.map(({ text }, i) => text.slice(before[i]))).toEqual([NIL, NIL, '_\r\n']);
+  expect(h.call('INFO clients')).toContain('clients_in_timeout_table:0');
+
+  h.call('RPUSH q x');
+  const client = h.connect();
+  h.send(client, 'BLPOP q 0.001\r\n');
+  h.time.advance(300);
+  h.settle();
+  expect(client.text).toBe(pair('q', 'x'));
+});
+
+test('bad arguments and keys of another type are errors at once, also across shards', () => {
+  const h = new Harness();
+  h.call('SET b string', 'RPUSH c x');
+  expect(h.call('BLPOP a b -1')).toBe('-ERR timeout is negative\r\n');
+  expect(h.call('BLMOVE a a UP LEFT 0')).toBe('-ERR syntax error\r\n');
+  expect(h.call('BLPOP a b c 0')).toMatch(/^-WRONGTYPE/);
+  expect(h.call('BLPOP a c b 0')).toBe(pair('c', 'x'));
+  expect(h.call('BLMOVE a b LEFT LEFT 0')).toMatch(/^-CROSSSLOT .*quorate place/);
+  expect(h.ask(h.connect(), multibulk('BLPOP', 'k'.repeat(70_000), '0'))).toMatch(/^-ERR key is longer/);
+});
+
+test('a blocked client ignores a key that gets another type, and keys of other databases', () => {
+  const h = new Harness();
+  const client = h.client('BLPOP {q}1 {q}2 0');
+  h.call('SET {q}1 string', 'SELECT 1', 'RPUSH {q}2 other', 'SELECT 0');
+  expect(client.text).toBe('');
+  h.call('RPUSH {q}2 x');
+  expect(client.text).toBe(pair('{q}2', 'x'));
+});
+
+test('replies before a blocked command are written, and commands behind it wait', () => {
+  const h = new Harness();
+  const client = h.client('SET k 1', 'GET k', 'BLPOP q 0', 'INCR k', 'BLPOP q 0');
+  h.ask(client, 'PING\r\n');
+  expect([client.text, client.paused, h.call('GET k')]).toEqual(['+OK\r\n$1\r\n1\r\n', false, '$1\r\n1\r\n']);
+  h.call('RPUSH q x y');
+  expect(client.text).toBe(`+OK\r\n$1\r\n1\r\n${pair('q', 'x')}:2\r\n${pair('q', 'y')}+PONG\r\n`);
+});
+
+test('reading stops when much has come behind a blocked command, and goes on afterwards', () => {
+  const h = new Harness();
+  const client = h.client('BLPOP q 0');
+  h.ask(client, multibulk('SET', 'k', 'v'.repeat(100_000)));
+  expect(client.paused).toBe(true);
+  h.call('RPUSH q x');
+  expect([client.text, client.paused]).toEqual([`${pair('q', 'x')}+OK\r\n`, false]);
+});
+
+test('a busy worker sends its command without a look, and an idle one only looks', () => {
+  const h = new Harness();
+  h.call('RPUSH q 1 2 3');
+  const client = h.connect();
+  const requestsOf = (): number => {
+    const before = h.gateway.submitted;
+    h.ask(client, 'BLPOP q 1\r\n');
+    return h.gateway.submitted - before;
+  };
+  expect([requestsOf(), requestsOf(), requestsOf(), requestsOf()]).toEqual([2, 1, 1, 1]);
+  h.pass(1000);
+  expect([requestsOf(), h.gateway.waiting.length, h.gateway.flags.at(-1)]).toEqual([1, 0, 0]);
+});
+
+test('E226 the timeout, or CLIENT UNBLOCK, during a try gives the element', () => {
+  const h = new Harness();
+  const client = h.client('BLPOP q 1');
+  h.pushUntilTried('RPUSH q x');
+  h.send(h.connect(), `CLIENT UNBLOCK ${h.clientId(client)} ERROR\r\n`);
+  h.time.advance(10_000);
+  while (h.time.runTurn());
+  expect(client.text).toBe('');
+  h.settle();
+  expect(client.text).toBe(pair('q', 'x'));
+});
+
+test('E229 a transaction that pushes and pops serves nobody, and nothing blocks in a transaction or a script', () => {
+  const h = new Harness();
+  const client = h.client('BLPOP q 0');
+  h.call('MULTI', 'RPUSH q x', 'LPOP q', 'EXEC');
+  expect([client.text, h.blocked]).toEqual(['', 1]);
+  expect(h.call('MULTI', 'BLPOP q 0', 'BRPOPLPUSH q q 0', 'EXEC')).toMatch(/\*2\r\n\*-1\r\n\$-1\r\n$/);
+  const script = multibulk('EVAL', "return redis.call('blmpop', 0, 1, KEYS[1], 'left')", '1', 'q');
+  expect(h.ask(h.connect(), script)).toBe('$-1\r\n');
+});
+
+test.each([
+  [['RPUSH {q}2 x', 'RENAME {q}2 q']],
+  [['RPUSH {q}2 x', 'COPY {q}2 q']],
+  [['SELECT 1', 'RPUSH q x', 'MOVE q 0']],
+  [['SELECT 1', 'RPUSH q x', 'SWAPDB 1 0']],
+  [['RPUSH {q}2 x', 'LMOVE {q}2 q LEFT LEFT']],
+  [['FLUSHALL', `EVAL "redis.call('rpush',KEYS[1],'x')" 1 q`]],
+])('E230 %j serves a blocked client', (commands) => {
+  const h = new Harness();
+  const client = h.client('BLPOP q 0');
+  for (const command of commands) h.call(command);
+  expect(client.text).toBe(pair('q', 'x'));
+});
+
+test('E233 a move to a key of another type gets WRONGTYPE, and the element goes to the next client', () => {
+  const h = new Harness();
+  h.call('SET {q}2 string');
+  const [mover, next] = [h.client('BLMOVE q {q}2 LEFT LEFT 0'), h.client('BLPOP q 0')];
+  h.call('RPUSH q x');
+  expect([mover.text, next.text]).toEqual([expect.stringMatching(/^-WRONGTYPE/), pair('q', 'x')]);
+});
+
+test('E220 a blocked user who loses the right, or is deleted, takes nothing', () => {
+  const h = new Harness();
+  const clients = ['ann', 'bob'].map((name) => {
+    h.call(`ACL SETUSER ${name} on nopass +@all ~*`);
+    const client = h.connect();
+    h.askAndWait(client, `AUTH ${name} x\r\nBLPOP q 0\r\n`);
+    return client;
+  });
+  expect(h.blocked).toBe(2);
+  h.call('ACL SETUSER ann resetkeys ~other', 'ACL DELUSER bob', 'RPUSH q x');
+  expect(clients.map(({ text, ended }) => [text, ended])).toEqual([
+    [expect.stringMatching(/^\+OK\r\n-NOPERM/), false],
+    ['+OK\r\n', true],
+  ]);
+  expect(h.call('LLEN q')).toBe(':1\r\n');
+});
+
+test('E223 a client that ends its side leaves at once, and the commands behind the blocked one never run', () => {
+  const h = new Harness();
+  const client = h.client('BRPOPLPUSH q {q}2 0', 'SET k v');
+  client.handler?.onEnd?.();
+  expect([h.blocked, client.text, client.ended]).toEqual([0, '', true]);
+  expect(h.call('RPUSH q x', 'EXISTS {q}2 k')).toBe(':1\r\n:0\r\n');
+  expect(h.room.ticketCount).toBe(0);
+});
+
+test.each(['OVERLOADED', 'SHARD_LEADER_UNKNOWN', 'SESSIONS_FULL', 'RESTORING', 'DISK_FULL'] as const)(
+  'a client waits through %s',
+  (reason) => {
+    const h = new Harness();
+    h.call('RPUSH b x');
+    h.gateway.failing.set(1, { reason, message: '' });
+    const [patient, hasty] = [h.client('BLPOP a b 0'), h.client('BLPOP b 2')];
+    h.pass(2000);
+    expect([patient.text, hasty.text]).toEqual(['', NIL]);
+    h.gateway.failing.clear();
+    h.pass(250);
+    expect(patient.text).toBe(pair('b', 'x'));
+  },
+);
+
+test('a try with an unknown outcome closes the connection without an error', () => {
+  const h = new Harness();
+  h.call('RPUSH b x');
+  const client = h.client('BLPOP b 0');
+  h.gateway.failing.set(1, { reason: 'OUTCOME_UNKNOWN', message: '' });
+  expect([h.ask(client, 'BLPOP b 0\r\nPING\r\n'), client.ended]).toEqual(['', true]);
+});
+
+test('CLIENT PAUSE holds back a blocked pop', () => {
+  const h = new Harness();
+  const client = h.client('BLPOP q 0');
+  h.call('RPUSH q x', 'CLIENT PAUSE 1000 WRITE');
+  h.pass(900);
+  expect([client.text, h.call('LLEN q')]).toEqual(['', ':1\r\n']);
+  h.pass(400);
+  expect(client.text).toBe(pair('q', 'x'));
+});
+
+test('waiting is neither idle nor slow', () => {
+  const h = new Harness();
+  h.call('CONFIG SET timeout 2 latency-monitor-threshold 10');
+  const [served, timedOut] = [h.client('BLPOP q 0'), h.client('BLPOP other 10')];
+  h.pass(10_000);
+  const observer = h.client('RPUSH q x');
+  h.pass(1500);
+  expect([served, timedOut].map(({ text, destroyed }) => [text, destroyed])).toEqual([
+    [pair('q', 'x'), false],
+    [NIL, false],
+  ]);
+  expect(h.ask(observer, 'SLOWLOG LEN\r\nLATENCY LATEST\r\n')).toBe(':0\r\n*0\r\n');
+  expect(h.ask(observer, 'INFO commandstats\r\n')).toContain('cmdstat_blpop:calls=2,usec=0,');
+});
+
+test('a blocked subscriber gets its messages', () => {
+  const h = new Harness();
+  const client = h.client('HELLO 3', 'SUBSCRIBE news', 'BLPOP q 0');
+  h.call('PUBLISH news hello');
+  expect(client.text).toMatch(/hello\r\n$/);
+});
+
+test('the keys and the memory of blocked commands are limited', () => {
+  const h = new Harness();
+  const block = (count: number): FakeStream => {
+    const client = h.connect();
+    h.ask(client, multibulk('BLPOP', ...Array.from({ length: count }, (_, i) => `key:${i}`), '0'));
+    return client;
+  };
+  expect(block(BLOCKED_KEYS_MAX + 1).text).toMatch(/^-ERR too many keys/);
+  const clients = Array.from({ length: 13 }, () => block(BLOCKED_KEYS_MAX));
+  expect([clients[0]?.text, clients[12]?.text]).toEqual([
+    '',
+    expect.stringMatching(/^-TRYAGAIN too much memory/),
+  ]);
+  for (const client of clients) client.destroy();
+  h.settle();
+  expect([h.input.bytes, h.room.ticketCount]).toEqual([0, 0]);
+});
+
+test('a client whose ticket is too large to park is served by polling', () => {
+  const h = new Harness();
+  const client = h.connect();
+  const keys = Array.from({ length: 5 }, (_, i) => `{q}${i}`.padEnd(60_000, '.'));
+  h.ask(client, multibulk('BLPOP', ...keys, 'q', '0'));
+  h.call('RPUSH q x');
+  expect([client.text, h.room.ticketCount]).toEqual(['', 0]);
+  h.pass(250);
+  expect(client.text).toBe(pair('q', 'x'));
+});
+
+test.each([
+  ['list-max-listpack-size', '-1'],
+  ['list-max-ziplist-size', '5'],
+  ['list-compress-depth', '1'],
+  ['hash-max-listpack-entries', '0'],
+  ['hash-max-ziplist-value', '8'],
+  ['set-max-intset-entries', '1'],
+  ['zset-max-listpack-entries', '0'],
+  ['zset-max-ziplist-value', '8'],
+  ['stream-node-max-entries', '10'],
+  ['stream-node-max-bytes', '64'],
+])('CONFIG SET accepts the encoding threshold %s', (name, value) => {
+  expect(new Harness().call(`CONFIG SET ${name} ${value}`, `CONFIG GET ${name}`)).toBe(
+    `+OK\r\n${pair(name, value)}`,
+  );
+});
