@@ -26,6 +26,7 @@ import {
 } from '../encoding/result.js';
 import { EventName } from '../feed/feed-events.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
+import { INLINE_BYTES_MAX } from '../table/pages.js';
 import { chargeOfRecord } from '../table/tree.js';
 import { NAME_BYTES_MAX, type Consumer, type Group, type Pending } from '../types/stream-groups.js';
 import { StreamId } from '../types/stream-id.js';
@@ -499,10 +500,10 @@ function* deleteConsumer(c: CommandContext, stream: Stream, group: Group): Pausa
   putInt(c.out, to - from);
 }
 
-/** The most that a record with the name in argument `at` is charged. Escaping may double a name. */
+/** The most that a group or consumer is charged. A name is in up to two records, and escaping may double it. */
 function chargeOfName(args: Arguments, at: number): number {
   const length = 2 * lengthOf(args, at) + NAMED_RECORD_BYTES;
-  return 2 * chargeOfRecord(length, true);
+  return 2 * Math.max(chargeOfRecord(length, true), chargeOfRecord(Math.min(length, INLINE_BYTES_MAX), true));
 }
 
 /** The definition of a HELP subcommand. */

@@ -92,7 +92,8 @@ function* runPendingSummary(c: CommandContext): Pausable<void> {
   putId(c, groups.pendingAt(group, to - 1).id);
   const begunAt = beginCounted(c);
   let listed = 0;
-  for (let [rank, end] = groups.consumerRanks(group); rank < end; rank++) {
+  const [first, end] = groups.consumerRanks(group);
+  for (let rank = first; rank < end; rank++) {
     const consumer = groups.consumerAt(rank);
     const count = countOf(groups.pendingRanks(group, consumer));
     if (count > 0) {
@@ -124,11 +125,8 @@ function* runPendingRange(c: CommandContext): Pausable<void> {
   const nowMs = streamTimeMs(c);
   const begunAt = beginCounted(c);
   let listed = 0;
-  for (
-    let [rank, end] = groups.pendingRanks(group, consumer, first);
-    rank < end && listed < countMax;
-    rank++
-  ) {
+  const [from, to] = groups.pendingRanks(group, consumer, first);
+  for (let rank = from; rank < to && listed < countMax; rank++) {
     const pending = groups.pendingAt(group, rank);
     if (pending.id.compare(last) > 0) break;
     if (idleMsOf(pending, nowMs) >= idleMsMin) {

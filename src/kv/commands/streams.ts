@@ -18,6 +18,7 @@ import {
   putNullArray,
   putOk,
   putTable,
+  RESULT_BYTES_MAX,
 } from '../encoding/result.js';
 import { EventName } from '../feed/feed-events.js';
 import { chargeOfRecord } from '../table/tree.js';
@@ -51,6 +52,8 @@ export const TRIM_UNIT = 100;
 const TRIM_LIMIT_DEFAULT = 100 * TRIM_UNIT;
 /** Finding an entry and removing it from the middle of a page, at most. */
 const DELETE_STEPS = 1200;
+/** A larger entry would not fit into a reply, so a consumer group could never get past it. */
+const ENTRY_BYTES_MAX = RESULT_BYTES_MAX - 1024 * 1024;
 const STAR = 0x2a;
 const DASH = 0x2d;
 
@@ -156,6 +159,8 @@ function runXadd(c: CommandContext): void {
   if (fieldsAt >= args.count || (args.count - fieldsAt) % 2 !== 0) reject(wrongArityText('xadd'));
   if (options.given === 'all' && options.id.isZero)
     reject('ERR The ID specified in XADD must be greater than 0-0');
+  if (args.end(args.count - 1) - args.start(fieldsAt) > ENTRY_BYTES_MAX)
+    reject('ERR Elements are too large to be stored');
   const stream = c.open(1, STREAM);
   if (!stream.exists && !options.createsStream) return putNil(out);
   if (stream.lastId.isMax)

@@ -23,13 +23,15 @@ import {
 import type { Rules } from '../rules/rule-driver.js';
 import { command, isRotten, liveBlocks, range, TypesDriver } from './types-driver.js';
 
-/** L, H, S and Z are keys of each type, and K any key. m is a member, n a number, and `*` repeats the words after it. */
+/** L, H, S, Z and X are keys of each type, and K any key. m is a member, n a number, and `*` repeats the words after it. */
 const TEMPLATES = `
   rpush L * m; lpush L * m; lpop L; rpop L n; lmove L L left right; rpoplpush L L; ltrim L 2 -3; lrem L 0 m; lset L n m
   linsert L before m m; lrange L 0 -1; lpos L m count 0; hset H * m m; hdel H * m; hincrby H m n; hgetall H; hscan H 0 match *1
   sadd S * m; srem S m m; spop S; spop S n; smove S S m; sunionstore S S S; sinterstore S S S; sdiff S S; srandmember S n
   zadd Z * n m; zincrby Z n m; zrem Z * m; zpopmin Z; zpopmax Z n; zremrangebyscore Z n n; zunionstore Z 2 Z S; zinter 2 Z Z
   zrangestore Z Z 1 -2; zrange Z 0 -1 withscores; rpush L * m; sadd S * m; zadd Z * n m; hset H * m m
+  xadd X 1-* m m; xadd X maxlen n 1-* m m; xgroup create X g 0 mkstream; xreadgroup group g m count n streams X X > >
+  xadd X 1-* * m m; xack X g 1-2 1-5; xautoclaim X g m 5 0; xdel X 1-1 1-4; xgroup delconsumer X g m; xinfo stream X full
   copy L L replace; rename Z Z; move S 1; del K; pexpire K 300; persist K; set K m`
   .trim()
   .split(/\s*[;\n]\s*/);
@@ -42,8 +44,8 @@ function randomWords(random: Prng): string[] {
       ? []
       : range(random.chance(0.3) ? random.between(1, 200) : 1, () => template.slice(star + 1)).flat();
   return [...(star < 0 ? template : template.slice(0, star)), ...repeated].map((word) => {
-    if (/^[LHSZK]$/.test(word))
-      return `k:${word === 'K' ? 'LHSZ'.charAt(random.below(4)) : word}${random.below(2)}`;
+    if (/^[LHSZXK]$/.test(word))
+      return `k:${word === 'K' ? 'LHSZX'.charAt(random.below(5)) : word}${random.below(2)}`;
     if (word === 'n') return String(random.below(120));
     if (word !== 'm') return word;
     const member = random.below(400);

@@ -11,7 +11,7 @@ import { encoded, RuleDriver } from '../rules/rule-driver.js';
 /** `command('rpush k', ['a', 'b'])`: the words of `text`, then `more`. */
 export function command(text: string, more: readonly Argument[] = []): Uint8Array {
   const [name = '', ...words] = text.split(' ');
-  return callWith(name, [...words, ...more]);
+  return callWith(name === 'xgroup' || name === 'xinfo' ? `${name}|${words[0]}` : name, [...words, ...more]);
 }
 
 export function range<T>(count: number, make: (i: number) => T): T[] {

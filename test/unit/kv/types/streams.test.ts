@@ -1,0 +1,239 @@
+/** What recordings can't show of streams: time, sizes, limits and failures. */
+import { readFileSync } from 'node:fs';
+import { describe, expect, test } from 'vitest';
+
+import { ByteWriter, encodeUtf8, fromHex, toHex, withWallClock } from '../../../../src/base/index.js';
+import { DRAIN_OVERDRAFT_BYTES } from '../../../../src/kv/rules/shard-rules.js';
+import { RecordCursor, StreamId } from '../../../../src/kv/types/stream-id.js';
+import { checkRuleUsage } from '../../../sim/checks/rule-usage.js';
+import { applyTo, chunksOf, cmd, encodeEntry, loadedFrom, type Shown } from '../kv-driver.js';
+import { command, liveBlocks, range, TypesDriver } from './types-driver.js';
+
+const U64_MAX = 2n ** 64n - 1n;
+
+/** Gives each key the entries 1-0 to `count`-0, and the group g. */
+function withStreams(
+  keys: readonly string[],
+  count: number,
+  d = new TypesDriver(),
+  value = 'v',
+): TypesDriver {
+  for (const key of keys) {
+    d.apply(...range(count, (i) => command(`xadd ${key} ${i + 1} f`, [value])));
+    d.do(`xgroup create ${key} g 0`);
+  }
+  return d;
+}
+
+function pendingCount(d: TypesDriver, key: string): Shown | undefined {
+  return (d.do(`xpending ${key} g`) as Shown[])[0];
+}
+
+describe('IDs', () => {
+  test('of every length are exact as text and as bytes, and their bytes sort as they do', () => {
+    const numbers = [
+      0n,
+      ...range(63, (bit) => [2n ** BigInt(bit + 1) - 1n, 2n ** BigInt(bit + 1)]).flat(),
+      U64_MAX,
+    ];
+    const ids = numbers.flatMap((ms) =>
+      [0n, 128n, 2n ** 53n + 1n, U64_MAX].map((sequence) => [ms, sequence] as const),
+    );
+    const encodings = ids.map(([ms, sequence]) => {
+      const text = encodeUtf8(`${ms}-${sequence}`);
+      const id = new StreamId();
+      expect(id.parse(text, 0, text.length, 0)).toBe(true);
+      const w = new ByteWriter();
+      id.write(w);
+      const read = new RecordCursor().reset({ bytes: w.buffer, start: 0, end: w.length }).id();
+      const printed = new Uint8Array(text.length);
+      expect([read.print(printed), toHex(printed)]).toEqual([0, toHex(text)]);
+      expect(read.compare(StreamId.of(ms, sequence))).toBe(0);
+      return toHex(w.view());
+    });
+    expect(encodings).toEqual(encodings.toSorted());
+  });
+
+  test('E214 increase after the clock went back, and after the newest entry was deleted', () => {
+    const d = new TypesDriver();
+    const add = command('xadd s * f v');
+    expect(d.apply(add, add)).toEqual(['$1000000-0', '$1000000-1']);
+    d.do('xdel s 1000000-1');
+    d.nowMs -= 5000;
+    expect(d.run(add)).toBe('$1000000-2');
+    d.do('xtrim s maxlen 0');
+    expect(d.applyEntry(withWallClock(encodeEntry(1_000_010, [add]), 60_000))).toEqual(['$1000000-3']);
+    // They follow the wall clock, not the shard's time, which stays ahead after all clocks were wrong.
+    expect(d.applyEntry(withWallClock(encodeEntry(9_000_000, [add]), 7_000_000))).toEqual(['$2000000-0']);
+  });
+
+  test('E214 above 2^53 are exact, and never wrap around', () => {
+    const d = new TypesDriver();
+    const add = (id: string): Shown => d.do(`xadd s ${id} f v`);
+    add('9007199254740993-4294967295');
+    expect(add('*')).toBe('$9007199254740993-4294967296');
+    add(`9007199254740993-${U64_MAX}`);
+    expect(add('9007199254740993-*')).toContain('equal or smaller');
+    expect(add('*')).toBe('$9007199254740994-0');
+    add(`${U64_MAX}-${U64_MAX}`);
+    expect(add('*')).toContain('exhausted');
+  });
+});
+
+describe('trimming', () => {
+  test('with ~ removes whole hundreds, up to its limit', () => {
+    const d = withStreams(['s'], 11_050);
+    const trim = (options: string): Shown => d.do(`xtrim s ${options}`);
+    expect([
+      trim('maxlen ~ 10951'),
+      trim('maxlen ~ 0 limit 99'),
+      trim('maxlen ~ 0 limit 250'),
+      trim('minid ~ 350'),
+      trim('maxlen ~ 0'),
+      trim('maxlen ~ 1 limit 0'),
+      trim('maxlen ~ 0'),
+    ]).toEqual([0n, 0n, 200n, 100n, 10_000n, 700n, 50n]);
+  });
+
+  test('and destroying a group take few steps, whatever they remove', () => {
+    const d = withStreams(['s'], 20_000);
+    d.do('xreadgroup group g c streams s >');
+    const kv = loadedFrom(chunksOf(d.kv, 1 << 20), { limits: { requestStepsMax: 5000 } });
+    const both = cmd.transaction([command('xtrim s minid 19999'), command('xgroup destroy s g')]);
+    expect(applyTo(kv, encodeEntry(d.nowMs, [both]), 100)).toEqual([[19_998n, 1n]]);
+    expect(kv.charge).toBeLessThan(5000);
+    for (const each of [kv, d.kv]) each.close();
+  });
+
+  test('E215 leaves pending entries, which have no content, and an empty stream keeps its groups', () => {
+    const d = withStreams(['s'], 3);
+    d.do('xreadgroup group g a streams s >');
+    d.do('xtrim s maxlen 1');
+    expect(d.do('xreadgroup group g a streams s 1')).toEqual([
+      '$s',
+      [
+        ['$2-0', null],
+        ['$3-0', ['$f', '$v']],
+      ],
+    ]);
+    expect(d.do('xclaim s g b 0 1')).toEqual([]);
+    expect(d.do('xautoclaim s g b 0 - justid')).toEqual(['$0-0', ['$3-0'], ['$2-0']]);
+    d.do('xtrim s maxlen 0');
+    d.kv = loadedFrom(chunksOf(d.kv));
+    expect([d.do('xlen s'), pendingCount(d, 's'), d.do('xack s g 3'), d.do('exists s')]).toEqual([
+      0n,
+      1n,
+      1n,
+      1n,
+    ]);
+  });
+});
+
+describe('consumer groups', () => {
+  test('measure idle times by the log, and count deliveries', () => {
+    const d = withStreams(['s'], 2);
+    d.do('xreadgroup group g a count 1 streams s >');
+    d.nowMs += 100;
+    d.do('xreadgroup group g a streams s >');
+    d.nowMs += 50;
+    expect(d.do('xpending s g idle 51 - + 10')).toEqual([['$1-0', '$a', 150n, 1n]]);
+    expect(d.do('xautoclaim s g b 150 0')).toEqual(['$0-0', [['$1-0', ['$f', '$v']]], []]);
+    d.nowMs += 7;
+    expect(d.do('xpending s g - + 10')).toEqual([
+      ['$1-0', '$b', 7n, 2n],
+      ['$2-0', '$a', 57n, 1n],
+    ]);
+    expect(d.do('xinfo consumers s g')).toEqual([
+      ['$name', '$a', '$pending', 1n, '$idle', 57n],
+      ['$name', '$b', '$pending', 1n, '$idle', 7n],
+    ]);
+    d.kv.aheadOfWallMs = 1000;
+    expect(d.do('xpending s g - + 1')).toEqual([['$1-0', '$b', 0n, 2n]]);
+  });
+
+  test('keep consumers apart, whatever their names and however many there are', () => {
+    const names = ['', '\0', '\0\0', '\0\x01', 'a', 'a\0', ...range(300, (i) => `c${1000 + i}`)];
+    const d = withStreams(['s'], 2 * names.length);
+    for (const name of [...names.toReversed(), ...names])
+      d.do('xreadgroup group g', [name, 'count', 1, 'streams', 's', '>']);
+    expect(d.do('xgroup delconsumer s g', ['\0'])).toBe(2n);
+    expect((d.do('xpending s g') as Shown[])[3]).toEqual(
+      names.toSpliced(1, 1).map((name) => [`$${name}`, '$2']),
+    );
+    expect(d.do('xgroup createconsumer s g', ['n'.repeat(70_000)])).toContain('is longer than');
+  });
+
+  test('make an event for what Redis announces, and no version if nothing changes', () => {
+    const d = withStreams(['s'], 2);
+    const { lastVersion } = d.kv;
+    const lines = `xreadgroup group g a count 1 streams s >; xreadgroup group g a streams s >; xreadgroup group g b streams s >
+      xack s g 1; xack s g 1; xautoclaim s g b 5 0; xtrim s maxlen 2; xdel s 9; xadd s maxlen 2 * f v; xgroup delconsumer s g b`;
+    for (const line of lines.split(/\s*[;\n]\s*/)) d.do(line);
+    expect(d.eventsAfter(lastVersion)).toEqual([
+      'xgroup-createconsumer s',
+      'silent s',
+      'silent s',
+      'xadd xtrim s',
+    ]);
+  });
+});
+
+describe('limits', () => {
+  test('a read that exceeds its budget in the second stream delivers nothing from the first, and leaks no page', () => {
+    const blocks = liveBlocks();
+    const d = new TypesDriver({}, { limits: { requestStepsMax: 100_000 } });
+    withStreams(['b'], 2000, withStreams(['a'], 5, d));
+    const described = (): unknown => [
+      d.kv.lastVersion,
+      d.kv.charge,
+      d.do('xinfo stream a full'),
+      d.do('xinfo stream b full'),
+    ];
+    const before = described();
+    expect([d.do('xreadgroup group g c streams a b > >'), described()]).toEqual(['-tooMuchWork', before]);
+    d.kv.close();
+    expect(liveBlocks()).toBe(blocks);
+  });
+
+  test('the same holds inside a transaction, when the second stream is refused for memory', () => {
+    const d = withStreams(['a', 'b'], 1);
+    d.do('rpush filler', [new Uint8Array(DRAIN_OVERDRAFT_BYTES)]);
+    // Each new consumer with this name takes 128 KB, and the overdraft has room for one.
+    d.setBudget(d.kv.charge - DRAIN_OVERDRAFT_BYTES + 200_000);
+    const read = command('xreadgroup group g', ['c'.repeat(60_000), 'streams', 'a', 'b', '>', '>']);
+    expect(d.run(cmd.transaction([read, command('xlen a')]))).toEqual(['-outOfMemory', 1n]);
+    expect([pendingCount(d, 'a'), pendingCount(d, 'b')]).toEqual([0n, 0n]);
+    expect(d.do('xreadgroup group g', ['c'.repeat(60_000), 'streams', 'a', '>'])).toHaveLength(2);
+  });
+
+  test('a full prefix refuses entries, and its consumers can still read, claim, acknowledge and trim', () => {
+    const d = withStreams(['q:s'], 200, new TypesDriver(), 'v'.repeat(100));
+    d.setRules({ 'q:': { bytesMax: 10_000, eviction: 'never' } });
+    d.settle();
+    expect(d.do('xadd q:s * f v')).toBe('-prefixFull');
+    d.do('xreadgroup group g a streams q:s >');
+    expect(d.do('xclaim q:s g b 0 1 justid')).toEqual(['$1-0']);
+    expect([d.do('xack q:s g 1 2'), d.do('xdel q:s 200'), pendingCount(d, 'q:s')]).toEqual([2n, 1n, 198n]);
+    expect([d.do('xgroup setid q:s g $ entriesread 200'), d.do('xtrim q:s maxlen 0')]).toEqual(['OK', 199n]);
+    checkRuleUsage(d.kv);
+  });
+
+  test('an entry that no reply could hold is refused', () => {
+    const d = new TypesDriver();
+    const half = new Uint8Array(32 * 1024 * 1024);
+    expect(d.do('xadd s * a', [half, 'b', half])).toBe('-ERR Elements are too large to be stored');
+  });
+});
+
+test('the bytes of streams are those of test/golden/kv-streams-v1.json', () => {
+  const d = withStreams(['s'], 2);
+  d.apply(command('xadd s * a b c d'), command(`xadd s ${U64_MAX}-300 e f`), command('xdel s 2'));
+  d.apply(command('xreadgroup group g', ['c\0d', 'count', 2, 'streams', 's', '>']));
+  const made = {
+    'kv snapshot': chunksOf(d.kv).map((chunk) => toHex(chunk)),
+    'kv state hash': d.kv.stateHash(),
+  };
+  const golden = JSON.parse(readFileSync('test/golden/kv-streams-v1.json', 'utf8')) as typeof made;
+  expect(made).toEqual(golden);
+  expect(loadedFrom(golden['kv snapshot'].map(fromHex)).stateHash()).toBe(golden['kv state hash']);
+});
