@@ -40,5 +40,5 @@ export function evictionNotes(data: string): (run: EvictingCommand, count: numbe
 }
 
 function text(bytes: Uint8Array, start: number, end: number): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start).toString();
+  return Buffer.from(bytes.subarray(start, end)).toString();
 }

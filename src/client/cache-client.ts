@@ -14,11 +14,11 @@ import {
   type WriteOptions,
 } from './client-options.js';
 import { CollectionKey, type CollectionOptions, type WriteListener } from './collections/collection-key.js';
-import { Hash } from './collections/hash.js';
-import { List } from './collections/list.js';
-import { SortedSet } from './collections/sorted-set.js';
-import { Stream } from './collections/stream.js';
-import { UnorderedSet } from './collections/unordered-set.js';
+import { HashMethods, type Hash } from './collections/hash.js';
+import { ListMethods, type List } from './collections/list.js';
+import { SortedSetMethods, type SortedSet } from './collections/sorted-set.js';
+import { StreamMethods, type Stream } from './collections/stream.js';
+import { UnorderedSetMethods, type UnorderedSet } from './collections/unordered-set.js';
 import { idempotent, type IdempotentContext, type IdempotentOptions } from './coordination/idempotent.js';
 import {
   lock,
@@ -204,23 +204,23 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
   }
 
   list<T>(key: Key, options?: CollectionOptions): List<T> {
-    return new List(this.collectionKey(key, options));
+    return new ListMethods(this.collectionKey(key, options));
   }
 
   hash<T>(key: Key, options?: CollectionOptions): Hash<T> {
-    return new Hash(this.collectionKey(key, options));
+    return new HashMethods(this.collectionKey(key, options));
   }
 
   unorderedSet<T>(key: Key, options?: CollectionOptions): UnorderedSet<T> {
-    return new UnorderedSet(this.collectionKey(key, options));
+    return new UnorderedSetMethods(this.collectionKey(key, options));
   }
 
   sortedSet<T>(key: Key, options?: CollectionOptions): SortedSet<T> {
-    return new SortedSet(this.collectionKey(key, options));
+    return new SortedSetMethods(this.collectionKey(key, options));
   }
 
   stream<T>(key: Key, options?: CollectionOptions): Stream<T> {
-    return new Stream(this.collectionKey(key, options));
+    return new StreamMethods(this.collectionKey(key, options));
   }
 
   private collectionKey<T>(key: Key, options: CollectionOptions | undefined): CollectionKey<T> {

@@ -31,6 +31,9 @@ export interface ElementScanOptions extends ReadOptions {
   readonly match?: string;
 }
 
+/** Without private members, a type from one copy of the SDK is compatible with that from another. */
+export type PublicPart<Class> = Pick<Class, keyof Class>;
+
 /** Called before and after a command that may change these keys. */
 export type WriteListener = (keys: readonly Uint8Array[], isDone: boolean) => void;
 

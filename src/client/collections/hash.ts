@@ -6,11 +6,14 @@ import {
   nonEmpty,
   numberOf,
   type CollectionKey,
+  type PublicPart,
   type ElementScanOptions,
 } from './collection-key.js';
 
 /** Fields are strings, and values are of the type `T`. An absent key is an empty hash. */
-export class Hash<T> {
+export type Hash<T> = PublicPart<HashMethods<T>>;
+
+export class HashMethods<T> {
   constructor(private readonly at: CollectionKey<T>) {}
 
   /** HGET. */

@@ -2,7 +2,7 @@
 import { readChoice, readInteger } from '../arguments.js';
 import type { CallOptions, ReadOptions } from '../client-options.js';
 import { encodeKey, type Key } from '../keys-and-values.js';
-import { ignore, numberOf, readIndex, type CollectionKey } from './collection-key.js';
+import { ignore, numberOf, readIndex, type CollectionKey, type PublicPart } from './collection-key.js';
 
 export type ListEnd = 'left' | 'right';
 
@@ -16,7 +16,9 @@ export interface MoveOptions extends CallOptions {
 type PopOptions = CallOptions & { readonly count?: number };
 
 /** Index 0 is the left end, and -1 the right end. An absent key is an empty list. */
-export class List<T> {
+export type List<T> = PublicPart<ListMethods<T>>;
+
+export class ListMethods<T> {
   constructor(private readonly at: CollectionKey<T>) {}
 
   /** LPUSH: adds the elements one after the other, so the last one ends up first. Returns the new length. */

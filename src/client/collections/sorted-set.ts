@@ -11,6 +11,7 @@ import {
   pairOf,
   readIndex,
   type CollectionKey,
+  type PublicPart,
   type ElementScanOptions,
 } from './collection-key.js';
 
@@ -43,7 +44,9 @@ const CONDITIONS = { absent: 'NX', present: 'XX', greater: 'GT', less: 'LT' } as
 type PopOptions = CallOptions & { readonly count?: number };
 
 /** Members are ordered by score, and then by their bytes. Rank 0 is the first, and -1 the last. An absent key is an empty set. */
-export class SortedSet<T> {
+export type SortedSet<T> = PublicPart<SortedSetMethods<T>>;
+
+export class SortedSetMethods<T> {
   constructor(private readonly at: CollectionKey<T>) {}
 
   /** ZADD: adds members, or changes their scores. Returns how many are new. */

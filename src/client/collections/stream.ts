@@ -13,6 +13,7 @@ import {
   pairOf,
   textOf,
   type CollectionKey,
+  type PublicPart,
 } from './collection-key.js';
 
 export interface StreamEntry<T> {
@@ -68,7 +69,9 @@ const LIMIT_DEFAULT = 100;
 const ID_FORM = /^\d+(-(\d+|\*))?$/;
 
 /** Fields are strings, and values are of the type `T`. No method waits for entries. */
-export class Stream<T> {
+export type Stream<T> = PublicPart<StreamMethods<T>>;
+
+export class StreamMethods<T> {
   constructor(private readonly at: CollectionKey<T>) {}
 
   /** XADD. Returns the entry's id. */

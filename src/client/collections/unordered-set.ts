@@ -1,9 +1,17 @@
 /** `cache.unorderedSet(key)`: the methods for a Redis set. */
 import type { CallOptions, ReadOptions } from '../client-options.js';
-import { isPositive, numberOf, type CollectionKey, type ElementScanOptions } from './collection-key.js';
+import {
+  isPositive,
+  numberOf,
+  type CollectionKey,
+  type PublicPart,
+  type ElementScanOptions,
+} from './collection-key.js';
 
 /** Members are equal if their bytes are. An absent key is an empty set. */
-export class UnorderedSet<T> {
+export type UnorderedSet<T> = PublicPart<UnorderedSetMethods<T>>;
+
+export class UnorderedSetMethods<T> {
   constructor(private readonly at: CollectionKey<T>) {}
 
   /** SADD. Returns how many of the members are new. */
