@@ -13,6 +13,7 @@ import type { FaultName } from './faults.js';
 import type { FeedFindings } from './feeds/feed-readers.js';
 import type { ReportedFault } from './report/reported-outages.js';
 import type { DiskContents } from './verdict/check-disks.js';
+import type { QueueFindings } from './verdict/check-queues.js';
 
 export interface ChaosOptions {
   readonly nodes: number;
@@ -52,6 +53,8 @@ export interface Evidence {
   readonly keyWatch: WatchFindings | null;
   /** Null, too, where they were not to be read. */
   readonly feeds: FeedFindings | null;
+  /** Null, too, without the workload `queue`. */
+  readonly queues: readonly QueueFindings[] | null;
   /** The nodes' metrics after the last reads; only with a cold tier. */
   readonly metrics?: readonly string[] | null;
   /** Null, too, where none were to be made. */

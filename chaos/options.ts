@@ -47,10 +47,10 @@ export function readCommandLine(args: readonly string[], drawSeed: () => number)
   const usual = bug === null ? { faults: possible, workloads: USUAL_WORKLOADS } : PLANTED_BUGS[bug];
   const evicts = values.evict || (bug !== null && PLANTED_BUGS[bug].evicts === true);
   if (evicts && values.tier) throw new UsageError('--tier: not with --evict, since no key would be evicted');
-  // Where one of two keys may be evicted alone, a pair proves nothing.
-  const possibleWorkloads: readonly WorkloadName[] = evicts
-    ? WORKLOADS.filter((name) => name !== 'transaction')
-    : WORKLOADS;
+  // Where one of two keys may be evicted alone, a pair proves nothing. A long list never moves to the cold tier.
+  const possibleWorkloads = WORKLOADS.filter(
+    (name) => !(evicts && name === 'transaction') && !(values.tier && name === 'queue'),
+  );
   const usualWorkloads = usual.workloads.filter((name) => possibleWorkloads.includes(name));
   const workloads = listOf<WorkloadName>(values.workload, possibleWorkloads, 'workload', usualWorkloads);
   if (bug !== null && workloads.includes('feed'))

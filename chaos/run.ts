@@ -18,6 +18,7 @@ import { ImpatientReader } from './clients/impatient-reader.js';
 import { beginWatch, KeyWatcher } from './clients/key-watcher.js';
 import { NearClients } from './clients/near-clients.js';
 import { pulse, tagsOf, warmUp } from './clients/pulse.js';
+import { QUEUE_RULES, QueueClients } from './clients/queues.js';
 import {
   LARGE_DUTY,
   RespWorker,
@@ -73,6 +74,8 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   );
   if (options.evicts) await cluster.configure('eviction.policy', 'lfu');
   if (options.hasTier === true) await cluster.configure('rule:*', TIER_RULE);
+  const hasQueues = options.workloads.includes('queue');
+  if (hasQueues) for (const [name, rule] of Object.entries(QUEUE_RULES)) await cluster.configure(name, rule);
   const shards = (await clusterOf(cluster)).shards.filter(({ id }) => id > 0);
   const socketsBefore = cluster.pids().map(socketsOf);
   // Without breakers every call is really tried: what fails then says something of the cluster, and not of the client.
@@ -114,7 +117,9 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
     ? new Backups(sandbox, floor, backupFlags, prng.stream('backups'))
     : null;
   const backingUp = backups && attempts.run('making backups', backups.run());
+  const queueClients = hasQueues ? new QueueClients(floor, prng.stream('queues')) : null;
   const clients = [
+    ...(queueClients === null ? [] : [queueClients.run()]),
     near.run(),
     watcher.run(),
     ...workersOf(floor, prng, options).map((worker) => worker.run()),
@@ -147,6 +152,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const zombies = await look('looking for zombies', cluster.zombies(ZOMBIE_MS));
   note('reading once more');
   const lastReads = await look('the last reads', readLastly(floor));
+  const queues = queueClients && (await look('reading the queues', queueClients.finish()));
   const keyWatch = await look('catching up with the watch', watcher.finish());
   const metrics =
     options.hasTier === true ? await look('reading metrics', cluster.metrics(access.httpHeaders)) : null;
@@ -172,6 +178,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
     ...{
       near,
       keyWatch,
+      queues,
       metrics,
       feeds: found,
       backups: restored,

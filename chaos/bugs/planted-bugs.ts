@@ -17,6 +17,7 @@ export const BUGS = [
   'evicts-others',
   'probe-unread',
   'position-ignored',
+  'replies-dropped',
 ] as const;
 export type BugName = (typeof BUGS)[number];
 
@@ -150,5 +151,18 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     faults: ['kill', 'partition'],
     workloads: ['register'],
     seenBy: ['watch'],
+  },
+  'replies-dropped': {
+    rule: "a popped job reaches its client even if the leader's answer is lost",
+    edits: [
+      {
+        file: 'kv/sessions.js',
+        from: 'end - start <= ALWAYS_KEPT_BYTES_MAX || this.hasRoomFor(session)',
+        to: 'end - start <= 31',
+      },
+    ],
+    faults: ['kill', 'partition', 'one-way'],
+    workloads: ['queue'],
+    seenBy: ['queues'],
   },
 };

@@ -17,7 +17,7 @@ import { draw, twinOf, workloadOf, type Answer, type Asked, type ClientWorkload 
 const REPLY_MS_MAX = 6_000;
 const PAUSE_MS_MAX = 50;
 /** Many that try again at once keep nodes that start from getting ready. */
-const AFTER_FAILURE_MS = 300;
+export const AFTER_FAILURE_MS = 300;
 
 export type RespConnection = Pick<RespClient, 'call' | 'close'>;
 
@@ -147,7 +147,7 @@ export class SdkWorker extends Worker {
 const LOST = Symbol('lost');
 
 /** Definite refusals: certainly never appended. A value may be too large for the memory that its shard has so far. */
-const REFUSALS = /^(EXECABORT|TRYAGAIN|CLUSTERDOWN|MISCONF|OOM|LOADING|ERR the command is too large)/;
+export const REFUSALS = /^(EXECABORT|TRYAGAIN|CLUSTERDOWN|MISCONF|OOM|LOADING|ERR the command is too large)/;
 
 /** Commands that are sent as a script. */
 const SCRIPT_CHANCE = 0.15;

@@ -12,6 +12,7 @@
  * | ttl | few, set where they are absent, with a time to live | values gone too early, or back from the dead |
  * | steady | some, written once and never changed, read all the time | keys that are shown as absent by a replica that is not up to date |
  * | large | three, with values up to the largest that is allowed; few requests | values that are cut off or mixed up, and how the cluster copes with them |
+ * | queue | lists of jobs, with clients of their own (queues.ts) | jobs that are lost, duplicated or out of order |
  * | backup | those of the others | backups that lack a write, or have a wrong value (../backups.ts) |
  * | feed | those of the others | changes that are told twice, out of order, or not at all (chaos/feeds/feed-readers.ts) |
  */
@@ -32,7 +33,7 @@ export const CLIENT_WORKLOADS = [
 ] as const;
 export type ClientWorkload = (typeof CLIENT_WORKLOADS)[number];
 
-export const WORKLOADS = [...CLIENT_WORKLOADS, 'backup', 'feed'] as const;
+export const WORKLOADS = [...CLIENT_WORKLOADS, 'queue', 'backup', 'feed'] as const;
 export type WorkloadName = (typeof WORKLOADS)[number];
 
 /** Somebody has to write, and large values alone are too few requests. */

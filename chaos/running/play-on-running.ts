@@ -212,7 +212,7 @@ class RunOnRunning {
       zombies: await this.look('looking for zombies', () => this.zombies()),
       differences: await this.look('comparing replicas', () => cluster.verify(shards.map(({ id }) => id))),
       mishaps: attempts.mishaps,
-      ...{ evictions: [], near: { writes: [], reads: [] }, feeds: null, backups: null },
+      ...{ evictions: [], near: { writes: [], reads: [] }, feeds: null, queues: null, backups: null },
       ...{ sockets: [], disks: null, logFiles: [] },
     };
   }

@@ -16,18 +16,26 @@ const LARGE_SHARE_MIN = 0.05;
 /** Each second. */
 const NEAR_HITS_MIN = 10;
 const WATCH_EVENTS_MIN = 1;
+const DELIVERIES_MIN = 1;
 
 export interface WatchedCounts {
   /** Those that relied on the watch; null: the run has no near caches. */
   readonly nearHits: number | null;
   /** Without `resync`. */
   readonly events: number;
+  /** Jobs that were delivered, for each kind of queue. */
+  readonly deliveries?: readonly number[];
 }
 
-export function watchedCounts({ near, keyWatch }: Pick<Evidence, 'near' | 'keyWatch'>): WatchedCounts {
+export function watchedCounts({
+  near,
+  keyWatch,
+  queues,
+}: Pick<Evidence, 'near' | 'keyWatch' | 'queues'>): WatchedCounts {
   return {
     nearHits: near.reads.filter(({ reliesOnWatch }) => reliesOnWatch).length,
     events: keyWatch?.events.filter(({ key }) => key !== null).length ?? 0,
+    deliveries: queues?.map(({ delivered }) => delivered.length) ?? [],
   };
 }
 
@@ -50,7 +58,7 @@ export function checkEnough(
   operations: readonly RecordedOperation[],
   workloads: readonly ClientWorkload[],
   durationMs: number,
-  { nearHits, events }: WatchedCounts,
+  { nearHits, events, deliveries = [] }: WatchedCounts,
 ): Check {
   const rates = ratesOf(operations, workloads, durationMs);
   const perSecond = Math.floor([...rates.values()].reduce((sum, rate) => sum + rate, 0));
@@ -60,6 +68,8 @@ export function checkEnough(
   if (nearHits !== null && nearHits < (NEAR_HITS_MIN * durationMs) / 1000)
     problems.push(`only ${nearHits} near hits relied on the watch`);
   if (events < (WATCH_EVENTS_MIN * durationMs) / 1000) problems.push(`the watch told only ${events} changes`);
+  if (Math.min(...deliveries) < (DELIVERIES_MIN * durationMs) / 1000)
+    problems.push(`one kind of queue delivered only ${Math.min(...deliveries)} jobs`);
   if (perSecond < PER_SECOND_MIN)
     problems.unshift(
       `only ${perSecond} operations a second were acknowledged: below ${PER_SECOND_MIN} a run proves nothing`,

@@ -12,6 +12,7 @@ import { checkEnough, watchedCounts } from './check-enough.js';
 import { checkFeeds } from './check-feeds.js';
 import { checkKeys } from './check-keys.js';
 import { checkNear } from './check-near.js';
+import { checkQueues } from './check-queues.js';
 import { checkHandles, checkMemory } from './check-resources.js';
 import { checkSets } from './check-sets.js';
 import { checkTier } from './check-tier.js';
@@ -28,6 +29,7 @@ export function judge(run: Evidence): Check[] {
   if (run.keyWatch !== null) checks.push(checkWatch(run.keyWatch));
   if (lastReads !== null && options.workloads.includes('set'))
     checks.push(checkSets(lastReads.added, lastReads.found, evictedKeys(run)));
+  if (run.queues !== null) checks.push(checkQueues(run.queues));
   if (options.evicts) checks.push(checkEvictions(run));
   if (run.metrics) checks.push(checkTier(run.metrics));
   if (feeds !== null) checks.push(checkFeeds(feeds));
@@ -47,7 +49,7 @@ export function judge(run: Evidence): Check[] {
 export const UNCHECKED_FROM_OUTSIDE: readonly string[] = [
   "disks, memory, handles: they need the nodes' folders and processes",
   "near: tags of near caches are kept outside the run's key prefix",
-  'backups, tier, evictions, feeds: they need a cluster that is set up for them',
+  'queues, backups, tier, evictions, feeds: they need a cluster that is set up for them',
 ];
 
 /** The clocks of other machines may differ, and the user may be changing them. */

@@ -18,6 +18,7 @@ test('without options everything that there is, with a seed that was drawn', () 
     'ttl',
     'steady',
     'large',
+    'queue',
     'backup',
   ]);
   expect(read('--help')).toBe(null);

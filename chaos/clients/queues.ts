@@ -1,0 +1,174 @@
+/**
+ * The workload `queue`: producers push unique jobs to lists, and consumers take them with blocking commands, through Redis'
+ * protocol. There are three kinds of queue, one for each guarantee that chaos/verdict/check-queues.ts checks.
+ *
+ * A consumer never closes a connection with a command in flight, so it reads every reply that a node has written.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import type { Prng } from '../../src/base/index.js';
+import type { HistoryStatus } from '../history/history-record.js';
+import { missingJobs, QUEUE_KINDS, type QueueFindings, type QueueKind } from '../verdict/check-queues.js';
+import { ReplyError, type Reply } from './resp-client.js';
+import { AFTER_FAILURE_MS, REFUSALS, rest, type Floor, type RespConnection } from './workers.js';
+
+/** The prefix rules that the workload needs, by setting. */
+export const QUEUE_RULES = { 'rule:queue:*': 'evict=never', 'rule:queue:redelivered:*': 'redeliver=true' };
+
+/** For each kind. The two lists are in different shards. */
+const LISTS = ['a', 'b'] as const;
+const PRODUCERS = 2;
+const CONSUMERS = 3;
+const PUSH_PAUSE_MS_MAX = 100;
+/** Consumers pause now and then, so that they find a backlog as well as empty lists. */
+const CONSUMER_PAUSE = { chance: 0.02, msMax: 2_000 };
+const BLOCK_SECONDS = 1;
+const PADDING_BYTES_MAX = 400;
+/** Longer than any fault. */
+const REPLY_MS_MAX = 180_000;
+/** How long the jobs of a dead node may take to come back. */
+const REDELIVERY_MS_MAX = 60_000;
+const LOOK_AGAIN_MS = 500;
+const PAGE_JOBS = 1_000;
+
+const keyOf = (kind: QueueKind, list: string): string => `queue:${kind}:{${list}}`;
+const destinationOf = (key: string): string => `${key}:taken`;
+/** A job is its id, a space and padding. */
+const idOf = (job: Reply | undefined): string => String(job).split(' ', 1)[0] ?? '';
+
+const NOT_SENT = Symbol('not sent');
+const DISCONNECTED = Symbol('disconnected');
+
+/** A connection to a random node, which is replaced when it breaks. */
+class Client {
+  private connection: RespConnection | null = null;
+
+  constructor(
+    private readonly floor: Floor,
+    private readonly prng: Prng,
+  ) {}
+
+  async call(...words: (string | number)[]): Promise<Reply | typeof NOT_SENT | typeof DISCONNECTED> {
+    const { floor, prng } = this;
+    this.connection ??= await floor.connectResp(prng.pick(floor.addresses())).catch(() => null);
+    if (this.connection === null) return NOT_SENT;
+    let isStuck = false;
+    const timer = setTimeout(() => {
+      isStuck = true;
+      this.close();
+    }, REPLY_MS_MAX);
+    try {
+      return await this.connection.call(...words);
+    } catch (error) {
+      if (isStuck) throw new Error(`${words[0]} of ${words[1]} was never answered`, { cause: error });
+      this.close();
+      return DISCONNECTED;
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  close(): void {
+    this.connection?.close();
+    this.connection = null;
+  }
+}
+
+export class QueueClients {
+  private readonly findings: QueueFindings[] = QUEUE_KINDS.map((kind) => ({
+    kind,
+    pushes: new Map(),
+    delivered: [],
+    interruptedTakes: 0,
+    errors: [],
+    waiting: [],
+    destinations: [],
+  }));
+
+  constructor(
+    private readonly floor: Floor,
+    private readonly prng: Prng,
+  ) {}
+
+  async run(): Promise<void> {
+    const clients = this.findings.flatMap((found) =>
+      Array.from({ length: PRODUCERS + CONSUMERS }, async (_, i) => {
+        const prng = this.prng.stream(`${found.kind} ${i}`);
+        const client = new Client(this.floor, prng);
+        const step = i < PRODUCERS ? this.push.bind(this) : this.take.bind(this);
+        try {
+          while (!this.floor.isOver) await rest(this.floor, await step(found, client, prng));
+        } finally {
+          client.close();
+        }
+      }),
+    );
+    await Promise.all(clients);
+  }
+
+  /** Reads what is left in the lists, once the cluster is healthy and the jobs of dead nodes have come back. */
+  async finish(): Promise<readonly QueueFindings[]> {
+    const endMs = performance.now() + REDELIVERY_MS_MAX;
+    for (const found of this.findings) {
+      const keys = LISTS.map((list) => keyOf(found.kind, list));
+      for (; ; await sleep(LOOK_AGAIN_MS)) {
+        found.waiting = (await Promise.all(keys.map((key) => this.read(key)))).flat();
+        if (found.kind !== 'redelivered' || missingJobs(found).length === 0 || performance.now() > endMs)
+          break;
+      }
+      if (found.kind === 'moved')
+        found.destinations = await Promise.all(keys.map((key) => this.read(destinationOf(key))));
+    }
+    return this.findings;
+  }
+
+  /** Returns how long to pause. */
+  private async push(found: QueueFindings, client: Client, prng: Prng): Promise<number> {
+    const id = `${found.kind}-${found.pushes.size}`;
+    const push = { status: 'unknown' as HistoryStatus, callNs: this.floor.nowNs(), returnNs: Infinity };
+    found.pushes.set(id, push);
+    const job = `${id} ${'x'.repeat(prng.below(PADDING_BYTES_MAX))}`;
+    const reply = await client.call('RPUSH', keyOf(found.kind, prng.pick(LISTS)), job);
+    if (typeof reply === 'number') {
+      push.status = 'ok';
+      push.returnNs = this.floor.nowNs();
+      return prng.below(PUSH_PAUSE_MS_MAX);
+    }
+    if (reply === NOT_SENT || (reply instanceof ReplyError && REFUSALS.test(reply.text)))
+      push.status = 'fail';
+    else if (reply instanceof ReplyError && !reply.text.startsWith('OUTCOMEUNKNOWN'))
+      found.errors.push(`RPUSH: ${reply.text}`);
+    return AFTER_FAILURE_MS;
+  }
+
+  /** Returns how long to pause. */
+  private async take(found: QueueFindings, client: Client, prng: Prng): Promise<number> {
+    const keys = LISTS.map((list) => keyOf(found.kind, list));
+    const source = prng.pick(keys);
+    const words =
+      found.kind === 'moved'
+        ? ['BLMOVE', source, destinationOf(source), 'LEFT', 'RIGHT']
+        : ['BLPOP', ...keys];
+    const reply = await client.call(...words, BLOCK_SECONDS);
+    if (reply === DISCONNECTED) found.interruptedTakes++;
+    if (reply instanceof ReplyError) found.errors.push(`${words[0]}: ${reply.text}`);
+    if (typeof reply === 'symbol' || reply instanceof ReplyError) return AFTER_FAILURE_MS;
+    if (reply !== null) found.delivered.push(idOf(Array.isArray(reply) ? reply[1] : reply));
+    return prng.chance(CONSUMER_PAUSE.chance) ? prng.below(CONSUMER_PAUSE.msMax) : 0;
+  }
+
+  private async read(key: string): Promise<string[]> {
+    const connection = await this.floor.connectResp(this.prng.pick(this.floor.addresses()));
+    const ids: string[] = [];
+    try {
+      for (;;) {
+        const page = await connection.call('LRANGE', key, ids.length, ids.length + PAGE_JOBS - 1);
+        if (!Array.isArray(page)) throw new Error(`LRANGE ${key}: ${JSON.stringify(page)}`);
+        ids.push(...page.map(idOf));
+        if (page.length < PAGE_JOBS) return ids;
+      }
+    } finally {
+      connection.close();
+    }
+  }
+}

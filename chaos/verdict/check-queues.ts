@@ -1,0 +1,111 @@
+/**
+ * The workload `queue`: each acknowledged job is delivered as docs/queues.md promises.
+ *
+ * | kind | taken with | guarantee |
+ * |---|---|---|
+ * | popped | `BLPOP` | at most once; a job is missing only if a consumer's node died during a pop |
+ * | redelivered | `BLPOP`, under a rule with `redeliver` | at least once |
+ * | moved | `BLMOVE` | exactly once, and in the order of the pushes |
+ */
+import type { HistoryStatus } from '../history/history-record.js';
+import { firstFew, type Check } from './check.js';
+
+export const QUEUE_KINDS = ['popped', 'redelivered', 'moved'] as const;
+export type QueueKind = (typeof QUEUE_KINDS)[number];
+
+export interface Push {
+  readonly status: HistoryStatus;
+  readonly callNs: number;
+  /** Infinity unless it was acknowledged. */
+  readonly returnNs: number;
+}
+
+/** What the clients of one kind of queue saw. Jobs are named by their ids. */
+export interface QueueFindings {
+  readonly kind: QueueKind;
+  readonly pushes: Map<string, Push>;
+  readonly delivered: string[];
+  /** Blocking commands whose connection broke before the reply. */
+  interruptedTakes: number;
+  /** Errors of blocking commands, which wait through any outage, and unexpected errors of pushes. */
+  readonly errors: string[];
+  /** The jobs that are still in the queues at the end. */
+  waiting: readonly string[];
+  /** Each list that jobs were moved to, oldest job first. */
+  destinations: readonly (readonly string[])[];
+}
+
+/** Every place where a job has ended up. A moved job counts in its destination, whether or not its reply arrived. */
+function accountedFor({ kind, delivered, waiting, destinations }: QueueFindings): string[] {
+  return [...(kind === 'moved' ? destinations.flat() : delivered), ...waiting];
+}
+
+export function missingJobs(found: QueueFindings): string[] {
+  const present = new Set(accountedFor(found));
+  return [...found.pushes]
+    .filter(([id, { status }]) => status === 'ok' && !present.has(id))
+    .map(([id]) => id);
+}
+
+function repeatedIn(ids: readonly string[]): string[] {
+  const seen = new Set<string>();
+  return [...new Set(ids.filter((id) => seen.size === seen.add(id).size))];
+}
+
+function orderProblems({ pushes, destinations }: QueueFindings): string[] {
+  const problems: string[] = [];
+  for (const ids of destinations) {
+    let latest = { id: '', callNs: -Infinity };
+    for (const id of ids) {
+      const push = pushes.get(id);
+      if (push === undefined) continue;
+      if (push.returnNs < latest.callNs)
+        problems.push(`${latest.id} overtook ${id}, which was pushed earlier`);
+      if (push.callNs > latest.callNs) latest = { id, callNs: push.callNs };
+    }
+  }
+  return problems;
+}
+
+function problemsOf(found: QueueFindings): string[] {
+  const { kind, pushes, delivered, interruptedTakes } = found;
+  const problems = [...new Set(found.errors)];
+  const present = accountedFor(found);
+  for (const id of new Set([...present, ...delivered])) {
+    const status = pushes.get(id)?.status;
+    if (status === undefined) problems.push(`${id} was never pushed`);
+    if (status === 'fail') problems.push(`${id} was refused, and was queued anyway`);
+  }
+  const missing = missingJobs(found);
+  if (kind !== 'popped') problems.push(...missing.map((id) => `${id} was acknowledged, and is lost`));
+  else if (missing.length > interruptedTakes)
+    problems.push(
+      `${missing.length} jobs are lost, such as ${missing[0]}, but only ${interruptedTakes} pops were interrupted`,
+    );
+  if (kind !== 'redelivered') {
+    const repeated = new Set([...repeatedIn(present), ...repeatedIn(delivered)]);
+    problems.push(...[...repeated].map((id) => `${id} was duplicated`));
+  }
+  if (kind === 'moved') {
+    const moved = new Set(found.destinations.flat());
+    for (const id of delivered)
+      if (!moved.has(id)) problems.push(`${id} was moved, and is not in its destination`);
+  }
+  return [...problems, ...orderProblems(found)];
+}
+
+export function checkQueues(findings: readonly QueueFindings[]): Check {
+  const sum = (count: (found: QueueFindings) => number): number =>
+    findings.reduce((total, found) => total + count(found), 0);
+  const acknowledged = sum(
+    ({ pushes }) => [...pushes.values()].filter(({ status }) => status === 'ok').length,
+  );
+  return {
+    name: 'queues',
+    holds:
+      `${acknowledged} acknowledged jobs were delivered or kept as promised: ` +
+      `${sum((found) => repeatedIn(accountedFor(found)).length)} came twice with redelivery, ` +
+      `and ${sum((found) => missingJobs(found).length)} were lost with their consumer's node without it`,
+    problems: firstFew(findings.flatMap(problemsOf)),
+  };
+}
