@@ -1,48 +1,85 @@
 /**
- * The cluster that all tests of this folder share: three nodes of their own, on free ports. A test gets their addresses
- * with `inject('nodes')`, and keeps its keys apart from those of other tests by a prefix.
+ * The clusters that all tests of this folder share, each with three nodes on free ports. `inject('nodes')` gives the addresses
+ * of the one with 16 shards, and `inject('layouts')` adds one with a single shard. A test keeps its keys apart from those of
+ * other tests by a prefix.
  *
  * `REDIS_URL=redis://127.0.0.1:6379 npm run test:libraries` runs the tests against a Redis server instead: it shows whether
  * a test expects what Redis does.
  */
 import type { TestProject } from 'vitest/node';
 
-import { createNodes, Sandbox, startCluster } from '../../chaos/processes/process-cluster.js';
+import {
+  createNodes,
+  Sandbox,
+  startCluster,
+  type ServerNode,
+} from '../../chaos/processes/process-cluster.js';
+import { QUEUE_LIBRARIES } from './queues/libraries.js';
+
+interface Address {
+  host: string;
+  port: number;
+  url: string;
+}
 
 declare module 'vitest' {
   export interface ProvidedContext {
     /** Where Redis clients reach each node. */
-    nodes: { host: string; port: number; url: string }[];
+    nodes: Address[];
+    layouts: { name: string; nodes: Address[] }[];
     /** Where the SDK reaches the cluster. */
     cluster: { endpoints: string[] };
   }
 }
 
-const SHARDS = 8;
+/** One `quorate place` command for each library that needs one. Bull has the same prefix as BullMQ, and bottleneck's is `b_`. */
+const PLACEMENTS = [...Object.values(QUEUE_LIBRARIES).map(({ place }) => place), ['prefix', 'b_']];
+
+function addressesOf(nodes: readonly ServerNode[]): Address[] {
+  return nodes.map(({ ports, resp }) => ({ host: '127.0.0.1', port: ports.resp, url: `redis://${resp}` }));
+}
 
 export async function setup(project: TestProject): Promise<(() => Promise<void>) | undefined> {
   const redisUrl = process.env['REDIS_URL'];
   if (redisUrl !== undefined) {
     const { hostname, port } = new URL(redisUrl);
-    project.provide('nodes', Array(3).fill({ host: hostname, port: Number(port), url: redisUrl }));
+    const nodes = Array<Address>(3).fill({ host: hostname, port: Number(port), url: redisUrl });
+    project.provide('nodes', nodes);
+    project.provide('layouts', [{ name: 'Redis', nodes }]);
     return undefined;
   }
-  const sandbox = new Sandbox();
+  const sandboxes = [new Sandbox(), new Sandbox()] as const;
+  const close = async (): Promise<void> => {
+    for (const sandbox of sandboxes) await sandbox.close();
+  };
   try {
-    const nodes = await createNodes(sandbox, 3);
-    await startCluster(sandbox, nodes, SHARDS);
-    project.provide('cluster', { endpoints: nodes.map(({ grpc }) => grpc) });
-    project.provide(
-      'nodes',
-      nodes.map(({ ports }) => ({
-        host: '127.0.0.1',
-        port: ports.resp,
-        url: `redis://127.0.0.1:${ports.resp}`,
-      })),
-    );
+    const [single, sharded] = await Promise.all([
+      start(sandboxes[0], 1, []),
+      start(sandboxes[1], 16, PLACEMENTS),
+    ]);
+    project.provide('cluster', { endpoints: sharded.map(({ grpc }) => grpc) });
+    project.provide('nodes', addressesOf(sharded));
+    project.provide('layouts', [
+      { name: 'one shard', nodes: addressesOf(single) },
+      { name: '16 shards', nodes: addressesOf(sharded) },
+    ]);
   } catch (error) {
-    await sandbox.close();
+    await close();
     throw error;
   }
-  return () => sandbox.close();
+  return close;
+}
+
+async function start(
+  sandbox: Sandbox,
+  shards: number,
+  placements: readonly (readonly string[])[],
+): Promise<ServerNode[]> {
+  const nodes = await createNodes(sandbox, 3);
+  await startCluster(sandbox, nodes, shards);
+  for (const words of placements) {
+    const { code, err } = await sandbox.run('place', ...words, '--endpoint', nodes[0]?.grpc ?? '');
+    if (code !== 0) throw new Error(`quorate place ${words.join(' ')} exited with ${code}: ${err}`);
+  }
+  return nodes;
 }

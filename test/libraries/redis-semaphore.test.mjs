@@ -1,7 +1,7 @@
-/** redis-semaphore: a mutex that renews itself. Its other semaphores need sorted sets. */
+/** redis-semaphore: a mutex that renews itself, and semaphores, which are sorted sets. */
 import { Redis } from 'ioredis';
-import { Mutex, RedlockMutex } from 'redis-semaphore';
-import { afterAll, expect, inject, it } from 'vitest';
+import { MultiSemaphore, Mutex, RedlockMutex, Semaphore } from 'redis-semaphore';
+import { afterAll, describe, expect, inject, it } from 'vitest';
 
 const clients = inject('nodes').map(({ url }) => new Redis(url));
 afterAll(() => clients.forEach((client) => client.disconnect()));
@@ -22,4 +22,32 @@ it('the mutex for several servers', async () => {
   const mutex = new RedlockMutex([clients[0]], 'single', { lockTimeout: 600_000 });
   await mutex.acquire();
   await mutex.release();
+});
+
+describe.each(inject('layouts'))('$name', ({ nodes }) => {
+  const own = nodes.map(({ url }) => new Redis(url));
+  afterAll(() => own.forEach((client) => client.disconnect()));
+  const options = { lockTimeout: 600_000, refreshInterval: 50, acquireAttemptsLimit: 1 };
+
+  it('a semaphore admits as many holders as its limit, and renews them', async () => {
+    const [first, second, third] = own.map((client) => new Semaphore(client, 'printers', 2, options));
+    await first.acquire();
+    await second.acquire();
+    const renewedAt = async () => Number(await own[2].zscore('semaphore:printers', first.identifier));
+    const before = await renewedAt();
+    await expect.poll(renewedAt).toBeGreaterThan(before);
+    expect(await third.tryAcquire()).toBe(false);
+    await first.release();
+    expect(await third.tryAcquire()).toBe(true);
+    await Promise.all([second.release(), third.release()]);
+  });
+
+  it('a holder takes several permits at once', async () => {
+    const [first, second] = own.map((client) => new MultiSemaphore(client, 'cores', 3, 2, options));
+    await first.acquire();
+    expect(await second.tryAcquire()).toBe(false);
+    await first.release();
+    expect(await second.tryAcquire()).toBe(true);
+    await second.release();
+  });
 });

@@ -2,6 +2,8 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 
+const FROM_DEBIAN = ['redis-py', 'celery', 'rq', 'sidekiq'];
+
 it('docs/redis.md names the versions of the libraries that are tested', () => {
   const { dependencies } = JSON.parse(readFileSync('test/libraries/package.json', 'utf8')) as {
     dependencies: Readonly<Record<string, string>>;
@@ -13,6 +15,6 @@ it('docs/redis.md names the versions of the libraries that are tested', () => {
   ]);
   expect(named.length).toBeGreaterThan(0);
   for (const [name = '', version] of named) {
-    if (name !== 'redis-py') expect([name, dependencies[name]]).toEqual([name, version]);
+    if (!FROM_DEBIAN.includes(name)) expect([name, dependencies[name]]).toEqual([name, version]);
   }
 });

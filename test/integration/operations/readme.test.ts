@@ -20,7 +20,7 @@ const BASES = {
 const WEB_SERVER = '3000';
 /** These stand in for the reader's `npm install --no-save`. Those of `test/libraries` need not be installed. */
 const PACKAGES = 'test/libraries/node_modules';
-const RECIPE_PACKAGES = ['express', 'express-rate-limit', 'ioredis', 'rate-limit-redis', 'redlock'];
+const RECIPE_PACKAGES = ['bullmq', 'express', 'express-rate-limit', 'ioredis', 'rate-limit-redis', 'redlock'];
 const BLOCK_END = 'end of block';
 
 const sandbox = new Sandbox();
@@ -100,7 +100,7 @@ it('README.md works from top to bottom, and the cluster starts again after Ctrl-
   ];
   // The second one is what runs this test.
   expect([first?.[2], second?.[2]]).toEqual(['npm start\n', 'npm test\n']);
-  expect(blocks.filter(([, language]) => language === 'js')).toHaveLength(5);
+  expect(blocks.filter(([, language]) => language === 'js')).toHaveLength(6);
   const cluster = await npmStart();
   const shell = startJob('bash', '-e', '-O', 'expand_aliases');
   for (const [, language, code = ''] of blocks) {

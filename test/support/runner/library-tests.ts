@@ -7,7 +7,11 @@ import { existsSync } from 'node:fs';
 const areInstalled = existsSync('test/libraries/node_modules');
 
 /** The adapters use the SDK, so they can't run against a Redis server. */
-const FOLDERS = process.env['REDIS_URL'] === undefined ? ['libraries', 'libraries/adapters'] : ['libraries'];
+const FOLDERS = [
+  'libraries',
+  'libraries/queues',
+  ...(process.env['REDIS_URL'] === undefined ? ['libraries/adapters'] : []),
+];
 
 /** The files of the tests, as patterns. Without the packages, it is one test that says what it needs. */
 export const LIBRARY_TESTS: readonly string[] = areInstalled

@@ -1,0 +1,29 @@
+/** A short run of `npm run queues`. The full size, and the other libraries, are in .ci/nightly. */
+import { it } from 'vitest';
+
+import { runExperiment } from '../../libraries/queues/experiment/experiment.js';
+import { QUEUE_LIBRARIES } from '../../libraries/queues/libraries.js';
+
+it("E235 BullMQ runs every acknowledged job while the leader and the worker's node are killed", async (context) => {
+  const missing = QUEUE_LIBRARIES.bullmq.whyMissing();
+  if (missing !== null) context.skip(missing);
+  const notes: string[] = [];
+  const note = (line: string): void => void notes.push(line);
+  const outcome = await runExperiment({
+    system: 'quorate',
+    library: 'bullmq',
+    jobs: 1_000,
+    fault: 'kill',
+    faults: 2,
+    note,
+  });
+  context.expect(outcome, notes.join('\n')).toMatchObject({
+    acknowledged: 1_000,
+    lost: 0,
+    restarts: 0,
+    victims: [
+      context.expect.stringContaining('the leader'),
+      context.expect.stringContaining("the worker's node"),
+    ],
+  });
+});

@@ -1,0 +1,82 @@
+/** `npm run queues`: runs a job queue library on Quorate and on Redis while servers fail, and counts the lost jobs (docs/queues.md). */
+import { parseArgs } from 'node:util';
+
+import { listOf, UsageError, wholeOf } from '../../../../chaos/options.js';
+import { hasRedis } from '../../../differential/servers.js';
+import { QUEUE_LIBRARIES, type LibraryName } from '../libraries.js';
+import { runExperiment, SYSTEMS } from './experiment.js';
+import { FAULTS } from './system.js';
+
+const LIBRARIES = Object.keys(QUEUE_LIBRARIES) as LibraryName[];
+const HELP = `npm run queues -- [options]
+  --library LIST  ${LIBRARIES.join(',')} (default: bullmq)
+  --system LIST   ${SYSTEMS.join(',')} (default: both)
+  --fault LIST    kill (kill -9 and restart), partition (cut off from the other servers for 4 s),
+                  or none, which measures jobs per second (default: kill)
+  --jobs N        jobs in each run (default: 100000)
+  --faults N      faults in each run (default: 20)
+  --json          print one JSON object for each run
+  --help
+There is one run for each combination. The exit code is 1 if Quorate lost a job.`;
+
+async function main(): Promise<number> {
+  const { values } = parseArgs({
+    options: {
+      library: { type: 'string' },
+      system: { type: 'string' },
+      fault: { type: 'string' },
+      jobs: { type: 'string', default: '100000' },
+      faults: { type: 'string', default: '20' },
+      json: { type: 'boolean', default: false },
+      help: { type: 'boolean', default: false },
+    },
+  });
+  if (values.help) {
+    console.log(HELP);
+    return 0;
+  }
+  const libraries = listOf(values.library, LIBRARIES, 'library', ['bullmq']);
+  const systems = listOf(values.system, SYSTEMS, 'system', SYSTEMS);
+  const kinds = listOf(values.fault, FAULTS, 'fault', ['kill']);
+  const jobs = wholeOf(values.jobs, 1, 10_000_000, 'jobs');
+  const faults = wholeOf(values.faults, 1, 1_000, 'faults');
+  const [missing] = libraries.flatMap((name) => QUEUE_LIBRARIES[name].whyMissing() ?? []);
+  if (missing !== undefined) throw new UsageError(missing);
+  if (systems.includes('redis') && !hasRedis())
+    throw new UsageError('Redis 7.0 is not installed (apt-get install redis-tools, or use --system quorate)');
+
+  let interruption = new AbortController();
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.once(signal, () => interruption.abort());
+  let exitCode = 0;
+  for (const library of libraries) {
+    for (const fault of kinds) {
+      for (const system of systems) {
+        interruption = new AbortController();
+        const note = (line: string): void => console.error(`  ${system}: ${line}`);
+        const outcome = await runExperiment(
+          { system, library, jobs, fault, faults, note },
+          interruption.signal,
+        );
+        const { acknowledged, lost, repeated, victims, restarts, seconds } = outcome;
+        const detail =
+          fault === 'none'
+            ? `${Math.round(jobs / seconds)} jobs per second`
+            : `${victims.length} ${fault}s, ${restarts} client restarts, ${Math.round(seconds)} s`;
+        const line = `${library} on ${system}: ${acknowledged} acknowledged, ${lost} lost, ${repeated} ran more than once; ${detail}`;
+        console.log(values.json ? JSON.stringify({ library, system, fault, ...outcome }) : line);
+        if (system === 'quorate' && lost > 0) exitCode = 1;
+      }
+    }
+  }
+  return exitCode;
+}
+
+try {
+  process.exit(await main());
+} catch (error) {
+  const isUsage =
+    error instanceof UsageError || String((error as { code?: string }).code).startsWith('ERR_PARSE_ARGS');
+  if (!isUsage) throw error;
+  console.error(`queues: ${(error as Error).message}\n(npm run queues -- --help)`);
+  process.exit(2);
+}

@@ -1,0 +1,170 @@
+/**
+ * Redis for the queue experiment, configured to lose as little as it can without changes to the clients: three copies,
+ * an fsync for every write, no writes without a replica, and three Sentinels that fail over after one second.
+ */
+import { spawn } from 'node:child_process';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import { RespClient, type Reply } from '../../../../chaos/clients/resp-client.js';
+import { callerAddress, Links, PROXY_HOST } from '../../../../chaos/cluster/links.js';
+import { freePorts } from '../../../../chaos/processes/own-ports.js';
+import { Running, until, type Sandbox } from '../../../../chaos/processes/process-cluster.js';
+import { AS_SERVER, PROGRAM } from '../../../differential/servers.js';
+import { Balancer } from './balancer.js';
+import { changeLinks, NODES, PARTITION_MS, type Fault, type System } from './system.js';
+
+const DURABLE = ['save ""', 'appendonly yes', 'appendfsync always'];
+const REPLICATED = ['min-replicas-to-write 1', 'min-replicas-max-lag 1', 'repl-diskless-sync-delay 0'];
+const GROUP = 'queues';
+
+async function startServer(
+  sandbox: Sandbox,
+  port: number,
+  settings: readonly string[],
+  flags: readonly string[] = [],
+): Promise<Running> {
+  const folder = sandbox.path(`redis-${port}`);
+  mkdirSync(folder, { recursive: true });
+  const lines = [`port ${port}`, 'bind 127.0.0.1', 'protected-mode no', `dir ${folder}`, ...settings];
+  writeFileSync(`${folder}/redis.conf`, lines.join('\n'));
+  const server = new Running(spawn(PROGRAM, [`${folder}/redis.conf`, ...flags], AS_SERVER));
+  sandbox.alsoKill(server.pid);
+  await server.untilPrinted(flags.includes('--sentinel') ? '+monitor' : 'Ready to accept connections');
+  return server;
+}
+
+async function ask(port: number, ...words: string[]): Promise<Reply> {
+  const client = await RespClient.connect(`127.0.0.1:${port}`);
+  return client.call(...words).finally(() => client.close());
+}
+
+/** Without faults it is a single server, which is the fastest durable setup. */
+export async function startRedis(sandbox: Sandbox, fault: Fault): Promise<System> {
+  if (fault === 'none') {
+    const [port = 0] = await freePorts(1);
+    await startServer(sandbox, port, DURABLE);
+    return { producerPort: port, workerPort: port, prepareFault: null, close: () => undefined };
+  }
+  const ports = await freePorts(2 * NODES.length);
+  const system = new ReplicatedRedis(sandbox, fault, ports, await Balancer.start(ports[0] ?? 0));
+  await system.start();
+  return system;
+}
+
+/** Each node has a server and a Sentinel. All clients use the primary, so it is the victim of every fault. */
+class ReplicatedRedis implements System {
+  private readonly links = new Links();
+  private readonly servers = new Map<number, Running>();
+  private primary = 1;
+
+  constructor(
+    private readonly sandbox: Sandbox,
+    private readonly fault: Fault,
+    private readonly ports: readonly number[],
+    private readonly balancer: Balancer,
+  ) {}
+
+  get producerPort(): number {
+    return this.balancer.port;
+  }
+
+  get workerPort(): number {
+    return this.balancer.port;
+  }
+
+  /** A proxy would delay replication, so it is only there when a partition needs it. */
+  private get host(): string {
+    return this.fault === 'partition' ? PROXY_HOST : '127.0.0.1';
+  }
+
+  private serverPort(node: number): number {
+    return this.ports[node - 1] ?? 0;
+  }
+
+  private sentinelPort(node: number): number {
+    return this.ports[NODES.length + node - 1] ?? 0;
+  }
+
+  async start(): Promise<void> {
+    for (const node of NODES) {
+      for (const port of [this.serverPort(node), this.sentinelPort(node)]) await this.links.add(port, node);
+      await this.startNode(node);
+    }
+    await until(() => this.hasReplicas(), 'both replicas are online');
+    for (const node of NODES) {
+      const settings = [
+        `bind-source-addr ${callerAddress(node)}`,
+        `sentinel announce-ip ${this.host}`,
+        `sentinel monitor ${GROUP} ${this.host} ${this.serverPort(1)} 2`,
+        `sentinel down-after-milliseconds ${GROUP} 1000`,
+        `sentinel failover-timeout ${GROUP} 3000`,
+      ];
+      await startServer(this.sandbox, this.sentinelPort(node), settings, ['--sentinel']);
+    }
+    await this.untilHealthy();
+  }
+
+  prepareFault(): Promise<() => Promise<string>> {
+    return Promise.resolve(async () => {
+      const victim = this.primary;
+      if (this.fault === 'kill') {
+        await this.servers.get(victim)?.kill();
+        await this.followFailover();
+        await this.startNode(victim);
+      } else {
+        changeLinks(this.links, victim, 'cut');
+        await Promise.all([this.followFailover(), sleep(PARTITION_MS)]);
+        changeLinks(this.links, victim, 'heal');
+      }
+      await this.untilHealthy();
+      return `node ${victim}, the primary`;
+    });
+  }
+
+  close(): void {
+    this.balancer.close();
+    this.links.close();
+  }
+
+  private async startNode(node: number): Promise<void> {
+    const settings = [
+      ...DURABLE,
+      ...REPLICATED,
+      `bind-source-addr ${callerAddress(node)}`,
+      `replica-announce-ip ${this.host}`,
+      ...(node === this.primary ? [] : [`replicaof ${this.host} ${this.serverPort(this.primary)}`]),
+    ];
+    this.servers.set(node, await startServer(this.sandbox, this.serverPort(node), settings));
+  }
+
+  /** Moves the clients as soon as any Sentinel names a new primary. */
+  private async followFailover(): Promise<void> {
+    const old = this.primary;
+    await until(async () => {
+      for (const node of NODES) {
+        const address = await ask(this.sentinelPort(node), 'SENTINEL', 'GET-MASTER-ADDR-BY-NAME', GROUP);
+        this.primary = this.ports.indexOf(Number((address as string[])[1])) + 1;
+        if (this.primary !== old) return true;
+      }
+      return false;
+    }, 'Sentinel promotes a replica');
+    this.balancer.targetPort = this.serverPort(this.primary);
+    this.balancer.disconnectClients();
+  }
+
+  private async hasReplicas(): Promise<boolean> {
+    const info = await ask(this.serverPort(this.primary), 'INFO', 'replication');
+    return String(info).match(/state=online/g)?.length === NODES.length - 1;
+  }
+
+  private async untilHealthy(): Promise<void> {
+    const expected = `status=ok,address=${this.host}:${this.serverPort(this.primary)},slaves=2,sentinels=3`;
+    const agrees = async (node: number): Promise<boolean> =>
+      String(await ask(this.sentinelPort(node), 'INFO', 'sentinel')).includes(expected);
+    await until(
+      async () => (await Promise.all([this.hasReplicas(), ...NODES.map(agrees)])).every(Boolean),
+      'both replicas are online, and all Sentinels agree',
+    );
+  }
+}
