@@ -218,6 +218,10 @@ export class Waiter implements ResultSink, TicketHolder {
     else this.look();
   }
 
+  get mayBlock(): boolean {
+    return this.wait.timeoutMs !== null;
+  }
+
   /** Whether a try that may take something is under way. */
   get isTaking(): boolean {
     return this.round?.kind === 'try' && this.command.isWrite;
@@ -345,7 +349,7 @@ export class Waiter implements ResultSink, TicketHolder {
   /** Nothing was found, or a request has failed. Parks the tickets that aren't, and waits. */
   private block(hasFailed: boolean): void {
     const { blocked, clock } = this.deps;
-    if (this.wait.timeoutMs === null) return this.finish(TIMED_OUT);
+    if (!this.mayBlock) return this.finish(TIMED_OUT);
     if (this.ending !== undefined) return this.finish(this.ending);
     if (clock.monoMs() >= this.timeoutAtMs) return this.endWith(TIMED_OUT);
     if (!this.isBlocked && this.endMs !== Infinity) blocked.timedCount++;
@@ -388,7 +392,7 @@ export class Waiter implements ResultSink, TicketHolder {
     if (this.deps.clock.monoMs() >= this.timeoutAtMs) return this.endWith(this.ending ?? TIMED_OUT);
     if (this.round !== null) {
       // A command that gets no answer counts as blocked.
-      if (this.wait.timeoutMs !== null && this.ending === undefined) this.block(true);
+      if (this.mayBlock && this.ending === undefined) this.block(true);
     } else if (!this.isParked) {
       if (this.park(true)) this.look();
     } else if (!isRenewal || this.park(true)) this.setTimer(true);
@@ -424,7 +428,7 @@ export class Waiter implements ResultSink, TicketHolder {
     this.round = null;
     const denial = this.owner.denialOf(command, args);
     if (denial !== '') return this.finish(errorOf(denial));
-    if (deps.pause.holds(command.isWrite)) return this.block(true);
+    if (this.isBlocked && deps.pause.holds(command.isWrite)) return this.block(true);
     const round = this.beginRound('try', keys?.length ?? 1, keys === null);
     if (keys === null) this.submit(round, (this.parts[0] as Part).slot, this.call, 0);
     keys?.forEach((keyAt, index) => {
@@ -486,7 +490,7 @@ export class Waiter implements ResultSink, TicketHolder {
     if (reason === 'OUTCOME_UNKNOWN' && this.isTaking) return this.finish(null);
     const isPassing =
       reason === null ? result[1] === KvError.shardBusy : ERROR_REASONS[reason].retry !== 'never';
-    if (!isPassing || this.wait.timeoutMs === null) return this.finish(result);
+    if (!isPassing || !this.mayBlock) return this.finish(result);
     this.round = null;
     this.deps.gateway.forget(this);
     this.block(true);

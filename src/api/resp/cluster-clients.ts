@@ -37,6 +37,8 @@ const MATCH_UNITS = 4096;
 export interface ClientsRequest {
   readonly action: number;
   readonly filters?: readonly ClientFilter[];
+  /** No other node needs to be asked. */
+  readonly onlyNode?: NodeId;
   /** The length of a pause. */
   readonly durationMs?: number;
 }
@@ -85,7 +87,8 @@ export class ClusterClients implements BusListener {
   /** The client `callerId` is never killed. `done` may be called before this returns. */
   run(request: ClientsRequest, scope: Scope, callerId: number, done: OpenRequest['done']): void {
     const { bus, nodeId, timers } = this.deps;
-    const others = scope === 'cluster' ? bus.linked() : [];
+    const others =
+      scope === 'cluster' ? bus.linked().filter((node) => node === (request.onlyNode ?? node)) : [];
     const number = (this.lastRequest = (this.lastRequest + 1) >>> 0);
     const waitsFor = new Set([nodeId, ...others]);
     const open: OpenRequest = {

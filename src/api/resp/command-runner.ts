@@ -580,7 +580,7 @@ export class CommandRunner
 
   push(bytes: Uint8Array, end: number, isUrgent = false): void {
     if (this.isClosed || this.isExpelled) return;
-    this.replies.push(this.client.version, bytes, end, isUrgent, this.waiter !== null);
+    this.replies.push(this.client.version, bytes, end, isUrgent, this.waiter?.mayBlock);
     this.source.onReply();
   }
 

@@ -13,7 +13,7 @@ import {
   ByteWriter,
   Consistency,
   copyBytes,
-  EMPTY_BYTES,
+  ShortBytesError,
   type GroupId,
   type MonoMs,
   type NodeId,
@@ -43,6 +43,10 @@ const TICKET_LIFETIME_MS = 3 * TICKET_RENEWAL_MS;
 /** The memory for all tickets, and what a ticket takes for each key besides its arguments. */
 export const ROOM_BYTES_MAX = 64 * 1024 * 1024;
 const KEY_OVERHEAD_BYTES = 512;
+const INBOX_BYTES_MAX = 16 * 1024 * 1024;
+const MESSAGE_OVERHEAD_BYTES = 128;
+/** The memory of the tickets that come or go in one turn of the event loop: a few milliseconds of work. */
+const TURN_BYTES_MAX = 1024 * 1024;
 /** Keeps ranks safe integers, whatever a clock or another node says. */
 const RANK_MAX = 2 ** 53 - 2;
 /** What one shard does in one turn of the event loop. */
@@ -59,6 +63,12 @@ export interface WaitingRoomDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly replica: (shard: GroupId) => RoomReplica | null;
+}
+
+interface Message {
+  readonly from: NodeId;
+  readonly topic: number;
+  readonly bytes: Uint8Array;
 }
 
 interface ParkedTicket {
@@ -95,7 +105,8 @@ export class WaitingRoom implements BusListener {
   private sweptMs: MonoMs = 0;
   private isStopped = false;
   private readonly w = new ByteWriter(32);
-  private readonly reader = new ByteReader(EMPTY_BYTES);
+  private readonly inbox: Message[] = [];
+  private inboxBytes = 0;
 
   constructor(private readonly deps: WaitingRoomDeps) {
     deps.bus.listen([BusTopic.ticketPark, BusTopic.ticketLeave], this);
@@ -107,8 +118,34 @@ export class WaitingRoom implements BusListener {
     return count;
   }
 
+  /** After a leader change all tickets come at once, so messages wait in an inbox. One that finds it full is lost. */
   onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
-    const r = this.reader.reset(bytes, start, end);
+    const size = MESSAGE_OVERHEAD_BYTES + end - start;
+    if (this.inboxBytes + size > INBOX_BYTES_MAX) return;
+    if (this.inbox.length === 0) this.deps.timers.soon(() => this.readInbox());
+    this.inbox.push({ from, topic, bytes: copyBytes(bytes, start, end) });
+    this.inboxBytes += size;
+  }
+
+  private readInbox(): void {
+    const { inbox } = this;
+    let count = 0;
+    for (let work = 0; count < inbox.length && work < TURN_BYTES_MAX; count++) {
+      const { from, topic, bytes } = inbox[count] as Message;
+      const bytesBefore = this.bytes;
+      this.inboxBytes -= MESSAGE_OVERHEAD_BYTES + bytes.length;
+      try {
+        this.take(from, topic, new ByteReader(bytes));
+      } catch (error) {
+        if (!(error instanceof ShortBytesError)) throw error;
+      }
+      work += MESSAGE_OVERHEAD_BYTES + bytes.length + Math.abs(this.bytes - bytesBefore);
+    }
+    inbox.splice(0, count);
+    if (inbox.length > 0) this.deps.timers.soon(() => this.readInbox());
+  }
+
+  private take(from: NodeId, topic: number, r: ByteReader): void {
     const id = r.u32();
     const known = this.byNode.get(from)?.get(id);
     if (topic === BusTopic.ticketPark && known?.claim === null) {

@@ -15,7 +15,7 @@ import { STREAM, type Stream } from '../types/stream.js';
 import type { Pausable } from '../work-budget.js';
 import { putElement, replyCount } from './collections.js';
 import type { CommandContext } from './command-context.js';
-import { key, type Growth, type KeySpec } from './command.js';
+import { key, type Growth, type KeySpec, type Wait } from './command.js';
 
 export const STREAM_DOCS = { group: 'stream', since: '5.0.0' } as const;
 
@@ -141,6 +141,26 @@ export function readOptionsOf(args: Arguments, hasGroup: boolean): ReadOptions {
     reject("ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.");
   if (hasGroup && groupAt === 0) reject('ERR Missing GROUP option for XREADGROUP');
   return { firstAt: at + 1, keyCount: left / 2, countMax, timeoutMs, groupAt, isNoAck };
+}
+
+/** `CommandDefinition.waitOf` of XREAD. With an invalid ID it doesn't block, so that the shard reports the first error. */
+export function waitOfXread(args: Arguments): Wait {
+  const { firstAt, keyCount, timeoutMs } = readOptionsOf(args, false);
+  const endAt = firstAt + keyCount;
+  const id = new StreamId();
+  let blocks = timeoutMs !== null;
+  for (let at = endAt; blocks && at < args.count; at++)
+    blocks = isWord(args, at, '$') || parseId(args, at, id);
+  return { timeoutMs: blocks ? timeoutMs : null, condition: 'stream', firstAt, endAt, count: 1 };
+}
+
+/** The same for XREADGROUP. A read of a consumer's pending entries never blocks. */
+export function waitOfXreadgroup(args: Arguments): Wait | null {
+  const { firstAt, keyCount, timeoutMs, countMax, groupAt } = readOptionsOf(args, true);
+  if (timeoutMs === null) return null;
+  const endAt = firstAt + keyCount;
+  for (let at = endAt; at < args.count; at++) if (!isWord(args, at, '>')) return null;
+  return { timeoutMs, condition: 'group', firstAt, endAt, count: countMax, groupAt };
 }
 
 /** `CommandDefinition.scriptError` of both commands. */

@@ -53,6 +53,7 @@ import {
   streamKeys,
   streamTimeMs,
   type ReadOptions,
+  waitOfXreadgroup,
 } from './stream-arguments.js';
 
 /** Finding and removing the two records of a pending entry, at most. */
@@ -553,6 +554,7 @@ export const STREAM_GROUP_COMMANDS: readonly CommandDefinition[] = [
     complexity: 'O(log N) for each entry',
     summary: 'Deliver entries of streams to a consumer of a group, or wait for one',
     scriptError: blockInScriptError,
+    waitOf: waitOfXreadgroup,
     run: (c) => allOrNothing(c, runXreadgroup(c)),
   },
   {

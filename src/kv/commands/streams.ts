@@ -45,6 +45,7 @@ import {
   STREAM_DOCS,
   streamKeys,
   streamTimeMs,
+  waitOfXread,
 } from './stream-arguments.js';
 
 /** Trimming with `~` removes multiples of this many entries: Redis' default for `stream-node-max-entries`. */
@@ -365,6 +366,7 @@ export const STREAM_COMMANDS: readonly CommandDefinition[] = [
     complexity: 'O(log N + M) for each stream and its M entries',
     summary: 'Get the entries of streams after an ID, or wait for one',
     scriptError: blockInScriptError,
+    waitOf: waitOfXread,
     run: runXread,
   },
 ];

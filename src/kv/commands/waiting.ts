@@ -12,17 +12,25 @@
  *   error   the reply for a blocked client, whose stream or group is gone
  */
 import type { ByteWriter } from '../../base/index.js';
-import { reject, SYNTAX_ERROR, wordAt, type Arguments } from '../encoding/arguments.js';
+import { isWord, reject, SYNTAX_ERROR, wordAt, type Arguments } from '../encoding/arguments.js';
 import { beginCall, putValue } from '../encoding/command-encoding.js';
-import { putArray, putInt, putNil } from '../encoding/result.js';
+import { putArray, putErrorText, putInt, putNil, putString } from '../encoding/result.js';
 import type { ValueType } from '../types/collection.js';
 import { LIST } from '../types/list.js';
 import { SORTED_SET } from '../types/sorted-set.js';
+import { STREAM } from '../types/stream.js';
 import type { RestOfWork } from '../work-budget.js';
 import type { CommandContext } from './command-context.js';
 import { keysFrom, type Command, type CommandDefinition, type Wait } from './command.js';
+import { findStream, idAt } from './stream-arguments.js';
+import { findGroup } from './stream-groups.js';
 
-const CONDITIONS: readonly Wait['condition'][] = ['list', 'zset'];
+const CONDITIONS: readonly Wait['condition'][] = ['list', 'zset', 'stream', 'group'];
+/** Reading takes nothing from a stream, so one entry serves every reader. */
+const ALL_READERS = 2 ** 32;
+const STREAM_IS_GONE = 'UNBLOCKED the stream key no longer exists';
+const GROUP_IS_GONE = 'NOGROUP the consumer group this client was blocked on no longer exists';
+const ONE = Uint8Array.of(0x31);
 const READINESS = { id: 400, isWrite: false };
 /** The arguments for each key: the key, the condition and its operand. */
 export const READINESS_STEP = 3;
@@ -42,7 +50,7 @@ export function encodeForKey(
   id: Uint8Array | null,
 ): void {
   const put = (at: number): void => putValue(w, args.bytes, args.start(at), args.end(at));
-  const countAt = command.keys[0]?.isCounted === true && id === null ? firstAt - 1 : 0;
+  const countAt = command.keys[0]?.isCounted === true ? firstAt - 1 : 0;
   beginCall(w, command);
   for (let at = 1; at < firstAt; at++) {
     if (at === countAt) putValue(w, ONE);
@@ -53,17 +61,32 @@ export function encodeForKey(
   else for (let at = endAt; at < args.count; at++) put(at);
 }
 
-const ONE = Uint8Array.of(0x31);
-
 function putSize(c: CommandContext, keyAt: number, type: ValueType): void {
   if (!c.find(keyAt)) putInt(c.out, 0);
   else if (c.state.found.type !== type.code) putNil(c.out);
   else putInt(c.out, c.openFound(keyAt, type).size);
 }
 
+function putStreamReadiness(c: CommandContext, keyAt: number, operandAt: number): void {
+  const after = isWord(c.args, operandAt, '$') ? null : idAt(c.args, operandAt);
+  if (c.find(keyAt) && c.state.found.type !== STREAM.code) return putNil(c.out);
+  const stream = findStream(c, keyAt);
+  if (after === null) putString(c.out, stream === null ? '0-0' : String(stream.lastId));
+  else putInt(c.out, stream?.hasEntriesAfter(after) === true ? ALL_READERS : 0);
+}
+
+function putGroupReadiness(c: CommandContext, keyAt: number, operandAt: number): void {
+  if (!c.find(keyAt) || c.state.found.type !== STREAM.code) return putErrorText(c.out, STREAM_IS_GONE);
+  const found = findGroup(c, keyAt, operandAt);
+  if (found === null) return putErrorText(c.out, GROUP_IS_GONE);
+  putInt(c.out, found.stream.size - found.stream.indexOf(found.group.lastId, true));
+}
+
 function putReadiness(c: CommandContext, keyAt: number): void {
   const condition = wordAt(c.args, keyAt + 1, CONDITIONS) ?? reject(SYNTAX_ERROR);
-  putSize(c, keyAt, condition === 'list' ? LIST : SORTED_SET);
+  if (condition === 'stream') putStreamReadiness(c, keyAt, keyAt + 2);
+  else if (condition === 'group') putGroupReadiness(c, keyAt, keyAt + 2);
+  else putSize(c, keyAt, condition === 'list' ? LIST : SORTED_SET);
   c.closeCollections();
 }
 

@@ -15,6 +15,7 @@ import {
   writeVerbatim,
   writeVerbatimPieces,
 } from '../../../kv/index.js';
+import { nodeOfClient } from '../client-state.js';
 import { ClientsAction, ClientsStatus, type ClientsRequest, type ClientsResult } from '../cluster-clients.js';
 import {
   helpSubcommand,
@@ -227,7 +228,7 @@ function runUnblock(c: CommandContext): void {
   const action =
     args.count === 4 && isWord(args, 3, 'error') ? ClientsAction.unblockWithError : ClientsAction.unblock;
   const filters = [{ kind: FilterKind.ids, value: String(id) }];
-  replyForClients(c, { action, filters }, (w, { count }) => writeInt(w, count));
+  replyForClients(c, { action, filters, onlyNode: nodeOfClient(id) }, (w, { count }) => writeInt(w, count));
 }
 
 const SERVED: readonly Subcommand[] = [

@@ -174,6 +174,82 @@ test.each([
   expect(client.text).toBe(pair('q', 'x'));
 });
 
+const entries = (key: string, ...ids: string[]): string =>
+  `*2\r\n$${key.length}\r\n${key}\r\n*${ids.length}\r\n` +
+  ids.map((id) => `*2\r\n$${id.length}\r\n${id}\r\n${pair('f', 'v')}`).join('');
+
+test('one entry serves every XREAD that waits for it, and $ stays the last ID at the start', () => {
+  const h = new Harness();
+  h.call('XADD a 5-0 f v');
+  const readers = ['a $', 'a 5', 'b a $ $', 'a 6', 'b $'].map((rest) =>
+    h.client(`XREAD BLOCK 0 STREAMS ${rest}`),
+  );
+  h.call('MULTI', 'XADD a 5-1 f v', 'XDEL a 5-1', 'EXEC');
+  h.pass(6000);
+  expect(h.blocked).toBe(5);
+  h.call('XADD a 6-0 f v');
+  const reply = `*1\r\n${entries('a', '6-0')}`;
+  expect(readers.map(({ text }) => text)).toEqual([reply, reply, reply, '', '']);
+  h.call('SET b string', 'DEL b', 'XADD b 0-1 f v');
+  expect(readers[4]?.text).toBe(`*1\r\n${entries('b', '0-1')}`);
+});
+
+test.each(['', 'BLOCK 100 '])(
+  'XREAD %sreads streams of several shards, in the order of its keys',
+  (block) => {
+    const h = new Harness();
+    for (const key of ['a', 'b', 'c', '{a}2']) h.call(`XADD ${key} 1-0 f v`, `XADD ${key} 2-0 f v`);
+    h.call('SET {b}2 string');
+    expect(h.call(`XREAD COUNT 1 ${block}STREAMS a b none c {a}2 0 1 0 $ 0`)).toBe(
+      `*3\r\n${entries('a', '1-0')}${entries('b', '2-0')}${entries('{a}2', '1-0')}`,
+    );
+    expect(h.call(`XREAD ${block}STREAMS a {b}2 0 $`)).toMatch(/^-WRONGTYPE/);
+    expect(h.call(`XREAD ${block}STREAMS a b 0 bad`)).toMatch(/^-ERR Invalid stream ID/);
+    const client = h.client(`XREAD ${block}STREAMS a b 2 $`);
+    h.pass(100);
+    expect(client.text).toBe(NIL);
+    h.gateway.failing.set(1, { reason: 'SHARD_LEADER_UNKNOWN', message: '' });
+    expect(h.call(`XREAD ${block}STREAMS a b 0 0`).slice(0, 12)).toBe(block === '' ? '-CLUSTERDOWN' : '');
+  },
+);
+
+test('the consumers of a group get new entries in turn, and idle ones change nothing', () => {
+  const h = new Harness();
+  h.call('XGROUP CREATE b g $ MKSTREAM', 'XGROUP CREATE b other $', 'XGROUP CREATE {b}2 g $ MKSTREAM');
+  const version = h.gateway.lastVersion(1);
+  const clients = ['g one COUNT 1', 'g two', 'g three', 'other one'].map((who) =>
+    h.client(`XREADGROUP GROUP ${who} BLOCK 0 STREAMS ${who === 'g two' ? '{b}2 b > >' : 'b >'}`),
+  );
+  expect(h.gateway.lastVersion(1)).toBe(version);
+  h.call('MULTI', 'XADD b 1-0 f v', 'XADD b 2-0 f v', 'XADD b 3-0 f v', 'EXEC');
+  const reply = (...ids: string[]): string => `*1\r\n${entries('b', ...ids)}`;
+  expect(clients.map(({ text }) => text)).toEqual([
+    reply('1-0'),
+    reply('2-0', '3-0'),
+    '',
+    reply('1-0', '2-0', '3-0'),
+  ]);
+  h.call('XGROUP SETID b g 2');
+  expect(clients[2]?.text).toBe(reply('3-0'));
+  expect(h.call('XREADGROUP GROUP g new BLOCK 0 STREAMS b 0')).toBe(reply());
+  expect(h.call('XREADGROUP GROUP none c BLOCK 0 STREAMS b >')).toMatch(/^-NOGROUP No such key 'b'/);
+  expect(h.call('XREADGROUP GROUP g c BLOCK 0 STREAMS a b > >')).toMatch(/^-CROSSSLOT/);
+});
+
+test.each([
+  ['XGROUP DESTROY s g', '-NOGROUP the consumer group this client was blocked on no longer exists'],
+  ...['DEL s', 'SET s string', 'FLUSHALL', 'SWAPDB 0 1'].map((each) => [
+    each,
+    '-UNBLOCKED the stream key no longer exists',
+  ]),
+])('E230 %s ends the wait of all consumers of a group', (command, error) => {
+  const h = new Harness();
+  h.call('XGROUP CREATE s g $ MKSTREAM');
+  const clients = ['one', 'two'].map((name) => h.client(`XREADGROUP GROUP g ${name} BLOCK 0 STREAMS s >`));
+  h.call(command);
+  expect(clients.map(({ text }) => text)).toEqual([`${error}\r\n`, `${error}\r\n`]);
+});
+
 test('E233 a move to a key of another type gets WRONGTYPE, and the element goes to the next client', () => {
   const h = new Harness();
   h.call('SET {q}2 string');

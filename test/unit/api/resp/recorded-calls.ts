@@ -24,6 +24,7 @@ export interface Example extends Call {
 /** Redis doesn't have these commands. Each script starts with an empty shard, so the first write gets version 1. */
 const INTERNAL_SCRIPTS = [
   'set k v, get-with-meta k, get-with-meta absent, key-version k, key-info k, scan-page 0 10, scan-page 0 10 k*, key-after 0',
+  'rpush {k}l v, xgroup create {k}s g $ mkstream, readiness {k}l list - {k}l zset - {k}s stream $ {k}s stream 0 {k}s group g',
   'set k v, count-strays 0 \0',
   'compare-and-set k v 0, compare-and-set k longer 1 px 100, compare-and-set k v 9, compare-and-delete k 9, compare-and-delete k 2',
 ];

@@ -1,0 +1,107 @@
+/** A leader's waiting room and another node's tickets: their messages (test/golden/bus-tickets-v1.json), limits and losses. */
+import { readFileSync } from 'node:fs';
+import { expect, test } from 'vitest';
+
+import { ByteWriter, encodeUtf8 } from '../../../../src/base/index.js';
+import { BusTopic, Ticket, TicketBus, Tickets } from '../../../../src/gateway/index.js';
+import { CLAIM_MS, ROOM_BYTES_MAX } from '../../../../src/gateway/waiting/waiting-room.js';
+import { putValue } from '../../../../src/kv/index.js';
+import { FakeBuses } from '../../api/resp/fake-bus.js';
+import { KvGateway } from '../../api/resp/kv-gateway.js';
+import { RespHarness } from '../../api/resp/resp-harness.js';
+
+/** The harness is node 3, which leads the only shard. The tickets are those of node 2. */
+function setUp() {
+  const buses = new FakeBuses();
+  const bus = buses.bus(2);
+  const leader = new RespHarness({}, new KvGateway(1), buses.bus(3));
+  const directory = { leaderOf: () => 3, onChange: () => undefined };
+  const tickets = new Tickets({ bus: new TicketBus(bus, 2, leader.time), directory, bootNumber: 1 });
+  const news: string[] = [];
+  const settle = (): void => {
+    do leader.settle();
+    while (buses.deliver());
+  };
+  const park = (name: string, key: string, ticket?: Ticket): Ticket => {
+    const holder = {
+      onWoken: () => news.push(`${name} woken`),
+      onTicketLost: () => news.push(`${name} lost`),
+    };
+    const w = new ByteWriter();
+    for (const word of [key, 'list', '']) putValue(w, encodeUtf8(word));
+    ticket ??= new Ticket(holder, 1, 0, 1);
+    tickets.park(ticket, w.view());
+    settle();
+    return ticket;
+  };
+  const call = (command: string): void => {
+    leader.ask(leader.connect(), `${command}\r\n`);
+    settle();
+  };
+  return { buses, leader, tickets, news, settle, park, call };
+}
+
+test('the messages are those of the golden file', () => {
+  const { buses, tickets, news, park, call } = setUp();
+  const ticket = park('a', 'q');
+  call('RPUSH q x');
+  tickets.leave(ticket);
+  const sent = buses.sent
+    .filter(({ topic }) => topic >= BusTopic.ticketPark && topic <= BusTopic.ticketNews)
+    .map(({ topic, bytes }) => [topic, Buffer.from(bytes).toString('hex')]);
+  const golden: unknown = JSON.parse(
+    readFileSync(new URL('../../../golden/bus-tickets-v1.json', import.meta.url), 'utf8'),
+  );
+  expect([sent, news]).toEqual([golden, ['a woken']]);
+});
+
+test('a ticket that was woken in vain keeps its place, and an unused wake-up passes on', () => {
+  const { leader, news, settle, park, call } = setUp();
+  const first = park('a', 'q');
+  park('b', 'q');
+  call('RPUSH q x');
+  call('LPOP q');
+  park('a', 'q', first);
+  call('RPUSH q y');
+  expect(news).toEqual(['a woken', 'a woken']);
+  leader.time.advance(CLAIM_MS);
+  settle();
+  expect(news.at(-1)).toBe('b woken');
+});
+
+test('tickets are dropped when they are not renewed, or their node is gone', () => {
+  const { leader, news, settle, park } = setUp();
+  const renewed = park('a', 'q');
+  park('b', 'q');
+  leader.time.advance(10_000);
+  park('a', 'q', renewed);
+  leader.time.advance(10_000);
+  leader.room.poll(leader.time.monoMs());
+  settle();
+  expect([news, leader.room.ticketCount]).toEqual([['b lost'], 1]);
+  leader.room.onLinkDown(2);
+  expect(leader.room.ticketCount).toBe(0);
+});
+
+test('a flood of tickets is taken in over several turns, and malformed messages are ignored', () => {
+  const { buses, leader, park } = setUp();
+  park('a', 'q');
+  const { bytes } = buses.sent.find(({ topic }) => topic === BusTopic.ticketPark) as { bytes: Uint8Array };
+  const receive = (message: Uint8Array): void => buses.bus(3).receive(1, BusTopic.ticketPark, message);
+  for (let length = 0; length < bytes.length; length++) receive(bytes.subarray(0, length));
+  for (let id = 0; id < 5000; id++) receive(Uint8Array.of(0, 0, id >> 8, id & 0xff, ...bytes.subarray(4)));
+  leader.time.runTurn();
+  expect(leader.room.ticketCount).toBeLessThan(2500);
+  leader.settle();
+  expect(leader.room.ticketCount).toBe(5001);
+});
+
+test('a full room refuses tickets until others have left', () => {
+  const { leader, tickets, news, park } = setUp();
+  const key = 'k'.repeat(65_000);
+  const first = park('first', key);
+  while (news.length === 0) park('next', key);
+  expect(leader.room.ticketCount).toBeLessThan(ROOM_BYTES_MAX / key.length);
+  tickets.leave(first);
+  expect(park('last', key).isParked).toBe(true);
+});
