@@ -23,4 +23,4 @@ export { createGatewayMetrics, type GatewayMetrics } from './gateway-metrics.js'
 export { Relays } from './forwarding/relays.js';
 export { TICKET_RENEWAL_MS, TicketBus } from './waiting/ticket-messages.js';
 export { Ticket, Tickets, type TicketHolder } from './waiting/tickets.js';
-export { WaitingRoom } from './waiting/waiting-room.js';
+export { WaitQueues } from './waiting/wait-queues.js';

@@ -26,7 +26,7 @@ import {
   SessionGrants,
   TicketBus,
   Tickets,
-  WaitingRoom,
+  WaitQueues,
 } from '../gateway/index.js';
 import { LeaderBalance, SuspectRepair } from '../coordinator/index.js';
 import { Host } from '../host/index.js';
@@ -394,7 +394,7 @@ export class ClusterNode {
     const streams = new KeyChangeStreams({ bus, interests, changes, timers, replicas: () => host.all() });
     directory.onChange(() => streams.update());
     const ticketBus = new TicketBus(bus, nodeId, timers);
-    const waitingRoom = new WaitingRoom({
+    const waitQueues = new WaitQueues({
       nodeId,
       clock,
       timers,
@@ -574,7 +574,7 @@ export class ClusterNode {
       this.monitor,
       this.loader,
       this.peerEvents,
-      waitingRoom,
+      waitQueues,
       bus,
       streams,
       // These three tell others which node leads what: first clients, then the other nodes.

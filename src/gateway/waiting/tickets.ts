@@ -1,6 +1,6 @@
 /**
  * The tickets of this node's blocked clients. A ticket is a client's place in line for the keys of one shard, and is kept by
- * that shard's leader (waiting-room.ts). Any message may be lost, so a client must not rely on a ticket unless it `isParked`.
+ * that shard's leader (wait-queues.ts). Any message may be lost, so a client must not rely on a ticket unless it `isParked`.
  *
  *   idle --park--> asked --the leader confirms--> parked
  *    ^---------------'------------------------------'  woken, refused, another leader, or messages lost

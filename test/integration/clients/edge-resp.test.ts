@@ -103,6 +103,28 @@ async function untilClients(client: RespClient, count: number): Promise<void> {
 }
 
 describe('a live RESP port', () => {
+  it.each(['end', 'destroy', 'resetAndDestroy'] as const)(
+    'E223 a blocked client whose socket gets %s takes nothing, also with commands behind the blocked one',
+    async (close) => {
+      const other = await connectPolite();
+      const untilBlocked = (count: number): Promise<unknown> =>
+        until(
+          async () => String(await other.call('INFO', 'clients')).includes(`blocked_clients:${count}\r`),
+          `${count} clients are blocked`,
+        );
+      const client = await RawClient.open(node.ports.resp);
+      client.socket.write('BRPOPLPUSH {q}jobs {q}active 0\r\nPING\r\n');
+      await untilBlocked(1);
+      client.socket.write('PING\r\n');
+      client.socket[close]();
+      await untilBlocked(0);
+      const next = (await connectPolite()).call('BRPOP', '{q}jobs', 0);
+      await untilBlocked(1);
+      await other.call('LPUSH', '{q}jobs', 'job');
+      expect(await next).toEqual(['{q}jobs', 'job']);
+    },
+  );
+
   it('E96 ten clients that ask for 500 values of 1 MB each and read nothing are closed; memory is bounded', async () => {
     const other = await connectPolite();
     const value = 'v'.repeat(MIB);

@@ -28,7 +28,7 @@ import {
 } from '../../../../src/kv/index.js';
 import { slotRanges } from '../../../../src/topology/index.js';
 import { scriptRunner } from '../../../support/script-engine.js';
-import type { RoomReplica } from '../../../../src/gateway/waiting/waiting-room.js';
+import type { LeaderReplica } from '../../../../src/gateway/waiting/wait-queues.js';
 import type { Timers } from '../../../../src/ports/index.js';
 
 interface Waiting {
@@ -59,7 +59,7 @@ export class KvGateway implements CommandGateway {
   private readonly machines: Kv[];
   private readonly indexes: number[];
   private readonly feeds: ChangeSubscriptions[];
-  private readonly roomReplicas: RoomReplica[] = [];
+  private readonly leaderReplicas: LeaderReplica[] = [];
   private roomListener: () => void = () => undefined;
 
   constructor(
@@ -91,9 +91,9 @@ export class KvGateway implements CommandGateway {
     return this.feeds.map((feed, i) => ({ group: i + 1, serves: true, feed }));
   }
 
-  /** A shard as the waiting room of its leader sees it. */
-  replica(shard: number, leaderNode: number, timers: Timers): RoomReplica {
-    return (this.roomReplicas[shard] ??= {
+  /** A shard as the wait queues of its leader see it. */
+  replica(shard: number, leaderNode: number, timers: Timers): LeaderReplica {
+    return (this.leaderReplicas[shard] ??= {
       leaderNode,
       feed: this.feeds[shard - 1] as ChangeSubscriptions,
       submitRead: (command, start, end, sink, token) =>

@@ -34,7 +34,7 @@ import {
   KeyChangeStreams,
   TicketBus,
   Tickets,
-  WaitingRoom,
+  WaitQueues,
 } from '../../../../src/gateway/index.js';
 import type { RespRouting } from '../../../../src/settings/index.js';
 import { compiledScripts } from '../../../support/script-engine.js';
@@ -277,7 +277,7 @@ export class RespHarness {
   readonly auditFiles = new MemoryAuditFiles();
   readonly access: AccessControl;
   readonly server: RespServer;
-  readonly room: WaitingRoom;
+  readonly waitQueues: WaitQueues;
   readonly node = new FakeNode();
   /** This node is node 3, unless its bus has another number. */
   readonly directory: FakeDirectory;
@@ -318,7 +318,7 @@ export class RespHarness {
       });
     const { nodeId } = this.directory;
     const ticketBus = new TicketBus(bus, nodeId, this.time);
-    this.room = new WaitingRoom({
+    this.waitQueues = new WaitQueues({
       nodeId,
       bus: ticketBus,
       clock: this.time,

@@ -41,7 +41,7 @@ export const CLAIM_MS = 100;
 /** A ticket that isn't renewed is dropped after this time. */
 const TICKET_LIFETIME_MS = 3 * TICKET_RENEWAL_MS;
 /** The memory for all tickets, and what a ticket takes for each key besides its arguments. */
-export const ROOM_BYTES_MAX = 64 * 1024 * 1024;
+export const TICKETS_BYTES_MAX = 64 * 1024 * 1024;
 const KEY_OVERHEAD_BYTES = 512;
 const INBOX_BYTES_MAX = 16 * 1024 * 1024;
 const MESSAGE_OVERHEAD_BYTES = 128;
@@ -55,14 +55,14 @@ const CHECKS_MAX = 256;
 /** The checks read whatever is applied, so they send no message and don't wake a quiesced group. */
 const APPLIED_STATE = readFlags(Consistency.stale, ANY_STALENESS_MS);
 
-export type RoomReplica = Pick<Replica, 'leaderNode' | 'feed' | 'submitRead'>;
+export type LeaderReplica = Pick<Replica, 'leaderNode' | 'feed' | 'submitRead'>;
 
-export interface WaitingRoomDeps {
+export interface WaitQueuesDeps {
   readonly nodeId: NodeId;
   readonly bus: TicketBus;
   readonly clock: Clock;
   readonly timers: Timers;
-  readonly replica: (shard: GroupId) => RoomReplica | null;
+  readonly replica: (shard: GroupId) => LeaderReplica | null;
 }
 
 interface Message {
@@ -97,7 +97,7 @@ interface Line {
   expired: number;
 }
 
-export class WaitingRoom implements BusListener {
+export class WaitQueues implements BusListener {
   private readonly shards = new Map<GroupId, ShardLines>();
   private readonly byNode = new Map<NodeId, Map<number, ParkedTicket>>();
   private bytes = 0;
@@ -108,7 +108,7 @@ export class WaitingRoom implements BusListener {
   private readonly inbox: Message[] = [];
   private inboxBytes = 0;
 
-  constructor(private readonly deps: WaitingRoomDeps) {
+  constructor(private readonly deps: WaitQueuesDeps) {
     deps.bus.listen([BusTopic.ticketPark, BusTopic.ticketLeave], this);
   }
 
@@ -206,7 +206,7 @@ export class WaitingRoom implements BusListener {
     const rank =
       givenRank || Math.max(this.lastRank + 1, Math.min(Math.floor(clock.wallMs()) * 1000, RANK_MAX));
     this.lastRank = Math.min(Math.max(this.lastRank, rank), RANK_MAX);
-    const shard = keyCount > 0 && this.bytes + bytes <= ROOM_BYTES_MAX ? this.open(group) : null;
+    const shard = keyCount > 0 && this.bytes + bytes <= TICKETS_BYTES_MAX ? this.open(group) : null;
     if (shard === null) return this.tell({ node, id, rank }, TicketNews.refused);
 
     const ticket: ParkedTicket = {
@@ -227,7 +227,7 @@ export class WaitingRoom implements BusListener {
     this.tell(ticket, TicketNews.parked);
   }
 
-  private ledReplica(group: GroupId): RoomReplica | null {
+  private ledReplica(group: GroupId): LeaderReplica | null {
     const replica = this.deps.replica(group);
     return !this.isStopped && replica?.leaderNode === this.deps.nodeId ? replica : null;
   }
@@ -310,7 +310,7 @@ class ShardLines implements CommandSink {
   private readonly read = new ByteWriter(1024);
 
   constructor(
-    readonly replica: RoomReplica,
+    readonly replica: LeaderReplica,
     private readonly timers: Timers,
     private readonly onChecked: (line: Line, supply: Supply) => void,
   ) {

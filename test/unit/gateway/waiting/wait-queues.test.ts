@@ -1,10 +1,10 @@
-/** A leader's waiting room and another node's tickets: their messages (test/golden/bus-tickets-v1.json), limits and losses. */
+/** A leader's wait queues and another node's tickets: their messages (test/golden/bus-tickets-v1.json), limits and losses. */
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 
 import { ByteWriter, encodeUtf8 } from '../../../../src/base/index.js';
 import { BusTopic, Ticket, TicketBus, Tickets } from '../../../../src/gateway/index.js';
-import { CLAIM_MS, ROOM_BYTES_MAX } from '../../../../src/gateway/waiting/waiting-room.js';
+import { CLAIM_MS, TICKETS_BYTES_MAX } from '../../../../src/gateway/waiting/wait-queues.js';
 import { putValue } from '../../../../src/kv/index.js';
 import { FakeBuses } from '../../api/resp/fake-bus.js';
 import { KvGateway } from '../../api/resp/kv-gateway.js';
@@ -49,10 +49,10 @@ test('the messages are those of the golden file', () => {
   const sent = buses.sent
     .filter(({ topic }) => topic >= BusTopic.ticketPark && topic <= BusTopic.ticketNews)
     .map(({ topic, bytes }) => [topic, Buffer.from(bytes).toString('hex')]);
-  const golden: unknown = JSON.parse(
+  const golden = JSON.parse(
     readFileSync(new URL('../../../golden/bus-tickets-v1.json', import.meta.url), 'utf8'),
-  );
-  expect([sent, news]).toEqual([golden, ['a woken']]);
+  ) as Record<string, unknown>;
+  expect([sent, news]).toEqual([Object.values(golden), ['a woken']]);
 });
 
 test('a ticket that was woken in vain keeps its place, and an unused wake-up passes on', () => {
@@ -76,11 +76,11 @@ test('tickets are dropped when they are not renewed, or their node is gone', () 
   leader.time.advance(10_000);
   park('a', 'q', renewed);
   leader.time.advance(10_000);
-  leader.room.poll(leader.time.monoMs());
+  leader.waitQueues.poll(leader.time.monoMs());
   settle();
-  expect([news, leader.room.ticketCount]).toEqual([['b lost'], 1]);
-  leader.room.onLinkDown(2);
-  expect(leader.room.ticketCount).toBe(0);
+  expect([news, leader.waitQueues.ticketCount]).toEqual([['b lost'], 1]);
+  leader.waitQueues.onLinkDown(2);
+  expect(leader.waitQueues.ticketCount).toBe(0);
 });
 
 test('a flood of tickets is taken in over several turns, and malformed messages are ignored', () => {
@@ -91,17 +91,17 @@ test('a flood of tickets is taken in over several turns, and malformed messages 
   for (let length = 0; length < bytes.length; length++) receive(bytes.subarray(0, length));
   for (let id = 0; id < 5000; id++) receive(Uint8Array.of(0, 0, id >> 8, id & 0xff, ...bytes.subarray(4)));
   leader.time.runTurn();
-  expect(leader.room.ticketCount).toBeLessThan(2500);
+  expect(leader.waitQueues.ticketCount).toBeLessThan(2500);
   leader.settle();
-  expect(leader.room.ticketCount).toBe(5001);
+  expect(leader.waitQueues.ticketCount).toBe(5001);
 });
 
-test('a full room refuses tickets until others have left', () => {
+test('a leader with too many tickets refuses more until others have left', () => {
   const { leader, tickets, news, park } = setUp();
   const key = 'k'.repeat(65_000);
   const first = park('first', key);
   while (news.length === 0) park('next', key);
-  expect(leader.room.ticketCount).toBeLessThan(ROOM_BYTES_MAX / key.length);
+  expect(leader.waitQueues.ticketCount).toBeLessThan(TICKETS_BYTES_MAX / key.length);
   tickets.leave(first);
   expect(park('last', key).isParked).toBe(true);
 });
