@@ -1,5 +1,5 @@
 /** What the commands on lists, hashes, sets and sorted sets share: parts of definitions, arguments, replies and scans. */
-import { copyBytes, equalBytes, Glob } from '../../base/index.js';
+import { copyBytes, equalBytes, Glob, MATCH_STEPS_MAX } from '../../base/index.js';
 import {
   int64At,
   INT64_MAX,
@@ -349,8 +349,13 @@ export function* runMemberScan<M extends Members>(
       break;
     }
     lastHash = memberHash;
-    if (pattern !== null) work.charge((memberEnd - memberStart) * (1 + (pattern.length >>> 5)));
-    if (glob === null || glob.matches(bytes, memberStart, memberEnd)) {
+    // One match can't pause. It passes over the member once, and again for every 32 bytes of the pattern.
+    if (pattern !== null && (memberEnd - memberStart) * (pattern.length >>> 5) > MATCH_STEPS_MAX)
+      reject('ERR the pattern is too long for a member of this size');
+    const stepsBefore = glob?.steps ?? 0;
+    const isMatch = glob?.matches(bytes, memberStart, memberEnd) ?? true;
+    work.spend((glob?.steps ?? 0) - stepsBefore);
+    if (isMatch) {
       put(c, members);
       matched++;
     }

@@ -35,6 +35,8 @@ export const LCS_COMMAND: CommandDefinition = {
 
 function runLcs(c: CommandContext): void {
   const { args, out } = c;
+  let a = valueAt(c, 1);
+  let b = valueAt(c, 2);
   let wantsLength = false;
   let wantsPlaces = false;
   let withLengths = false;
@@ -48,8 +50,6 @@ function runLcs(c: CommandContext): void {
   }
   if (wantsLength && wantsPlaces) reject('ERR If you want both the length and indexes, please just use IDX.');
 
-  let a = valueAt(c, 1);
-  let b = valueAt(c, 2);
   if (a.length === 0 || b.length === 0) a = b = EMPTY_BYTES;
   const product = Math.max(a.length, COUNTED_BYTES_MIN) * Math.max(b.length, COUNTED_BYTES_MIN);
   if (product > LCS_PRODUCT_MAX) return putError(out, KvError.valueTooLong);

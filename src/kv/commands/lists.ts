@@ -190,6 +190,8 @@ function runLtrim(c: CommandContext): void {
   const [first, last] = [integerAt(c.args, 2), integerAt(c.args, 3)];
   const list = c.open(1, LIST);
   const [from, to] = rangeOf(first, last, list.size);
+  // As in Redis, it counts as a change even if it removes nothing.
+  if (list.exists) list.beforeEdit();
   list.remove(to, list.size);
   list.remove(0, from);
   c.save(list, EventName.ltrim);

@@ -69,14 +69,7 @@ describe.each(FORMS)('a %s collection', (_form, count) => {
     const d = new TypesDriver();
     for (const type of TYPES) d.fill(type, type, count);
     const version = d.kv.lastVersion;
-    for (const text of [
-      'sadd set m1',
-      'srem set x',
-      'zadd zset 1 m1',
-      'hsetnx hash m1 x',
-      'lrem list 0 x',
-      'ltrim list 0 -1',
-    ])
+    for (const text of ['sadd set m1', 'srem set x', 'zadd zset 1 m1', 'hsetnx hash m1 x', 'lrem list 0 x'])
       d.do(text);
     expect(d.run(cmd.transaction([command('sadd set new other')], [['zset', version]]))).toEqual([2n]);
     expect(d.eventsAfter(version)).toEqual(['sadd set']);
