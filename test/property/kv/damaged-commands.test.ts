@@ -3,7 +3,7 @@
  * nothing, and it adds no more than it declared. Method: recorded calls with random and hostile changes, applied to two state
  * machines. One of them pauses at every chance, and is restored from a checkpoint again and again.
  */
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { ByteWriter, Prng } from '../../../src/base/index.js';
 import {
   DATA_COMMAND_LIST,
@@ -15,13 +15,16 @@ import {
   type Command,
   type Kv,
 } from '../../../src/kv/index.js';
-import { EXAMPLES, GARBAGE, requestOf } from '../../unit/api/resp/recorded-calls.js';
+import { PACKED_BYTES_MAX, Records } from '../../../src/kv/types/records.js';
+import { checksMemoryItself, EXAMPLES, GARBAGE, requestOf } from '../../unit/api/resp/recorded-calls.js';
 import { chunksOf, cmd, encodeEntry, KvDriver, latin1, loadedFrom } from '../../unit/kv/kv-driver.js';
 import { setRules } from '../../unit/kv/rules/rule-driver.js';
 
 const OPTIONS = { valueBytesMax: 4096 };
 const PAUSING = { ...OPTIONS, sliceSteps: 1 };
 const ROUNDS = 100;
+/** The most that a packed collection gains when it becomes a tree. It happens once, and no command declares it. */
+const UNPACKING_BYTES_MAX = 3 * PACKED_BYTES_MAX;
 const RULES = setRules(1, {
   'limited:': { bytesMax: 40 },
   'cold:': { bytesMax: 20, diskBytesMax: 1 << 20, ttlMs: 9000 },
@@ -48,8 +51,11 @@ function damagedCall(prng: Prng, command: Command): Uint8Array {
   const example = (): readonly string[] => prng.pick(examples).words;
   const word = (): string => prng.pick(prng.pick([HOSTILE, WORDS, KEYS, example()]));
   const words = [...example()];
+  // Most commands on a collection get a key that has no other type.
+  const group = command.definition?.group ?? '';
+  const suffix = /^(list|hash|set|sorted-set|stream)$/.test(group) && prng.chance(0.85) ? group : '';
   for (const { firstAt, isCounted } of command.keys) {
-    if (!isCounted && firstAt < words.length && prng.chance(0.7)) words[firstAt] = prng.pick(KEYS);
+    if (!isCounted && firstAt < words.length && prng.chance(0.7)) words[firstAt] = prng.pick(KEYS) + suffix;
   }
   for (let left = prng.below(3); left > 0; left--)
     words.splice(
@@ -81,6 +87,8 @@ test.each([1, 2])(
     leader.run(RULES);
     const { kv } = leader;
     let twin = loadedFrom(chunksOf(kv), PAUSING);
+    const fitsPacked = vi.spyOn(Records.prototype, 'fitsPacked');
+    onTestFinished(() => fitsPacked.mockRestore());
     let index = 1;
     const errors = new Set<number>();
     const writers = new Set<Command>();
@@ -99,20 +107,29 @@ test.each([1, 2])(
         kv.read(request, 0, request.length, leader.nowMs, new ByteWriter());
 
         const entry = encodeEntry((leader.nowMs += prng.below(20)), [request]);
+        fitsPacked.mockClear();
         const result = resultOf(kv, ++index, entry);
+        const unpackingBytes = fitsPacked.mock.results.some(({ value }) => value === false)
+          ? UNPACKING_BYTES_MAX
+          : 0;
         const resultAt = request !== call && result.charCodeAt(0) === Tag.array ? 5 : 0;
         const isError = result.charCodeAt(resultAt) === Tag.error;
         if (isError) errors.add(result.charCodeAt(resultAt + 1));
         if (kv.lastVersion !== lastVersion) writers.add(command);
         // A value that comes back from disk isn't declared. The shard checks its memory when it applies the command.
-        const isDeclared = kv.figures().coldItems >= coldItems;
+        const isDeclared = kv.figures().coldItems >= coldItems && !checksMemoryItself(command);
+        // Each replica has its own random numbers for reads, whose results only their client sees.
+        const isRandomRead = request === call && !command.isWrite && command.name.includes('rand');
+        const twinResult = resultOf(twin, index, entry);
         const problem =
-          (resultOf(twin, index, entry) !== result && 'the results differ') ||
+          (twinResult !== result &&
+            !isRandomRead &&
+            `the results differ: ${JSON.stringify([result, twinResult]).slice(0, 300)}`) ||
           (twin.stateHash() !== kv.stateHash() && 'the states differ') ||
           (isError && kv.lastVersion !== lastVersion && 'an error changed the state') ||
           (!(Number.isSafeInteger(bytes) && bytes >= 0) && `its growth is ${bytes}`) ||
           (isDeclared &&
-            (kv.charge - charge > bytes || kv.itemCount - itemCount > items) &&
+            (kv.charge - charge > bytes + unpackingBytes || kv.itemCount - itemCount > items) &&
             'it added more than it declared');
         if (problem)
           expect.fail(`${command.name}: ${problem}: ${JSON.stringify(latin1(request.subarray(0, 300)))}`);

@@ -3,6 +3,7 @@
  * new command gets these tests by being recorded.
  */
 import { DATA_COMMAND_LIST, type Command } from '../../../../src/kv/index.js';
+import { storesResult } from '../../../../src/kv/commands/collections.js';
 import { callWith } from '../../../support/loop/commands.js';
 import { cmd } from '../../kv/kv-driver.js';
 import { loadRecordings } from './recordings.js';
@@ -21,10 +22,11 @@ export interface Example extends Call {
   readonly succeeds: boolean;
 }
 
-/** Redis doesn't have these commands. Each script starts with an empty shard, so the first write gets version 1. */
+/** Redis doesn't have these commands, or for SCAN has other cursors. Each script starts with an empty shard, so the first write gets version 1. */
 const INTERNAL_SCRIPTS = [
   'set k v, get-with-meta k, get-with-meta absent, key-version k, key-info k, scan-page 0 10, scan-page 0 10 k*, key-after 0',
   'rpush {k}l v, xgroup create {k}s g $ mkstream, readiness {k}l list - {k}l zset - {k}s stream $ {k}s stream 0 {k}s group g',
+  'set k v, rpush l a, scan 0, scan 0 TYPE list COUNT 100, scan 0 MATCH k*',
   'set k v, count-strays 0 \0',
   'compare-and-set k v 0, compare-and-set k longer 1 px 100, compare-and-set k v 9, compare-and-delete k 9, compare-and-delete k 2',
 ];
@@ -42,6 +44,8 @@ function examplesIn(exchanges: readonly { words: readonly string[]; reply: strin
     if (succeeds && words[0]?.toLowerCase() === 'select') database = Number(words[1]);
     const command = commandOf(words);
     if (command === undefined) continue;
+    // Outside its transaction it might wait forever.
+    if (command.flags.includes('blocking') && reply === '+QUEUED\r\n') continue;
     const setup = examples.filter((earlier) => earlier.succeeds && earlier.command.isWrite);
     examples.push({ command, database, words, setup, succeeds });
   }
@@ -67,6 +71,16 @@ export const GARBAGE: readonly string[] = [
   '9223372036854775807',
   '-9223372036854775808',
 ];
+
+/** Whether the command needs memory to take from a queue. A full one must be drainable, so it has an overdraft instead of a growth. */
+export function isDraining({ name }: Command): boolean {
+  return /^(b?lmove|b?rpoplpush|smove|xreadgroup|xclaim|xautoclaim)$/.test(name);
+}
+
+/** Whether the command can't declare how much it adds, and checks the memory when it runs (hostile-collections.test.ts). */
+export function checksMemoryItself(command: Command): boolean {
+  return isDraining(command) || command.definition?.growth === storesResult;
+}
 
 export function latin1Bytes(word: string): Uint8Array {
   return Buffer.from(word, 'latin1');

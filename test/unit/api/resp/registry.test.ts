@@ -21,11 +21,21 @@ import {
   type Command,
   type KvOptions,
 } from '../../../../src/kv/index.js';
+import { DRAIN_OVERDRAFT_BYTES } from '../../../../src/kv/rules/shard-rules.js';
 import { scriptOf, scriptRunner } from '../../../support/script-engine.js';
 import { chunksOf, cmd, KvDriver, loadedFrom, restOf, type Shown } from '../../kv/kv-driver.js';
 import { encoded } from '../../kv/rules/rule-driver.js';
 import { KvGateway } from './kv-gateway.js';
-import { EXAMPLES, GARBAGE, latin1Bytes, requestOf, type Call, type Example } from './recorded-calls.js';
+import {
+  checksMemoryItself,
+  EXAMPLES,
+  GARBAGE,
+  isDraining,
+  latin1Bytes,
+  requestOf,
+  type Call,
+  type Example,
+} from './recorded-calls.js';
 import { multibulk, RespHarness } from './resp-harness.js';
 
 const OPTIONS = { valueBytesMax: 8 * 1024 * 1024, scripts: scriptRunner };
@@ -216,7 +226,8 @@ describe.each(DATA_COMMAND_LIST.map((command) => [command.name, command] as cons
 
   test('with full memory, is refused if it adds something, and runs if it cannot', () => {
     const needsMemory = command.isWrite && command.definition?.growth !== null;
-    if (command.flags.includes('denyoom')) expect(needsMemory, 'a denyoom command has a growth').toBe(true);
+    if (command.flags.includes('denyoom') && !isDraining(command))
+      expect(needsMemory, 'a denyoom command has a growth').toBe(true);
     for (const example of examples) {
       const request = requestOf(example);
       const roomy = shardFor(example);
@@ -224,7 +235,16 @@ describe.each(DATA_COMMAND_LIST.map((command) => [command.name, command] as cons
       growthOf(request, 0, request.length, roomy.kv);
       const { bytes, items } = growth;
       const reply = roomy.run(request);
-      expect(roomy.kv.charge - charge, `bytes added by ${nameOf(example)}`).toBeLessThanOrEqual(bytes);
+      if (isDraining(command)) {
+        expect(propose(fill(shardFor(example)), request), nameOf(example)).toEqual(reply);
+        if (roomy.kv.charge <= charge || !forms.includes(example)) continue;
+        const overdrawn = fill(shardFor(example));
+        overdrawn.run(cmd.inDatabase(15, cmd.set('filler', new Uint8Array(2 * DRAIN_OVERDRAFT_BYTES))));
+        expect(propose(overdrawn, request), nameOf(example)).toBe('-outOfMemory');
+        continue;
+      }
+      if (!checksMemoryItself(command))
+        expect(roomy.kv.charge - charge, `bytes added by ${nameOf(example)}`).toBeLessThanOrEqual(bytes);
       expect(roomy.kv.itemCount - itemCount, `items added by ${nameOf(example)}`).toBeLessThanOrEqual(items);
 
       const full = fill(shardFor(example));
@@ -278,7 +298,8 @@ describe.each(DATA_COMMAND_LIST.map((command) => [command.name, command] as cons
           expect(reply, nameOf(call)).toMatch(/^-ERR wrong number of arguments/);
         if (shard.kv.lastVersion === lastVersion) continue;
         if (isError(reply)) expect.fail(`${nameOf(call)} wrote, and replied ${String(reply)}`);
-        if (shard.kv.charge - charge > bytes) expect.fail(`${nameOf(call)} added more than its growth`);
+        if (shard.kv.charge - charge > bytes && !checksMemoryItself(command))
+          expect.fail(`${nameOf(call)} added more than its growth`);
         shard = shardFor(example);
       }
     };
@@ -372,7 +393,9 @@ describe.each(DATA_COMMAND_LIST.map((command) => [command.name, command] as cons
         const denials = [
           /^-NOPERM/,
           /^-NOPERM.*\r\n-EXECABORT/,
-          /^-ERR The user executing the script can't access/,
+          command.flags.includes('noscript')
+            ? /^-ERR This Redis command is not allowed from script/
+            : /^-ERR The user executing the script can't access/,
         ];
         expect(replies, words.join(' ')).toEqual(
           denials.map((denial) => expect.stringMatching(denial) as string),

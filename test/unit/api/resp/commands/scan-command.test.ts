@@ -155,14 +155,15 @@ describe('SCAN', () => {
     expect(walk(harness, client, ['MATCH', 'nosuch', 'MATCH', 'user:1'])).toEqual(['user:1']);
   });
 
-  it('TYPE string is every key; of any other type there is none, and no shard is asked', () => {
+  it('TYPE selects the keys of one type', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     put(harness, client, names('k', 50));
+    harness.ask(client, 'RPUSH list a\r\nHSET hash a 1\r\nSADD set a\r\nZADD zset 1 a\r\n');
     expect(walk(harness, client, ['TYPE', 'STRING'])).toHaveLength(50);
-    const before = harness.gateway.submitted;
-    expect(scan(harness, client, '0', 'TYPE', 'hash')).toEqual({ cursor: '0', keys: [] });
-    expect(harness.gateway.submitted).toBe(before);
+    for (const type of ['list', 'hash', 'set', 'zset'])
+      expect(walk(harness, client, ['TYPE', type])).toEqual([type]);
+    expect(walk(harness, client, ['TYPE', 'nosuch'])).toEqual([]);
   });
 
   it('one call stays within one shard, and an empty shard is an empty page', () => {
