@@ -28,10 +28,19 @@ export interface Exchange {
 /** What the table of differences may say in its second column: whether replies that are not equal are allowed. */
 const COMPARISONS = {
   'but for the time that has passed': sameTime,
-  'in any order': sameElements,
+  'in any order': (exchange: Exchange) => sameElements(exchange, 1),
+  'as pairs in any order': (exchange: Exchange) => sameElements(exchange, 2),
+  'by their length': sameLength,
+  'by their length, until they differ': sameLength,
+  'in any order, if both scans end': sameScan,
+  'but for the sign of zero': ({ redis, quorate }: Exchange) =>
+    withoutNegativeZero(redis) === withoutNegativeZero(quorate),
+  'but for times and the size of the tree': sameStreamFacts,
   'unless Redis looks at the key first': ({ redis, quorate }: Exchange) =>
     (NOTHING.test(redis) || redis.startsWith('-BUSYKEY ')) && isError(quorate),
   'unless only Redis aborts': ({ redis }: Exchange) => NOTHING.test(redis),
+  'unless both fail in a script': ({ redis, quorate }: Exchange) =>
+    isError(redis) && quorate.includes('with BLOCK option from scripts'),
   'errors only': bothSucceed,
   'errors of any text': ({ redis, quorate }: Exchange) => isError(redis) && isError(quorate),
   'until they differ': bothSucceed,
@@ -56,7 +65,11 @@ const REFUSALS = {
 type Refusal = keyof typeof REFUSALS;
 
 /** After these differences the servers may have different data. */
-const ENDING: readonly Comparison[] = ['until they differ', 'unless only Redis aborts'];
+const ENDING: readonly Comparison[] = [
+  'until they differ',
+  'by their length, until they differ',
+  'unless only Redis aborts',
+];
 
 /** What Redis replies when a key is missing, or a watched one has changed: null, or a count of none. */
 const NOTHING = /^([$*]-1|_|:0|:-1)\r/;
@@ -114,6 +127,7 @@ export class AllowedDifferences {
       return this.compare({ ...exchange, command: command.slice(3) }, [], true);
     const comparison = this.comparisons.get(`${name}|${subcommand}`) ?? this.comparisons.get(name);
     if (comparison === undefined || !COMPARISONS[comparison](exchange)) return Verdict.different;
+    if (comparison === 'by their length, until they differ' && sameElements(exchange, 1)) return Verdict.same;
     return ENDING.includes(comparison) ? Verdict.ends : Verdict.same;
   }
 
@@ -154,7 +168,60 @@ function sameTime({ command, redis, quorate, elapsedMs }: Exchange): boolean {
   return Math.abs(timeOf(redis) - timeOf(quorate)) * unitMs <= elapsedMs + ROUNDING_MS;
 }
 
-function sameElements({ redis, quorate }: Exchange): boolean {
-  const sorted = (reply: string): string => elementsOf(reply).sort().join('');
-  return redis.startsWith('*') && quorate.startsWith('*') && sorted(redis) === sorted(quorate);
+const isAggregate = (reply: string): boolean => /^[*~%]\d/.test(reply);
+const headOf = (reply: string): string => reply.slice(0, reply.indexOf('\r'));
+
+/** The elements of an aggregate in groups of `width`, sorted. */
+function sortedGroups(elements: readonly string[], width: number): string {
+  const groups = Array.from({ length: elements.length / width }, (_, i) =>
+    elements.slice(i * width, (i + 1) * width).join(''),
+  );
+  return groups.sort().join('');
+}
+
+function sameElements({ redis, quorate }: Exchange, width: number): boolean {
+  const sorted = (reply: string): string => headOf(reply) + sortedGroups(elementsOf(reply), width);
+  return isAggregate(redis) && sorted(redis) === sorted(quorate);
+}
+
+/** Two strings, or two aggregates of the same kind and length. */
+function sameLength({ redis, quorate }: Exchange): boolean {
+  return isAggregate(redis)
+    ? headOf(redis) === headOf(quorate)
+    : [redis, quorate].every((reply) => /^\$\d/.test(reply));
+}
+
+function sameScan(exchange: Exchange): boolean {
+  // As for SCAN, Quorate refuses a cursor that has a sign.
+  if (/^[+-]/.test(exchange.command[2] ?? '')) return exchange.quorate.startsWith('-ERR invalid cursor');
+  if (!bothSucceed(exchange)) return false;
+  const name = exchange.command[0]?.toLowerCase();
+  const [redis, quorate] = [exchange.redis, exchange.quorate].map((reply) => {
+    const [cursor, page = ''] = elementsOf(reply);
+    // Redis prints the scores of a scan in two ways, depending on the encoding.
+    const elements = elementsOf(page).map((element, i) =>
+      name === 'zscan' && i % 2 === 1
+        ? `${Number(element.split('\r\n')[1]?.replace('inf', 'Infinity'))} `
+        : element,
+    );
+    return cursor === '$1\r\n0\r\n' ? sortedGroups(elements, name === 'sscan' ? 1 : 2) : null;
+  });
+  // Only the cursor 0 means the same to both.
+  return redis === null || quorate === null || redis === quorate || exchange.command[2] !== '0';
+}
+
+function withoutNegativeZero(reply: string): string {
+  return reply.replaceAll('$2\r\n-0\r\n', '$1\r\n0\r\n').replaceAll(',-0\r\n', ',0\r\n');
+}
+
+function sameStreamFacts({ command, redis, quorate }: Exchange): boolean {
+  const masked = (reply: string): string =>
+    reply
+      .replace(/(\n(?:radix-tree-keys|radix-tree-nodes|idle|seen-time)\r\n):\d+/g, '$1')
+      // The time of a pending entry comes before its number of deliveries.
+      .replace(
+        /^xpending$/i.test(command[0] ?? '') ? /(?<!^\*4)\r\n:\d+(?=\r\n:)/g : /\r\n:\d{13,}(?=\r\n:)/g,
+        '',
+      );
+  return masked(redis) === masked(quorate);
 }

@@ -1,7 +1,8 @@
 /** Sends a stream of commands to Redis and to Quorate, and returns the first reply that differs. */
+import { KEY_PREFIX } from '../support/collection-commands.js';
 import { Verdict, type AllowedDifferences } from './allowed-differences.js';
 import type { Command } from './raw-client.js';
-import { RawClient } from './raw-client.js';
+import { elementsOf, RawClient } from './raw-client.js';
 import type { Stream } from './streams.js';
 
 export interface Difference {
@@ -14,7 +15,17 @@ export interface Difference {
 const ENDS_MS = 5;
 const ENDED_MS = 25;
 
+/** The notification about this key follows all others of a stream. */
+const LAST_KEY = `${KEY_PREFIX}last`;
+/** Notifications about collections, and generic ones. Those of strings have other names in Quorate. */
+const EVENT_CLASSES = 'Kglshzt';
+/** An error, null, or an empty aggregate. */
+const SHOWS_NOTHING = /^(-|[$*]-1|_|[*~%]0|\+QUEUED)/;
+
 export class Comparison {
+  /** The commands that had a reply with some content, as `name` and as `name|first argument`. */
+  readonly answered = new Set<string>();
+  private subscribers: RawClient[] = [];
   /** The commands since MULTI; null outside a transaction. */
   private queued: Command[] | null = null;
 
@@ -27,6 +38,31 @@ export class Comparison {
 
   /** Null when all replies are the same. */
   async play(stream: Stream): Promise<Difference | null> {
+    if (stream.comparesEvents !== true) {
+      const difference = await this.playCommands(stream);
+      return difference === Verdict.ends ? null : difference;
+    }
+    if (this.subscribers.length === 0) await this.subscribe();
+    const difference = await this.playCommands(stream);
+    const [redis = [], quorate = []] = await Promise.all(
+      [this.redis, this.quorate].map((port, i) => takeEvents(port, this.subscribers[i] as RawClient)),
+    );
+    if (difference !== null) return difference === Verdict.ends ? null : difference;
+    const at = [...redis, ''].findIndex((event, i) => event !== (quorate[i] ?? ''));
+    const around = (events: string[]): string => events.slice(Math.max(0, at - 2), at + 3).join(', ');
+    return at < 0 ? null : { command: ['(notifications)'], redis: around(redis), quorate: around(quorate) };
+  }
+
+  /** The subscribers stay until the servers end. */
+  private async subscribe(): Promise<void> {
+    this.subscribers = await Promise.all([this.redis, this.quorate].map((port) => RawClient.connect(port)));
+    for (const subscriber of this.subscribers) {
+      await subscriber.ask([['CONFIG', 'SET', 'notify-keyspace-events', EVENT_CLASSES]]);
+      await subscriber.ask([['PSUBSCRIBE', `__keyspace@0__:${KEY_PREFIX}*`]]);
+    }
+  }
+
+  private async playCommands(stream: Stream): Promise<Difference | typeof Verdict.ends | null> {
     this.queued = null;
     const startMs = performance.now();
     const clients = await Promise.all([this.redis, this.quorate].map((port) => RawClient.connect(port)));
@@ -40,7 +76,7 @@ export class Comparison {
         );
         first = [];
         const difference = this.firstDifference(commands, redis, quorate, performance.now() - startMs);
-        if (difference !== null) return difference === Verdict.ends ? null : difference;
+        if (difference !== null) return difference;
         // In a transaction PEXPIRE would be queued, and the keys would end in the middle of the next batch.
         if (ending.length === 0 || this.queued !== null) continue;
         await ask(ending.map((key) => ['PEXPIRE', key, String(ENDS_MS)]));
@@ -67,6 +103,9 @@ export class Comparison {
       );
       if (verdict === Verdict.ends) return verdict;
       if (verdict === Verdict.different) return { command, redis: theirs, quorate: ours };
+      const [name = '', first = ''] = command;
+      if (!SHOWS_NOTHING.test(theirs))
+        this.answered.add(name.toLowerCase()).add(`${name}|${first.slice(0, 20)}`.toLowerCase());
       this.followTransaction(command, theirs);
     }
     return null;
@@ -78,5 +117,24 @@ export class Comparison {
     if (reply === '+QUEUED\r\n') this.queued?.push(command);
     else if (name === 'multi' && reply === '+OK\r\n') this.queued = [];
     else if (name === 'exec' || (name === 'discard' && reply === '+OK\r\n')) this.queued = null;
+  }
+}
+
+/** The notifications since the last call, as `key event`, by key: RENAME reports its two keys in another order than Redis. */
+async function takeEvents(port: number, subscriber: RawClient): Promise<string[]> {
+  const client = await RawClient.connect(port);
+  await client.ask([['LPUSH', LAST_KEY, 'x']]);
+  client.close();
+  const events: string[] = [];
+  const keyOf = (event: string): string => event.slice(0, event.lastIndexOf(' '));
+  for (;;) {
+    const message = await subscriber.nextMessage();
+    if (message === undefined) return [...events, 'closed'];
+    const [channel = '', name = ''] = elementsOf(message)
+      .slice(2)
+      .map((bulk) => bulk.split('\r\n')[1]);
+    if (channel.endsWith(LAST_KEY)) return events.sort((a, b) => keyOf(a).localeCompare(keyOf(b)));
+    // Quorate reports PERSIST as `expire`.
+    events.push(`${channel.slice(channel.indexOf(':') + 1)} ${name === 'persist' ? 'expire' : name}`);
   }
 }

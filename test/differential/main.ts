@@ -39,11 +39,17 @@ try {
     if (!result.failed || result.counterexample === null) continue;
     const [stream] = result.counterexample;
     const difference = await comparison.play(stream);
-    const show = (reply: string): string => JSON.stringify(reply.slice(0, 300));
+    const show = (text: string, length = 300): string =>
+      JSON.stringify(text.slice(0, length)) + (text.length > length ? `…(${text.length})` : '');
     console.log(`seed ${seed}, RESP${stream.version}`);
     for (const { commands, ending } of stream.batches) {
       for (const command of commands)
-        console.log(`  ${command.map((word) => JSON.stringify(word)).join(' ')}`);
+        console.log(
+          `  ${command
+            .map((word) => show(word, 40))
+            .join(' ')
+            .slice(0, 300)}`,
+        );
       if (ending.length > 0) console.log(`  (${ending.join(' ')} ends)`);
     }
     differences++;
@@ -51,7 +57,11 @@ try {
       console.log(`  not in every run: ${String(result.errorInstance)}`);
       continue;
     }
-    console.log(`  redis:   ${show(difference.redis)}\n  quorate: ${show(difference.quorate)}`);
+    const { command, redis, quorate } = difference;
+    // Long replies are shown from just before their first difference.
+    const from = Math.max(0, [...redis].findIndex((byte, i) => byte !== quorate[i]) - 100);
+    console.log(`  at ${show(command.join(' '))}`);
+    console.log(`  redis:   ${show(redis.slice(from))}\n  quorate: ${show(quorate.slice(from))}`);
     left.add((difference.command[0] ?? '').toLowerCase());
   }
 } finally {

@@ -35,10 +35,19 @@ export class RawClient {
   /** Sends all commands in one write. Returns as many replies, or fewer if the server closes the connection. */
   async ask(commands: readonly Command[]): Promise<string[]> {
     this.socket.write(commands.map(encode).join(''), 'latin1');
+    return this.read(commands.length, (replyCount) => JSON.stringify(commands[replyCount]));
+  }
+
+  /** The next message that a subscriber gets; undefined if the server closes the connection. */
+  async nextMessage(): Promise<string | undefined> {
+    return (await this.read(1, () => 'the subscription'))[0];
+  }
+
+  private async read(count: number, nameOf: (replyCount: number) => string): Promise<string[]> {
     const replies: string[] = [];
     let at = 0;
     const endMs = performance.now() + REPLIES_MS_MAX;
-    while (replies.length < commands.length) {
+    while (replies.length < count) {
       const end = replyEnd(this.received, at);
       if (end >= 0) {
         replies.push(this.received.slice(at, end));
@@ -46,7 +55,7 @@ export class RawClient {
       } else if (this.socket.destroyed) {
         break;
       } else if (performance.now() > endMs) {
-        throw new Error(`no reply to ${JSON.stringify(commands[replies.length])}`);
+        throw new Error(`no reply to ${nameOf(replies.length)}`);
       } else {
         await this.untilMore(endMs - performance.now());
       }

@@ -1,11 +1,13 @@
 /** Starts a Redis server and a Quorate node with empty tables, side by side, and says which commands both serve. */
 import { spawn, spawnSync } from 'node:child_process';
-import type fc from 'fast-check';
+import fc from 'fast-check';
 
 import { freePorts } from '../../chaos/processes/own-ports.js';
 import { RespClient } from '../../chaos/clients/resp-client.js';
 import { createNodes, Running, untilReady, type Sandbox } from '../../chaos/processes/process-cluster.js';
+import { generatorsOf, TYPE_NAMES } from '../support/collection-commands.js';
 import { AllowedDifferences } from './allowed-differences.js';
+import { collectionStreamsOf } from './collection-streams.js';
 import { Comparison } from './comparison.js';
 import type { Command } from './raw-client.js';
 import { readSyntax } from './redis-syntax.js';
@@ -29,6 +31,8 @@ export function hasRedis(): boolean {
 export async function startRedis(sandbox: Sandbox): Promise<number> {
   const [port = 0] = await freePorts(1);
   const words = ['--port', `${port}`, '--bind', '127.0.0.1', '--save', '', '--dir', sandbox.folder];
+  // Blocking commands time out at a tick of the server.
+  words.push('--hz', '500');
   // Redis' Lua compares strings by the locale.
   const redis = new Running(spawn(PROGRAM, words, { ...AS_SERVER, env: { ...process.env, LC_ALL: 'C' } }));
   sandbox.alsoKill(redis.pid);
@@ -38,6 +42,8 @@ export async function startRedis(sandbox: Sandbox): Promise<number> {
 
 export interface Servers {
   readonly comparison: Comparison;
+  /** The commands that are compared. */
+  readonly names: readonly string[];
   /** Random streams without some commands, by name. */
   streamsWithout(names: ReadonlySet<string>): fc.Arbitrary<Stream>;
 }
@@ -70,9 +76,21 @@ export async function startServers(sandbox: Sandbox, shards: number, only = ''):
   );
   return {
     comparison: new Comparison(port, node.ports.resp, allowed),
+    names,
     streamsWithout: (without) => {
       const kept = names.filter((name) => !without.has(name.split('|')[0] ?? ''));
-      return streamsOf(new Map(kept.map((name) => [name, syntax.get(name) as fc.Arbitrary<Command>])));
+      const onCollections = new Set(TYPE_NAMES.flatMap((type) => [...generatorsOf(type).keys()]));
+      // Among all commands, those on strings and keys would rarely meet each other.
+      const mixes = [kept.filter((name) => !onCollections.has(name)), kept]
+        .filter((mix) => mix.length > 0)
+        .map((mix) => ({
+          weight: mix === kept ? 2 : 5,
+          arbitrary: streamsOf(new Map(mix.map((name) => [name, syntax.get(name) as fc.Arbitrary<Command>]))),
+        }));
+      return fc.oneof(
+        ...mixes,
+        ...collectionStreamsOf(new Set(kept)).map((arbitrary) => ({ weight: 1, arbitrary })),
+      );
     },
   };
 }

@@ -1,6 +1,7 @@
 /** Random streams of commands: single ones, transactions, scripts, and keys that end while the stream is under way. */
 import fc from 'fast-check';
 
+import { LEX_KEY, SHORT_TIMEOUT_S } from '../support/collection-commands.js';
 import type { Command } from './raw-client.js';
 import { ANY_WORD } from './redis-syntax.js';
 
@@ -14,6 +15,8 @@ export interface Batch {
 export interface Stream {
   readonly version: 2 | 3;
   readonly batches: readonly Batch[];
+  /** Whether keyspace notifications are compared too. */
+  readonly comparesEvents?: boolean;
 }
 
 /** Commands with an end in argument 2, and the words before one. */
@@ -26,29 +29,16 @@ const LATER = '1000000';
 /** The times to live that are valid. */
 const FAR = /^[15]000000$/;
 
+/** Where blocking commands have their timeout, and timeouts that Redis refuses. */
+const TIMEOUT_LAST = /^b(l|r)pop$|^bzpop|^blmove$|^brpoplpush$/i;
+const TIMEOUT_FIRST = /^b[lz]mpop$/i;
+const NO_TIMEOUT = /^(-[1-9]|[a-z{]|$)/i;
+
 /** Streams of these commands, by name. A seed decides them, whatever the order of the commands. */
 export function streamsOf(commands: ReadonlyMap<string, fc.Arbitrary<Command>>): fc.Arbitrary<Stream> {
   // Redis lists its commands in another order at each start.
   const sorted = [...commands].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, command]) => command);
-  const one = fc.oneof(...sorted).map(withFirmEnds);
-  const changed = fc
-    .tuple(one, fc.nat(), fc.constantFrom('drop', 'add', 'replace'), ANY_WORD)
-    .map(([words, at, change, word]) => withFirmEnds(changeWord(words, at, change, word)));
-  const script = fc
-    .tuple(fc.constantFrom('call', 'pcall'), one)
-    .map(([call, words]) => ['EVAL', `return redis.${call}(unpack(ARGV))`, '0', ...words]);
-  const plain = fc.oneof(
-    { weight: 12, arbitrary: one },
-    { weight: 2, arbitrary: changed },
-    { weight: commands.has('eval') ? 1 : 0, arbitrary: script },
-  );
-  const transaction = fc
-    .tuple(fc.array(plain, { maxLength: 4 }), fc.constantFrom('EXEC', 'EXEC', 'EXEC', 'DISCARD'))
-    .map(([inner, end]): Command[] => [['MULTI'], ...inner, [end]]);
-  const several = fc.oneof(
-    { weight: 12, arbitrary: plain.map((command) => [command]) },
-    { weight: commands.has('multi') ? 1 : 0, arbitrary: transaction },
-  );
+  const several = commandListsOf(fc.oneof(...sorted), commands.has('eval'), commands.has('multi'));
   const batch = fc.record({
     commands: fc.array(several, { minLength: 1, maxLength: 40 }).map((lists) => lists.flat()),
     ending: fc.oneof(
@@ -60,6 +50,33 @@ export function streamsOf(commands: ReadonlyMap<string, fc.Arbitrary<Command>>):
     version: fc.constantFrom(2, 3),
     batches: fc.array(batch, { minLength: 1, maxLength: 2 }).map(withDistinctEnds),
   });
+}
+
+/** A command as it is, with a wrong word, or in a script; or a transaction of those. */
+export function commandListsOf(
+  given: fc.Arbitrary<Command>,
+  hasScripts: boolean,
+  hasTransactions: boolean,
+): fc.Arbitrary<Command[]> {
+  const one = given.map(withFirmReply);
+  const changed = fc
+    .tuple(one, fc.nat(), fc.constantFrom('drop', 'add', 'replace'), ANY_WORD)
+    .map(([words, at, change, word]) => withFirmReply(changeWord(words, at, change, word)));
+  const script = fc
+    .tuple(fc.constantFrom('call', 'pcall'), one)
+    .map(([call, words]) => ['EVAL', `return redis.${call}(unpack(ARGV))`, '0', ...words]);
+  const plain = fc.oneof(
+    { weight: 12, arbitrary: one },
+    { weight: 2, arbitrary: changed },
+    { weight: hasScripts ? 1 : 0, arbitrary: script },
+  );
+  const transaction = fc
+    .tuple(fc.array(plain, { maxLength: 4 }), fc.constantFrom('EXEC', 'EXEC', 'EXEC', 'DISCARD'))
+    .map(([inner, end]): Command[] => [['MULTI'], ...inner, [end]]);
+  return fc.oneof(
+    { weight: 12, arbitrary: plain.map((command) => [command]) },
+    { weight: hasTransactions ? 1 : 0, arbitrary: transaction },
+  );
 }
 
 /**
@@ -88,4 +105,31 @@ function withFirmEnds(words: Command): Command {
     const isEnd = (i === 2 && ENDS_KEY.test(words[0] ?? '')) || BEFORE_END.test(words[i - 1] ?? '');
     return isEnd && (SOON.test(word) || word === LATE) ? LATER : word;
   });
+}
+
+/** Changes what would make a reply depend on the time, or what Redis leaves undefined. */
+function withFirmReply(given: Command): Command {
+  const [name = ''] = given;
+  const isLex = /lex/i.test(name) || given.includes('BYLEX');
+  return withFirmEnds(given).map((word, i) => {
+    const isTimeout = i === (TIMEOUT_FIRST.test(name) ? 1 : TIMEOUT_LAST.test(name) ? given.length - 1 : -1);
+    if (i > 0 && isTimeout && !NO_TIMEOUT.test(word)) return SHORT_TIMEOUT_S;
+    if (isLex && i === (/store/i.test(name) ? 2 : 1)) return LEX_KEY;
+    // Only a sorted set with equal scores may be there.
+    if (word === LEX_KEY) return 'a';
+    return /^x/i.test(name) ? firmStreamWord(given, i) : word;
+  });
+}
+
+function firmStreamWord(words: Command, at: number): string {
+  const [name = ''] = words;
+  const word = words[at] as string;
+  const before = words[at - 1] ?? '';
+  if (before === 'BLOCK' && !NO_TIMEOUT.test(word)) return '2';
+  const isIdleMs = /^(IDLE|TIME)$/.test(before) || (at === 4 && /claim/i.test(name));
+  if (isIdleMs && /^[1-9]\d{0,4}$/.test(word)) return before === 'IDLE' && /claim/i.test(name) ? '0' : LATER;
+  // Quorate's counters end at 2^53 - 1.
+  if (word === LATE && /^(ENTRIESADDED|ENTRIESREAD|RETRYCOUNT)$/.test(before)) return LATER;
+  // Redis trims whole nodes with `~`, and takes an id from its clock for `*`.
+  return word === '~' ? '=' : word === '*' ? '7-*' : word;
 }

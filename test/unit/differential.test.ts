@@ -2,14 +2,18 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
 
+import { DATA_COMMAND_LIST } from '../../src/kv/index.js';
+import { generatorsOf, TYPE_NAMES } from '../support/collection-commands.js';
 import { AllowedDifferences, Verdict } from '../differential/allowed-differences.js';
 import { streamsOf } from '../differential/streams.js';
+import { multibulk } from './api/resp/resp-harness.js';
 
 const CROSS_SLOT = '-CROSSSLOT no\r\n';
 const NOT_IN_SCRIPT = '-ERR This Redis command is not allowed from script\r\n';
 const PARTIAL = "-ERR 'keys' in a script would miss the keys of other shards\r\n";
 const NON_LOCAL = '-ERR Script attempted to access a non local key\r\n';
 const CALL = 'EVAL|return redis.call(unpack(ARGV))|0';
+const array = (words: string): string => multibulk(...words.split(' '));
 
 it.each([
   [8, 'RENAME|a|b', '+OK\r\n', CROSS_SLOT, Verdict.ends],
@@ -25,6 +29,16 @@ it.each([
   [1, 'PTTL|a', ':1000000\r\n', ':996000\r\n', Verdict.same],
   [1, 'PTTL|a', ':1000000\r\n', ':990000\r\n', Verdict.different],
   [1, 'EXPIRETIME|a', ':4102444800\r\n', ':4102444810\r\n', Verdict.different],
+  [1, 'HGETALL|a', array('a 1 b 2'), array('b 2 a 1'), Verdict.same],
+  [1, 'HGETALL|a', array('a 1 b 2'), array('a 2 b 1'), Verdict.different],
+  [1, 'SMEMBERS|a', array('a b').replace('*', '~'), array('b a'), Verdict.different],
+  [1, 'LRANGE|a|0|1', array('a b'), array('b a'), Verdict.different],
+  [1, 'ZRANGE|a|0|1', array('a b'), array('b a'), Verdict.different],
+  [1, 'SPOP|a|2', array('a b'), array('b a'), Verdict.same],
+  [1, 'SPOP|a|2', array('a b'), array('a c'), Verdict.ends],
+  [1, 'SPOP|a|2', array('a b'), array('a'), Verdict.different],
+  [1, 'SRANDMEMBER|a', '$1\r\na\r\n', '$-1\r\n', Verdict.different],
+  [1, 'SSCAN|a|0', `*2\r\n$1\r\n0\r\n${array('a b')}`, `*2\r\n$1\r\n0\r\n${array('a')}`, Verdict.different],
   [1, 'TTL|a', ':-1\r\n', ':-2\r\n', Verdict.different],
 ])('with %i shards and after 5 s, %s: %j and %j', (shards, words, redis, quorate, verdict) => {
   const exchange = { command: words.split('|'), redis, quorate, elapsedMs: 5000 };
@@ -47,4 +61,16 @@ it('GT never compares two equal times to live', () => {
     const times = commands.filter((words) => /^pexpire a 1\d{6} GT$/.test(words.join(' '))).map(String);
     expect(new Set(times).size).toBe(times.length);
   }
+});
+
+it('every command on a collection has a generator, and is compared', () => {
+  const groups = ['list', 'hash', 'set', 'sorted-set', 'stream'];
+  const served = DATA_COMMAND_LIST.filter(
+    ({ name, definition }) =>
+      groups.includes(definition?.group ?? '') && !definition?.isInternal && !name.endsWith('|help'),
+  ).map(({ name }) => name);
+  const generated = TYPE_NAMES.flatMap((type) => [...generatorsOf(type).keys()]);
+  expect(generated.filter((name) => new AllowedDifferences(1).isCompared(name)).sort()).toEqual(
+    served.sort(),
+  );
 });

@@ -1,0 +1,78 @@
+/** Random streams that fill collections of one type, work on them, and at last read them whole. */
+import fc from 'fast-check';
+
+import { Prng } from '../../src/base/index.js';
+import {
+  drawFill,
+  drawKeyCommand,
+  generatorsOf,
+  keysOf,
+  TYPE_NAMES,
+  type TypeName,
+} from '../support/collection-commands.js';
+import type { Command } from './raw-client.js';
+import { commandListsOf, type Stream } from './streams.js';
+
+/** Returns what a whole scan finds, sorted. */
+const WHOLE_SCAN = `local found, seen, cursor = {}, {}, '0'
+  repeat
+    local page = redis.call(ARGV[1], KEYS[1], cursor, 'COUNT', 7)
+    cursor = page[1]
+    for i = 1, #page[2], tonumber(ARGV[2]) do
+      if not seen[page[2][i]] then found[#found + 1] = page[2][i] end
+      seen[page[2][i]] = true
+    end
+  until cursor == '0'
+  table.sort(found)
+  return found`;
+
+const READS_WHOLE: Readonly<Record<TypeName, (key: string) => Command[]>> = {
+  list: (key) => [['LRANGE', key, '0', '-1']],
+  hash: (key) => [
+    ['HGETALL', key],
+    ['EVAL', WHOLE_SCAN, '1', key, 'HSCAN', '2'],
+  ],
+  set: (key) => [
+    ['SMEMBERS', key],
+    ['EVAL', WHOLE_SCAN, '1', key, 'SSCAN', '1'],
+  ],
+  zset: (key) => [
+    ['ZRANGE', key, '0', '-1', 'WITHSCORES'],
+    ['EVAL', WHOLE_SCAN, '1', key, 'ZSCAN', '2'],
+  ],
+  stream: (key) => [['XINFO', 'STREAM', key, 'FULL', 'COUNT', '0']],
+};
+
+function drawn<T>(draw: (prng: Prng) => T): fc.Arbitrary<T> {
+  return fc.noShrink(fc.noBias(fc.nat())).map((seed) => draw(new Prng(seed)));
+}
+
+/** One for each type that has some of these commands. */
+export function collectionStreamsOf(names: ReadonlySet<string>): fc.Arbitrary<Stream>[] {
+  return TYPE_NAMES.flatMap((type) => {
+    const generators = [...generatorsOf(type)].filter(([name]) => names.has(name));
+    if (generators.length === 0) return [];
+    const one = drawn((prng) =>
+      prng.chance(0.06) ? drawKeyCommand(prng, type) : prng.pick(generators)[1](prng),
+    );
+    const others = drawn((prng) => drawFill(prng, prng.pick(TYPE_NAMES.filter(isServed))));
+    const lists = fc.array(commandListsOf(one, true, true), { maxLength: 80, size: 'max' });
+    const last = keysOf(type).flatMap((key) => [...READS_WHOLE[type](key), ['TTL', key]]);
+    const commands = fc
+      .tuple(
+        fc.array(others, { maxLength: 1 }),
+        drawn((prng) => drawFill(prng, type)),
+        lists,
+      )
+      .map(([other, fill, work]) => [...other.flat(), ...fill, ...work.flat(), ...last]);
+    return fc.record({
+      version: fc.constantFrom(2, 3),
+      batches: commands.map((all) => [{ commands: all, ending: [] }]),
+      comparesEvents: fc.constant(true),
+    });
+  });
+
+  function isServed(type: TypeName): boolean {
+    return [...generatorsOf(type).keys()].some((name) => names.has(name));
+  }
+}

@@ -1,0 +1,219 @@
+/**
+ * Random commands on lists, hashes, sets, sorted sets and streams. Most are valid and find the keys and elements that they name,
+ * and the collections are near the size at which packed values become trees. Words have one character for each byte.
+ */
+import type { Prng } from '../../src/base/index.js';
+
+export type Words = readonly string[];
+
+/** `[a]` is optional, `(a | b)` is a choice, and `{a}` repeats. Words in lower case are placeholders (`WORDS`). */
+const SYNTAX = {
+  list: `
+    LPUSH list {element}; RPUSH list {element}; LPUSHX list {element}; RPUSHX list {element}; LPOP list [count]
+    RPOP list [count]; LLEN list; LINDEX list index; LRANGE list index index; LSET list index element
+    LINSERT list (BEFORE | AFTER) element element; LREM list index element; LTRIM list (index index | few -1 | 0 -2)
+    LPOS list element [RANK signed] [COUNT count] [MAXLEN count]; LMOVE list list side side; RPOPLPUSH list list
+    LMPOP (1 list | 2 list list) side [COUNT count]; BLMPOP timeout (1 list | 2 list list) side [COUNT count]
+    BLPOP {list} timeout; BRPOP {list} timeout; BLMOVE list list side side timeout; BRPOPLPUSH list list timeout`,
+  hash: `
+    HSET hash {element element}; HMSET hash {element element}; HSETNX hash element element; HDEL hash {element}
+    HGET hash element; HMGET hash {element}; HEXISTS hash element; HSTRLEN hash element; HLEN hash; HGETALL hash; HKEYS hash
+    HVALS hash; HINCRBY hash element index; HINCRBYFLOAT hash (element | FLOAT) (signed | 0.25 | -1.5e1 | inf)
+    HRANDFIELD hash [signed [WITHVALUES]]; HSCAN hash 0 [MATCH pattern] [COUNT count]`,
+  set: `
+    SADD set {element}; SREM set {element}; SCARD set; SISMEMBER set element; SMISMEMBER set {element}; SMEMBERS set
+    SPOP set (0 | 100000 | 100000 | [count]); SRANDMEMBER set [signed]; SMOVE set set element
+    SSCAN set 0 [MATCH pattern] [COUNT count]; SUNION {set}; SINTER {set}; SDIFF {set}; SUNIONSTORE set {set}
+    SINTERSTORE set {set}; SDIFFSTORE set {set}; SINTERCARD (1 set | 2 set set) [LIMIT count]`,
+  zset: `
+    ZADD zset ([NX] | [XX] [(GT | LT)]) [CH] ({score element} | INCR score element); ZINCRBY zset score element
+    ZREM zset {element}; ZCARD zset; ZSCORE zset element; ZMSCORE zset {element}; ZRANK zset element; ZREVRANK zset element
+    ZCOUNT zset bound bound; ZLEXCOUNT lex item item; ZREVRANGE zset index index [WITHSCORES]
+    ZRANGE (zset index index [WITHSCORES] | zset bound bound BYSCORE limit [WITHSCORES] | lex item item BYLEX limit) [REV]
+    ZRANGESTORE zset (zset index index | zset bound bound BYSCORE limit | lex item item BYLEX limit) [REV]
+    ZRANGEBYSCORE zset bound bound [WITHSCORES] limit; ZREVRANGEBYSCORE zset bound bound limit [WITHSCORES]
+    ZRANGEBYLEX lex item item limit; ZREVRANGEBYLEX lex item item limit; ZREMRANGEBYRANK zset index index
+    ZREMRANGEBYSCORE zset bound bound; ZREMRANGEBYLEX lex item item; ZPOPMIN zset [count]; ZPOPMAX zset [count]
+    BZPOPMIN {zset} timeout; BZPOPMAX {zset} timeout; ZMPOP (1 zset | 2 zset zset) (MIN | MAX) [COUNT count]
+    BZMPOP timeout (1 zset | 2 zset zset) (MIN | MAX) [COUNT count]; ZRANDMEMBER zset [signed [WITHSCORES]]
+    ZSCAN zset 0 [MATCH pattern] [COUNT count]; ZUNION weighted [WITHSCORES]; ZINTER weighted [WITHSCORES]
+    ZDIFF sources [WITHSCORES]; ZUNIONSTORE zset weighted; ZINTERSTORE zset weighted; ZDIFFSTORE zset sources
+    ZINTERCARD sources [LIMIT count]`,
+  stream: `
+    XADD stream [NOMKSTREAM] [trim] newid {element element}; XLEN stream; XDEL stream {id}; XTRIM stream trim
+    XRANGE stream from to [COUNT count]; XREVRANGE stream to from [COUNT count]
+    XSETID stream (id | newid) [ENTRIESADDED count] [MAXDELETEDID id]
+    XREAD [COUNT count] [BLOCK 2] STREAMS (stream (id | $) | stream stream id id)
+    XREADGROUP GROUP group consumer [COUNT count] [BLOCK 2] [NOACK] STREAMS (stream > | stream > | stream id | stream stream > id)
+    XACK stream group {id}; XPENDING stream group [[IDLE idle] from to count [consumer]]
+    XCLAIM stream group consumer idle {id} [IDLE 0] [RETRYCOUNT few] [FORCE] [JUSTID] [LASTID id]
+    XAUTOCLAIM stream group consumer idle from [COUNT count] [JUSTID]
+    XGROUP CREATE stream group (id | $) [MKSTREAM] [ENTRIESREAD signed]; XGROUP DESTROY stream group
+    XGROUP SETID stream group (id | $) [ENTRIESREAD signed]; XGROUP CREATECONSUMER stream group consumer
+    XGROUP DELCONSUMER stream group consumer; XINFO STREAM stream [FULL [COUNT count]]; XINFO GROUPS stream
+    XINFO CONSUMERS stream group`,
+} as const;
+
+export type TypeName = keyof typeof SYNTAX;
+export const TYPE_NAMES = Object.keys(SYNTAX) as readonly TypeName[];
+
+/** Commands that replace, copy or refuse a collection. `key` is a key of the type. */
+const ON_KEYS = `(DEL key | RENAME key key | RENAMENX key key | COPY key key [REPLACE] | TYPE key | EXISTS key key
+  | EXPIRE key 1000000 | PERSIST key | SET key V [(GET | NX)] | GET key | MGET key key | APPEND key V)`;
+
+/** Parts of the syntax that several commands share. */
+const PHRASES: Readonly<Record<string, string>> = {
+  side: '(LEFT | RIGHT)',
+  limit: '[LIMIT signed signed]',
+  source: '(zset | zset | set)',
+  sources: '(1 source | 2 source source | 3 source source source)',
+  weighted: '(sources | 2 source source WEIGHTS score score) [AGGREGATE (SUM | MIN | MAX)]',
+  trim: '(MAXLEN [=] (count | 100 | 300) | MINID [=] id)',
+  from: '(- | id | id | after)',
+  to: '(+ | + | id | after)',
+};
+
+/** All keys have this hash tag. */
+export const KEY_PREFIX = '{c}';
+/** A sorted set whose scores are all 0, since lexicographical ranges are undefined in any other. */
+export const LEX_KEY = `${KEY_PREFIX}lex`;
+/** So short that a blocking command that finds nothing hardly waits. */
+export const SHORT_TIMEOUT_S = '0.002';
+
+const INT64_MAX = '9223372036854775807';
+const ID_PART_MAX = '18446744073709551615';
+/** Around the lengths at which records change their form. */
+const LONG_LENGTHS = [64, 65, 127, 128, 245, 250, 254, 255, 256, 2100, 4090, 4097, 17_000];
+const ODD_ELEMENTS = ['', '-1', '03', INT64_MAX, '9223372036854775808', '\x00\xff\r\n', 'm1\x00'];
+const ODD_SCORES = ['inf', '-inf', '-0', '0.1', '-2.5', '1e-7', '1e300', '9007199254740993', '0x10'];
+/** Around the most elements of a packed value. */
+const SIZES = [1, 4, 10, 60, 100, 125, 127, 128, 129, 140, 400];
+/** Enough for a tree of three levels. */
+const LARGE_SIZE = 3000;
+
+export function keysOf(type: TypeName): string[] {
+  return [1, 2, 3].map((number) => `${KEY_PREFIX}${type}${number}`);
+}
+
+function drawKey(prng: Prng, type: TypeName): string {
+  const keys = keysOf(prng.chance(0.04) ? prng.pick(TYPE_NAMES) : type);
+  return keys[prng.pick([0, 0, 0, 1, 1, 2])] as string;
+}
+
+const drawNumber = (prng: Prng): number => prng.below(prng.pick([4, 12, 12, 140, 140, 450]));
+const elementOf = (number: number): string => (number % 3 === 0 ? String(number) : `m${number}`);
+
+function drawElement(prng: Prng): string {
+  if (prng.chance(0.06)) return 'm1'.padEnd(prng.pick(LONG_LENGTHS), '.');
+  return prng.chance(0.06) ? prng.pick(ODD_ELEMENTS) : elementOf(drawNumber(prng));
+}
+
+const drawScore = (prng: Prng): string =>
+  prng.chance(0.15) ? prng.pick(ODD_SCORES) : String(drawNumber(prng) / 2 - 1);
+const drawSigned = (prng: Prng): string =>
+  String(prng.chance(0.3) ? -1 - drawNumber(prng) : drawNumber(prng));
+const drawId = (prng: Prng): string => `${drawNumber(prng)}${prng.pick(['', '-0', '-0', '-0', '-1'])}`;
+
+const WORDS: Readonly<Record<string, (prng: Prng) => string>> = {
+  ...Object.fromEntries(TYPE_NAMES.map((type) => [type, (prng: Prng) => drawKey(prng, type)])),
+  lex: () => LEX_KEY,
+  element: drawElement,
+  score: drawScore,
+  signed: drawSigned,
+  few: (prng) => String(prng.below(4)),
+  count: (prng) => (prng.chance(0.03) ? INT64_MAX : String(drawNumber(prng))),
+  index: (prng) => (prng.chance(0.04) ? prng.pick([INT64_MAX, `-${INT64_MAX}`]) : drawSigned(prng)),
+  bound: (prng) =>
+    prng.pick(['', '', '(']) + (prng.chance(0.2) ? prng.pick(['-inf', '+inf']) : drawScore(prng)),
+  item: (prng) => (prng.chance(0.3) ? prng.pick(['-', '+']) : prng.pick(['[', '(']) + drawElement(prng)),
+  pattern: (prng) => prng.pick(['*', 'm1*', '*[27]', '?', 'm*.']),
+  timeout: () => SHORT_TIMEOUT_S,
+  id: (prng) => (prng.chance(0.03) ? `${ID_PART_MAX}-${ID_PART_MAX}` : drawId(prng)),
+  after: (prng) => `(${drawId(prng)}`,
+  // Ids from the clock would differ between servers.
+  newid: (prng) =>
+    prng.chance(0.05)
+      ? prng.pick(['0-0', `9007199254740993-${ID_PART_MAX}`, `${ID_PART_MAX}-*`])
+      : `${prng.pick([0, 5, 450, 4000, 4000, 4000]) + prng.below(2)}${prng.pick(['-*', '-*', '-*', '', '-7'])}`,
+  group: (prng) => prng.pick(['g1', 'g1', 'g1', 'g1', 'g2']),
+  consumer: (prng) => prng.pick(['c1', 'c2', 'c3']),
+  idle: (prng) => prng.pick(['0', '0', '0', '1000000']),
+};
+
+/** Splits `tokens` at each `|`, and takes one of the parts. */
+function choose(prng: Prng, tokens: readonly string[]): string[] {
+  const choices: string[][] = [[]];
+  let depth = 0;
+  for (const token of tokens) {
+    depth += depthChangeOf(token);
+    if (token === '|' && depth === 0) choices.push([]);
+    else choices.at(-1)?.push(token);
+  }
+  return prng.pick(choices);
+}
+
+const depthChangeOf = (token: string): number => ('[({'.includes(token) ? 1 : '])}'.includes(token) ? -1 : 0);
+const tokensOf = (syntax: string): string[] => syntax.match(/[[\](){}|]|[^\s[\](){}|]+/g) ?? [];
+
+function expand(prng: Prng, tokens: readonly string[]): string[] {
+  const words: string[] = [];
+  for (let at = 0; at < tokens.length;) {
+    const token = tokens[at++] as string;
+    const from = at;
+    for (let depth = depthChangeOf(token); depth > 0;) depth += depthChangeOf(tokens[at++] as string);
+    const phrase = PHRASES[token];
+    if (phrase !== undefined) words.push(...expand(prng, tokensOf(phrase)));
+    else if (at === from) words.push(WORDS[token]?.(prng) ?? token);
+    else {
+      const times = token === '[' ? prng.below(2) : token === '{' ? prng.pick([1, 1, 2, 3, 8]) : 1;
+      for (let i = 0; i < times; i++) words.push(...expand(prng, choose(prng, tokens.slice(from, at - 1))));
+    }
+  }
+  return words;
+}
+
+/** Makes random calls of each command of a type, by the command's name (`container|name` for a subcommand). */
+export function generatorsOf(type: TypeName): Map<string, (prng: Prng) => Words> {
+  const lines = SYNTAX[type].trim().split(/[;\n]/).map(tokensOf);
+  return new Map(
+    lines.map((tokens) => {
+      const name = tokens.slice(0, /^X(GROUP|INFO)$/.test(tokens[0] ?? '') ? 2 : 1).join('|');
+      return [name.toLowerCase(), (prng) => expand(prng, tokens)];
+    }),
+  );
+}
+
+export function drawKeyCommand(prng: Prng, type: TypeName): Words {
+  return expand(prng, tokensOf(ON_KEYS.replaceAll('key', type)));
+}
+
+/** Commands that give some keys of the type their elements. */
+export function drawFill(prng: Prng, type: TypeName): Words[] {
+  const fill = (key: string): Words[] => {
+    const size = prng.chance(0.02) ? LARGE_SIZE : prng.pick(SIZES);
+    const style = prng.pick([
+      elementOf,
+      elementOf,
+      elementOf,
+      (i: number) => String(3 * i),
+      (i: number) => elementOf(i % 7),
+      (i: number) => elementOf(i).padEnd(i % 2 === 0 ? 0 : 60, '.'),
+      (i: number) => elementOf(i).padEnd(i % 9 === 8 ? 300 : 0, '.'),
+    ]);
+    const elements = Array.from({ length: size }, (_, i) => style(i));
+    if (type === 'list' || type === 'set') return [[type === 'list' ? 'RPUSH' : 'SADD', key, ...elements]];
+    if (type === 'hash')
+      return [['HSET', key, ...elements.flatMap((field, i) => [field, elementOf(i >> 1)])]];
+    if (type === 'zset')
+      return [
+        ['ZADD', key, ...elements.flatMap((member, i) => [key === LEX_KEY ? '0' : `${i >> 1}`, member])],
+      ];
+    return [
+      ...elements.slice(0, 300).map((value, i) => ['XADD', key, `${i + 1}-0`, 'f', value]),
+      ['XGROUP', 'CREATE', key, 'g1', '0'],
+      ['XREADGROUP', 'GROUP', 'g1', 'c1', 'COUNT', String(1 + drawNumber(prng)), 'STREAMS', key, '>'],
+    ];
+  };
+  const own = keysOf(type).filter((_, i) => prng.chance(0.9 - 0.3 * i));
+  return type === 'zset' ? [...[...own, LEX_KEY].flatMap(fill), ...drawFill(prng, 'set')] : own.flatMap(fill);
+}
