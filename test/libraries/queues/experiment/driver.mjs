@@ -9,8 +9,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 const CONCURRENCY = 50;
 const RETRY_MS = 100;
-/** A job whose worker lost its connection runs again after about this long. The defaults of BullMQ and Bull are 30 s. */
-const STALL_MS = 3_000;
+/** A job whose worker lost its connection runs again after about this long. */
+const STALL_MS = Number(process.env.STALL_MS);
 /** By default, a job that stalls twice fails without having run. */
 const STALLS = { lockDuration: STALL_MS, stalledInterval: STALL_MS, maxStalledCount: 1_000 };
 

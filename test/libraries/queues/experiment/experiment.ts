@@ -16,6 +16,9 @@ export const SYSTEMS = ['quorate', 'redis'] as const;
 const RESTART_MS = 500;
 /** The jobs that are still missing count as lost when none has run for this long. */
 const LOST_AFTER_MS = 40_000;
+/** How soon the Node.js libraries detect a stalled job: BullMQ's default, and the value for runs with faults. */
+const DEFAULT_STALL_MS = 30_000;
+const STALL_MS = 3_000;
 const STDERR_LINES_KEPT = 20;
 
 export interface ExperimentOptions {
@@ -50,7 +53,7 @@ class Driver {
   private isStopped = false;
 
   constructor(
-    private readonly library: LibraryName,
+    private readonly options: Pick<ExperimentOptions, 'library' | 'fault'>,
     private readonly role: 'produce' | 'work',
     private readonly port: number,
     private readonly onJob: (job: number) => void,
@@ -70,9 +73,10 @@ class Driver {
   }
 
   private start(): ChildProcessWithoutNullStreams {
-    const { interpreter, driver, database } = QUEUE_LIBRARIES[this.library];
-    const words = [driver, this.library, this.role, `redis://127.0.0.1:${this.port}/${database}`];
-    const env = { ...process.env, C_FORCE_ROOT: '1' };
+    const { library, fault } = this.options;
+    const { interpreter, driver, database } = QUEUE_LIBRARIES[library];
+    const words = [driver, library, this.role, `redis://127.0.0.1:${this.port}/${database}`];
+    const env = { ...process.env, C_FORCE_ROOT: '1', STALL_MS: String(fault === 'none' ? DEFAULT_STALL_MS : STALL_MS) };
     const child = spawn(interpreter, words, { cwd: import.meta.dirname, env, detached: true });
     child.stdin.on('error', () => undefined); // `exit` follows
     createInterface({ input: child.stdout }).on('line', (line) => {
@@ -129,7 +133,7 @@ export async function runExperiment(options: ExperimentOptions, signal?: AbortSi
 }
 
 async function runJobs(system: System, options: ExperimentOptions, drivers: Driver[]): Promise<Outcome> {
-  const { library, jobs, note } = options;
+  const { jobs, note } = options;
   const unacknowledged = new Set<number>();
   const ran = new Set<number>();
   const repeated = new Set<number>();
@@ -145,8 +149,8 @@ async function runJobs(system: System, options: ExperimentOptions, drivers: Driv
     else lastRunMs = performance.now();
     ran.add(job);
   };
-  const producer = new Driver(library, 'produce', system.producerPort, onAdded, unacknowledged);
-  const worker = new Driver(library, 'work', system.workerPort, onRun);
+  const producer = new Driver(options, 'produce', system.producerPort, onAdded, unacknowledged);
+  const worker = new Driver(options, 'work', system.workerPort, onRun);
   drivers.push(producer, worker);
   await until(() => producer.isReady && worker.isReady, 'the producer and the worker are ready');
 
