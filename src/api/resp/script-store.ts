@@ -4,7 +4,8 @@
  *
  * A script that was loaded or run at one node is known to the others soon: it is sent over the cluster bus. Messages there
  * may be lost, or come later than a client does. So before a client is told that a script is unknown, the other nodes are
- * asked.
+ * asked. A node that connects is sent the most recently used scripts, so that they survive a rolling restart: some libraries,
+ * such as bee-queue, load their scripts only once.
  */
 import {
   ByteReader,
@@ -41,6 +42,8 @@ import type { CancelTimer, Clock, CreateSha1, Timers } from '../../ports/index.j
 /** Scripts beyond these limits are forgotten, the one that was used longest ago first. */
 const SCRIPTS_MAX = 10_000;
 const SCRIPTS_BYTES_MAX = 16 * 1024 * 1024;
+/** How much script text is sent to a node that connects. */
+const SHARED_BYTES_MAX = 1024 * 1024;
 /** How long other nodes have to answer. */
 const ANSWER_MS = 300;
 const DIGEST_LENGTH = 40;
@@ -154,6 +157,16 @@ export class ScriptStore implements BusListener {
     const search = this.searches.get(digest);
     search?.asked.delete(from);
     if (search?.asked.size === 0) this.endSearch(digest);
+  }
+
+  onLinkUp(node: NodeId): void {
+    let bytesLeft = SHARED_BYTES_MAX;
+    const recent = [...this.scripts.values()].reverse().filter(({ text }) => {
+      if (text.length > bytesLeft) return false;
+      bytesLeft -= text.length;
+      return true;
+    });
+    for (const { text } of recent.reverse()) this.deps.bus.send(node, BusTopic.script, text);
   }
 
   private sendToAll(topic: BusTopic, bytes: Uint8Array): void {

@@ -81,6 +81,10 @@ export class FakeBus implements MessageBus {
     this.listeners.get(topic)?.onMessage(from, topic, bytes, 0, bytes.length);
   }
 
+  linkUp(node: NodeId): void {
+    for (const listener of new Set(this.listeners.values())) listener.onLinkUp?.(node);
+  }
+
   linkDown(node: NodeId): void {
     for (const listener of new Set(this.listeners.values())) {
       listener.onGap?.(node);

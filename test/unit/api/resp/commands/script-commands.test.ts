@@ -153,6 +153,18 @@ describe('EVALSHA at another node', () => {
     expect(b.text).toBe(':1\r\n+PONG\r\n');
   });
 
+  it('gives a node that connects the newest scripts that fit in 1 MiB, so they outlive this node', () => {
+    const [a, b] = [here.connect(), there.connect()];
+    const digests = ['return 1', 'return 2'.padEnd(600_000), 'return 3'.padEnd(600_000)].map((text) =>
+      here.ask(a, multibulk('SCRIPT', 'LOAD', text)).slice(5, -2),
+    );
+    buses.drop();
+    buses.bus(3).linkUp(4);
+    while (buses.deliver());
+    buses.cut(3);
+    expect(there.ask(b, multibulk('SCRIPT', 'EXISTS', ...digests))).toBe('*3\r\n:1\r\n:0\r\n:1\r\n');
+  });
+
   it('answers NOSCRIPT when no node knows it, or none answers', () => {
     const b = there.connect();
     there.ask(b, multibulk('EVALSHA', DIGEST, '0'));
