@@ -5,6 +5,7 @@ export * from './bounded-queue.js';
 export * from './bytes.js';
 export * from './cluster-version.js';
 export * from './consistency.js';
+export * from './elements.js';
 export * from './entry-frame.js';
 export * from './errors/index.js';
 export * from './glob.js';

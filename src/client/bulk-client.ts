@@ -8,11 +8,15 @@ import {
   copyBytes,
   EMPTY_BYTES,
   encodeUtf8,
+  equalBytes,
+  PieceKind,
   QuorateError,
   reasonFromNumber,
+  STAGING_LOST,
   UNPLACED,
   type GroupId,
   type KeyPlacements,
+  type PiecePosition,
   type Slot,
 } from '../base/index.js';
 import {
@@ -21,7 +25,9 @@ import {
   PipelineRequestWriter,
   PipelineResponseReader,
   TRANSACTION_COMPARISONS,
+  VALUE_RANGE,
   type PositionMessage,
+  type ValueRange,
 } from '../codec/cache/index.js';
 import { ConnectedClient, type CacheClient } from './cache-client.js';
 import { Call, type AnswerReader } from './calls/call.js';
@@ -48,24 +54,40 @@ const PIECEWISE_READS_MAX = 8;
 /** A staging key that a killed writer leaves behind expires after this time. */
 const STAGING_TTL_MS = 600_000;
 
+/** No collection has an element with this index. */
+const BEYOND_ELEMENTS = 2 ** 32 - 1;
+
 type TransactionFields = Parameters<typeof TRANSACTION_COMPARISONS.encode>[0];
 
 /** A range of a value, and what its key held at that moment. */
-interface Piece {
-  readonly bytes: Uint8Array;
-  /** Of the whole value. */
+interface Range extends ValueRange {
+  /** Of the whole string, or of the collection's piece. */
   readonly length: number;
   /** 0: the key is absent. */
   readonly version: number;
   readonly expiresAtMs: number;
 }
 
-/** What a key holds. */
+/** A collection whose first pieces are in the cluster, under this key. */
+interface Staged {
+  readonly key: Uint8Array;
+  readonly writer: number;
+  version: number;
+  /** Why a piece was rejected. It is reported with the last one. */
+  error: QuorateError | null;
+}
+
+/**
+ * What a key holds. A collection has one state for each of its pieces (base/elements.ts). They come in order, and their `key` is
+ * the same object, which tells them from the pieces of another copy of that key.
+ */
 export interface KeyState {
   readonly database: number;
   readonly key: Uint8Array;
-  /** Null: the key is absent. */
+  /** A string, or a piece. Null: the key is absent. */
   readonly value: Uint8Array | null;
+  /** Only for a collection. */
+  readonly piece?: PiecePosition;
   /** In milliseconds since the epoch; 0: never. */
   readonly expiresAtMs: number;
 }
@@ -90,6 +112,8 @@ export class BulkClient {
   private readKeysMax = FIRST_READ_KEYS;
   private clockOffsetMs = 0;
   private stagedCount = 0;
+  /** By the `key` of their states. */
+  private readonly staged = new Map<Uint8Array, Staged>();
 
   /** The client must be connected, and not `lazy`. It stays with its cluster from now on: a copy must not mix two. */
   constructor(client: CacheClient) {
@@ -153,24 +177,43 @@ export class BulkClient {
     const groups = groupBy(keys, (key) => this.shardOf(key, database));
     const states: KeyState[] = [];
     const readGroup = async (group: readonly Uint8Array[]): Promise<void> => {
-      for await (const some of this.readInShard(database, group, onChanging)) states.push(...some);
+      for await (const some of this.readInShard(database, group, onChanging))
+        for (const state of some) states.push(state);
     };
     await Promise.all(groups.map(readGroup));
     return states;
   }
 
-  /** Those of the keys that don't exist. Their values are not transferred. */
-  async absentOf(database: number, keys: readonly Uint8Array[]): Promise<Uint8Array[]> {
-    const absent: Uint8Array[] = [];
+  /** The length of each key's collection: 0 for a string, and none for a key that is absent. No values are transferred. */
+  async sizesOf(database: number, keys: readonly Uint8Array[]): Promise<Map<Uint8Array, number>> {
+    const sizes = new Map<Uint8Array, number>();
     for (const group of groupBy(keys, (key) => this.shardOf(key, database))) {
       for (let at = 0; at < group.length; at += BATCH_KEYS_MAX) {
         const batch = group.slice(at, at + BATCH_KEYS_MAX);
-        const pieces = await this.readPieces(database, batch, 0, 1);
-        if (pieces === null) throw new QuorateError('UNAVAILABLE', 'the keys could not be read back');
-        absent.push(...batch.filter((_, i) => pieces[i]?.version === 0));
+        const ranges = await this.readRanges(batch, {
+          database,
+          rangeLength: 1,
+          elementIndex: BEYOND_ELEMENTS,
+        });
+        if (ranges === null) throw new QuorateError('UNAVAILABLE', 'the keys could not be read back');
+        for (const [i, { version, size }] of ranges.entries())
+          if (version !== 0) sizes.set(batch[i] as Uint8Array, size);
       }
     }
-    return absent;
+    return sizes;
+  }
+
+  /** Whether this writer is building a collection under the key. */
+  isStaging(key: Uint8Array, writer: number): boolean {
+    return [...this.staged.values()].some((each) => each.writer === writer && equalBytes(each.key, key));
+  }
+
+  /** Deletes what was written of a collection whose last piece will never come. */
+  async dropStaged({ database, key }: KeyState): Promise<void> {
+    const staged = this.staged.get(key);
+    if (staged === undefined) return;
+    this.staged.delete(key);
+    await this.writeWhole([{ database, key: staged.key, value: null, expiresAtMs: 0 }], staged.writer);
   }
 
   /**
@@ -214,8 +257,9 @@ export class BulkClient {
   }
 
   /**
-   * What keys of one shard hold now, one answer after the other: so their values need not fit into memory together. A value that is
-   * too large for one answer and changes during every attempt to read it is left out and passed to `onChanging`.
+   * What keys of one shard hold now, one answer after the other: so their values need not fit into memory together. A string that is
+   * too large for one answer and changes during every attempt to read it is left out and passed to `onChanging`. So is a collection
+   * if its leader never keeps a version for long enough.
    */
   async *readInShard(
     database: number,
@@ -225,62 +269,108 @@ export class BulkClient {
     for (let done = 0; done < keys.length;) {
       const batch = keys.slice(done, done + this.readKeysMax);
       const read = await this.readBatch(database, batch);
-      if (read === null && batch.length === 1) {
-        const key = keys[done++] as Uint8Array;
-        const state = await this.readInPieces(database, key);
-        if (state === null) onChanging(key);
-        else yield [state];
-        continue;
+      if (read !== null || batch.length > 1) {
+        const fitting = Math.floor((batch.length * BATCH_BYTES_MAX) / (read?.bytes ?? Infinity));
+        this.readKeysMax = Math.max(1, Math.min(fitting, 4 * this.readKeysMax, BATCH_KEYS_MAX));
+        if (read === null) continue;
+        yield read.states;
       }
-      const bytes = read?.reduce((sum, { value }) => sum + (value?.length ?? 0), 1) ?? Infinity;
-      const fitting = Math.floor((batch.length * BATCH_BYTES_MAX) / bytes);
-      this.readKeysMax = Math.max(1, Math.min(fitting, 4 * this.readKeysMax, BATCH_KEYS_MAX));
-      if (read === null) continue;
-      done += read.length;
-      yield read;
+      done += batch.length;
+      for (const key of read?.largeKeys ?? batch) {
+        const states = await this.readLarge(database, key);
+        if (states === null) onChanging(key);
+        else for (const state of states) yield [state];
+      }
     }
   }
 
-  /** Null if the values are too large for one answer. */
-  private readBatch(database: number, keys: readonly Uint8Array[]): Promise<KeyState[] | null> {
-    return this.readKeys(keys, { database }, ({ found, bytes, valueStart, valueEnd, ttlMs }, key) => ({
-      database,
-      key,
-      value: found ? bytes.subarray(valueStart, valueEnd) : null,
-      expiresAtMs: ttlMs,
-    }));
+  /** Null if the values are too large for one answer. `largeKeys` have no state, since they need several. */
+  private async readBatch(
+    database: number,
+    keys: readonly Uint8Array[],
+  ): Promise<{ states: KeyState[]; largeKeys: Uint8Array[]; bytes: number } | null> {
+    const strings = await this.readKeys(keys, { database }, (result, key): KeyState | null => {
+      const { errorReason, found, bytes, valueStart, valueEnd, ttlMs } = result;
+      if (errorReason !== 0) return null;
+      return {
+        database,
+        key,
+        value: found ? bytes.subarray(valueStart, valueEnd) : null,
+        expiresAtMs: ttlMs,
+      };
+    });
+    const others = keys.filter((_, i) => strings?.[i] === null);
+    const ranges = others.length === 0 ? [] : await this.readRanges(others, { database });
+    if (strings === null || ranges === null) return null;
+    const states = strings.filter((state) => state !== null);
+    const largeKeys: Uint8Array[] = [];
+    let bytes = states.reduce((sum, { value }) => sum + (value?.length ?? 0), 1);
+    for (const [i, range] of ranges.entries()) {
+      const key = others[i] as Uint8Array;
+      bytes += range.content.length;
+      if (range.nextElementIndex !== 0 || range.content.length < range.length) largeKeys.push(key);
+      else states.push(stateOf(database, key, range, range.content));
+    }
+    return { states, largeKeys, bytes };
   }
 
-  /** Null if the value changed during every attempt. The pieces are requested together, so they usually show the same moment. */
-  private async readInPieces(database: number, key: Uint8Array): Promise<KeyState | null> {
-    const readAt = async (index: number): Promise<Piece | undefined> =>
-      (await this.readPieces(database, [key], index * READ_PIECE_BYTES, READ_PIECE_BYTES))?.[0];
+  /** Null if the value changed during every attempt. A string's ranges are requested together, so they usually show the same moment. */
+  private async readLarge(database: number, key: Uint8Array): Promise<KeyState[] | null> {
     for (let [attempt, count] = [0, 1]; attempt < PIECEWISE_READS_MAX; attempt++) {
-      const pieces: Piece[] = [];
-      const answers = await Promise.all(Array.from({ length: count }, (_, index) => readAt(index)));
-      for (const [index, answer] of answers.entries()) {
-        // A node drops answers while too many are unsent.
-        const piece = answer ?? (await readAt(index));
-        if (piece === undefined) throw new QuorateError('UNAVAILABLE', 'a large value could not be read');
-        pieces.push(piece);
-      }
-      const [{ length, version, expiresAtMs }] = pieces as [Piece];
-      if (version === 0) return { database, key, value: null, expiresAtMs: 0 };
-      if (length <= count * READ_PIECE_BYTES && pieces.every((piece) => piece.version === version))
-        return { database, key, value: concatBytes(pieces.map(({ bytes }) => bytes)), expiresAtMs };
-      count = Math.ceil(length / READ_PIECE_BYTES) + 1;
+      const wanted = Array.from({ length: count }, (_, index) => ({
+        database,
+        rangeOffset: index * READ_PIECE_BYTES,
+        keepsVersion: index === 0,
+      }));
+      const answers = await Promise.all(wanted.map((fields) => this.readRanges([key], fields)));
+      const ranges: Range[] = [];
+      // A node drops answers while too many are unsent.
+      for (const [i, fields] of wanted.entries())
+        ranges.push(answers[i]?.[0] ?? (await this.readRange(key, fields)));
+      const [first] = ranges as [Range];
+      if (first.isCollection) {
+        const states = await this.readCollection(database, key, first);
+        if (states !== null) return states;
+      } else if (
+        first.length <= count * READ_PIECE_BYTES &&
+        ranges.every(({ version }) => version === first.version)
+      )
+        return [stateOf(database, key, first, concatBytes(ranges.map(({ content }) => content)))];
+      else count = Math.ceil(first.length / READ_PIECE_BYTES) + 1;
     }
     return null;
   }
 
-  private readPieces(
-    database: number,
-    keys: readonly Uint8Array[],
-    rangeOffset: number,
-    rangeLength: number,
-  ): Promise<Piece[] | null> {
-    return this.readKeys(keys, { database, rangeOffset, rangeLength }, (result) => ({
-      bytes: result.bytes.subarray(result.valueStart, result.valueEnd),
+  /** All pieces of the version whose first range this is. Null if the leader no longer has that version. */
+  private async readCollection(database: number, key: Uint8Array, first: Range): Promise<KeyState[] | null> {
+    const pieces: Uint8Array[] = [];
+    let [range, elementIndex, parts] = [first, 0, [] as Uint8Array[]];
+    while (range.version === first.version) {
+      if (parts.push(range.content) * READ_PIECE_BYTES >= range.length) {
+        pieces.push(concatBytes(parts));
+        [elementIndex, parts] = [range.nextElementIndex, []];
+        if (elementIndex === 0)
+          return pieces.map((value, i) =>
+            stateOf(database, key, first, value, i === 0, i === pieces.length - 1),
+          );
+      }
+      const rangeOffset = parts.length * READ_PIECE_BYTES;
+      range = await this.readRange(key, { database, elementIndex, rangeOffset, keptVersion: first.version });
+    }
+    return null;
+  }
+
+  private async readRange(key: Uint8Array, fields: TransactionFields): Promise<Range> {
+    const [range] = (await this.readRanges([key], fields)) ?? [];
+    if (range === undefined) throw new QuorateError('UNAVAILABLE', 'a large value could not be read');
+    return range;
+  }
+
+  private readRanges(keys: readonly Uint8Array[], fields: TransactionFields): Promise<Range[] | null> {
+    return this.readKeys(keys, { rangeLength: READ_PIECE_BYTES, ...fields }, (result) => ({
+      ...VALUE_RANGE.decode(
+        result.found ? result.bytes.subarray(result.valueStart, result.valueEnd) : EMPTY_BYTES,
+      ),
       length: Number(result.number),
       version: result.version,
       expiresAtMs: result.ttlMs,
@@ -304,7 +394,7 @@ export class BulkClient {
       const converted: T[] = [];
       for (const key of keys) {
         results.nextResult();
-        if (results.errorReason !== 0) return null;
+        if (results.errorReason !== 0 && reasonFromNumber(results.errorReason) !== 'WRONG_TYPE') return null;
         converted.push(convert(results, key));
       }
       return converted;
@@ -323,8 +413,8 @@ export class BulkClient {
       else await this.writeWhole(batch, writer);
       return [];
     } catch (error) {
-      if (!isTooLarge(error) && !(QuorateError.is(error) && error.code === 'INVALID_ARGUMENT')) throw error;
-      if (batch.length === 1) return [{ state: first, error: error as QuorateError }];
+      if (!isRejection(error)) throw error;
+      if (batch.length === 1) return [{ state: first, error }];
       const half = batch.length >> 1;
       const rejected = await this.writeBatch(batch.slice(0, half), writer);
       return [...rejected, ...(await this.writeBatch(batch.slice(half), writer))];
@@ -333,6 +423,8 @@ export class BulkClient {
 
   /** Tries smaller and smaller pieces, because the nodes' `limits.valueBytesMax` isn't known here. */
   private async writeOne(state: KeyState, writer: number): Promise<void> {
+    if (isPartial(state)) return this.writePiece(state, writer);
+    if (state.piece !== undefined) return this.writeWhole([state], writer);
     const value = state.value ?? EMPTY_BYTES;
     if (value.length > COPIED_VALUE_BYTES_MAX) throw new QuorateError('TOO_LARGE', 'the value is too large');
     let pieceBytes = value.length > WHOLE_VALUE_BYTES_MAX ? WRITE_PIECE_BYTES_MAX : value.length;
@@ -348,35 +440,68 @@ export class BulkClient {
 
   private async writeWhole(batch: readonly KeyState[], writer: number): Promise<void> {
     const [{ key: firstKey, database }] = batch as [KeyState];
-    const steps = beginSteps();
-    for (const { key, value, expiresAtMs } of batch) {
-      const expiryKind = expiresAtMs === 0 ? CacheExpiryKind.none : CacheExpiryKind.at;
-      if (value === null) steps.delete(0, key);
-      else steps.set(0, key, value, expiryKind, expiresAtMs, 0, false);
+    const hasPieces = batch.some(({ piece }) => piece !== undefined);
+    const kindOf = ({ piece }: KeyState): number => (piece === undefined ? PieceKind.none : PieceKind.last);
+    const pieceKinds = hasPieces ? Uint8Array.from(batch, kindOf) : EMPTY_BYTES;
+    await this.apply(firstKey, { database, writer, pieceKinds }, stepsOf(batch));
+  }
+
+  /** The key of a collection with several pieces changes only with the last one. */
+  private async writePiece(state: KeyState, writer: number): Promise<void> {
+    const { database, key } = state;
+    const { isFirst, isLast } = state.piece as PiecePosition;
+    if (isFirst)
+      this.staged.set(key, { key: this.stagingKeyFor(state, writer), writer, version: 0, error: null });
+    const staged = this.staged.get(key);
+    if (staged === undefined) throw stagingLost();
+    try {
+      if (staged.error === null) {
+        const pieceKinds = Uint8Array.of(isLast ? PieceKind.last : PieceKind.earlier);
+        const fields = {
+          database,
+          writer,
+          pieceKinds,
+          stagingKey: staged.key,
+          stagingVersion: staged.version,
+        };
+        staged.version = (await this.apply(key, fields, stepsOf([state]))) ?? STAGING_LOST;
+        if (staged.version === STAGING_LOST) throw stagingLost();
+      }
+    } catch (error) {
+      if (isRejection(error)) staged.error = error;
+      else {
+        // The rest would take memory from the next attempt. If this fails too, it expires.
+        await this.dropStaged(state).catch(() => undefined);
+        throw error;
+      }
     }
-    await this.apply(firstKey, { database, writer }, steps);
+    if (!isLast) return;
+    if (staged.error === null) return void this.staged.delete(key);
+    await this.dropStaged(state);
+    throw staged.error;
+  }
+
+  private stagingKeyFor({ database, key }: KeyState, writer: number): Uint8Array {
+    const unique = `${writer}-${this.wallMs}-${this.deps.clock.monoMs()}-${++this.stagedCount}`;
+    return encodeUtf8(`${hashTagOf(this.placements.slotOf(database, key))}quorate-import:${unique}`);
   }
 
   /** Builds the value under a staging key in the same slot and then renames it, so the key never holds a partial value. */
   private async writeInPieces(
-    { database, key, expiresAtMs }: KeyState,
+    state: KeyState,
     value: Uint8Array,
     pieceBytes: number,
     writer: number,
   ): Promise<void> {
-    const unique = `${writer}-${this.wallMs}-${this.deps.clock.monoMs()}-${++this.stagedCount}`;
-    const staging = encodeUtf8(`${hashTagOf(this.placements.slotOf(database, key))}quorate-import:${unique}`);
+    const { database, key, expiresAtMs } = state;
+    const staging = this.stagingKeyFor(state, writer);
     for (let at = 0; at < value.length; at += pieceBytes) {
       const piece = value.subarray(at, at + pieceBytes);
       const steps = beginSteps();
       steps.set(0, staging, piece, CacheExpiryKind.none, 0, 0, false);
       steps.touch(0, staging, CacheExpiryKind.ttl, STAGING_TTL_MS);
       const length = await this.apply(key, { database, writer, isAppend: true }, steps);
-      if (length !== at + piece.length)
-        throw new QuorateError(
-          'UNAVAILABLE',
-          'a large value was evicted or deleted while it was being written',
-        );
+      if (length !== at + piece.length) throw stagingLost();
     }
     const steps = beginSteps();
     steps.set(0, key, EMPTY_BYTES, CacheExpiryKind.none, 0, 0, false);
@@ -397,8 +522,16 @@ export class BulkClient {
       const results = new PipelineResponseReader().reset(copyBytes(bytes, valueStart, valueEnd));
       let number: number | null = null;
       while (results.nextResult()) {
-        if (results.errorReason !== 0)
-          throw new QuorateError(reasonFromNumber(results.errorReason), 'the cluster did not store a key');
+        if (results.errorReason !== 0) {
+          const reason = reasonFromNumber(results.errorReason);
+          const isInvalid = reason === 'INVALID_ARGUMENT' && (fields.pieceKinds?.length ?? 0) > 0;
+          throw new QuorateError(
+            reason,
+            isInvalid
+              ? 'the collection has an invalid or repeated element'
+              : 'the cluster did not store a key',
+          );
+        }
         number ??= Number(results.number);
       }
       return number;
@@ -433,6 +566,42 @@ function isTooLarge(error: unknown): boolean {
   return QuorateError.is(error) && error.code === 'TOO_LARGE';
 }
 
+/** The cluster will never take the write as it is. */
+function isRejection(error: unknown): error is QuorateError {
+  return isTooLarge(error) || (QuorateError.is(error) && error.code === 'INVALID_ARGUMENT');
+}
+
+function stagingLost(): QuorateError {
+  return new QuorateError('UNAVAILABLE', 'a large value was evicted or deleted while it was being written');
+}
+
+/** Whether it is one of several pieces. */
+function isPartial({ piece }: KeyState): boolean {
+  return piece !== undefined && !(piece.isFirst && piece.isLast);
+}
+
+function stateOf(
+  database: number,
+  key: Uint8Array,
+  { version, expiresAtMs, isCollection }: Range,
+  value: Uint8Array,
+  isFirst = true,
+  isLast = true,
+): KeyState {
+  const state = { database, key, value: version === 0 ? null : value, expiresAtMs };
+  return isCollection ? { ...state, piece: { isFirst, isLast } } : state;
+}
+
+function stepsOf(batch: readonly KeyState[]): PipelineRequestWriter {
+  const steps = beginSteps();
+  for (const { key, value, expiresAtMs } of batch) {
+    const expiryKind = expiresAtMs === 0 ? CacheExpiryKind.none : CacheExpiryKind.at;
+    if (value === null) steps.delete(0, key);
+    else steps.set(0, key, value, expiryKind, expiresAtMs, 0, false);
+  }
+  return steps;
+}
+
 function rejectChanging(): never {
   throw new QuorateError('UNAVAILABLE', 'a large value changes faster than it can be read', {
     next: 'pause the writes to large keys, or raise limits.grpcMessageBytesMax',
@@ -458,12 +627,13 @@ function groupBy<T>(items: readonly T[], groupOf: (item: T) => number): T[][] {
 
 function* batchesOf(states: readonly KeyState[]): Generator<readonly KeyState[]> {
   let [start, bytes] = [0, 0];
-  for (const [i, { key, value }] of states.entries()) {
-    if ((value?.length ?? 0) > BATCH_BYTES_MAX && start < i) {
+  for (const [i, state] of states.entries()) {
+    const valueBytes = isPartial(state) ? Infinity : (state.value?.length ?? 0);
+    if (valueBytes > BATCH_BYTES_MAX && start < i) {
       yield states.slice(start, i);
       [start, bytes] = [i, 0];
     }
-    bytes += key.length + (value?.length ?? 0);
+    bytes += state.key.length + valueBytes;
     if (bytes <= BATCH_BYTES_MAX && i + 1 - start < BATCH_KEYS_MAX && i + 1 < states.length) continue;
     yield states.slice(start, i + 1);
     [start, bytes] = [i + 1, 0];

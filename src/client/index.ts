@@ -7,6 +7,7 @@ export {
   type RejectedKey,
   type ShardSlots,
 } from './bulk-client.js';
+export { hashTagOf } from './keys-and-values.js';
 export { BatchError } from './calls/batch-call.js';
 export type { ClientPorts } from './client-deps.js';
 export { readLoginOptions, readTlsOptions } from './client-options.js';

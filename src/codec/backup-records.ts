@@ -2,6 +2,8 @@
  * Records of keys, as backups have them for changes, and as a restore sends them to a shard:
  *
  *   record   u8 kind | u8 database | u64 milliseconds | u16 key length | u32 value length | key | value
+ *
+ * With the top bit of its kind set, the value is a piece of a collection (base/elements.ts).
  */
 import { ByteReader, EMPTY_BYTES, ShortBytesError, type ByteWriter } from '../base/index.js';
 
@@ -17,6 +19,8 @@ export const KeyRecordKind = {
 } as const;
 export type KeyRecordKind = (typeof KeyRecordKind)[keyof typeof KeyRecordKind];
 
+const IS_PIECE = 0x80;
+
 /** Length of a record without its key and value. */
 export const KEY_RECORD_HEAD_BYTES = 16;
 
@@ -31,6 +35,11 @@ export interface ValueView {
   readonly valueBytes: Uint8Array;
   readonly valueStart: number;
   readonly valueEnd: number;
+  readonly isPiece?: boolean;
+}
+
+export function viewOfPiece(piece: Uint8Array): ValueView {
+  return { valueBytes: piece, valueStart: 0, valueEnd: piece.length, isPiece: true };
 }
 
 export const NO_VALUE: ValueView = { valueBytes: EMPTY_BYTES, valueStart: 0, valueEnd: 0 };
@@ -43,7 +52,7 @@ export function putKeyRecord(
   key: KeyView,
   value: ValueView,
 ): void {
-  w.u8(kind);
+  w.u8(value.isPiece === true ? kind | IS_PIECE : kind);
   w.u8(database);
   w.u64(ms);
   w.u16(key.keyEnd - key.keyStart);
@@ -63,6 +72,7 @@ export class KeyRecordReader implements KeyView, ValueView {
   readonly valueBytes: Uint8Array;
   valueStart = 0;
   valueEnd = 0;
+  isPiece = false;
   private readonly reader: ByteReader;
 
   constructor(bytes: Uint8Array) {
@@ -74,7 +84,9 @@ export class KeyRecordReader implements KeyView, ValueView {
   next(): boolean {
     const { reader } = this;
     if (reader.remaining === 0) return false;
-    const kind = reader.u8();
+    const first = reader.u8();
+    const kind = first & ~IS_PIECE;
+    this.isPiece = kind !== first;
     if (kind < KeyRecordKind.put || kind > KeyRecordKind.superseded)
       throw new ShortBytesError(`a record of kind ${kind}`);
     this.kind = kind as KeyRecordKind;

@@ -14,6 +14,8 @@ export {
 } from './requests/internal-commands.js';
 export { EXPIRY_MS_MAX, KEY_TOO_LONG } from './commands/command-context.js';
 export * from './commands/command.js';
+export { encodeLoadPiece, encodeReadRange, encodeStagePiece } from './commands/copies.js';
+export { keepItem, readPiece, releaseKept } from './types/kept-collections.js';
 export { limitErrorOf, type ValueLengths } from './commands/growth.js';
 export { checkDatabase, int32At } from './commands/keys.js';
 export {

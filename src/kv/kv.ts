@@ -530,6 +530,7 @@ class ShardKv implements Kv, LocalState {
     this.reads.reset(nextState);
     this.state.found.release();
     this.state.dropJournal();
+    this.state.keptVersions.clear();
   }
 
   close(): void {

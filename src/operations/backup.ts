@@ -184,7 +184,11 @@ async function copyVerified(
   const { target, key, pace } = deps;
   const copy = await copyShard(deps, shard, base);
   const damage = await damageOf(
-    readShard(target, copy, key, { onKey: () => undefined, onPause: () => pace.add(0) }),
+    readShard(target, copy, key, {
+      needsElements: false,
+      onKey: () => undefined,
+      onPause: () => pace.add(0),
+    }),
   );
   if (damage === null) return copy;
   if (base === null || copy.files[0] !== base.files[0]) throw lostFile(target, damage);
@@ -339,7 +343,9 @@ export async function verifyBackup(
       const work =
         'files' in step
           ? readShard(target, step, key, {
-              onKey: (_database, _expiryMs, item) => (bytes += item.valueEnd - item.keyStart),
+              needsElements: false,
+              onKey: (_database, _expiryMs, item) =>
+                (bytes += item.keyEnd - item.keyStart + item.valueEnd - item.valueStart),
               onPause: () => {
                 pace.add(bytes);
                 bytes = 0;

@@ -259,6 +259,7 @@ class Following {
             request = { text, seenAtMs: this.deps.wallMs() };
             source.recheck?.();
           }
+          mirror.isUrgent = request !== null;
         } catch (error) {
           // Copying goes on while the meta group is away.
           if (!QuorateError.is(error) || FINAL.has(error.code)) throw error;

@@ -208,6 +208,8 @@ function dryRunTarget(tally: Tally, choice: DatabaseChoice | null): Target {
       return Date.now();
     },
     keysOf: async function* () {},
+    isStaging: () => false,
+    dropStaged: () => Promise.resolve(),
     write: (states) =>
       Promise.resolve(states.filter(isTooLarge).map((state) => ({ state, error: TOO_LARGE }))),
   };

@@ -264,6 +264,8 @@ async function restore(job: Job): Promise<RestoreResult> {
     throw new QuorateError(error.code, message, {
       next: (REMEDIES[error.code] ?? '') + waysOn(record.state),
     });
+  } finally {
+    writer.close();
   }
   if (options.into !== undefined && job.former === null) requireMatch(job, selection);
   return resultOf(job, selection, writer.writtenKeys, pace);
@@ -331,7 +333,7 @@ async function writeKeys(
 }
 
 async function select(
-  { target, key }: Job,
+  { target, key, options }: Job,
   shard: ShardBackup,
   selection: KeySelection,
   pace: Pace,
@@ -342,6 +344,7 @@ async function select(
     return onPause();
   };
   await readShard(target, shard, key, {
+    needsElements: options.dryRun !== true,
     onKey: (database, expiryMs, item) => selection.offer(shard.timeMs, database, expiryMs, item),
     onPause: pause,
   });

@@ -7,6 +7,7 @@ import {
   ByteReader,
   ByteWriter,
   EMPTY_BYTES,
+  PieceKind,
   PlacementHint,
   slotOfKey,
   type Correlated,
@@ -14,6 +15,7 @@ import {
   type Slot,
 } from '../../base/index.js';
 import {
+  CacheExpiryKind,
   MalformedMessage,
   OperationKind,
   PipelineRequestReader,
@@ -21,6 +23,8 @@ import {
   SCAN_OPERATION,
   SCAN_PAGE,
   TRANSACTION_COMPARISONS,
+  VALUE_RANGE,
+  type TransactionComparisons,
 } from '../../codec/cache/index.js';
 import {
   appendCommand,
@@ -28,13 +32,15 @@ import {
   beginNestedCommands,
   beginTransaction,
   commandNamed,
+  encodeLoadPiece,
+  encodeReadRange,
   encodeScan,
+  encodeStagePiece,
   finishTransaction,
   KEY_BYTES_MAX,
   KvError,
   PATTERN_BYTES_MAX,
   putDatabase,
-  putNumber,
   putValue,
   putWatchedKey,
   putWriter,
@@ -64,6 +70,7 @@ import {
 } from './operation.js';
 
 const SCAN = commandNamed('scan');
+const DUMP = commandNamed('dump');
 const FLUSHDB = commandNamed('flushdb');
 const SCAN_COUNT_DEFAULT = 1000;
 const END_OF_HASHES = 2 ** 32;
@@ -74,6 +81,7 @@ const STAR = 0x2a;
 /** Rights and quotas are checked for each key, so a transaction without keys would pass them all. */
 const EMPTY_TRANSACTION = invalid('a transaction needs an operation or a comparison');
 const NO_READ = invalid('a transaction with is_read has only gets, and no writer');
+const NO_STAGING_KEY = invalid('a piece that is not the last needs a staging_key');
 const TOO_MANY_STEPS: Refusal = {
   reason: 'TOO_LARGE',
   message: `a transaction has at most ${TRANSACTION_COMMANDS_MAX} operations, and as many comparisons`,
@@ -106,7 +114,7 @@ export class ShardOperation {
   private readonly steps: Step[] = [];
   /** Each step is followed by a command that reads the expiry of its key. */
   private withExpiryTimes = false;
-  /** Each step reads a range, and two more commands read the length and the version of its key. */
+  /** Each step reads a range of a value of any type. */
   private isRangeRead = false;
 
   constructor(
@@ -188,14 +196,14 @@ export class ShardOperation {
     const { guard, deps } = this;
     const fields = TRANSACTION_COMPARISONS.decode(body);
     const { comparisons, database, writer, isRead, withExpiryTimes, clusterId } = fields;
-    const { rangeOffset, rangeLength, isAppend, renameFrom } = fields;
+    const { rangeLength, isAppend, renameFrom, pieceKinds, stagingKey } = fields;
     if (clusterId !== '' && clusterId !== deps.directory.clusterId()) {
       const message = `the node belongs to cluster ${deps.directory.clusterId()} now, and the request was for another one`;
       return { reason: 'WRONG_CLUSTER', message };
     }
     this.withExpiryTimes = isRead && withExpiryTimes;
     this.isRangeRead = this.withExpiryTimes && rangeLength > 0;
-    const isPrivileged = writer !== 0 || isAppend || renameFrom.length > 0;
+    const isPrivileged = writer !== 0 || isAppend || renameFrom.length > 0 || pieceKinds.length > 0;
     const step = new PipelineRequestReader().reset(body);
     if (comparisons.length + step.count === 0 && writer === 0) return EMPTY_TRANSACTION;
     if (Math.max(comparisons.length, step.count) > TRANSACTION_COMMANDS_MAX) return TOO_MANY_STEPS;
@@ -205,7 +213,8 @@ export class ShardOperation {
     const denial =
       this.guard.checkDatabase(this.request, database) ??
       (isPrivileged ? (guard.ended ?? guard.checkAct(this.request, ACTS.changeSettings)) : null) ??
-      (renameFrom.length > 0 ? this.checkRenamed(renameFrom, nowMs) : null);
+      (renameFrom.length > 0 ? this.checkRenamed(renameFrom, nowMs) : null) ??
+      (stagingKey.length > 0 ? this.checkRenamed(stagingKey, nowMs) : null);
     if (denial !== null) return denial;
 
     const start = w.length;
@@ -231,16 +240,26 @@ export class ShardOperation {
       let { kind } = step;
       let flags = resultFlags(step);
       if (!this.isInShard(body, keyStart, keyEnd)) return this.otherShard(body.subarray(keyStart, keyEnd));
+      const pieceKind =
+        kind === OperationKind.set ? (pieceKinds[this.steps.length] ?? PieceKind.none) : PieceKind.none;
+      const valueBytesMax = pieceKind === PieceKind.none ? deps.limits.valueBytesMax : Infinity;
       const refusal =
-        encodeOperation(command, step, body, body, deps.limits.valueBytesMax, 'nested') ??
+        encodeOperation(command, step, body, body, valueBytesMax, 'nested') ??
         guard.admit(this.request, step, body, nowMs);
       if (refusal !== null) return refusal;
       if (kind === OperationKind.get && this.isRangeRead) {
+        const dumped = { bytes: body, count: 2, start: () => keyStart, end: () => keyEnd };
+        const denied = guard.checkCommand(this.request, DUMP, dumped);
+        if (denied !== null) return denied;
         command.reset();
-        begin('getrange');
-        putNumber(command, rangeOffset);
-        putNumber(command, BigInt(rangeOffset) + BigInt(rangeLength - 1));
+        encodeReadRange(command, body.subarray(keyStart, keyEnd), fields);
         flags = 0;
+      } else if (pieceKind !== PieceKind.none) {
+        if (stagingKey.length === 0 && pieceKind !== PieceKind.last) return NO_STAGING_KEY;
+        command.reset();
+        encodePiece(command, step, pieceKind === PieceKind.last, fields);
+        // The result is a number.
+        kind = OperationKind.increment;
       } else if (kind === OperationKind.set && (isAppend || renameFrom.length > 0)) {
         command.reset();
         if (isAppend) {
@@ -259,12 +278,6 @@ export class ShardOperation {
         begin('pexpiretime');
         addCommand();
       }
-      if (this.isRangeRead) {
-        begin('strlen');
-        addCommand();
-        begin('key-version');
-        addCommand();
-      }
       this.steps.push({ id: step.id, kind, flags: flags | ResultFlag.nested });
       this.audit(guard.sample(this.request, step, body));
     }
@@ -274,7 +287,7 @@ export class ShardOperation {
   }
 
   private get commandCount(): number {
-    return this.steps.length * (this.isRangeRead ? 4 : this.withExpiryTimes ? 2 : 1);
+    return this.steps.length * (this.withExpiryTimes ? 2 : 1);
   }
 
   /** Renaming a key reads it and deletes it. */
@@ -298,20 +311,15 @@ export class ShardOperation {
     for (const { id, kind, flags } of this.steps) {
       const start = reader.position;
       skipResult(reader);
-      outcome.read(kind, flags, reader.buffer, start, reader.position);
-      const nextNumber = (): number => {
+      if (this.isRangeRead && reader.buffer[start] === Tag.array)
+        readRange(new ByteReader(reader.buffer, start, reader.position), outcome);
+      else outcome.read(kind, flags, reader.buffer, start, reader.position);
+      if (this.withExpiryTimes) {
         const result = new ByteReader(reader.buffer, reader.position, reader.end);
         skipResult(reader);
-        const tag = result.u8();
-        if (tag === Tag.int) return Math.min(Math.max(0, Number(result.i64())), Number.MAX_SAFE_INTEGER);
-        if (tag !== Tag.nil && outcome.failure === null) outcome.refuse(KV_REFUSALS[KvError.tooLarge]);
-        return 0;
-      };
-      if (this.withExpiryTimes) outcome.ttlMs = nextNumber();
-      if (this.isRangeRead) {
-        outcome.number = nextNumber();
-        outcome.version = nextNumber();
-        outcome.found = outcome.version !== 0;
+        if (result.u8() === Tag.int)
+          outcome.ttlMs = Math.min(Math.max(0, Number(result.i64())), Number.MAX_SAFE_INTEGER);
+        else if (outcome.failure === null) outcome.refuse(KV_REFUSALS[KvError.tooLarge]);
       }
       this.deps.encoder.writeOutcome(results, id, outcome, NO_SHARD);
     }
@@ -334,6 +342,40 @@ export class ShardOperation {
   private audit(event: AuditEvent | null): void {
     if (event !== null) this.audited.push(event);
   }
+}
+
+/** Encodes a set whose value is a piece of a collection. */
+function encodePiece(
+  w: ByteWriter,
+  { bytes, keyStart, keyEnd, valueStart, valueEnd, expiryKind, expiryMs }: PipelineRequestReader,
+  isLast: boolean,
+  { stagingKey, stagingVersion }: TransactionComparisons,
+): void {
+  const piece = bytes.subarray(valueStart, valueEnd);
+  const staging = { key: stagingKey, version: stagingVersion };
+  if (!isLast) return encodeStagePiece(w, staging, piece);
+  encodeLoadPiece(w, bytes.subarray(keyStart, keyEnd), piece, {
+    expiryMs: expiryKind === CacheExpiryKind.none ? 0 : expiryMs,
+    isTtl: expiryKind === CacheExpiryKind.ttl,
+    ifAbsent: false,
+    staging: stagingKey.length === 0 ? null : staging,
+  });
+}
+
+/** The reader is at the result of `encodeReadRange` for a key that exists. */
+function readRange(reader: ByteReader, outcome: OperationOutcome): void {
+  const nextNumber = (): number => (reader.skip(1), Number(reader.i64()));
+  reader.skip(5); // the array's tag and count
+  const [version, length, size, nextElementIndex] = [nextNumber(), nextNumber(), nextNumber(), nextNumber()];
+  reader.skip(1);
+  const content = reader.view(reader.u32());
+  outcome.succeed(
+    false,
+    VALUE_RANGE.encode({ content, isCollection: size >= 0, size: Math.max(0, size), nextElementIndex }),
+  );
+  outcome.found = true;
+  outcome.version = version;
+  outcome.number = length;
 }
 
 /** The reader is behind the first tag of a result of `scan`. Returns a `ScanPage`. */

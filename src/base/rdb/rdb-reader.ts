@@ -1,5 +1,6 @@
 /**
- * Reads an RDB file of Redis or Valkey that comes in pieces of any size. It keeps one string at most, and skips all other values.
+ * Reads an RDB file of Redis or Valkey that comes in pieces of any size. It keeps one string at most, and hands out collections
+ * in portable pieces (base/elements.ts).
  *
  *   "REDIS" and 4 digits, or "VALKEY" and 3 | (u8 opcode | operands, or u8 type | key | value)… | u8 255 | u64 CRC-64, or 0
  *
@@ -7,21 +8,36 @@
  * file turns out to be damaged.
  */
 import { ByteReader, ByteWriter, copyBytes, EMPTY_BYTES, equalBytes, ShortBytesError } from '../bytes.js';
-import { Crc64 } from './crc64.js';
-import { MalformedRdb, readLittleEndian, readString } from './rdb-strings.js';
 import {
+  bytesOfElement,
+  isCollectionType,
+  PieceWriter,
+  type Element,
+  type PiecePosition,
+} from '../elements.js';
+import { Crc64 } from './crc64.js';
+import {
+  isElement,
   LENGTH,
-  MODULE_TYPE,
-  moduleData,
   repeated,
   sequence,
   skipped,
   STRING,
+  take,
+  TOO_LARGE,
+  ValueState,
+  WHOLE_STRING,
+  type Layout,
+  type Step,
+} from './rdb-layout.js';
+import { MalformedRdb, readLittleEndian, readString } from './rdb-strings.js';
+import {
+  dialectOfPayload,
+  MODULE_TYPE,
+  moduleData,
   STRING_TYPE,
   valueTypeOf,
   type Dialect,
-  type Layout,
-  type Step,
 } from './rdb-values.js';
 
 const Opcode = {
@@ -49,15 +65,26 @@ const BYTE: Step = { read: (reader) => reader.u8() };
 const EXPIRY_MS: Step = { read: (reader) => readLittleEndian(reader, 8) };
 const EXPIRY_SECONDS: Step = { read: (reader) => readLittleEndian(reader, 4) };
 
-export interface RdbEntry {
+/** Entries are handed out once they have this many bytes. A few bytes of a file can stand for very many. */
+const BATCH_BYTES = 4 * 1024 * 1024;
+
+interface RdbKey {
   readonly database: number;
   readonly key: Uint8Array;
-  /** As TYPE names it. */
-  readonly type: string;
-  /** Null unless it is a string of at most `stringBytesMax`. */
-  readonly value: Uint8Array | null;
   /** In milliseconds since the epoch; 0: never. */
   readonly expiresAtMs: number;
+}
+
+/** A key with its value. A collection has one entry for each of its pieces. */
+export interface RdbEntry extends RdbKey {
+  /** As TYPE names it. */
+  readonly type: string;
+  /** A string, or a piece. Null if Quorate doesn't have the type, or if there is a `problem`. */
+  readonly value: Uint8Array | null;
+  /** Only for a collection. */
+  readonly piece?: PiecePosition;
+  /** Why the value is left out. It may turn up only after some pieces, which are then void. */
+  readonly problem?: string;
 }
 
 export class RdbReader {
@@ -77,36 +104,69 @@ export class RdbReader {
   private readonly pending = new ByteWriter(4096);
   private readonly reader = new ByteReader(EMPTY_BYTES);
   private readonly crc = new Crc64();
-  private readonly layout = this.file();
-  private step = this.layout.next(0).value as Step;
+  private layout = this.file();
+  /** Null before the first one. */
+  private step: Step | Element | null = null;
   private skipBytes = 0;
   /** Bytes of the file before `pending`. */
   private offset = 0;
   private entries: RdbEntry[] = [];
+  private entryBytes = 0;
+  private readonly value = new ValueState();
+  /** The collection that is being read. */
+  private collection: {
+    readonly entry: RdbKey & { readonly type: string };
+    readonly pieces: PieceWriter;
+  } | null = null;
   private dialect: Dialect = 'redis';
   /** What the last `stringStep` has read. */
   private string: Uint8Array | null = null;
 
   constructor(private readonly stringBytesMax: number) {}
 
-  /** Returns the entries that are complete with these bytes. Throws `MalformedRdb`. */
-  push(bytes: Uint8Array): RdbEntry[] {
+  /** The entries of a key whose value DUMP has returned. Throws `MalformedRdb`. */
+  static entriesOfPayload(payload: Uint8Array, key: RdbKey, stringBytesMax: number): RdbEntry[] {
+    const reader = new RdbReader(stringBytesMax);
+    reader.dialect = dialectOfPayload(payload);
+    reader.layout = reader.payload(key);
+    const entries = [...reader.push(payload)].flat();
+    reader.finish();
+    return entries;
+  }
+
+  /** Yields the entries that are complete with these bytes, in one or more batches. Throws `MalformedRdb`. */
+  *push(bytes: Uint8Array): Generator<RdbEntry[]> {
     const { pending, reader } = this;
     pending.bytes(bytes);
     reader.reset(pending.buffer, 0, pending.length);
-    try {
-      while (!this.isDone && this.runStep());
-    } catch (error) {
-      if (!(error instanceof MalformedRdb)) throw error;
-      throw new MalformedRdb(`${error.message}, near byte ${this.offset + reader.position}`);
-    }
+    while (this.readBatch()) yield this.takeEntries();
     if (!this.isDone) this.crc.add(pending.buffer, 0, reader.position);
     if (reader.position > 0) pending.buffer.copyWithin(0, reader.position, pending.length);
     pending.length -= reader.position;
     this.offset += reader.position;
-    const { entries } = this;
-    this.entries = [];
-    return entries;
+    yield this.takeEntries();
+  }
+
+  /** Returns true if the batch is full, and false if it needs more bytes or is done. */
+  private readBatch(): boolean {
+    try {
+      while (!this.isDone && this.runStep()) if (this.entryBytes >= BATCH_BYTES) return true;
+      return false;
+    } catch (error) {
+      if (!(error instanceof MalformedRdb || error instanceof ShortBytesError)) throw error;
+      const problem = error instanceof MalformedRdb ? error.message : 'a packed value is damaged';
+      throw new MalformedRdb(`${problem}, near byte ${this.offset + this.reader.position}`);
+    }
+  }
+
+  private takeEntries(): RdbEntry[] {
+    this.entryBytes = 0;
+    return this.entries.splice(0);
+  }
+
+  private addEntry(entry: RdbEntry): void {
+    this.entries.push(entry);
+    this.entryBytes += entry.value?.length ?? 0;
   }
 
   /** What has come behind the end of the file. Throws `MalformedRdb` if the end has not come. */
@@ -123,19 +183,40 @@ export class RdbReader {
     this.skipBytes -= skippedBytes;
     if (this.skipBytes > 0) return false;
     const start = reader.position;
-    let number: number;
+    let number = 0;
     try {
-      number = step.read(reader);
+      if (step !== null && isElement(step)) this.addElement(step);
+      else if (step !== null && !(step === WHOLE_STRING && this.readValueString())) {
+        number = step.read(reader);
+        if (step.skips === true) this.skipBytes = number;
+      }
     } catch (error) {
       if (!(error instanceof ShortBytesError)) throw error;
       reader.position = start;
       return false;
     }
-    if (step.skips === true) this.skipBytes = number;
     const next = this.layout.next(number);
     if (next.done === true) this.isDone = true;
     else this.step = next.value;
     return true;
+  }
+
+  /** Returns false if the string is to be skipped. */
+  private readValueString(): boolean {
+    const { value } = this;
+    if (value.problem === null) this.readWholeString(this.reader);
+    if (this.string === null) value.problem ??= TOO_LARGE;
+    value.string = (value.problem === null && this.string) || EMPTY_BYTES;
+    return value.problem === null;
+  }
+
+  private addElement(element: Element): void {
+    if (this.collection === null || this.value.problem !== null) return;
+    const { entry, pieces } = this.collection;
+    // A stream entry can repeat long fields that its block has only once.
+    if (bytesOfElement(element) > this.stringBytesMax) return void (this.value.problem = TOO_LARGE);
+    if (!pieces.fits(element)) this.addEntry({ ...entry, ...pieces.take(false) });
+    pieces.add(element);
   }
 
   private *file(): Layout {
@@ -148,31 +229,45 @@ export class RdbReader {
       else if (code === Opcode.expirySeconds) expiresAtMs = Math.max(1, 1000 * (yield EXPIRY_SECONDS));
       else if (code >= Opcode.keyMetaOrSlotImport) yield* this.operandsOf(code);
       else {
-        const valueType = valueTypeOf(code, this.dialect);
-        if (code !== STRING_TYPE && valueType === undefined)
-          throw new MalformedRdb(`it has the unknown type ${code} (RDB version ${version})`);
+        this.checkType(code, ` (RDB version ${version})`);
         yield stringStep;
         const key = this.string;
         if (key === null) throw new MalformedRdb(`a key is longer than ${this.stringBytesMax} bytes`);
-        let type = valueType?.[0] ?? 'string';
-        if (valueType === undefined) {
-          yield stringStep;
-          if (this.string === null) yield STRING;
-        } else {
-          if (code === MODULE_TYPE) yield { read: (reader) => (type = readModuleName(reader)).length };
-          yield* valueType[1]();
-        }
-        this.entries.push({
-          database,
-          key,
-          type,
-          value: code === STRING_TYPE ? this.string : null,
-          expiresAtMs,
-        });
+        yield* this.valueOf(code, { database, key, expiresAtMs });
         expiresAtMs = 0;
       }
     }
     if (version >= CHECKSUM_SINCE) yield { read: (reader) => this.readChecksum(reader) };
+  }
+
+  private *payload(key: RdbKey): Layout {
+    const code = yield BYTE;
+    this.checkType(code, '');
+    yield* this.valueOf(code, key);
+    yield skipped(2); // the version
+    yield { read: (reader) => this.readChecksum(reader) };
+  }
+
+  private checkType(code: number, details: string): void {
+    if (code !== STRING_TYPE && valueTypeOf(code, this.dialect) === undefined)
+      throw new MalformedRdb(`it has the unknown type ${code}${details}`);
+  }
+
+  private *valueOf(code: number, { database, key, expiresAtMs }: RdbKey): Layout {
+    const { value } = this;
+    const [name = 'string', layout] = valueTypeOf(code, this.dialect) ?? [];
+    const type = code === MODULE_TYPE ? yield* take(readModuleName) : name;
+    const pieces = isCollectionType(name) ? new PieceWriter(name) : null;
+    this.collection = pieces && { entry: { database, key, expiresAtMs, type }, pieces };
+    value.problem = null;
+    if (layout === undefined) yield WHOLE_STRING;
+    else yield* layout(value);
+    const problem = value.problem as string | null;
+    const entry = { database, key, expiresAtMs, type, value: layout === undefined ? value.string : null };
+    if (problem !== null) this.addEntry({ ...entry, ...pieces?.take(true), value: null, problem });
+    else if (pieces === null) this.addEntry(entry);
+    // Old servers could save an empty collection, and Redis skips it too.
+    else if (pieces.count > 0) this.addEntry({ ...entry, ...pieces.take(true) });
   }
 
   private *operandsOf(opcode: number): Layout {

@@ -30,6 +30,44 @@ export function putLength(w: ByteWriter, length: number): void {
   w.u32(length);
 }
 
+/** Any 64 bits. A negative number is written in two's complement. */
+export function putExactLength(w: ByteWriter, number: bigint): void {
+  if (number >= 0 && number < 2 ** 32) return putLength(w, Number(number));
+  w.u8(U64_LENGTH);
+  w.i64(number);
+}
+
+/** Writes a length of 0 that can be changed later, and returns the position for `putU32`. */
+export function beginCount(w: ByteWriter): number {
+  w.u8(U32_LENGTH);
+  w.u32(0);
+  return w.length - 4;
+}
+
+export function putString(w: ByteWriter, string: Uint8Array): void {
+  putLength(w, string.length);
+  w.bytes(string);
+}
+
+export function putLittleEndian(w: ByteWriter, number: number | bigint, byteCount: number): void {
+  for (let rest = BigInt(number), left = byteCount; left > 0; left--, rest >>= 8n) w.u8(Number(rest & 255n));
+}
+
+export function readExactLength(reader: ByteReader): bigint {
+  if (reader.u8() === U64_LENGTH) return BigInt.asUintN(64, reader.i64());
+  reader.position--;
+  return BigInt(readLength(reader));
+}
+
+/** A signed number of 1 to 4 bytes, or of 8, the lowest first. It is a bigint only if a number would not be exact. */
+export function readSigned(reader: ByteReader, byteCount: number): number | bigint {
+  const unused = 32 - 8 * byteCount;
+  if (unused >= 0) return (readLittleEndian(reader, byteCount) << unused) >> unused;
+  const [low, high] = [readLittleEndian(reader, 4), readLittleEndian(reader, 4) | 0];
+  const number = high * 2 ** 32 + low;
+  return Number.isSafeInteger(number) ? number : (BigInt(high) << 32n) + BigInt(low);
+}
+
 /** A number above 2^53 is rounded. Only ids are that large. */
 export function readLength(reader: ByteReader): number {
   const first = reader.u8();
@@ -52,10 +90,7 @@ export function readString(reader: ByteReader, bytesMax: number): Uint8Array | n
   const start = reader.position;
   const first = reader.u8();
   const integerBytes = integerBytesOf(first);
-  if (integerBytes > 0) {
-    const unused = 32 - 8 * integerBytes;
-    return encodeUtf8(String((readLittleEndian(reader, integerBytes) << unused) >> unused));
-  }
+  if (integerBytes > 0) return encodeUtf8(String(readSigned(reader, integerBytes)));
   const isCompressed = first === StringEncoding.lzf;
   if (!isCompressed) reader.position = start;
   const storedLength = readLength(reader);

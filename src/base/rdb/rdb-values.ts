@@ -1,50 +1,133 @@
 /**
- * The types of values in RDB: their names, and their layouts as far as is needed to skip them. It knows those of Redis up to 8.8
- * (RDB 14) and of Valkey up to 9.1 (RDB 80).
+ * The types of values in RDB, to and from their portable form (base/elements.ts). It knows those of Redis up to 8.8 (RDB 14) and
+ * of Valkey up to 9.1 (RDB 80). Types that Quorate doesn't have are only skipped.
  *
- * A value may be larger than memory. So a layout is a generator of small steps, and the reader (rdb-reader.ts) runs each as soon as
- * its bytes have come.
+ * Nothing here notices a repeated member or an inconsistent stream. The collection that gets the elements does.
  */
-import type { ByteReader } from '../bytes.js';
-import { MalformedRdb, readLength, readStringHead } from './rdb-strings.js';
+import type { ByteReader, ByteWriter } from '../bytes.js';
+import { parseScore, printScore, wordOf, type CollectionType, type Element } from '../elements.js';
+import {
+  LENGTH,
+  skipped,
+  STRING,
+  take,
+  WHOLE_STRING,
+  type Layout,
+  type Step,
+  type ValueState,
+} from './rdb-layout.js';
+import {
+  damaged,
+  intsetItems,
+  listpackItems,
+  stringOf,
+  ziplistItems,
+  zipmapItems,
+  type PackedItems,
+} from './rdb-packed.js';
+import { putStream, streamLayout } from './rdb-streams.js';
+import { beginCount, MalformedRdb, putString, readSigned } from './rdb-strings.js';
 
-/** Reads a few bytes and returns a number, which the layout gets. With `skips` that is a number of bytes to skip. */
-export interface Step {
-  readonly read: (reader: ByteReader) => number;
-  readonly skips?: true;
-}
-export type Layout<Result = void> = Generator<Step, Result, number>;
 /** The two have given some numbers different meanings. */
 export type Dialect = 'redis' | 'valkey';
 
 export const STRING_TYPE = 0;
 export const MODULE_TYPE = 7;
-export const LENGTH: Step = { read: readLength };
-export const STRING: Step = { read: readStringHead, skips: true };
-export const skipped = (byteCount: number): Step => ({ read: () => byteCount, skips: true });
+/** Valkey numbers its own versions from here on. */
+const VALKEY_VERSION_MIN = 80;
+/** Copying such a hash without its expiries would keep fields forever that are meant to vanish. */
+const FIELD_EXPIRIES = 'a hash with field expiries';
 
 const BYTES_8 = skipped(8);
-const STREAM_ID = skipped(16);
-/** A byte of length and as much text. The three highest lengths stand for numbers that aren't finite. */
-const TEXT_SCORE: Step = {
-  read: (reader) => {
-    const length = reader.u8();
-    return length >= 253 ? 0 : length;
-  },
-  skips: true,
-};
+/** The three highest lengths of a score's text stand for these. */
+const SPECIAL_SCORES: Readonly<Record<number, number>> = { 253: NaN, 254: Infinity, 255: -Infinity };
+const NodeKind = { plain: 1, packed: 2 } as const;
 /** What follows each of the tags 1 to 5 in a module's data. The tag 0 ends it. */
 const MODULE_FIELDS = [LENGTH, LENGTH, skipped(4), BYTES_8, STRING];
 /** What follows each of the tags 0 to 3 of an array's element. */
 const ARRAY_ELEMENTS = [STRING, BYTES_8, BYTES_8, STRING];
 
-export function* sequence(...steps: readonly Step[]): Layout {
-  for (const step of steps) yield step;
+const double = new DataView(new ArrayBuffer(8));
+
+export type ValueLayout = (value: ValueState) => Layout;
+
+function readBinaryScore(reader: ByteReader): Uint8Array {
+  for (let i = 0; i < 8; i++) double.setUint8(i, reader.u8());
+  return printScore(double.getFloat64(0, true));
 }
 
-/** A count, and as many times the steps. */
-export function* repeated(...steps: readonly Step[]): Layout {
-  for (let left = yield LENGTH; left > 0; left--) for (const step of steps) yield step;
+function readTextScore(reader: ByteReader): Uint8Array {
+  const length = reader.u8();
+  const special = SPECIAL_SCORES[length];
+  return special === undefined ? reader.bytes(length) : printScore(special);
+}
+
+/** A count, and as many times `each`. */
+function counted(each: ValueLayout): ValueLayout {
+  return function* (value) {
+    for (let left = yield LENGTH; left > 0; left--) yield* each(value);
+  };
+}
+
+/** `layout`, after the earliest expiry of the fields. */
+function afterExpiry(layout: ValueLayout): ValueLayout {
+  return function* (value) {
+    yield BYTES_8;
+    yield* layout(value);
+  };
+}
+
+function* single(value: ValueState): Layout {
+  yield WHOLE_STRING;
+  yield [value.string];
+}
+
+function* pair(value: ValueState): Layout {
+  yield WHOLE_STRING;
+  const field = value.string;
+  yield WHOLE_STRING;
+  yield [field, value.string];
+}
+
+function scored(readScore: (reader: ByteReader) => Uint8Array): ValueLayout {
+  return function* (value) {
+    yield WHOLE_STRING;
+    yield [value.string, yield* take(readScore)];
+  };
+}
+
+function* expiryAndPair(value: ValueState): Layout {
+  if ((yield LENGTH) !== 0) value.problem = FIELD_EXPIRIES;
+  yield* pair(value);
+}
+
+function* pairAndExpiry(value: ValueState): Layout {
+  yield* pair(value);
+  if ((yield* take((reader) => readSigned(reader, 8))) !== -1) value.problem = FIELD_EXPIRIES;
+}
+
+/** One string, of which every `width` items are an element. A third item is the field's expiry. */
+function packed(itemsOf: (bytes: Uint8Array) => PackedItems, width: 1 | 2 | 3): ValueLayout {
+  return function* (value) {
+    yield WHOLE_STRING;
+    if (value.problem !== null) return;
+    let element: Uint8Array[] = [];
+    for (const item of itemsOf(value.string)) {
+      if (element.push(stringOf(item)) < width) continue;
+      if (width === 3 && wordOf(element.pop()) !== '0') value.problem = FIELD_EXPIRIES;
+      yield element;
+      element = [];
+    }
+    if (element.length > 0) damaged('the count of a packed value');
+  };
+}
+
+const packedValues = packed(listpackItems, 1);
+
+function* listNode(value: ValueState): Layout {
+  const kind = yield LENGTH;
+  if (kind !== NodeKind.plain && kind !== NodeKind.packed) damaged('a node of a list');
+  yield* kind === NodeKind.plain ? single(value) : packedValues(value);
 }
 
 export function* moduleData(): Layout {
@@ -61,78 +144,50 @@ function* array(): Layout {
   }
 }
 
-function* stream(version: number): Layout {
-  yield* repeated(STRING, STRING); // blocks of entries
-  for (let left = version >= 2 ? 8 : 3; left > 0; left--) yield LENGTH; // counters and ids
-  for (let groups = yield LENGTH; groups > 0; groups--) {
-    yield* sequence(STRING, LENGTH, LENGTH);
-    if (version >= 2) yield LENGTH;
-    yield* repeated(STREAM_ID, BYTES_8, LENGTH); // pending entries
-    for (let consumers = yield LENGTH; consumers > 0; consumers--) {
-      yield* sequence(STRING, BYTES_8);
-      if (version >= 3) yield BYTES_8;
-      yield* repeated(STREAM_ID);
-    }
-    if (version >= 5) yield* repeated(STREAM_ID); // entries that were given back
-  }
-  if (version < 4) return;
-  yield* sequence(LENGTH, LENGTH);
-  for (let producers = yield LENGTH; producers > 0; producers--) {
-    yield STRING;
-    yield* repeated(STRING, LENGTH, LENGTH);
-  }
-  yield* sequence(LENGTH, LENGTH);
-}
-
-function* hashWithExpiries(): Layout {
-  yield BYTES_8; // the earliest expiry
-  yield* repeated(LENGTH, STRING, STRING);
-}
-
 function stepOf(step: Step | undefined, tag: number): Step {
   if (step === undefined) throw new MalformedRdb(`a value has the unknown tag ${tag}`);
   return step;
 }
 
 /** The name is the one that TYPE gives. */
-type ValueType = readonly [name: string, layout: () => Layout];
+type ValueType = readonly [name: string, layout: ValueLayout];
 
-const packed = (): Layout => sequence(STRING);
+const stream = (version: number): ValueType => ['stream', (value) => streamLayout(value, version)];
 
 const COMMON_TYPES: Readonly<Record<number, ValueType>> = {
-  1: ['list', () => repeated(STRING)],
-  2: ['set', () => repeated(STRING)],
-  3: ['zset', () => repeated(STRING, TEXT_SCORE)],
-  4: ['hash', () => repeated(STRING, STRING)],
-  5: ['zset', () => repeated(STRING, BYTES_8)],
+  1: ['list', counted(single)],
+  2: ['set', counted(single)],
+  3: ['zset', counted(scored(readTextScore))],
+  4: ['hash', counted(pair)],
+  5: ['zset', counted(scored(readBinaryScore))],
   [MODULE_TYPE]: ['module value', moduleData],
-  9: ['hash', packed],
-  10: ['list', packed],
-  11: ['set', packed],
-  12: ['zset', packed],
-  13: ['hash', packed],
-  14: ['list', () => repeated(STRING)],
-  15: ['stream', () => stream(1)],
-  16: ['hash', packed],
-  17: ['zset', packed],
-  18: ['list', () => repeated(LENGTH, STRING)],
-  19: ['stream', () => stream(2)],
-  20: ['set', packed],
-  21: ['stream', () => stream(3)],
+  9: ['hash', packed(zipmapItems, 2)],
+  10: ['list', packed(ziplistItems, 1)],
+  11: ['set', packed(intsetItems, 1)],
+  12: ['zset', packed(ziplistItems, 2)],
+  13: ['hash', packed(ziplistItems, 2)],
+  14: ['list', counted(packed(ziplistItems, 1))],
+  15: stream(1),
+  16: ['hash', packed(listpackItems, 2)],
+  17: ['zset', packed(listpackItems, 2)],
+  18: ['list', counted(listNode)],
+  19: stream(2),
+  20: ['set', packedValues],
+  21: stream(3),
 };
 
 const TYPES: Readonly<Record<Dialect, Readonly<Record<number, ValueType>>>> = {
   redis: {
     ...COMMON_TYPES,
-    22: ['hash', () => repeated(LENGTH, STRING, STRING)],
-    23: ['hash', packed],
-    24: ['hash', hashWithExpiries],
-    25: ['hash', () => sequence(BYTES_8, STRING)],
-    26: ['stream', () => stream(4)],
-    27: ['stream', () => stream(5)],
+    22: ['hash', counted(expiryAndPair)],
+    23: ['hash', packed(listpackItems, 3)],
+    24: ['hash', afterExpiry(counted(expiryAndPair))],
+    25: ['hash', afterExpiry(packed(listpackItems, 3))],
+    26: stream(4),
+    27: stream(5),
     28: ['array', array],
   },
-  valkey: { ...COMMON_TYPES, 22: ['hash', () => repeated(STRING, STRING, BYTES_8)] },
+  valkey: { ...COMMON_TYPES, 22: ['hash', counted(pairAndExpiry)] },
 };
 
 /** Undefined for strings, and for types that are unknown. The layout of a module's value begins behind the module's id. */
@@ -140,6 +195,38 @@ export function valueTypeOf(type: number, dialect: Dialect): ValueType | undefin
   return TYPES[dialect][type];
 }
 
-export function typeNameOf(type: number): string | undefined {
-  return valueTypeOf(type, 'redis')?.[0];
+/** The dialect of the DUMP payload that ends at `end`, by the version in its footer. */
+export function dialectOfPayload(bytes: Uint8Array, end = bytes.length): Dialect {
+  return (bytes[end - 10] ?? 0) >= VALKEY_VERSION_MIN ? 'valkey' : 'redis';
+}
+
+/** The plainest encodings that Redis 7.0 and all later servers read. */
+const WRITTEN_TYPES: Readonly<Record<CollectionType, number>> = {
+  list: 1,
+  set: 2,
+  hash: 4,
+  zset: 5,
+  stream: 19,
+};
+
+/** Writes the type and the value of a stored collection. It yields after each element, and then keeps no view of it. */
+export function* putCollection(
+  w: ByteWriter,
+  type: CollectionType,
+  elements: Generator<Element, void>,
+): Generator<undefined, void> {
+  w.u8(WRITTEN_TYPES[type]);
+  if (type === 'stream') return yield* putStream(w, elements);
+  const countAt = beginCount(w);
+  let count = 0;
+  for (const element of elements) {
+    for (const string of type === 'zset' ? element.slice(0, 1) : element) putString(w, string);
+    if (type === 'zset') {
+      double.setFloat64(0, parseScore(element[1]), true);
+      for (let i = 0; i < 8; i++) w.u8(double.getUint8(i));
+    }
+    count++;
+    yield;
+  }
+  w.putU32(countAt, count);
 }

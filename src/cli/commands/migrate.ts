@@ -52,7 +52,7 @@ interface ImportFlags extends SourceOptions, CopyOptions {
 }
 
 const IMPORT_HELP = `
-String keys are copied with their expiries. Keys of other types are counted and named.
+Strings, lists, hashes, sets, sorted sets and streams are copied with their expiries. Other keys are counted and named.
 The cluster must be empty, and is read-only until the import is complete; an import that was interrupted is simply repeated.
 With --follow it stays read-only, and gets all changes until \`quorate promote\`. docs/migration.md has the whole recipe.
 The exit code is 1 if any key was skipped, or if the source may be only a part of the data. The output says why.`;

@@ -259,7 +259,14 @@ export class CommandContext implements CollectionHost {
    * Stores the value `bytes[start, end)`. With an expiry in the past it deletes the key instead, and returns false.
    * @throws PREFIX_FULL
    */
-  store(exists: boolean, expiryMs: number, bytes: Uint8Array, start: number, end: number): boolean {
+  store(
+    exists: boolean,
+    expiryMs: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    event: EventName = EventName.ofKind,
+  ): boolean {
     const { state } = this;
     const { found, draft } = state;
     if (expiryMs >= 0 && expiryMs <= state.timestampMs) {
@@ -272,7 +279,7 @@ export class CommandContext implements CollectionHost {
     if (bytes === this.largeScratch) draft.isValueLasting = true;
     this.largeScratch = null;
     draft.expiryMs = exists && expiryMs === KEEP_EXPIRY ? found.expiryMs : Math.max(0, expiryMs);
-    state.putDraft();
+    state.putDraft(null, event);
     this.storedVersion = state.lastVersion;
     return true;
   }
@@ -320,7 +327,7 @@ export class CommandContext implements CollectionHost {
     return (this.lookedUp = collection);
   }
 
-  /** As `open`, after `find` has found the key. */
+  /** As `open`, after `find` has found the key. With `keyAt` 0 it is a copy without a key, as from `create`. */
   openFound<C extends Collection>(keyAt: number, type: ValueType<C>): C {
     const { found, work } = this.state;
     if (found.type !== type.code) throw WRONG_TYPE;

@@ -1,26 +1,39 @@
 /**
  * DUMP and RESTORE. Their payload has the form of Redis 7.0's RDB files, version 10:
  *
- *   u8 type (0: string) | string | u16 version | u64 CRC-64 of everything before it
+ *   u8 type | value | u16 version | u64 CRC-64 of everything before it
  *
- * The footer's numbers are little-endian. base/rdb/rdb-strings.ts has the forms of a string.
+ * The footer's numbers are little-endian. base/rdb has the forms of values. RESTORE also reads those of later versions.
  */
-import { ByteReader, equalBytes, ShortBytesError, type ByteWriter } from '../../base/index.js';
+import {
+  ByteReader,
+  bytesOfElement,
+  equalBytes,
+  isCollectionType,
+  ShortBytesError,
+  type ByteWriter,
+  type Element,
+} from '../../base/index.js';
 import {
   Crc64,
   decompressLzfInPieces,
+  dialectOfPayload,
+  isElement,
   MalformedRdb,
-  putLength,
+  putCollection,
+  putString,
   readLength,
   readString,
   STRING_TYPE,
   StringEncoding,
-  typeNameOf,
+  ValueState,
+  valueTypeOf,
+  WHOLE_STRING,
+  type ValueLayout,
 } from '../../base/rdb/index.js';
 import {
   integerAt,
   isWord,
-  lengthOf,
   parseInteger,
   reject,
   SYNTAX_ERROR,
@@ -28,8 +41,19 @@ import {
   type Arguments,
 } from '../encoding/arguments.js';
 import { GROWN_VALUE_BYTES_MAX } from '../encoding/command-encoding.js';
-import { KvError, putError, putNil, putOk, Tag } from '../encoding/result.js';
-import type { Pausable } from '../work-budget.js';
+import {
+  KvError,
+  putError,
+  putNil,
+  putOk,
+  REPLY_TOO_LARGE,
+  RESULT_BYTES_MAX,
+  Tag,
+} from '../encoding/result.js';
+import { EventName } from '../feed/feed-events.js';
+import type { Collection } from '../types/collection.js';
+import { valueTypeNamed, valueTypeWithCode } from '../types/value-types.js';
+import { stepsForBytes, type Pausable } from '../work-budget.js';
 import {
   EXPIRY_MS_MAX,
   invalidExpireText,
@@ -38,6 +62,7 @@ import {
   type CommandContext,
 } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';
+import { addElement, estimateCharge, publish, stepsForElement } from './copies.js';
 
 const RDB_VERSION = 10;
 const FOOTER_BYTES = 10;
@@ -49,6 +74,10 @@ const FREQUENCY_MAX = 255;
 /** A checksum costs one step for each byte, and can pause after this many. */
 const CHECKSUM_PIECE_BYTES = 128 * 1024;
 const EXPANDED_BYTES_PER_STEP = 4;
+/** One step of a value's layout. */
+const LAYOUT_STEPS = 30;
+/** An element is stored without a pause, and compression hides its size from the node's limit for values. */
+const ELEMENT_BYTES_MAX = 16 * 1024 * 1024;
 
 const BAD_FOOTER = 'ERR DUMP payload version or checksum are wrong';
 const BAD_FORMAT = 'ERR Bad data format';
@@ -69,21 +98,34 @@ function* checksumOf(c: CommandContext, bytes: Uint8Array, start: number, end: n
 
 function* runDump(c: CommandContext): Pausable<void> {
   const { out } = c;
-  if (!c.findString(1)) return putNil(out);
-  const value = c.foundValue;
-  c.state.work.ensure(value.length);
+  if (!c.find(1)) return putNil(out);
+  const type = valueTypeWithCode(c.state.found.type);
   out.u8(Tag.bytes);
   out.u32(0);
   const start = out.length;
-  out.u8(STRING_TYPE);
-  if (!putAsInteger(out, value)) {
-    putLength(out, value.length);
-    out.bytes(value);
+  if (type === undefined) {
+    const value = c.foundValue;
+    c.state.work.ensure(value.length);
+    out.u8(STRING_TYPE);
+    if (!putAsInteger(out, value)) putString(out, value);
+  } else {
+    for (const _ of putCollection(out, type.name, chargedElements(c, c.openFound(1, type)))) {
+      if (out.length - start > RESULT_BYTES_MAX) throw REPLY_TOO_LARGE;
+      c.state.work.shortenSlice(LAYOUT_STEPS);
+      if (c.shouldPause()) yield;
+    }
   }
   out.u8(RDB_VERSION);
   out.u8(0);
   out.bytes(yield* checksumOf(c, out.buffer, start, out.length));
   out.putU32(start - 4, out.length - start);
+}
+
+function* chargedElements({ work }: CommandContext, collection: Collection): Generator<Element, void> {
+  for (const element of collection.elementsFrom(0)) {
+    work.charge(stepsForElement(element) + stepsForBytes(bytesOfElement(element)));
+    yield element;
+  }
 }
 
 function putAsInteger(w: ByteWriter, value: Uint8Array): boolean {
@@ -95,65 +137,97 @@ function putAsInteger(w: ByteWriter, value: Uint8Array): boolean {
   return true;
 }
 
-/** The head of a payload's string. `reader` is at its stored bytes, or at an integer's encoding. */
 interface StringHead {
-  readonly reader: ByteReader;
   readonly encoding: 'plain' | 'integer' | 'compressed';
   readonly storedLength: number;
   /** Of the value; for an integer, at most. */
   readonly length: number;
 }
 
-/** Null if the payload doesn't start with a string that fits into it. It doesn't look at the checksum. */
-function stringHeadOf(args: Arguments): StringHead | null {
-  if (lengthOf(args, PAYLOAD_AT) < FOOTER_BYTES + 2) return null;
-  const reader = new ByteReader(args.bytes, args.start(PAYLOAD_AT), args.end(PAYLOAD_AT) - FOOTER_BYTES);
-  if (reader.u8() !== STRING_TYPE) return null;
-  const first = args.bytes[reader.position] as number;
-  if (first >= StringEncoding.int8 && first <= StringEncoding.int32) {
-    const storedLength = 1 + (1 << (first - StringEncoding.int8));
-    return storedLength > reader.remaining
-      ? null
-      : { reader, encoding: 'integer', storedLength, length: INTEGER_BYTES_MAX };
-  }
-  try {
-    const isCompressed = first === StringEncoding.lzf;
-    if (isCompressed) reader.skip(1);
-    const storedLength = readLength(reader);
-    const length = isCompressed ? readLength(reader) : storedLength;
-    // LZF adds at most one byte to each byte.
-    if (storedLength > reader.remaining || storedLength > 2 * length) return null;
-    return { reader, encoding: isCompressed ? 'compressed' : 'plain', storedLength, length };
-  } catch (error) {
-    if (error instanceof ShortBytesError || error instanceof MalformedRdb) return null;
-    throw error;
-  }
+/** A reader of the payload's type and value. */
+function payloadOf(args: Arguments): ByteReader {
+  const start = args.start(PAYLOAD_AT);
+  return new ByteReader(args.bytes, start, Math.max(start, args.end(PAYLOAD_AT) - FOOTER_BYTES));
 }
 
-/** Any version is accepted: strings are the same in all of them. */
-function* readPayload(c: CommandContext): Pausable<Uint8Array> {
+/** Any error that says that a payload is damaged becomes Redis' reply. */
+function rejectDamaged(error: unknown): never {
+  if (error instanceof ShortBytesError || error instanceof MalformedRdb) reject(BAD_FORMAT);
+  throw error;
+}
+
+/** Leaves the reader at the string's stored bytes, or at an integer's encoding. */
+function readStringHead(reader: ByteReader): StringHead {
+  const first = reader.u8();
+  const isCompressed = first === StringEncoding.lzf;
+  if (!isCompressed) reader.position--;
+  if (first >= StringEncoding.int8 && first <= StringEncoding.int32)
+    return { encoding: 'integer', storedLength: 0, length: INTEGER_BYTES_MAX };
+  const storedLength = readLength(reader);
+  const length = isCompressed ? readLength(reader) : storedLength;
+  // LZF adds at most one byte to each byte.
+  if (storedLength > reader.remaining || storedLength > 2 * length) reject(BAD_FORMAT);
+  return { encoding: isCompressed ? 'compressed' : 'plain', storedLength, length };
+}
+
+function* readWholeString(c: CommandContext, reader: ByteReader): Pausable<Uint8Array> {
+  const { encoding, storedLength, length } = readStringHead(reader);
+  if (encoding === 'integer') return readString(reader, length) as Uint8Array;
+  if (length > c.grownBytesMax) reject(valueTooLongText(c.grownBytesMax));
+  const stored = reader.view(storedLength);
+  if (encoding === 'plain') return stored;
+  c.state.work.charge(Math.ceil(length / EXPANDED_BYTES_PER_STEP));
+  c.state.work.spend(0, length);
+  return (yield* decompressLzfInPieces(stored, 0, storedLength, length)) ?? reject(BAD_FORMAT);
+}
+
+/** Runs the layout of a value, and adds its elements to the collection. */
+function* readElements(
+  c: CommandContext,
+  reader: ByteReader,
+  valueLayout: ValueLayout,
+  collection: Collection,
+): Pausable<void> {
+  const value = new ValueState();
+  const layout = valueLayout(value);
+  for (let number = 0; ;) {
+    const { done, value: step } = layout.next(number);
+    if (value.problem !== null) reject(`ERR the payload cannot be restored: ${value.problem}`);
+    if (done === true) break;
+    if (isElement(step)) {
+      if (bytesOfElement(step) > ELEMENT_BYTES_MAX) reject(valueTooLongText(ELEMENT_BYTES_MAX));
+      if (!addElement(c, collection, step)) reject(BAD_FORMAT);
+    } else if (step === WHOLE_STRING) value.string = yield* readWholeString(c, reader);
+    else {
+      number = step.read(reader);
+      if (step.skips === true) reader.skip(number);
+    }
+    c.state.work.spend(LAYOUT_STEPS);
+    if (c.shouldPause()) yield;
+  }
+  if (collection.isEmpty) reject(BAD_FORMAT);
+}
+
+/** Returns a string, or a collection without a key. Any version is accepted, as long as its type is known. */
+function* readPayload(c: CommandContext): Pausable<Uint8Array | Collection> {
   const { args } = c;
   const start = args.start(PAYLOAD_AT);
   const end = args.end(PAYLOAD_AT);
   if (end - start < FOOTER_BYTES) reject(BAD_FOOTER);
   const checksum = yield* checksumOf(c, args.bytes, start, end - CRC_BYTES);
   if (!equalBytes(args.bytes, checksum, end - CRC_BYTES, end)) reject(BAD_FOOTER);
-  const otherType = end - start > FOOTER_BYTES ? typeNameOf(args.bytes[start] as number) : undefined;
-  if (otherType !== undefined) reject(`ERR the payload is a ${otherType}, which Quorate does not serve yet`);
-
-  const { reader, encoding, storedLength, length } = stringHeadOf(args) ?? reject(BAD_FORMAT);
-  if (encoding === 'integer') return readString(reader, length) as Uint8Array;
-  if (length > c.grownBytesMax) reject(valueTooLongText(c.grownBytesMax));
-  if (encoding === 'plain') return reader.view(length);
-  c.state.work.charge(Math.ceil(length / EXPANDED_BYTES_PER_STEP));
-  c.state.work.spend(0, length);
-  const value = yield* decompressLzfInPieces(
-    args.bytes,
-    reader.position,
-    reader.position + storedLength,
-    length,
-  );
-  return value ?? reject(BAD_FORMAT);
+  const reader = payloadOf(args);
+  try {
+    const code = reader.u8();
+    if (code === STRING_TYPE) return yield* readWholeString(c, reader);
+    const [name, layout] = valueTypeOf(code, dialectOfPayload(args.bytes, end)) ?? reject(BAD_FORMAT);
+    if (!isCollectionType(name)) reject(`ERR the payload cannot be restored: type ${name}`);
+    const collection = c.create(valueTypeNamed(name));
+    yield* readElements(c, reader, layout, collection);
+    return collection;
+  } catch (error) {
+    return rejectDamaged(error);
+  }
 }
 
 /** The arguments are the key, its time to live (0: none) and the payload. IDLETIME and FREQ are checked, and have no effect. */
@@ -174,13 +248,14 @@ function* runRestore(c: CommandContext): Pausable<void> {
         reject(`ERR Invalid FREQ value, must be >= 0 and <= ${FREQUENCY_MAX}`);
     }
   }
+  if (!replaces && c.find(1)) return putError(out, KvError.keyExists);
   const timeMs = integerAt(args, 2);
   if (timeMs < 0) reject('ERR Invalid TTL value, must be >= 0');
   if (timeMs > EXPIRY_MS_MAX) reject(invalidExpireText(c.name));
   const value = yield* readPayload(c);
-  const exists = c.find(1);
-  if (exists && !replaces) return putError(out, KvError.keyExists);
-  c.store(exists, timeMs === 0 ? NO_EXPIRY : c.expiryOf(timeMs, isAbsolute), value, 0, value.length);
+  const expiryMs = timeMs === 0 ? NO_EXPIRY : c.expiryOf(timeMs, isAbsolute);
+  if ('addElement' in value) publish(c, value, expiryMs);
+  else c.store(c.find(1), expiryMs, value, 0, value.length, EventName.restore);
   putOk(out);
 }
 
@@ -210,8 +285,16 @@ export const DUMP_COMMANDS: readonly CommandDefinition[] = [
     keys: [key(1, 'OW update')],
     summary: 'Set a key to the value of a DUMP',
     growth(growth, args) {
-      const head = stringHeadOf(args);
-      if (head !== null && head.length <= GROWN_VALUE_BYTES_MAX) growth.replace(1, head.length);
+      const reader = payloadOf(args);
+      try {
+        const code = reader.u8();
+        if (code !== STRING_TYPE)
+          return growth.addElements(1, estimateCharge(valueTypeOf(code, 'redis')?.[0], reader.remaining));
+        const { length } = readStringHead(reader);
+        if (length <= GROWN_VALUE_BYTES_MAX) growth.replace(1, length);
+      } catch (error) {
+        rejectDamaged(error);
+      }
     },
     metric: 'put',
     run: runRestore,

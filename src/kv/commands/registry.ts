@@ -25,6 +25,7 @@ import { BITFIELD_COMMANDS } from './bitfield.js';
 import { BITMAP_COMMANDS } from './bitmaps.js';
 import { WrongShardError, type CommandContext } from './command-context.js';
 import { CATEGORIES, Command, firstKeyAt, lastKeyAt, type CommandDefinition } from './command.js';
+import { COPY_COMMANDS } from './copies.js';
 import { DUMP_COMMANDS } from './dump.js';
 import { mayGrow, PrefixPlan } from './growth.js';
 import { KEY_COMMANDS } from './keys.js';
@@ -59,6 +60,7 @@ const DEFINITIONS: readonly CommandDefinition[] = [
   ...STREAM_INFO_COMMANDS,
   ...KEY_COMMANDS,
   ...DUMP_COMMANDS,
+  ...COPY_COMMANDS,
   ...KEYSPACE_COMMANDS,
   ...PLACEMENT_COMMANDS,
   READINESS_COMMAND,

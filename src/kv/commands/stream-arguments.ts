@@ -20,7 +20,7 @@ import { key, type Growth, type KeySpec, type Wait } from './command.js';
 export const STREAM_DOCS = { group: 'stream', since: '5.0.0' } as const;
 
 /** What a stream without entries and groups is charged, at most. */
-const EMPTY_STREAM_BYTES = STREAM.trees.length * PAGE_BYTES + 128;
+export const EMPTY_STREAM_BYTES = STREAM.trees.length * PAGE_BYTES + 128;
 
 /** Declares the growth of a command that may create the stream. */
 export function addToStream(growth: Growth, keyAt: number, addedBytes: number): void {

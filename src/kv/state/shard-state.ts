@@ -36,6 +36,7 @@ import { SEGMENT_BYTES } from '../table/arenas.js';
 import { Sessions } from '../sessions.js';
 import type { Table } from '../table/table.js';
 import type { Forest } from '../table/tree.js';
+import { KeptVersions } from '../types/kept-collections.js';
 import type { KeyLookup, KeySampler } from '../key-sampler.js';
 import {
   CLEAR_STEPS,
@@ -113,6 +114,8 @@ export class ShardState {
   feed = new ChangeFeed(NO_FEED);
   /** Measures how keys are used; null while that is off. Not part of the state. */
   sampler: KeySampler | null = null;
+  /** Not part of the state. */
+  readonly keptVersions = new KeptVersions();
   /** Whether a client waits at this replica for the command that runs. Only there does the sampler count it. */
   hasCaller = false;
   /** Set while a read command runs: only its lookups count as reads for eviction. */
@@ -246,6 +249,7 @@ export class ShardState {
     if (timestampMs <= this.timestampMs) return;
     this.sessions.onTime(this.timestampMs, timestampMs);
     this.debt.onTime(timestampMs - this.timestampMs);
+    this.keptVersions.onTime(timestampMs);
     this.timestampMs = timestampMs;
   }
 

@@ -371,13 +371,17 @@ export class KvSnapshotLoader implements SnapshotLoader {
         const short = reader.u8();
         const length = short === LONG_RECORD ? reader.u32() : short;
         reader.skip(length);
-        tree.insert(tree.count, reader.buffer, reader.position - length, reader.position);
+        this.addRecord(tree, reader.buffer, reader.position - length, reader.position);
       }
     }
     this.item.setForest(this.item.type, forest);
     this.addItem(state, this.item);
     forest.release();
     this.partial = null;
+  }
+
+  protected addRecord(tree: Tree, bytes: Uint8Array, start: number, end: number): void {
+    tree.insert(tree.count, bytes, start, end);
   }
 
   /**
@@ -502,8 +506,11 @@ export interface SnapshotHeader {
 export class SnapshotReader extends KvSnapshotLoader {
   private itemsRead = 0;
 
-  /** The item, and the trees of a large collection, are valid during the call. */
-  constructor(private readonly onItem: (database: number, item: Item) => void) {
+  /** The item, and the trees of a large collection, are valid during the call. Without `buildsTrees` they have only their sizes, and take no memory. */
+  constructor(
+    private readonly onItem: (database: number, item: Item) => void,
+    private readonly buildsTrees = true,
+  ) {
     super(KNOWN_VERSIONS, () => undefined);
   }
 
@@ -528,6 +535,11 @@ export class SnapshotReader extends KvSnapshotLoader {
 
   protected override prepareTier(): void {
     // Nor is a cold one.
+  }
+
+  protected override addRecord(tree: Tree, bytes: Uint8Array, start: number, end: number): void {
+    if (this.buildsTrees) super.addRecord(tree, bytes, start, end);
+    else tree.append(1, end - start, 0, 0);
   }
 
   protected override addItem(state: ShardState, item: Item): void {

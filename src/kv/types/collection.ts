@@ -4,7 +4,7 @@
  * A type is a `ValueType` and a subclass of `Collection`, which turns its elements into records. The table, checkpoints, the
  * state hash and the undo journal see only records, and commands see only the subclass.
  */
-import { ByteWriter, EMPTY_BYTES } from '../../base/index.js';
+import { ByteWriter, EMPTY_BYTES, type CollectionType, type Element } from '../../base/index.js';
 import type { StoredItem } from '../table/item.js';
 import { Forest, Tree } from '../table/tree.js';
 import { stepsForBytes, stepsForKey, type Pausable, type WorkBudget } from '../work-budget.js';
@@ -14,7 +14,7 @@ export interface ValueType<C extends Collection = Collection> {
   /** Identifies the type in items and checkpoints, so it must never change or be reused. From 1 to 255. */
   readonly code: number;
   /** What TYPE replies. */
-  readonly name: string;
+  readonly name: CollectionType;
   /** For each tree of the large form, whether it is sorted. */
   readonly trees: readonly boolean[];
   /** Whether a new collection starts packed. Once it is large, it never becomes packed again. */
@@ -91,6 +91,15 @@ export abstract class Collection implements RecordsOwner {
 
   /** What OBJECT ENCODING replies: Redis' name for the most similar form. */
   abstract get encoding(): string;
+
+  /**
+   * Its portable form (base/elements.ts), without the first `index` elements. Each is valid until the next one, or a pause.
+   * It must not use `hash`, since backups are read outside of their shard.
+   */
+  abstract elementsFrom(index: number): Generator<Element, void>;
+
+  /** Adds the next element of the portable form. Returns false, and changes nothing, if it is malformed or doesn't fit the others. */
+  abstract addElement(element: Element): boolean;
 
   /** The number of elements. */
   get size(): number {

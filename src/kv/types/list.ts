@@ -1,4 +1,5 @@
 /** Lists. Each element is one record, in both forms. */
+import type { Element } from '../../base/index.js';
 import type { RecordView } from '../table/pages.js';
 import { stepsForBytes, type Pausable } from '../work-budget.js';
 import { Collection, type ValueType } from './collection.js';
@@ -18,6 +19,20 @@ export const LIST: ValueType<List> = {
 export class List extends Collection {
   override get encoding(): string {
     return 'quicklist';
+  }
+
+  override *elementsFrom(index: number): Generator<Element, void> {
+    for (let i = index; i < this.size; i++) {
+      const { bytes, start, end } = this.at(i);
+      yield [bytes.subarray(start, end)];
+    }
+  }
+
+  override addElement(element: Element): boolean {
+    const [value] = element;
+    if (value === undefined || element.length > 1) return false;
+    this.insert(this.size, value, 0, value.length);
+    return true;
   }
 
   /** The element at an index below `size`. It is valid until the collection changes or the command pauses. */

@@ -5,7 +5,7 @@
  *   tree:     u32 hash | length | member | value    sorted, so a member's hash is a scan cursor that is valid on every replica
  *   length:   u8 below 255, else u8 255 | u32
  */
-import { EMPTY_BYTES, readU32, type ByteWriter } from '../../base/index.js';
+import { EMPTY_BYTES, readU32, type ByteWriter, type Element } from '../../base/index.js';
 import { INT64_TEXT_BYTES_MAX, parseInt64 } from '../encoding/arguments.js';
 import type { RecordView } from '../table/pages.js';
 import { stepsForBytes } from '../work-budget.js';
@@ -65,6 +65,11 @@ export abstract class Members extends Collection {
     super.close();
   }
 
+  /** A view of the member that is shown. */
+  protected get member(): Uint8Array {
+    return this.bytes.subarray(this.memberStart, this.memberEnd);
+  }
+
   /** A record up to its value. */
   protected beginEntry(bytes: Uint8Array, start: number, end: number): ByteWriter {
     const w = beginRecord();
@@ -114,6 +119,23 @@ export class Hash extends Members {
 
   protected override get byHash(): Records {
     return this.records;
+  }
+
+  override *elementsFrom(index: number): Generator<Element, void> {
+    for (let rank = index; rank < this.size; rank++) {
+      this.read(rank);
+      yield this.type === SET
+        ? [this.member]
+        : [this.member, this.bytes.subarray(this.valueStart, this.valueEnd)];
+    }
+  }
+
+  override addElement(element: Element): boolean {
+    const [field = EMPTY_BYTES, value = EMPTY_BYTES] = element;
+    if (element.length !== (this.type === SET ? 1 : 2) || this.find(field, 0, field.length) !== ABSENT)
+      return false;
+    this.set(ABSENT, field, 0, field.length, value, 0, value.length);
+    return true;
   }
 
   /**

@@ -5,7 +5,7 @@
  * A score is a big-endian double, with its sign bit flipped, and all other bits too if it is negative. Its bytes then sort as
  * the numbers do. Negative zero is stored as zero.
  */
-import { equalBytes, type ByteWriter } from '../../base/index.js';
+import { equalBytes, parseScore, printScore, type ByteWriter, type Element } from '../../base/index.js';
 import { compareRecord } from '../table/tree.js';
 import { stepsForBytes, type Pausable } from '../work-budget.js';
 import { beginRecord, type ValueType } from './collection.js';
@@ -55,6 +55,22 @@ export class SortedSet extends Members {
 
   protected override get byHash(): Records {
     return this.parts[1] as Records;
+  }
+
+  override *elementsFrom(index: number): Generator<Element, void> {
+    for (let i = index; i < this.size; i++) {
+      this.at(i);
+      yield [this.member, printScore(this.score)];
+    }
+  }
+
+  override addElement(element: Element): boolean {
+    const [member] = element;
+    const score = parseScore(element[1]);
+    if (member === undefined || element.length > 2 || Number.isNaN(score)) return false;
+    if (this.find(member, 0, member.length) !== ABSENT) return false;
+    this.set(ABSENT, score, member, 0, member.length);
+    return true;
   }
 
   /** The score of the member that is shown. */

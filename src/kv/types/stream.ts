@@ -7,13 +7,20 @@
  *
  * The head's last ID is 0-0 while it is that of the last entry. So adding an entry doesn't change the head.
  */
-import { copyBytes, EMPTY_BYTES, type ByteWriter } from '../../base/index.js';
+import {
+  copyBytes,
+  EMPTY_BYTES,
+  encodeUtf8,
+  wordOf,
+  type ByteWriter,
+  type Element,
+} from '../../base/index.js';
 import type { Arguments } from '../encoding/arguments.js';
 import type { StoredItem } from '../table/item.js';
 import { beginRecord, Collection, type CollectionHost, type ValueType } from './collection.js';
 import type { Records } from './records.js';
-import { StreamGroups, type Group } from './stream-groups.js';
-import { RecordCursor, StreamId, writeNumber } from './stream-id.js';
+import { NAME_BYTES_MAX, StreamGroups, type Group, type Ranks } from './stream-groups.js';
+import { ID_TEXT_BYTES_MAX, RecordCursor, StreamId, writeNumber } from './stream-id.js';
 
 export const STREAM: ValueType<Stream> = {
   code: 5,
@@ -169,6 +176,83 @@ export class Stream extends Collection {
     return this.nextNumber - 1;
   }
 
+  // The portable form (base/elements.ts).
+
+  override *elementsFrom(index: number): Generator<Element, void> {
+    const { groups, size } = this;
+    for (let i = index; i < size; i++) {
+      const { id, strings } = this.entryAt(i);
+      yield elementOf('entry', id).concat(strings);
+    }
+    if (index <= size) yield elementOf('stream', this.lastId, this.entriesAdded, this.maxDeletedId);
+    let skipped = Math.max(0, index - size - 1);
+    function* afterSkipped([from, to]: Ranks): Generator<number> {
+      const first = Math.min(to, from + skipped);
+      skipped -= first - from;
+      for (let rank = first; rank < to; rank++) yield rank;
+    }
+    const [firstGroup, groupsEnd] = groups.groupRanks();
+    for (let groupRank = firstGroup; groupRank < groupsEnd; groupRank++) {
+      this.work.check();
+      const group = groups.groupAt(groupRank);
+      if (skipped > 0) skipped--;
+      else yield elementOf('group', group.name, group.lastId, group.entriesRead ?? -1);
+      for (const rank of afterSkipped(groups.consumerRanks(group))) {
+        const { name, seenMs } = groups.consumerAt(rank);
+        yield elementOf('consumer', group.name, name, seenMs);
+      }
+      for (const rank of afterSkipped(groups.pendingRanks(group))) {
+        const { id, consumer, deliveredMs, deliveries } = groups.pendingAt(group, rank);
+        yield elementOf('pending', group.name, groups.nameOf(group, consumer), id, deliveredMs, deliveries);
+      }
+    }
+  }
+
+  override addElement(element: Element): boolean {
+    const { length } = element;
+    const kind = wordOf(element[0]);
+    if (kind !== 'entry' && kind !== 'stream') return this.addGroupElement(kind, element);
+    const id = idOf(element[1]);
+    if (id === null) return false;
+    if (kind === 'entry') {
+      if (length < 4 || length % 2 !== 0 || id.compare(this.lastId) <= 0) return false;
+      this.append(id, element.slice(2));
+      return true;
+    }
+    const [entriesAdded, maxDeletedId] = [numberOf(element[2]), idOf(element[3])];
+    if (length !== 4 || maxDeletedId === null || entriesAdded < this.size || this.hasEntriesAfter(id))
+      return false;
+    this.setCounters(id, maxDeletedId, entriesAdded);
+    return true;
+  }
+
+  private addGroupElement(kind: string, element: Element): boolean {
+    const { groups } = this;
+    const [, groupName = EMPTY_BYTES, name = EMPTY_BYTES] = element;
+    const group = groups.findGroup(groupName);
+    if (kind === 'group' && element.length === 4) {
+      const lastId = idOf(element[2]);
+      const entriesRead = wordOf(element[3]) === '-1' ? null : numberOf(element[3]);
+      if (group !== null || groupName.length > NAME_BYTES_MAX || lastId === null || entriesRead === -1)
+        return false;
+      groups.addGroup(groupName, lastId, entriesRead);
+      return true;
+    }
+    if (group === null) return false;
+    const consumer = groups.findConsumer(group, name);
+    if (kind === 'consumer' && element.length === 4) {
+      const seenMs = numberOf(element[3]);
+      if (consumer !== null || name.length > NAME_BYTES_MAX || seenMs < 0) return false;
+      groups.addConsumer(group, name, seenMs);
+      return true;
+    }
+    const [id, deliveredMs, deliveries] = [idOf(element[3]), numberOf(element[4]), numberOf(element[5])];
+    if (kind !== 'pending' || element.length !== 6 || consumer === null || id === null) return false;
+    if (deliveredMs < 0 || deliveries < 0 || groups.findPending(group, id) !== null) return false;
+    groups.putPending(group, { id, consumer: consumer.number, deliveredMs, deliveries });
+    return true;
+  }
+
   // How far a group has read. As in Redis, this is unknown (null) where deleted entries make it ambiguous.
 
   /** Moves a group on to the entry `id`, which follows its last one. The caller stores the group. */
@@ -229,6 +313,23 @@ export class Stream extends Collection {
     tagged.insert(0, w.buffer, 0, w.length);
     if (hasHead) tagged.remove(1, 2);
   }
+}
+
+function elementOf(...parts: readonly (Uint8Array | StreamId | string | number)[]): Element {
+  return parts.map((part) =>
+    typeof part === 'object' && !(part instanceof StreamId) ? part : encodeUtf8(String(part)),
+  );
+}
+
+function idOf(string: Uint8Array = EMPTY_BYTES): StreamId | null {
+  const id = new StreamId();
+  return string.length <= ID_TEXT_BYTES_MAX && id.parse(string, 0, string.length, 0) ? id : null;
+}
+
+/** -1 unless the string is a whole number of up to 20 digits. */
+function numberOf(string: Uint8Array | undefined): number {
+  const text = wordOf(string);
+  return /^\d{1,20}$/.test(text) ? Math.min(Number(text), Number.MAX_SAFE_INTEGER) : -1;
 }
 
 function writeString(w: ByteWriter, bytes: Uint8Array, start: number, end: number): void {

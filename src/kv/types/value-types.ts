@@ -1,4 +1,5 @@
 /** All data types except strings, by their codes and names. */
+import { must, type CollectionType } from '../../base/index.js';
 import { STRING_TYPE } from '../table/item.js';
 import type { ValueType } from './collection.js';
 import { LIST } from './list.js';
@@ -11,6 +12,13 @@ const VALUE_TYPES: readonly ValueType[] = [LIST, HASH, SET, SORTED_SET, STREAM];
 /** Undefined for a string, and for a code that this build doesn't have. */
 export function valueTypeWithCode(code: number): ValueType | undefined {
   return VALUE_TYPES.find((type) => type.code === code);
+}
+
+export function valueTypeNamed(name: CollectionType): ValueType {
+  return must(
+    VALUE_TYPES.find((type) => type.name === name),
+    `the type ${name}`,
+  );
 }
 
 /** What TYPE replies for an item with this `Item.type`. */

@@ -8,10 +8,18 @@ import {
   type MonoMs,
   type WallMs,
 } from '../../base/index.js';
-import { NO_VALUE, putKeyRecord, KeyRecordKind } from '../../codec/index.js';
+import { NO_VALUE, putKeyRecord, KeyRecordKind, viewOfPiece } from '../../codec/index.js';
 import type { FeedReader, Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
-import { EventKind, FEED_START, FeedEvents, Item, STRING_TYPE, type FeedPosition } from '../../kv/index.js';
+import {
+  EventKind,
+  FEED_START,
+  FeedEvents,
+  Item,
+  readPiece,
+  STRING_TYPE,
+  type FeedPosition,
+} from '../../kv/index.js';
 import { placementsOf, SETTING_VALUE_MAX, type MetaState } from '../../meta/index.js';
 import type {
   BackupStatus,
@@ -296,7 +304,11 @@ function recordsOf(feed: FeedReader, event: FeedEvents): Uint8Array | 'too_large
     } else if (!feed.itemOf(event.hash, event.version, item)) {
       putKeyRecord(w, KeyRecordKind.superseded, database, 0, event, NO_VALUE);
     } else if (item.type !== STRING_TYPE) {
-      return 'not_of_keys';
+      // A collection of several pieces has no record, so its shard is copied whole.
+      const { bytes, nextIndex } = readPiece(item, 0);
+      if (nextIndex !== 0) return 'not_of_keys';
+      if (w.length + bytes.length > RECORD_BYTES_MAX) return 'too_large';
+      putKeyRecord(w, KeyRecordKind.put, database, item.expiryMs, event, viewOfPiece(bytes));
     } else if (w.length + item.valueEnd - item.valueStart > RECORD_BYTES_MAX) {
       return 'too_large';
     } else putKeyRecord(w, KeyRecordKind.put, database, item.expiryMs, event, item);

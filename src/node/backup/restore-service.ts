@@ -7,6 +7,7 @@ import {
   ByteWriter,
   META_GROUP,
   ShortBytesError,
+  STAGING_LOST,
   type ByteReader,
   type ErrorReason,
   type MetricsRegistry,
@@ -20,6 +21,8 @@ import {
   beginNestedCommands,
   beginTransaction,
   commandNamed,
+  encodeLoadPiece,
+  encodeStagePiece,
   EXPIRY_MS_MAX,
   finishTransaction,
   KvError,
@@ -56,6 +59,7 @@ interface Upload {
   usedAtMs: MonoMs;
 }
 
+const SET = commandNamed('set');
 const TAKEN_OVER = 'another run of `quorate restore` has taken over';
 
 export interface RestoreServiceDeps {
@@ -172,16 +176,22 @@ export class RestoreService {
     else reply({ code: 'REFUSED', message: 'only the restore of a whole cluster removes keys' }, null);
   }
 
-  private writeRecords(replica: Replica, { action, records, piece }: ShardRequest, reply: Reply): void {
+  private writeRecords(
+    replica: Replica,
+    { action, records, piece, staging }: ShardRequest,
+    reply: Reply,
+  ): void {
     const whole = piece === null ? records : this.addPiece(piece, records);
     if (whole === null) return reply(null, { keys: 0 });
     if ('code' in whole) return reply(whole, null);
-    const command = encodeBatch(whole, action === 'add');
+    const command = encodeBatch(whole, action === 'add', staging);
     if (command === null) return reply({ code: 'INVALID_ARGUMENT', message: 'malformed records' }, null);
     write(replica, command, (failure, result) => {
-      const outcome = result === null ? failure : writtenKeys(result);
-      if (typeof outcome === 'number') reply(null, { keys: outcome });
-      else reply(outcome, null);
+      const outcome = result === null ? failure : sumOfResults(result);
+      if (typeof outcome !== 'number') reply(outcome, null);
+      else if (outcome === STAGING_LOST) reply(null, { keys: 0, isStagingLost: true });
+      else if (staging?.isLast === false) reply(null, { keys: 0, stagedVersion: outcome });
+      else reply(null, { keys: outcome });
     });
   }
 
@@ -249,27 +259,23 @@ function clear(replica: Replica, reply: Reply): void {
 }
 
 /** Null: the bytes are not records to be written. */
-function encodeBatch(bytes: Uint8Array, ifAbsent: boolean): ByteWriter | null {
+function encodeBatch(
+  bytes: Uint8Array,
+  ifAbsent: boolean,
+  staging: ShardRequest['staging'],
+): ByteWriter | null {
   const w = new ByteWriter(bytes.length + 64 * 1024);
   beginTransaction(w, 0);
   const commandsAt = beginNestedCommands(w);
-  const set = commandNamed('set');
   let count = 0;
   try {
     for (const record = new KeyRecordReader(bytes); record.next(); count++) {
       if (record.kind > KeyRecordKind.putWithTtl || count === TRANSACTION_COMMANDS_MAX) return null;
+      if (staging !== undefined && (count > 0 || !record.isPiece)) return null;
       w.u32(0);
       const start = w.length;
-      beginCall(w, set);
+      encodeRecord(w, record, ifAbsent, staging);
       putDatabase(w.buffer, start, record.database);
-      putValue(w, bytes, record.keyStart, record.keyEnd);
-      putValue(w, bytes, record.valueStart, record.valueEnd);
-      if (ifAbsent) putWord(w, 'nx');
-      const hasTtl = record.kind === KeyRecordKind.putWithTtl;
-      if (hasTtl || record.ms !== 0) {
-        putWord(w, hasTtl ? 'px' : 'pxat');
-        putNumber(w, Math.min(record.ms, EXPIRY_MS_MAX));
-      }
       w.putU32(start - 4, w.length - start);
     }
   } catch (error) {
@@ -280,21 +286,52 @@ function encodeBatch(bytes: Uint8Array, ifAbsent: boolean): ByteWriter | null {
   return w;
 }
 
-/** Counts the `ok` results of a batch. A key that existed, and was left alone, has `nil`. */
-function writtenKeys(result: ByteReader): number | ControlFailure {
+function encodeRecord(
+  w: ByteWriter,
+  record: KeyRecordReader,
+  ifAbsent: boolean,
+  staging: ShardRequest['staging'],
+): void {
+  const { keyBytes: bytes, keyStart, keyEnd, valueStart, valueEnd, ms } = record;
+  const isTtl = record.kind === KeyRecordKind.putWithTtl;
+  if (record.isPiece) {
+    const piece = bytes.subarray(valueStart, valueEnd);
+    if (staging?.isLast === false) return encodeStagePiece(w, staging, piece);
+    return encodeLoadPiece(w, bytes.subarray(keyStart, keyEnd), piece, {
+      expiryMs: ms,
+      isTtl,
+      ifAbsent,
+      staging: staging ?? null,
+    });
+  }
+  beginCall(w, SET);
+  putValue(w, bytes, keyStart, keyEnd);
+  putValue(w, bytes, valueStart, valueEnd);
+  if (ifAbsent) putWord(w, 'nx');
+  if (!isTtl && ms === 0) return;
+  putWord(w, isTtl ? 'px' : 'pxat');
+  putNumber(w, Math.min(ms, EXPIRY_MS_MAX));
+}
+
+/** Adds up the results of a batch: 1 for each key that was written, or else the number that a staged piece returns. */
+function sumOfResults(result: ByteReader): number | ControlFailure {
   if (result.u8() !== Tag.array) return failureOf(result.u8());
-  let written = 0;
+  let sum = 0;
   for (let left = result.u32(); left > 0; left--) {
     const tag = result.u8();
     if (tag === Tag.error) return failureOf(result.u8());
-    if (tag === Tag.ok) written++;
+    if (tag === Tag.ok) sum++;
+    else if (tag === Tag.int) sum += Number(result.i64());
   }
-  return written;
+  return sum;
 }
 
 function failureOf(error: number): ControlFailure {
   if (error === KvError.prefixFull)
     return { code: 'PREFIX_FULL', message: 'a prefix has reached the memory limit of its rule' };
+  if (error === KvError.outOfMemory)
+    return { code: 'OUT_OF_MEMORY', message: 'the shard has no memory left' };
+  if (error === KvError.tooMuchWork) return { code: 'TOO_LARGE', message: 'the batch is too much work' };
   if (error === KvError.readOnly) return { code: 'READ_ONLY', message: 'the cluster is read-only' };
   if (error === KvError.shardBusy)
     return { code: 'OVERLOADED', message: 'the shard is busy with long requests' };

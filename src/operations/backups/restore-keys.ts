@@ -3,21 +3,26 @@ import { randomUUID } from 'node:crypto';
 import { QuorateError } from '../../base/errors/index.js';
 import {
   ByteWriter,
+  copyBytes,
   encodeUtf8,
   equalBytes,
   SLOT_COUNT,
   type GroupId,
   type KeyPlacements,
+  type Slot,
 } from '../../base/index.js';
+import { hashTagOf } from '../../client/index.js';
 import {
   KEY_RECORD_HEAD_BYTES,
   KeyRecordKind,
   KeyRecordReader,
   putKeyRecord,
+  viewOfPiece,
   type KeyView,
   type ValueView,
 } from '../../codec/index.js';
-import { KEY_BYTES_MAX } from '../../kv/index.js';
+import { Item, keepItem, KEY_BYTES_MAX, readPiece, releaseKept, STRING_TYPE } from '../../kv/index.js';
+import type { ControlMethods } from '../../ports/index.js';
 import type { ClusterCalls } from './cluster-calls.js';
 
 export interface SelectionOptions {
@@ -110,6 +115,21 @@ const HELD_BYTES_MAX = 32 * 1024 * 1024;
 /** A larger value is sent in pieces, since a node may take no message above 1 MiB. */
 const PIECE_BYTES = 960 * 1024;
 
+/** A large collection is begun again if the reply to one of its pieces is lost, or its staging key is evicted. */
+const STAGING_ATTEMPTS_MAX = 8;
+
+type ShardCall = ControlMethods['restoreShard'];
+
+/** A collection of several pieces. */
+interface LargeCollection {
+  readonly slot: Slot;
+  readonly kind: KeyRecordKind;
+  readonly database: number;
+  readonly ms: number;
+  /** With the key that it is to get. */
+  readonly item: Item;
+}
+
 interface Batch {
   readonly shard: GroupId;
   readonly records: ByteWriter;
@@ -123,6 +143,7 @@ export class BatchWriter {
   private readonly shardOfSlot = new Uint32Array(SLOT_COUNT);
   private readonly open = new Map<GroupId, Batch>();
   private readonly full: Batch[] = [];
+  private readonly large: LargeCollection[] = [];
   private readonly inFlight = new Set<Promise<void>>();
   private failure: { readonly error: unknown } | null = null;
   private heldBytes = 0;
@@ -138,13 +159,19 @@ export class BatchWriter {
   }
 
   readonly add: RecordSink = (kind, database, ms, key, value) => {
-    const shard = this.shardOfSlot[
-      this.placements.slotOf(database, key.keyBytes, key.keyStart, key.keyEnd)
-    ] as GroupId;
+    const slot = this.placements.slotOf(database, key.keyBytes, key.keyStart, key.keyEnd);
+    if (value instanceof Item && value.type !== STRING_TYPE) {
+      const first = readPiece(value, 0);
+      if (first.nextIndex === 0) return this.add(kind, database, ms, key, viewOfPiece(first.bytes));
+      const item = keepItem(value);
+      item.setKey(copyBytes(key.keyBytes, key.keyStart, key.keyEnd), 0, key.keyEnd - key.keyStart);
+      return void this.large.push({ slot, kind, database, ms, item });
+    }
+    const shard = this.shardOfSlot[slot] as GroupId;
     const bytes = KEY_RECORD_HEAD_BYTES + key.keyEnd - key.keyStart + value.valueEnd - value.valueStart;
     let batch = this.open.get(shard);
     if (batch === undefined || batch.keys === BATCH_KEYS_MAX || batch.records.length + bytes > BATCH_BYTES) {
-      if (batch !== undefined) this.close(batch);
+      if (batch !== undefined) this.closeBatch(batch);
       batch = { shard, records: new ByteWriter(batch === undefined ? 4096 : BATCH_BYTES), keys: 0 };
       this.open.set(shard, batch);
     }
@@ -166,6 +193,15 @@ export class BatchWriter {
       this.inFlight.add(sent);
       if (isAlone) await this.untilInFlight(0);
     }
+    if (this.large.length === 0) return;
+    await this.untilInFlight(0);
+    for (const collection of this.large) await this.writeLarge(collection);
+    this.close();
+  }
+
+  /** Frees the large collections that it holds. */
+  close(): void {
+    for (const { item } of this.large.splice(0)) releaseKept(item);
   }
 
   /** Resolves when the cluster has all keys that were added. */
@@ -176,10 +212,10 @@ export class BatchWriter {
   }
 
   private closeAll(): void {
-    for (const batch of this.open.values()) this.close(batch);
+    for (const batch of this.open.values()) this.closeBatch(batch);
   }
 
-  private close(batch: Batch): void {
+  private closeBatch(batch: Batch): void {
     this.open.delete(batch.shard);
     this.heldBytes -= batch.records.length;
     this.full.push(batch);
@@ -204,25 +240,61 @@ export class BatchWriter {
     }
   }
 
-  private async writeWhole(shard: GroupId, records: Uint8Array): Promise<void> {
+  private async writeLarge(collection: LargeCollection): Promise<void> {
+    for (let attempt = 0; attempt < STAGING_ATTEMPTS_MAX; attempt++)
+      if (await this.writePieces(collection)) return;
+    throw new QuorateError(
+      'OUT_OF_MEMORY',
+      'a large collection was evicted or deleted each time that it was being written',
+    );
+  }
+
+  /**
+   * Returns false if the staging key was lost. There is one such key for each slot, so the first piece replaces whatever a killed run
+   * has left of this collection.
+   */
+  private async writePieces({ slot, kind, database, ms, item }: LargeCollection): Promise<boolean> {
+    const key = encodeUtf8(`${hashTagOf(slot)}quorate-restore`);
+    for (let [index, version] = [0, 0]; ;) {
+      const { bytes, nextIndex } = readPiece(item, index);
+      const record = new ByteWriter(KEY_RECORD_HEAD_BYTES + item.keyEnd + bytes.length);
+      putKeyRecord(record, kind, database, ms, item, viewOfPiece(bytes));
+      const staging = { key, version, isLast: nextIndex === 0 };
+      const { stagedVersion = 0, isStagingLost = false } = await this.writeWhole(
+        this.shardOfSlot[slot] as GroupId,
+        record.view(),
+        staging,
+      );
+      if (isStagingLost || staging.isLast) return !isStagingLost;
+      [index, version] = [nextIndex, stagedVersion];
+    }
+  }
+
+  private async writeWhole(
+    shard: GroupId,
+    records: Uint8Array,
+    staging?: ShardCall['request']['staging'],
+  ): Promise<ShardCall['response']> {
     const { calls, restore, action } = this;
     const totalBytes = records.length;
-    const keys = await calls.atLeader(shard, async (address) => {
+    const response = await calls.atLeader(shard, async (address) => {
       const id = totalBytes > PIECE_BYTES ? randomUUID() : '';
-      let written = 0;
+      let last: ShardCall['response'] = { keys: 0 };
       for (let offset = 0; offset < totalBytes && this.failure === null; offset += PIECE_BYTES) {
         const piece = id === '' ? null : { id, offset, totalBytes };
-        const request = {
+        const part = records.subarray(offset, offset + PIECE_BYTES);
+        last = await calls.ask(address, 'restoreShard', {
           action,
           shard,
           restore,
-          records: records.subarray(offset, offset + PIECE_BYTES),
+          records: part,
           piece,
-        };
-        written += (await calls.ask(address, 'restoreShard', request)).keys;
+          ...(staging && { staging }),
+        });
       }
-      return written;
+      return last;
     });
-    this.writtenKeys += keys;
+    this.writtenKeys += response.keys;
+    return response;
   }
 }

@@ -20,7 +20,9 @@ import type { BackupFile, ShardBackup } from './manifest.js';
 import type { BackupAdapters, Target } from './target.js';
 
 export interface KeyVisitor {
-  /** `expiryMs` is 0 for a key that never expires. The views are valid during the call. */
+  /** Whether large collections are built in memory. If not, they have only their sizes. */
+  readonly needsElements: boolean;
+  /** `expiryMs` is 0 for a key that never expires. The views are valid during the call. A checkpoint's key is an `Item`. */
   onKey(database: number, expiryMs: number, item: KeyView & ValueView): void;
   /** Called after some thousand keys. Reading waits for it. */
   onPause(): Promise<void> | void;
@@ -66,12 +68,20 @@ export async function readShard(
     if (changed.has(database, item)) return;
     keys++;
     visitor.onKey(database, item.expiryMs, item);
-  });
-  for await (const chunk of snapshotChunks(checkpoint.name, target.read(checkpoint, key), target.adapters)) {
-    decoding(checkpoint.name, () => snapshot.push(chunk));
-    await visitor.onPause();
+  }, visitor.needsElements);
+  try {
+    for await (const chunk of snapshotChunks(
+      checkpoint.name,
+      target.read(checkpoint, key),
+      target.adapters,
+    )) {
+      decoding(checkpoint.name, () => snapshot.push(chunk));
+      await visitor.onPause();
+    }
+    decoding(checkpoint.name, () => snapshot.finish());
+  } finally {
+    snapshot.drop();
   }
-  decoding(checkpoint.name, () => snapshot.finish());
   for (const bytes of changed.records.values()) {
     const record = new KeyRecordReader(bytes);
     if (!record.next() || record.kind !== KeyRecordKind.put) continue;

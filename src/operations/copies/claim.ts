@@ -136,7 +136,7 @@ export class Claim {
   /** Reads back a sample of the written keys, and reports those that the cluster has dropped, for example by eviction. */
   async checkWritten(tally: Tally): Promise<void> {
     const { checked, lost } = await this.sample.check(this.bulk);
-    const doubt = `${lost} of ${checked} keys that were read back are gone: check the cluster's memory, eviction policy and rules`;
+    const doubt = `${lost} of ${checked} keys that were read back are gone or incomplete: check the cluster's memory, eviction policy and rules`;
     tally.setDoubt('lost keys', lost === 0 ? null : doubt);
   }
 

@@ -45,7 +45,8 @@ export async function* entriesOf(
     for await (const chunk of input) {
       for (let at = 0; at < chunk.length; at += SLICE_BYTES) {
         reader ??= readerFor(chunk[0] as number, Math.min(valueBytesMax, COPIED_VALUE_BYTES_MAX));
-        yield reader.push(chunk.subarray(at, at + SLICE_BYTES));
+        const slice = chunk.subarray(at, at + SLICE_BYTES);
+        yield* reader instanceof ExportReader ? [reader.push(slice)] : reader.push(slice);
       }
     }
     if (reader === null) throw new MalformedExport('it is empty');
@@ -92,13 +93,14 @@ class RdbFile {
     this.reader = new RdbReader(valueBytesMax);
   }
 
-  push(bytes: Uint8Array): SourceEntry[] {
+  *push(bytes: Uint8Array): Generator<SourceEntry[]> {
     const { reader } = this;
-    const entries = reader.push(bytes);
-    if (reader.isAofBase) throw new MalformedRdb(AOF);
+    for (const entries of reader.push(bytes)) {
+      if (reader.isAofBase) throw new MalformedRdb(AOF);
+      for (const { key } of entries) this.usedSlots.add(slotOfKey(key));
+      yield entries;
+    }
     if (reader.isDone && reader.finish().length > END_MARKER_BYTES) throw new MalformedRdb(TRAILING);
-    for (const { key } of entries) this.usedSlots.add(slotOfKey(key));
-    return entries;
   }
 
   finish(report: Report): void {

@@ -3,12 +3,24 @@
  *
  *   {"format":"quorate-export","version":1,"clusterId":…,"begunAt":…}
  *   {"database":0,"key":"greeting","value":"hello","expiresAtMs":…}       keyBase64, valueBase64 for bytes that are no UTF-8
+ *   {"database":0,"key":"jobs","type":"list","elements":["a",{"base64":"/w=="}],"more":true}
+ *   {"database":0,"key":"jobs","type":"list","elements":["c"]}          a collection continues after a line with `more`
  *   {"end":true,"keys":1,"crc64":…}                                       the checksum is that of all lines before
  *
  * Lines of keys alone can be imported, too. A file that has the first line must have the last.
  */
 import { isUtf8 } from 'node:buffer';
 
+import {
+  ELEMENT_STRINGS_MAX,
+  elementsOfPiece,
+  equalBytes,
+  isCollectionType,
+  PieceWriter,
+  typeOfPiece,
+  type CollectionType,
+  type Element,
+} from '../../base/index.js';
 import type { KeyState } from '../../client/index.js';
 import { Crc64 } from '../../base/rdb/index.js';
 import { fieldOf, jsonLineOf } from '../bytes-text.js';
@@ -20,7 +32,11 @@ const NEWLINE = 0x0a;
 const ESCAPE_BYTES_MAX = 6;
 /** Enough for all of a line but its value. */
 const LINE_REST_BYTES_MAX = 1024 * 1024;
-const KEY_FIELDS = new Set(['database', 'key', 'keyBase64', 'value', 'valueBase64', 'expiresAtMs']);
+const KEY_FIELDS = ['database', 'key', 'keyBase64', 'expiresAtMs'];
+const STRING_FIELDS = new Set([...KEY_FIELDS, 'value', 'valueBase64']);
+const COLLECTION_FIELDS = new Set([...KEY_FIELDS, 'type', 'elements', 'more']);
+
+const NOT_CONTINUED = 'does not continue the collection of the line before it';
 
 export class MalformedExport extends Error {}
 
@@ -37,14 +53,15 @@ export class ExportWriter {
   /** Keys that are absent get no line. */
   lines(states: readonly KeyState[]): Buffer {
     let text = '';
-    for (const { database, key, value, expiresAtMs } of states) {
+    for (const { database, key, value, piece, expiresAtMs } of states) {
       if (value === null) continue;
-      this.keys++;
+      if (piece?.isLast !== false) this.keys++;
       text += jsonLineOf({
         database,
         ...fieldOf('key', key),
-        ...fieldOf('value', value),
+        ...(piece === undefined ? fieldOf('value', value) : fieldsOfPiece(value)),
         ...(expiresAtMs !== 0 && { expiresAtMs }),
+        ...(piece?.isLast === false && { more: true }),
       });
     }
     return this.add(text);
@@ -61,6 +78,20 @@ export class ExportWriter {
   }
 }
 
+/** An element is a string if it has only one, and else an array. */
+function fieldsOfPiece(piece: Uint8Array): object {
+  const jsonOf = (bytes: Uint8Array): unknown => {
+    const { text, textBase64 } = fieldOf('text', bytes);
+    return text ?? { base64: textBase64 };
+  };
+  const elements = Array.from(elementsOfPiece(piece), (element) =>
+    element.length === 1 ? jsonOf(element[0] as Uint8Array) : element.map(jsonOf),
+  );
+  return { type: typeOfPiece(piece), elements };
+}
+
+type KeyFields = Pick<KeyState, 'database' | 'key' | 'expiresAtMs'>;
+
 /** Reads lines that come in pieces of any size. Throws `MalformedExport`. */
 export class ExportReader {
   private readonly crc = new Crc64();
@@ -70,6 +101,12 @@ export class ExportReader {
   private keys = 0;
   private hasHead = false;
   private hasEnd = false;
+  /** The collection whose last line had `more`. */
+  private open: {
+    readonly key: KeyFields;
+    readonly type: CollectionType;
+    readonly pieces: PieceWriter;
+  } | null = null;
 
   constructor(private readonly valueBytesMax: number) {}
 
@@ -91,7 +128,8 @@ export class ExportReader {
   finish(): KeyState[] {
     const states: KeyState[] = [];
     this.readLine(Buffer.concat(this.partial), states);
-    if (this.hasHead && !this.hasEnd) throw new MalformedExport(`it is cut off after ${this.keys} keys`);
+    if ((this.hasHead && !this.hasEnd) || this.open !== null)
+      throw new MalformedExport(`it is cut off after ${this.keys} keys`);
     return states;
   }
 
@@ -102,9 +140,14 @@ export class ExportReader {
       const fields = isUtf8(line) ? parseObject(text) : null;
       if (fields === null) this.refuse('is no object of JSON, or is cut off');
       if (this.hasEnd) this.refuse('follows the last line of an export');
-      if ('format' in fields) this.readHead(fields);
+      if ('elements' in fields) this.readElements(fields, states);
+      else if (this.open !== null) this.refuse(NOT_CONTINUED);
+      else if ('format' in fields) this.readHead(fields);
       else if ('end' in fields) this.readEnd(fields);
-      else states.push(this.readKey(fields));
+      else {
+        states.push({ ...this.keyOf(fields, STRING_FIELDS), value: this.fieldBytesOf(fields, 'value') });
+        this.keys++;
+      }
     }
     this.crc.add(line);
   }
@@ -123,14 +166,35 @@ export class ExportReader {
     this.hasEnd = true;
   }
 
-  private readKey(fields: Record<string, unknown>): KeyState {
-    const unknown = Object.keys(fields).find((name) => !KEY_FIELDS.has(name));
-    if (unknown !== undefined) this.refuse(`has the unknown field ${JSON.stringify(unknown)}`);
+  private readElements(fields: Record<string, unknown>, states: KeyState[]): void {
+    const { type, elements, more = false } = fields;
+    const given = this.keyOf(fields, COLLECTION_FIELDS);
+    if (!isCollectionType(type)) this.refuse('needs list, hash, set, zset or stream as type');
+    if (!Array.isArray(elements) || elements.length === 0)
+      this.refuse('needs an array with one or more elements');
+    if (typeof more !== 'boolean') this.refuse('needs true or false as more');
+    const open = (this.open ??= { key: given, type, pieces: new PieceWriter(type) });
+    const { key, pieces } = open;
+    if (type !== open.type || key.database !== given.database || !equalBytes(key.key, given.key))
+      this.refuse(NOT_CONTINUED);
+    for (const json of elements as unknown[]) {
+      const element: Element = (Array.isArray(json) ? json : [json]).map((string) => this.stringOf(string));
+      if (element.length > ELEMENT_STRINGS_MAX) this.refuse('has an element with too many strings');
+      if (!pieces.fits(element)) states.push({ ...key, ...pieces.take(false) });
+      pieces.add(element);
+    }
+    if (more) return;
+    states.push({ ...key, ...pieces.take(true) });
+    this.open = null;
     this.keys++;
+  }
+
+  private keyOf(fields: Record<string, unknown>, known: ReadonlySet<string>): KeyFields {
+    const unknown = Object.keys(fields).find((name) => !known.has(name));
+    if (unknown !== undefined) this.refuse(`has the unknown field ${JSON.stringify(unknown)}`);
     return {
       database: this.numberOf(fields, 'database'),
-      key: this.bytesOf(fields, 'key'),
-      value: this.bytesOf(fields, 'value'),
+      key: this.fieldBytesOf(fields, 'key'),
       expiresAtMs: this.numberOf(fields, 'expiresAtMs'),
     };
   }
@@ -141,13 +205,27 @@ export class ExportReader {
     return this.refuse(`needs a whole number as ${name}`);
   }
 
-  private bytesOf(fields: Record<string, unknown>, name: string): Buffer {
-    const [text, base64] = [fields[name], fields[`${name}Base64`]];
+  private fieldBytesOf(fields: Record<string, unknown>, name: string): Buffer {
+    return (
+      this.bytesOf(fields[name], fields[`${name}Base64`], name) ??
+      this.refuse(`needs either a string as ${name}, or Base64 as ${name}Base64`)
+    );
+  }
+
+  private stringOf(json: unknown): Buffer {
+    const base64 = (json as { base64?: unknown } | null)?.base64;
+    return (
+      this.bytesOf(base64 === undefined ? json : undefined, base64, 'elements') ??
+      this.refuse('needs strings, or objects with base64, in its elements')
+    );
+  }
+
+  /** Null unless exactly one of the two is given, and valid. */
+  private bytesOf(text: unknown, base64: unknown, name: string): Buffer | null {
     if (typeof text === 'string' && /\p{Cs}/u.test(text)) this.refuse(`has an unpaired surrogate in ${name}`);
     if (typeof text === 'string' && base64 === undefined) return Buffer.from(text);
     const bytes = typeof base64 === 'string' && text === undefined ? Buffer.from(base64, 'base64') : null;
-    if (bytes !== null && bytes.toString('base64') === base64) return bytes;
-    return this.refuse(`needs either a string as ${name}, or Base64 as ${name}Base64`);
+    return bytes?.toString('base64') === base64 ? bytes : null;
   }
 
   private refuse(problem: string): never {

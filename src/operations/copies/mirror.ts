@@ -3,6 +3,9 @@
  *
  * The source says which keys have changed. The mirror reads what they hold now, and writes that. Each read and its write are done
  * before the next begins, so an older value never replaces a newer one, and a key may be named any number of times.
+ *
+ * A large collection is read whole after each change. So that a busy one doesn't hold up all other keys, such collections are
+ * copied together, with pauses in between. Only the rounds that copy them prove progress.
  */
 import type { SourceEntry } from './tally.js';
 import type { KeyPage, SlotRange, Target } from './target.js';
@@ -13,6 +16,8 @@ const BATCH_KEYS_MIN = 16;
 const BATCH_KEYS_MAX = 8000;
 const BATCH_BYTES = 8 * 1024 * 1024;
 const IDLE_MS = 20;
+/** After large collections were copied, they wait this many times as long as that took. */
+const LARGE_PAUSE_FACTOR = 4;
 
 /** A point in the source's changes. */
 export interface SourceProgress {
@@ -44,6 +49,13 @@ type Scan = AsyncGenerator<number>;
 export class Mirror {
   /** The target has everything before this point; null until its copy is complete. */
   applied: SourceProgress | null = null;
+  /** A promotion is waiting, so large collections are copied without a pause. */
+  isUrgent = false;
+  /** The keys that had several pieces when they were read last, as `largeIdOf` names them. */
+  private readonly large = new Set<string>();
+  /** By the target's clock. */
+  private largeDueMs = 0;
+  private largeSpentMs = 0;
   /** By database. Keys are strings with one character for each byte. */
   private changed = new Map<number, Set<string>>();
   private changedCount = 0;
@@ -74,11 +86,11 @@ export class Mirror {
     const keys = this.changed.get(database) ?? new Set();
     this.changed.set(database, keys);
     this.changedCount -= keys.size;
-    keys.add(Buffer.from(key.buffer, key.byteOffset, key.length).toString('latin1'));
+    keys.add(nameOf(key));
     this.changedCount += keys.size;
   }
 
-  /** The key could not be read. It is tried again in the next round. */
+  /** The key was not read. It is tried again in the next round. */
   defer(database: number, key: Uint8Array): void {
     this.hasDeferred = true;
     this.onChanged(database, key);
@@ -117,12 +129,28 @@ export class Mirror {
       this.changed = new Map();
       this.changedCount = 0;
       this.hasDeferred = false;
-      for (const [database, keys] of changed)
-        await this.transfer({ database, keys: [...keys].map((key) => Buffer.from(key, 'latin1')) }, 'change');
+      const isLargeDue = this.isUrgent || this.target.nowMs >= this.largeDueMs;
+      let waiting = 0;
+      for (const [database, names] of changed) {
+        const keys: Uint8Array[] = [];
+        for (const name of names) {
+          const key = Buffer.from(name, 'latin1');
+          if (isLargeDue || !this.large.has(largeIdOf(database, key))) keys.push(key);
+          else {
+            waiting++;
+            this.defer(database, key);
+          }
+        }
+        await this.transfer({ database, keys }, 'change');
+      }
+      if (isLargeDue) {
+        this.largeDueMs = this.target.nowMs + LARGE_PAUSE_FACTOR * this.largeSpentMs;
+        this.largeSpentMs = 0;
+      }
       await this.advanceScans(changedCount);
       if (this.isScanning) continue;
       if (!this.hasDeferred) this.applied = progress ?? this.applied;
-      if (this.changedCount === 0) await this.sleep(IDLE_MS);
+      if (this.changedCount <= waiting) await this.sleep(IDLE_MS);
     }
   }
 
@@ -154,20 +182,42 @@ export class Mirror {
       done += batch.length;
       await this.inTurn(async () => {
         this.hasRead = true;
+        const beganMs = this.target.nowMs;
         const entries = await this.source.read(database, batch);
         const bytes = entries.reduce((sum, { value }) => sum + (value?.length ?? 0), 1);
         const fitting = Math.ceil((batch.length * BATCH_BYTES) / bytes);
         this.batchKeys = Math.min(fitting, Math.max(this.batchKeys, 4 * batch.length), BATCH_KEYS_MAX);
         const wanted = purpose === 'prune' ? entries.filter(({ value }) => value === null) : entries;
         await this.target.write(wanted, purpose !== 'copy');
+        if (this.noteLarge(wanted) && purpose === 'change') this.largeSpentMs += this.target.nowMs - beganMs;
       });
     }
+  }
+
+  /** Returns whether any of the keys is a large collection. */
+  private noteLarge(entries: readonly SourceEntry[]): boolean {
+    let hasLarge = false;
+    for (const { database, key, piece } of entries) {
+      if (piece?.isLast === false) continue;
+      hasLarge ||= piece?.isFirst === false;
+      if (piece?.isFirst === false) this.large.add(largeIdOf(database, key));
+      else if (this.large.size > 0) this.large.delete(largeIdOf(database, key));
+    }
+    return hasLarge;
   }
 
   /** After a failure nothing more is written. */
   private inTurn(work: () => Promise<void>): Promise<void> {
     return (this.lastWrite = this.lastWrite.then(work));
   }
+}
+
+function nameOf(key: Uint8Array): string {
+  return Buffer.from(key.buffer, key.byteOffset, key.length).toString('latin1');
+}
+
+function largeIdOf(database: number, key: Uint8Array): string {
+  return `${database} ${nameOf(key)}`;
 }
 
 /** Runs the source, the mirror and `watch` together, until one of them ends. */

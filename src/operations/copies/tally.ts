@@ -3,10 +3,12 @@ import type { KeyState } from '../../client/index.js';
 import { fieldOf, jsonLineOf, lineOf } from '../bytes-text.js';
 import { count } from '../text.js';
 
-/** A key as a source has it. One that is no string has no value here. */
+/** A key as a source has it. One that has a `type` and no value exists, but can't be copied. */
 export interface SourceEntry extends KeyState {
-  /** As Redis' TYPE names it; default: a string. A `string` without a value was too large to be read. */
+  /** As Redis' TYPE names it. */
   readonly type?: string;
+  /** Why it has no value; default: Quorate doesn't have the type. Earlier pieces of it are void. */
+  readonly problem?: string;
 }
 
 const EXAMPLES_MAX = 3;
@@ -31,7 +33,7 @@ export function keyOfId(id: string): KeyName {
 interface Skipped {
   /** The type of the keys, or what is wrong with them. */
   readonly reason: string;
-  /** They are strings, which the cluster would normally hold. */
+  /** The cluster has their type. */
   readonly rejected: boolean;
   keys: number;
   readonly examples: string[];
@@ -92,8 +94,9 @@ export class Tally {
     if (--skipped.keys === 0) this.skipped.delete(skipped.reason);
   }
 
-  add({ key, value }: KeyState): void {
+  add({ key, value, piece }: KeyState): void {
     if (value === null) this.deleted++;
+    else if (piece?.isLast === false) this.bytes += value.length;
     else {
       this.keys++;
       this.bytes += key.length + value.length;

@@ -1,5 +1,5 @@
 /** Where a copy goes: sorts out what Quorate can't hold, writes the rest, and counts both. */
-import { SLOT_COUNT, slotOfKey } from '../../base/index.js';
+import { sizeOfPiece, SLOT_COUNT, slotOfKey } from '../../base/index.js';
 import type { BulkClient, KeyState, RejectedKey } from '../../client/index.js';
 import { KEY_BYTES_MAX } from '../../kv/index.js';
 import { keyIdOf, keyOfId, type SourceEntry, type Tally } from './tally.js';
@@ -28,7 +28,10 @@ export interface DatabaseChoice {
 }
 
 /** A cluster, or what stands for one in a dry run. */
-export type KeyStore = Pick<BulkClient, 'shards' | 'placements' | 'keysOf' | 'write' | 'clusterMs'>;
+export type KeyStore = Pick<
+  BulkClient,
+  'shards' | 'placements' | 'keysOf' | 'write' | 'isStaging' | 'dropStaged' | 'clusterMs'
+>;
 
 export interface TargetOptions {
   /** The token in the setting `readOnly`; 0: the cluster has other writers, whose keys must stay. */
@@ -68,23 +71,26 @@ export class Target {
   }
 
   /**
-   * Writes the strings among the entries. With `deletes`, the keys of all others are deleted; else what the cluster has under
+   * Writes the entries that have a value. With `deletes`, the keys of all others are deleted; else what the cluster has under
    * these keys stays.
    */
   async write(entries: readonly SourceEntry[], deletes: boolean): Promise<void> {
     const { nowMs } = this;
     const states: KeyState[] = [];
+    const abandoned: KeyState[] = [];
     for (const entry of entries) {
       const state = this.stateOf(entry, nowMs);
       if (state === null) continue;
+      if (state.value === null && entry.piece?.isFirst === false) abandoned.push(state);
       if (
         state.value !== null ||
         deletes ||
-        (entry.type === 'string' && this.isExclusive && !this.options.isEmpty)
+        (entry.problem !== undefined && this.isExclusive && !this.options.isEmpty)
       )
         states.push(state);
     }
     const rejected = await this.send(states);
+    for (const state of abandoned) await this.store.dropStaged(state);
     for (const { state, error } of rejected)
       this.tally.skip(
         { ...state, database: this.options.choice?.from ?? state.database },
@@ -93,13 +99,16 @@ export class Target {
       );
     // An older value of such a key must not look like the present one.
     if (deletes || this.isExclusive)
-      await this.send(rejected.map(({ state }) => ({ ...state, value: null })));
+      await this.send(
+        rejected.map(({ state: { database, key } }) => ({ database, key, value: null, expiresAtMs: 0 })),
+      );
   }
 
   /** Its keys with these hash slots, with the numbers that their databases have in the source. */
   async *keysIn({ firstSlot, lastSlot }: SlotRange): AsyncGenerator<KeyPage> {
-    const { choice } = this.options;
-    const isInside = (key: Uint8Array): boolean => firstSlot <= slotOfKey(key) && slotOfKey(key) <= lastSlot;
+    const { choice, writer } = this.options;
+    const isInside = (key: Uint8Array): boolean =>
+      firstSlot <= slotOfKey(key) && slotOfKey(key) <= lastSlot && !this.store.isStaging(key, writer);
     for (const shard of this.store.shards) {
       const isApart = shard.lastSlot < firstSlot || lastSlot < shard.firstSlot;
       if (isApart && this.store.placements.isEmpty) continue;
@@ -121,7 +130,7 @@ export class Target {
 
   /** Null: the key has no place in the cluster. */
   private stateOf(entry: SourceEntry, nowMs: number): KeyState | null {
-    const { key, value, type } = entry;
+    const { key, value, type, piece, problem } = entry;
     const expiresAtMs = Math.min(entry.expiresAtMs, EXPIRES_AT_MS_MAX);
     const database = this.options.choice?.to ?? entry.database;
     if (!this.wants(entry.database)) return null;
@@ -132,12 +141,15 @@ export class Target {
         : key.length > KEY_BYTES_MAX
           ? `the key is longer than ${KEY_BYTES_MAX} bytes`
           : null;
+    const state = { database, key, value, expiresAtMs, ...(piece && { piece }) };
+    // A collection is counted with its last piece.
+    if (piece?.isLast === false) return misfit === null ? state : null;
     if (isExpired) this.tally.expired++;
     if (isExpired || (value === null ? type === undefined : misfit === null)) this.tally.unskip(entry);
     else if (value !== null) this.tally.skip(entry, misfit ?? '', true);
-    else if (type === 'string') this.tally.skip(entry, 'the value is too large', true);
-    else this.tally.skip(entry, `type ${type}`, false);
-    return misfit === null ? { database, key, value: isExpired ? null : value, expiresAtMs } : null;
+    else this.tally.skip(entry, problem ?? `type ${type}`, problem !== undefined);
+    if (misfit !== null) return null;
+    return isExpired || value === null ? { database, key, value: null, expiresAtMs } : state;
   }
 
   private async send(states: readonly KeyState[]): Promise<RejectedKey[]> {
@@ -167,9 +179,14 @@ const KEYS_MAX = 10_000;
 /** A key that expires this soon may be gone for that reason, since the nodes' clocks differ. */
 const EXPIRY_MARGIN_MS = 10_000;
 
-/** An evenly spread sample of the keys that a copy has written. Reading it back shows whether the cluster has kept them. */
+/**
+ * An evenly spread sample of the keys that a copy has written, and its large collections. Reading it back shows whether the cluster
+ * has kept them, with all their elements.
+ */
 export class KeySample {
-  private readonly written = new Map<string, { readonly expiresAtMs: number }>();
+  private readonly written = new Map<string, { readonly expiresAtMs: number; readonly size: number }>();
+  /** The length that each unfinished collection has so far, by the `key` of its states. */
+  private readonly sizes = new WeakMap<Uint8Array, number>();
   private stride = 1;
   private seen = 0;
 
@@ -183,8 +200,14 @@ export class KeySample {
     const id = keyIdOf(state);
     if (id === null) return;
     this.written.delete(id);
-    if (state.value === null || this.seen++ % this.stride !== 0) return;
-    this.written.set(id, { expiresAtMs: state.expiresAtMs });
+    const { key, value, piece, expiresAtMs } = state;
+    if (value === null) return;
+    const isLarge = piece !== undefined && !(piece.isFirst && piece.isLast);
+    if (!isLarge && this.seen++ % this.stride !== 0) return;
+    const size =
+      piece === undefined ? 0 : (piece.isFirst ? 0 : (this.sizes.get(key) ?? 0)) + sizeOfPiece(value);
+    if (piece?.isLast === false) return void this.sizes.set(key, size);
+    this.written.set(id, { expiresAtMs, size });
     if (this.written.size <= KEYS_MAX) return;
     this.stride *= 2;
     for (const [i, dropped] of [...this.written.keys()].entries())
@@ -192,16 +215,17 @@ export class KeySample {
   }
 
   /** Writes may continue meanwhile. */
-  async check(bulk: Pick<BulkClient, 'absentOf' | 'clusterMs'>): Promise<{ checked: number; lost: number }> {
+  async check(bulk: Pick<BulkClient, 'sizesOf' | 'clusterMs'>): Promise<{ checked: number; lost: number }> {
     const before = new Map(this.written);
     const keys = [...before.keys()].map(keyOfId);
     let lost = 0;
     for (const database of new Set(keys.map((key) => key.database))) {
       const names = keys.filter((key) => key.database === database).map(({ key }) => key);
-      for (const key of await bulk.absentOf(database, names)) {
+      const sizes = await bulk.sizesOf(database, names);
+      for (const key of names) {
         const id = keyIdOf({ database, key }) ?? '';
         const entry = this.written.get(id);
-        if (entry === undefined || entry !== before.get(id)) continue;
+        if (entry === undefined || entry !== before.get(id) || entry.size === sizes.get(key)) continue;
         if (entry.expiresAtMs === 0 || entry.expiresAtMs > bulk.clusterMs + EXPIRY_MARGIN_MS) lost++;
       }
     }

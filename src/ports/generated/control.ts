@@ -2184,10 +2184,12 @@ export interface RestoreShardRequest {
   readonly records: Uint8Array;
   /** Set if the records are too large for one call: its `id` is the same in all pieces, which come in order. */
   readonly piece: RestoreShardRequestPiece | null;
+  /** Set if the one record is a part of a large collection, which is built under another key. */
+  readonly staging?: RestoreShardRequestStaging | undefined;
 }
 export const RESTORE_SHARD_REQUEST: pb.JsonMessageType<RestoreShardRequest> = /* @__PURE__ */ pb.messageType({
   required: ['action'],
-  create: (): RestoreShardRequest => ({ action: undefined as never, shard: 0, restore: '', records: pb.EMPTY_BYTES, piece: null }),
+  create: (): RestoreShardRequest => ({ action: undefined as never, shard: 0, restore: '', records: pb.EMPTY_BYTES, piece: null, staging: undefined }),
   readField(m: pb.Draft<RestoreShardRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.action = pb.readEnum(r, tag, RESTORE_SHARD_ACTION); return;
@@ -2195,6 +2197,7 @@ export const RESTORE_SHARD_REQUEST: pb.JsonMessageType<RestoreShardRequest> = /*
       case 3: m.restore = r.expect(tag, 2).text(); return;
       case 4: m.records = r.expect(tag, 2).view(); return;
       case 5: m.piece = pb.readMessage(r, tag, RESTORE_SHARD_REQUEST_PIECE, m.piece); return;
+      case 6: m.staging = pb.readMessage(r, tag, RESTORE_SHARD_REQUEST_STAGING, m.staging); return;
       default: r.skip(tag);
     }
   },
@@ -2204,8 +2207,33 @@ export const RESTORE_SHARD_REQUEST: pb.JsonMessageType<RestoreShardRequest> = /*
     pb.writeString(w, 3, m.restore);
     pb.writeBytes(w, 4, m.records);
     pb.writeMessage(w, 5, RESTORE_SHARD_REQUEST_PIECE, m.piece, true);
+    pb.writeMessage(w, 6, RESTORE_SHARD_REQUEST_STAGING, m.staging, false);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { action: { type: 'string', enum: Object.keys(RESTORE_SHARD_ACTION) }, shard: pb.SCALAR_SCHEMAS.uint32, restore: pb.SCALAR_SCHEMAS.string, records: pb.SCALAR_SCHEMAS.bytes, piece: { ...RESTORE_SHARD_REQUEST_PIECE.schema(use), nullable: true } }, ['action'], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { action: { type: 'string', enum: Object.keys(RESTORE_SHARD_ACTION) }, shard: pb.SCALAR_SCHEMAS.uint32, restore: pb.SCALAR_SCHEMAS.string, records: pb.SCALAR_SCHEMAS.bytes, piece: { ...RESTORE_SHARD_REQUEST_PIECE.schema(use), nullable: true }, staging: RESTORE_SHARD_REQUEST_STAGING.schema(use) }, ['action'], ['staging']),
+});
+
+export interface RestoreShardRequestStaging {
+  readonly key: Uint8Array;
+  /** The `staged_version` of the response before; 0 for the first part. */
+  readonly version: number;
+  readonly isLast: boolean;
+}
+export const RESTORE_SHARD_REQUEST_STAGING: pb.JsonMessageType<RestoreShardRequestStaging> = /* @__PURE__ */ pb.messageType({
+  create: (): RestoreShardRequestStaging => ({ key: pb.EMPTY_BYTES, version: 0, isLast: false }),
+  readField(m: pb.Draft<RestoreShardRequestStaging>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.key = r.expect(tag, 2).view(); return;
+      case 2: m.version = r.expect(tag, 0).uint64(); return;
+      case 3: m.isLast = r.expect(tag, 0).bool(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<RestoreShardRequestStaging>) {
+    pb.writeBytes(w, 1, m.key);
+    pb.writeUint64(w, 2, pb.clamp64(m.version));
+    pb.writeBool(w, 3, m.isLast);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { key: pb.SCALAR_SCHEMAS.bytes, version: pb.SCALAR_SCHEMAS.uint64, isLast: pb.SCALAR_SCHEMAS.bool }, [], []),
 });
 
 export interface RestoreShardRequestPiece {
@@ -2234,19 +2262,27 @@ export const RESTORE_SHARD_REQUEST_PIECE: pb.JsonMessageType<RestoreShardRequest
 export interface RestoreShardResponse {
   /** How many the shard has, or how many were written. */
   readonly keys: number;
+  /** After a part that is not the last: the staging key's new version. */
+  readonly stagedVersion?: number | undefined;
+  /** The staging key is gone or has another version, so the collection has to be sent again. */
+  readonly isStagingLost?: boolean | undefined;
 }
 export const RESTORE_SHARD_RESPONSE: pb.JsonMessageType<RestoreShardResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): RestoreShardResponse => ({ keys: 0 }),
+  create: (): RestoreShardResponse => ({ keys: 0, stagedVersion: undefined, isStagingLost: undefined }),
   readField(m: pb.Draft<RestoreShardResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.keys = r.expect(tag, 0).uint64(); return;
+      case 2: m.stagedVersion = r.expect(tag, 0).uint64(); return;
+      case 3: m.isStagingLost = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
   writeFields(w: pb.WireWriter, m: Partial<RestoreShardResponse>) {
     pb.writeUint64(w, 1, pb.clamp64(m.keys));
+    pb.writeUint64(w, 2, pb.clamp64(m.stagedVersion));
+    pb.writeBool(w, 3, m.isStagingLost);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { keys: pb.SCALAR_SCHEMAS.uint64 }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { keys: pb.SCALAR_SCHEMAS.uint64, stagedVersion: pb.SCALAR_SCHEMAS.uint64, isStagingLost: pb.SCALAR_SCHEMAS.bool }, [], ['stagedVersion', 'isStagingLost']),
 });
 
 export interface CanStopRequest {

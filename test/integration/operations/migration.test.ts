@@ -10,6 +10,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { createGrpcControlClient } from '../../../src/adapters/index.js';
+import { RdbReader } from '../../../src/base/rdb/index.js';
 import { ttyOfProcess } from '../../../src/cli/index.js';
 import { BulkClient } from '../../../src/client/index.js';
 import { testCluster, type TestCluster } from '../../../src/roots/testing.js';
@@ -17,6 +18,7 @@ import { connect } from '../../../src/sdk.js';
 import { AS_SERVER, hasRedis, PROGRAM } from '../../differential/servers.js';
 import { TestAuthority } from '../../support/certificates.js';
 import { describeKeys, keysOfCluster, stateOf } from '../../support/clients/cluster-keys.js';
+import { SAMPLE_COMMANDS } from '../../support/clients/sample-collections.js';
 import { runCommand, type RanCommand } from '../../support/clients/command-line.js';
 import { Running, Sandbox, until } from '../../../chaos/processes/process-cluster.js';
 
@@ -109,17 +111,15 @@ async function proxyTo(port: number, rewrite: (replies: string) => string): Prom
   return `redis://127.0.0.1:${own}`;
 }
 
-/** The strings of a server, as `keysOfCluster` gives them. */
+/** The keys of a server, as `keysOfCluster` gives them. */
 async function keysOfRedis(redis: Redis, databases = [0, 1, 2]): Promise<Record<string, string>> {
   const keys: Record<string, string> = {};
   for (const database of [...databases].reverse()) {
     await redis.select(database);
     const read = async (key: Buffer): Promise<void> => {
-      const [value, time] = await Promise.all([
-        redis.getBuffer(key).catch(() => null),
-        redis.pexpiretime(key),
-      ]);
-      Object.assign(keys, describeKeys([{ database, key, value, expiresAtMs: Math.max(0, time) }]));
+      const [payload, time] = await Promise.all([redis.dumpBuffer(key), redis.pexpiretime(key)]);
+      const named = { database, key, expiresAtMs: Math.max(0, time) };
+      Object.assign(keys, describeKeys(RdbReader.entriesOfPayload(payload, named, 2 ** 26)));
     };
     await Promise.all((await redis.keysBuffer('*')).map(read));
   }
@@ -137,11 +137,13 @@ async function untilEqual(expected: Record<string, string>): Promise<void> {
 const fill = (redis: Redis, count: number, prefix = 'k'): Promise<unknown> =>
   redis.mset(Array.from({ length: count }, (_, i) => [`${prefix}${i}`, `v${i}`]).flat());
 
-/** Each way in which a string can change, on the keys of `fill`. */
+/** Each way in which a key can change, on the keys of `fill`. */
 async function changeEverything(redis: Redis): Promise<void> {
   const lines = `INCR n|APPEND k0 x|SETRANGE k1 3 y|SETBIT k2 1 1|BITOP OR bits k3 k4|RENAME k5 renamed|COPY k6 copied DB 1|MOVE k7 2
     |DEL k8 k9|UNLINK k10|GETDEL k11|EXPIRE k12 100000|SET k13 v PX 1|GETEX k14 EX 100000|PERSIST k14|MSET k15 a k16 b
-    |SADD set a|SUNIONSTORE k17 set|SORT set ALPHA STORE k18|INCRBYFLOAT f 0.1|PFADD counted a|SET k19 v EX 100000`;
+    |SADD set a|SUNIONSTORE k17 set|SORT set ALPHA STORE k18|INCRBYFLOAT f 0.1|PFADD counted a|SET k19 v EX 100000
+    |RPUSH list a b c|LMOVE list other LEFT LEFT|LMPOP 1 list RIGHT|HSET hash a 1|ZADD zset 1 a 2 b|ZRANGESTORE range zset 0 0
+    |ZPOPMIN zset|SADD more a b|SMOVE more set b|XADD stream 1-1 f v|XGROUP CREATE stream g 0`;
   for (const [name = '', ...words] of lines.split('|').map((line) => line.trim().split(' ')))
     await redis.call(name, ...words);
   await redis.multi().set('k20', 'multi').del('k21').exec();
@@ -279,7 +281,6 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
     await until(() => killed.err.includes('the copy is complete'), 'the first copy');
     await killed.kill();
     await changeEverything(redis);
-    await redis.del('set', 'k17', 'k18');
     const follower = type(following);
     await until(() => follower.err.includes('the copy is complete'), 'the second start');
     expect(await redis.info('stats')).toMatch(/sync_full:1\r\nsync_partial_ok:1\r/);
@@ -330,10 +331,9 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
       await run('promote --force --yes');
       const { code, err } = await follower.ended;
       expect([code, err]).toEqual([
-        1,
+        0,
         has(method === 'scan' ? 'using SCAN and keyspace notifications' : 'trying again'),
       ]);
-      expect(err).toContain('and all keys like it: type set');
     },
   );
 
@@ -350,19 +350,24 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
   });
 
   it('as a replica is followed in the right database, and the promotion names what is missing or in doubt', async () => {
-    const [primary, replica] = await Promise.all([startRedis(), startRedis()]);
+    const [primary, replica] = await Promise.all([
+      startRedis('--databases', '20'),
+      startRedis('--databases', '20'),
+    ]);
     await replica.redis.replicaof('127.0.0.1', primary.port);
-    await primary.redis.multi().select(2).hset('h', 'f', 1).sadd('gone', 1).exec();
-    await replica.redis.select(2);
+    await primary.redis.multi().select(17).hset('h', 'f', 1).sadd('gone', 1).select(2).exec();
+    await replica.redis.select(17);
     await until(async () => (await replica.redis.exists('h')) === 1, 'the replica is in sync');
+    await replica.redis.select(2);
     // This write makes the replication stream select database 2.
     await primary.redis.set('a', '1');
     await until(async () => (await replica.redis.exists('a')) === 1, 'the replica has the key');
     const follower = start(`import ${replica.url} --follow`);
     await untilEqual({ '2 a': '1' });
-    await primary.redis.multi().del('gone').set('a', '2').exec();
+    await primary.redis.multi().select(17).del('gone').select(2).set('a', '2').exec();
     await untilEqual({ '2 a': '2' });
-    const problems = /is a replica of .*; 1 key skipped \(type hash, such as h\)(?!; 1 key)/;
+    const problems =
+      /is a replica of .*; 1 key skipped \(the database has a number above 15, such as h\)(?!; 1 key)/;
     expect(await run('promote')).toMatchObject({ code: 3, err: expect.stringMatching(problems) as string });
     expect((await run('status')).out).toMatch(problems);
     expect(await run('promote --yes')).toMatchObject({ code: 1, out: has('the copy is not complete') });
@@ -395,7 +400,7 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
   );
 
   it('that shows only a part of its data is never reported as imported', async () => {
-    const { port, redis } = await startRedis('--rename-command', 'TYPE', '');
+    const { port, redis } = await startRedis('--rename-command', 'DUMP', '');
     await fill(redis, 3);
     const dryRun = async (from: string | RegExp, to: string): Promise<string> => {
       const { code, out, err } = await run(
@@ -409,11 +414,45 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
     );
     expect(await dryRun('redis_mode:standalone', 'server_mode:sentinel\n')).toMatch(/^2 .*is a sentinel/s);
     await redis.hset('h', 'f', 1);
-    expect(await dryRun('', '')).toMatch(/^1 .*type unknown +h/s);
+    expect(await dryRun('', '')).toMatch(/^1 .*the source refuses DUMP +h/s);
 
     const node = await startRedis('--cluster-enabled', 'yes', '--cluster-require-full-coverage', 'no');
     await node.redis.call('CLUSTER', 'ADDSLOTSRANGE', 0, 8000);
     expect(await run(`import ${node.url}`)).toMatchObject({ code: 5, err: has('only 8001 of 16384 slots') });
+  });
+
+  it('gives its collections to an import, an export keeps them, and it takes them back from DUMP', async () => {
+    const { url, redis } = await startRedis('--sanitize-dump-payload', 'yes');
+    for (const [name = '', ...words] of SAMPLE_COMMANDS) await redis.call(name, ...words);
+    const numbers = Array.from({ length: 10_000 }, (_, i) => i);
+    await redis
+      .multi()
+      .rpush('many', ...numbers)
+      .zadd('scores', ...numbers)
+      .pexpireat('many', 4_102_444_800_000)
+      .exec();
+    await redis.xadd('long', '1-1', 'f', 'x'.repeat(16_378));
+    await Promise.all(
+      numbers.slice(2, 300).map((i) => redis.xadd('long', `${i}-${i % 7}`, `f${i % 50 === 0}`, i)),
+    );
+    const expected = await keysOfRedis(redis, [0]);
+    const file = sandbox.path('collections.jsonl');
+    for (const source of [`${url} --method psync`, `${url} --method scan`, file]) {
+      expect(await run(`import ${source} --replace --yes`)).toMatchObject({ code: 0 });
+      expect(await keysOfCluster(bulk)).toEqual(expected);
+      if (source.endsWith('scan')) expect((await run(`export ${file}`)).code).toBe(0);
+    }
+    expect(await quorate.xpending('stream', 'readers')).toEqual(await redis.xpending('stream', 'readers'));
+    await redis.flushall();
+    for (const key of await quorate.keys('*'))
+      await redis.restore(
+        key,
+        Math.max(0, await quorate.pexpiretime(key)),
+        await quorate.dumpBuffer(key),
+        'ABSTTL',
+      );
+    expect(await keysOfRedis(redis, [0])).toEqual(expected);
+    expect(await redis.xrevrange('long', '+', '-')).toEqual(await quorate.xrevrange('long', '+', '-'));
   });
 
   it('is refused without notifications, and the cluster is left writable', async () => {
@@ -457,8 +496,8 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
         readFileSync(sandbox.path('skipped'), 'utf8')
           .match(/(?<="key":")\w+/g)
           ?.sort(),
-      ).toEqual(['far', 'h', 'long']);
-      expect(await keysOfCluster(bulk)).toEqual({ '0 a': '1' });
+      ).toEqual(['far', 'long']);
+      expect(await keysOfCluster(bulk)).toEqual({ '0 a': '1', '0 h': 'hash f=1' });
     }
   });
 

@@ -1,5 +1,5 @@
 /** Backups, restores, exports and imports as jobs of the HTTP API: with failing nodes, damaged bodies, and clients that stall or leave. */
-import { readdirSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { pack } from 'tar-stream';
 import { expect, test } from 'vitest';
 
@@ -187,10 +187,9 @@ test('G10 I5 an export is imported whole or not at all, and a cluster that an im
   expect((await copy.request('PUT import?replace=true', lines)).json).toMatchObject({ keys: 1500 });
   expect(copy.contents(keys)).toBe(contents);
 
-  const sample = readdirSync('test/data/rdb').find((name) => name.endsWith('.rdb'));
-  const rdb = await copy.request('PUT import?merge=true', readFileSync(`test/data/rdb/${sample}`));
+  const rdb = await copy.request('PUT import?merge=true', readFileSync('test/data/rdb/redis-8.8.rdb'));
   expect(rdb.json).toMatchObject({
-    skipped: expect.arrayContaining([expect.objectContaining({ reason: 'type hash' })]) as unknown,
+    skipped: expect.arrayContaining([expect.objectContaining({ reason: 'type array' })]) as unknown,
   });
 });
 

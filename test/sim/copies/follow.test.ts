@@ -233,3 +233,31 @@ test('a node of another cluster at the address of the source is not believed', (
     await expect(bulk.read(0, [Buffer.from('a')])).rejects.toMatchObject({ code: 'WRONG_CLUSTER' });
   });
 });
+
+test('collections are followed while a large one never stops changing, and are equal after the promotion', () => {
+  const world = new FollowingWorld(10);
+  return world.play(async (source, target) => {
+    const numbers = Array.from({ length: 9000 }, (_, i) => i);
+    await source.call('RPUSH', 'queue', ...numbers);
+    await source.call('ZADD', 'scores', ...numbers);
+    // This element is read in several ranges.
+    await source.call('HSET', 'hash', 'long', 'abcdefg'.repeat(100_000), 'short', 1);
+    await source.call('XADD', 'stream', '1-1', 'f', 'v');
+    await source.call('XGROUP', 'CREATE', 'stream', 'g', 0);
+    let isStopped = false;
+    const writing = (async () => {
+      for (; !isStopped; await world.source.sleep(2))
+        await source.call('LMOVE', 'queue', 'queue', 'LEFT', 'RIGHT');
+    })();
+    await untilComplete(world, follow(world, 'collections'));
+    expect(await target.call('LLEN', 'queue')).toBe(9000);
+    await source.call('XREADGROUP', 'GROUP', 'g', 'c', 'STREAMS', 'stream', '>');
+    await source.set('scores', 'a string now');
+    isStopped = true;
+    await writing;
+    expect(await world.run('promote')).toMatchObject({ code: 0 });
+    expect(await world.keysOf(target)).toEqual(await world.keysOf(source));
+    expect(await target.call('LRANGE', 'queue', 0, -1)).toEqual(await source.call('LRANGE', 'queue', 0, -1));
+    expect(await target.call('HSTRLEN', 'hash', 'long')).toBe(700_000);
+  });
+});

@@ -48,3 +48,24 @@ test('an interrupted import of one database does not let the next one empty the 
     expect(await world.keysOf(target)).toEqual({ '0 kept': '1', '3 new': '2' });
   });
 });
+
+test('E219 a large collection that is invalid, has expired or is cut off never shows, and leaves nothing behind', () => {
+  const world = new FollowingWorld(3);
+  const elements = Array.from({ length: 9000 }, (_, i) => String(i));
+  const lineOf = (fields: object): Buffer =>
+    Buffer.from(`${JSON.stringify({ type: 'set', elements, ...fields })}\n`);
+  return world.play(async (_source, target) => {
+    const cutOff = await pipe(world, [lineOf({ key: 'good', more: true })]);
+    expect([cutOff.code, await target.call('EXISTS', 'good')]).toEqual([2, 0]);
+    const { code, out } = await pipe(world, [
+      lineOf({ key: 'good' }),
+      lineOf({ key: 'expired', expiresAtMs: 1 }),
+      lineOf({ key: 'repeats', elements: elements.with(5000, '7') }),
+    ]);
+    expect([code, out]).toEqual([
+      1,
+      expect.stringMatching(/imported 1 key[^]*invalid or repeated element +repeats/),
+    ]);
+    expect(await world.keysOf(target)).toEqual({ '0 good': `set ${elements.toSorted().join(' ')}` });
+  });
+});

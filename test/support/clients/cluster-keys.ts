@@ -1,21 +1,37 @@
 /** All keys of a cluster in one object, so that two copies can be compared. */
+import { elementsOfPiece, parseScore, printScore, typeOfPiece } from '../../../src/base/index.js';
 import type { BulkClient, KeyState } from '../../../src/client/index.js';
 
 const latin1 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('latin1');
 
+/** A collection's type and elements, such as `hash a=1 b=2`. Those that have no order of their own are sorted. */
+export function describeCollection(pieces: readonly Uint8Array[]): string {
+  const type = typeOfPiece(pieces[0] as Uint8Array);
+  const elements = pieces.flatMap((piece) =>
+    Array.from(elementsOfPiece(piece), (each) =>
+      each
+        .map((string, i) => latin1(type === 'zset' && i === 1 ? printScore(parseScore(string)) : string))
+        .join('='),
+    ),
+  );
+  const isInOrder = (text: string): boolean =>
+    type === 'list' || (type === 'stream' && /^(entry|stream|group)=/.test(text));
+  const others = elements.filter((text) => !isInOrder(text)).sort();
+  return `${type} ${elements.filter(isInOrder).concat(others).join(' ')}`;
+}
+
 /** `DATABASE KEY`, and `VALUE` or `VALUE until TIME`, with one character for each byte. */
 export function describeKeys(states: readonly KeyState[]): Record<string, string> {
-  const rows = states.flatMap(({ database, key, value, expiresAtMs }) =>
-    value === null
-      ? []
-      : [
-          [
-            `${database} ${latin1(key)}`,
-            `${latin1(value)}${expiresAtMs === 0 ? '' : ` until ${expiresAtMs}`}`,
-          ],
-        ],
-  );
-  return Object.fromEntries(rows) as Record<string, string>;
+  const keys: Record<string, string> = {};
+  const pieces = new Map<Uint8Array, Uint8Array[]>();
+  for (const { database, key, value, piece, expiresAtMs } of states) {
+    if (value === null) continue;
+    if (piece !== undefined) pieces.set(key, [...(pieces.get(key) ?? []), value]);
+    if (piece?.isLast === false) continue;
+    const text = piece === undefined ? latin1(value) : describeCollection(pieces.get(key) ?? []);
+    keys[`${database} ${latin1(key)}`] = `${text}${expiresAtMs === 0 ? '' : ` until ${expiresAtMs}`}`;
+  }
+  return keys;
 }
 
 export async function keysOfCluster(bulk: BulkClient): Promise<Record<string, string>> {

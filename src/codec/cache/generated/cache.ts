@@ -168,16 +168,27 @@ export interface TransactionComparisons {
   readonly withExpiryTimes: boolean;
   /** If not empty, a node of another cluster refuses the transaction with WRONG_CLUSTER. */
   readonly clusterId: string;
-  /** With `with_expiry_times` and a length above 0: each get returns only this range of the value, along with the key's `version`, and the length of the whole value as `number`. */
+  /** With `with_expiry_times` and a length above 0: each get reads a key of any type, and needs the right to DUMP it. Its result has a `ValueRange` as its value, the key's `version`, and the length of the whole string or piece as `number`. */
   readonly rangeOffset: number;
   readonly rangeLength: number;
   /** Each set appends its value to the key instead, and returns the new length as `number`. Needs the right to change settings. */
   readonly isAppend: boolean;
   /** If not empty, each set renames this key to its own key instead. Needs the right to change settings. */
   readonly renameFrom: Uint8Array;
+  /** A range of a collection is one of the piece (docs/formats.md) that begins with this element. */
+  readonly elementIndex: number;
+  /** The leader keeps the version of a collection whose range is read, until its last piece is read or 30 seconds pass without a read. */
+  readonly keepsVersion: boolean;
+  /** Reads this kept version. If the leader doesn't have it, the result is of the current one. */
+  readonly keptVersion: number;
+  /** One byte for each operation: 1 for a set whose value is the last or only piece of a collection, 2 for an earlier piece, and else 0. The result's `number` is -1 if the staging key is lost, and after an earlier piece it is that key's new version. Needs the right to change settings. */
+  readonly pieceKinds: Uint8Array;
+  /** The key that holds the earlier pieces, and its version: 0 for the first piece. */
+  readonly stagingKey: Uint8Array;
+  readonly stagingVersion: number;
 }
 export const TRANSACTION_COMPARISONS: pb.MessageType<TransactionComparisons> = /* @__PURE__ */ pb.messageType({
-  create: (): TransactionComparisons => ({ comparisons: [], database: 0, writer: 0, isRead: false, withExpiryTimes: false, clusterId: '', rangeOffset: 0, rangeLength: 0, isAppend: false, renameFrom: pb.EMPTY_BYTES }),
+  create: (): TransactionComparisons => ({ comparisons: [], database: 0, writer: 0, isRead: false, withExpiryTimes: false, clusterId: '', rangeOffset: 0, rangeLength: 0, isAppend: false, renameFrom: pb.EMPTY_BYTES, elementIndex: 0, keepsVersion: false, keptVersion: 0, pieceKinds: pb.EMPTY_BYTES, stagingKey: pb.EMPTY_BYTES, stagingVersion: 0 }),
   readField(m: pb.Draft<TransactionComparisons>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 3: m.comparisons = pb.append(m.comparisons, pb.readMessage(r, tag, COMPARISON)); return;
@@ -190,6 +201,12 @@ export const TRANSACTION_COMPARISONS: pb.MessageType<TransactionComparisons> = /
       case 10: m.rangeLength = r.expect(tag, 0).uint32(); return;
       case 11: m.isAppend = r.expect(tag, 0).bool(); return;
       case 12: m.renameFrom = r.expect(tag, 2).view(); return;
+      case 13: m.elementIndex = r.expect(tag, 0).uint32(); return;
+      case 14: m.keepsVersion = r.expect(tag, 0).bool(); return;
+      case 15: m.keptVersion = r.expect(tag, 0).uint64(); return;
+      case 16: m.pieceKinds = r.expect(tag, 2).view(); return;
+      case 17: m.stagingKey = r.expect(tag, 2).view(); return;
+      case 18: m.stagingVersion = r.expect(tag, 0).uint64(); return;
       default: r.skip(tag);
     }
   },
@@ -204,6 +221,39 @@ export const TRANSACTION_COMPARISONS: pb.MessageType<TransactionComparisons> = /
     pb.writeUint32(w, 10, m.rangeLength);
     pb.writeBool(w, 11, m.isAppend);
     pb.writeBytes(w, 12, m.renameFrom);
+    pb.writeUint32(w, 13, m.elementIndex);
+    pb.writeBool(w, 14, m.keepsVersion);
+    pb.writeUint64(w, 15, m.keptVersion);
+    pb.writeBytes(w, 16, m.pieceKinds);
+    pb.writeBytes(w, 17, m.stagingKey);
+    pb.writeUint64(w, 18, m.stagingVersion);
+  },
+});
+
+export interface ValueRange {
+  readonly content: Uint8Array;
+  readonly isCollection: boolean;
+  /** The length of the collection. */
+  readonly size: number;
+  /** The `element_index` of the next piece; 0 after the last one. */
+  readonly nextElementIndex: number;
+}
+export const VALUE_RANGE: pb.MessageType<ValueRange> = /* @__PURE__ */ pb.messageType({
+  create: (): ValueRange => ({ content: pb.EMPTY_BYTES, isCollection: false, size: 0, nextElementIndex: 0 }),
+  readField(m: pb.Draft<ValueRange>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.content = r.expect(tag, 2).view(); return;
+      case 2: m.isCollection = r.expect(tag, 0).bool(); return;
+      case 3: m.size = r.expect(tag, 0).uint32(); return;
+      case 4: m.nextElementIndex = r.expect(tag, 0).uint32(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<ValueRange>) {
+    pb.writeBytes(w, 1, m.content);
+    pb.writeBool(w, 2, m.isCollection);
+    pb.writeUint32(w, 3, m.size);
+    pb.writeUint32(w, 4, m.nextElementIndex);
   },
 });
 

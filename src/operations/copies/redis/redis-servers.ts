@@ -4,7 +4,8 @@
  */
 import { QuorateError } from '../../../base/errors/index.js';
 import { SLOT_COUNT, slotOfKey } from '../../../base/index.js';
-import { clockOffsetOf } from '../../../client/index.js';
+import { MalformedRdb, RdbReader } from '../../../base/rdb/index.js';
+import { clockOffsetOf, COPIED_VALUE_BYTES_MAX } from '../../../client/index.js';
 import type { SourceEntry } from '../tally.js';
 import { onTargetClock, type KeyPage, type Target } from '../target.js';
 import {
@@ -20,6 +21,8 @@ import {
 
 const REDIRECT = /^(MOVED|ASK) \d+ (\S+)/;
 const REDIRECTS_MAX = 5;
+const NOT_ALLOWED = /^(ERR unknown|NOPERM)/;
+const NO_DUMP = 'it is not a string, and the source refuses DUMP';
 /** In CLUSTER NODES, a slot that is moving from this node to the one with this id. */
 const MIGRATING = /\[\d+->-(\w+)\]/g;
 
@@ -149,11 +152,13 @@ export class RedisServers {
     ).flat();
   }
 
+  /** Keys that aren't strings are read again with DUMP. */
   private async readAt(
     address: string,
     database: number,
     keys: readonly Uint8Array[],
     redirects: number,
+    command: 'GET' | 'DUMP' = 'GET',
   ): Promise<SourceEntry[]> {
     const connection = await this.at(address);
     const aheadMs = this.aheadMsOf(address);
@@ -162,7 +167,7 @@ export class RedisServers {
     const asking = redirects > 0 ? [['ASKING']] : [];
     const commands = keys.flatMap((key) => [
       ...asking,
-      ['GET', key],
+      [command, key],
       ...asking,
       [hasExpireTime ? 'PEXPIRETIME' : 'PTTL', key],
     ]);
@@ -171,7 +176,7 @@ export class RedisServers {
     if (all === null) return keys.map((key) => ({ database, key, value: null, expiresAtMs: 0 }));
     const replies = all.filter((_, i) => redirects === 0 || i % 2 === 1);
     const nowMs = Math.floor(this.nowMs());
-    const entries: SourceEntry[] = [];
+    const entries: SourceEntry[][] = [];
     const others: Uint8Array[] = [];
     for (const [i, key] of keys.entries()) {
       const [value, expiry] = [replies[2 * i], replies[2 * i + 1]];
@@ -179,26 +184,24 @@ export class RedisServers {
       const redirect = error && REDIRECT.exec(error.text)?.[2];
       if (error === undefined) {
         if (typeof expiry !== 'number' || (value !== null && !Buffer.isBuffer(value)))
-          throw connection.refusal('GET', new ErrorReply('the reply is not a value with its expiry'));
+          throw connection.refusal(command, new ErrorReply('the reply is not a value with its expiry'));
         const expiresAtMs = expiry < 0 ? 0 : hasExpireTime ? expiry : nowMs + expiry;
         const entry = { database, key, value: expiry === -2 ? null : value, expiresAtMs };
-        entries.push(...onTargetClock([entry], hasExpireTime ? aheadMs : 0));
-      } else if (error.text.startsWith('WRONGTYPE')) others.push(key);
+        entries.push(
+          onTargetClock(command === 'GET' ? [entry] : entriesOfDump(entry), hasExpireTime ? aheadMs : 0),
+        );
+      } else if (command === 'GET' && error.text.startsWith('WRONGTYPE')) others.push(key);
       else if (redirect !== undefined && redirects < REDIRECTS_MAX)
-        entries.push(...(await this.readAt(this.withHost(redirect), database, [key], redirects + 1)));
-      else if (error === expiry && hasExpireTime && /^(ERR unknown|NOPERM)/.test(error.text)) {
+        entries.push(await this.readAt(this.withHost(redirect), database, [key], redirects + 1, command));
+      else if (error === expiry && hasExpireTime && NOT_ALLOWED.test(error.text)) {
         this.hasExpireTime = false;
-        return this.readAt(address, database, keys, redirects);
-      } else throw connection.refusal(error === value ? 'GET' : 'PTTL', error);
+        return this.readAt(address, database, keys, redirects, command);
+      } else if (error === value && command === 'DUMP' && NOT_ALLOWED.test(error.text))
+        entries.push([{ database, key, value: null, expiresAtMs: 0, type: 'unknown', problem: NO_DUMP }]);
+      else throw connection.refusal(error === value ? command : 'PTTL', error);
     }
-    const typeCommands = others.map((key) => ['TYPE', key]);
-    const types = others.length === 0 ? [] : await inDatabase(connection, database, typeCommands);
-    const otherOf = (key: Uint8Array, reply: Reply | undefined): SourceEntry => {
-      // The server may refuse TYPE, and the key may have become a string since GET.
-      const type = textOf(reply).replace(/^(string)?$/, 'unknown');
-      return { database, key, value: null, expiresAtMs: 0, ...(type !== 'none' && { type }) };
-    };
-    return [...entries, ...others.map((key, i) => otherOf(key, types?.[i]))];
+    if (others.length > 0) entries.push(await this.readAt(address, database, others, redirects, 'DUMP'));
+    return entries.flat();
   }
 
   private async readSlots(): Promise<string[]> {
@@ -220,6 +223,20 @@ export class RedisServers {
   /** A server leaves out a host that is the one by which it was reached. */
   private withHost(address: string): string {
     return address.startsWith(':') ? this.seed.slice(0, this.seed.lastIndexOf(':')) + address : address;
+  }
+}
+
+/** The entry's value is a payload of DUMP. */
+function entriesOfDump(entry: SourceEntry): SourceEntry[] {
+  try {
+    const entries =
+      entry.value === null ? [] : RdbReader.entriesOfPayload(entry.value, entry, COPIED_VALUE_BYTES_MAX);
+    return entries.length > 0 ? entries : [{ ...entry, value: null }];
+  } catch (error) {
+    if (!(error instanceof MalformedRdb)) throw error;
+    return [
+      { ...entry, value: null, type: 'unknown', problem: 'its DUMP has an unknown type, or is damaged' },
+    ];
   }
 }
 

@@ -136,10 +136,11 @@ export class ReplicationFeed implements ServerFeed {
       // The next entries are read while the last ones are written.
       let writing = Promise.resolve();
       while (!reader.isDone) {
-        const entries = reader.push(await connection.bytes(SLICE_BYTES));
-        await writing;
-        writing = deps.mirror.load(onTargetClock(entries, deps.servers.aheadMsOf(deps.address) ?? 0));
-        writing.catch(() => undefined);
+        for (const entries of reader.push(await connection.bytes(SLICE_BYTES))) {
+          await writing;
+          writing = deps.mirror.load(onTargetClock(entries, deps.servers.aheadMsOf(deps.address) ?? 0));
+          writing.catch(() => undefined);
+        }
       }
       await writing;
     } catch (error) {
@@ -217,6 +218,8 @@ function changeOf(name: string, args: readonly Buffer[]): Change {
       return { kind: 'keys', keys: args.filter((_, i) => i % 2 === 0) };
     case 'MSETEX':
       return { kind: 'keys', keys: args.filter((_, i) => i % 2 === 1 && i < 2 * Number(args[0])) };
+    case 'XREADGROUP':
+      return { kind: 'keys', keys: args };
     case 'BITOP':
     case 'XGROUP':
     case 'PFDEBUG':

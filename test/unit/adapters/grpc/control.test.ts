@@ -159,8 +159,9 @@ const SAMPLES: {
     request: {
       ...{ action: 'put', shard: 3, restore: 'r', records: Uint8Array.of(1) },
       piece: { id: 'p', offset: 4, totalBytes: 5 },
+      staging: { key: Uint8Array.of(2), version: 6, isLast: true },
     },
-    response: { keys: 5 },
+    response: { keys: 5, stagedVersion: 7, isStagingLost: true },
   },
   canStop: {
     request: { node: 2 },

@@ -1,5 +1,6 @@
 /** Transactions, scans and clearing on a stream. Requests and results are written and read by protobufjs, from the proto. */
 import { describe, expect, it } from 'vitest';
+import { VALUE_RANGE } from '../../../../src/codec/cache/index.js';
 
 import { OPEN_DEFAULT_USER } from '../../../../src/access/user-table.js';
 import { reasonFromNumber } from '../../../../src/base/index.js';
@@ -76,14 +77,16 @@ describe('a transaction', () => {
     const range = { isRead: true, withExpiryTimes: true, rangeOffset: 2, rangeLength: 3 };
     expect(resultOf(range, { key: A, get: {} })).toMatchObject({
       found: true,
-      value: Buffer.from('cde'),
+      value: Buffer.from(VALUE_RANGE.encode({ content: utf8('cde') })),
       number: '6',
     });
     expect(resultOf(range, { key: B, get: {} })).toEqual({});
     expect(reasonOf(withFields({ renameFrom: utf8('b') }, set(A)))).toBe('INVALID_ARGUMENT');
     allow(harness, '~*', '+@all', '-config');
-    for (const fields of [{ isAppend: true }, { renameFrom: A }])
+    for (const fields of [{ isAppend: true }, { renameFrom: A }, { pieceKinds: Uint8Array.of(1) }])
       expect(reasonOf(withFields(fields, set(B)))).toBe('PERMISSION_DENIED');
+    allow(harness, '~*', '+@all', '-dump');
+    expect(reasonOf(withFields(range, { key: A, get: {} }))).toBe('PERMISSION_DENIED');
   });
 
   it('changes nothing if a comparison fails, or it is refused', () => {

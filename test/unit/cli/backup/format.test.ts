@@ -49,6 +49,7 @@ async function contentOf(store: MemoryStore, key: BackupKey | null): Promise<str
           `${database} ${text(keyBytes, keyStart, keyEnd)} ${text(valueBytes, valueStart, valueEnd)}${until}`,
         );
       },
+      needsElements: true,
       onPause: () => undefined,
     });
   }

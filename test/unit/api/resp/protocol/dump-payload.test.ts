@@ -80,9 +80,8 @@ describe('a payload from elsewhere', () => {
       expect([bytes, read(payload(...bytes))]).toEqual([bytes, 'ERR Bad data format']);
   });
 
-  it('is refused with its name if it is of another type', () => {
-    expect(read(payload(18, 1, 2))).toBe('ERR the payload is a list, which Quorate does not serve yet');
-    expect(read(payload(4, 0))).toBe('ERR the payload is a hash, which Quorate does not serve yet');
+  it('is refused with its name if Quorate does not have its type', () => {
+    expect(read(payload(28, 0, 0))).toBe('ERR the payload cannot be restored: type array');
   });
 
   it('is refused if one bit differs, or if it is too short', () => {

@@ -28,6 +28,27 @@ const STRINGS = {
   '0 expiring': 'later until 4102444800000',
   '3 text': 'in database 3',
 };
+const LONG = 'abc'.repeat(100);
+const COLLECTIONS = {
+  '0 list': `list a 1 ${LONG}`,
+  '0 set:integers': 'set 1 2 3',
+  '0 set:small': 'set a b',
+  '0 set:large': `set a ${LONG}`,
+  '0 zset:small': 'zset a=1.5',
+  '0 zset:large': `zset ${LONG}=1.5 b=inf`,
+  '0 hash:small': 'hash a=1',
+  '0 hash:large': `hash a=${LONG} until 4102444800000`,
+  '0 stream': expect.stringMatching(
+    /^stream entry=1700000000000-1=a=1 .* pending=group=consumer=1700000000000-1=\d+=1 /,
+  ) as string,
+};
+/** Redis 7.0 has no field expiries, so it made these as ordinary hashes. */
+const KEYS_OF_7_0 = {
+  ...STRINGS,
+  ...COLLECTIONS,
+  '0 hash:expiring:small': 'hash a=1',
+  '0 hash:expiring:large': `hash a=${LONG} b=2`,
+};
 const COMMON = { string: 10, list: 1, set: 3, zset: 2, hash: 4, stream: 1 };
 const SAMPLES = [
   ['redis-7.0', COMMON],
@@ -77,40 +98,64 @@ async function unnoticed(whole: Buffer): Promise<string[]> {
 
 describe('an RDB file', () => {
   it.each(SAMPLES)(
-    'of %s gives its strings and the types of all other keys, in pieces of any size',
+    'of %s gives its values, and the types of those that Quorate cannot hold, in pieces of any size',
     async (name, types) => {
       const entries = await read(sample(name));
-      expect(describeKeys(entries)).toEqual(STRINGS);
+      const hasFieldExpiries = name !== 'redis-7.0';
+      expect(describeKeys(entries)).toEqual(hasFieldExpiries ? { ...STRINGS, ...COLLECTIONS } : KEYS_OF_7_0);
+      expect(entries.filter(({ problem }) => problem === 'a hash with field expiries')).toHaveLength(
+        hasFieldExpiries ? 2 : 0,
+      );
       expect(typesOf(entries)).toEqual(types);
       expect(await read(...[...sample(name)].map((byte) => Uint8Array.of(byte)))).toEqual(entries);
     },
   );
 
   it('may have the encodings of old servers, data of modules, and the records of a cluster', async () => {
-    // Each key is one letter, and each packed value is "p".
-    const packed = [9, 10, 12, 13, 23].map((type) => [type, 1, 0x6b, 1, 0x70]);
+    // Each key is one letter.
+    const ziplist = [16, 16, 0, 0, 0, 13, 0, 0, 0, 2, 0, 0, 1, 0x70, 3, 0xf8, 255];
+    const packed = [
+      [9, 1, 0x41, 8, 1, 1, 0x70, 1, 1, 0x71, 0, 255],
+      ...[10, 12, 13].map((type) => [type, 1, 0x38 + type, ...ziplist]),
+      [23, 1, 0x46, 14, 14, 0, 0, 0, 3, 0, 0x81, 0x70, 2, 7, 1, 0, 1, 255],
+    ];
     const records = [
       [244, 1, 2, 0], // the size of a slot
       [247, 0x81, 1, 2, 3, 4, 5, 6, 7, 8, 2, 2, 3, 1, 2, 3, 4, 0], // of a module
       [243, 1, 1, 2, 3, 4, 5, 1, 0x70, 0], // beside a key
-      [1, 1, 0x6b, 2, 1, 0x70, 0xc0, 7],
-      [3, 1, 0x6b, 2, 1, 0x70, 1, 0x31, 1, 0x71, 254],
-      [14, 1, 0x6b, 1, 1, 0x70],
-      [15, 1, 0x6b, 0, 0, 0, 0, 1, 1, 0x67, 0, 0, 0, 1, 1, 0x63, ...new Array<number>(8).fill(0), 0],
-      [22, 1, 0x6b, 1, 0, 1, 0x70, 1, 0x70],
+      [1, 1, 0x47, 2, 1, 0x70, 0xc0, 7],
+      [3, 1, 0x48, 2, 1, 0x70, 1, 0x31, 1, 0x71, 254],
+      [14, 1, 0x49, 1, ...ziplist],
+      [15, 1, 0x4a, 0, 0, 0, 0, 1, 1, 0x67, 0, 0, 0, 1, 1, 0x63, ...new Array<number>(8).fill(0), 0],
+      [22, 1, 0x4b, 1, 0, 1, 0x70, 1, 0x70],
       ...packed,
       [248, 5, 253, 0x00, 0x57, 0x86, 0xf4, 0, 1, 0x6b, 1, 0x76], // idle time, and an expiry in seconds
     ];
     const entries = await read(Buffer.from('REDIS0004'), Uint8Array.from([...records.flat(), 255]));
     expect(typesOf(entries)).toEqual({ list: 3, zset: 2, stream: 1, hash: 4, string: 1 });
-    expect(describeKeys(entries)).toEqual({ '0 k': 'v until 4102444800000' });
+    expect(describeKeys(entries)).toEqual({
+      '0 A': 'hash p=q',
+      '0 B': 'list p 7',
+      '0 D': 'zset p=7',
+      '0 E': 'hash p=7',
+      '0 F': 'hash p=7',
+      '0 G': 'list p 7',
+      '0 H': 'zset p=1 q=inf',
+      '0 I': 'list p 7',
+      '0 J': 'stream stream=0-0=0=0-0 group=g=0-0=-1 consumer=g=c=0',
+      '0 K': 'hash p=p',
+      '0 k': 'v until 4102444800000',
+    });
   });
 
   it('has no value kept that is longer than the limit', () => {
-    const entries = new RdbReader(100).push(sample('redis-7.0'));
-    expect(entries.filter(({ type, value }) => type === 'string' && value === null)).toMatchObject([
-      { key: Uint8Array.from(Buffer.from('compressed')) },
-    ]);
+    const entries = [...new RdbReader(100).push(sample('redis-7.0'))].flat();
+    const tooLarge = entries.filter(
+      ({ value, problem }) => value === null && problem === 'the value is too large',
+    );
+    expect(tooLarge.map(({ key }) => Buffer.from(key).toString()).sort()).toEqual(
+      'compressed hash:expiring:large hash:large list set:large zset:large'.split(' '),
+    );
   });
 
   it('I5 is refused if it is cut off anywhere, or has a bit flipped anywhere', async () => {
@@ -130,7 +175,7 @@ describe('an RDB file', () => {
   it('may end with the marker that a streaming server adds, and with nothing else', async () => {
     const marker = Buffer.from('0123456789abcdef0123456789abcdef01234567');
     const entries = await read(sample('redis-7.0'), marker.subarray(0, 7), marker.subarray(7));
-    expect(describeKeys(entries)).toEqual(STRINGS);
+    expect(describeKeys(entries)).toEqual(KEYS_OF_7_0);
     for (const rest of [marker.subarray(1), Buffer.concat([marker, marker])])
       expect(await problemOf(Buffer.concat([sample('redis-7.0'), rest]))).toContain('bytes follow its end');
   });
@@ -169,7 +214,9 @@ describe('an export', () => {
     stateOf('greeting', 'h\xc3\xa9llo\n\x1b'),
     stateOf('\xff\x00', '\x80', 15, 4_102_444_800_000),
     stateOf('', ''),
-  ];
+    { ...stateOf('jobs', '\x01\x01\x01a\x01\x01\xff'), piece: { isFirst: true, isLast: true } },
+    { ...stateOf('user', '\x02\x02\x01f\x01v'), piece: { isFirst: true, isLast: true } },
+  ].map((state) => ('piece' in state ? { ...state, value: Uint8Array.from(state.value ?? []) } : state));
 
   it('is written as in its golden sample, and read back from pieces of any size', async () => {
     const writer = new ExportWriter();
@@ -191,6 +238,18 @@ describe('an export', () => {
     ['{"key":"a","value":"1"}\n{"key":"b"}', 'line 2 needs either a string as value'],
     ['{"key":"a","valueBase64":"?"}', 'Base64 as valueBase64'],
     ['{"key":"a","value":"1","ttl":5}', 'the unknown field "ttl"'],
+    ['{"key":"a","type":"json","elements":["1"]}', 'needs list, hash, set, zset or stream'],
+    ['{"key":"a","type":"list","elements":[]}', 'one or more elements'],
+    ['{"key":"a","type":"list","elements":[1]}', 'needs strings, or objects with base64'],
+    ['{"key":"a","type":"list","elements":["1"],"more":true}', 'it is cut off'],
+    [
+      '{"key":"a","type":"list","elements":["1"],"more":true}\n{"key":"a","value":"1"}',
+      'line 2 does not continue',
+    ],
+    [
+      '{"key":"a","type":"set","elements":["1"],"more":true}\n{"key":"b","type":"set","elements":["2"]}',
+      'line 2 does not continue',
+    ],
     ['{"key":"a","value":"1"}\r\n\n{"key":"b","value":""}', 'accepted'],
   ])('%s: %s', async (text, problem) => expect(await problemOf(Buffer.from(text))).toContain(problem));
 });
@@ -223,8 +282,12 @@ describe('without asking a cluster', () => {
   it('a dry run tells size, time and what it would skip', async () => {
     const { code, out } = await run('import test/data/rdb/redis-7.0.rdb --dry-run');
     expect(code).toBe(1);
-    expect(out).toMatch(/^redis-7.0.rdb has 10 keys \(411 B\) to import.*\nmemory: 571 B.*\ntime: about 1 s/);
-    expect(out).toMatch(/\n {2}1 key +type stream +stream\n/);
+    expect(out).toMatch(
+      /^redis-7.0.rdb has 21 keys \(2.\d KiB\) to import.*\nmemory: 2.\d KiB.*\ntime: about 1 s/,
+    );
+    expect((await run('import test/data/rdb/redis-8.8.rdb --dry-run')).out).toMatch(
+      /\n {2}1 key +type array +array\n/,
+    );
     expect(
       JSON.parse((await run('import test/data/rdb/redis-7.0.rdb --dry-run --database 3 --json')).out),
     ).toMatchObject({ keys: 1, skipped: [] });

@@ -1,0 +1,142 @@
+/**
+ * The portable form of a collection, which every kind of copy uses (docs/decisions/0108-copies-of-collections.md). It is a
+ * sequence of elements, each of which is a few byte strings. Numbers and stream ids are decimal text.
+ *
+ *   list: value        set: member        hash: field, value        zset: member, score
+ *   stream, where a group comes before its consumers, and a consumer before its pending entries:
+ *     "entry", id, field, value…
+ *     "stream", last id, entries added, highest deleted id
+ *     "group", name, last delivered id, entries read or -1
+ *     "consumer", group, name, time last seen
+ *     "pending", group, consumer, id, time of delivery, deliveries
+ *
+ * Elements travel in pieces of bounded size:
+ *
+ *   piece:   u8 type | (length count | (length | bytes)…)…        length: u8 below 255, else u8 255 | u32
+ */
+import { ByteReader, ByteWriter, decodeUtf8, encodeUtf8, ShortBytesError } from './bytes.js';
+
+/** As TYPE names them. A piece has its type's position in this list, counted from 1. */
+export const COLLECTION_TYPES = ['list', 'hash', 'set', 'zset', 'stream'] as const;
+export type CollectionType = (typeof COLLECTION_TYPES)[number];
+
+export type Element = readonly Uint8Array[];
+
+/** Where a piece stands in its collection. */
+export interface PiecePosition {
+  readonly isFirst: boolean;
+  readonly isLast: boolean;
+}
+
+/** What a write says about its value (`piece_kinds` in proto/quorate/v1/cache.proto). */
+export const PieceKind = { none: 0, last: 1, earlier: 2 } as const;
+/** The result of a piece whose staging key is gone, or has another version. The copy has to begin again. */
+export const STAGING_LOST = -1;
+
+/** Only a piece with a single element is larger. */
+const PIECE_BYTES_MAX = 128 * 1024;
+const PIECE_ELEMENTS_MAX = 4096;
+/** As many as a command has arguments, so every stream entry fits. */
+export const ELEMENT_STRINGS_MAX = 256 * 1024;
+const LONG_LENGTH = 255;
+const SCORE_BYTES_MAX = 255;
+
+export function isCollectionType(name: unknown): name is CollectionType {
+  return COLLECTION_TYPES.includes(name as CollectionType);
+}
+
+export function bytesOfElement(element: Element): number {
+  return element.reduce((sum, { length }) => sum + length, 0);
+}
+
+/** Cuts the elements of one collection into pieces. */
+export class PieceWriter {
+  /** The elements in the unfinished piece. */
+  count = 0;
+  private isFirst = true;
+  private readonly w = new ByteWriter();
+
+  constructor(type: CollectionType) {
+    this.w.u8(COLLECTION_TYPES.indexOf(type) + 1);
+  }
+
+  /** Whether the element belongs in the unfinished piece. If not, call `take` before `add`. */
+  fits(element: Element): boolean {
+    const bytes = this.w.length + 5 * (1 + element.length) + bytesOfElement(element);
+    return this.count === 0 || (this.count < PIECE_ELEMENTS_MAX && bytes <= PIECE_BYTES_MAX);
+  }
+
+  add(element: Element): void {
+    this.count++;
+    this.putLength(element.length);
+    for (const string of element) {
+      this.putLength(string.length);
+      this.w.bytes(string);
+    }
+  }
+
+  /** Finishes the piece, and begins the next one. */
+  take(isLast: boolean): { value: Uint8Array; piece: PiecePosition } {
+    const taken = { value: this.w.take(), piece: { isFirst: this.isFirst, isLast } };
+    this.isFirst = false;
+    this.w.length = 1;
+    this.count = 0;
+    return taken;
+  }
+
+  private putLength(length: number): void {
+    this.w.u8(Math.min(length, LONG_LENGTH));
+    if (length >= LONG_LENGTH) this.w.u32(length);
+  }
+}
+
+/** @throws ShortBytesError */
+export function typeOfPiece(piece: Uint8Array): CollectionType {
+  const type = COLLECTION_TYPES[(piece[0] ?? 0) - 1];
+  if (type === undefined) throw new ShortBytesError('a piece of an unknown type');
+  return type;
+}
+
+/**
+ * The strings are views of the piece.
+ * @throws ShortBytesError
+ */
+export function* elementsOfPiece(piece: Uint8Array): Generator<Element> {
+  const reader = new ByteReader(piece, 1);
+  const readLength = (): number => {
+    const length = reader.u8();
+    return length === LONG_LENGTH ? reader.u32() : length;
+  };
+  while (reader.remaining > 0) {
+    const count = readLength();
+    if (count > ELEMENT_STRINGS_MAX) throw new ShortBytesError(`an element of ${count} strings`);
+    const element: Uint8Array[] = [];
+    while (element.length < count) element.push(reader.view(readLength()));
+    yield element;
+  }
+}
+
+/** What the piece adds to the length of its collection. In a stream only entries count. */
+export function sizeOfPiece(piece: Uint8Array): number {
+  const isStream = typeOfPiece(piece) === 'stream';
+  let size = 0;
+  for (const element of elementsOfPiece(piece)) if (!isStream || wordOf(element[0]) === 'entry') size++;
+  return size;
+}
+
+/** A short string of an element, such as a number, as text. Empty if it is missing or too long for that. */
+export function wordOf(string: Uint8Array | undefined): string {
+  return string === undefined || string.length > SCORE_BYTES_MAX ? '' : decodeUtf8(string);
+}
+
+/** The shortest text that `parseScore` reads as exactly this number. */
+export function printScore(score: number): Uint8Array {
+  return encodeUtf8(String(score).replace('Infinity', 'inf'));
+}
+
+/** NaN unless the string is a decimal number or an infinity. */
+export function parseScore(string: Uint8Array | undefined): number {
+  const text = wordOf(string);
+  if (/^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i.test(text)) return Number(text);
+  return /^[+-]?inf(inity)?$/i.test(text) ? (text.startsWith('-') ? -Infinity : Infinity) : NaN;
+}

@@ -1,0 +1,117 @@
+/** Reads a stored collection in portable pieces (base/elements.ts), and keeps one version of it meanwhile. */
+import { copyBytes, equalBytes, must, PieceWriter } from '../../base/index.js';
+import { Item, type StoredItem } from '../table/item.js';
+import { WorkBudget } from '../work-budget.js';
+import { takeCollection, type CollectionHost } from './collection.js';
+import { valueTypeWithCode } from './value-types.js';
+
+/** Each kept version may hold as much memory as its collection, and no budget counts that. */
+const KEPT_VERSIONS_MAX = 2;
+const KEPT_IDLE_MS_MAX = 30_000;
+
+function onlyReads(): never {
+  throw new Error('a collection outside of a command can only be read in order');
+}
+
+const OUTSIDE: CollectionHost = {
+  work: new WorkBudget(Infinity, Infinity),
+  hash: onlyReads,
+  beginEdit: onlyReads,
+  shouldPause: () => false,
+};
+
+export interface ReadPiece {
+  readonly bytes: Uint8Array;
+  /** The index at which the next piece begins; 0 after the last one. */
+  readonly nextIndex: number;
+  /** The length of the whole collection. */
+  readonly size: number;
+}
+
+/** The piece of a collection that begins with its `index`-th portable element. */
+export function readPiece(item: StoredItem, index: number, host = OUTSIDE): ReadPiece {
+  const type = must(valueTypeWithCode(item.type), 'the type of a collection');
+  const collection = takeCollection(type, host, item);
+  const writer = new PieceWriter(type.name);
+  let nextIndex = 0;
+  try {
+    for (const element of collection.elementsFrom(index)) {
+      if (!writer.fits(element)) {
+        nextIndex = index + writer.count;
+        break;
+      }
+      writer.add(element);
+    }
+    return { bytes: writer.take(true).value, nextIndex, size: collection.size };
+  } finally {
+    collection.close();
+  }
+}
+
+/** A copy of the item, which stays as it is until `releaseKept`. For a large collection this takes constant time. */
+export function keepItem(item: StoredItem): Item {
+  const kept = new Item();
+  kept.version = item.version;
+  kept.setKey(copyBytes(item.keyBytes, item.keyStart, item.keyEnd), 0, item.keyEnd - item.keyStart);
+  if (item.forest !== null) kept.setForest(item.type, item.forest.clone());
+  else
+    kept.setValue(
+      copyBytes(item.valueBytes, item.valueStart, item.valueEnd),
+      0,
+      item.valueEnd - item.valueStart,
+    );
+  kept.type = item.type;
+  return kept;
+}
+
+export function releaseKept(item: Item): void {
+  item.forest?.release();
+  item.release();
+}
+
+/**
+ * The versions of collections that are being copied from this replica. They let a copy finish although clients go on writing.
+ * They are not part of the state, and a reader that has lost its version begins again.
+ */
+export class KeptVersions {
+  private kept: { readonly database: number; readonly item: Item; usedMs: number }[] = [];
+
+  find(database: number, key: Uint8Array, version: number, nowMs: number): Item | undefined {
+    const found = this.kept.find(
+      (each) =>
+        each.database === database && each.item.version === version && equalBytes(each.item.keyBytes, key),
+    );
+    if (found !== undefined) found.usedMs = nowMs;
+    return found?.item;
+  }
+
+  /** With too many, the one that has been unused for longest is dropped. */
+  add(database: number, item: StoredItem, nowMs: number): void {
+    this.remove(item.version);
+    this.kept.sort((a, b) => a.usedMs - b.usedMs);
+    if (this.kept.length === KEPT_VERSIONS_MAX) this.remove(this.kept[0]?.item.version ?? 0);
+    this.kept.push({ database, item: keepItem(item), usedMs: nowMs });
+  }
+
+  remove(version: number): void {
+    this.dropIf(({ item }) => item.version === version);
+  }
+
+  /** A version costs memory only once its collection changes, so it is enough to call this for each entry. */
+  onTime(nowMs: number): void {
+    if (this.kept.length > 0) this.dropIdleSince(nowMs - KEPT_IDLE_MS_MAX);
+  }
+
+  clear(): void {
+    this.dropIdleSince(Infinity);
+  }
+
+  private dropIdleSince(timeMs: number): void {
+    this.dropIf(({ usedMs }) => usedMs < timeMs);
+  }
+
+  private dropIf(isDropped: (each: KeptVersions['kept'][number]) => boolean): void {
+    for (const { item } of this.kept.filter(isDropped)) releaseKept(item);
+    this.kept = this.kept.filter((each) => !isDropped(each));
+  }
+}
