@@ -118,7 +118,7 @@ export function encodeListpack(items: readonly PackedItem[]): Uint8Array {
     const start = w.length;
     putListpackItem(w, item);
     const length = w.length - start;
-    // Redis 7.0 takes one more group where all bits of two or more would be set.
+    // Redis 7.0 takes one more group where all bits of two or more would be set. Later servers don't, and no form suits both.
     let groups = 1;
     while (length >= 128 ** groups - (groups === 1 ? 0 : 1)) groups++;
     for (let i = groups - 1; i >= 0; i--) w.u8(((length >>> (7 * i)) & 127) | (i === groups - 1 ? 0 : 128));
