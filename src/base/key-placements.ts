@@ -101,6 +101,11 @@ export class KeyPlacements {
     return this.list.find((each) => areSameKeys(each, keys));
   }
 
+  /** The shorter placed prefix that decides the slot of these keys, if they are a prefix and there is one. */
+  findWider({ prefix }: PlacedKeys): KeyPlacement | undefined {
+    return this.ofPrefixes.find((each) => prefix !== each.prefix && prefix.startsWith(each.prefix));
+  }
+
   /** Adds the placement, or replaces the one for the same keys. */
   with(placement: KeyPlacement): KeyPlacements {
     return new KeyPlacements([...this.without(placement).list, placement]);

@@ -32,10 +32,11 @@ export async function place(admin: AdminClient, request: PlaceRequest): Promise<
       throw new QuorateError(error.code, error.message, { next: 'run the same command again' });
     if (error.code !== 'REFUSED' || !error.message.includes('unreachable')) throw error;
     const other = request.database === undefined ? 'prefix' : 'database';
+    const keys = request.database === undefined ? 'these keys in every database' : 'these keys';
     const next =
       request.action === 'add'
-        ? `use an empty ${other}, or export and delete these keys, run this command again, and import them (docs/placement.md)`
-        : 'export and delete these keys, run this command again, and import them (docs/placement.md)';
+        ? `use an empty ${other}, or export and delete ${keys}, run this command again, and import them (docs/placement.md)`
+        : `export and delete ${keys}, run this command again, and import them (docs/placement.md)`;
     throw new QuorateError('REFUSED', error.message, { next });
   }
 }

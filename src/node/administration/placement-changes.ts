@@ -12,6 +12,7 @@ import {
   ByteReader,
   ByteWriter,
   crc16,
+  describePlaced,
   encodeUtf8,
   META_GROUP,
   NO_HOME,
@@ -139,7 +140,10 @@ export class PlacementChanges {
 
   private responseOf(isChanged: boolean): PlaceResponse {
     const { map } = this.deps.view;
-    const placements = map.placements.list.map((each) => ({ ...each, shard: map.shardIdOfSlot(each.slot) }));
+    const placements = map.placements.list.map((each) => {
+      const { slot } = map.placements.findWider(each) ?? each;
+      return { ...each, slot, shard: map.shardIdOfSlot(slot) };
+    });
     return { placements, isChanged };
   }
 
@@ -162,6 +166,10 @@ export class PlacementChanges {
     if (shard !== 0 && map.shard(shard) === null)
       return failed({ code: 'INVALID_ARGUMENT', message: `there is no shard ${shard}` });
     if (request.action === 'remove' && present === undefined) return done(false);
+    const wider = request.action === 'add' ? current.findWider(keys) : undefined;
+    const wanted = wider === undefined ? shard : map.shardIdOfSlot(wider.slot);
+    if (wider !== undefined && shard !== 0 && shard !== wanted)
+      return refuse(`${describePlaced(wider)} is placed in shard ${wanted}, and includes these keys`);
     if (
       request.action === 'add' &&
       present !== undefined &&
@@ -185,7 +193,7 @@ export class PlacementChanges {
       return refuse(`a cluster has at most ${PLACEMENTS_MAX} placements; remove one first`);
     // Without a home, every key that the placement would decide about is a stray.
     this.count(current.with({ ...keys, slot: NO_HOME, isQueue }), 0, seen.version, failed, (counts) => {
-      const home = counts.find(({ range }) => range.shard === shard) ?? homeAmong(counts, current);
+      const home = counts.find(({ range }) => range.shard === wanted) ?? homeAmong(counts, current);
       const elsewhere = counts.filter((each) => each !== home);
       if (sumOf(elsewhere) > 0) return refuse(strandedText(keys, elsewhere, 'add'));
       const next = current.with({ ...keys, slot: slotIn(home.range, keys), isQueue });

@@ -68,6 +68,18 @@ test('presets place their keys, protect them, and can be run again', async () =>
     expect((await world.quorate(`place ${words}`)).code, words).toBe(2);
 });
 
+test('a prefix inside a placed prefix is reported in the shard that has its keys', async () => {
+  const world = new BackupWorld(4, 1);
+  await world.json('place prefix app:old: --shard 2');
+  await world.json('place prefix app: --shard 3');
+  expect(await world.json('place prefix app:old:')).toMatchObject({ shard: 3, changed: false });
+  expect(await world.json('place prefix app:new:')).toMatchObject({ shard: 3, changed: true });
+  const refused = await world.quorate('place prefix app:other: --shard 4');
+  expect(refused.err).toContain('prefix app: is placed in shard 3');
+  world.fill('app:new:', 10, 10);
+  expect(await world.json('place remove prefix app:')).toMatchObject({ changed: true });
+});
+
 test('E236 a placement over keys in several shards is refused with their number, and nothing is fenced', async () => {
   const world = new BackupWorld(4, 2);
   world.ask(
