@@ -344,7 +344,9 @@ export class WriteAdmission implements CommandSink {
     const isWaitOver = nowMs - sinceMs >= ADMISSION_WAIT_MS || isQueueFull;
     this.waitsForEntry = !fits && this.replica.machine.isPaused === true;
     if (this.waitsForEntry) return isWaitOver ? 'OVERLOADED' : 'waits';
-    if (!isWaitOver && !(isSettled && !fits && evictor === null)) return 'waits';
+    // A script runs even without memory. If it waited for an evictor that finds nothing, a full queue would drain very slowly.
+    const isEvictionOver = evictor === null || (growth.isEstimate && reservations.evictionsInFlight === 0);
+    if (!isWaitOver && !(isSettled && !fits && isEvictionOver)) return 'waits';
     if (!fits) this.lackedAtMs = nowMs;
     if (fits || !this.mayBudgetGrow) return 'OUT_OF_MEMORY';
     if (nowMs - sinceMs < BUDGET_WAIT_MS) return isQueueFull ? 'OVERLOADED' : 'waits';

@@ -21,6 +21,7 @@ import {
   setCommand,
 } from '../../../support/loop/commands.js';
 import { ReplicaUnderTest } from '../../../support/loop/replica.js';
+import { evalCommand } from '../../../support/script-engine.js';
 import { setRules } from '../../kv/rules/rule-driver.js';
 
 /** Of an item with a key of two bytes and a value of 82. */
@@ -132,6 +133,15 @@ describe('a shard at its budget', () => {
     expect(shard.told()).toEqual(['1: ok']);
     expect(shard.t.kv.charge).toBe(10 * ITEM_BYTES);
     expect(shard.t.host.metrics.evicted('memory').value).toBe(1);
+  });
+
+  it('E211 proposes a script at once if nothing can be evicted, since it may drain a queue', () => {
+    const shard = new Shard(10 * ITEM_BYTES, 'volatile');
+    shard.fill(10);
+    const before = shard.ops().length;
+    shard.write(1, evalCommand('return 1', ['aa'], []));
+    shard.settle();
+    expect(shard.ops(before)).toEqual([[Op.eval]]);
   });
 
   it('counts what is in flight: many writes in one turn never pass the budget', () => {
