@@ -39,6 +39,7 @@ import {
   KvError,
   kvErrorText,
   limitErrorOf,
+  parseDigits,
   putDatabase,
   putValue,
   readErrorText,
@@ -65,6 +66,7 @@ import { invalid, type Refusal } from './operation.js';
 
 /** Longer than any command's name, and as much as an error quotes. */
 const NAME_LENGTH_MAX = 128;
+const EXACT_DIGITS_MAX = 15;
 const REPLY_LOST = kvErrorText(KvError.replyNotKept, '');
 
 /** One generic call, from its request to its result. */
@@ -215,11 +217,16 @@ export class CommandCall implements CallCounts {
         return w.sint64(r.safeI64());
       case Tag.double:
         w.u8(ReplyTag.real);
-        return w.double(Number(r.utf8(r.u8()).replace('inf', 'Infinity')));
-      case Tag.bytes:
+        return w.double(readDouble(r));
+      case Tag.bytes: {
+        // A view of each element would stall the node on a long reply.
+        const length = r.u32();
+        r.skip(length);
         this.hits++;
         w.u8(ReplyTag.value);
-        return w.delimited(r.view(r.u32()));
+        w.uint32(length);
+        return w.bytes(r.buffer, r.position - length, r.position);
+      }
       case Tag.error:
         w.u8(ReplyTag.error);
         return w.text(errorTextOf(r));
@@ -262,6 +269,15 @@ export class CommandCall implements CallCounts {
     this.putReply(w, r);
     w.closeNested(at);
   }
+}
+
+/** The reader is after the tag of a double. Most scores are integers, which need no string. */
+function readDouble(r: ByteReader): number {
+  const length = r.u8();
+  const digits = length <= EXACT_DIGITS_MAX ? parseDigits(r.buffer, r.position, r.position + length) : -1;
+  if (digits < 0) return Number(r.utf8(length).replace('inf', 'Infinity'));
+  r.skip(length);
+  return digits;
 }
 
 function open(w: WireWriter, fieldTag: number): number {

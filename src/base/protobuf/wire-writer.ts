@@ -165,6 +165,9 @@ function longZigzag(value: number | bigint): bigint {
   return BigInt.asUintN(64, (exact << 1n) ^ (exact >> 63n));
 }
 
+const doubleBytes = new Uint8Array(8);
+const doubleView = new DataView(doubleBytes.buffer);
+
 export class WireWriter extends ByteWriter {
   constructor(capacityBytes = CAPACITY_BYTES) {
     super(capacityBytes);
@@ -194,9 +197,8 @@ export class WireWriter extends ByteWriter {
   }
 
   double(value: number): void {
-    this.reserve(8);
-    new DataView(this.buffer.buffer, this.buffer.byteOffset).setFloat64(this.length, value, true);
-    this.length += 8;
+    doubleView.setFloat64(0, value, true);
+    this.bytes(doubleBytes);
   }
 
   /** Length and bytes. */

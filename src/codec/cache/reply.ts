@@ -6,36 +6,46 @@ import { ReplyEntryTag, ReplyListTag, ReplyMapTag, ReplyTag } from './generated/
 /** Far deeper than any command's reply. */
 const DEPTH_MAX = 32;
 
-export type DecodedReply =
+type ScalarReply =
   | { readonly type: 'nil' }
   | { readonly type: 'status' | 'error'; readonly text: string }
   | { readonly type: 'integer'; readonly number: number | bigint }
   | { readonly type: 'double'; readonly number: number }
-  | { readonly type: 'string'; readonly bytes: Uint8Array }
-  /** A map has its keys and values in turn. */
+  | { readonly type: 'string'; readonly bytes: Uint8Array };
+
+/** A map has its keys and values in turn. */
+export type DecodedReply =
+  | ScalarReply
   | { readonly type: 'array' | 'set' | 'map'; readonly items: readonly DecodedReply[] };
+
+/** Its items are decoded while they are iterated, which is possible once. */
+export type LazyReply =
+  | ScalarReply
+  | { readonly type: 'array' | 'set' | 'map'; readonly items: Iterable<LazyReply> };
 
 /** Strings are views of `bytes`. Throws `MalformedMessage`. */
 export function decodeReply(bytes: Uint8Array): DecodedReply {
+  return decodeItems(decodeReplyLazily(bytes));
+}
+
+/** For a node, which must not decode millions of items in one turn. Iterating may throw `MalformedMessage` too. */
+export function decodeReplyLazily(bytes: Uint8Array): LazyReply {
   return readReply(new WireReader().reset(bytes), 0);
 }
 
-function readReply(r: WireReader, depth: number): DecodedReply {
+function decodeItems(reply: LazyReply): DecodedReply {
+  return 'items' in reply ? { type: reply.type, items: Array.from(reply.items, decodeItems) } : reply;
+}
+
+function readReply(r: WireReader, depth: number): LazyReply {
   if (depth > DEPTH_MAX) throw new MalformedMessage(`a reply is nested more than ${DEPTH_MAX} levels deep`);
-  let reply: DecodedReply | null = null;
+  let reply: LazyReply | null = null;
   while (!r.atEnd) reply = readKind(r, r.tag(), depth) ?? reply;
   if (reply === null) throw new MalformedMessage('a reply has no type that this client knows');
   return reply;
 }
 
-function readKind(r: WireReader, tag: number, depth: number): DecodedReply | null {
-  const readItem = (): DecodedReply => {
-    const outerEnd = r.enter();
-    const item = readReply(r, depth + 1);
-    r.leave(outerEnd);
-    return item;
-  };
-  const items: DecodedReply[] = [];
+function readKind(r: WireReader, tag: number, depth: number): LazyReply | null {
   switch (tag) {
     case ReplyTag.nil:
       r.bool();
@@ -51,32 +61,51 @@ function readKind(r: WireReader, tag: number, depth: number): DecodedReply | nul
       return { type: 'string', bytes: r.view() };
     case ReplyTag.array:
     case ReplyTag.set:
-      readFields(r, [ReplyListTag.items], () => items.push(readItem()));
-      return { type: tag === ReplyTag.array ? 'array' : 'set', items };
+      return { type: tag === ReplyTag.array ? 'array' : 'set', items: itemsOfList(r.view(), depth + 1) };
     case ReplyTag.map:
-      readFields(r, [ReplyMapTag.entries], () => {
-        const entry = new Map<number, DecodedReply>();
-        readFields(r, [ReplyEntryTag.key, ReplyEntryTag.value], (field) => entry.set(field, readItem()));
-        const [key, value] = [entry.get(ReplyEntryTag.key), entry.get(ReplyEntryTag.value)];
-        if (key === undefined || value === undefined) throw new MalformedMessage('a map entry is incomplete');
-        items.push(key, value);
-      });
-      return { type: 'map', items };
+      return { type: 'map', items: itemsOfMap(r.view(), depth + 1) };
     default:
       r.skipUnknown(tag, ReplyTag.fieldMax);
       return null;
   }
 }
 
-/** Reads a nested message. `read` gets the fields with these tags, and the others are skipped. */
-function readFields(r: WireReader, tags: readonly number[], read: (tag: number) => unknown): void {
+function readItem(r: WireReader, depth: number): LazyReply {
   const outerEnd = r.enter();
+  const item = readReply(r, depth);
+  r.leave(outerEnd);
+  return item;
+}
+
+function* itemsOfList(bytes: Uint8Array, depth: number): Generator<LazyReply> {
+  for (const r = new WireReader().reset(bytes); !r.atEnd;) {
+    const tag = r.tag();
+    if (tag === ReplyListTag.items) yield readItem(r, depth);
+    else r.skip(tag);
+  }
+}
+
+function* itemsOfMap(bytes: Uint8Array, depth: number): Generator<LazyReply> {
+  for (const r = new WireReader().reset(bytes); !r.atEnd;) {
+    const tag = r.tag();
+    if (tag === ReplyMapTag.entries) yield* readEntry(r, depth);
+    else r.skip(tag);
+  }
+}
+
+function readEntry(r: WireReader, depth: number): [key: LazyReply, value: LazyReply] {
+  const outerEnd = r.enter();
+  let key: LazyReply | null = null;
+  let value: LazyReply | null = null;
   while (!r.atEnd) {
     const tag = r.tag();
-    if (tags.includes(tag)) read(tag);
+    if (tag === ReplyEntryTag.key) key = readItem(r, depth);
+    else if (tag === ReplyEntryTag.value) value = readItem(r, depth);
     else r.skip(tag);
   }
   r.leave(outerEnd);
+  if (key === null || value === null) throw new MalformedMessage('a map entry is incomplete');
+  return [key, value];
 }
 
 /** The reason that the SDK, the HTTP API and the audit trail give for an error reply. */

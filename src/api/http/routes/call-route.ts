@@ -5,10 +5,10 @@ import { EMPTY_BYTES, QuorateError } from '../../../base/index.js';
 import { LIST_ITEMS_MAX } from '../../../base/protobuf/index.js';
 import {
   CALL_OPERATION,
-  decodeReply,
+  decodeReplyLazily,
   errorOfReply,
   OperationKind,
-  type DecodedReply,
+  type LazyReply,
 } from '../../../codec/cache/index.js';
 import { DATABASE_COUNT } from '../../../kv/index.js';
 import { invalidArgument } from '../request-values.js';
@@ -74,7 +74,7 @@ export const callRoute = (): Route =>
       const bytes = argsBase64 ?? (args ?? []).map((argument) => UTF8.encode(argument));
       const operation = CALL_OPERATION.encode({ command, args: bytes, database });
       const result = await runOne(call, (w) => w.ofShard(0, EMPTY_BYTES, OperationKind.call, operation));
-      const reply = decodeReply(result.value);
+      const reply = decodeReplyLazily(result.value);
       if (reply.type === 'error') throw errorOfReply(reply.text);
       return {
         status: 200,
@@ -87,19 +87,20 @@ export const callRoute = (): Route =>
 /** Encodes the reply over several turns of the event loop. */
 async function toJson(
   { deps, nextTurn }: RouteCall,
-  reply: DecodedReply,
+  reply: LazyReply,
   isApplied: boolean,
 ): Promise<Uint8Array> {
   const body = new SlicedBody(nextTurn, RESPONSE_RATIO_MAX * deps.limits.outputBytesMax);
   let count = 0;
-  const add = async (item: DecodedReply): Promise<void> => {
+  const add = async (item: LazyReply): Promise<void> => {
     const { type } = item;
     let fits = true;
     if (++count % ITEMS_PER_TURN === 0) await nextTurn();
     if ('items' in item) {
       body.add(`{"type":"${type}","items":[`);
-      for (const [at, inner] of item.items.entries()) {
-        if (at > 0) body.add(',');
+      let added = 0;
+      for (const inner of item.items) {
+        if (added++ > 0) body.add(',');
         await add(inner);
       }
       body.add(']}');
@@ -115,7 +116,7 @@ async function toJson(
   return body.finish();
 }
 
-function scalarTextOf(reply: DecodedReply): string | undefined {
+function scalarTextOf(reply: LazyReply): string | undefined {
   if ('number' in reply) return String(reply.number).replace('Infinity', 'inf').toLowerCase();
   return 'text' in reply ? reply.text : undefined;
 }
