@@ -207,10 +207,19 @@ export function* openFirst<C extends Collection>(
 
 /** The client's node encodes a reply in one turn, so the number of its elements is limited as well as its size. */
 const REPLY_ELEMENTS_MAX = 2_000_000;
+/**
+ * gRPC and HTTP can't put elements back, so the reply to a pop must fit into a gRPC message of the default size, where each
+ * element may take `FRAMING_BYTES` more. The first element is exempt, or it would block its queue.
+ */
+const POP_BYTES_MAX = 15 * 1024 * 1024;
+const FRAMING_BYTES = 8;
 
 /** @throws REPLY_TOO_LARGE */
 export function putElement(c: CommandContext, bytes: Uint8Array, start: number, end: number): void {
-  if (c.out.length - c.resultAt + end - start > RESULT_BYTES_MAX) throw REPLY_TOO_LARGE;
+  const replyBytes = c.out.length - c.resultAt + end - start;
+  const count = replyCount(++c.replyElements);
+  if (replyBytes > RESULT_BYTES_MAX) throw REPLY_TOO_LARGE;
+  if (c.isPop && count > 1 && replyBytes + FRAMING_BYTES * count > POP_BYTES_MAX) throw REPLY_TOO_LARGE;
   putBytes(c.out, bytes, start, end);
   c.state.work.shortenSlice(stepsForBytes(end - start));
 }

@@ -38,6 +38,8 @@ const SHORT_BYTES_MAX = 1024 * 1024;
 const FREE_COLLECTIONS = 4;
 /** … which is about this much for each, besides its packed bytes. */
 const COLLECTION_BYTES = 1024;
+/** New trees may exceed a shard's limit by this much, so that a small shard has time to evict. */
+const UNPACKING_OVERDRAFT_BYTES = 1024 * 1024;
 
 export const KEY_TOO_LONG = `ERR key is longer than ${KEY_BYTES_MAX} bytes`;
 
@@ -107,6 +109,10 @@ export class CommandContext implements CollectionHost {
   options = 0;
   /** Where the result of the running command begins in `out`. */
   resultAt = 0;
+  /** The elements, fields, values and scores in that result so far. */
+  replyElements = 0;
+  /** The running command has `putBack`. */
+  isPop = false;
   /** The running command has `growth: null`. */
   needsNoMemory = false;
 
@@ -364,7 +370,7 @@ export class CommandContext implements CollectionHost {
       draft.setKey(args.bytes, args.start(collection.keyAt), args.end(collection.keyAt));
       collection.show(draft);
       draft.expiryMs = collection.expiryMs;
-      if (draft.forest !== null && state.rules.hasTier)
+      if (draft.forest !== null && (state.rules.hasTier || !exists || found.forest === null))
         this.checkMemoryOfTrees(draft.valueEnd - (exists && !found.isCold ? this.foundLength : 0));
       state.putDraft(null, event);
       this.storedVersion = state.lastVersion;
@@ -434,12 +440,15 @@ export class CommandContext implements CollectionHost {
     return collection.exists;
   }
 
-  /** With a cold tier, the leader admits writes while memory is full, since they can go to disk. Trees can't. */
+  /**
+   * For growth that the leader has not reserved. It doesn't know when a packed collection turns into trees. And with a cold
+   * tier, it admits writes while memory is full, since they can go to disk. Trees can't.
+   */
   private checkMemoryOfTrees(addedBytes: number): void {
     const { draft, rules, isDraining } = this.state;
     if (addedBytes <= 0 || isDraining || rules.areLimitsSuspended) return;
-    if (!this.hasMemoryFor(addedBytes)) throw OUT_OF_MEMORY;
-    if (rules.ruleOf(draft)?.hasMemoryFor(addedBytes) === false) throw PREFIX_FULL;
+    if (!this.hasMemoryFor(addedBytes - (rules.hasTier ? 0 : UNPACKING_OVERDRAFT_BYTES))) throw OUT_OF_MEMORY;
+    if (rules.hasTier && rules.ruleOf(draft)?.hasMemoryFor(addedBytes) === false) throw PREFIX_FULL;
   }
 
   /**

@@ -171,11 +171,12 @@ export function runCommand(c: CommandContext, command: Command | undefined, args
     return putError(c.out, KvError.notServedYet);
   if (!command.fitsArity(args.count) || !command.hasWholeKeys(args.count))
     reject(wrongArityText(command.name));
-  const { run, growth } = command.definition as CommandDefinition;
+  const { run, growth, putBack } = command.definition as CommandDefinition;
   c.closeCollections();
   c.name = command.name;
   c.args = args;
-  c.tally = 0;
+  c.tally = c.replyElements = 0;
+  c.isPop = putBack !== undefined;
   c.needsNoMemory = growth === null;
   c.resultAt = c.out.length;
   state.work.spend(ARGUMENT_STEPS * args.count);
@@ -269,8 +270,9 @@ function* finishNested(
 }
 
 function putRejection(c: CommandContext, error: unknown, out: ByteWriter, mark: number): void {
+  // A reply that turned out too large was still built.
+  c.state.work.spend(REJECTION_STEPS + stepsForBytes(out.length - mark));
   out.length = mark;
-  c.state.work.spend(REJECTION_STEPS);
   if (error instanceof ArgumentError) putErrorText(out, error.text);
   else if (error instanceof Refusal) putError(out, error.error);
   else if (error instanceof WrongShardError) putErrorText(out, otherShardText(c, error));

@@ -63,6 +63,7 @@ const PRINT_STEPS = 60;
 
 function putScore(c: CommandContext, score: number): void {
   c.state.work.spend(Number.isSafeInteger(score) ? 8 : PRINT_STEPS);
+  replyCount(++c.replyElements);
   putDouble(c.out, score);
 }
 

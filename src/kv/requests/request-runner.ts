@@ -291,6 +291,8 @@ export class RequestRunner {
   /** Replaces the result by an error. Anything unexpected is a bug, and is thrown again. */
   private putFailure(error: unknown): void {
     const { out } = this;
+    // A reply that turned out too large was still built.
+    if (error instanceof Refusal) this.state.work.spend(stepsForBytes(out.length - this.mark));
     out.length = this.mark;
     this.versionedKeyAt = 0;
     this.state.draft.release();

@@ -240,6 +240,49 @@ test('E210 a pop whose reply is too large removes nothing', () => {
   d.kv.close();
 });
 
+test('E210 a pop takes no more than every API can deliver, but always one element', () => {
+  const d = new TypesDriver({}, { valueBytesMax: 32 * 1024 * 1024 });
+  d.do('rpush k', [new Uint8Array(16 * 1024 * 1024), 'small']);
+  expect([d.do('lpop k 2'), d.do('llen k')]).toEqual(['-tooLarge', 2n]);
+  expect(d.script(`return #redis.call('LPOP', 'k', 1)`)).toContain(':1');
+  d.kv.close();
+});
+
+test('the fields and the values of a reply both count as its elements', () => {
+  const d = new TypesDriver();
+  d.do('hset h f v');
+  expect(String(d.do('hrandfield h -1000001 withvalues')).slice(0, 20)).toBe('-tooLarge');
+});
+
+test.each([
+  ['a reply that turns out too large', `'SRANDMEMBER', 'big', -100`, 2],
+  [
+    'a pattern that is slow to match',
+    `'SSCAN', 'small', 0, 'COUNT', 999, 'MATCH', '*[' .. ('z'):rep(999) .. ']'`,
+    30,
+  ],
+])('a script pays for %s', (_name, call, count) => {
+  const d = new TypesDriver({}, { limits: { requestStepsMax: 10_000_000 } });
+  d.do('sadd big', [new Uint8Array(1024 * 1024)]);
+  d.fill('set', 'small', 999);
+  expect(d.run(evalCommand(`for i = 1, ${count} do redis.pcall(${call}) end`, ['big'], []))).toBe(
+    '-tooMuchWork',
+  );
+  d.kv.close();
+});
+
+test('small writes that turn packed collections into trees stay near the budget', () => {
+  const d = new TypesDriver();
+  const keys = range(300, (i) => `z${i}`);
+  for (const key of keys) d.fill('zset', key, 128);
+  const bytesMax = d.kv.charge + 300 * 200;
+  d.setBudget(bytesMax);
+  const results = keys.map((key) => d.do(`zadd ${key} 0 new`));
+  expect([results[0], results.at(-1), d.do('zcard z299')]).toEqual([1n, '-outOfMemory', 128n]);
+  expect(d.kv.charge).toBeLessThan(1.1 * bytesMax + 1024 * 1024);
+  d.kv.close();
+});
+
 test('E211 a full shard refuses pushes, and workers can still drain its queue', () => {
   const d = new TypesDriver();
   const job = 'j'.repeat(100_000);
