@@ -104,7 +104,7 @@ async function untilClients(client: RespClient, count: number): Promise<void> {
 
 describe('a live RESP port', () => {
   it.each(['end', 'destroy', 'resetAndDestroy'] as const)(
-    'E223 a blocked client whose socket gets %s takes nothing, also with commands behind the blocked one',
+    'E204 a blocked client whose socket gets %s takes nothing, also with commands behind the blocked one',
     async (close) => {
       const other = await connectPolite();
       const untilBlocked = (count: number): Promise<unknown> =>

@@ -51,7 +51,7 @@ test('all types come back in a cluster with other shards, from whole and increme
   expect(contentsOf(copy)).toEqual(contentsOf(source));
 });
 
-test('E219 a restore that is killed inside a large list shows no half list, and the next run has no duplicates', async () => {
+test('E200 a restore that is killed inside a large list shows no half list, and the next run has no duplicates', async () => {
   const world = new BackupWorld(2, 3, undefined, { nodes: 1 });
   world.ask(['RPUSH', 'old:list', ...LARGE]);
   await world.json('backup create backups');
@@ -72,7 +72,7 @@ test('E219 a restore that is killed inside a large list shows no half list, and 
   expect([world.number('LLEN', 'new:list'), world.number('DBSIZE')]).toEqual([LARGE.length - 1, 2]);
 });
 
-test('E219 a piece that arrives twice, and a leader that dies, leave each element once', async () => {
+test('E200 a piece that arrives twice, and a leader that dies, leave each element once', async () => {
   const world = new BackupWorld(1, 4);
   world.ask(['RPUSH', 'old:list', ...LARGE]);
   await world.json('backup create backups');

@@ -74,7 +74,7 @@ class BlockingWorld extends PlainWorld {
   }
 }
 
-test('E228 clients at three nodes are served in the order in which they blocked, also by the next leader', () => {
+test('E209 clients at three nodes are served in the order in which they blocked, also by the next leader', () => {
   const world = new BlockingWorld(1, 1, { nodes: 4 });
   const leader = world.leaderOf(1);
   const others = world.cluster.machines.filter((machine) => machine !== leader);
@@ -109,7 +109,7 @@ test('one push of several elements serves as many clients, and a count takes its
   expect([clients[3].replies, world.blockedAt(a)]).toEqual([[], 1]);
 });
 
-test('E227 a push at any moment after the command is sent serves the client', () => {
+test('E208 a push at any moment after the command is sent serves the client', () => {
   const world = new BlockingWorld(1, 3);
   const [leader, follower] = world.roles;
   const producer = new Client(world, leader);
@@ -121,7 +121,7 @@ test('E227 a push at any moment after the command is sent serves the client', ()
   }
 });
 
-test('E227 a client is served while its node has no link to the leader, and so gets no wake-up', () => {
+test('E208 a client is served while its node has no link to the leader, and so gets no wake-up', () => {
   const world = new BlockingWorld(1, 4);
   const [leader, follower] = world.roles;
   const client = world.block(follower, 'BRPOP q 0');
@@ -169,7 +169,7 @@ test('without a quorum clients get nil at their timeouts and no error, and the o
   ]);
 });
 
-test('E226 a try whose answer is lost past the timeout still brings its element', () => {
+test('E207 a try whose answer is lost past the timeout still brings its element', () => {
   const world = new BlockingWorld(1, 7);
   const [leader, follower, third] = world.roles;
   const client = world.block(follower, 'BRPOPLPUSH q active 0.3');
@@ -183,7 +183,7 @@ test('E226 a try whose answer is lost past the timeout still brings its element'
   expect(world.reply(client, 10_000)).toBe('job');
 });
 
-test('E223 a client that closes while it is parked, or during its try, takes nothing', () => {
+test('E204 a client that closes while it is parked, or during its try, takes nothing', () => {
   const world = new BlockingWorld(1, 8);
   const [leader, follower] = world.roles;
   const producer = new Client(world, leader);
@@ -199,7 +199,7 @@ test('E223 a client that closes while it is parked, or during its try, takes not
   expect(world.reply(next, 500)).toBe('[q job]');
 });
 
-test('E231 XREAD with $ returns an entry that is added during an election, and so does XREADGROUP', () => {
+test('E212 XREAD with $ returns an entry that is added during an election, and so does XREADGROUP', () => {
   const world = new BlockingWorld(1, 13);
   const [leader, follower, third] = world.roles;
   world.call(leader, 'XADD s 1-0 old v');
@@ -214,7 +214,7 @@ test('E231 XREAD with $ returns an entry that is added during an election, and s
   );
 });
 
-test('E232 a pop on keys of several shards takes exactly one element, from the first key that has one', () => {
+test('E213 a pop on keys of several shards takes exactly one element, from the first key that has one', () => {
   const world = new BlockingWorld(3, 9);
   const [first, second] = world.machines;
   const client = world.block(first, 'BRPOP a b c 0');
@@ -262,7 +262,7 @@ test('CLIENT UNBLOCK, LIST and KILL reach a blocked client at another node', () 
   expect(world.call(second, 'LLEN q')).toBe('1');
 });
 
-test('E234 10,000 idle clients write nothing and let their group quiesce, and their node shuts down within seconds', () => {
+test('E215 10,000 idle clients write nothing and let their group quiesce, and their node shuts down within seconds', () => {
   const world = new BlockingWorld(1, 12);
   world.run(12_000);
   const [leader, follower] = world.roles;

@@ -80,7 +80,7 @@ test('a prefix inside a placed prefix is reported in the shard that has its keys
   expect(await world.json('place remove prefix app:')).toMatchObject({ changed: true });
 });
 
-test('E236 a placement over keys in several shards is refused with their number, and nothing is fenced', async () => {
+test('E217 a placement over keys in several shards is refused with their number, and nothing is fenced', async () => {
   const world = new BackupWorld(4, 2);
   world.ask(
     ['MSET', 'rq:{a}1', '1', 'rq:{a}2', '1', 'rq:{a}3', '1', 'rq:{b}', '1'],
@@ -96,7 +96,7 @@ test('E236 a placement over keys in several shards is refused with their number,
   expect(await world.json('rules list')).toMatchObject({ rules: [] });
 });
 
-test('E236 a key that is written between the count and the fence aborts the placement, and stays readable', () => {
+test('E217 a key that is written between the count and the fence aborts the placement, and stays readable', () => {
   const world = new BackupWorld(4, 3);
   const outcome = begin(world, { action: 'add', prefix: 'rq:' });
   world.stepUntil('begun', 5000, () => stateOf(world).next !== null);
@@ -142,7 +142,7 @@ const CRASHES = (['begun', 'fenced', 'committed'] as const).flatMap((step) =>
 );
 
 test.each(CRASHES)(
-  'E236 a crash of %s when a placement is %s strands no key, and leaves none fenced',
+  'E217 a crash of %s when a placement is %s strands no key, and leaves none fenced',
   async (victim, step) => {
     const kvs: Kv[] = [];
     const createNode: CreateSimNode = (ports, settings, onRaft, onKv) =>

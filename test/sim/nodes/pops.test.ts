@@ -55,7 +55,7 @@ test.each([
   ['a script', [['EVAL', "return redis.call('LPOP', KEYS[1])", '1', 'q']]],
   ['EXEC', [['MULTI'], ['LPOP', 'q'], ['EXEC']]],
 ])(
-  'E221 the leader dies after it committed %s of 100 KB: the client gets that element, once',
+  'E202 the leader dies after it committed %s of 100 KB: the client gets that element, once',
   (_what, commands) => {
     const { world, leader, follower } = setUp(1, [LARGE, 'next']);
     const answers = sendRedis(world, follower, commands);
@@ -68,7 +68,7 @@ test.each([
 );
 
 test.each(['own node', 'other node'])(
-  'E222 the leader, the client’s %s, is replaced during a pipeline of pushes',
+  'E203 the leader, the client’s %s, is replaced during a pipeline of pushes',
   (where) => {
     const { world, leader, follower, third } = setUp(2, []);
     const numbers = Array.from({ length: 3000 }, (_, i) => i + 1);
@@ -94,7 +94,7 @@ test.each(['own node', 'other node'])(
 );
 
 test.each([false, true])(
-  'E223 the client closes while its pops are under way and the leader dies (redeliver: %s)',
+  'E204 the client closes while its pops are under way and the leader dies (redeliver: %s)',
   (redelivers) => {
     const { world, leader, follower } = setUp(3, ['a', 'b', 'c', 'd'], redelivers);
     const client = connect(world, follower);
@@ -109,7 +109,7 @@ test.each([false, true])(
   },
 );
 
-test('E223 a pop whose outcome is unknown at its deadline is put back after the outage', () => {
+test('E204 a pop whose outcome is unknown at its deadline is put back after the outage', () => {
   const { world, leader, follower, third } = setUp(4, ['a', 'b']);
   const answers = sendRedis(world, follower, [['LPOP', 'q']]);
   untilApplied(world, leader);
@@ -124,7 +124,7 @@ test('E223 a pop whose outcome is unknown at its deadline is put back after the 
 test.each([
   [true, '[b c]'],
   [false, '[c]'],
-])('E224 the client’s node dies between commit and reply (redeliver: %s)', (redelivers, left) => {
+])('E205 the client’s node dies between commit and reply (redeliver: %s)', (redelivers, left) => {
   const { world, leader, follower, third } = setUp(5, ['a', 'b', 'c'], redelivers);
   expect(askRedis(world, follower, ['LPOP', 'q'])).toBe('a');
   connect(world, follower).send(['LPOP', 'q']);
@@ -138,7 +138,7 @@ test.each([
   expect(listAt(world, third)).toBe(left);
 });
 
-test('E224 a node that was only cut off doesn’t put back what was redelivered', () => {
+test('E205 a node that was only cut off doesn’t put back what was redelivered', () => {
   const { world, leader, follower } = setUp(6, ['a', 'b'], true);
   connect(world, follower).send(['LPOP', 'q']);
   untilApplied(world, leader);
@@ -150,7 +150,7 @@ test('E224 a node that was only cut off doesn’t put back what was redelivered'
   expect(listAt(world, leader)).toBe('[a b]');
 });
 
-test('E224 nothing is redelivered while a live node waits for a slow client, or after an outage', () => {
+test('E205 nothing is redelivered while a live node waits for a slow client, or after an outage', () => {
   const { world, leader, follower, third } = setUp(7, [LARGE.repeat(4), 'b'], true);
   const client = connect(world, follower);
   client.pause();
@@ -166,7 +166,7 @@ test('E224 nothing is redelivered while a live node waits for a slow client, or 
   expect(askRedis(world, follower, ['LLEN', 'q'])).toBe('2');
 });
 
-test('E225 more is popped at once than the room holds: the pops wait, and the idle node releases the room', () => {
+test('E206 more is popped at once than the room holds: the pops wait, and the idle node releases the room', () => {
   const { world, leader, follower } = setUp(8, []);
   const count = 5;
   const bytes = 6_000_000;
@@ -188,7 +188,7 @@ test('E225 more is popped at once than the room holds: the pops wait, and the id
   expect(kvOf(leader).state.sessions.longBytes).toBe(0);
 });
 
-test.each([1, 2])('E221 E224 workers get every job while nodes are killed and cut off (seed %i)', (seed) => {
+test.each([1, 2])('E202 E205 workers get every job while nodes are killed and cut off (seed %i)', (seed) => {
   const jobs = Array.from({ length: 1500 }, (_, i) => `job ${i}`.padEnd(40, '.'));
   const { world } = setUp(seed, jobs, true);
   const { cluster, network } = world;

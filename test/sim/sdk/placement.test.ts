@@ -16,7 +16,7 @@ function place(world: CacheWorld, request: PlaceRequest): Promise<void> {
 }
 
 test(
-  'E237 writes that meet the fence or an old map are repeated, and land in the home shard once',
+  'E218 writes that meet the fence or an old map are repeated, and land in the home shard once',
   playing(async (cache, world) => {
     const placing = place(world, { action: 'add', prefix: 'jobs:', shard: 1 });
     expect(world.shardOfKey('jobs:{a}')).not.toBe(1);

@@ -160,7 +160,7 @@ describe('E69 E117 a forwarded write', () => {
     expect(s.sink.lines).toEqual(['1: OUTCOME_UNKNOWN']);
   });
 
-  it('E222 in a pipeline is sent again with a new sequence if it never ran, and keeps its place', () => {
+  it('E203 in a pipeline is sent again with a new sequence if it never ran, and keeps its place', () => {
     const s = scene(2);
     for (const token of [2, 3]) s.w.node(1).submit(s.sink, token, setCommand('k', String(token)), 5000);
     s.w.run(10);
@@ -180,7 +180,7 @@ describe('E69 E117 a forwarded write', () => {
     expect(s.sink.lines).toEqual(['1: ok', '2: ok', '3: ok', '4: ok']);
   });
 
-  it('E222 that never ran is refused if a later one of its connection has', () => {
+  it('E203 that never ran is refused if a later one of its connection has', () => {
     const s = scene(2);
     s.w.node(1).submit(s.sink, 2, WRITE, 5000);
     s.w.run(10);

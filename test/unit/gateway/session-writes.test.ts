@@ -71,7 +71,7 @@ test('a write that awaits its outcome is resolved if its answer never comes, and
 });
 
 test.each([KvError.repliesFull, KvError.sessionsFull])(
-  'E225 a pop that finds no room (%i) never goes without a session',
+  'E206 a pop that finds no room (%i) never goes without a session',
   (error) => {
     const { w, node, leader, sink } = setUp(2);
     node.submit(sink, 1, POP, 1000);
@@ -90,7 +90,7 @@ test.each([KvError.repliesFull, KvError.sessionsFull])(
   },
 );
 
-test('E225 a pop waits while the session has too many unanswered writes', () => {
+test('E206 a pop waits while the session has too many unanswered writes', () => {
   const { w, node, leader, sink } = setUp(1);
   for (let token = 0; token <= NODE_SESSION_WINDOW; token++) node.submit(sink, token, POP);
   w.run(100);
@@ -100,7 +100,7 @@ test('E225 a pop waits while the session has too many unanswered writes', () => 
   expect(leader.texts()).toEqual(['lpop q']);
 });
 
-test('E223 what a forgotten pop took is put back, until the shard has applied that', () => {
+test('E204 what a forgotten pop took is put back, until the shard has applied that', () => {
   const { w, node, leader, sink } = setUp(2);
   node.submit(sink, 1, POP);
   w.run(10);

@@ -115,7 +115,7 @@ test('placements are hashed, survive a snapshot, and never go back', () => {
   expect(a.kv.placements).toEqual(STATE);
 });
 
-test('E236 strays are counted once over many pages, and a fenced shard makes no new ones', () => {
+test('E217 strays are counted once over many pages, and a fenced shard makes no new ones', () => {
   const d = new KvDriver(UPPER_HALF);
   const keys = Array.from({ length: 40_000 }, (_, i) => `${i % 2 === 0 ? 'bull' : 'other'}:${i}`).filter(
     (key) => slotOfKey(toBytes(key)) >= 8192,
@@ -137,7 +137,7 @@ test('E236 strays are counted once over many pages, and a fenced shard makes no 
   expect(d.run(cmd.set(placed[0] as string, 'v'))).toBe('!STALE_MAP 0');
 });
 
-test('E236 an unsettled pop counts as a key, and can be put back behind the fence', () => {
+test('E217 an unsettled pop counts as a key, and can be put back behind the fence', () => {
   const d = new KvDriver(UPPER_HALF);
   const [key, next] = ['bull:{a}', new KeyPlacements([BULL])];
   const w = new ByteWriter();

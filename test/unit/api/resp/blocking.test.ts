@@ -138,7 +138,7 @@ test('a busy worker sends its command without a look, and an idle one only looks
   expect([requestsOf(), h.gateway.waiting.length, h.gateway.flags.at(-1)]).toEqual([1, 0, 0]);
 });
 
-test('E226 the timeout, or CLIENT UNBLOCK, during a try gives the element', () => {
+test('E207 the timeout, or CLIENT UNBLOCK, during a try gives the element', () => {
   const h = new Harness();
   const client = h.client('BLPOP q 1');
   h.pushUntilTried('RPUSH q x');
@@ -150,7 +150,7 @@ test('E226 the timeout, or CLIENT UNBLOCK, during a try gives the element', () =
   expect(client.text).toBe(pair('q', 'x'));
 });
 
-test('E229 a transaction that pushes and pops serves nobody, and nothing blocks in a transaction or a script', () => {
+test('E210 a transaction that pushes and pops serves nobody, and nothing blocks in a transaction or a script', () => {
   const h = new Harness();
   const client = h.client('BLPOP q 0');
   h.call('MULTI', 'RPUSH q x', 'LPOP q', 'EXEC');
@@ -167,7 +167,7 @@ test.each([
   [['SELECT 1', 'RPUSH q x', 'SWAPDB 1 0']],
   [['RPUSH {q}2 x', 'LMOVE {q}2 q LEFT LEFT']],
   [['FLUSHALL', `EVAL "redis.call('rpush',KEYS[1],'x')" 1 q`]],
-])('E230 %j serves a blocked client', (commands) => {
+])('E211 %j serves a blocked client', (commands) => {
   const h = new Harness();
   const client = h.client('BLPOP q 0');
   for (const command of commands) h.call(command);
@@ -242,7 +242,7 @@ test.each([
     each,
     '-UNBLOCKED the stream key no longer exists',
   ]),
-])('E230 %s ends the wait of all consumers of a group', (command, error) => {
+])('E211 %s ends the wait of all consumers of a group', (command, error) => {
   const h = new Harness();
   h.call('XGROUP CREATE s g $ MKSTREAM');
   const clients = ['one', 'two'].map((name) => h.client(`XREADGROUP GROUP g ${name} BLOCK 0 STREAMS s >`));
@@ -250,7 +250,7 @@ test.each([
   expect(clients.map(({ text }) => text)).toEqual([`${error}\r\n`, `${error}\r\n`]);
 });
 
-test('E233 a move to a key of another type gets WRONGTYPE, and the element goes to the next client', () => {
+test('E214 a move to a key of another type gets WRONGTYPE, and the element goes to the next client', () => {
   const h = new Harness();
   h.call('SET {q}2 string');
   const [mover, next] = [h.client('BLMOVE q {q}2 LEFT LEFT 0'), h.client('BLPOP q 0')];
@@ -258,7 +258,7 @@ test('E233 a move to a key of another type gets WRONGTYPE, and the element goes 
   expect([mover.text, next.text]).toEqual([expect.stringMatching(/^-WRONGTYPE/), pair('q', 'x')]);
 });
 
-test('E220 a blocked user who loses the right, or is deleted, takes nothing', () => {
+test('E201 a blocked user who loses the right, or is deleted, takes nothing', () => {
   const h = new Harness();
   const clients = ['ann', 'bob'].map((name) => {
     h.call(`ACL SETUSER ${name} on nopass +@all ~*`);
@@ -275,7 +275,7 @@ test('E220 a blocked user who loses the right, or is deleted, takes nothing', ()
   expect(h.call('LLEN q')).toBe(':1\r\n');
 });
 
-test('E223 a client that ends its side leaves at once, and the commands behind the blocked one never run', () => {
+test('E204 a client that ends its side leaves at once, and the commands behind the blocked one never run', () => {
   const h = new Harness();
   const client = h.client('BRPOPLPUSH q {q}2 0', 'SET k v');
   client.handler?.onEnd?.();

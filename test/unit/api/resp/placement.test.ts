@@ -72,7 +72,7 @@ test('a placed database is like one Redis, and the others stay spread', () => {
   expect(ask('SELECT 0; MSET a 1 b 1; RENAME a b')).toMatch(/^\+OK\|\+OK\|-CROSSSLOT/);
 });
 
-test('E237 a cluster client is not redirected for a placed key, and its write lands in the home shard', () => {
+test('E218 a cluster client is not redirected for a placed key, and its write lands in the home shard', () => {
   const { ask, harness, gateway } = placed([BULL], 'moved');
   for (let shard = 1; shard <= 16; shard++) harness.directory.leaders.set(shard, 2);
   expect(ask('SET a 1')).toMatch(/^-MOVED/);
@@ -82,7 +82,7 @@ test('E237 a cluster client is not redirected for a placed key, and its write la
   expect(ask('MGET bull:{a} {a}')).toMatch(/^-CROSSSLOT/);
 });
 
-test('E237 a node with an old map writes no placed key into another shard', () => {
+test('E218 a node with an old map writes no placed key into another shard', () => {
   const { ask, gateway } = placed([BULL]);
   const { placements } = gateway;
   gateway.placements = NO_PLACEMENTS;
@@ -92,7 +92,7 @@ test('E237 a node with an old map writes no placed key into another shard', () =
   expect(ask('DBSIZE; SET bull:a 1')).toBe(':0|+OK|');
 });
 
-test('E238 SWAPDB, MOVE and COPY strand no key between databases with different placements', () => {
+test('E219 SWAPDB, MOVE and COPY strand no key between databases with different placements', () => {
   const { ask, gateway } = placed([BULL, database(1, 0), database(2, 0), database(3, 9000)]);
   ask('MSET a 0 b 0 bull:a 0; SELECT 1; MSET a 1 b 1');
   for (const command of ['SWAPDB 0 1', 'SWAPDB 3 1', 'MOVE a 0', 'MOVE a 3', 'COPY a b DB 3'])

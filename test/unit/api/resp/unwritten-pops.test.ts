@@ -23,7 +23,7 @@ function setUp(element = 'job', takes = true, limits: Partial<RespLimits> = {}) 
   return { harness, client, fates, send, deliver };
 }
 
-test('E223 a pop is settled when its reply is written, and not while it is held for its pipeline', () => {
+test('E204 a pop is settled when its reply is written, and not while it is held for its pipeline', () => {
   const { client, fates, send, deliver } = setUp();
   send('LPOP a', 'LPOP b');
   deliver('a');
@@ -36,7 +36,7 @@ test('E223 a pop is settled when its reply is written, and not while it is held 
 test.each([
   ['held for its pipeline', 0],
   ['waiting for its turn', 1],
-])('E223 a reply that is %s is put back when the client closes, or closes its side', (_what, position) => {
+])('E204 a reply that is %s is put back when the client closes, or closes its side', (_what, position) => {
   for (const isHalf of [false, true]) {
     const { harness, client, fates, send, deliver } = setUp();
     send('LPOP a', 'LPOP b');
@@ -48,7 +48,7 @@ test.each([
   }
 });
 
-test('E223 after the client closed its side, a pop gets an error and is put back, and other commands get their replies', () => {
+test('E204 after the client closed its side, a pop gets an error and is put back, and other commands get their replies', () => {
   const { harness, client, fates, send, deliver } = setUp();
   send('LPOP a', 'LLEN b');
   client.handler?.onEnd?.();
@@ -58,7 +58,7 @@ test('E223 after the client closed its side, a pop gets an error and is put back
   expect(client.text).toMatch(/^-ERR .* put back\r\n:1\r\n$/);
 });
 
-test('E223 a reply for a socket that has failed is put back, even before the stream reports its end', () => {
+test('E204 a reply for a socket that has failed is put back, even before the stream reports its end', () => {
   const { client, fates, send, deliver } = setUp();
   send('LPOP a');
   client.isLost = true;
@@ -66,7 +66,7 @@ test('E223 a reply for a socket that has failed is put back, even before the str
   expect([fates, client.text]).toEqual([['a put back'], '']);
 });
 
-test('E223 a reply that was written in part is put back', () => {
+test('E204 a reply that was written in part is put back', () => {
   const { client, fates, send, deliver } = setUp('x'.repeat(300_000), false);
   send('LPOP a');
   deliver('a');
@@ -75,7 +75,7 @@ test('E223 a reply that was written in part is put back', () => {
   expect(fates).toEqual(['a put back']);
 });
 
-test('E223 a reply that the stream still holds is not settled yet, and is never put back', () => {
+test('E204 a reply that the stream still holds is not settled yet, and is never put back', () => {
   const { harness, client, fates, send, deliver } = setUp('job', false);
   send('LPOP a');
   deliver('a');
@@ -90,7 +90,7 @@ test('E223 a reply that the stream still holds is not settled yet, and is never 
   expect(fates).toEqual(['a settled', 'b settled']);
 });
 
-test('E223 a reply that is too large is an error, and is put back', () => {
+test('E204 a reply that is too large is an error, and is put back', () => {
   const { client, fates, send, deliver } = setUp('x'.repeat(3000), true, { outputBytesMax: 4096 });
   send('LPOP a');
   deliver('a');

@@ -135,7 +135,7 @@ describe('a shard at its budget', () => {
     expect(shard.t.host.metrics.evicted('memory').value).toBe(1);
   });
 
-  it('E211 proposes a script at once if nothing can be evicted, since it may drain a queue', () => {
+  it('E193 proposes a script at once if nothing can be evicted, since it may drain a queue', () => {
     const shard = new Shard(10 * ITEM_BYTES, 'volatile');
     shard.fill(10);
     const before = shard.ops().length;

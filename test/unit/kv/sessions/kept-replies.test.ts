@@ -16,7 +16,7 @@ test.each([
   ['SET with GET, which has no mark', cmd.set('k', 'new', { flags: 'get' })],
   ['a transaction', cmd.transaction([cmd.get('k'), call('del', 'k')])],
   ['a script', evalCommand("return redis.call('GETDEL', KEYS[1])", ['k'])],
-])('E221 the whole reply of %s is kept, also in a checkpoint', (_what, command) => {
+])('E202 the whole reply of %s is kept, also in a checkpoint', (_what, command) => {
   const d = new RuleDriver();
   d.run(cmd.set('k', TEXT));
   const reply = d.run(ofNode(command, 1));
@@ -60,7 +60,7 @@ function filled(mebibytes = LONG_REPLY_BYTES_MAX / MIB): RuleDriver {
   return d;
 }
 
-test('E225 while the room is full, what takes something is refused and takes nothing, until replies are released', () => {
+test('E206 while the room is full, what takes something is refused and takes nothing, until replies are released', () => {
   const d = filled();
   for (const command of [cmd.getDel('k'), cmd.transaction([cmd.getDel('k')]), evalCommand('return 1', ['k'])])
     expect(d.run(ofNode(command, 2))).toBe('-repliesFull');
@@ -74,7 +74,7 @@ test('E225 while the room is full, what takes something is refused and takes not
   expect(d.run(ofNode(cmd.getDel('k'), 5))).toBe(`$${TEXT}`);
 });
 
-test('E225 a silent session that fills the room stops no other, and loses its replies after a minute', () => {
+test('E206 a silent session that fills the room stops no other, and loses its replies after a minute', () => {
   const d = filled((2 * LONG_REPLY_BYTES_MAX) / MIB);
   const ofClient = cmd.inSession(cmd.getDel('none'), { session: 79, sequence: 1 });
   expect(d.run(ofClient)).toBe('-repliesFull');
@@ -86,7 +86,7 @@ test('E225 a silent session that fills the room stops no other, and loses its re
   expect(loadedFrom(chunksOf(d.kv)).stateHash()).toBe(d.kv.stateHash());
 });
 
-test('E225 no number of clients takes the room for the sessions of nodes', () => {
+test('E206 no number of clients takes the room for the sessions of nodes', () => {
   const d = new RuleDriver();
   const write = cmd.set('k', 'v');
   const opening = Array.from({ length: SESSIONS_MAX + 1 }, (_, i) =>

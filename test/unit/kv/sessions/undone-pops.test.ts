@@ -57,7 +57,7 @@ test('the commands that can be undone are the plain pops', () => {
   expect(new Set(marked.map(({ name }) => name))).toEqual(new Set(POPS.map(([pop]) => pop.split(' ')[0])));
 });
 
-test.each(POPS)('E223 E224 %s is undone exactly, in its database', (pop, fill, show) => {
+test.each(POPS)('E204 E205 %s is undone exactly, in its database', (pop, fill, show) => {
   const d = new RuleDriver();
   const inDatabase = (line: string): Uint8Array => cmd.inDatabase(3, request(line));
   const contents = (): Uint8Array => resultOf(d, inDatabase(show));
@@ -74,7 +74,7 @@ test.each(POPS)('E223 E224 %s is undone exactly, in its database', (pop, fill, s
   expect(contents()).toEqual(before);
 });
 
-test('E223 neither a full prefix, a full shard nor the work budget keeps elements from being put back', () => {
+test('E204 neither a full prefix, a full shard nor the work budget keeps elements from being put back', () => {
   const d = new RuleDriver(REDELIVERS, {
     sliceSteps: 1e9,
     limits: { requestStepsMax: 400_000, paidStepsPerMs: 1e9 },
@@ -89,7 +89,7 @@ test('E223 neither a full prefix, a full shard nor the work budget keeps element
   expect(d.run(request('set q2 v'))).toBe('-prefixFull');
 });
 
-test('E223 a newer score, and a key of another type, are left alone', () => {
+test('E204 a newer score, and a key of another type, are left alone', () => {
   const d = new RuleDriver(REDELIVERS);
   d.apply(request('zadd q 1 a'), request('rpush q2 a'));
   resultOf(d, ofNode(request('zpopmin q'), 1));
@@ -99,7 +99,7 @@ test('E223 a newer score, and a key of another type, are left alone', () => {
   expect([d.read(request('zcount q 5 5')), d.read(cmd.get('q2'))]).toEqual([1n, '$text']);
 });
 
-test('E224 unsettled pops return in order, once, also after a checkpoint, and the node then finds them not applied', () => {
+test('E205 unsettled pops return in order, once, also after a checkpoint, and the node then finds them not applied', () => {
   const d = new RuleDriver(REDELIVERS);
   d.run(request(LIST[0]));
   for (const sequence of [1, 2, 3]) resultOf(d, ofNode(request('lpop q'), sequence));
@@ -117,7 +117,7 @@ test('E224 unsettled pops return in order, once, also after a checkpoint, and th
   expect(d.read(request(LIST[1]))).toEqual(['$a', '$c', '$d']);
 });
 
-test('E224 a node that was heard meanwhile keeps its pops, and they outlive its session', () => {
+test('E205 a node that was heard meanwhile keeps its pops, and they outlive its session', () => {
   const d = new RuleDriver(REDELIVERS);
   d.run(request(LIST[0]));
   resultOf(d, ofNode(request('lpop q'), 1));
@@ -128,7 +128,7 @@ test('E224 a node that was heard meanwhile keeps its pops, and they outlive its 
   expect(redeliver(d)).toBe(1n);
 });
 
-test('E224 only a plain pop of a node that took something from a key with the rule is recorded', () => {
+test('E205 only a plain pop of a node that took something from a key with the rule is recorded', () => {
   const d = new RuleDriver({ ...REDELIVERS, 'q:': { ttlMs: 1000 } });
   d.apply(
     request('rpush q a b c d e'),

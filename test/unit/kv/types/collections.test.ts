@@ -18,7 +18,7 @@ const FORMS = [
 ] as const;
 
 describe.each(FORMS)('a %s collection', (_form, count) => {
-  test('E201 loses its key, expiry and charge with its last element', () => {
+  test('E183 loses its key, expiry and charge with its last element', () => {
     const blocks = liveBlocks();
     const d = new TypesDriver();
     const members = range(count, (i) => `m${i}`);
@@ -45,7 +45,7 @@ describe.each(FORMS)('a %s collection', (_form, count) => {
     expect(liveBlocks()).toBe(blocks);
   });
 
-  test('E202 is the wrong type for GET, nil for MGET, replaced by SET, and can be watched', () => {
+  test('E184 is the wrong type for GET, nil for MGET, replaced by SET, and can be watched', () => {
     const d = new TypesDriver();
     d.fill('list', 'k', count);
     for (const text of [
@@ -65,7 +65,7 @@ describe.each(FORMS)('a %s collection', (_form, count) => {
     expect([d.do('set k v'), d.do('get k'), d.do('llen k')]).toEqual(['OK', '$v', '-wrongType']);
   });
 
-  test('E203 gets no version and no event from a command that changes nothing', () => {
+  test('E185 gets no version and no event from a command that changes nothing', () => {
     const d = new TypesDriver();
     for (const type of TYPES) d.fill(type, type, count);
     const version = d.kv.lastVersion;
@@ -95,7 +95,7 @@ test('a collection becomes large beyond 128 elements or 4 KiB, and stays so', ()
   expect([encodingOf('many'), encodingOf('long')]).toEqual(['$hashtable', '$hashtable']);
 });
 
-test('E204 a scan returns every lasting field, although the hash becomes a tree and the replica changes', () => {
+test('E186 a scan returns every lasting field, although the hash becomes a tree and the replica changes', () => {
   const d = new TypesDriver();
   d.fill('hash', 'h', 100);
   const scan = (cursor: string): [string, string[]] =>
@@ -115,7 +115,7 @@ test('E204 a scan returns every lasting field, although the hash becomes a tree 
   expect(range(400, (i) => `$m${i}`).filter((field) => !seen.has(field))).toEqual([]);
 });
 
-test('E206 the rehash finds two list elements that were exchanged in memory', () => {
+test('E188 the rehash finds two list elements that were exchanged in memory', () => {
   const d = new TypesDriver();
   d.fill('list', 'k', 1000);
   const { found } = stateOf(d.kv);
@@ -138,7 +138,7 @@ test('E206 the rehash finds two list elements that were exchanged in memory', ()
   expect(isRotten(d.kv)).toBe(false);
 });
 
-test('E207 a checkpoint has the state of its index despite pushes, trims and deletes, and then pins nothing', () => {
+test('E189 a checkpoint has the state of its index despite pushes, trims and deletes, and then pins nothing', () => {
   const blocks = liveBlocks();
   const d = new TypesDriver();
   for (const key of ['pushed', 'trimmed', 'deleted', 'flushed']) d.fill('list', key, 20_000);
@@ -167,7 +167,7 @@ test('a checkpoint that ends inside a collection is refused, and leaks no page',
 });
 
 test.each([false, true])(
-  'E208 a script that fails leaves trees as they were (during a checkpoint: %s)',
+  'E190 a script that fails leaves trees as they were (during a checkpoint: %s)',
   (isFrozen) => {
     const blocks = liveBlocks();
     const d = new TypesDriver({}, { limits: { freeSteps: Infinity } });
@@ -202,7 +202,7 @@ test('a script saves each collection once, however often it changes it', () => {
   expect(d.script(script)).toContain(':7');
 });
 
-test('E209 removing most of a collection is done in slices, or takes constant time', () => {
+test('E191 removing most of a collection is done in slices, or takes constant time', () => {
   const d = new TypesDriver();
   d.fill('zset', 'z', 60_000);
   d.fill('list', 'l', 60_000);
@@ -232,7 +232,7 @@ test('E209 removing most of a collection is done in slices, or takes constant ti
   d.kv.close();
 });
 
-test('E210 a pop whose reply is too large removes nothing', () => {
+test('E192 a pop whose reply is too large removes nothing', () => {
   const d = new TypesDriver();
   const large = new Uint8Array(1024 * 1024);
   for (let i = 0; i < 65; i++) d.do('rpush k', [large]);
@@ -240,7 +240,7 @@ test('E210 a pop whose reply is too large removes nothing', () => {
   d.kv.close();
 });
 
-test('E210 a pop takes no more than every API can deliver, but always one element', () => {
+test('E192 a pop takes no more than every API can deliver, but always one element', () => {
   const d = new TypesDriver({}, { valueBytesMax: 32 * 1024 * 1024 });
   d.do('rpush k', [new Uint8Array(16 * 1024 * 1024), 'small']);
   expect([d.do('lpop k 2'), d.do('llen k')]).toEqual(['-tooLarge', 2n]);
@@ -283,7 +283,7 @@ test('small writes that turn packed collections into trees stay near the budget'
   d.kv.close();
 });
 
-test('E211 a full shard refuses pushes, and workers can still drain its queue', () => {
+test('E193 a full shard refuses pushes, and workers can still drain its queue', () => {
   const d = new TypesDriver();
   const job = 'j'.repeat(100_000);
   for (let i = 0; i < 30; i++) d.do('rpush wait', [job]);
@@ -304,7 +304,7 @@ test('E211 a full shard refuses pushes, and workers can still drain its queue', 
   expect([d.do('rpoplpush wait active'), d.do('rpop wait')]).toEqual(['-outOfMemory', `$${job}`]);
 });
 
-test('E211 a full prefix refuses pushes without changing the list, and lets elements move', () => {
+test('E193 a full prefix refuses pushes without changing the list, and lets elements move', () => {
   const d = new TypesDriver({ 'q:': { bytesMax: 20_000, eviction: 'never' } });
   let length = 0n;
   for (
@@ -332,7 +332,7 @@ test('collections are evicted whole, by their charge', () => {
   expect(new Set(range(20, (i) => d.do(`scard c:${i}`)))).toEqual(new Set([0n, 1000n]));
 });
 
-test('E212 extreme scores have the order, the text and the errors of Redis', () => {
+test('E194 extreme scores have the order, the text and the errors of Redis', () => {
   const d = new TypesDriver();
   d.do('zadd z -0 b 0 a inf top -inf bottom 9007199254740992 big 1e-5 small -1.5 negative');
   expect((d.do('zrange z 0 -1 withscores') as string[]).join(' ')).toBe(
@@ -347,7 +347,7 @@ test('E212 extreme scores have the order, the text and the errors of Redis', () 
   ]);
 });
 
-test('E216 a packed hash can be on disk, and is in memory once it outgrows its form', () => {
+test('E197 a packed hash can be on disk, and is in memory once it outgrows its form', () => {
   const d = new TypesDriver({ 'k:': { bytesMax: 30_000, diskBytesMax: 1_000_000 } });
   for (let i = 0; i < 30; i++) {
     d.do(`hset k:${i} f`, ['v'.repeat(3000)]);
@@ -381,7 +381,7 @@ test('trees are refused when memory is full, although the shard has a cold tier'
   expect(d.kv.charge).toBeLessThan(55_000);
 });
 
-test('E217 to a script, a command that is newer than the cluster version is the same error on every build', () => {
+test('E198 to a script, a command that is newer than the cluster version is the same error on every build', () => {
   const entry = encodeEntry(1000, [evalCommand(`return redis.pcall('LPUSH', KEYS[1], 'x').err`, ['k'])]);
   const results = [6, 7].map((max) => {
     const d = new TypesDriver({}, { initialClusterVersion: 6, versions: { min: 6, max } });

@@ -1,5 +1,5 @@
 /** DUMP and RESTORE of collections, and the commands with which copies move them in pieces. */
-import { afterEach, describe, expect, test } from 'vitest';
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { PieceWriter, type CollectionType } from '../../../../src/base/index.js';
 import { RdbReader, writeCrc64 } from '../../../../src/base/rdb/index.js';
 import { describeCollection, describeKeys } from '../../../support/clients/cluster-keys.js';
@@ -15,9 +15,13 @@ function newDriver(): TypesDriver {
   return drivers.at(-1) as TypesDriver;
 }
 
+/** Other test files leave trees in the process. */
+let blocksBefore = 0;
+beforeEach(() => void (blocksBefore = liveBlocks()));
+
 afterEach(() => {
   for (const { kv } of drivers.splice(0)) kv.close();
-  expect(liveBlocks()).toBe(0);
+  expect(liveBlocks()).toBe(blocksBefore);
 });
 
 const bytesOf = (shown: Shown | undefined): Buffer => Buffer.from((shown as string).slice(1), 'latin1');
@@ -174,7 +178,7 @@ describe('RESTORE', () => {
 describe('a collection that is written in pieces', () => {
   const many = range(200, (i) => `m${i}`);
 
-  test('E219 shows only when it is whole, and a repeated or invalid piece adds nothing', () => {
+  test('E200 shows only when it is whole, and a repeated or invalid piece adds nothing', () => {
     const d = newDriver();
     d.do('set k old');
     const first = d.do('stage-piece s', [pieceOf('set', ...many), 0]) as bigint;
@@ -193,7 +197,7 @@ describe('a collection that is written in pieces', () => {
     ]);
   });
 
-  test('E219 expires if it is abandoned', () => {
+  test('E200 expires if it is abandoned', () => {
     const d = newDriver();
     d.do('stage-piece s', [pieceOf('list', ...many), 0]);
     d.nowMs += 600_000;
@@ -230,13 +234,13 @@ test('a reader keeps its version of a collection while clients change it, but no
   expect(describeCollection([readRange(d, 'k', next, version)?.piece as Buffer])).toMatch(
     /^list m4096 .* m4999$/,
   );
-  expect(liveBlocks()).toBe(0);
+  expect(liveBlocks()).toBe(blocksBefore);
 
   d.fill('list', 'k', 5000);
   readRange(d, 'k', 0, 0, 1);
   d.do('del k');
-  expect(liveBlocks()).toBeGreaterThan(0);
+  expect(liveBlocks()).toBeGreaterThan(blocksBefore);
   d.nowMs += 30_001;
   d.do('set a b');
-  expect(liveBlocks()).toBe(0);
+  expect(liveBlocks()).toBe(blocksBefore);
 });
