@@ -9,6 +9,7 @@ import {
   FEED_START,
   FeedEvents,
   Item,
+  STRING_TYPE,
   type FeedAnswer,
   type FeedPosition,
 } from '../../src/kv/index.js';
@@ -25,6 +26,9 @@ export type Items = Map<string, string>;
 const CHUNK_ITEMS = 2;
 const CHUNK_DATABASE_ITEMS = 4;
 const CHUNK_COLD_ITEMS = 5;
+/** In the length of a value. */
+const HAS_TYPE = 2 ** 31;
+const LONG_RECORD = 255;
 /** Ends the number of a database in a name. No key has it, as each character of a key is a byte. */
 const DATABASE_END = '\u0100';
 /** Of an item that a later change took the place of, which an event must tell, too. */
@@ -157,6 +161,7 @@ function databaseIn(name: string): number {
 export function itemsIn(chunks: Iterable<Uint8Array>): Items {
   const items: Items = new Map();
   const item = new Item();
+  let recordsLeft = 0;
   for (const chunk of chunks) {
     const reader = new ByteReader(chunk);
     const kind = reader.u8();
@@ -164,21 +169,37 @@ export function itemsIn(chunks: Iterable<Uint8Array>): Items {
     const database = kind === CHUNK_ITEMS ? 0 : reader.u8();
     if (kind === CHUNK_DATABASE_ITEMS) reader.skip(8);
     while (reader.remaining > 0) {
+      if (recordsLeft > 0) {
+        const length = reader.u8();
+        reader.skip(length === LONG_RECORD ? reader.u32() : length);
+        recordsLeft--;
+        continue;
+      }
       item.version = reader.u64();
       item.expiryMs = reader.u64();
       const keyLength = reader.u16();
-      const valueLength = reader.u32();
+      const taggedLength = reader.u32();
+      const type = taggedLength >= HAS_TYPE ? reader.u8() : STRING_TYPE;
       const at = reader.position;
-      reader.skip(keyLength + valueLength);
-      item.setValue(chunk, at + keyLength, at + keyLength + valueLength);
-      items.set(nameOf(database, latin1(chunk, at, at + keyLength)), showItem(item));
+      reader.skip(keyLength + (taggedLength % HAS_TYPE));
+      item.setValue(chunk, at + keyLength, reader.position);
+      item.type = type;
+      const recordCounts = Array.from({ length: taggedLength === HAS_TYPE ? reader.u8() : 0 }, () => {
+        reader.skip(1);
+        return reader.u32();
+      });
+      for (const count of recordCounts) recordsLeft += count;
+      items.set(nameOf(database, latin1(chunk, at, at + keyLength)), showItem(item, recordCounts));
     }
   }
   return items;
 }
 
-function showItem({ version, expiryMs, valueBytes, valueStart, valueEnd }: Item): string {
-  return `${version} ${expiryMs} ${latin1(valueBytes, valueStart, valueEnd)}`;
+/** Of a large collection, it shows only how many records each tree has. */
+function showItem(item: Item, recordCounts = item.forest?.trees.map(({ count }) => count) ?? []): string {
+  const { version, expiryMs, type, valueBytes, valueStart, valueEnd } = item;
+  const value = recordCounts.length > 0 ? recordCounts.join() : latin1(valueBytes, valueStart, valueEnd);
+  return `${version} ${expiryMs} ${type === STRING_TYPE ? '' : `(type ${type}) `}${value}`;
 }
 
 function show(key: string): string {

@@ -8,7 +8,7 @@ import { randomInt } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import { Batch, describeRun } from './random-runs/batch.js';
-import { isKvBug, KV_BUG_FAULTS, KV_BUGS, type KvBug } from './bugs/kv-bugs.js';
+import { isKvBug, KV_BUG_FAULTS, KV_BUGS, swarmFor, type KvBug } from './bugs/kv-bugs.js';
 import { BREAK_FAULTS, BREAK_RULES, isBreakRule, type BreakRule } from './bugs/break-rules.js';
 import {
   brokenEngine,
@@ -129,10 +129,11 @@ function runOptions(options: Options, seed: number, faults: ReadonlySet<number> 
 /** The node and the client as they are, or with the bug planted in one of them. */
 function whatIsTested(
   rule: BreakRule | KvBug | ClientBug | null,
-): Pick<RunOptions, 'createNode' | 'createEngine' | 'faults'> {
+): Pick<RunOptions, 'createNode' | 'createEngine' | 'faults' | 'swarm'> {
   if (rule === null) return { createNode: nodeUnderTest(null), faults: null };
   if (isBreakRule(rule)) return { createNode: nodeUnderTest(rule), faults: BREAK_FAULTS[rule] };
-  if (isKvBug(rule)) return { createNode: nodeUnderTest(rule), faults: KV_BUG_FAULTS[rule] };
+  if (isKvBug(rule))
+    return { createNode: nodeUnderTest(rule), faults: KV_BUG_FAULTS[rule], swarm: swarmFor(rule) };
   return {
     createNode: nodeUnderTest(null),
     createEngine: brokenEngine(rule),

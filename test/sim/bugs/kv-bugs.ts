@@ -4,6 +4,7 @@
  *  ignore_sessions   the fields of sessions are not looked at when an entry is applied: what is sent again applies again
  *  ignore_databases  every write changes database 0, and every read reads its own database
  *  keep_half_scripts what a script has written stays, though the script failed
+ *  misplace_elements a long list inserts an element one place too early, on all replicas alike
  */
 import { appendCommand, beginEntry, ByteReader, ByteWriter, finishEntry } from '../../../src/base/index.js';
 import {
@@ -16,16 +17,29 @@ import {
   type KvOptions,
 } from '../../../src/kv/index.js';
 import type { LocalState } from '../../../src/kv/commands/command-context.js';
+import { List } from '../../../src/kv/types/list.js';
+import type { Swarm } from '../random-runs/swarm.js';
 import type { FaultKind } from '../faults/fault-plan.js';
 
-export const KV_BUGS = ['ignore_sessions', 'ignore_databases', 'keep_half_scripts'] as const;
+export const KV_BUGS = [
+  'ignore_sessions',
+  'ignore_databases',
+  'keep_half_scripts',
+  'misplace_elements',
+] as const;
 export type KvBug = (typeof KV_BUGS)[number];
 /** The faults that give each bug its moment. */
 export const KV_BUG_FAULTS: Readonly<Record<KvBug, readonly FaultKind[]>> = {
   ignore_sessions: ['isolate_leader', 'cut_client', 'crash'],
   ignore_databases: ['crash'],
   keep_half_scripts: ['crash'],
+  misplace_elements: ['crash'],
 };
+
+/** The clients that can see the bug, if most runs don't have them. */
+export function swarmFor(bug: KvBug): Partial<Swarm> {
+  return bug === 'misplace_elements' ? { hasCollections: true, memory: null } : {};
+}
 
 export function isKvBug(name: string): name is KvBug {
   return (KV_BUGS as readonly string[]).includes(name);
@@ -40,6 +54,20 @@ export function brokenKv(bug: KvBug, options: KvOptions): Kv {
       // A snapshot replaces the state.
       (kv as Kv & LocalState).state.rollBack = function* () {};
       apply.apply(kv, entry);
+    };
+    return kv;
+  }
+  if (bug === 'misplace_elements') {
+    kv.apply = (...entry) => {
+      const { insert } = List.prototype;
+      List.prototype.insert = function (index, ...element) {
+        insert.call(this, this.isPacked ? index : Math.max(0, index - 1), ...element);
+      };
+      try {
+        apply.apply(kv, entry);
+      } finally {
+        List.prototype.insert = insert;
+      }
     };
     return kv;
   }

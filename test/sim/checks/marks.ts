@@ -64,6 +64,8 @@ export const MARKS = [
   'memory_budget_exceeded',
   'shard_busy',
   'script_dropped',
+  'collection_checked',
+  'collection_scan_continued',
 ] as const;
 export type Mark = (typeof MARKS)[number];
 

@@ -5,7 +5,7 @@
 import { expect, test } from 'vitest';
 import { BREAK_FAULTS, BREAK_RULES, type BreakRule } from '../bugs/break-rules.js';
 import { brokenEngine, CLIENT_BUG_FAULTS, CLIENT_BUGS, type ClientBug } from '../bugs/client-bugs.js';
-import { isKvBug, KV_BUG_FAULTS, KV_BUGS, type KvBug } from '../bugs/kv-bugs.js';
+import { isKvBug, KV_BUG_FAULTS, KV_BUGS, swarmFor, type KvBug } from '../bugs/kv-bugs.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';
 import { runSimulation, type RunOptions, type RunReport } from './run.js';
 
@@ -13,11 +13,16 @@ import { runSimulation, type RunOptions, type RunReport } from './run.js';
 const STEPS = 600;
 const SEEDS_MAX = 40;
 /** Caught by a checker or by an assertion of the node: not by being too slow, nor by not starting. */
-const CAUGHT = /SafetyViolation|HistoryViolation|SdkViolation|TransactionViolation|InvariantError/;
+const CAUGHT =
+  /SafetyViolation|HistoryViolation|SdkViolation|TransactionViolation|CollectionViolation|InvariantError/;
 
 function nodeOptions(rule: BreakRule | KvBug, broken: boolean): Omit<RunOptions, 'seed' | 'steps'> {
   const faults = isKvBug(rule) ? KV_BUG_FAULTS[rule] : BREAK_FAULTS[rule];
-  return { createNode: nodeUnderTest(broken ? rule : null), faults };
+  return {
+    createNode: nodeUnderTest(broken ? rule : null),
+    faults,
+    swarm: isKvBug(rule) ? swarmFor(rule) : {},
+  };
 }
 
 function clientOptions(bug: ClientBug, broken: boolean): Omit<RunOptions, 'seed' | 'steps'> {

@@ -15,6 +15,7 @@ import {
 } from '../../../chaos/history/history-record.js';
 import { SafetyCheckers } from '../checks/checkers.js';
 import { SimConnection } from '../clients/clients.js';
+import { SimCollectionClient } from '../clients/collection-client.js';
 import { whatIsAwake, whatIsMissing, whatIsPlanned } from '../checks/converge.js';
 import { EvictionRecord } from '../checks/eviction-record.js';
 import { expiryBounds } from '../faults/expiry-bounds.js';
@@ -143,6 +144,7 @@ function describeError(error: Error): string {
     'SdkViolation',
     'ScanViolation',
     'TransactionViolation',
+    'CollectionViolation',
     'FeedViolation',
     'RuleViolation',
     'UnexpectedReply',
@@ -166,6 +168,7 @@ class Run {
   private readonly transactors: SimTransactionClient[] = [];
   private readonly ruleClients: SimRuleClient[] = [];
   private readonly hostileClients: SimHostileClient[] = [];
+  private readonly collectionClients: SimCollectionClient[] = [];
   private readonly tally = new TransactionTally();
   private readonly sdk = new SdkCounters();
   private readonly marks = new Marks();
@@ -254,6 +257,10 @@ class Run {
       this.ruleClients.push(new SimRuleClient(world, this.cluster, prng.stream('rules'), this.swarm.hasTier));
     if (this.swarm.hasHostileClients)
       this.hostileClients.push(...createHostileClients(world, prng.stream('hostile'), this.marks));
+    for (const name of this.swarm.hasCollections ? ['collections0', 'collections1'] : [])
+      this.collectionClients.push(
+        new SimCollectionClient(world, prng.stream(name), this.marks, name, !this.swarm.hasTier),
+      );
   }
 
   play(): void {
@@ -411,8 +418,20 @@ class Run {
   }
 
   /** Those who check the answers themselves. */
-  private get checkingClients(): (SimScanner | SimTransactionClient | SimRuleClient | SimHostileClient)[] {
-    return [...this.scanners, ...this.transactors, ...this.ruleClients, ...this.hostileClients];
+  private get checkingClients(): (
+    | SimScanner
+    | SimTransactionClient
+    | SimRuleClient
+    | SimHostileClient
+    | SimCollectionClient
+  )[] {
+    return [
+      ...this.scanners,
+      ...this.transactors,
+      ...this.ruleClients,
+      ...this.hostileClients,
+      ...this.collectionClients,
+    ];
   }
 
   // ---- helpers ---------------------------------------------------------------------------------------------------

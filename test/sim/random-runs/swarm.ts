@@ -29,6 +29,8 @@ export interface Swarm {
   readonly hasPauses: boolean;
   /** Whether more clients send hostile scripts and transactions. Implies `hasPauses`. */
   readonly hasHostileClients: boolean;
+  /** Whether more clients work on lists, hashes, sets, sorted sets and streams. */
+  readonly hasCollections: boolean;
   /** Longest pause of a client between two requests. */
   readonly thinkMsMax: number;
   readonly network: NetworkProfile;
@@ -80,6 +82,7 @@ const RULES_ON = 0.3;
 const TIER_ON = 0.2;
 const PAUSES_ON = 0.3;
 const HOSTILE_ON = 0.4;
+const COLLECTIONS_ON = 0.3;
 const UNSYNCED = 0.1;
 /** How early a key may go says less in such runs. */
 const CLOCKS_STEP_ON = 0.2;
@@ -138,17 +141,19 @@ export function drawSwarm(prng: Prng, only: readonly FaultKind[] | null, fixed: 
     hasTier: only === null && prng.chance(TIER_ON),
     hasPauses: only === null && prng.chance(PAUSES_ON),
     hasHostileClients: only === null && prng.chance(HOSTILE_ON),
+    hasCollections: only === null && prng.chance(COLLECTIONS_ON),
     ...fixed,
   };
   swarm.hasPauses ||= swarm.hasHostileClients;
   if (swarm.memory === null) return swarm;
-  // Scanners, hostile clients and clients of transactions and rules keep keys of their own that nobody may take away.
+  // Scanners, hostile clients and clients of transactions, rules and collections keep keys of their own that nobody may take away.
   return {
     ...swarm,
     clients: { ...swarm.clients, scanners: 0 },
     transactionClients: 0,
     hasRules: false,
     hasHostileClients: false,
+    hasCollections: false,
   };
 }
 
@@ -214,6 +219,7 @@ export function describeSwarm(swarm: Swarm): string {
     ...(swarm.hasTier ? ['cold tier'] : []),
     ...(swarm.hasPauses ? ['requests pause'] : []),
     ...(swarm.hasHostileClients ? ['hostile clients'] : []),
+    ...(swarm.hasCollections ? ['collections'] : []),
     ...(swarm.sync ? [] : ['without fsync']),
     `weak disk ${weak}${swarm.isWeakLeftOut ? ' (left out at the end)' : ''}`,
     `${swarm.faultsPerSecond} faults/s of ${swarm.kinds.join(' ')}`,
