@@ -124,7 +124,7 @@ export class AllowedDifferences {
     if (this.mayRefuse(name, subcommand, quorate, isInScript)) return Verdict.ends;
     if (name === 'exec' && !NOTHING.test(redis)) return this.compareEach(exchange, queued);
     if (CALL.test(command[1] ?? ''))
-      return this.compare({ ...exchange, command: command.slice(3) }, [], true);
+      return this.compare({ ...exchange, command: command.slice(3 + Number(command[2])) }, [], true);
     const comparison = this.comparisons.get(`${name}|${subcommand}`) ?? this.comparisons.get(name);
     if (comparison === undefined || !COMPARISONS[comparison](exchange)) return Verdict.different;
     if (comparison === 'by their length, until they differ' && sameElements(exchange, 1)) return Verdict.same;

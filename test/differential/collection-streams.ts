@@ -6,6 +6,7 @@ import {
   drawFill,
   drawKeyCommand,
   generatorsOf,
+  KEY_PREFIX,
   keysOf,
   TYPE_NAMES,
   type TypeName,
@@ -25,6 +26,9 @@ const WHOLE_SCAN = `local found, seen, cursor = {}, {}, '0'
   until cursor == '0'
   table.sort(found)
   return found`;
+
+const DUMP_AND_RESTORE = `local payload = redis.call('DUMP', KEYS[1])
+  return payload and redis.call('RESTORE', KEYS[1], 0, payload, 'REPLACE')`;
 
 const READS_WHOLE: Readonly<Record<TypeName, (key: string) => Command[]>> = {
   list: (key) => [['LRANGE', key, '0', '-1']],
@@ -56,8 +60,16 @@ export function collectionStreamsOf(names: ReadonlySet<string>): fc.Arbitrary<St
       prng.chance(0.06) ? drawKeyCommand(prng, type) : prng.pick(generators)[1](prng),
     );
     const others = drawn((prng) => drawFill(prng, prng.pick(TYPE_NAMES.filter(isServed))));
-    const lists = fc.array(commandListsOf(one, true, true), { maxLength: 80, size: 'max' });
+    // Stores and removals would soon leave nothing to work on.
+    const refill = drawn((prng) => (type === 'stream' ? [] : drawFill(prng, type)));
+    const list = fc.oneof(
+      { weight: 15, arbitrary: commandListsOf(one, true, true, [KEY_PREFIX]) },
+      { weight: 1, arbitrary: refill },
+    );
+    const lists = fc.noBias(fc.array(list, { maxLength: 4 * generators.length + 20, size: 'max' }));
     const last = keysOf(type).flatMap((key) => [...READS_WHOLE[type](key), ['TTL', key]]);
+    const [first = ''] = keysOf(type);
+    last.push(['EVAL', DUMP_AND_RESTORE, '1', first], ...READS_WHOLE[type](first).slice(0, 1));
     const commands = fc
       .tuple(
         fc.array(others, { maxLength: 1 }),

@@ -1,7 +1,7 @@
 /** Random streams of commands: single ones, transactions, scripts, and keys that end while the stream is under way. */
 import fc from 'fast-check';
 
-import { LEX_KEY, SHORT_TIMEOUT_S } from '../support/collection-commands.js';
+import { LEX_KEY, withShortTimeout } from '../support/collection-commands.js';
 import type { Command } from './raw-client.js';
 import { ANY_WORD } from './redis-syntax.js';
 
@@ -29,9 +29,7 @@ const LATER = '1000000';
 /** The times to live that are valid. */
 const FAR = /^[15]000000$/;
 
-/** Where blocking commands have their timeout, and timeouts that Redis refuses. */
-const TIMEOUT_LAST = /^b(l|r)pop$|^bzpop|^blmove$|^brpoplpush$/i;
-const TIMEOUT_FIRST = /^b[lz]mpop$/i;
+/** Timeouts that Redis refuses. */
 const NO_TIMEOUT = /^(-[1-9]|[a-z{]|$)/i;
 
 /** Streams of these commands, by name. A seed decides them, whatever the order of the commands. */
@@ -57,6 +55,7 @@ export function commandListsOf(
   given: fc.Arbitrary<Command>,
   hasScripts: boolean,
   hasTransactions: boolean,
+  scriptKeys: readonly string[] = [],
 ): fc.Arbitrary<Command[]> {
   const one = given.map(withFirmReply);
   const changed = fc
@@ -64,7 +63,13 @@ export function commandListsOf(
     .map(([words, at, change, word]) => withFirmReply(changeWord(words, at, change, word)));
   const script = fc
     .tuple(fc.constantFrom('call', 'pcall'), one)
-    .map(([call, words]) => ['EVAL', `return redis.${call}(unpack(ARGV))`, '0', ...words]);
+    .map(([call, words]) => [
+      'EVAL',
+      `return redis.${call}(unpack(ARGV))`,
+      String(scriptKeys.length),
+      ...scriptKeys,
+      ...words,
+    ]);
   const plain = fc.oneof(
     { weight: 12, arbitrary: one },
     { weight: 2, arbitrary: changed },
@@ -111,9 +116,7 @@ function withFirmEnds(words: Command): Command {
 function withFirmReply(given: Command): Command {
   const [name = ''] = given;
   const isLex = /lex/i.test(name) || given.includes('BYLEX');
-  return withFirmEnds(given).map((word, i) => {
-    const isTimeout = i === (TIMEOUT_FIRST.test(name) ? 1 : TIMEOUT_LAST.test(name) ? given.length - 1 : -1);
-    if (i > 0 && isTimeout && !NO_TIMEOUT.test(word)) return SHORT_TIMEOUT_S;
+  return withShortTimeout(withFirmEnds(given), NO_TIMEOUT).map((word, i) => {
     if (isLex && i === (/store/i.test(name) ? 2 : 1)) return LEX_KEY;
     // Only a sorted set with equal scores may be there.
     if (word === LEX_KEY) return 'a';
@@ -125,7 +128,6 @@ function firmStreamWord(words: Command, at: number): string {
   const [name = ''] = words;
   const word = words[at] as string;
   const before = words[at - 1] ?? '';
-  if (before === 'BLOCK' && !NO_TIMEOUT.test(word)) return '2';
   const isIdleMs = /^(IDLE|TIME)$/.test(before) || (at === 4 && /claim/i.test(name));
   if (isIdleMs && /^[1-9]\d{0,4}$/.test(word)) return before === 'IDLE' && /claim/i.test(name) ? '0' : LATER;
   // Quorate's counters end at 2^53 - 1.

@@ -3,6 +3,7 @@ import { Redis } from 'ioredis';
 
 import type { Prng } from '../../src/base/index.js';
 import type { ServerNode } from '../../chaos/processes/process-cluster.js';
+import { withShortTimeout } from '../support/collection-commands.js';
 import { loadRecordings, words } from '../unit/api/resp/recordings.js';
 import { multibulk } from '../unit/api/resp/resp-harness.js';
 import type { FuzzedCluster } from './cluster.js';
@@ -97,9 +98,10 @@ function drawCommands(prng: Prng, drawSession: () => readonly Command[]): Comman
     commands.unshift(
       words(prng.pick(['HELLO 3', 'HELLO 3', 'MONITOR', 'CLIENT REPLY OFF', 'CLIENT REPLY SKIP'])),
     );
-  return commands.filter(
-    (command) => ![AFFECTS_OTHERS, CHANGES_USERS].some((rule) => rule.test(command.join(' '))),
-  );
+  // A command that waits for an element would look like a hang.
+  return commands
+    .map((command) => withShortTimeout(command))
+    .filter((command) => ![AFFECTS_OTHERS, CHANGES_USERS].some((rule) => rule.test(command.join(' '))));
 }
 
 /** The commands at the start of a text that have the form of arrays. */

@@ -31,7 +31,8 @@ const SYNTAX = {
     ZCOUNT zset bound bound; ZLEXCOUNT lex item item; ZREVRANGE zset index index [WITHSCORES]
     ZRANGE (zset index index [WITHSCORES] | zset bound bound BYSCORE limit [WITHSCORES] | lex item item BYLEX limit) [REV]
     ZRANGESTORE zset (zset index index | zset bound bound BYSCORE limit | lex item item BYLEX limit) [REV]
-    ZRANGEBYSCORE zset bound bound [WITHSCORES] limit; ZREVRANGEBYSCORE zset bound bound limit [WITHSCORES]
+    ZRANGEBYSCORE zset (bound bound | -inf bound | bound +inf) [WITHSCORES] limit
+    ZREVRANGEBYSCORE zset (bound bound | bound -inf | +inf bound) limit [WITHSCORES]
     ZRANGEBYLEX lex item item limit; ZREVRANGEBYLEX lex item item limit; ZREMRANGEBYRANK zset index index
     ZREMRANGEBYSCORE zset bound bound; ZREMRANGEBYLEX lex item item; ZPOPMIN zset [count]; ZPOPMAX zset [count]
     BZPOPMIN {zset} timeout; BZPOPMAX {zset} timeout; ZMPOP (1 zset | 2 zset zset) (MIN | MAX) [COUNT count]
@@ -64,7 +65,7 @@ const ON_KEYS = `(DEL key | RENAME key key | RENAMENX key key | COPY key key [RE
 /** Parts of the syntax that several commands share. */
 const PHRASES: Readonly<Record<string, string>> = {
   side: '(LEFT | RIGHT)',
-  limit: '[LIMIT signed signed]',
+  limit: '[LIMIT (few | signed) signed]',
   source: '(zset | zset | set)',
   sources: '(1 source | 2 source source | 3 source source source)',
   weighted: '(sources | 2 source source WEIGHTS score score) [AGGREGATE (SUM | MIN | MAX)]',
@@ -78,7 +79,7 @@ export const KEY_PREFIX = '{c}';
 /** A sorted set whose scores are all 0, since lexicographical ranges are undefined in any other. */
 export const LEX_KEY = `${KEY_PREFIX}lex`;
 /** So short that a blocking command that finds nothing hardly waits. */
-export const SHORT_TIMEOUT_S = '0.002';
+const SHORT_TIMEOUT_S = '0.002';
 
 const INT64_MAX = '9223372036854775807';
 const ID_PART_MAX = '18446744073709551615';
@@ -216,4 +217,16 @@ export function drawFill(prng: Prng, type: TypeName): Words[] {
   };
   const own = keysOf(type).filter((_, i) => prng.chance(0.9 - 0.3 * i));
   return type === 'zset' ? [...[...own, LEX_KEY].flatMap(fill), ...drawFill(prng, 'set')] : own.flatMap(fill);
+}
+
+/** Gives a blocking command a short timeout, unless its own matches `kept`. */
+export function withShortTimeout(words: Words, kept: RegExp | null = null): Words {
+  const [name = ''] = words;
+  const isLast = /^(b[lr]pop|bzpopm(in|ax)|blmove|brpoplpush)$/i.test(name);
+  const secondsAt = /^b[lz]mpop$/i.test(name) ? 1 : isLast ? words.length - 1 : 0;
+  return words.map((word, at) => {
+    if (at === 0 || kept?.test(word)) return word;
+    if (at === secondsAt) return SHORT_TIMEOUT_S;
+    return /^xread/i.test(name) && /^block$/i.test(words[at - 1] ?? '') ? '2' : word;
+  });
 }

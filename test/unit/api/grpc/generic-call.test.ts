@@ -17,6 +17,7 @@ import {
   type DecodedReply,
   type RequestHeader,
 } from '../../../../src/codec/cache/index.js';
+import { formatDouble } from '../../../../src/kv/encoding/result.js';
 import * as kv from '../../../../src/kv/index.js';
 import { KvGateway } from '../resp/kv-gateway.js';
 import { loadRecordings, words } from '../resp/recordings.js';
@@ -33,7 +34,8 @@ function toResp3(reply: DecodedReply): string {
     return `${head}\r\n${items.map(toResp3).join('')}`;
   }
   if ('text' in reply) return `${reply.type === 'error' ? '-' : '+'}${reply.text}\r\n`;
-  if ('number' in reply) return `${reply.type === 'double' ? ',' : ':'}${reply.number}\r\n`;
+  if ('number' in reply)
+    return reply.type === 'double' ? `,${formatDouble(Number(reply.number))}\r\n` : `:${reply.number}\r\n`;
   if (reply.type === 'nil') return '_\r\n';
   return `$${reply.bytes.length}\r\n${Buffer.from(reply.bytes).toString('latin1')}\r\n`;
 }
@@ -104,6 +106,18 @@ describe('every command with keys', () => {
     const command = kv.COMMANDS[kv.findRow(args)]?.resolve(args);
     return COMMANDS.find((each) => each === command);
   };
+  /** A call never blocks, so a blocking command is compared with its form in a transaction. */
+  const askAtOnce = (
+    server: RespHarness,
+    client: ReturnType<RespHarness['connect']>,
+    line: readonly string[],
+  ): string => {
+    if (!commandOf(line)?.flags.includes('blocking')) return server.ask(client, multibulk(...line));
+    const [, queued = '', executed = ''] = [['MULTI'], line, ['EXEC']].map((each) =>
+      server.ask(client, multibulk(...each)),
+    );
+    return queued === '+QUEUED\r\n' ? executed.slice('*1\r\n'.length) : queued;
+  };
   /** Raw bytes, and the commands other than SELECT that change the state of a connection, are left out. */
   const SKIPPED = /^(>>|> (multi|hello|.?subscribe|client|reset|quit|monitor|auth)\b)/i;
   /** For commands without a recording. */
@@ -139,7 +153,7 @@ describe('every command with keys', () => {
       reference.ask(client, multibulk('HELLO', '3'));
       let database = 0;
       for (const { line } of script) {
-        const expected = reference.ask(client, multibulk(...line));
+        const expected = askAtOnce(reference, client, line);
         if (/^select$/i.test(line[0] ?? '') && expected === '+OK\r\n') database = Number(line[1]);
         if (commandOf(line) === undefined) beside.ask(besideClient, multibulk(...line));
         else expect([line, call(harness, line, { database, withReason: false })]).toEqual([line, expected]);
@@ -173,7 +187,8 @@ describe('every command with keys', () => {
             restrict(harness, rules);
             const client = reference.connect();
             reference.ask(client, multibulk('HELLO', '3'));
-            const expected = reference.ask(client, multibulk(...line));
+            // Where a Redis client is left waiting, a call gets null.
+            const expected = reference.ask(client, multibulk(...line)) || '_\r\n';
             expect([line, rules, call(harness, line, { withReason: false })]).toEqual([
               line,
               rules,
