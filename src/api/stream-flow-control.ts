@@ -194,6 +194,8 @@ export interface StreamTurnsDeps {
  * starves.
  */
 export class StreamTurns {
+  /** The present turn comes right after one event. Others that have happened already, such as a client's close, are yet to be seen. */
+  isEarlyTurn = false;
   /** Streams that get a turn next, and those that are getting one now: two lists that change places. */
   private scheduled: TurnTaker[] = [];
   private running: TurnTaker[] = [];
@@ -209,7 +211,9 @@ export class StreamTurns {
   private readonly runTurn = (): void => this.turn();
   private readonly runEarlyTurn = (): void => {
     this.isEarlyTurnScheduled = false;
+    this.isEarlyTurn = true;
     this.runStreams();
+    this.isEarlyTurn = false;
   };
 
   constructor(private readonly deps: StreamTurnsDeps) {

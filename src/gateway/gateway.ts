@@ -29,7 +29,7 @@ import {
   type CommandSink,
 } from '../group/index.js';
 import type { Host } from '../host/index.js';
-import { isClientWrite, isWriteOp, Tag, Taking, takingOf } from '../kv/index.js';
+import { completesWrites, isClientWrite, isWriteOp, Tag, Taking, takingOf } from '../kv/index.js';
 import type { Clock, Timers, Span } from '../ports/index.js';
 import type { LeaderHints, ShardMap } from '../topology/index.js';
 import {
@@ -231,7 +231,7 @@ export class Gateway implements CommandGateway, CommandSink {
       answers.failSoon(handle, 'RESTORING', 'the cluster is being restored from a backup');
       return;
     }
-    const refusal = isWrite ? this.deps.writeRefusal() : null;
+    const refusal = isWrite && !completesWrites(bytes[start] as number) ? this.deps.writeRefusal() : null;
     if (refusal !== null) {
       answers.failSoon(handle, refusal, 'this node is short of disk space');
       return;

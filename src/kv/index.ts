@@ -62,6 +62,7 @@ export type { Rule } from './rules/rule.js';
 export type { ShardRules } from './rules/shard-rules.js';
 export {
   appendPutBack,
+  completesWrites,
   encodeRedeliver,
   encodeSettle,
   hasElements,

@@ -18,7 +18,7 @@ export interface ByteStream {
   write(bytes: Uint8Array): boolean;
   /** Queued bytes. */
   bufferedBytes(): number;
-  /** The connection is lost, so writes are dropped. `onClose` follows, or has been called. */
+  /** Writes are dropped, including one that has just failed: the connection is lost, or has been ended. */
   readonly isLost?: boolean;
   pause(): void;
   resume(): void;

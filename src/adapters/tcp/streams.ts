@@ -97,7 +97,8 @@ class TcpStream implements ByteStream {
   }
 
   get isLost(): boolean {
-    return this.socket.destroyed;
+    const { socket } = this;
+    return socket.destroyed || socket.writableEnded || socket.errored !== null;
   }
 
   write(bytes: Uint8Array): boolean {

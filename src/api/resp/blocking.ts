@@ -67,6 +67,8 @@ const FIRST_ANSWER_MS = 1000;
 const POLL_MS = 250;
 /** … or less often if all of a node's blocked clients would otherwise look more often than this. */
 const LOOKS_PER_SECOND_MAX = 2000;
+/** A shard that takes longer to answer a look doesn't hold up the keys of the other shards. */
+const SLOW_SHARD_MS = 500;
 /** The memory that a blocked command takes for each key, besides its arguments. */
 const KEY_OVERHEAD_BYTES = 64;
 /** Tag and length of an array or a table. */
@@ -127,6 +129,8 @@ interface Part {
   readonly ticket: Ticket;
   /** The encoded read that looks at the keys. */
   look: Uint8Array;
+  /** A look has shown that the keys were empty, even if other shards didn't answer. */
+  hasSeenNothing: boolean;
 }
 
 /** Requests that are under way together. */
@@ -286,8 +290,9 @@ export class Waiter implements ResultSink, TicketHolder {
       const shard = gateway.shardOf(slot);
       let part = byShard.get(shard);
       if (part === undefined) {
-        part = { slot, keys: [], ticket: new Ticket(this, shard, database, wait.count), look: EMPTY_BYTES };
-        part.ticket.rank = rank;
+        const ticket = new Ticket(this, shard, database, wait.count);
+        ticket.rank = rank;
+        part = { slot, keys: [], ticket, look: EMPTY_BYTES, hasSeenNothing: false };
         byShard.set(shard, part);
       }
       part.keys.push(at);
@@ -363,8 +368,8 @@ export class Waiter implements ResultSink, TicketHolder {
   /** Returns false if the command has ended. */
   private park(renews: boolean): boolean {
     if (!this.plan()) return false;
-    if (!this.hasSeenNothing) return true;
     for (const part of this.parts) {
+      if (!this.hasSeenNothing && !part.hasSeenNothing) continue;
       if (renews || part.ticket.state === 'idle')
         this.deps.tickets.park(part.ticket, this.lookOf(part).subarray(CALL_HEAD_BYTES));
     }
@@ -389,10 +394,15 @@ export class Waiter implements ResultSink, TicketHolder {
   }
 
   private onTimer(isRenewal: boolean): void {
-    if (this.deps.clock.monoMs() >= this.timeoutAtMs) return this.endWith(this.ending ?? TIMED_OUT);
-    if (this.round !== null) {
+    const { round } = this;
+    const nowMs = this.deps.clock.monoMs();
+    if (nowMs >= this.timeoutAtMs) return this.endWith(this.ending ?? TIMED_OUT);
+    if (round !== null) {
+      if (!this.mayBlock || this.ending !== undefined) return;
+      const isSlow = round.kind === 'look' && nowMs - round.startMs >= SLOW_SHARD_MS;
       // A command that gets no answer counts as blocked.
-      if (this.mayBlock && this.ending === undefined) this.block(true);
+      if (isSlow && this.isPlanCurrent) this.onLooked(round);
+      else this.block(true);
     } else if (!this.isParked) {
       if (this.park(true)) this.look();
     } else if (!isRenewal || this.park(true)) this.setTimer(true);
@@ -470,7 +480,8 @@ export class Waiter implements ResultSink, TicketHolder {
     if (round === null || token < round.firstToken) return pop?.putBack();
     const isError = bytes[start] === Tag.failed || bytes[start] === Tag.error;
     const isOnlyTry = round.kind === 'try' && round.missing === 1 && round.results.length === 0;
-    if (isError) return this.onError(bytes.subarray(start, end));
+    const mayGoOn = isError && round.kind === 'look' && this.mayBlock && isPassing(bytes, start);
+    if (isError && !mayGoOn) return this.onError(bytes.subarray(start, end));
     if (isOnlyTry && !isEmpty(bytes, start)) {
       this.hasServedAtOnce = !this.hasSeenNothing;
       return this.finish(bytes.subarray(start, end), pop);
@@ -485,21 +496,26 @@ export class Waiter implements ResultSink, TicketHolder {
   }
 
   private onError(result: Uint8Array): void {
-    const reason = result[0] === Tag.failed ? reasonFromNumber(result[1] as number) : null;
+    const isUnknown =
+      result[0] === Tag.failed
+        ? reasonFromNumber(result[1] as number) === 'OUTCOME_UNKNOWN'
+        : result[1] === KvError.replyNotKept;
     // An error would end many workers. They reconnect after a closed connection, which also means an unknown outcome.
-    if (reason === 'OUTCOME_UNKNOWN' && this.isTaking) return this.finish(null);
-    const isPassing =
-      reason === null ? result[1] === KvError.shardBusy : ERROR_REASONS[reason].retry !== 'never';
-    if (!isPassing || !this.mayBlock) return this.finish(result);
+    if (isUnknown && this.isTaking) return this.finish(null);
+    if (!isPassing(result, 0) || !this.mayBlock) return this.finish(result);
     this.round = null;
     this.deps.gateway.forget(this);
     this.block(true);
   }
 
-  private onLooked({ results }: Round): void {
+  /** Some shards may have failed, or not answered yet. */
+  private onLooked({ results, missing }: Round): void {
     const ready: number[] = [];
+    const answered: Part[] = [];
     for (const [index, part] of this.parts.entries()) {
-      const result = results[index] as Uint8Array;
+      const result = results[index];
+      if (result?.[0] !== Tag.array) continue;
+      answered.push(part);
       const r = new ByteReader(result, HEAD_BYTES, result.length);
       for (const keyAt of part.keys) {
         const start = r.position;
@@ -512,14 +528,16 @@ export class Waiter implements ResultSink, TicketHolder {
           // The leader serves a parked ticket in its turn.
           if (new ByteReader(result, start + 1, r.position).u64() > 0 && !part.ticket.isParked)
             ready.push(keyAt);
-        } else if (!this.hasSeenNothing) ready.push(keyAt);
+        } else if (!this.hasSeenNothing && !part.hasSeenNothing) ready.push(keyAt);
         else if (tag === Tag.error) return this.finish(result.subarray(start, r.position));
       }
     }
     if (ready.length === 0) {
-      this.hasSeenNothing = true;
-      return this.block(false);
+      for (const part of answered) part.hasSeenNothing = true;
+      this.hasSeenNothing ||= answered.length === this.parts.length;
+      return this.block(answered.length === 0);
     }
+    if (missing > 0) this.deps.gateway.forget(this);
     ready.sort((a, b) => a - b);
     if (this.parts.length === 1 && !this.hasSeenNothing && this.resolvedIds === null) this.try(null);
     else this.try(this.command.isWrite ? ready.slice(0, 1) : ready);
@@ -543,6 +561,14 @@ export class Waiter implements ResultSink, TicketHolder {
 
 function isEmpty(result: Uint8Array, start: number): boolean {
   return result[start] === Tag.nil || result[start] === Tag.nullArray;
+}
+
+/** Whether the error or failure may go away by itself. */
+function isPassing(result: Uint8Array, start: number): boolean {
+  const code = result[start + 1] as number;
+  return result[start] === Tag.failed
+    ? ERROR_REASONS[reasonFromNumber(code)].retry !== 'never'
+    : code === KvError.shardBusy;
 }
 
 function errorOf(text: string): Uint8Array {

@@ -76,6 +76,8 @@ export interface CommandSource {
   onReply(): void;
   /** The same, for a result from a shard. */
   onResult(): void;
+  /** A command that had to wait has popped something. */
+  onUnblocked(): void;
 }
 
 /** A command that waits until earlier writes have their results. */
@@ -454,6 +456,7 @@ export class CommandRunner
 
   onWaitEnded(result: Uint8Array | null, startMs: MonoMs, pop?: Pop): void {
     const { replies, waiterSequence: sequence } = this;
+    if (pop !== undefined && this.waiter?.isBlocked === true) this.source.onUnblocked();
     this.isBusyWorker = this.waiter?.hasServedAtOnce === true;
     this.waiter = null;
     // The client has not been idle while it waited.

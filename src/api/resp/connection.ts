@@ -18,6 +18,7 @@ import { clientIdOf, type ClientConnection, type ClientState } from './client-st
 import type { ListenerRouting } from './listener-routing.js';
 import type { PushReceiver } from './pubsub/subscriptions.js';
 import { Parsed, RespParser, type ParserLimits } from './parser.js';
+import type { UnwrittenPops } from './unwritten-pops.js';
 
 const TOO_SLOW =
   'ERR the command came too slowly: other clients wait for the memory that its first part takes';
@@ -36,6 +37,13 @@ export interface ConnectionDeps extends CommandRunnerDeps {
 
 /** More replies than this are worth a write of their own. */
 const HELD_BYTES_MAX = 16 * 1024;
+
+/**
+ * A client that has closed answers any byte with a reset, after which writes fail. One that has closed only its sending side
+ * doesn't. These many bytes are sent one by one to tell them apart: enough for a reset to pass a proxy, and fewer than any pop's reply has.
+ */
+const PROBES = 5;
+export const PROBE_MS = 80;
 
 type Phase = 'open' | 'draining' | 'ended' | 'closed';
 
@@ -62,6 +70,9 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   private waitsForInput = false;
   /** Bytes that came after the end of the connection. */
   private discardedBytes = 0;
+  /** The client may be gone. This many probes have to succeed before a pop's reply is written. */
+  private probesLeft = 0;
+  private awaitsProbe = false;
 
   constructor(
     private readonly stream: ByteStream,
@@ -147,13 +158,12 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     this.flow.onDrain();
   }
 
-  /** The client still gets the replies to its commands, but no longer counts as a subscriber, and gets no popped elements. */
+  /** The client still gets the replies to its commands, but no longer counts as a subscriber, and can't block. */
   onEnd(): void {
     if (this.phase === 'closed') return;
     const { replies } = this.runner;
     replies.hasInputEnded = true;
-    // An encoded reply can't be taken out from between the others.
-    if (replies.pops?.hasBeyond(replies.output.takenBytes) === true) return this.destroy();
+    this.probesLeft = PROBES;
     // Only closing keeps a try that waits for a leader from being sent.
     if (this.waiter?.isTaking === true && replies.output.length === 0) return this.destroy();
     if (this.flow.isReading) this.runner.forgetMessages();
@@ -335,6 +345,11 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     if (this.phase !== 'closed') this.deps.turns.scheduleAfterResult(this);
   }
 
+  /** A paused stream doesn't report that its client has closed, and that may have been long ago. */
+  onUnblocked(): void {
+    if (!this.flow.isReading) this.probesLeft = PROBES;
+  }
+
   /** Replies to a pipeline leave in one write, as in Redis, although its shards answer one after the other. */
   private holdsReplies(): boolean {
     const { replies, unanswered } = this.runner;
@@ -363,16 +378,42 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   private flush(): void {
     const { output, count, pops } = this.runner.replies;
     if (output.length === 0 || this.phase === 'closed') return;
-    if (pops !== null && this.stream.isLost === true) return this.destroy();
+    if (pops?.hasBeyond(output.takenBytes) === true) {
+      if (this.probesLeft > 0) return this.probe(pops);
+      if (this.deps.turns.isEarlyTurn) return this.deps.turns.schedule(this);
+    }
     const isLast = this.phase === 'draining' && count === 0;
     while (output.length > 0 && (!this.flow.isFull || isLast)) {
-      const bytes = output.take();
-      this.deps.metrics.bytesOut.inc(bytes.length);
-      this.runner.login.chargeReply(bytes.length, count === 0 && output.length === 0);
-      this.flow.write(bytes);
+      if (!this.write(output.take())) return;
     }
     this.settlePops();
     this.checkOutput();
+  }
+
+  /** Returns false if the connection was closed, since the stream dropped the bytes and there are pops to put back. */
+  private write(bytes: Uint8Array): boolean {
+    const { output, count, pops } = this.runner.replies;
+    this.deps.metrics.bytesOut.inc(bytes.length);
+    this.runner.login.chargeReply(bytes.length, count === 0 && output.length === 0);
+    this.flow.write(bytes);
+    if (pops === null || this.stream.isLost !== true) return true;
+    pops.close(output.takenBytes - bytes.length);
+    this.destroy();
+    return false;
+  }
+
+  /** Writes the next byte of the output, unless it would complete a pop's reply. */
+  private probe(pops: UnwrittenPops): void {
+    const { output } = this.runner.replies;
+    if (this.awaitsProbe) return;
+    if (pops.endsAt(output.takenBytes + 1)) return this.destroy();
+    if (!this.write(output.take(1))) return;
+    this.awaitsProbe = true;
+    this.deps.timers.after(PROBE_MS, () => {
+      this.awaitsProbe = false;
+      this.probesLeft--;
+      if (this.phase !== 'closed') this.deps.turns.schedule(this);
+    });
   }
 
   /**

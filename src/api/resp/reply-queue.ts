@@ -59,7 +59,6 @@ import type { ServerStatistics } from './statistics.js';
 import { TransactionReply } from './transactions/transaction-reply.js';
 import { UnwrittenPops } from './unwritten-pops.js';
 
-const POP_AFTER_END = 'ERR the client closed its side of the connection; the popped elements were put back';
 const POP_TOO_LARGE =
   'ERR the reply is too large for the setting limits.outputBytesMax; the popped elements were put back';
 const NOT_WRITING = -1;
@@ -93,7 +92,7 @@ export class ReplyQueue {
   readonly output = new ReplyOutput();
   /** Null until a pop has taken something. */
   pops: UnwrittenPops | null = null;
-  /** The client will send nothing more. It may be gone, so no popped element is sent to it. */
+  /** The client will send nothing more. It may be gone. */
   hasInputEnded = false;
   private onOutput: ((sequence: number) => void) | null = null;
   private readonly pending = new PendingReplies();
@@ -321,9 +320,9 @@ export class ReplyQueue {
     pop: Pop,
   ): void {
     if (this.pending.isMuted(sequence)) pop.settle();
-    else if (this.hasInputEnded || this.isTooLarge(end - start)) {
+    else if (this.isTooLarge(end - start)) {
       pop.putBack();
-      return this.answerError(sequence, this.hasInputEnded ? POP_AFTER_END : POP_TOO_LARGE, nowMs);
+      return this.answerError(sequence, POP_TOO_LARGE, nowMs);
     } else (this.pops ?? this.createPops()).add(sequence, pop);
     this.onResult(sequence, bytes, start, end, nowMs);
   }
@@ -579,9 +578,9 @@ class ReplyOutput {
   }
 
   /** The next piece. It must be written to the stream at once: the next reply overwrites a short one, which the stream copies. */
-  take(): Uint8Array {
+  take(bytesMax = OUTPUT_PIECE_BYTES): Uint8Array {
     if (this.sending.length === 0) {
-      if (this.writer.length < COPIED_WRITE_BYTES) {
+      if (this.writer.length < COPIED_WRITE_BYTES && this.writer.length <= bytesMax) {
         const piece = this.writer.view();
         this.writer.reset();
         this.takenBytes += piece.length;
@@ -590,7 +589,7 @@ class ReplyOutput {
       this.sending = this.writer.view();
       this.writer = new ByteWriter(BYTES_INITIAL);
     }
-    const piece = this.sending.subarray(this.sentBytes, this.sentBytes + OUTPUT_PIECE_BYTES);
+    const piece = this.sending.subarray(this.sentBytes, this.sentBytes + bytesMax);
     this.sentBytes += piece.length;
     this.takenBytes += piece.length;
     if (this.sentBytes === this.sending.length) {

@@ -37,6 +37,10 @@ export class UnwrittenPops {
     return this.early.size > 0 || (this.ends.at(-1) ?? 0) > bytes;
   }
 
+  endsAt(bytes: number): boolean {
+    return this.ends.includes(bytes);
+  }
+
   settleUpTo(bytes: number): void {
     const { inOutput, ends } = this;
     let count = 0;
@@ -49,5 +53,7 @@ export class UnwrittenPops {
   close(givenBytes: number): void {
     this.settleUpTo(givenBytes);
     for (const pop of [...this.inOutput, ...this.early.values()]) pop.putBack();
+    this.inOutput.length = this.ends.length = 0;
+    this.early.clear();
   }
 }

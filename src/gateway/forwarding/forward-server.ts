@@ -17,7 +17,7 @@ import {
 import { ForwardResponseWriter } from '../../codec/index.js';
 import { isInLog, type CommandSink, type CommandStages } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
-import { isWriteOp, putFailed } from '../../kv/index.js';
+import { completesWrites, isWriteOp, putFailed } from '../../kv/index.js';
 import type { Tracer } from '../../ports/index.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
 import { CommandSpans, shardAttributes } from '../pending-commands.js';
@@ -215,7 +215,8 @@ export class ForwardServer {
       this.deps.metrics.overloaded('forward').inc();
       return 'OVERLOADED';
     }
-    return isWriteOp(bytes[start] as number) ? this.deps.writeRefusal() : null;
+    const op = bytes[start] as number;
+    return isWriteOp(op) && !completesWrites(op) ? this.deps.writeRefusal() : null;
   }
 
   scheduleFlush(): void {

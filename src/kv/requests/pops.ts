@@ -45,6 +45,11 @@ export function takingOf(bytes: Uint8Array, start: number, end: number): Taking 
   return isPlain && command.definition?.putBack !== undefined ? Taking.pop : Taking.value;
 }
 
+/** Whether the op only completes writes that were admitted before. Refusing it would lose or repeat their elements. */
+export function completesWrites(op: number): boolean {
+  return op === Op.resolve || op === Op.settle || op === Op.putBack;
+}
+
 /** Whether the result of a pop, which begins at `start`, has any element. */
 export function hasElements(result: Uint8Array, start: number): boolean {
   const tag = result[start] as number;

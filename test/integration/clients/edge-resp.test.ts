@@ -125,6 +125,36 @@ describe('a live RESP port', () => {
     },
   );
 
+  it('E204 a client that closes only its sending side gets its element', async () => {
+    await (await connectPolite()).call('RPUSH', 'half', 'job');
+    const client = await RawClient.open(node.ports.resp);
+    let text = '';
+    client.socket.on('data', (bytes) => (text += String(bytes)));
+    client.socket.end('LPOP half\r\n');
+    await until(() => client.isClosed, 'it is closed');
+    // A node that takes too long ends the connection, and then has to put the element back.
+    if (text !== '$3\r\njob\r\n') {
+      expect(text).not.toContain('ERR');
+      expect(await (await connectPolite()).call('BLPOP', 'half', 0)).toEqual(['half', 'job']);
+    }
+  });
+
+  it.each(['destroy', 'resetAndDestroy'] as const)(
+    'E204 a blocked client whose socket gets %s behind more than is read takes nothing',
+    async (close) => {
+      const other = await connectPolite();
+      const client = await RawClient.open(node.ports.resp);
+      client.socket.write(`BLPOP unread 0\r\n${`ECHO ${'x'.repeat(1000)}\r\n`.repeat(80)}`);
+      const isPaused = async (): Promise<boolean> =>
+        Number(/flags=b .*qbuf=(\d+)/.exec(String(await other.call('CLIENT', 'LIST')))?.[1]) > 65_536;
+      await until(isPaused, 'the node has stopped reading');
+      client.socket[close]();
+      await other.call('LPUSH', 'unread', 'job');
+      await untilClients(other, 1);
+      expect(await other.call('BLPOP', 'unread', 0)).toEqual(['unread', 'job']);
+    },
+  );
+
   it('E96 ten clients that ask for 500 values of 1 MB each and read nothing are closed; memory is bounded', async () => {
     const other = await connectPolite();
     const value = 'v'.repeat(MIB);

@@ -226,6 +226,25 @@ test('E213 a pop on keys of several shards takes exactly one element, from the f
   expect(world.call(first, 'BLMPOP 0 4 {a}none c a b LEFT')).toBe('[c [x]]');
 });
 
+test('a shard without a quorum does not keep a client from the keys of other shards', () => {
+  const world = new BlockingWorld(3, 14, { nodes: 7 });
+  const { cluster } = world;
+  const holdersOf = (shard: number): Machine[] =>
+    cluster.machines.filter((each) => cluster.status(each)?.replicas.some(({ group }) => group === shard));
+  const spared = holdersOf(3);
+  const victims = holdersOf(1).sort((x, y) => Number(spared.includes(x)) - Number(spared.includes(y)));
+  for (const victim of victims.slice(0, 2)) cluster.crash(victim, 'kill');
+  world.run(4000);
+  const via = world.leaderOf(3);
+  world.call(via, 'RPUSH a 1');
+  const client = world.block(via, 'BLPOP b a 1');
+  expect(world.reply(client, 2000)).toBe('[a 1]');
+  client.send('BLPOP b a 0');
+  world.run(1000);
+  world.call(via, 'RPUSH a 2');
+  expect(world.reply(client)).toBe('[a 2]');
+});
+
 test('a blocked client follows its key to the shard of a new placement', () => {
   const world = new BlockingWorld(3, 10);
   const [first, second] = world.machines;

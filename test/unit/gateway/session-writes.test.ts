@@ -114,3 +114,14 @@ test('E204 what a forgotten pop took is put back, until the shard has applied th
   w.run(10_000);
   expect([sink.lines, leader.texts(), node.gateway.hasUnsettledPops]).toEqual([[], [], false]);
 });
+
+test.each([1, 2])('E204 elements are put back while the disk of node %i is nearly full', (fullNode) => {
+  const { w, node, leader, sink } = setUp(2);
+  node.submit(sink, 1, POP);
+  w.run(10);
+  w.node(fullNode).refusal = 'DISK_FULL';
+  node.gateway.forget(sink);
+  leader.answer(...ELEMENT);
+  w.run(100);
+  expect(leader.texts()).toEqual([`op ${Op.putBack}`]);
+});

@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest';
 
 import { BLOCKED_KEYS_MAX } from '../../../../src/api/resp/limits.js';
+import { KvError, Tag } from '../../../../src/kv/index.js';
 import { multibulk, RespHarness, type FakeStream } from './resp-harness.js';
 
 const NIL = '*-1\r\n';
@@ -209,7 +210,9 @@ test.each(['', 'BLOCK 100 '])(
     h.pass(100);
     expect(client.text).toBe(NIL);
     h.gateway.failing.set(1, { reason: 'SHARD_LEADER_UNKNOWN', message: '' });
-    expect(h.call(`XREAD ${block}STREAMS a b 0 0`).slice(0, 12)).toBe(block === '' ? '-CLUSTERDOWN' : '');
+    const reply = h.call(`XREAD ${block}STREAMS a b 0 0`);
+    if (block === '') expect(reply).toMatch(/^-CLUSTERDOWN/);
+    else expect(reply).toBe(`*1\r\n${entries('a', '1-0', '2-0')}`);
   },
 );
 
@@ -305,6 +308,26 @@ test('a try with an unknown outcome closes the connection without an error', () 
   const client = h.client('BLPOP b 0');
   h.gateway.failing.set(1, { reason: 'OUTCOME_UNKNOWN', message: '' });
   expect([h.ask(client, 'BLPOP b 0\r\nPING\r\n'), client.ended]).toEqual(['', true]);
+});
+
+test('a try whose reply was dropped during a long outage closes the connection without an error', () => {
+  const h = new Harness();
+  const client = h.client('BLPOP q 0');
+  h.pushUntilTried('RPUSH q x');
+  const result = Uint8Array.of(Tag.error, KvError.replyNotKept);
+  h.gateway.waiting = h.gateway.waiting.map((waiting) => ({ ...waiting, result }));
+  h.settle();
+  expect([client.text, client.ended]).toEqual(['', true]);
+});
+
+test('a shard that fails does not keep a client from the keys of other shards', () => {
+  const h = new Harness();
+  h.call('RPUSH a x');
+  h.gateway.failing.set(1, { reason: 'SHARD_LEADER_UNKNOWN', message: '' });
+  expect(h.client('BLPOP b a 0').text).toBe(pair('a', 'x'));
+  const clients = [h.client('BLPOP b a 0'), h.client('XREAD BLOCK 0 STREAMS b c $ $')];
+  h.call('RPUSH a y', 'XADD c 1-0 f v');
+  expect(clients.map(({ text }) => text)).toEqual([pair('a', 'y'), `*1\r\n${entries('c', '1-0')}`]);
 });
 
 test('CLIENT PAUSE holds back a blocked pop', () => {

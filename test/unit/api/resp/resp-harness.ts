@@ -123,6 +123,7 @@ export class FakeStream implements ByteStream {
 
   write(bytes: Uint8Array): boolean {
     if (this.ended || this.destroyed) throw new Error('write after the end');
+    if (this.isLost) return false;
     this.writes.push(
       bytes.length < COPIED_WRITE_BYTES
         ? Buffer.from(bytes)

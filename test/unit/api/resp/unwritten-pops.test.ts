@@ -1,5 +1,6 @@
 /** A connection settles a pop once its reply is written, and has it put back otherwise. The test plays the gateway's part. */
 import { expect, test } from 'vitest';
+import { PROBE_MS } from '../../../../src/api/resp/connection.js';
 import type { RespLimits } from '../../../../src/api/resp/server.js';
 import { multibulk, RespHarness } from './resp-harness.js';
 
@@ -20,7 +21,13 @@ function setUp(element = 'job', takes = true, limits: Partial<RespLimits> = {}) 
     harness.gateway.deliver(position, pop);
     harness.time.runTurn();
   };
-  return { harness, client, fates, send, deliver };
+  const probe = (count: number): void => {
+    for (let i = 0; i < count; i++) {
+      harness.time.advance(PROBE_MS);
+      harness.settle();
+    }
+  };
+  return { harness, client, fates, send, deliver, probe };
 }
 
 test('E204 a pop is settled when its reply is written, and not while it is held for its pipeline', () => {
@@ -36,26 +43,62 @@ test('E204 a pop is settled when its reply is written, and not while it is held 
 test.each([
   ['held for its pipeline', 0],
   ['waiting for its turn', 1],
-])('E204 a reply that is %s is put back when the client closes, or closes its side', (_what, position) => {
-  for (const isHalf of [false, true]) {
-    const { harness, client, fates, send, deliver } = setUp();
-    send('LPOP a', 'LPOP b');
-    deliver('first', position);
-    if (isHalf) client.handler?.onEnd?.();
-    else client.closed();
-    harness.settle();
-    expect([fates, client.text]).toEqual([['first put back'], '']);
-  }
-});
+])(
+  'E204 a reply that is %s is put back when the client closes, with or without a reset',
+  (_what, position) => {
+    for (const isReset of [true, false]) {
+      const { harness, client, fates, send, deliver, probe } = setUp();
+      send('LPOP a', 'LPOP b');
+      deliver('first', position);
+      if (isReset) client.closed();
+      else client.handler?.onEnd?.();
+      harness.settle();
+      client.isLost = true;
+      probe(1);
+      expect([fates, client.text]).toEqual([['first put back'], isReset ? '' : '$']);
+    }
+  },
+);
 
-test('E204 after the client closed its side, a pop gets an error and is put back, and other commands get their replies', () => {
-  const { harness, client, fates, send, deliver } = setUp();
+test('E204 a client that closed only its sending side gets its elements, once probes have shown that it still reads', () => {
+  const { harness, client, fates, send, deliver, probe } = setUp();
   send('LPOP a', 'LLEN b');
   client.handler?.onEnd?.();
   deliver('a');
   harness.settle();
-  expect(fates).toEqual(['a put back']);
-  expect(client.text).toMatch(/^-ERR .* put back\r\n:1\r\n$/);
+  probe(4);
+  expect([fates, client.text]).toEqual([[], '$3\r\nj']);
+  probe(1);
+  expect([fates, client.text, client.ended]).toEqual([['a settled'], '$3\r\njob\r\n:1\r\n', true]);
+});
+
+test.each([0, 1, 2, 3, 4])('E204 the shortest reply is put back if a reset follows probe %i', (probes) => {
+  const { client, fates, send, deliver, probe } = setUp('');
+  send('LPOP a');
+  client.handler?.onEnd?.();
+  deliver('a');
+  probe(probes);
+  client.isLost = true;
+  probe(1);
+  expect([fates, client.destroyed]).toEqual([['a put back'], true]);
+});
+
+test.each([
+  ['is gone', 'put back'],
+  ['still reads', 'settled'],
+])('E204 a blocked client that %s, and whose stream is paused, has its element %s', (state, fate) => {
+  const { harness, client, fates, send, deliver, probe } = setUp();
+  send('BLPOP q 0');
+  harness.settle();
+  send(`SET k ${'v'.repeat(100_000)}`);
+  expect(client.paused).toBe(true);
+  harness.send(harness.connect(), 'RPUSH q job\r\n');
+  harness.gateway.deliverAll();
+  while (harness.time.runTurn());
+  deliver('q');
+  client.isLost = state === 'is gone';
+  probe(5);
+  expect(fates).toEqual([`q ${fate}`]);
 });
 
 test('E204 a reply for a socket that has failed is put back, even before the stream reports its end', () => {
@@ -64,6 +107,19 @@ test('E204 a reply for a socket that has failed is put back, even before the str
   client.isLost = true;
   deliver('a');
   expect([fates, client.text]).toEqual([['a put back'], '']);
+});
+
+test('E204 a pop is put back if the close is reported right after its result, in the same turn of the event loop', () => {
+  const { harness, client, fates, send } = setUp();
+  const jobs: (() => void)[] = [];
+  Object.assign(harness.time, { afterEvent: (run: () => void) => void jobs.push(run) });
+  send('LPOP a');
+  while (harness.time.runTurn());
+  harness.gateway.deliver(0, { settle: () => fates.push('settled'), putBack: () => fates.push('put back') });
+  expect(jobs).toHaveLength(1);
+  jobs[0]?.();
+  client.closed();
+  expect([fates, client.text]).toEqual([['put back'], '']);
 });
 
 test('E204 a reply that was written in part is put back', () => {
