@@ -10,7 +10,7 @@ test.each([
   { hasPauses: false, hasTier: false, marks: ['collection_scan_continued', 'leader_deposed'] },
   { hasPauses: true, hasTier: false, marks: ['collection_scan_continued', 'leadership_transferred'] },
   { hasPauses: true, hasTier: true, marks: ['demoted', 'cold_read'] },
-])('E205 replicas agree with the model (pauses: $hasPauses, cold tier: $hasTier)', ({ marks, ...swarm }) => {
+])('E187 replicas agree with the model (pauses: $hasPauses, cold tier: $hasTier)', ({ marks, ...swarm }) => {
   const missing = new Set(['collection_checked', 'snapshot_installed', ...marks]);
   // Which seed reaches a situation changes with the code, so seeds are played until all were reached.
   for (let seed = 1; seed <= seedsToPlay(1, 40) || (seed <= SEEDS_MAX && missing.size > 0); seed++) {

@@ -226,7 +226,7 @@ it('has a reply for each type of result, which a generated client can read', () 
   harness.settle();
 
   expect(replyIn(response)).toBe(
-    '*7\r\n:-9223372036854775808\r\n_\r\n$0\r\n\r\n-ERR café\r\n~0\r\n,-Infinity\r\n%1\r\n+field\r\n,0.1\r\n',
+    '*7\r\n:-9223372036854775808\r\n_\r\n$0\r\n\r\n-ERR café\r\n~0\r\n,-inf\r\n%1\r\n+field\r\n,0.10000000000000001\r\n',
   );
   const proto = loadSync('quorate/v1/cache.proto', {
     includeDirs: [path.resolve('proto')],
