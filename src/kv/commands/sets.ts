@@ -1,4 +1,5 @@
 /** Commands on sets. Unions, intersections and differences are in set-algebra.ts. */
+import { readU32 } from '../../base/index.js';
 import { reject, SYNTAX_ERROR } from '../encoding/arguments.js';
 import { putArray, putInt, putNil, putSet } from '../encoding/result.js';
 import { EventName } from '../feed/feed-events.js';
@@ -28,8 +29,10 @@ import {
 import type { CommandContext } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';
 
-/** Sorting the rank of a popped member, and removing it. */
-const POP_STEPS = 100;
+/** Reading a popped member, finding it again, and removing it. */
+const POP_STEPS = 130;
+/** The tag and the length of a member in a result. */
+const BYTES_HEAD_BYTES = 5;
 
 function addMember(c: CommandContext, set: MemberSet, at: number): void {
   const { args } = c;
@@ -96,15 +99,19 @@ function* runSpop(c: CommandContext): Pausable<void> {
     yield* putEach(c, set, putMember);
     set.clear();
   } else {
-    const ranks = Uint32Array.from(yield* sampleRanks(c, set.size, count));
+    const ranks = yield* sampleRanks(c, set.size, count);
     c.state.work.ensure(POP_STEPS * count);
-    for (const rank of ranks.sort((a, b) => a - b)) {
+    const firstAt = out.length;
+    for (const rank of ranks) {
       set.read(rank);
       putMember(c, set);
       if (c.shouldPause()) yield;
     }
-    for (const rank of ranks.reverse()) {
-      set.removeAt(rank);
+    // Each removal changes the ranks, so the members are looked up again from the reply.
+    for (let at = firstAt; at < out.length;) {
+      const start = at + BYTES_HEAD_BYTES;
+      at = start + readU32(out.buffer, at + 1);
+      set.removeAt(set.find(out.buffer, start, at));
       if (c.shouldPause()) yield;
     }
   }

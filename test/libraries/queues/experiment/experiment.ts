@@ -76,7 +76,11 @@ class Driver {
     const { library, fault } = this.options;
     const { interpreter, driver, database } = QUEUE_LIBRARIES[library];
     const words = [driver, library, this.role, `redis://127.0.0.1:${this.port}/${database}`];
-    const env = { ...process.env, C_FORCE_ROOT: '1', STALL_MS: String(fault === 'none' ? DEFAULT_STALL_MS : STALL_MS) };
+    const env = {
+      ...process.env,
+      C_FORCE_ROOT: '1',
+      STALL_MS: String(fault === 'none' ? DEFAULT_STALL_MS : STALL_MS),
+    };
     const child = spawn(interpreter, words, { cwd: import.meta.dirname, env, detached: true });
     child.stdin.on('error', () => undefined); // `exit` follows
     createInterface({ input: child.stdout }).on('line', (line) => {
