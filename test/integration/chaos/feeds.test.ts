@@ -48,10 +48,10 @@ it('follow a node through a kill, and end with what it holds', async () => {
 
 it('refuse a feed that leaves an event out', async () => {
   const folder = sandbox.path('liar');
-  // Kind, database, version, hash, and no key: all was flushed, by event 2.
-  const events = Buffer.alloc(16);
+  // Kind, name, database, version, hash, and no key: all was flushed, by event 2.
+  const events = Buffer.alloc(17);
   events.writeUInt8(6);
-  events.writeUInt8(2, 9);
+  events.writeUInt8(2, 10);
   const there = { index: 5, term: 1, version: 2 };
   const response: FeedResponse = {
     kind: 'events',
