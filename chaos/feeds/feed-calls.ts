@@ -15,6 +15,8 @@ export interface ToldItem {
   readonly version: number;
   readonly expiryMs: number;
   readonly key: string;
+  readonly type: number;
+  /** For a large collection, the record counts of its trees, as chaos/clients/feed-copy.ts shows them. */
   readonly value: string;
 }
 

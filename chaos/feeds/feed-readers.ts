@@ -112,6 +112,7 @@ export class FeedReaderOfShard {
         into.expiryMs = item.expiryMs;
         into.setKey(key, 0, key.length);
         into.setValue(value, 0, value.length);
+        into.type = item.type;
         return true;
       });
     } catch (error) {

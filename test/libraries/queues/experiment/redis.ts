@@ -17,6 +17,7 @@ import { changeLinks, NODES, PARTITION_MS, type Fault, type System } from './sys
 const DURABLE = ['save ""', 'appendonly yes', 'appendfsync always'];
 const REPLICATED = ['min-replicas-to-write 1', 'min-replicas-max-lag 1', 'repl-diskless-sync-delay 0'];
 const GROUP = 'queues';
+const FOLLOW_MS = 20;
 
 async function startServer(
   sandbox: Sandbox,
@@ -102,6 +103,8 @@ class ReplicatedRedis implements System {
       ];
       await startServer(this.sandbox, this.sentinelPort(node), settings, ['--sentinel']);
     }
+    // It ends when the Sentinels are killed, after the run.
+    this.followSentinels().catch(() => undefined);
     await this.untilHealthy();
   }
 
@@ -110,11 +113,11 @@ class ReplicatedRedis implements System {
       const victim = this.primary;
       if (this.fault === 'kill') {
         await this.servers.get(victim)?.kill();
-        await this.followFailover();
+        await this.untilReplaced(victim);
         await this.startNode(victim);
       } else {
         changeLinks(this.links, victim, 'cut');
-        await Promise.all([this.followFailover(), sleep(PARTITION_MS)]);
+        await Promise.all([this.untilReplaced(victim), sleep(PARTITION_MS)]);
         changeLinks(this.links, victim, 'heal');
       }
       await this.untilHealthy();
@@ -138,19 +141,25 @@ class ReplicatedRedis implements System {
     this.servers.set(node, await startServer(this.sandbox, this.serverPort(node), settings));
   }
 
-  /** Moves the clients as soon as any Sentinel names a new primary. */
-  private async followFailover(): Promise<void> {
-    const old = this.primary;
-    await until(async () => {
-      for (const node of NODES) {
-        const address = await ask(this.sentinelPort(node), 'SENTINEL', 'GET-MASTER-ADDR-BY-NAME', GROUP);
-        this.primary = this.ports.indexOf(Number((address as string[])[1])) + 1;
-        if (this.primary !== old) return true;
+  /** Moves the clients as soon as any Sentinel names a newer primary. On a busy machine that may also happen without a fault. */
+  private async followSentinels(): Promise<void> {
+    const sentinels = await Promise.all(NODES.map((node) => RespClient.connect(`127.0.0.1:${this.sentinelPort(node)}`)));
+    for (let knownEpoch = 0; ; await sleep(FOLLOW_MS)) {
+      for (const sentinel of sentinels) {
+        const fields = (await sentinel.call('SENTINEL', 'MASTER', GROUP)) as string[];
+        const epoch = Number(fields[fields.indexOf('config-epoch') + 1]);
+        if (epoch <= knownEpoch) continue;
+        knownEpoch = epoch;
+        const [, port] = (await sentinel.call('SENTINEL', 'GET-MASTER-ADDR-BY-NAME', GROUP)) as string[];
+        this.primary = this.ports.indexOf(Number(port)) + 1;
+        this.balancer.targetPort = Number(port);
+        this.balancer.disconnectClients();
       }
-      return false;
-    }, 'Sentinel promotes a replica');
-    this.balancer.targetPort = this.serverPort(this.primary);
-    this.balancer.disconnectClients();
+    }
+  }
+
+  private untilReplaced(victim: number): Promise<void> {
+    return until(() => this.primary !== victim, 'Sentinel promotes a replica');
   }
 
   private async hasReplicas(): Promise<boolean> {
