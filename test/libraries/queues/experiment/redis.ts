@@ -1,6 +1,6 @@
 /**
  * Redis for the queue experiment, configured to lose as little as it can without changes to the clients: three copies,
- * an fsync for every write, no writes without a replica, and three Sentinels that fail over after one second.
+ * an fsync for every write, no writes without a replica, and three Sentinels that fail over after three seconds.
  */
 import { spawn } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
@@ -98,8 +98,8 @@ class ReplicatedRedis implements System {
         `bind-source-addr ${callerAddress(node)}`,
         `sentinel announce-ip ${this.host}`,
         `sentinel monitor ${GROUP} ${this.host} ${this.serverPort(1)} 2`,
-        `sentinel down-after-milliseconds ${GROUP} 1000`,
-        `sentinel failover-timeout ${GROUP} 3000`,
+        `sentinel down-after-milliseconds ${GROUP} 3000`,
+        `sentinel failover-timeout ${GROUP} 5000`,
       ];
       await startServer(this.sandbox, this.sentinelPort(node), settings, ['--sentinel']);
     }
@@ -168,9 +168,9 @@ class ReplicatedRedis implements System {
   }
 
   private async untilHealthy(): Promise<void> {
-    const expected = `status=ok,address=${this.host}:${this.serverPort(this.primary)},slaves=2,sentinels=3`;
+    const expected = (): string => `status=ok,address=${this.host}:${this.serverPort(this.primary)},slaves=2,sentinels=3`;
     const agrees = async (node: number): Promise<boolean> =>
-      String(await ask(this.sentinelPort(node), 'INFO', 'sentinel')).includes(expected);
+      String(await ask(this.sentinelPort(node), 'INFO', 'sentinel')).includes(expected());
     await until(
       async () => (await Promise.all([this.hasReplicas(), ...NODES.map(agrees)])).every(Boolean),
       'both replicas are online, and all Sentinels agree',

@@ -5,7 +5,7 @@ export const FAULTS = ['kill', 'partition', 'none'] as const;
 export type Fault = (typeof FAULTS)[number];
 
 export const NODES = [1, 2, 3] as const;
-/** Longer than either system takes to choose a new leader. */
+/** A partition of Redis lasts longer if Sentinel hasn't promoted a replica by then. */
 export const PARTITION_MS = 4_000;
 
 export interface System {
