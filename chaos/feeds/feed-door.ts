@@ -59,7 +59,8 @@ function read(reader: FeedReader, { from, bytesMax }: FeedRequest & { readonly f
     if (!reader.itemOf(hash, version, item)) continue;
     const key = base64(item.keyBytes, item.keyStart, item.keyEnd);
     const counts = item.forest?.trees.map(({ count }) => count).join();
-    const value = counts === undefined ? base64(item.valueBytes, item.valueStart, item.valueEnd) : btoa(counts);
+    const value =
+      counts === undefined ? base64(item.valueBytes, item.valueStart, item.valueEnd) : btoa(counts);
     items.push({ hash, version, expiryMs: item.expiryMs, key, type: item.type, value });
   }
   return { kind: 'events', reply, events: base64(out.buffer, 0, out.length), items };

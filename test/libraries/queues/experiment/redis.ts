@@ -143,7 +143,9 @@ class ReplicatedRedis implements System {
 
   /** Moves the clients as soon as any Sentinel names a newer primary. On a busy machine that may also happen without a fault. */
   private async followSentinels(): Promise<void> {
-    const sentinels = await Promise.all(NODES.map((node) => RespClient.connect(`127.0.0.1:${this.sentinelPort(node)}`)));
+    const sentinels = await Promise.all(
+      NODES.map((node) => RespClient.connect(`127.0.0.1:${this.sentinelPort(node)}`)),
+    );
     for (let knownEpoch = 0; ; await sleep(FOLLOW_MS)) {
       for (const sentinel of sentinels) {
         const fields = (await sentinel.call('SENTINEL', 'MASTER', GROUP)) as string[];
@@ -168,7 +170,8 @@ class ReplicatedRedis implements System {
   }
 
   private async untilHealthy(): Promise<void> {
-    const expected = (): string => `status=ok,address=${this.host}:${this.serverPort(this.primary)},slaves=2,sentinels=3`;
+    const expected = (): string =>
+      `status=ok,address=${this.host}:${this.serverPort(this.primary)},slaves=2,sentinels=3`;
     const agrees = async (node: number): Promise<boolean> =>
       String(await ask(this.sentinelPort(node), 'INFO', 'sentinel')).includes(expected());
     await until(
