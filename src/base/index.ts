@@ -15,6 +15,7 @@ export * from './input-budget.js';
 export * from './key-placements.js';
 export * from './metrics.js';
 export * from './node-info.js';
+export * from './ownership.js';
 export * from './prng.js';
 export * from './sequence-window.js';
 export * from './shapes.js';

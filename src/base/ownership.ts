@@ -1,0 +1,113 @@
+/**
+ * Which keys a shard owns, and which it will own if the running hand-over commits (docs/decisions/0110-hand-over.md).
+ *
+ *   ownership:  u64 epoch | keys | u8 hasNext | [keys]
+ *   keys:       slots | placements (key-placements.ts)
+ *   slots:      u16 first | u16 last
+ */
+import { type ByteReader, type ByteWriter, ShortBytesError } from './bytes.js';
+import { SLOT_COUNT, type MapVersion, type Slot } from './ids.js';
+import { type KeyPlacements, NO_PLACEMENTS, putPlacements, readPlacements } from './key-placements.js';
+
+export interface SlotRange {
+  readonly firstSlot: Slot;
+  /** Inclusive. */
+  readonly lastSlot: Slot;
+}
+
+/** The only empty range: that of a shard before its split commits, and after it was merged. */
+export const NO_SLOTS: SlotRange = { firstSlot: 1, lastSlot: 0 };
+
+export function slotCountOf({ firstSlot, lastSlot }: SlotRange): number {
+  return lastSlot - firstSlot + 1;
+}
+
+export function hasSlots(range: SlotRange): boolean {
+  return slotCountOf(range) > 0;
+}
+
+export function hasSlot({ firstSlot, lastSlot }: SlotRange, slot: Slot): boolean {
+  return slot >= firstSlot && slot <= lastSlot;
+}
+
+/** Whether every slot of `inner` is in `outer`. */
+export function containsSlots(outer: SlotRange, inner: SlotRange): boolean {
+  return !hasSlots(inner) || (hasSlot(outer, inner.firstSlot) && hasSlot(outer, inner.lastSlot));
+}
+
+export function areSameSlots(a: SlotRange, b: SlotRange): boolean {
+  return a.firstSlot === b.firstSlot && a.lastSlot === b.lastSlot;
+}
+
+export function putSlots(w: ByteWriter, { firstSlot, lastSlot }: SlotRange): void {
+  w.u16(firstSlot);
+  w.u16(lastSlot);
+}
+
+/** @throws ShortBytesError */
+export function readSlots(r: ByteReader): SlotRange {
+  const range = { firstSlot: r.u16(), lastSlot: r.u16() };
+  if (hasSlots(range) ? range.lastSlot >= SLOT_COUNT : !areSameSlots(range, NO_SLOTS))
+    throw new ShortBytesError(`slots ${range.firstSlot} to ${range.lastSlot}`);
+  return range;
+}
+
+/** The keys that these placements give one of these slots. */
+export interface OwnedKeys extends SlotRange {
+  readonly placements: KeyPlacements;
+}
+
+export interface Ownership extends OwnedKeys {
+  /** The map version at which this record began; 0 for the one that the shard was created with. */
+  readonly epoch: MapVersion;
+  /** What the shard owns if the attempt with this epoch commits. Null unless the shard takes part in one. */
+  readonly next: OwnedKeys | null;
+}
+
+export function foundingOwnership({ firstSlot, lastSlot }: SlotRange): Ownership {
+  return { epoch: 0, firstSlot, lastSlot, placements: NO_PLACEMENTS, next: null };
+}
+
+export function hasKey(
+  keys: OwnedKeys,
+  database: number,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): boolean {
+  return hasSlot(keys, keys.placements.slotOf(database, bytes, start, end));
+}
+
+/** False if `inner` may have a key that `outer` doesn't have. */
+export function containsKeys(outer: OwnedKeys, inner: OwnedKeys): boolean {
+  if (!hasSlots(inner) || slotCountOf(outer) === SLOT_COUNT) return true;
+  if (!containsSlots(outer, inner)) return false;
+  const isIn = (table: KeyPlacements, other: KeyPlacements, test: (slot: Slot) => boolean): boolean =>
+    table.list.every((each) => other.find(each)?.slot === each.slot || test(each.slot));
+  // A key's slot differs only through a placement that one table has and the other doesn't.
+  return (
+    isIn(outer.placements, inner.placements, (slot) => hasSlot(outer, slot)) &&
+    isIn(inner.placements, outer.placements, (slot) => !hasSlot(inner, slot))
+  );
+}
+
+export function areSameOwnedKeys(a: OwnedKeys, b: OwnedKeys): boolean {
+  return areSameSlots(a, b) && a.placements.hasSlotsOf(b.placements);
+}
+
+export function putOwnership(w: ByteWriter, ownership: Ownership): void {
+  const putKeys = (keys: OwnedKeys): void => {
+    putSlots(w, keys);
+    putPlacements(w, keys.placements);
+  };
+  w.u64(ownership.epoch);
+  putKeys(ownership);
+  w.u8(ownership.next === null ? 0 : 1);
+  if (ownership.next !== null) putKeys(ownership.next);
+}
+
+/** @throws ShortBytesError */
+export function readOwnership(r: ByteReader): Ownership {
+  const readKeys = (): OwnedKeys => ({ ...readSlots(r), placements: readPlacements(r) });
+  return { epoch: r.u64(), ...readKeys(), next: r.u8() === 0 ? null : readKeys() };
+}
