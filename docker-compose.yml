@@ -53,7 +53,7 @@ services:
   # Founds the cluster, once. When it is there already this is refused (exit code 3), and changes nothing.
   init:
     <<: *quorate
-    command: [init, --endpoint, 'n1:7600', --shards, '16', --replicas, '3', --wait, 60s]
+    command: [init, --endpoint, 'n1:7600', --replicas, '3', --wait, 60s]
     healthcheck: { disable: true }
     restart: 'no'
     depends_on:

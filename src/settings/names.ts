@@ -93,7 +93,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     'file with a token of `quorate join-token`, to join or found a cluster beyond 127.0.0.1 without TLS; QUORATE_JOIN_TOKEN may hold the token itself',
   ),
   single: everyday('boolean', 'true|false', 'found a cluster of this one node, without `quorate init`'),
-  shards: everyday('integer', 'COUNT', 'with --single or --storage memory: number of shards'),
+  shards: everyday('integer', 'COUNT', 'with --single or --storage memory: number of shards to start with'),
   replicas: everyday('integer', 'COUNT', 'with --storage memory and --join: replicas of each shard'),
   label: everyday(
     'list',

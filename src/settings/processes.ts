@@ -10,7 +10,7 @@ const FIRST_RESP_OFFSET = 3;
 /** The first block begins this far above the gRPC port, unless `processPorts` is set. */
 export const PROCESS_PORTS_OFFSET = 10_000;
 
-/** What `auto` gives at most: as many as a cluster has shards by default. */
+/** The most that `auto` starts. Each process costs memory and connections, even if it leads no shard. */
 const AUTO_PROCESSES_MAX = 16;
 
 export interface Machine {

@@ -123,7 +123,7 @@ export const nodeSettingsSchema = z.strictObject({
   /** The node founds a cluster of its own. */
   single: z.boolean().default(false),
   /** For a cluster that is founded without `quorate init`: its shards, and unless it is `single`, the replicas of each. */
-  shards: z.int().min(1).max(4096).default(16),
+  shards: z.int().min(1).max(4096).default(1),
   replicas: z.int().min(1).max(9).default(3),
   /**
    * Failure domains of this node, the widest first. Two replicas of a shard are in the same one only if there

@@ -8,12 +8,12 @@ function cell(figures: Figures, name: string): string {
   return value === undefined ? '-' : decimals(value);
 }
 
-/** The default cluster comes first: it is what users get. */
+/** Compares 16 shards and one shard with the floor. */
 export function floorTables(figures: Figures): string {
   const cells = (...names: string[]): string[] => names.map((name) => cell(figures, name));
   const loads = Object.entries(FLOOR_LOADS);
   const rates = table(
-    ['requests per second', 'default cluster', '/ floor', '1 shard', '/ floor', 'floor'],
+    ['requests per second', '16 shards', '/ floor', '1 shard', '/ floor', 'floor'],
     loads.map(([load, what]) => [
       what,
       ...cells(
@@ -31,7 +31,7 @@ export function floorTables(figures: Figures): string {
     ['writes.64x1', 'writes, 64 clients, at full speed'],
   ] as const;
   const latencies = table(
-    ['latency in ms', 'default cluster: p50', 'p99', 'floor: p50', 'p99'],
+    ['latency in ms', '16 shards: p50', 'p99', 'floor: p50', 'p99'],
     latencyLoads.map(([load, what]) => [
       what,
       ...cells(`node.${load}.p50`, `node.${load}.p99`, `floor.${load}.p50`, `floor.${load}.p99`),

@@ -37,13 +37,18 @@ export function define(init: Command, { cluster }: CommandSetup): void {
         run.print(founded, describeCluster(founded));
       },
       {
-        examples: ['quorate init --endpoint 10.0.0.1:7600 --shards 64 --replicas 3'],
+        examples: ['quorate init --endpoint 10.0.0.1:7600', 'quorate init --shards 8 --replicas 5'],
         timeoutMs: ANSWER_MS,
         timeoutHelp: 'how long to wait for the answer once there are enough nodes',
         waits: 'own',
       },
     )
-    .option('--shards <COUNT>', 'number of shards, for the life of the cluster', countBetween(1, 4096), 16)
+    .option(
+      '--shards <COUNT>',
+      'number of shards to start with; you can split them later',
+      countBetween(1, 4096),
+      1,
+    )
     .option('--replicas <COUNT>', 'replicas of each shard', countBetween(1, 9), 3)
     .option(
       '--wait <DURATION>',

@@ -64,7 +64,7 @@ export class LocalCluster implements TestCluster {
   static async start(options: TestClusterOptions): Promise<LocalCluster> {
     checkOptionNames(options, ['nodes', 'shards', 'replicas', 'storage', 'settings', 'log', 'deadline']);
     const nodes = readCount('nodes', options.nodes ?? 3, NODES_MAX);
-    const shards = readCount('shards', options.shards ?? 4, SHARDS_MAX);
+    const shards = readCount('shards', options.shards ?? 1, SHARDS_MAX);
     const replicas = readCount('replicas', options.replicas ?? Math.min(3, nodes), nodes);
     const cluster = new LocalCluster(parseDuration('deadline', options.deadline ?? READY_MS_DEFAULT));
     try {

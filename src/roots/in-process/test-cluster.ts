@@ -6,7 +6,7 @@ import type { ClientOptions, LogEntry, NodeUrls, Settings } from './options.js';
 export interface TestClusterOptions {
   /** From 1 to 9. Default: 3. */
   readonly nodes?: number;
-  /** From 1 to 256. Default: 4. */
+  /** From 1 to 256. Default: 1. */
   readonly shards?: number;
   /** Replicas of each shard. Default: 3, or all nodes if there are fewer. */
   readonly replicas?: number;

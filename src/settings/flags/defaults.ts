@@ -10,7 +10,7 @@ export const FLAG_DEFAULTS: Readonly<Partial<Record<SettingName, string>>> = {
   httpApi: 'local',
   processes: '1',
   processPorts: '0',
-  shards: '16',
+  shards: '1',
   replicas: '3',
   weight: '1',
   reads: 'quorum',

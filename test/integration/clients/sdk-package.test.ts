@@ -133,7 +133,7 @@ beforeAll(async () => {
   withClient = await install('with-client', client);
   withBoth = await install('with-both', { ...client, quorate: await pack(clone, '.') });
   link(withBoth, 'vitest');
-  cluster = await testCluster({ nodes: 1, deadline: '60s' });
+  cluster = await testCluster({ nodes: 1, shards: 4, deadline: '60s' });
 });
 
 afterAll(async () => {
@@ -294,7 +294,7 @@ describe('the types', () => {
       const { version }: { version: number } = await cache.set('k', { a: 1 }, { ttl: '30s' });
       const sum: number | bigint = await cache.increment('n', 2n);
       const many: (string | null)[] = await cache.getMany(['a', 'b'], { as: 'string' });
-      await using cluster = await testCluster({ nodes: 3 });
+      await using cluster = await testCluster({ nodes: 3, shards: 4 });
       await using node = await startNode({ dataDir: 'data' });
       // An application that has the one package is tested with clients of the other.
       const others: CacheClient[] = [await cluster.connect(), node.client, await connectToo({ endpoints: [] })];

@@ -36,7 +36,7 @@ describe('a test cluster', () => {
   let cache: CacheClient;
 
   beforeAll(async () => {
-    cluster = await testCluster(PATIENT);
+    cluster = await testCluster({ ...PATIENT, shards: 4 });
     cache = await cluster.connect(PATIENT);
   });
   afterEach(() => cluster.ready());
@@ -174,7 +174,7 @@ describe('testCluster', () => {
 
   it('leaves no file, socket or client behind', async () => {
     const before = openFiles();
-    const cluster = await testCluster({ ...PATIENT, nodes: 2 });
+    const cluster = await testCluster({ ...PATIENT, nodes: 2, shards: 4 });
     const cache = await cluster.connect(PATIENT);
     await cache.set('k', 'v');
     const folder =

@@ -22,7 +22,7 @@ const folder = mkdtempSync(path.join(os.tmpdir(), 'quorate-shop-'));
 let cluster: TestCluster;
 
 beforeAll(async () => {
-  cluster = await testCluster({ nodes: 3, deadline: '90s' });
+  cluster = await testCluster({ nodes: 3, shards: 4, deadline: '90s' });
 });
 
 afterAll(async () => {

@@ -8,7 +8,7 @@ import { Running } from '../../../chaos/processes/process-cluster.js';
 
 let cluster: TestCluster;
 beforeAll(async () => {
-  cluster = await testCluster({ nodes: 1, deadline: '90s' });
+  cluster = await testCluster({ nodes: 1, shards: 4, deadline: '90s' });
 });
 afterAll(() => cluster.close());
 

@@ -43,7 +43,7 @@ function devJson(folder = 'dev'): DevJson {
 
 describe('quorate dev', () => {
   it('is ready, serves through every node, survives a restart, and ends all in order', async () => {
-    const words = ['dev', '--data', 'dev', ...bases];
+    const words = ['dev', '--data', 'dev', '--shards', '16', ...bases];
     const first = sandbox.start(words);
     await first.untilPrinted('quorate: ready, 3 nodes, 16 shards\n');
     const { nodes } = devJson();

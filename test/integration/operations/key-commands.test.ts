@@ -24,7 +24,7 @@ let cluster: TestCluster;
 let cache: CacheClient;
 
 beforeAll(async () => {
-  cluster = await testCluster({ ...PATIENT, settings: { feed: { eventsMax: EVENTS_MAX } } });
+  cluster = await testCluster({ ...PATIENT, shards: 4, settings: { feed: { eventsMax: EVENTS_MAX } } });
   cache = await cluster.connect(PATIENT);
 });
 afterAll(async () => {

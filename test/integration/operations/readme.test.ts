@@ -60,7 +60,7 @@ function startJob(command: string, ...words: string[]): Running {
 
 async function npmStart(): Promise<Running> {
   const cluster = startJob('npm', 'start', '--', ...flags);
-  await cluster.untilPrinted('quorate: ready, 3 nodes, 16 shards\n');
+  await cluster.untilPrinted('quorate: ready, 3 nodes, 1 shard\n');
   return cluster;
 }
 

@@ -106,6 +106,8 @@ it('E177 real clients use every port with TLS, and those without it are told', a
   await makeCertificates('certs');
   const [node] = await createNodes(sandbox, 1, [
     '--single',
+    '--shards',
+    '16',
     ...tlsFlags('certs'),
     '--tls-client-auth',
     'require',

@@ -35,11 +35,11 @@ const OPTIONS: DevOptions = {
 };
 
 describe('the shape', () => {
-  it('is three nodes, 16 shards and three replicas unless asked for', () => {
-    expect(decideShape({}, null, 'd')).toEqual({ ok: true, shape: SHAPE });
+  it('is three nodes, one shard and three replicas unless asked for', () => {
+    expect(decideShape({}, null, 'd')).toEqual({ ok: true, shape: { ...SHAPE, shards: 1 } });
     expect(decideShape({ nodes: 1 }, null, 'd')).toEqual({
       ok: true,
-      shape: { nodes: 1, shards: 16, replicas: 1 },
+      shape: { nodes: 1, shards: 1, replicas: 1 },
     });
   });
 

@@ -72,7 +72,7 @@ describe('precedence', () => {
     expect(load({ environment, yaml, stored: STORED }).settings.shards).toBe(4);
     expect(load({ yaml, stored: STORED }).settings.shards).toBe(3);
     expect(load({ stored: STORED }).settings.shards).toBe(2);
-    expect(load({}).settings.shards).toBe(16);
+    expect(load({}).settings.shards).toBe(1);
   });
 
   it('tells where each value came from', () => {

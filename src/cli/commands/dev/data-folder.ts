@@ -58,7 +58,12 @@ export function inspectFolder(data: string): FolderState {
 
 /** Whether a node has run on disk here. A cluster in memory leaves only logs, and no shape that has to be kept. */
 export function hasNodeData(data: string): boolean {
-  return readdirSync(data).some((name) => /^n\d+$/.test(name));
+  return nodeFolders(data).length > 0;
+}
+
+export function nodeFolders(data: string): string[] {
+  const names = existsSync(data) ? readdirSync(data) : [];
+  return names.filter((name) => /^n\d+$/.test(name)).map((name) => path.join(data, name));
 }
 
 function readShape(file: string): FolderState {

@@ -51,7 +51,7 @@ export function define(dev: Command, { deps, setExitCode }: CommandSetup): void 
       'processes of each node; auto: the nodes share out the cores',
       (text) => (text === 'auto' ? text : String(countBetween(1, NODES_MAX)(text))),
     )
-    .option('--shards <COUNT>', 'number of shards (default: 16)', countBetween(1, 4096))
+    .option('--shards <COUNT>', 'number of shards to start with (default: 1)', countBetween(1, 4096))
     .option(
       '--replicas <COUNT>',
       'replicas of each shard (default: 3, or the number of nodes if that is lower)',

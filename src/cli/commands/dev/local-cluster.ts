@@ -31,6 +31,7 @@ import {
   forgetRunning,
   hasNodeData,
   inspectFolder,
+  nodeFolders,
   prepareFolder,
   wipeFolder,
   writeRunning,
@@ -208,7 +209,7 @@ class LocalCluster {
       })),
     );
     this.deps.print(
-      `quorate: ready, ${count(this.shape.nodes, 'node')}, ${count(this.shape.shards, 'shard')}` +
+      `quorate: ready, ${count(this.shape.nodes, 'node')}, ${count(this.shardCount(ready[0]), 'shard')}` +
         (this.isInMemory ? ', storage in memory only' : ''),
     );
     this.printProcesses(ready[0]);
@@ -300,9 +301,19 @@ class LocalCluster {
     this.printNote('all nodes have ended');
   }
 
-  /** The data directories of children that have exited. The user may have restarted those nodes by hand. */
+  /** The data directories that no child runs on. The user may have restarted or added those nodes by hand. */
   private vacatedFolders(): string[] {
-    return this.wasReady ? this.children.filter(({ ending }) => ending).map(({ node }) => node.folder) : [];
+    if (!this.wasReady) return [];
+    const inUse = this.children.filter(({ ending }) => !ending).map(({ node }) => node.folder);
+    // A node in memory creates no directory.
+    const all = new Set([...this.nodes.map(({ folder }) => folder), ...nodeFolders(this.options.data)]);
+    return [...all].filter((folder) => !inUse.includes(folder));
+  }
+
+  /** Shards may have been split or merged since the cluster was created. A status that needs a login has none. */
+  private shardCount(status: StatusResponse | undefined): number {
+    const { shards } = (status ? parseStatus(status) : {}) as { shards?: { slots: [number, number] }[] };
+    return shards?.filter(({ slots: [first, last] }) => first <= last).length ?? this.shape.shards;
   }
 
   /** The cluster counts each process as a node. */

@@ -35,7 +35,7 @@ export interface PlannedNode {
 
 export const DEV_HOST = '127.0.0.1';
 const DEFAULT_NODES = 3;
-const DEFAULT_SHARDS = 16;
+const DEFAULT_SHARDS = 1;
 const DEFAULT_REPLICAS = 3;
 
 /** Why a cluster is not started, and what to do about it. */

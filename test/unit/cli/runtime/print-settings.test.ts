@@ -13,7 +13,7 @@ it('the server prints what it would run with, and starts nothing', async () => {
   const ran = await runCommand(words, NOBODY, {}, { runServer });
   expect(ran).toMatchObject({ code: 0, err: '' });
   expect(ran.out).toMatch(/^raft\.tickMs: 100 +# flag --raft-tick-ms$/m);
-  expect(ran.out).toMatch(/^shards: 16 +# default$/m);
+  expect(ran.out).toMatch(/^shards: 1 +# default$/m);
   const { out } = await runCommand([...words, '--json'], NOBODY, {}, { runServer });
   const { settings } = JSON.parse(out) as { settings: unknown[] };
   expect(settings).toContainEqual({ name: 'raft.tickMs', value: 100, origin: 'flag' });
