@@ -1,0 +1,27 @@
+/** Every state of a small model of the hand-over is safe, and none of its rules can be left out. */
+import { expect, test } from 'vitest';
+import { seedsToPlay } from '../../support/runner/run-length.js';
+import { checkModel, RULES, type Bounds, type Rule } from './model.js';
+
+const THERE_AND_BACK: Bounds = { handOvers: 2, attempts: 2, batches: 1, writes: 2, leaderChanges: 1 };
+const BOUNDS: readonly Bounds[] = [
+  THERE_AND_BACK,
+  { handOvers: 2, attempts: 3, batches: 2, writes: 2, leaderChanges: 1 },
+  { handOvers: 1, attempts: 1, batches: 3, writes: 3, leaderChanges: 2 },
+];
+
+test.each(BOUNDS.slice(0, seedsToPlay(1, BOUNDS.length)))(
+  'E220 the model has one owner, loses no write and raises versions: %j',
+  (bounds) => {
+    expect(checkModel(bounds)).toMatchObject({ violation: null, commits: bounds.handOvers });
+  },
+);
+
+const NEED_TWO_ATTEMPTS: readonly Rule[] = ['commitNamesEpoch', 'dropOldCopy'];
+
+test.each(Object.keys(RULES) as Rule[])('the model fails without the rule %s', (rule) => {
+  const attempts = NEED_TWO_ATTEMPTS.includes(rule) ? 2 : 1;
+  const leaderChanges = rule === 'lastBatchAfterSeal' ? 1 : 0;
+  const { violation } = checkModel({ handOvers: 1, attempts, batches: 1, writes: 1, leaderChanges }, rule);
+  expect(violation, RULES[rule]).not.toBe(null);
+});

@@ -1,0 +1,395 @@
+/**
+ * A small model of the hand-over protocol (docs/decisions/0110-hand-over.md), and a search of all its states.
+ *
+ * Two shards hand one key back and forth. A group is one state machine, since Raft is checked elsewhere. Each attempt has its
+ * own coordinator, which goes on after it was deposed. A request that was sent once can arrive at any later time, any number
+ * of times, and any reply can be lost. The client's map is arbitrarily stale: it writes to either shard.
+ *
+ * The model leaves out the comparison of counts and versions before the commit. With one key it would hide every mistake in
+ * the copy, and the protocol must be correct without it.
+ */
+
+export const RULES = {
+  seal: 'a sealed source refuses the key',
+  serveAfterCommit: 'the target serves the key only after the commit',
+  commitNamesEpoch: 'only the current attempt can commit',
+  abortBeforeCommit: 'a committed hand-over cannot be aborted',
+  epochsRise: 'a shard ignores the ownership of a lower epoch',
+  batchNamesEpoch: 'the target refuses a batch of another attempt',
+  batchNumbers: 'the target applies a batch once',
+  noteChanges: 'the source notes changes behind its cursor',
+  repeatBatch: 'a batch that is read again is the same',
+  oneCursor: 'all batches of an attempt come from one cursor',
+  lastBatchAfterSeal: 'the last batch comes from a replica that has applied the seal',
+  dropOldCopy: 'the target drops its strays before it takes a new copy',
+  raiseVersion: "the target continues above the source's versions",
+  flushEndsCursor: 'a flush at the source ends the attempt',
+  flushSpoilsCopy: 'a flush at the target ends the attempt',
+  sealTarget: 'a target that has the last batch refuses a flush',
+} as const;
+export type Rule = keyof typeof RULES;
+
+export interface Bounds {
+  readonly handOvers: number;
+  /** Of all hand-overs together. */
+  readonly attempts: number;
+  /** Of one attempt, before the seal. */
+  readonly batches: number;
+  /** Sets, deletions and flushes. */
+  readonly writes: number;
+  readonly leaderChanges: number;
+}
+
+export interface Verdict {
+  readonly states: number;
+  /** The most hand-overs that were committed on any path. */
+  readonly commits: number;
+  /** With a shortest path to it. */
+  readonly violation: { readonly what: string; readonly steps: readonly string[] } | null;
+}
+
+type Side = 0 | 1;
+const SIDES = [0, 1] as const;
+const NAMES = ['A', 'B'] as const;
+/** A value is represented by its version. */
+const ABSENT = 0;
+const UNCHANGED = -1;
+
+interface Batch {
+  readonly cursor: number;
+  readonly item: number;
+  /** 0 except in the last batch. */
+  readonly lastVersion: number;
+}
+
+/** In a leader's memory. */
+interface Cursor {
+  readonly id: number;
+  readonly number: number;
+  readonly batch: Batch;
+  readonly isChanged: boolean;
+}
+
+interface Shard {
+  readonly epoch: number;
+  readonly item: number;
+  readonly lastVersion: number;
+  readonly isSealed: boolean;
+  /** The item is a stray from an earlier epoch. */
+  readonly isDropping: boolean;
+  readonly received: number;
+  readonly isSpoiled: boolean;
+  readonly cursor: Cursor | null;
+  /** How often a cursor was lost in this epoch. */
+  readonly cursorsLost: number;
+}
+
+/** Everything that a coordinator has sent follows from this. */
+interface Attempt {
+  readonly epoch: number;
+  readonly batches: readonly Batch[];
+  readonly acknowledged: number;
+  /** The number of the first batch that is read after the seal was acknowledged; 0 before. */
+  readonly lastNumber: number;
+  readonly hasSentSeal: boolean;
+}
+
+interface State {
+  /** What the meta group has decided, by epoch. */
+  readonly epochs: readonly { readonly owner: Side; readonly isAttempt: boolean }[];
+  readonly handOvers: number;
+  readonly shards: readonly [Shard, Shard];
+  /** A former leader that hasn't noticed, and still answers reads of batches. */
+  readonly deposed: Shard | null;
+  readonly attempts: readonly Attempt[];
+  readonly writes: number;
+  readonly leaderChanges: number;
+  /** What the client was told. */
+  readonly item: number;
+  readonly highestVersion: number;
+}
+
+type Emit = (step: string, next: State) => void;
+
+const IDLE = { isSealed: false, received: 0, isSpoiled: false, cursor: null, cursorsLost: 0 };
+const EMPTY: Shard = { epoch: 0, item: ABSENT, lastVersion: 0, isDropping: false, ...IDLE };
+const INITIAL: State = {
+  epochs: [{ owner: 0, isAttempt: false }],
+  handOvers: 0,
+  shards: [{ ...EMPTY, item: 1, lastVersion: 1 }, EMPTY],
+  deposed: null,
+  attempts: [],
+  writes: 0,
+  leaderChanges: 0,
+  item: 1,
+  highestVersion: 1,
+};
+
+/** Visits every state within the bounds, breadth first. */
+export function checkModel(bounds: Bounds, without: Rule | null = null): Verdict {
+  const model = new Model(bounds, without);
+  interface Path {
+    readonly step: string;
+    readonly before: Path | null;
+  }
+  const seen = new Set([keyOf(INITIAL)]);
+  let commits = 0;
+  for (let level: [State, Path | null][] = [[INITIAL, null]]; level.length > 0; ) {
+    const nextLevel: typeof level = [];
+    for (const [state, path] of level) {
+      const what = model.violationIn(state);
+      if (what !== null) {
+        const steps: string[] = [];
+        for (let at = path; at !== null; at = at.before) steps.unshift(at.step);
+        return { states: seen.size, commits, violation: { what, steps } };
+      }
+      const owners = state.epochs.map(({ owner }) => owner);
+      commits = Math.max(commits, owners.filter((owner, i) => owner !== (owners[i - 1] ?? 0)).length);
+      model.successors(state, (step, next) => {
+        const { size } = seen;
+        if (seen.add(keyOf(next)).size > size) nextLevel.push([next, { step, before: path }]);
+      });
+    }
+    level = nextLevel;
+  }
+  return { states: seen.size, commits, violation: null };
+}
+
+/** All numbers are small, so each takes one character. */
+function keyOf(state: State): string {
+  const codes = [state.handOvers, state.writes, state.leaderChanges, state.item, state.highestVersion];
+  const putBatch = (batch: Batch): number => codes.push(batch.cursor, batch.item + 1, batch.lastVersion);
+  codes.push(state.epochs.length);
+  for (const { owner, isAttempt } of state.epochs) codes.push(owner, +isAttempt);
+  for (const shard of [...state.shards, state.deposed ?? EMPTY]) {
+    const { cursor } = shard;
+    codes.push(shard.epoch, shard.item, shard.lastVersion, shard.received, shard.cursorsLost);
+    codes.push(+shard.isSealed, +shard.isDropping, +shard.isSpoiled, cursor?.number ?? 0);
+    if (cursor === null) continue;
+    codes.push(cursor.id, +cursor.isChanged);
+    putBatch(cursor.batch);
+  }
+  for (const { epoch, acknowledged, lastNumber, hasSentSeal, batches } of state.attempts) {
+    codes.push(epoch, acknowledged, lastNumber, +hasSentSeal, batches.length);
+    batches.forEach(putBatch);
+  }
+  return String.fromCharCode(...codes);
+}
+
+function other(side: Side): Side {
+  return side === 0 ? 1 : 0;
+}
+
+function ownerAt(state: State, epoch: number): Side {
+  return state.epochs[epoch]?.owner ?? 0;
+}
+
+function withShard(state: State, side: Side, change: Partial<Shard>): State {
+  const [a, b] = state.shards;
+  return { ...state, shards: side === 0 ? [{ ...a, ...change }, b] : [a, { ...b, ...change }] };
+}
+
+function withAttempt(state: State, attempt: Attempt, change: Partial<Attempt>): State {
+  const attempts = state.attempts.map((each) => (each === attempt ? { ...each, ...change } : each));
+  return { ...state, attempts };
+}
+
+function withEpoch(state: State, owner: Side, isAttempt: boolean): State {
+  return { ...state, epochs: [...state.epochs, { owner, isAttempt }] };
+}
+
+class Model {
+  constructor(
+    private readonly bounds: Bounds,
+    private readonly without: Rule | null,
+  ) {}
+
+  violationIn(state: State): string | null {
+    const serving = SIDES.filter((side) => this.serves(state, side));
+    if (serving.length > 1) return 'two owners';
+    // Whatever has happened, the map's owner must be able to go on once it has the current epoch.
+    const epoch = state.epochs.length - 1;
+    const owner = ownerAt(state, epoch);
+    const shards = serving.map((side) => state.shards[side]);
+    shards.push(this.setOwnership(state, owner, epoch).shards[owner]);
+    if (shards.some(({ item }) => item !== state.item)) return 'lost write';
+    return shards.some(({ lastVersion }) => lastVersion < state.highestVersion) ? 'version falls' : null;
+  }
+
+  successors(state: State, emit: Emit): void {
+    this.meta(state, emit);
+    for (const side of SIDES) {
+      this.shard(state, side, emit);
+      if (state.writes < this.bounds.writes) this.client({ ...state, writes: state.writes + 1 }, side, emit);
+    }
+    for (const attempt of state.attempts) this.coordinator(state, attempt, emit);
+  }
+
+  private has(rule: Rule): boolean {
+    return rule !== this.without;
+  }
+
+  private serves(state: State, side: Side): boolean {
+    const { epoch, isSealed } = state.shards[side];
+    if (ownerAt(state, epoch) === side) return !isSealed || !this.has('seal');
+    return isSealed && !this.has('serveAfterCommit');
+  }
+
+  private meta(state: State, emit: Emit): void {
+    const { epochs, shards, handOvers } = state;
+    const epoch = epochs.length - 1;
+    const owner = ownerAt(state, epoch);
+    const isOpen = epochs[epoch]?.isAttempt === true;
+    const isClean = shards.every((shard) => shard.epoch === epoch && !shard.isDropping);
+    const mayBegin = isOpen || (isClean && handOvers < this.bounds.handOvers);
+    if (mayBegin && epochs.filter(({ isAttempt }) => isAttempt).length < this.bounds.attempts) {
+      const attempt = { epoch: epoch + 1, batches: [], acknowledged: 0, lastNumber: 0, hasSentSeal: false };
+      emit(`attempt ${attempt.epoch} begins`, {
+        ...withEpoch(state, owner, true),
+        handOvers: isOpen ? handOvers : handOvers + 1,
+        attempts: [...state.attempts, attempt],
+      });
+    }
+    if (isOpen) emit('abort', withEpoch(state, owner, false));
+    else if (!this.has('abortBeforeCommit') && epochs[epoch - 1]?.isAttempt === true)
+      emit('late abort', withEpoch(state, ownerAt(state, epoch - 1), false));
+  }
+
+  private shard(state: State, side: Side, emit: Emit): void {
+    const shard = state.shards[side];
+    const name = NAMES[side];
+    for (let epoch = this.has('epochsRise') ? shard.epoch + 1 : 1; epoch < state.epochs.length; epoch++)
+      emit(`${name} applies epoch ${epoch}`, this.forgetFenced(this.setOwnership(state, side, epoch)));
+    if (shard.isDropping)
+      emit(`${name} drops its strays`, withShard(state, side, { item: ABSENT, isDropping: false }));
+    // Nothing but the cursor is lost with a leader.
+    if (shard.cursor !== null && state.leaderChanges < this.bounds.leaderChanges)
+      emit(`${name} gets a new leader`, {
+        ...withShard(state, side, { cursor: null, cursorsLost: shard.cursorsLost + 1 }),
+        deposed: shard,
+        leaderChanges: state.leaderChanges + 1,
+      });
+  }
+
+  private setOwnership(state: State, side: Side, epoch: number): State {
+    const shard = state.shards[side];
+    if (epoch === shard.epoch) return state;
+    const isStray = shard.item !== ABSENT && ownerAt(state, epoch) !== side;
+    const isKept = !this.has('dropOldCopy') && state.epochs[epoch]?.isAttempt === true;
+    return withShard(state, side, { ...IDLE, epoch, isDropping: isStray && !isKept });
+  }
+
+  /**
+   * Once both shards are past an attempt, its requests are refused forever, so states that differ only in them are equivalent.
+   * That follows from the rules, so nothing is forgotten when one is missing.
+   */
+  private forgetFenced(state: State): State {
+    if (this.without !== null) return state;
+    const lowest = Math.min(...state.shards.map(({ epoch }) => epoch));
+    const attempts = state.attempts.filter(({ epoch }) => epoch >= lowest);
+    return { ...state, attempts, deposed: (state.deposed?.epoch ?? 0) < lowest ? null : state.deposed };
+  }
+
+  private client(state: State, side: Side, emit: Emit): void {
+    const shard = state.shards[side];
+    const name = NAMES[side];
+    if (this.serves(state, side)) {
+      const version = shard.lastVersion + 1;
+      const write = (item: number, change: Partial<Shard>): State => ({
+        ...withShard(state, side, { item, lastVersion: version, ...change }),
+        item,
+        highestVersion: version,
+      });
+      const cursor = shard.cursor && { ...shard.cursor, isChanged: this.has('noteChanges') };
+      emit(`SET at ${name}`, write(version, { cursor }));
+      if (shard.item === ABSENT) return;
+      emit(`DEL at ${name}`, write(ABSENT, { cursor }));
+      if (cursor === null) return;
+      const ended = { cursor: null, cursorsLost: shard.cursorsLost + 1 };
+      emit(`FLUSHDB at ${name}`, write(ABSENT, this.has('flushEndsCursor') ? ended : {}));
+    } else if (shard.received > 0 && (!shard.isSealed || !this.has('sealTarget'))) {
+      // The target flushes its own keys, which the model doesn't have, and the copy with them.
+      const isSpoiled = this.has('flushSpoilsCopy');
+      emit(`FLUSHDB at ${name}`, withShard(state, side, { item: ABSENT, isSpoiled }));
+    }
+  }
+
+  /** Delivers each request that the attempt's coordinator has ever sent, with and without the reply. */
+  private coordinator(state: State, attempt: Attempt, emit: Emit): void {
+    const { epoch, batches, acknowledged, lastNumber, hasSentSeal } = attempt;
+    const source = ownerAt(state, epoch);
+    const isBetweenBatches = acknowledged === batches.length;
+    const isPrepared = isBetweenBatches && (batches.at(-1)?.lastVersion ?? 0) > 0;
+    const wantsBatch = hasSentSeal ? lastNumber > acknowledged : acknowledged < this.bounds.batches;
+    const reads = batches.length + (isBetweenBatches && wantsBatch ? 1 : 0);
+    for (let number = 1; number <= reads; number++) this.read(state, attempt, number, emit);
+    for (const [i, batch] of batches.entries()) this.receive(state, attempt, i + 1, batch, emit);
+
+    if (!hasSentSeal && isBetweenBatches && acknowledged > 0)
+      emit(`coordinator ${epoch} sends the seal`, withAttempt(state, attempt, { hasSentSeal: true }));
+    if (hasSentSeal && state.shards[source].epoch === epoch) {
+      const sealed = withShard(state, source, { isSealed: true });
+      emit(`seal ${epoch}, reply lost`, sealed);
+      if (lastNumber === 0)
+        emit(`seal ${epoch}`, withAttempt(sealed, attempt, { lastNumber: acknowledged + 1 }));
+    }
+    const current = state.epochs.length - 1;
+    const isCurrent = this.has('commitNamesEpoch') ? current === epoch : state.epochs[current]?.isAttempt;
+    if (isPrepared && isCurrent === true)
+      emit(`commit ${epoch}`, withEpoch(state, other(ownerAt(state, current)), false));
+  }
+
+  private read(state: State, attempt: Attempt, number: number, emit: Emit): void {
+    const source = ownerAt(state, attempt.epoch);
+    for (const replica of [state.shards[source], state.deposed]) {
+      const cursor = replica?.epoch === attempt.epoch ? this.advance(replica, attempt, number) : null;
+      if (replica === null || cursor === null) continue;
+      const isDeposed = replica === state.deposed;
+      const next = isDeposed
+        ? { ...state, deposed: { ...replica, cursor } }
+        : withShard(state, source, { cursor });
+      const step = `read ${attempt.epoch}.${number}${isDeposed ? ' at the deposed leader' : ''}`;
+      if (cursor !== replica.cursor) emit(`${step}, reply lost`, next);
+      if (number > attempt.batches.length)
+        emit(step, withAttempt(next, attempt, { batches: [...attempt.batches, cursor.batch] }));
+    }
+  }
+
+  /** The replica's cursor after it has answered a read; null if it refuses. */
+  private advance(replica: Shard, attempt: Attempt, number: number): Cursor | null {
+    const { cursor } = replica;
+    const isLast = number === attempt.lastNumber;
+    if (isLast && !replica.isSealed && this.has('lastBatchAfterSeal')) return null;
+    if (cursor === null && number > 1) return null;
+    if (cursor !== null) {
+      if (number > 1 && cursor.id !== attempt.batches[0]?.cursor && this.has('oneCursor')) return null;
+      if (number === cursor.number && this.has('repeatBatch')) return cursor;
+      if (number !== cursor.number && number !== cursor.number + 1) return null;
+    }
+    const id = cursor?.id ?? replica.cursorsLost;
+    const isSent = cursor === null ? replica.item !== ABSENT : cursor.isChanged;
+    const item = isSent ? replica.item : UNCHANGED;
+    const batch = { cursor: id, item, lastVersion: isLast ? replica.lastVersion : 0 };
+    return { id, number, batch, isChanged: false };
+  }
+
+  private receive(state: State, attempt: Attempt, number: number, batch: Batch, emit: Emit): void {
+    const target = other(ownerAt(state, attempt.epoch));
+    const shard = state.shards[target];
+    if (shard.epoch !== attempt.epoch && this.has('batchNamesEpoch')) return;
+    if (ownerAt(state, shard.epoch) === target || shard.isDropping || shard.isSpoiled) return;
+    if (number > shard.received + 1) return;
+    const step = `receive ${attempt.epoch}.${number}`;
+    let next = state;
+    if (number > shard.received || !this.has('batchNumbers')) {
+      next = withShard(state, target, {
+        item: batch.item === UNCHANGED ? shard.item : batch.item,
+        received: Math.max(shard.received, number),
+        isSealed: shard.isSealed || batch.lastVersion > 0,
+        lastVersion: Math.max(shard.lastVersion, this.has('raiseVersion') ? batch.lastVersion : 0),
+      });
+      emit(`${step}, reply lost`, next);
+    }
+    if (number > attempt.acknowledged) emit(step, withAttempt(next, attempt, { acknowledged: number }));
+  }
+}
