@@ -11,7 +11,7 @@ import { keyInfoCall } from './keys/operations.js';
 import type { ValueWithMeta } from './keys/key-client.js';
 import type { Key } from './keys-and-values.js';
 import { decodeEntry, EntryKind, type StoredEntry } from './namespaces/value-coder.js';
-import { checkTag, firstSlotOf, markerKey, type TagState } from './namespaces/tags.js';
+import { checkTag, markerKey, type TagState } from './namespaces/tags.js';
 import type { WatchEvent } from './watch/key-watch.js';
 
 /** How often an absent key is read, if it is written again and again meanwhile. */
@@ -56,7 +56,7 @@ export interface InspectedEntry {
 export interface InspectedTag {
   readonly name: string;
   readonly state: TagState['state'];
-  /** The key of its marker in this shard. */
+  /** The key of its marker. */
   readonly marker: string;
   /** What became of the marker, if the state is `hard` and the history was asked for. */
   readonly removal: Removal | null;
@@ -84,7 +84,7 @@ export async function inspectKey(
   const { stored, removal } = withHistory
     ? await readWithHistory(cache, key)
     : { stored: await readStored(cache, key), removal: null };
-  const entry = stored && withEntry ? await inspectEntry(cache, deps, key, stored, withHistory) : null;
+  const entry = stored && withEntry ? await inspectEntry(cache, deps, stored, withHistory) : null;
   const { routes } = deps.dispatcher;
   const slot = routes.placements.slotOf(0, key);
   const shard = routes.shardOf(slot);
@@ -175,7 +175,6 @@ function historyAfter(history: History, { type, version }: WatchEvent): History 
 async function inspectEntry(
   cache: CacheClient,
   deps: ClientDeps,
-  key: Uint8Array,
   { value, ttlMs }: StoredKey,
   withHistory: boolean,
 ): Promise<InspectedEntry | null> {
@@ -184,7 +183,7 @@ async function inspectEntry(
   const { codec, isCompressed } = entry;
   const { formats } = deps;
   const tags = entry.tags.map(async (tag): Promise<InspectedTag> => {
-    const marker = markerKey(tag.name, firstSlotOf(deps, key));
+    const marker = markerKey(tag.name);
     const { state } = await checkTag(deps, marker, tag, {});
     const removal = state === 'hard' && withHistory ? await removalOfMarker(cache, marker) : null;
     return { name: tag.name, state, marker, removal };

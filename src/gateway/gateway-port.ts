@@ -38,6 +38,21 @@ export interface CommandGateway {
     flags?: number,
     span?: Span | null,
   ): void;
+  /**
+   * Like `submit`, but the command runs in this shard or not at all: the sink gets its `STALE_MAP`. The shard may have no slots.
+   * This is for clients with sessions, which only the shard of the first attempt knows.
+   */
+  submitToShard(
+    shard: GroupId,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    deadline: MonoMs,
+    sink: ResultSink,
+    token: number,
+    flags?: number,
+    span?: Span | null,
+  ): void;
   /** The sink's connection is closed: its results are dropped, and what its pops under way take is put back. */
   forget(sink: ResultSink): void;
   /** Gives each key its slot, by the present shard map. */

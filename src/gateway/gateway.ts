@@ -189,7 +189,20 @@ export class Gateway implements CommandGateway, CommandSink {
     readFlags = 0,
     span: Span | null = null,
   ): void {
-    const shard = this.shardOf(slot);
+    this.submitToShard(this.shardOf(slot), bytes, start, end, deadline, sink, token, readFlags, span);
+  }
+
+  submitToShard(
+    shard: GroupId,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    deadline: MonoMs,
+    sink: ResultSink,
+    token: number,
+    readFlags = 0,
+    span: Span | null = null,
+  ): void {
     if (isWriteOp(bytes[start] as number)) this.sessions.beforeWrite(shard);
     this.submitTo(shard, bytes, start, end, deadline, sink, token, readFlags, span);
   }

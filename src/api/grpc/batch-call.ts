@@ -15,16 +15,26 @@ import {
   UNARY_REQUESTS,
   type RequestHeader,
 } from '../../codec/cache/index.js';
-import { beginCall, commandNamed, KEY_BYTES_MAX, putValue, skipResult, Tag } from '../../kv/index.js';
+import {
+  beginCall,
+  commandNamed,
+  hasSession,
+  KEY_BYTES_MAX,
+  putValue,
+  skipResult,
+  Tag,
+} from '../../kv/index.js';
 import { PendingCounts, type ResultSink } from '../../gateway/index.js';
 import { BATCH_OPERATIONS_MAX, deadlineOf, MESSAGE_MARGIN_BYTES, type CallDeps } from './call-deps.js';
 import {
   encodeWithSession,
+  invalid,
   KEY_TOO_LARGE,
   readFlagsOf,
   readOf,
   refusalOfCluster,
   refusalOfHeader,
+  refusalOfRouting,
   ResultFlag,
   resultFlags,
   type Refusal,
@@ -35,6 +45,7 @@ import type { OperationGuard } from './operation-guard.js';
 
 export type BatchMethod = 'BatchGet' | 'BatchWrite';
 
+const SHARD_IN_BATCH = invalid('only Pipeline serves operations with shard or resolve');
 const GET_IN_WRITE: Refusal = {
   reason: 'INVALID_ARGUMENT',
   message: 'BatchWrite does not accept get: use BatchGet',
@@ -154,7 +165,9 @@ export class BatchCall implements ResultSink {
       const refusal =
         reader.kind === OperationKind.get
           ? GET_IN_WRITE
-          : (encodeWithSession(scratch, reader, limits.valueBytesMax, sessionFields) ??
+          : ((reader.shard !== 0 || reader.isResolve ? SHARD_IN_BATCH : null) ??
+            encodeWithSession(scratch, reader, limits.valueBytesMax, sessionFields) ??
+            (reader.sequence === 0 ? null : refusalOfRouting(reader.header, this.deps.directory)) ??
             this.guard.admit(this, reader, bytes, this.startedMs));
       const item = newItem(reader.id, reader.kind, resultFlags(reader), refusal);
       this.items.push(item);
@@ -191,8 +204,9 @@ export class BatchCall implements ResultSink {
     const { gateway, scratch } = this.deps;
     const token = this.commands.size;
     this.commands.set(token, items);
-    gateway.submit(
-      slot,
+    const isInSession = hasSession(scratch.buffer, 0);
+    gateway[isInSession ? 'submitToShard' : 'submit'](
+      isInSession ? gateway.shardOf(slot) : slot,
       scratch.buffer,
       0,
       scratch.length,

@@ -94,6 +94,8 @@ export class CommandCall implements CallCounts {
     private readonly deps: CallDeps,
     private readonly guard: OperationGuard,
     private readonly request: Correlated,
+    /** False leaves it to the shard to refuse keys of other shards. */
+    private readonly checksShards = true,
   ) {}
 
   /** Like `encodeCommand`, for the operation that a stream's reader holds. Check `isMisrouted` afterwards. */
@@ -135,7 +137,8 @@ export class CommandCall implements CallCounts {
     if (this.keyAt !== 0) this.key = copyBytes(args.bytes, args.start(this.keyAt), args.end(this.keyAt));
     this.slot = deps.gateway.placements.slotOf(call.database, this.key);
     const keyCount = countKeysInShard(deps.gateway, call.database, this.slot, command, args);
-    if (keyCount < 0) return invalid(withPlacementHint(SEVERAL_SHARDS, command, args, call.database));
+    if (keyCount < 0 && this.checksShards)
+      return invalid(withPlacementHint(SEVERAL_SHARDS, command, args, call.database));
     this.isMisrouted = routedBy !== null && !equalBytes(routedBy, this.key);
     if (this.isMisrouted) return null;
     const excess = guard.charge(bytes, nowMs);
@@ -145,7 +148,7 @@ export class CommandCall implements CallCounts {
     if (event !== null) this.audited.push(event);
     this.isWrite = command.isWrite;
     this.use = command.definition?.metric ?? 'none';
-    this.keyCount = keyCount;
+    this.keyCount = Math.max(0, keyCount);
     encodeCall(w, command, args, command.isWrite ? headerFlags : 0);
     putDatabase(w.buffer, 0, call.database);
     return null;

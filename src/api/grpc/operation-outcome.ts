@@ -88,7 +88,7 @@ export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
     reason: 'OVERLOADED',
     message: 'the shard has no room to keep the reply; try again',
   },
-  [KvError.notApplied]: { reason: 'UNAVAILABLE', message: 'the write was not applied' },
+  [KvError.notApplied]: { reason: 'NOT_APPLIED', message: 'the write was not applied' },
   [KvError.sequenceAnswered]: {
     reason: 'OUTCOME_UNKNOWN',
     message: 'the session has said that it needs no answer to this write',

@@ -140,6 +140,20 @@ export function refusalOfHeader(header: RequestHeader, hasSequences: boolean): R
   }
 }
 
+const SESSION_OF_OTHER_ROUTING: Refusal = {
+  reason: 'SESSION_EXPIRED',
+  message:
+    'keys have moved to another shard since the session was granted, or the header lacks its session_routing_version: ask for another session',
+};
+
+/**
+ * For writes in a session that don't name their shard. Only the shard that applied a write recognizes its repetition, so all
+ * attempts must be routed alike.
+ */
+export function refusalOfRouting(header: RequestHeader, directory: ClusterDirectory): Refusal | null {
+  return header.sessionRoutingVersion === directory.map().placementsVersion ? null : SESSION_OF_OTHER_ROUTING;
+}
+
 /** Refuses a request that names another cluster than this node's. */
 export function refusalOfCluster(wanted: string, directory: ClusterDirectory): Refusal | null {
   if (wanted === '') return null;

@@ -21,9 +21,10 @@ import {
   OperationKind,
   PipelineRequestReader,
   PipelineResponseWriter,
+  type SessionMessage,
 } from '../../codec/cache/index.js';
 import { PendingCounts, type ResultSink } from '../../gateway/index.js';
-import type { SessionGrant } from '../../kv/index.js';
+import { beginCommand, hasSession, HeaderFlag, Op, putSessionFields } from '../../kv/index.js';
 import type { MessageStream, MessageStreamHandler, Span } from '../../ports/index.js';
 import {
   PENDING_COMMANDS_MAX,
@@ -39,9 +40,11 @@ import type { OperationGuard } from './operation-guard.js';
 import { NO_SHARD } from './operation-outcome.js';
 import {
   encodeWithSession,
+  invalid,
   readFlagsOf,
   refusalOfCluster,
   refusalOfHeader,
+  refusalOfRouting,
   RESULT_TOO_LARGE,
   resultFlags,
   type Refusal,
@@ -50,11 +53,16 @@ import { ShardOperation } from './shard-operations.js';
 
 const CALL = 'Pipeline';
 const STOPPING: Refusal = { reason: 'UNAVAILABLE', message: 'the node is stopping' };
-/** Sessions are by shard, so a write must not be repeated in another shard than the client thinks. */
-const OLD_PLACEMENTS: Refusal = {
+const OLD_MAP: Refusal = {
   reason: 'STALE_MAP',
-  message: 'the key placements have changed: get the new shard map',
+  message: 'keys have moved to another shard: get the new shard map',
 };
+const UNKNOWN_SHARD: Refusal = { reason: 'STALE_MAP', message: "the shard is not in this node's shard map" };
+const RETIRED_SHARD: Refusal = {
+  reason: 'SESSION_EXPIRED',
+  message: 'the shard was merged into another one, and its sessions have ended',
+};
+const NOTHING_TO_RESOLVE = invalid('resolve needs a shard, and a write with a sequence');
 const TOO_MUCH_UNREAD: Refusal = {
   reason: 'OVERLOADED',
   message: 'the client has too many results to read first: ask again for this one',
@@ -64,7 +72,7 @@ const TOO_MUCH_UNREAD: Refusal = {
 export interface PipelineDeps extends CallDeps {
   readonly turns: StreamTurns;
   /** Null while the cluster is at a version without sessions. */
-  grantSession(): SessionGrant | null;
+  grantSession(): SessionMessage | null;
   onClosed(pipeline: Pipeline): void;
 }
 
@@ -114,7 +122,6 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private deadline: MonoMs = 0;
   private refusal: Refusal | null = null;
   private readFlags = 0;
-  private isMapOld = false;
 
   // The span of the operation that the reader holds, and its correlation id once a line has needed that.
   private span: Span | null = null;
@@ -268,8 +275,6 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     this.deadline = deadlineOf(this.deps, header, this.nowMs, Infinity);
     this.refusal = refusalOfCluster(header.clusterId, this.deps.directory) ?? refusalOfHeader(header, true);
     this.readFlags = readFlagsOf(header);
-    this.isMapOld =
-      header.mapVersion !== 0 && header.mapVersion < this.deps.directory.map().placementsVersion;
     if (!header.wantSession || this.refusal?.reason === 'WRONG_CLUSTER') return;
     this.wantsSession = true;
     this.deps.turns.schedule(this);
@@ -283,13 +288,17 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     this.guard.beginChecks();
     const span = (this.span = this.beginSpan());
     this.knownId = '';
-    const call = reader.kind === OperationKind.call ? new CommandCall(deps, this.guard, this) : null;
+    const call =
+      reader.kind === OperationKind.call ? new CommandCall(deps, this.guard, this, this.isRoutedAlike) : null;
     const ofShard =
-      call ?? (isShardKind(reader.kind) ? new ShardOperation(reader.kind, deps, this.guard, this) : null);
+      call ??
+      (isShardKind(reader.kind)
+        ? new ShardOperation(reader.kind, deps, this.guard, this, this.isRoutedAlike)
+        : null);
     const refusal =
       this.refusal ??
-      (reader.sequence !== 0 && this.isMapOld ? OLD_PLACEMENTS : null) ??
-      (ofShard === null ? this.encodeOfKey() : this.encodeOfShard(ofShard));
+      (ofShard === null ? this.encodeOfKey() : this.encodeOfShard(ofShard)) ??
+      this.refusalOfShard(ofShard);
     if (refusal !== null) {
       span?.endWithReply(refusal.reason);
       outcome.refuse(refusal);
@@ -301,8 +310,15 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
       return deps.turns.schedule(this);
     }
     if (call !== null) span?.setKey(call.key);
-    const slot = ofShard?.slot ?? gateway.placements.slotOf(0, reader.bytes, reader.keyStart, reader.keyEnd);
-    const shard = gateway.shardOf(slot);
+    if (reader.isResolve) this.encodeResolve();
+    let { shard } = reader;
+    // Another shard would not recognize the repetition of a write.
+    const mayReroute = shard === 0 && reader.sequence === 0;
+    let slot = 0;
+    if (shard === 0) {
+      slot = ofShard?.slot ?? gateway.placements.slotOf(0, reader.bytes, reader.keyStart, reader.keyEnd);
+      shard = gateway.shardOf(slot);
+    }
     if (shard !== this.lastShard && this.isLedElsewhere(shard)) this.forwardedShards.add(shard);
     this.lastShard = shard;
     const flags = resultFlags(reader);
@@ -319,17 +335,47 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     if (span !== null) this.spans.set(token, span);
     else if (reader.header.traceParent !== '') this.traceParents.set(token, reader.header.traceParent);
     const parent = span ?? this.requestSpan;
-    gateway.submit(
-      slot,
-      scratch.buffer,
-      0,
-      scratch.length,
-      this.deadline,
-      this,
-      token,
-      this.readFlags,
-      parent,
-    );
+    const { buffer, length } = scratch;
+    const { deadline, readFlags } = this;
+    if (mayReroute) gateway.submit(slot, buffer, 0, length, deadline, this, token, readFlags, parent);
+    else gateway.submitToShard(shard, buffer, 0, length, deadline, this, token, readFlags, parent);
+  }
+
+  /** Whether this node's map can tell if the keys of the operation are in one shard. If not, the shard decides. */
+  private get isRoutedAlike(): boolean {
+    const { shard, isResolve, header } = this.reader;
+    const { version, placementsVersion } = this.deps.directory.map();
+    const isSameRouting = header.mapVersion >= placementsVersion && header.mapVersion <= version;
+    return !isResolve && (shard === 0 || header.mapVersion === 0 || isSameRouting);
+  }
+
+  /** Why the operation that was encoded can't go to a shard; null if it can. */
+  private refusalOfShard(operation: ShardOperation | CommandCall | null): Refusal | null {
+    const { shard, isResolve, sequence, header } = this.reader;
+    const { directory, scratch } = this.deps;
+    const isInSession = sequence !== 0 && scratch.length > 0 && hasSession(scratch.buffer, 0);
+    // A misrouted call is empty, and is answered as its first attempt was.
+    if (isResolve && scratch.length > 0 && (shard === 0 || !isInSession)) return NOTHING_TO_RESOLVE;
+    if (shard === 0) return isInSession ? refusalOfRouting(header, directory) : null;
+    const map = directory.map();
+    if (map.shard(shard) === null)
+      return isResolve && header.mapVersion <= map.version ? RETIRED_SHARD : UNKNOWN_SHARD;
+    // No key would show the shard that the client has missed a change.
+    const isOnAllKeys = !isResolve && operation instanceof ShardOperation && operation.isOnAllKeys;
+    return isOnAllKeys && header.mapVersion !== 0 && header.mapVersion < map.placementsVersion
+      ? OLD_MAP
+      : null;
+  }
+
+  /**
+   * Replaces the encoded write by the question for its outcome. The write has passed all checks, so the client learns no more than
+   * by repeating it.
+   */
+  private encodeResolve(): void {
+    const { scratch, sessionFields } = this.deps;
+    scratch.reset();
+    beginCommand(scratch, Op.resolve, HeaderFlag.session);
+    putSessionFields(scratch, 0, sessionFields);
   }
 
   private beginSpan(): Span | null {

@@ -1,13 +1,13 @@
 /** The gRPC front end of a node: creates a handler for each call and stream, and holds what they share. */
 import { assert, ByteWriter, copyBytes, type ErrorReason, type MetricsRegistry } from '../../base/index.js';
-import { MalformedMessage, UNARY_RESPONSES } from '../../codec/cache/index.js';
+import { MalformedMessage, type SessionMessage, UNARY_RESPONSES } from '../../codec/cache/index.js';
 import {
   SCRATCH_BYTES_KEPT_MAX,
   type ClusterDirectory,
   type CommandGateway,
   type SessionGrants,
 } from '../../gateway/index.js';
-import { SessionFieldsSlot, type SessionGrant } from '../../kv/index.js';
+import { SessionFieldsSlot } from '../../kv/index.js';
 import type {
   CacheFailure,
   CacheHandler,
@@ -256,8 +256,8 @@ class Server implements CacheServer, PipelineDeps {
     return this.deps.clusterVersion();
   }
 
-  grantSession(): SessionGrant {
-    return this.deps.sessions.grant();
+  grantSession(): SessionMessage {
+    return { ...this.deps.sessions.grant(), routingVersion: this.directory.map().placementsVersion };
   }
 
   onClosed(pipeline: Pipeline): void {

@@ -1,6 +1,6 @@
 /**
  * Gives the shard map to clients: once (GetShardMap), or now and after each change (WatchShardMap). Changes that come close
- * together are sent as one, and a watcher that reads slowly gets only the newest map.
+ * together are sent as one, unless keys have moved, and a watcher that reads slowly gets only the newest map.
  *
  * Invariants. At most one map waits in the stream of a watcher. The map is encoded once per change, for all watchers.
  */
@@ -46,6 +46,7 @@ export class ShardMapCalls {
   private readonly watchers = new Set<Watcher>();
   /** Null after a change, until the map is asked for. */
   private encoded: Uint8Array | null = null;
+  private routingVersion = 0;
   private isSendScheduled = false;
   private isStopped = false;
 
@@ -84,6 +85,12 @@ export class ShardMapCalls {
   private onChange(): void {
     this.encoded = null;
     for (const watcher of this.watchers) watcher.isStale = true;
+    const routingVersion = this.deps.directory.map().placementsVersion;
+    if (routingVersion !== this.routingVersion) {
+      // Clients hold their calls for the moved keys until they have this map.
+      this.routingVersion = routingVersion;
+      for (const watcher of this.watchers) watcher.sendNewest();
+    }
     this.sendAfter(MAP_CHANGE_DELAY_MS);
   }
 

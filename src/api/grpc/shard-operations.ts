@@ -108,6 +108,8 @@ export class ShardOperation {
   readonly audited: AuditEvent[] = [];
   /** A slot of the shard that it is for. */
   slot: Slot = 0;
+  /** It stands for all keys of its shard: a clear, or a transaction that only compares the writer. */
+  isOnAllKeys = false;
   private database = 0;
   /** The key that a transaction is sent by; valid while it is encoded. */
   private routedBy: Uint8Array = EMPTY_BYTES;
@@ -122,6 +124,8 @@ export class ShardOperation {
     private readonly deps: CallDeps,
     private readonly guard: OperationGuard,
     private readonly request: Correlated,
+    /** False leaves it to the shard to refuse keys of other shards. */
+    private readonly checksShards: boolean,
   ) {}
 
   /** Appends the command of the operation that the reader holds. Returns null if it may be submitted. */
@@ -181,6 +185,7 @@ export class ShardOperation {
 
   private encodeClear(w: ByteWriter, headerFlags: number, nowMs: MonoMs): Refusal | null {
     const allKeys = new Uint8Array(0);
+    this.isOnAllKeys = true;
     beginCall(w, FLUSHDB, headerFlags);
     this.audit(this.guard.eventOf(this.request, FLUSHDB, allKeys));
     return this.guard.admitPrefix(this.request, FLUSHDB, KeyUse.write, allKeys, nowMs);
@@ -209,7 +214,8 @@ export class ShardOperation {
     if (Math.max(comparisons.length, step.count) > TRANSACTION_COMMANDS_MAX) return TOO_MANY_STEPS;
     this.database = database;
     this.routedBy = routedBy;
-    if (comparisons.length + step.count > 0) this.slot = deps.gateway.placements.slotOf(database, routedBy);
+    this.isOnAllKeys = comparisons.length + step.count === 0;
+    if (!this.isOnAllKeys) this.slot = deps.gateway.placements.slotOf(database, routedBy);
     const denial =
       this.guard.checkDatabase(this.request, database) ??
       (isPrivileged ? (guard.ended ?? guard.checkAct(this.request, ACTS.changeSettings)) : null) ??
@@ -329,8 +335,9 @@ export class ShardOperation {
   private isInShard(bytes: Uint8Array, start = 0, end = bytes.length): boolean {
     const { gateway } = this.deps;
     return (
+      !this.checksShards ||
       gateway.shardOf(gateway.placements.slotOf(this.database, bytes, start, end)) ===
-      gateway.shardOf(this.slot)
+        gateway.shardOf(this.slot)
     );
   }
 

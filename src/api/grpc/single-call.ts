@@ -34,6 +34,7 @@ import {
   readFlagsOf,
   refusalOfCluster,
   refusalOfHeader,
+  refusalOfRouting,
   RESULT_TOO_LARGE,
   resultFlags,
   type OperationFields,
@@ -217,7 +218,10 @@ export class SingleCall implements ResultSink {
     const refusal =
       command === undefined ? this.encodeOperation(request) : this.encodeCommand(header, command);
     if (refusal !== null) return this.fail(refusal.reason, refusal.message);
-    if (hasSession(scratch.buffer, 0)) {
+    const isInSession = hasSession(scratch.buffer, 0);
+    if (isInSession) {
+      const ended = refusalOfRouting(header, deps.directory);
+      if (ended !== null) return this.fail(ended.reason, ended.message);
       const { session, sequence, lowestUnanswered } = header;
       const [grantedMs, lifetimeMs] = [header.sessionGrantedMs, header.sessionLifetimeMs];
       putSessionFields(scratch, 0, { session, grantedMs, lifetimeMs, sequence, lowestUnanswered });
@@ -225,8 +229,8 @@ export class SingleCall implements ResultSink {
     const slot = this.call?.slot ?? deps.gateway.placements.slotOf(0, this.key);
     this.shard = deps.gateway.shardOf(slot);
     const deadline = deadlineOf(deps, header, this.startedMs, callMs);
-    deps.gateway.submit(
-      slot,
+    deps.gateway[isInSession ? 'submitToShard' : 'submit'](
+      isInSession ? this.shard : slot,
       scratch.buffer,
       0,
       scratch.length,

@@ -129,6 +129,8 @@ export const ERROR_REASONS = {
     grpc: 'RESOURCE_EXHAUSTED',
     resp: 'TRYAGAIN',
   },
+  /** The answer to `resolve`: no attempt of the write was applied, and none with its sequence will be. */
+  NOT_APPLIED: { number: 49, retry: 'backoff', definite: true, grpc: 'ABORTED', resp: 'TRYAGAIN' },
   /** The cluster is being restored from a backup, and has only some of its keys. */
   RESTORING: { number: 55, retry: 'backoff', definite: true, grpc: 'UNAVAILABLE', resp: 'LOADING' },
   /** Only from the command line: a file of a backup is missing or damaged. */

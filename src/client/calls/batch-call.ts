@@ -80,14 +80,17 @@ export class BatchCall<T> {
   }
 
   begin(): void {
-    if (this.items.keys.length <= WINDOW_ITEMS) this.takeAll((item) => this.submit(item));
+    if (this.items.keys.length <= WINDOW_ITEMS) this.submitAll();
     else this.fillWindows();
   }
 
-  /** Submits the items that must come before this later operation. A scan and a clearing concern all keys of their shard. */
+  submitAll(): void {
+    this.takeAll((item) => this.submit(item));
+  }
+
+  /** Submits the items that must come before this later operation. A scan concerns all keys of its shard. */
   submitBefore({ kind, key, otherKeys }: Call<unknown>): void {
-    if (kind === OperationKind.scan || kind === OperationKind.clear)
-      return this.takeAll((item) => this.submit(item));
+    if (kind === OperationKind.scan) return this.submitAll();
     for (const one of [key, ...otherKeys]) {
       for (let item = this.waiting.takeOfKey(one); item !== NO_ITEM; item = this.waiting.takeOfKey(one))
         this.submit(item);

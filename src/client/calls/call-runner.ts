@@ -32,7 +32,7 @@ export interface CallRunnerDeps {
 export class CallRunner {
   /** The calls for many keys that have items left to submit, the oldest first. */
   private readonly batchCalls = new Set<
-    Pick<BatchCall<unknown>, 'waitingCount' | 'submitBefore' | 'failWaiting'>
+    Pick<BatchCall<unknown>, 'waitingCount' | 'submitAll' | 'submitBefore' | 'failWaiting'>
   >();
 
   constructor(private readonly deps: CallRunnerDeps) {}
@@ -115,6 +115,12 @@ export class CallRunner {
       batchCall.begin();
     });
     return this.observe(name, span, result);
+  }
+
+  /** Runs a call on all keys after the earlier calls, and before the later ones. Its operations must have this `barrier`. */
+  runAsBarrier(work: (barrier: number) => Promise<unknown>): Promise<void> {
+    for (const earlier of this.batchCalls) earlier.submitAll();
+    return this.deps.dispatcher.withBarrier(work);
   }
 
   /** Fails the items that the dispatcher doesn't have yet. */

@@ -42,6 +42,7 @@ export class Call<T> implements ClientOperation {
   traceParent = '';
   isOptional = false;
   isProbe = false;
+  barrier = 0;
 
   constructor(
     readonly kind: OperationKind,

@@ -109,7 +109,9 @@ export class ShardBreakers implements CallWatcher {
     call.settleWith(
       () => this.onAnswered(shard),
       (error) => {
-        if (!isUnavailable(error) || this.answering.has(shard)) return this.onAnswered(shard);
+        // After a split or a merge the key may say nothing about this shard any more.
+        if (!isUnavailable(error) || this.answering.has(shard) || this.shardOf(key) !== shard)
+          return this.onAnswered(shard);
         if (failures + 1 === FAILURES_TO_OPEN) this.onAway(shard, error);
         this.probe(shard, key, failures + 1);
       },

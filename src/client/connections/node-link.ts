@@ -175,7 +175,7 @@ export class NodeLink {
 
   /**
    * Adds an operation to the message that `flush` sends; `leftMs` of its deadline are left. With a session, `sequence` and
-   * `lowestUnanswered` are its place there.
+   * `lowestUnanswered` are its place there. `shard` and `isResolve` are as for `PipelineRequestWriter.inShard`.
    */
   add(
     id: number,
@@ -185,6 +185,8 @@ export class NodeLink {
     session: SessionMessage | null = null,
     sequence = 0,
     lowestUnanswered = 0,
+    shard = 0,
+    isResolve = false,
   ): void {
     const bytes = operationBytes(operation);
     if (this.batchCount > 0 && !this.fits(operation, bytes, leftMs, session)) this.flush();
@@ -200,6 +202,7 @@ export class NodeLink {
       this.writer.begin(this.header);
     }
     if (session !== null) this.writer.inSession(sequence, lowestUnanswered);
+    this.writer.inShard(shard, isResolve);
     writeOperation(this.writer, id, operation);
     this.batchCount++;
     this.batchBytes += bytes;

@@ -64,6 +64,8 @@ export interface ClientOperation {
   readonly isOptional?: boolean;
   /** A breaker's probe, which is sent also when the stream's window is full. */
   readonly isProbe?: boolean;
+  /** For the operations of a call that holds back all later ones: its barrier (`ShardQueues.raiseBarrier`). Otherwise absent or 0. */
+  readonly barrier?: number;
   /** One of the two is called, once, and never from inside `submit` or `cancel`. */
   onAnswer(answer: OperationAnswer): void;
   onFailure(error: QuorateError): void;
@@ -187,7 +189,7 @@ export function errorInDoubt(error: QuorateError, doubt: QuorateError): QuorateE
  * session is not given as the reason.
  */
 export function supersededError(refusal: QuorateError): QuorateError {
-  if (refusal.code !== 'SESSION_EXPIRED' && refusal.code !== 'SESSIONS_FULL') return refusal;
+  if (!['SESSION_EXPIRED', 'SESSIONS_FULL', 'NOT_APPLIED'].includes(refusal.code)) return refusal;
   return new QuorateError(
     'UNAVAILABLE',
     'the write was not run: it was refused at first, and a later operation on its key was answered meanwhile',

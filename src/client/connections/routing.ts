@@ -40,6 +40,8 @@ export class RouteTable {
   /** In the order of their slots; none until a map comes. */
   shards: readonly Pick<MapShardMessage, 'id' | 'firstSlot' | 'lastSlot'>[] = [];
   placements = NO_PLACEMENTS;
+  /** Increases whenever a key gets another slot or shard, and when the cluster is replaced. */
+  changeCount = 0;
   private readonly shardBySlot = new Int32Array(SLOT_COUNT).fill(NO_SHARD);
   private readonly addresses = new Map<NodeId, string>();
   private readonly leaders = new Map<GroupId, KnownLeader>();
@@ -73,6 +75,7 @@ export class RouteTable {
       if (!placements.hasSlotsOf(this.placements)) change = 'slots';
       this.placements = placements;
     }
+    if (isFirst || change === 'slots') this.changeCount++;
     for (const { id, term, leader } of map.shards) {
       if (this.noteLeader(id, term, leader) && change === 'none') change = 'leaders';
     }

@@ -86,7 +86,7 @@ export class OperationTable {
     const row = this.freeRows[this.count] as number;
     this.operations[row] = operation;
     this.queues[row] = queue;
-    this.numbers[row] = ++this.lastNumber;
+    this.numbers[row] = operation.barrier || ++this.lastNumber;
     this.deadlines[row] = deadline;
     this.batches[row] = batch;
     this.giveId(row);
@@ -177,6 +177,11 @@ export class OperationTable {
     return this.numbers[row] as number;
   }
 
+  /** Reserves the next place in the order of the calls. */
+  takeNumber(): number {
+    return ++this.lastNumber;
+  }
+
   deadlineOf(row: number): MonoMs {
     return this.deadlines[row] as number;
   }
@@ -206,9 +211,9 @@ export class OperationTable {
     return this.refusals[row] ?? null;
   }
 
-  /** A write in doubt stays in doubt, whatever later attempts say. */
+  /** A write in doubt stays in doubt, unless its shard says that no attempt was applied. */
   setRefusal(row: number, refusal: QuorateError): void {
-    if (!this.isInDoubt(row)) this.refusals[row] = refusal;
+    if (!this.isInDoubt(row) || refusal.code === 'NOT_APPLIED') this.refusals[row] = refusal;
   }
 
   sessionOf(row: number): ClientSession | null {

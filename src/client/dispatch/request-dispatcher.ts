@@ -25,7 +25,7 @@ import {
   operationBytes,
   type ClientOperation,
 } from '../connections/operation.js';
-import { MapWatch, RouteTable } from '../connections/routing.js';
+import { MapWatch, NO_SHARD, RouteTable } from '../connections/routing.js';
 import {
   checkFitsMessage,
   checkRoomForBatch,
@@ -40,6 +40,9 @@ import { ShardQueues, type ShardQueue } from './shard-queues.js';
 /** How long a refused operation waits before it is sent again. */
 const PAUSE_MS_MIN = 10;
 const PAUSE_MS_MAX = 500;
+/** The same after STALE_MAP: keys that move are refused for a few commits. A new map ends the pause. */
+const MOVING_PAUSE_MS_MIN = 4;
+const MOVING_PAUSE_MS_MAX = 32;
 /** How often the streams are checked while anything is unanswered. */
 const CHECK_STREAMS_MS = 250;
 /** Deadlines that pass within this time are handled together. */
@@ -171,6 +174,17 @@ export class RequestDispatcher {
     return { wasSent };
   }
 
+  /** Holds back later calls until `work` has ended. Its operations must have the `barrier` that it gets. */
+  async withBarrier(work: (barrier: number) => Promise<unknown>): Promise<void> {
+    const barrier = this.queues.raiseBarrier();
+    try {
+      await work(barrier);
+    } finally {
+      this.queues.lowerBarrier(barrier);
+      this.scheduleTurn();
+    }
+  }
+
   /** Ends all operations: those that were not sent fail with UNAVAILABLE, and writes that were sent with OUTCOME_UNKNOWN. */
   close(): void {
     if (this.isClosed) return;
@@ -224,11 +238,8 @@ export class RequestDispatcher {
     this.isTurnScheduled = false;
     if (this.isClosed) return;
     const { queues, routes } = this;
-    for (const row of queues.remap((slot) => routes.shardOf(slot), routes.placements)) {
-      const doubt = queues.table.refusalOf(row) as QuorateError;
-      queues.release(row).onFailure(doubt);
-    }
     const now = this.ports.clock.monoMs();
+    queues.remap((slot) => routes.shardOf(slot), routes.placements, now);
     for (const queue of queues.takeReady()) if (routes.isKnown) this.send(queue, now);
     this.askForSession(now);
     for (const link of this.links) link.flush();
@@ -276,7 +287,8 @@ export class RequestDispatcher {
   private sendTo(link: NodeLink, row: number, now: MonoMs): void {
     const { queues } = this;
     const { table } = queues;
-    queues.onSent(row);
+    const { shard, leaderQueue } = queues.queueOf(row);
+    queues.onSent(row, now);
     link.add(
       table.idOf(row),
       table.operation(row),
@@ -285,6 +297,9 @@ export class RequestDispatcher {
       table.sessionOf(row)?.grant ?? null,
       table.sequenceOf(row),
       queues.lowestUnansweredOf(row),
+      // Reads for any replica have no order to keep, so the node may take them to another shard.
+      leaderQueue === null && shard !== NO_SHARD ? shard : 0,
+      queues.isResolve(row),
     );
   }
 
@@ -357,16 +372,24 @@ export class RequestDispatcher {
     }
     const error = errorOf(queues.table.operation(row), reader.error);
     const queue = queues.queueOf(row);
-    if (ERROR_REASONS[reason].retry === 'redirect') {
+    const isMoving = reason === 'STALE_MAP';
+    if (ERROR_REASONS[reason].retry === 'redirect' && !isMoving) {
       this.routes.noteRefusal(queue.shard, link.address, leaderNode);
     }
     const now = this.ports.clock.monoMs();
     const failure = queues.onRefused(row, reason, error, now);
     // An operation that goes to the shard's leader instead does not hold this queue up.
-    if (failure === null && queues.queueOf(row) === queue) {
-      this.pause(queue, leaderNode !== 0, retryAfterMs, now);
-    }
-    return failure;
+    if (failure !== null || queues.queueOf(row) !== queue || reason === 'NOT_APPLIED') return failure;
+    if (isMoving) this.pauseForMove(queue, now);
+    else this.pause(queue, leaderNode !== 0, retryAfterMs, now);
+    return null;
+  }
+
+  private pauseForMove(queue: ShardQueue<NodeLink>, now: MonoMs): void {
+    const failures = this.queues.countRefusal(queue);
+    if (failures === 0) return;
+    queue.pausedUntil =
+      now + backoffMs(this.ports.entropy, failures, MOVING_PAUSE_MS_MIN, MOVING_PAUSE_MS_MAX);
   }
 
   private pause(queue: ShardQueue<NodeLink>, knowsLeader: boolean, retryAfterMs: number, now: MonoMs): void {

@@ -10,7 +10,14 @@
  * - A refused write is not sent again when a later operation on its key was answered, or may have taken effect: it was
  *   superseded, and its caller gets the refusal. So of two writes of a key that both succeed the later call wins, and a read
  *   sees the writes called before it. A transaction is on the keys of all its operations, and a clear on all keys.
- * - When slots move to other shards, nothing is sent until everything that was sent is answered.
+ * - A barrier holds back all later operations while a call on all shards runs, however often that has to begin again.
+ *
+ * When keys move to another shard (docs/decisions/0112-clients-and-hand-overs.md):
+ * - Every operation names the shard of its queue, and runs there or not at all.
+ * - A queue that loses keys sends nothing until what it has sent is answered, and its shard has resolved its writes in doubt.
+ *   Then its operations move to their new queues.
+ * - The new shard begins to accept the keys at some moment, and could supersede a write that it has just refused. So the first
+ *   operation on a moved key, and the first one that is repeated after STALE_MAP, is a trial: nothing follows until it is answered.
  *
  * Repetition:
  * - An operation that was definitely refused is sent again. If the outcome is unknown, only reads and writes under a session
@@ -25,6 +32,7 @@ import {
   SLOT_COUNT,
   type ErrorReason,
   type GroupId,
+  type KeyPlacements,
   type MonoMs,
   type QuorateError,
   type Slot,
@@ -53,6 +61,9 @@ import {
   type OperationBatch,
   type OperationList,
 } from './operation-table.js';
+
+/** Trials are sent for this long after a new map or a STALE_MAP, unless one succeeds. */
+const TRIALS_MS = 5000;
 
 /**
  * The unanswered operations of one shard, in three lists, each in the order of the calls. `Stream` is what
@@ -90,6 +101,12 @@ export interface ShardQueue<Stream> {
   isRepeating: boolean;
   /** The queue is in the list of those to look at. */
   isReady: boolean;
+  /** The newest map gives some of its keys to another shard, and the operations have not moved yet. */
+  isLosingKeys: boolean;
+  /** Until this time the shard may not accept the keys that it has gained. */
+  trialsUntil: MonoMs;
+  /** The trial that is unanswered, or `NO_ROW`. */
+  trial: number;
 }
 
 function createShardQueue<Stream>(
@@ -114,6 +131,9 @@ function createShardQueue<Stream>(
     isRefusalCounted: false,
     isRepeating: false,
     isReady: false,
+    isLosingKeys: leaderQueue?.isLosingKeys ?? false,
+    trialsUntil: 0,
+    trial: NO_ROW,
   };
 }
 
@@ -132,6 +152,17 @@ export class ShardQueues<Stream> {
   private firstToWake = 0;
   /** Slots belong to other shards than `queueOfSlot` says. */
   private isRemapDue = false;
+  /** The queues that lose keys by the newest map are still to be found. */
+  private isMapNew = false;
+  /** Where keys were before the last `remap`. */
+  private readonly formerShardOfSlot = new Int32Array(SLOT_COUNT);
+  private formerPlacements = NO_PLACEMENTS;
+  /** The places in `queues` of shards that have no slots any more. */
+  private freeIndexes: number[] = [];
+  /** In ascending order. */
+  private barriers: number[] = [];
+  /** The first of them: operations with a higher number wait. */
+  private sendableUpTo = Infinity;
 
   constructor(usesSessions: boolean) {
     this.sessions = new ClientSessions(usesSessions);
@@ -160,11 +191,26 @@ export class ShardQueues<Stream> {
       this.queueOfSlot[this.placements.slotOf(database, key)] as number
     ] as ShardQueue<Stream>;
     if (!isForAnyReplica) return queue;
-    if (queue.replicaQueue === null) {
-      queue.replicaQueue = createShardQueue(this.queues.length, queue.shard, queue);
-      this.queues.push(queue.replicaQueue);
-    }
-    return queue.replicaQueue;
+    return (queue.replicaQueue ??= this.addQueue(queue.shard, queue));
+  }
+
+  private addQueue(shard: GroupId, leaderQueue: ShardQueue<Stream> | null): ShardQueue<Stream> {
+    const index = this.freeIndexes.pop() ?? this.queues.length;
+    return (this.queues[index] = createShardQueue(index, shard, leaderQueue));
+  }
+
+  /** Operations that are called from now on wait until `lowerBarrier`, except those that have the returned `barrier`. */
+  raiseBarrier(): number {
+    const barrier = this.table.takeNumber();
+    this.barriers.push(barrier);
+    this.sendableUpTo = Math.min(this.sendableUpTo, barrier);
+    return barrier;
+  }
+
+  lowerBarrier(barrier: number): void {
+    this.barriers = this.barriers.filter((other) => other !== barrier);
+    this.sendableUpTo = this.barriers[0] ?? Infinity;
+    this.wakeAll();
   }
 
   // Which queues to look at
@@ -202,7 +248,8 @@ export class ShardQueues<Stream> {
 
   /** When the queue may send something: 0 for now; Infinity when it must wait for an answer, which makes the queue ready. */
   sendableAt(queue: ShardQueue<Stream>, now: MonoMs): MonoMs {
-    if (this.isRemapDue || !hasWaiting(queue)) return Infinity;
+    if (this.isMapNew || !hasWaiting(queue)) return Infinity;
+    if (queue.isLosingKeys && this.firstInDoubt(queue) === NO_ROW) return Infinity;
     if (queue.refused.count === 0) return 0;
     if (queue.sent.count > 0) return Infinity;
     return now < queue.pausedUntil ? queue.pausedUntil : 0;
@@ -220,18 +267,34 @@ export class ShardQueues<Stream> {
 
   /** The operation to send next, or `NO_ROW`. */
   next(queue: ShardQueue<Stream>): number {
+    if (queue.isLosingKeys) return this.firstInDoubt(queue);
+    if (queue.trial !== NO_ROW) return NO_ROW;
     if (queue.isRepeating) {
       if (queue.refused.count > 0 || queue.sent.count > 0) return queue.refused.first;
       queue.isRepeating = false;
     }
-    return queue.fresh.first;
+    const row = queue.fresh.first;
+    const isHeld =
+      row !== NO_ROW && queue.leaderQueue === null && this.table.numberOf(row) > this.sendableUpTo;
+    return isHeld ? NO_ROW : row;
+  }
+
+  /** Whether the write that `next` named only asks its shard for the outcome of the attempts so far. */
+  isResolve(row: number): boolean {
+    return this.queueOf(row).isLosingKeys;
+  }
+
+  private firstInDoubt({ refused }: ShardQueue<Stream>): number {
+    let row = refused.first;
+    while (row !== NO_ROW && !this.table.isInDoubt(row)) row = this.table.after(row);
+    return row;
   }
 
   /** Returns why the operation must not be sent any more, and the caller releases it then; null when it may be sent. */
   failureBeforeSending(row: number, now: MonoMs): QuorateError | null {
     const { table } = this;
     const refusal = table.refusalOf(row);
-    if (refusal !== null && this.isSuperseded(row)) return supersededError(refusal);
+    if (refusal !== null && !this.isResolve(row) && this.isSuperseded(row)) return supersededError(refusal);
     return table.renewDeadline(row, now) ? null : notSentInTime(refusal);
   }
 
@@ -272,12 +335,19 @@ export class ShardQueues<Stream> {
   }
 
   /** The operation that `next` named was handed to the queue's stream. */
-  onSent(row: number): void {
+  onSent(row: number, now: MonoMs = 0): void {
     const { table } = this;
     const queue = this.queueOf(row);
     table.remove(listOf(queue, table.placeOf(row)), row);
     table.insert(queue.sent, row);
     if (!isRead(table.operation(row))) queue.sentWrites++;
+    if (now < queue.trialsUntil && !queue.isLosingKeys && this.mayBeRefused(row, queue)) queue.trial = row;
+  }
+
+  private mayBeRefused(row: number, queue: ShardQueue<Stream>): boolean {
+    if (this.table.refusalOf(row)?.code === 'STALE_MAP') return true;
+    const { key, database = 0 } = this.table.operation(row);
+    return this.formerShardOfSlot[this.formerPlacements.slotOf(database, key)] !== queue.shard;
   }
 
   // Answers
@@ -298,9 +368,11 @@ export class ShardQueues<Stream> {
     if (place === Place.sent) {
       // An answer of a replica that doesn't lead says nothing about the order of operations at the leader.
       if (queue.leaderQueue === null) this.markSuperseded(row, queue);
+      if (row === queue.trial) queue.trialsUntil = 0;
       this.removeSent(row, queue, operation);
-      if (queue.sent.count === 0 && (hasWaiting(queue) || this.isRemapDue)) this.markReady(queue);
+      if (queue.sent.count === 0 && hasWaiting(queue)) this.markReady(queue);
     } else table.remove(listOf(queue, place), row);
+    if (queue.isLosingKeys) this.markReady(queue);
     this.leaveSession(row, queue);
     return table.release(row, operationBytes(operation));
   }
@@ -311,7 +383,10 @@ export class ShardQueues<Stream> {
     const queue = this.queueOf(row);
     const session = table.sessionOf(row);
     const doubt = this.doubtOf(row);
-    if (session !== null && reason === 'SESSION_EXPIRED' && doubt === null) {
+    if (reason === 'STALE_MAP' && queue.leaderQueue === null) queue.trialsUntil = now + TRIALS_MS;
+    // The shard keeps this answer, so the next attempt needs another sequence.
+    if (reason === 'NOT_APPLIED') this.leaveSession(row, queue);
+    else if (session !== null && reason === 'SESSION_EXPIRED' && doubt === null) {
       this.sessions.onRefused(session, now);
       this.leaveSession(row, queue);
     } else if (session !== null && reason === 'SESSIONS_FULL') {
@@ -395,6 +470,9 @@ export class ShardQueues<Stream> {
   private removeSent(row: number, queue: ShardQueue<Stream>, operation: ClientOperation): void {
     this.table.remove(queue.sent, row);
     if (!isRead(operation)) queue.sentWrites--;
+    if (row !== queue.trial) return;
+    queue.trial = NO_ROW;
+    this.markReady(queue);
   }
 
   private leaveSession(row: number, queue: ShardQueue<Stream>): void {
@@ -429,49 +507,85 @@ export class ShardQueues<Stream> {
 
   /** Slots belong to other shards: `remap` is to be called in each turn. */
   onSlotsMoved(): void {
-    this.isRemapDue = true;
+    this.isRemapDue = this.isMapNew = true;
     this.markReady(this.queues[0] as ShardQueue<Stream>);
   }
 
   /**
-   * Moves what waits to the queues of the new shards, in the order of the calls. Not before everything that was sent is
-   * answered: else operations on a key could overtake each other on two queues. Returns writes in doubt, which are to be
-   * released with their refusal: their new shard does not know what the old one applied.
+   * Moves what waits to the queues of the new shards, in the order of the calls. Not while a queue that loses keys has sent
+   * something unanswered: operations on a key could overtake each other on two queues. Nor while it has a write in doubt: the new
+   * shard doesn't know what the old one applied.
    */
-  remap(shardOf: (slot: Slot) => GroupId, placements = NO_PLACEMENTS): readonly number[] {
-    if (!this.isRemapDue || this.queues.some((queue) => queue.sent.count > 0)) return [];
+  remap(shardOf: (slot: Slot) => GroupId, placements = NO_PLACEMENTS, now: MonoMs = 0): void {
+    if (!this.isRemapDue) return;
+    if (this.isMapNew) this.findLosingQueues(shardOf, placements);
+    const losing = this.queues.filter(({ isLosingKeys }) => isLosingKeys);
+    if (losing.some((queue) => queue.sent.count > 0 || this.firstInDoubt(queue) !== NO_ROW)) return;
     this.isRemapDue = false;
-    this.placements = placements;
-    const indexes = new Map<GroupId, number>();
-    for (const { leaderQueue, shard, index } of this.queues) {
-      if (leaderQueue === null) indexes.set(shard, index);
+    const owners = this.assignSlots(shardOf, placements, now);
+    for (const queue of losing) {
+      queue.isLosingKeys = false;
+      queue.pausedUntil = queue.failures = 0;
     }
-    for (let slot = 0; slot < SLOT_COUNT; slot++) {
-      const shard = shardOf(slot);
-      let index = indexes.get(shard);
-      if (index === undefined) {
-        index = this.queues.length;
-        this.queues.push(createShardQueue(index, shard));
-        indexes.set(shard, index);
-      }
-      this.queueOfSlot[slot] = index;
+    for (const queue of losing) {
+      this.moveWaiting(queue, queue.refused);
+      this.moveWaiting(queue, queue.fresh);
     }
-    const lost: number[] = [];
-    for (const queue of this.queues) {
-      this.moveWaiting(queue, queue.refused, lost);
-      this.moveWaiting(queue, queue.fresh, lost);
+    for (const queue of losing) {
+      if (queue.index !== 0 && !owners.has(queue.leaderQueue ?? queue)) this.freeIndexes.push(queue.index);
     }
     this.wakeAll();
-    return lost;
   }
 
-  private moveWaiting(queue: ShardQueue<Stream>, list: OperationList, lost: number[]): void {
+  private findLosingQueues(shardOf: (slot: Slot) => GroupId, placements: KeyPlacements): void {
+    this.isMapNew = false;
+    const isPlacedAnew = !placements.hasSlotsOf(this.placements);
+    for (let slot = 0; slot < SLOT_COUNT; slot++) {
+      const queue = this.queues[this.queueOfSlot[slot] as number] as ShardQueue<Stream>;
+      if (!isPlacedAnew && queue.shard === shardOf(slot)) continue;
+      queue.isLosingKeys = true;
+      if (queue.replicaQueue !== null) queue.replicaQueue.isLosingKeys = true;
+    }
+    this.wakeAll();
+  }
+
+  /** Returns the queues that have slots. */
+  private assignSlots(
+    shardOf: (slot: Slot) => GroupId,
+    placements: KeyPlacements,
+    now: MonoMs,
+  ): ReadonlySet<ShardQueue<Stream>> {
+    const { queues, queueOfSlot, formerShardOfSlot } = this;
+    const isPlacedAnew = !placements.hasSlotsOf(this.placements);
+    this.formerPlacements = this.placements;
+    this.placements = placements;
+    const byShard = new Map([[NO_SHARD, queues[0] as ShardQueue<Stream>]]);
+    for (let slot = 0; slot < SLOT_COUNT; slot++) {
+      const queue = queues[queueOfSlot[slot] as number] as ShardQueue<Stream>;
+      formerShardOfSlot[slot] = queue.shard;
+      byShard.set(queue.shard, queue);
+    }
+    const owners = new Set<ShardQueue<Stream>>();
+    for (let slot = 0; slot < SLOT_COUNT; slot++) {
+      const shard = shardOf(slot);
+      const queue = byShard.get(shard) ?? this.addQueue(shard, null);
+      byShard.set(shard, queue);
+      owners.add(queue);
+      queueOfSlot[slot] = queue.index;
+      const former = formerShardOfSlot[slot];
+      if (former !== NO_SHARD && (isPlacedAnew || former !== shard)) queue.trialsUntil = now + TRIALS_MS;
+      // Without an earlier map, no key counts as moved.
+      if (former === NO_SHARD) formerShardOfSlot[slot] = shard;
+    }
+    return owners;
+  }
+
+  private moveWaiting(queue: ShardQueue<Stream>, list: OperationList): void {
     const { table } = this;
     for (let row = list.first; row !== NO_ROW;) {
       const after = table.after(row);
       const target = this.queueFor(table.operation(row), queue.leaderQueue !== null);
-      if (target !== queue && table.isInDoubt(row)) lost.push(row);
-      else if (target !== queue) {
+      if (target !== queue) {
         this.leaveSession(row, queue);
         table.remove(list, row);
         table.setQueue(row, target.index);

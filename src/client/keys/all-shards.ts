@@ -4,7 +4,7 @@
  * Shards keep their keys in the order of hashes. So a scan in the order of the keys reads all keys with the prefix, and keeps
  * the lowest ones. If more are wanted than it keeps, it reads them all again for the next ones.
  */
-import { EMPTY_BYTES, QuorateError, type Slot } from '../../base/index.js';
+import { EMPTY_BYTES, QuorateError, type SlotRange } from '../../base/index.js';
 import { BatchError } from '../calls/batch-call.js';
 import type { AnswerReader } from '../calls/call.js';
 import { sharedDeadline, sharedDeadlineIfGiven } from '../calls/multi-step.js';
@@ -41,34 +41,25 @@ export interface ClearOptions extends CallOptions {
   readonly locks?: boolean;
 }
 
-/** The first slot of each shard. Rejects with UNAVAILABLE if no node has sent the shard map by the deadline. */
-export async function shardSlots(deps: ClientDeps, options: CallOptions | undefined): Promise<Slot[]> {
+/** Rejects with UNAVAILABLE if no node has sent the shard map by the deadline. */
+async function untilMapIsKnown(deps: ClientDeps, options: CallOptions | undefined): Promise<void> {
   const { dispatcher, runner, waits } = deps;
-  if (!dispatcher.routes.isKnown) {
-    const late = (): Error =>
-      new QuorateError('UNAVAILABLE', `no cluster was found (${dispatcher.lastFailure})`);
-    await waits.within(deps.mapIsKnown, runner.timeoutOf(options), late, readSignal(options?.signal));
-  }
-  return knownSlots(deps);
+  if (dispatcher.routes.isKnown) return;
+  const late = (): Error =>
+    new QuorateError('UNAVAILABLE', `no cluster was found (${dispatcher.lastFailure})`);
+  await waits.within(deps.mapIsKnown, runner.timeoutOf(options), late, readSignal(options?.signal));
 }
 
-/** Runs `work` with the first slot of each shard, and again if the cluster was replaced meanwhile: its shards may differ. */
-export async function inOneCluster(
-  deps: ClientDeps,
-  options: CallOptions,
-  work: (slots: readonly Slot[]) => Promise<unknown>,
-): Promise<void> {
-  const { routes } = deps.dispatcher;
-  // Without a map only: an `await` would let the calls behind this one go first.
-  if (!routes.isKnown) await shardSlots(deps, options);
-  for (let clusterId = ''; clusterId !== routes.clusterId;) {
-    ({ clusterId } = routes);
-    await work(knownSlots(deps));
+/** Asks every shard, and all of them again if keys have moved meanwhile, or the cluster was replaced. */
+export async function inAllShards<T>(
+  { dispatcher: { routes } }: ClientDeps,
+  ask: (shard: SlotRange) => Promise<T>,
+): Promise<T[]> {
+  for (;;) {
+    const { changeCount } = routes;
+    const answers = await Promise.all(routes.shards.map(ask));
+    if (routes.changeCount === changeCount) return answers;
   }
-}
-
-function knownSlots({ dispatcher }: ClientDeps): Slot[] {
-  return dispatcher.routes.shards.map(({ firstSlot }) => firstSlot);
 }
 
 export async function* scan(
@@ -140,8 +131,11 @@ export async function clear(deps: ClientDeps, options?: ClearOptions): Promise<v
   checkOptions(options, [...CALL_OPTIONS, 'locks']);
   if (!readFlag('locks', options?.locks, false)) return deleteAllButLocks(deps, EMPTY_BYTES, options);
   const call = sharedDeadline(deps, options);
-  await inOneCluster(deps, call, (slots) =>
-    Promise.all(slots.map((slot) => deps.runner.run('clear', call, () => clearCall(slot)))),
+  const { dispatcher, runner } = deps;
+  // Without a map only: an `await` would let the calls after this one go first.
+  if (!dispatcher.routes.isKnown) await untilMapIsKnown(deps, call);
+  await runner.runAsBarrier((barrier) =>
+    inAllShards(deps, ({ firstSlot }) => runner.run('clear', call, () => clearCall(firstSlot, barrier))),
   );
 }
 
@@ -165,7 +159,8 @@ async function* pagesOf(
   prefix: Uint8Array,
   options: CallOptions | undefined,
 ): AsyncGenerator<readonly Uint8Array[]> {
-  const places = (await shardSlots(deps, options)).map((slot) => ({ slot, cursor: 0 }));
+  await untilMapIsKnown(deps, options);
+  const places = deps.dispatcher.routes.shards.map(({ firstSlot }) => ({ slot: firstSlot, cursor: 0 }));
   const { routes } = deps.dispatcher;
   const { clusterId } = routes;
   while (places.length > 0) {

@@ -268,8 +268,9 @@ export function scanCall(
 }
 
 /** Deletes all keys of the shard that has this slot. */
-export function clearCall(slot: Slot): Call<void> {
+export function clearCall(slot: Slot, barrier: number): Call<void> {
   const call = new Call(OperationKind.clear, encodeUtf8(hashTagOf(slot)), () => undefined);
   call.database = UNPLACED;
+  call.barrier = barrier;
   return call;
 }

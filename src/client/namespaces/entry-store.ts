@@ -34,7 +34,7 @@ import {
   type StoredEntry,
   type StoredTag,
 } from './value-coder.js';
-import { checkTag, firstSlotOf, markerKey, takeGenerations } from './tags.js';
+import { checkTag, markerKey, takeGenerations } from './tags.js';
 
 const ANY_AGE = { consistency: 'stale', maxStaleness: 'any' } as const;
 const NOTHING: CodedValue = { codec: '', isCompressed: false, payload: EMPTY_BYTES };
@@ -144,7 +144,7 @@ export class EntryStore {
     return this.change(key, options, async (fullKey) => {
       const coded = await encoding;
       const { freshMs, staleMs } = this.lifetimeOf(policy);
-      const tags = await takeGenerations(this.deps, fullKey, policy.tags, freshMs + staleMs, options);
+      const tags = await takeGenerations(this.deps, policy.tags, freshMs + staleMs, options);
       const draft = { coded, freshMs, staleMs, tags };
       if (staleMs > 0) await this.store(fullKey, draft, [], null, options);
       else await this.deps.runner.run('set', options, () => setCallOf(fullKey, draft));
@@ -291,7 +291,7 @@ export class EntryStore {
 
     const tags = await Promise.all(
       entry.tags.map((tag) => {
-        const marker = markerKey(tag.name, firstSlotOf(deps, fullKey));
+        const marker = markerKey(tag.name);
         if (copy !== null) this.near?.addMarker(copy, marker);
         return checkTag(deps, marker, tag, options);
       }),

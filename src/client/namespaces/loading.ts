@@ -10,7 +10,7 @@
  * A call comes before the writes that the process calls after it. Its first read is sent before them. Once such a write is called,
  * it neither reads again nor takes a lease: it would see that write, or undo it. If it needs a value, it only calls its loader.
  */
-import { QuorateError, type MonoMs } from '../../base/index.js';
+import { QuorateError, type MonoMs, type Slot } from '../../base/index.js';
 import type { Comparison } from '../../codec/cache/index.js';
 import { Polling } from '../calls/multi-step.js';
 import { isFull, isUnavailable } from '../calls/shard-breakers.js';
@@ -18,12 +18,12 @@ import type { ClientDeps } from '../client-deps.js';
 import { messageOf } from '../client-events.js';
 import type { CallOptions } from '../client-options.js';
 import { clusterWasReplaced } from '../connections/operation.js';
-import { encodeKey } from '../keys-and-values.js';
+import { encodeKey, hashTagOf } from '../keys-and-values.js';
 import { compareAndDeleteCall, compareAndSetCall, transactionCall } from '../keys/operations.js';
 import type { Draft, EntryStore, Lookup } from './entry-store.js';
 import type { NamespaceSettings, Policy } from './namespace-options.js';
 import type { Loader } from './namespace.js';
-import { firstSlotOf, ownKey, takeGenerations } from './tags.js';
+import { takeGenerations } from './tags.js';
 import {
   encodeEntry,
   LOADING,
@@ -260,7 +260,7 @@ export class Loading {
       try {
         const neededMs =
           Math.max(lifetime.freshMs + lifetime.staleMs, policy.negativeTtlMs) + policy.loadTimeoutMs;
-        tags = await takeGenerations(deps, store.fullKey(key), policy.tags, neededMs, policy.call);
+        tags = await takeGenerations(deps, policy.tags, neededMs, policy.call);
       } catch (error) {
         if (!isFull(error) && !this.maySkipCluster(policy, error)) throw error;
         return await this.loadOnly(request, seen.value, error);
@@ -369,6 +369,11 @@ interface LoadLease {
   release(): Promise<void>;
 }
 
+/** The lease is in the slot of its entry, so no split separates them. */
+export function leaseKeyOf(prefix: string, version: number, slot: Slot): string {
+  return LEASE_PREFIX + prefix.replace(/[%{}]/g, encodeURIComponent) + version + hashTagOf(slot);
+}
+
 /** Returns null if another loader has the lease, or the key has changed since `seen`. */
 async function takeLoadLease(
   deps: ClientDeps,
@@ -382,17 +387,22 @@ async function takeLoadLease(
   const { runner } = deps;
   const entry = { key: store.fullKey(key), version: seen.version };
   const isBeside = seen.state !== 'missing';
-  const leaseKey = isBeside
-    ? encodeKey(ownKey(LEASE_PREFIX, store.prefix + seen.version, firstSlotOf(deps, entry.key)))
-    : entry.key;
   const { routes } = deps.dispatcher;
-  const { clusterId } = routes;
+  const { clusterId, placements } = routes;
+  const slot = placements.slotOf(0, entry.key);
+  const leaseKey = isBeside ? encodeKey(leaseKeyOf(store.prefix, seen.version, slot)) : entry.key;
   const askedAt = deps.clock.monoMs();
-  const { results } = await runner.run('lease', options, () => {
+  const taken = runner.run('lease', options, () => {
     const write = compareAndSetCall(leaseKey, isBeside ? 0 : seen.version, encodeEntry(LOADING), {
       ttl: ttlMs,
     });
     return transactionCall([entry], [write]).asOptional();
+  });
+  const { results } = await taken.catch((error: unknown) => {
+    // A placement has taken the entry to another shard than the lease.
+    const isApart = QuorateError.is(error) && error.code === 'INVALID_ARGUMENT';
+    if (isApart && routes.placements.slotOf(0, entry.key) !== slot) return { results: null };
+    throw error;
   });
   if (results === null || !results[0].applied) return null;
   const lease = { key: leaseKey, version: results[0].version };

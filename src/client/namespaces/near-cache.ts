@@ -48,20 +48,31 @@ export class Copy {
   bytes = 0;
   isUsed = false;
   readonly markers: string[] = [];
-  readonly run: number;
+  /** The shards of the key and of its markers, each with the `run` that it had before it was read. */
+  readonly sources: { readonly shard: WatchedShard; readonly run: number }[] = [];
 
   constructor(
     readonly key: string,
     readonly shard: WatchedShard,
     readonly readAt: MonoMs,
   ) {
-    this.run = shard.run;
+    this.dependOn(shard);
+  }
+
+  dependOn(shard: WatchedShard): void {
+    if (shard.copies.has(this)) return;
+    shard.copies.add(this);
+    this.sources.push({ shard, run: shard.run });
   }
 
   /** The latest time at which this is known to have been the key's value. */
   get knownAt(): MonoMs {
-    const { shard, run, readAt } = this;
-    return run !== 0 && run === shard.run && shard.completeAt > readAt ? shard.completeAt : readAt;
+    let completeAt = Infinity;
+    for (const { shard, run } of this.sources) {
+      if (run === 0 || run !== shard.run) return this.readAt;
+      completeAt = Math.min(completeAt, shard.completeAt);
+    }
+    return Math.max(this.readAt, completeAt);
   }
 }
 
@@ -117,7 +128,6 @@ export class NearCache implements WatchStreamOwner {
     if (this.cancelProbe === null) this.probeLater();
     const copy = new Copy(key, this.shardOf(dispatcher.routes.shardOfKey(fullKey)), this.usedAt);
     this.reads.set(key, copy);
-    copy.shard.copies.add(copy);
     return copy;
   }
 
@@ -125,6 +135,7 @@ export class NearCache implements WatchStreamOwner {
   addMarker(copy: Copy, marker: string): void {
     if (this.reads.get(copy.key) !== copy) return;
     copy.markers.push(marker);
+    copy.dependOn(this.shardOf(this.deps.dispatcher.routes.shardOfKey(encodeUtf8(marker))));
     this.byMarker.set(marker, (this.byMarker.get(marker) ?? new Set<Copy>()).add(copy));
     // Only now, and only this scope: a user needs no right to read other markers.
     if (this.markerScopes.some((scope) => marker.startsWith(scope))) return;
@@ -195,7 +206,7 @@ export class NearCache implements WatchStreamOwner {
       }
       // A marker is touched whenever an entry needs it to live longer.
       if (type === EventType.touched) continue;
-      for (const copy of this.byMarker.get(key) ?? []) this.onChange(copy, position.version);
+      this.dropByMarker(key);
     }
     if (isInDoubt) for (const copy of shard.copies) this.remove(copy);
     if (shard.run === 0) shard.run = ++this.runs;
@@ -208,7 +219,7 @@ export class NearCache implements WatchStreamOwner {
     this.deps.events.emit('notWatched', { namespace: this.options.namespace, error });
   }
 
-  /** A value shows all changes of its shard up to its own version: the markers were read after it. */
+  /** A value shows all changes of its key up to its own version. */
   private onChange(copy: Copy | undefined, version: number): void {
     if (copy === undefined) return;
     if (copy.version === 0) copy.changedVersion = Math.max(copy.changedVersion, version);
@@ -216,7 +227,8 @@ export class NearCache implements WatchStreamOwner {
   }
 
   private remove(copy: Copy | undefined): void {
-    if (copy === undefined || !copy.shard.copies.delete(copy)) return;
+    if (copy === undefined || !copy.shard.copies.has(copy)) return;
+    for (const { shard } of copy.sources) shard.copies.delete(copy);
     if (copy.version === 0) this.reads.delete(copy.key);
     else {
       this.copies.delete(copy.key);

@@ -1,19 +1,16 @@
 /**
- * Tags (docs/decisions/0049-namespaces.md). In each shard that has entries with a tag, a key of its own, the marker, holds a random
- * number: the tag's generation. An entry remembers the generation from before its value was loaded, and counts only while the
- * marker still has it.
+ * Tags (docs/decisions/0049-namespaces.md). Each tag has one key, the marker, which holds a random number: the tag's generation. An
+ * entry remembers the generation from before its value was loaded, and counts only while the marker still has it. The marker's name
+ * depends on the tag alone, so it doesn't matter how shards split and merge.
  *
- * A hard invalidation deletes the markers, and a soft one adds 1 to them. A marker that expires or is evicted invalidates its
+ * A hard invalidation deletes the marker, and a soft one adds 1 to it. A marker that expires or is evicted invalidates its
  * entries, which is never wrong. So does one that holds anything else than a number.
  */
-import { encodeUtf8, type Slot } from '../../base/index.js';
+import { encodeUtf8 } from '../../base/index.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { CallOptions, ReadOptions } from '../client-options.js';
 import { checkOptions, readFlag } from '../arguments.js';
-import { inOneCluster, shardSlots } from '../keys/all-shards.js';
-import { hashTagOf } from '../keys-and-values.js';
 import { CALL_OPTIONS } from '../keys/key-operations.js';
-import { sharedDeadline } from '../calls/multi-step.js';
 import type { Call } from '../calls/call.js';
 import {
   compareAndSetCall,
@@ -44,19 +41,8 @@ export interface TagState {
   readonly ttlMs: number;
 }
 
-/** A key of the client's own, in the shard that begins at this slot. */
-export function ownKey(prefix: string, name: string, firstSlot: Slot): string {
-  return prefix + name.replace(/[%{}]/g, encodeURIComponent) + hashTagOf(firstSlot);
-}
-
-/** The first slot of the key's shard. The shard map must be known. */
-export function firstSlotOf({ dispatcher: { routes } }: ClientDeps, key: Uint8Array): Slot {
-  const shard = routes.shardOfKey(key);
-  return routes.shards.find(({ id }) => id === shard)?.firstSlot ?? 0;
-}
-
-export function markerKey(tag: string, firstSlot: Slot): string {
-  return ownKey(MARKER_PREFIX, tag, firstSlot);
+export function markerKey(tag: string): string {
+  return MARKER_PREFIX + tag;
 }
 
 /**
@@ -69,22 +55,19 @@ export function markerScopeOf(marker: string, namespacePrefix: string): string {
   return marker.slice(0, marker.indexOf(':', MARKER_PREFIX.length) + 1) || MARKER_PREFIX;
 }
 
-/** The present generations of the tags in the key's shard. Their markers live at least `ttlMs` from now on. */
+/** The present generations of the tags. Their markers live at least `ttlMs` from now on. */
 export async function takeGenerations(
   deps: ClientDeps,
-  key: Uint8Array,
   tags: readonly string[],
   ttlMs: number,
   options: CallOptions,
 ): Promise<StoredTag[]> {
   if (tags.length === 0) return [];
-  await shardSlots(deps, options);
-  const slot = firstSlotOf(deps, key);
   const run = <T>(call: Call<T>): Promise<T> => deps.runner.run('tag', options, () => call.asOptional());
   // Twice as long as needed, so that most entries find a marker that needs no write.
   const expiry = ttlMs === Infinity ? {} : { ttl: Math.ceil(2 * ttlMs) };
   const take = async (name: string): Promise<StoredTag> => {
-    const marker = encodeUtf8(markerKey(name, slot));
+    const marker = encodeUtf8(markerKey(name));
     for (;;) {
       const found = await run(readWithMetaCall(marker, undefined, readString));
       const present = found && generationOf(found.value);
@@ -119,30 +102,19 @@ export async function checkTag(
   return { state, ttlMs: found.ttlMs ?? Infinity };
 }
 
-/** One write in each shard. `onEnded` gets each marker once its write has ended, however it did. */
+/** `onEnded` gets the marker once its write has ended, however it did. */
 export async function invalidateTag(
   deps: ClientDeps,
   tag: string,
   options: InvalidateOptions | undefined,
   onEnded: (marker: string) => void,
 ): Promise<void> {
-  readName('tag', tag);
+  const marker = markerKey(readName('tag', tag));
   checkOptions(options, [...CALL_OPTIONS, 'soft']);
   const isSoft = readFlag('soft', options?.soft, false);
-  const write = (marker: string): Call<unknown> =>
+  const write = (): Call<unknown> =>
     isSoft ? countCall(marker, 1, UNUSED_MARKER_MS, String(drawGeneration(deps))) : deleteCall(marker);
-  const call = sharedDeadline(deps, options);
-  await inOneCluster(deps, call, async (slots) => {
-    const markers = slots.map((slot) => markerKey(tag, slot));
-    try {
-      await deps.runner.runMany('invalidateTag', call, () => ({
-        keys: markers,
-        callOf: (index) => write(markers[index] as string),
-      }));
-    } finally {
-      markers.forEach(onEnded);
-    }
-  });
+  await deps.runner.run('invalidateTag', options, write).finally(() => onEnded(marker));
 }
 
 /** 62 random bits. */

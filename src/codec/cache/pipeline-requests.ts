@@ -37,6 +37,9 @@ import {
 } from './generated/cache.js';
 import { isShardKind, NO_HEADER } from './messages.js';
 
+/** The tag of a field with a number from 16 on. */
+const LONG_TAG_BYTES = 2;
+
 /**
  * Copies keys and values immediately. Lengths are computed before anything is written, so that no bytes have to be moved.
  */
@@ -47,6 +50,8 @@ export class PipelineRequestWriter {
   private operationEnd = 0;
   private sequence = 0;
   private lowestUnanswered = 0;
+  private shard = 0;
+  private isResolve = false;
 
   /** Number of operations since `begin`. */
   get count(): number {
@@ -65,6 +70,7 @@ export class PipelineRequestWriter {
     this.operations = 0;
     this.sequence = 0;
     this.lowestUnanswered = 0;
+    this.inShard(0, false);
     writeMessage(w, PipelineRequestTag.header >>> 3, REQUEST_HEADER, header, false);
   }
 
@@ -72,6 +78,12 @@ export class PipelineRequestWriter {
   inSession(sequence: number, lowestUnanswered: number): void {
     this.sequence = sequence;
     this.lowestUnanswered = lowestUnanswered;
+  }
+
+  /** Names the shard of the next operation; 0: none. `isResolve`: it only asks for the outcome of an earlier attempt. */
+  inShard(shard: number, isResolve: boolean): void {
+    this.shard = shard;
+    this.isResolve = isResolve;
   }
 
   get(id: number, key: Uint8Array, withMeta: boolean, ttlOnly = false): void {
@@ -186,7 +198,9 @@ export class PipelineRequestWriter {
       varintBytes(kindBytes) +
       kindBytes +
       integerFieldBytes(this.sequence) +
-      integerFieldBytes(this.lowestUnanswered);
+      integerFieldBytes(this.lowestUnanswered) +
+      (this.shard === 0 ? 0 : LONG_TAG_BYTES + varintBytes(this.shard)) +
+      (this.isResolve ? LONG_TAG_BYTES + 1 : 0);
     w.reserve(1 + varintBytes(bytes) + bytes);
     const target = w.buffer;
     let at = w.length;
@@ -201,6 +215,10 @@ export class PipelineRequestWriter {
   private close(kindEnd: number): void {
     let at = putIntegerField(this.w.buffer, kindEnd, OperationTag.sequence, this.sequence);
     at = putIntegerField(this.w.buffer, at, OperationTag.lowestUnanswered, this.lowestUnanswered);
+    if (this.shard !== 0)
+      at = putVarint(this.w.buffer, putVarint(this.w.buffer, at, OperationTag.shard), this.shard);
+    if (this.isResolve) at = putVarint(this.w.buffer, putVarint(this.w.buffer, at, OperationTag.resolve), 1);
+    this.inShard(0, false);
     this.sequence = 0;
     this.lowestUnanswered = 0;
     if (at !== this.operationEnd) assert(false, `operation ends at ${at}, not ${this.operationEnd}`);
@@ -244,6 +262,8 @@ export class PipelineRequestReader implements ExpirySlots {
   delta: number | bigint = 0;
   sequence = 0;
   lowestUnanswered = 0;
+  shard = 0;
+  isResolve = false;
 
   private readonly r = new WireReader();
 
@@ -288,6 +308,8 @@ export class PipelineRequestReader implements ExpirySlots {
     this.keyEnd = 0;
     this.sequence = 0;
     this.lowestUnanswered = 0;
+    this.shard = 0;
+    this.isResolve = false;
     this.clearKind(OperationKind.none);
     const outerEnd = r.enter();
     while (!r.atEnd) {
@@ -299,6 +321,8 @@ export class PipelineRequestReader implements ExpirySlots {
         this.keyEnd = r.position += count;
       } else if (tag === OperationTag.sequence) this.sequence = r.uint64();
       else if (tag === OperationTag.lowestUnanswered) this.lowestUnanswered = r.uint64();
+      else if (tag === OperationTag.shard) this.shard = r.uint32();
+      else if (tag === OperationTag.resolve) this.isResolve = r.bool();
       else {
         const field = tag >>> 3;
         const isKind = (field >= OperationKind.get && field <= OperationKind.persist) || isShardKind(field);

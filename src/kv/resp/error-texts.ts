@@ -44,6 +44,7 @@ export const FAILURE_TEXTS: Readonly<Record<ErrorReason, string>> = {
   BAD_BACKUP: 'ERR the backup is damaged; nothing was applied',
   UNAUTHENTICATED: 'NOAUTH the client has not logged in; nothing was applied',
   PERMISSION_DENIED: 'NOPERM the user may not do that; nothing was applied',
+  NOT_APPLIED: 'TRYAGAIN the write was not applied',
   SESSIONS_FULL: 'TRYAGAIN the shard has no room for more writes in sessions; nothing was applied',
   QUOTA_EXCEEDED: 'TRYAGAIN a quota of the user is used up; nothing was applied',
   READ_ONLY: 'READONLY the cluster is read-only; nothing was applied',

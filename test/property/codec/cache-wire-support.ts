@@ -111,6 +111,7 @@ export const header: fc.Arbitrary<RequestHeader> = fc.oneof(
     traceParent: text,
     sessionGrantedMs: uint64,
     sessionLifetimeMs: uint32,
+    sessionRoutingVersion: uint64,
     wantSession: fc.boolean(),
     clusterId: text,
   }),
@@ -311,7 +312,9 @@ export const response: fc.Arbitrary<ResponseFields> = fc.record({
   results: fc.array(result, { maxLength: 6 }),
   hints: fc.array(fc.record({ shard: uint32, node: uint32, term: uint64 }), { maxLength: 4 }),
   mapVersion: uint64,
-  session: fc.option(fc.record({ session: uint64, grantedMs: uint64, lifetimeMs: uint32 })),
+  session: fc.option(
+    fc.record({ session: uint64, grantedMs: uint64, lifetimeMs: uint32, routingVersion: uint64 }),
+  ),
 });
 
 export function writeResponse({ results, hints, mapVersion, session }: ResponseFields): Uint8Array {

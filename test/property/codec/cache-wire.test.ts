@@ -225,7 +225,7 @@ const MESSAGES: readonly [
   response_(
     'OpenSession',
     UNARY_RESPONSES.OpenSession,
-    fc.record({ session: uint64, grantedMs: uint64, lifetimeMs: uint32 }),
+    fc.record({ session: uint64, grantedMs: uint64, lifetimeMs: uint32, routingVersion: uint64 }),
   ),
   response_('GetShardMap', UNARY_RESPONSES.GetShardMap, mapMessage, MAP_SHAPE),
   response_('WatchShardMap', MAP_MESSAGE, mapMessage, MAP_SHAPE),

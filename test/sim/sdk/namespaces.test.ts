@@ -168,7 +168,7 @@ describe('a namespace', () => {
 
 describe('a tag', () => {
   test(
-    'invalidates its values in all namespaces by one change in each shard, and leaves the others',
+    'invalidates its values in all namespaces by one change, and leaves the others',
     playing(async (cache, world) => {
       const [rows, pages] = [
         cache.namespace('rows'),
@@ -185,7 +185,7 @@ describe('a tag', () => {
       await watch.ready();
       await (await world.connect()).invalidateTag('{user}:7');
       await watch.ready();
-      expect(watch.pendingCount).toBe(4);
+      expect(watch.pendingCount).toBe(1);
       expect(await Promise.all(keys.map((i) => rows.get(i)))).toEqual(
         keys.map((i) => (i % 2 ? undefined : i)),
       );

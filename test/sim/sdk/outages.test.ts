@@ -145,7 +145,7 @@ test('a lazy client is there before its cluster, and its calls wait for it', asy
       cause: { message: expect.stringContaining('the stream broke') },
     });
     await expect(cache.get('k')).rejects.toThrow(/the cluster does not answer \(.*: .+\)/);
-    await expect(cache.invalidateTag('t')).rejects.toThrow('no cluster was found');
+    await expect(cache.clear({ locks: true })).rejects.toThrow('no cluster was found');
 
     for (const machine of killed) world.cluster.start(machine);
     await watch.ready({ deadline: '30s' });

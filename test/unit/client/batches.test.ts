@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { encodeUtf8, SLOT_COUNT, slotOfKey } from '../../../src/base/index.js';
 import { BatchCall } from '../../../src/client/calls/batch-call.js';
 import { RouteTable } from '../../../src/client/connections/routing.js';
-import { clearCall, deleteCall, transactionCall } from '../../../src/client/keys/operations.js';
+import { deleteCall, transactionCall } from '../../../src/client/keys/operations.js';
 import { BatchError, type CacheClient, type ConnectOptions } from '../../../src/client/index.js';
 import { ClientWorld, outcomeOf } from './client-world.js';
 
@@ -79,7 +79,7 @@ describe('a call for many keys', () => {
       true,
       false,
     ]);
-    call.submitBefore(clearCall(0));
+    call.submitAll();
     expect(submitted.size).toBe(keys.length);
   });
 

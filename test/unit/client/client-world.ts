@@ -38,6 +38,8 @@ export interface SeenOperation {
   /** SESSION/SEQUENCE, or empty. */
   readonly session: string;
   readonly lowestUnanswered: number;
+  readonly shard: number;
+  readonly isResolve: boolean;
 }
 
 export interface Refusal {
@@ -122,6 +124,8 @@ export class FakeNode {
         maxStalenessMs: reader.header.maxStalenessMs,
         session: reader.sequence === 0 ? '' : `${reader.header.session}/${reader.sequence}`,
         lowestUnanswered: reader.lowestUnanswered,
+        shard: reader.shard,
+        isResolve: reader.isResolve,
       });
     }
     this.seen.push(...operations);
@@ -237,14 +241,16 @@ export class FakeCluster {
     watcher.tell((handler) => handler.onMessage(encodeMapMessage(map)));
   }
 
-  grant(): { session: number; grantedMs: number; lifetimeMs: number } {
-    return { session: ++this.granted, grantedMs: 1, lifetimeMs: this.lifetimeMs };
+  grant(): { session: number; grantedMs: number; lifetimeMs: number; routingVersion: number } {
+    return { session: ++this.granted, grantedMs: 1, lifetimeMs: this.lifetimeMs, routingVersion: 0 };
   }
 
   /** As a shard does: what comes again in its session gets its answer again. */
   applyOnce(writer: PipelineResponseWriter, operation: SeenOperation): void {
     const known = this.answered.get(operation.session);
     if (known !== undefined) return known(writer, operation.id);
+    if (operation.isResolve)
+      return writer.error(operation.id, ERROR_REASONS.NOT_APPLIED.number, '', 1, 0, '', 0, 0);
     const { result } = writer;
     if (operation.session !== '') {
       writer.result = (_id, ...rest): void => {

@@ -12,6 +12,7 @@ import {
   LOADING,
   ValueCoder,
 } from '../../../src/client/namespaces/value-coder.js';
+import { leaseKeyOf } from '../../../src/client/namespaces/loading.js';
 import { markerKey } from '../../../src/client/namespaces/tags.js';
 
 const golden = JSON.parse(readFileSync('test/golden/sdk-entries-v1.json', 'utf8')) as Record<string, string>;
@@ -36,9 +37,10 @@ it.each(['structured', 'msgpack', 'json'] as const)('an entry of the codec %s', 
   expect(toHex(encodeEntry({ ...coded, ...FIELDS }))).toBe(golden[codec]);
 });
 
-it('a lease, and the key of a marker', () => {
-  expect([toHex(encodeEntry(LOADING)), markerKey('{user}:7%', 1024)]).toEqual([
+it('a lease, and the keys of a lease and a marker', () => {
+  expect([toHex(encodeEntry(LOADING)), leaseKeyOf('{user}%:', 7, 1024), markerKey('{user}:7%')]).toEqual([
     golden['loading'],
+    golden['lease'],
     golden['marker'],
   ]);
 });

@@ -254,15 +254,25 @@ describe('the session', () => {
     expect(sessionsSeen(world)).toEqual(['']);
   });
 
-  it('of a write whose slots have another shard now does not help: in doubt it is unknown', async () => {
-    const { world, client } = await oneShard();
-    let times = 0;
-    world.cluster.node(1).refuse = () => ({ reason: times++ === 0 ? 'OUTCOME_UNKNOWN' : 'NOT_LEADER' });
-    const outcome = outcomeOf(client.increment('n'));
-    await world.run(8);
-    const map = world.cluster.mapOf(2, 2, [2]);
-    world.cluster.publish({ ...map, shards: map.shards.map((shard) => ({ ...shard, id: 9 })) });
-    await world.run(500);
-    expect(outcome.code).toBe('OUTCOME_UNKNOWN');
-  });
+  it.each([true, false])(
+    'E222 of a write in doubt is asked in its old shard after a merge (applied: %s)',
+    async (isApplied) => {
+      const { world, client } = await oneShard();
+      const { cluster } = world;
+      let times = 0;
+      cluster.node(1).refuse = (operation) => {
+        if (operation.isResolve) return null;
+        if (times++ > 0) return { reason: 'STALE_MAP' };
+        if (isApplied) cluster.applyOnce(new PipelineResponseWriter(), operation);
+        return { reason: 'OUTCOME_UNKNOWN' };
+      };
+      const outcome = outcomeOf(client.increment('n'));
+      await world.run(50);
+      const map = cluster.mapOf(2, 2, [2]);
+      cluster.publish({ ...map, shards: map.shards.map((shard) => ({ ...shard, id: 9 })) });
+      await world.run(100);
+      expect([outcome.value, cluster.applied.map(({ shard }) => shard)]).toEqual([1, [isApplied ? 1 : 9]]);
+      expect(cluster.node(1).seen.at(-1)).toMatchObject({ shard: 1, isResolve: true, session: '1/1' });
+    },
+  );
 });

@@ -39,6 +39,7 @@ const HEADER: RequestHeader = {
   maxStalenessMs: 0,
   sessionGrantedMs: 0,
   sessionLifetimeMs: 0,
+  sessionRoutingVersion: 0,
   wantSession: false,
   clusterId: '',
 };

@@ -14,7 +14,7 @@ export interface RequestHeader {
   readonly lowestUnanswered: number;
   /** A number that is not listed above is refused. */
   readonly consistency: number;
-  /** Version of the shard map that the caller routed by; 0: none. For later: the server takes no notice of it yet. */
+  /** Version of the shard map that the caller routed by; 0: none. It counts for operations that name their `shard`. */
   readonly mapVersion: number;
   /** W3C Trace Context: the `traceparent` of the caller. */
   readonly traceParent: string;
@@ -27,9 +27,11 @@ export interface RequestHeader {
   readonly wantSession: boolean;
   /** The id in the shard map that the caller uses. A node of another cluster refuses with WRONG_CLUSTER. Empty: any cluster. */
   readonly clusterId: string;
+  /** With a session: as it was granted with it. */
+  readonly sessionRoutingVersion: number;
 }
 export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.messageType({
-  create: (): RequestHeader => ({ deadlineMs: 0, session: 0, sequence: 0, lowestUnanswered: 0, consistency: 0, mapVersion: 0, traceParent: '', maxStalenessMs: 0, sessionGrantedMs: 0, sessionLifetimeMs: 0, wantSession: false, clusterId: '' }),
+  create: (): RequestHeader => ({ deadlineMs: 0, session: 0, sequence: 0, lowestUnanswered: 0, consistency: 0, mapVersion: 0, traceParent: '', maxStalenessMs: 0, sessionGrantedMs: 0, sessionLifetimeMs: 0, wantSession: false, clusterId: '', sessionRoutingVersion: 0 }),
   readField(m: pb.Draft<RequestHeader>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.deadlineMs = r.expect(tag, 0).uint32(); return;
@@ -44,6 +46,7 @@ export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.
       case 10: m.sessionLifetimeMs = r.expect(tag, 0).uint32(); return;
       case 11: m.wantSession = r.expect(tag, 0).bool(); return;
       case 12: m.clusterId = r.expect(tag, 2).text(); return;
+      case 13: m.sessionRoutingVersion = r.expect(tag, 0).uint64(); return;
       default: r.skip(tag);
     }
   },
@@ -60,6 +63,7 @@ export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.
     pb.writeUint32(w, 10, m.sessionLifetimeMs);
     pb.writeBool(w, 11, m.wantSession);
     pb.writeString(w, 12, m.clusterId);
+    pb.writeUint64(w, 13, m.sessionRoutingVersion);
   },
 });
 
@@ -85,14 +89,17 @@ export interface SessionMessage {
   /** Milliseconds since the Unix epoch. */
   readonly grantedMs: number;
   readonly lifetimeMs: number;
+  /** Changes when keys move to another shard. From then on the session accepts only operations that name their `shard`. */
+  readonly routingVersion: number;
 }
 export const SESSION_MESSAGE: pb.MessageType<SessionMessage> = /* @__PURE__ */ pb.messageType({
-  create: (): SessionMessage => ({ session: 0, grantedMs: 0, lifetimeMs: 0 }),
+  create: (): SessionMessage => ({ session: 0, grantedMs: 0, lifetimeMs: 0, routingVersion: 0 }),
   readField(m: pb.Draft<SessionMessage>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.session = r.expect(tag, 0).uint64(); return;
       case 2: m.grantedMs = r.expect(tag, 0).uint64(); return;
       case 3: m.lifetimeMs = r.expect(tag, 0).uint32(); return;
+      case 4: m.routingVersion = r.expect(tag, 0).uint64(); return;
       default: r.skip(tag);
     }
   },
@@ -100,6 +107,7 @@ export const SESSION_MESSAGE: pb.MessageType<SessionMessage> = /* @__PURE__ */ p
     pb.writeUint64(w, 1, m.session);
     pb.writeUint64(w, 2, m.grantedMs);
     pb.writeUint32(w, 3, m.lifetimeMs);
+    pb.writeUint64(w, 4, m.routingVersion);
   },
 });
 
@@ -110,7 +118,7 @@ export type ExpiryWhen = (typeof ExpiryWhen)[keyof typeof ExpiryWhen];
 export const CacheSetCondition = { none: 0, ifAbsent: 1, ifPresent: 2 } as const;
 export type CacheSetCondition = (typeof CacheSetCondition)[keyof typeof CacheSetCondition];
 
-export const OperationTag = { id: 8, key: 18, get: 26, set: 34, delete: 42, compareAndSet: 50, compareAndDelete: 58, increment: 66, touch: 74, persist: 82, transaction: 106, scan: 114, clear: 122, call: 130, sequence: 88, lowestUnanswered: 96, fieldMax: 16 } as const;
+export const OperationTag = { id: 8, key: 18, get: 26, set: 34, delete: 42, compareAndSet: 50, compareAndDelete: 58, increment: 66, touch: 74, persist: 82, transaction: 106, scan: 114, clear: 122, call: 130, sequence: 88, lowestUnanswered: 96, shard: 136, resolve: 144, fieldMax: 18 } as const;
 export const OperationKind = { none: 0, get: 3, set: 4, delete: 5, compareAndSet: 6, compareAndDelete: 7, increment: 8, touch: 9, persist: 10, transaction: 13, scan: 14, clear: 15, call: 16 } as const;
 export type OperationKind = (typeof OperationKind)[keyof typeof OperationKind];
 
@@ -1084,7 +1092,7 @@ export const MAP_SHARD_MESSAGE: pb.MessageType<MapShardMessage> = /* @__PURE__ *
 });
 
 /** Reasons of failure. What a caller may do about each is in docs/grpc.md. */
-export const Reason = { none: 0, outcomeUnknown: 1, notLeader: 2, shardNotLocal: 3, shardLeaderUnknown: 4, staleMap: 5, overloaded: 6, outOfMemory: 7, diskFull: 8, deadlineExceeded: 9, tooManyHops: 10, invalidArgument: 11, tooLarge: 12, notInitialised: 13, alreadyInitialised: 14, wrongCluster: 15, replicaRemoved: 16, sessionExpired: 17, staleCoordinator: 18, oldDataDirectory: 19, unavailable: 20, internal: 21, notANumber: 22, overflow: 23, wrongType: 24, tooStale: 30, unsupportedVersion: 31, refused: 32, nodeRemoved: 33, targetTooSlow: 34, prefixFull: 40, unauthenticated: 45, permissionDenied: 46, quotaExceeded: 47, sessionsFull: 48, restoring: 55, badBackup: 56, readOnly: 57 } as const;
+export const Reason = { none: 0, outcomeUnknown: 1, notLeader: 2, shardNotLocal: 3, shardLeaderUnknown: 4, staleMap: 5, overloaded: 6, outOfMemory: 7, diskFull: 8, deadlineExceeded: 9, tooManyHops: 10, invalidArgument: 11, tooLarge: 12, notInitialised: 13, alreadyInitialised: 14, wrongCluster: 15, replicaRemoved: 16, sessionExpired: 17, staleCoordinator: 18, oldDataDirectory: 19, unavailable: 20, internal: 21, notANumber: 22, overflow: 23, wrongType: 24, tooStale: 30, unsupportedVersion: 31, refused: 32, nodeRemoved: 33, targetTooSlow: 34, prefixFull: 40, unauthenticated: 45, permissionDenied: 46, quotaExceeded: 47, sessionsFull: 48, notApplied: 49, restoring: 55, badBackup: 56, readOnly: 57 } as const;
 export type Reason = (typeof Reason)[keyof typeof Reason];
 
 export interface ErrorMessage {

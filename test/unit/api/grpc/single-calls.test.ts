@@ -183,6 +183,7 @@ describe('single calls', () => {
       session: 2 ** 37 + 2 ** 32 + 1,
       grantedMs: harness.gateway.nowMs,
       lifetimeMs: 600_000,
+      routingVersion: 0,
     });
     const header = {
       session: grant.session,

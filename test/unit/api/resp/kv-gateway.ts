@@ -115,10 +115,22 @@ export class KvGateway implements CommandGateway {
     token: number,
     flags = 0,
   ): void {
+    this.submitToShard(this.shardAt(slot), bytes, start, end, deadline, sink, token, flags);
+  }
+
+  submitToShard(
+    shard: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    deadline: MonoMs,
+    sink: ResultSink,
+    token: number,
+    flags = 0,
+  ): void {
     this.flags.push(flags);
     this.submitted++;
     this.deadlines.push(deadline);
-    const shard = this.shardAt(slot);
     const failure = this.failing.get(shard);
     const out = new ByteWriter();
     if (failure) putFailed(out, failure.reason, failure.message, 0);

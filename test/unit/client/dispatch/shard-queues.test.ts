@@ -33,11 +33,13 @@ const DEADLINE = 1_000;
 class Client {
   readonly queues: ShardQueues<string>;
   private readonly names = new Map<number, string>();
+  private splitSlot = 0;
   now = 0;
 
   constructor(usesSessions = false) {
     this.queues = new ShardQueues(usesSessions);
-    if (usesSessions) this.queues.sessions.onGranted({ session: 7, grantedMs: 1, lifetimeMs: 600_000 }, 0);
+    if (usesSessions)
+      this.queues.sessions.onGranted({ session: 7, grantedMs: 1, lifetimeMs: 600_000, routingVersion: 0 }, 0);
   }
 
   call(kind: Kind, key: string, fields: Partial<ClientOperation> = {}): number {
@@ -61,11 +63,22 @@ class Client {
           continue;
         }
         expect(queues.enterSession(row, this.now)).toBe('done');
-        queues.onSent(row);
-        sent.push(name);
+        queues.onSent(row, this.now);
+        sent.push(queues.isResolve(row) ? `resolve ${name}` : name);
       }
     }
     return sent;
+  }
+
+  /** The client gets a map in which the slots from this one on belong to shard 2, and the others to shard 1. */
+  splitAt(slot: number): void {
+    this.splitSlot = slot;
+    this.queues.onSlotsMoved();
+    this.remap();
+  }
+
+  remap(): void {
+    this.queues.remap((slot) => (slot < this.splitSlot ? 1 : 2), undefined, this.now);
   }
 
   refuse(row: number, reason: ErrorReason = 'OVERLOADED'): QuorateError | null {
@@ -237,7 +250,7 @@ describe('reads that any replica may answer', () => {
     expect(client.send('one')).toEqual([]);
     queues.release(write);
     queues.onSlotsMoved();
-    expect(queues.remap(() => 5)).toEqual([]);
+    queues.remap(() => 5);
     expect([queues.queueOf(read).shard, queues.queueOf(read).leaderQueue]).toEqual([5, null]);
     expect(client.send('one')).toEqual(['get a']);
   });
@@ -251,23 +264,83 @@ describe('slots that move', () => {
     client.send('one');
     queues.onSlotsMoved();
     const second = client.call('set', 'a');
-    expect([queues.remap(() => 5), client.send('one')]).toEqual([[], []]);
+    queues.remap(() => 5);
+    expect(client.send('one')).toEqual([]);
     expect(queues.queueOf(second).shard).not.toBe(5);
     queues.release(first);
-    expect(queues.remap(() => 5)).toEqual([]);
+    queues.remap(() => 5);
     expect(queues.queueOf(second).shard).toBe(5);
     expect(client.send('two')).toEqual(['set a']);
   });
 
-  it('leave writes in doubt without a shard that knows them', () => {
+  // The slots of the keys: b 3,300; c 7,365; a 15,495.
+  it('E222 have writes in doubt resolved by their old shard, and only those that it has not applied are sent on', () => {
     const client = new Client(true);
     const { queues } = client;
-    const row = client.call('set', 'a');
+    client.splitAt(16_384);
+    const [applied, lost] = [client.call('set', 'a'), client.call('set', 'c')];
     client.send('one');
-    queues.onLost(row, 'one', 'gone');
-    queues.onSlotsMoved();
-    expect(queues.remap(() => 5)).toEqual([row]);
+    const sequence = queues.table.sequenceOf(lost);
+    for (const row of [applied, lost]) queues.onLost(row, 'one', 'gone');
+    const later = client.call('get', 'a');
+    client.splitAt(5000);
+    expect(client.send('one')).toEqual(['resolve set a', 'resolve set c']);
+    queues.release(applied);
+    // Only the shard's own answer ends the doubt.
+    expect(client.refuse(lost, 'STALE_MAP')).toBeNull();
+    client.remap();
+    expect([client.send('one'), queues.queueOf(later).shard]).toEqual([['resolve set c'], 1]);
+    expect(client.refuse(lost, 'NOT_APPLIED')).toBeNull();
+    client.remap();
+    expect([client.send('two'), queues.queueOf(lost).shard]).toEqual([['set c'], 2]);
+    expect(queues.table.sequenceOf(lost)).toBeGreaterThan(sequence);
+    queues.release(lost);
+    expect(client.send('two')).toEqual(['get a']);
   });
+
+  it('do not wait for a shard that loses none', () => {
+    const client = new Client();
+    client.splitAt(8192);
+    client.call('set', 'b');
+    client.send('one');
+    client.splitAt(16_000);
+    expect(client.queues.queueOf(client.call('set', 'a')).shard).toBe(1);
+  });
+
+  it('are tried with one operation, so that the new shard supersedes no write that it has refused', () => {
+    const client = new Client();
+    client.splitAt(8192);
+    client.splitAt(16_384);
+    const [staying, first] = [client.call('set', 'b'), client.call('set', 'a')];
+    client.call('set', 'a');
+    client.call('get', 'a');
+    expect(client.send('one')).toEqual(['set b', 'set a']);
+    client.queues.release(staying);
+    client.refuse(first, 'STALE_MAP');
+    expect(client.send('one')).toEqual(['set a']);
+    client.queues.release(first);
+    expect(client.send('one')).toEqual(['set a', 'get a']);
+  });
+
+  it('leave no queues behind', () => {
+    const { queues } = new Client();
+    for (let shard = 1; shard < 100; shard++) {
+      queues.onSlotsMoved();
+      queues.remap(() => shard);
+    }
+    expect([...queues].length).toBe(3);
+  });
+});
+
+it('a barrier holds back later operations, and its own go before them', () => {
+  const client = new Client();
+  client.call('set', 'a');
+  const barrier = client.queues.raiseBarrier();
+  client.call('set', 'b');
+  client.call('clear', 'c', { barrier });
+  expect(client.send('one')).toEqual(['set a', 'clear c']);
+  client.queues.lowerBarrier(barrier);
+  expect(client.send('one')).toEqual(['set b']);
 });
 
 interface InFlight {
