@@ -3,10 +3,9 @@
  * (docs/decisions/0105-key-placement.md). Nodes, shards and the SDK all find a key's slot here.
  *
  *   table:  u8 count | (u8 database, or 255 | string16 prefix | u16 slot | u8 isQueue)…
- *   state:  u64 version | u64 versionFloor | table | u8 hasNext | [table]
  */
 import { encodeUtf8, equalBytes, ShortBytesError, type ByteReader, type ByteWriter } from './bytes.js';
-import { slotOfKey, type MapVersion, type Slot } from './ids.js';
+import { slotOfKey, type Slot } from './ids.js';
 
 /** Each prefix is compared with every key. */
 export const PLACEMENTS_MAX = 64;
@@ -141,25 +140,6 @@ function byWidth(a: KeyPlacement, b: KeyPlacement): number {
   );
 }
 
-/** The placements as the meta group and each shard store them. */
-export interface PlacementState {
-  /** The map version at which this state began; 0 before the first placement. */
-  readonly version: MapVersion;
-  /** The table by which commands are routed. */
-  readonly current: KeyPlacements;
-  /** The table that is about to replace it, or null. Meanwhile a shard serves only keys that it owns in both. */
-  readonly next: KeyPlacements | null;
-  /** No shard had given a key a higher version when `current` took effect. */
-  readonly versionFloor: number;
-}
-
-export const NEVER_PLACED: PlacementState = {
-  version: 0,
-  current: NO_PLACEMENTS,
-  next: null,
-  versionFloor: 0,
-};
-
 export function putPlacements(w: ByteWriter, { list }: KeyPlacements): void {
   w.u8(list.length);
   for (const { database, prefix, slot, isQueue } of list) {
@@ -190,25 +170,6 @@ export function readPlacements(r: ByteReader): KeyPlacements {
     list.push(placement);
   }
   return new KeyPlacements(list);
-}
-
-export function putPlacementState(
-  w: ByteWriter,
-  { version, versionFloor, current, next }: PlacementState,
-): void {
-  w.u64(version);
-  w.u64(versionFloor);
-  putPlacements(w, current);
-  w.u8(next === null ? 0 : 1);
-  if (next !== null) putPlacements(w, next);
-}
-
-/** @throws ShortBytesError */
-export function readPlacementState(r: ByteReader): PlacementState {
-  const [version, versionFloor, current] = [r.u64(), r.u64(), readPlacements(r)];
-  // Half of the safe integers are left for the versions that follow.
-  if (versionFloor > 2 ** 52) throw new ShortBytesError('the version floor of placements');
-  return { version, versionFloor, current, next: r.u8() === 0 ? null : readPlacements(r) };
 }
 
 // Words for people.

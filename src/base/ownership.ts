@@ -44,11 +44,17 @@ export function putSlots(w: ByteWriter, { firstSlot, lastSlot }: SlotRange): voi
   w.u16(lastSlot);
 }
 
+/** Whether it has only slots that exist, or is `NO_SLOTS`. */
+export function isSlotRange(range: SlotRange): boolean {
+  return hasSlots(range)
+    ? range.firstSlot >= 0 && range.lastSlot < SLOT_COUNT
+    : areSameSlots(range, NO_SLOTS);
+}
+
 /** @throws ShortBytesError */
 export function readSlots(r: ByteReader): SlotRange {
   const range = { firstSlot: r.u16(), lastSlot: r.u16() };
-  if (hasSlots(range) ? range.lastSlot >= SLOT_COUNT : !areSameSlots(range, NO_SLOTS))
-    throw new ShortBytesError(`slots ${range.firstSlot} to ${range.lastSlot}`);
+  if (!isSlotRange(range)) throw new ShortBytesError(`slots ${range.firstSlot} to ${range.lastSlot}`);
   return range;
 }
 

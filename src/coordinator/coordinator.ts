@@ -11,6 +11,7 @@ import { PAUSE_MS_MAX, neededPlans } from './planning/planner.js';
 import { Janitor } from './planning/janitor.js';
 import { createMigrationMetrics, type MigrationMetrics } from './moves/migration-metrics.js';
 import { openMoves, placedShards, placementNodes, type NodeFacts } from './planning/placement-view.js';
+import { HandOverDriver } from './hand-overs/hand-over-driver.js';
 import { PlanDriver } from './moves/plan-driver.js';
 import type { CoordinatorPorts, Refusal } from './ports.js';
 
@@ -25,6 +26,7 @@ const SETTLE_MS = 3_000;
 
 export class Coordinator {
   readonly driver: PlanDriver;
+  readonly handOvers: HandOverDriver;
   private readonly janitor: Janitor;
   private readonly metrics: MigrationMetrics;
   /** When it began to coordinate; null while it does not. */
@@ -50,6 +52,7 @@ export class Coordinator {
       (plan, move) => this.driver.progressOf(plan.id, move)?.entriesBehind ?? 0,
     );
     this.driver = new PlanDriver(ports, this.metrics);
+    this.handOvers = new HandOverDriver(ports);
     this.janitor = new Janitor(ports, this.metrics);
     this.deadNodes = new DeadNodes(ports);
     this.forgetting = new Forgetting(ports, this.deadNodes);
@@ -82,6 +85,7 @@ export class Coordinator {
     this.deadNodes.poll(state, nowMs);
     this.noteNodeChanges(state, nowMs);
     this.driver.poll(state, nowMs);
+    this.handOvers.poll(state, nowMs);
     this.janitor.poll(state, nowMs);
     this.forgetting.poll(state, nowMs);
     if (nowMs < this.sweepAtMs || nowMs - this.sinceMs < SETTLE_MS) return;
@@ -102,6 +106,7 @@ export class Coordinator {
     this.lastSweep = '';
     this.deadNodes.forget();
     this.driver.forget();
+    this.handOvers.forget();
     this.janitor.forget();
   }
 

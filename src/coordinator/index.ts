@@ -13,6 +13,7 @@ export {
 } from './planning/recovery-requests.js';
 export { flappingNodes } from './planning/absent-nodes.js';
 export { nextStep, SuspectRepair } from './planning/suspect-repair.js';
+export type { HandOverProgress } from './hand-overs/attempt.js';
 export { Coordinator } from './coordinator.js';
 export {
   commandToAbort,

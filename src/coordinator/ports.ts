@@ -1,5 +1,5 @@
 /** What the coordinator uses of its node: the meta group, orders to other nodes, and the health of nodes. */
-import type { ErrorReason, GroupId, NodeId, WallMs } from '../base/index.js';
+import { type ErrorReason, type GroupId, type MonoMs, type NodeId, type WallMs } from '../base/index.js';
 import type { MetaState } from '../meta/index.js';
 import type { ControlFailure, Logger, OrderRequest, OrderResponse } from '../ports/index.js';
 
@@ -18,6 +18,10 @@ export interface CoordinatorSettings {
   readonly isRebalancing: boolean;
   /** A node may be down for this long before its replicas are rebuilt elsewhere; Infinity: they never are. */
   readonly repairAfterMs: number;
+  /** How fast a hand-over copies keys for the first time. */
+  readonly copyBytesPerSecondMax: number;
+  /** How long a merged shard is kept. */
+  readonly retireAfterMs: number;
 }
 
 export interface CoordinatorPorts {
@@ -40,7 +44,12 @@ export interface CoordinatorPorts {
   hears(witness: NodeId, node: NodeId): boolean;
   /** The node that leads the group; 0 when it is not known. */
   leaderOf(group: GroupId): NodeId;
+  /** Runs a command at the leader of a shard. `done` gets its result, which may be a failure, within a few seconds. */
+  askShard(shard: GroupId, command: Uint8Array, done: (result: Uint8Array) => void): void;
   wallMs(): WallMs;
+  monoMs(): MonoMs;
+  /** `run` is not called if the node stops first. */
+  after(delayMs: number, run: () => void): void;
   /** An answer came: the next poll should be soon. */
   wake(): void;
   readonly logger: Logger;

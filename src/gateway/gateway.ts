@@ -10,12 +10,13 @@
  */
 import {
   ANY_STALENESS_MS,
+  copyBytes,
   ENCODED_COMMAND_BYTES_MAX,
   ERROR_REASONS,
   isForAnyReplica,
   type ErrorReason,
-  type KeyPlacements,
   type GroupId,
+  type KeyPlacements,
   type MonoMs,
   type NodeId,
   type Slot,
@@ -36,6 +37,7 @@ import {
   CommandAnswers,
   CommandSpans,
   Mark,
+  PendingCounts,
   PendingState,
   PendingTable,
   shardAttributes,
@@ -205,6 +207,25 @@ export class Gateway implements CommandGateway, CommandSink {
   ): void {
     if (isWriteOp(bytes[start] as number)) this.sessions.beforeWrite(shard);
     this.submitTo(shard, bytes, start, end, deadline, sink, token, readFlags, span);
+  }
+
+  /** Runs a command of the coordinator in a shard, whatever slots it has. `done` gets a copy of the result. */
+  askShard(shard: GroupId, command: Uint8Array, done: (result: Uint8Array) => void): void {
+    const sink: ResultSink = {
+      unanswered: new PendingCounts(),
+      onResult: (_token, bytes, start, end) => done(copyBytes(bytes, start, end)),
+    };
+    this.submitTo(
+      shard,
+      command,
+      0,
+      command.length,
+      this.deps.clock.monoMs() + OWN_WRITE_MS,
+      sink,
+      0,
+      0,
+      null,
+    );
   }
 
   private submitTo(

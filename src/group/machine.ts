@@ -2,7 +2,7 @@
  * The state machine of a replica. Besides `apply` a replica uses it for reads, expired items, state hashes
  * and memory.
  */
-import type { ByteWriter, LogIndex, PlacementState, Term } from '../base/index.js';
+import type { ByteWriter, LogIndex, Ownership, Term } from '../base/index.js';
 import type {
   Budget,
   ChangeFeed,
@@ -120,7 +120,9 @@ export interface Machine extends StateMachine {
 /** What a leader needs to know to keep a shard within its budget (writes/write-admission.ts). */
 export interface MachineMemory extends ValueLengths {
   readonly readOnly: ReadOnlyMode;
-  readonly placements: PlacementState;
+  readonly ownership: Ownership;
+  /** Whether the leader has to propose `dropStrays`. */
+  readonly isDroppingStrays: boolean;
   /** Whether a placement has its slot in this shard. */
   readonly hasPlacedKeys: boolean;
   /** The part of `charge` that is placed keys which are never evicted. */

@@ -1,5 +1,5 @@
 /** The interface of a shard's state machine, and its options. kv.ts implements it. */
-import type { ByteWriter, LogIndex, PlacementState, Term, VersionRange } from '../base/index.js';
+import type { ByteWriter, LogIndex, Ownership, Term, VersionRange } from '../base/index.js';
 import type { StateMachine, StateRehash } from '../ports/index.js';
 import type { ColdTier, ColdTierDeps } from './cold/cold-tier.js';
 import type { Budget } from './eviction/budget.js';
@@ -18,9 +18,10 @@ import type { ShardRules } from './rules/shard-rules.js';
 import type { KeySampler } from './key-sampler.js';
 
 export interface KvOptions {
-  /** A safe, non-negative integer. Replicated state: drawn when the shard is created, equal on every replica. */
+  /** A safe, non-negative integer. Replicated state: equal in all shards of a cluster. */
   readonly hashSeed: number;
   readonly valueBytesMax: number;
+  /** The slots that the shard was created with. Its log changes them from there. */
   readonly firstSlot: number;
   /** Inclusive. */
   readonly lastSlot: number;
@@ -68,7 +69,7 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly itemCount: number;
   /** Bytes of their keys and values. */
   readonly bytes: number;
-  /** Hash seed and slots come from the options, or from the last snapshot that was loaded. */
+  /** It comes from the options, or from the last snapshot that was loaded. */
   readonly hashSeed: number;
   readonly firstSlot: number;
   readonly lastSlot: number;
@@ -122,7 +123,9 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly budget: Budget;
   readonly rules: ShardRules;
   readonly readOnly: ReadOnlyMode;
-  readonly placements: PlacementState;
+  readonly ownership: Ownership;
+  /** Whether the leader has to propose `dropStrays`. */
+  readonly isDroppingStrays: boolean;
   /** Whether a placement has its slot in this shard. */
   readonly hasPlacedKeys: boolean;
   /** The part of `charge` that is placed keys which are never evicted. */

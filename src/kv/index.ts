@@ -33,6 +33,7 @@ export { commandNamed, COMMANDS, DATA_COMMAND_LIST, findRow, isRedisName } from 
 export { beginReadiness, encodeForKey, READINESS_STEP } from './commands/waiting.js';
 export * from './encoding/arguments.js';
 export * from './encoding/command-encoding.js';
+export * from './encoding/hand-over-encoding.js';
 export * from './encoding/result.js';
 export type * from './scripts/lua/host.js';
 export { SCRIPT_KEPT_MS } from './state/script-table.js';
@@ -103,10 +104,4 @@ export { compileScript, runScript, SCRIPT_BYTES_MAX, type CompiledScript } from 
 export type { ScriptObserver } from './scripts/script-host.js';
 export { ScriptRunner } from './scripts/script-runner.js';
 export { BudgetExceededError, SLICE_STEPS, type Pausable } from './work-budget.js';
-export {
-  encodeCountStrays,
-  encodeSetPlacements,
-  readStrayCount,
-  STRAYS_END,
-  type StrayCount,
-} from './commands/placement.js';
+export { encodeCountKeys, KEY_COUNT_END, readKeyCount, type KeyCount } from './commands/placed-keys.js';

@@ -12,7 +12,7 @@ import {
   copyBytes,
   EMPTY_BYTES,
   SLOT_COUNT,
-  type PlacementState,
+  type KeyPlacements,
   type Slot,
   type WallMs,
 } from '../base/index.js';
@@ -87,7 +87,7 @@ export interface KeyLookup {
     readonly database: number;
     readonly lookupHash: number;
     readonly found: StoredItem;
-    readonly placements: PlacementState;
+    readonly placements: KeyPlacements;
   };
 }
 
@@ -149,7 +149,7 @@ export class KeySampler {
     const use: SampledUse = {
       key: keyOf(lookup),
       database,
-      slot: placements.current.slotOf(database, lookup.keyBytes, lookup.keyStart, lookup.keyEnd),
+      slot: placements.slotOf(database, lookup.keyBytes, lookup.keyStart, lookup.keyEnd),
       kind: lookup.isWrite ? 'write' : isThere ? 'hit' : 'miss',
       valueBytes: isThere ? found.valueEnd - found.valueStart : 0,
       weight,

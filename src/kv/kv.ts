@@ -20,7 +20,7 @@ import {
   readU32,
   ShortBytesError,
   type LogIndex,
-  type PlacementState,
+  type Ownership,
   type Term,
   type VersionRange,
 } from '../base/index.js';
@@ -33,7 +33,7 @@ import { addsNothing, mayWriteToDisk } from './requests/admission.js';
 import { Digest } from './table/hashing.js';
 import { createEvictor, type EvictionPolicy, type Evictor } from './eviction/evictor.js';
 import { ChangeFeed, type FeedLimits } from './feed/feed.js';
-import type { Item } from './table/item.js';
+import { Item } from './table/item.js';
 import { hashState, hashText, KvRehash, StateHashHistory } from './state/state-hash.js';
 import { encodeDemote, encodeEvict, encodeReap } from './requests/internal-commands.js';
 import { KvError, Tag } from './encoding/result.js';
@@ -143,15 +143,15 @@ class ShardKv implements Kv, LocalState {
   }
 
   get hashSeed(): number {
-    return this.state.seed.hashSeed;
+    return this.state.hashSeed;
   }
 
   get firstSlot(): number {
-    return this.state.seed.firstSlot;
+    return this.state.ownership.firstSlot;
   }
 
   get lastSlot(): number {
-    return this.state.seed.lastSlot;
+    return this.state.ownership.lastSlot;
   }
 
   get lastVersion(): number {
@@ -351,7 +351,13 @@ class ShardKv implements Kv, LocalState {
   }
 
   dueForReap(nowMs: number, countMax: number): readonly ItemRef[] {
-    return this.state.databases.due(nowMs, countMax);
+    const { state } = this;
+    const due = state.databases.due(nowMs, countMax);
+    if (!state.handOver.isActive) return due;
+    const item = new Item();
+    return due.filter(({ hash, version }) =>
+      state.mayChange(state.databases.findVersion(hash, version, item, nowMs), item),
+    );
   }
 
   encodeReap(nowMs: number, countMax: number, out: ByteWriter): number {
@@ -385,19 +391,23 @@ class ShardKv implements Kv, LocalState {
     return this.state.readOnly;
   }
 
-  get placements(): PlacementState {
-    return this.state.placements;
+  get ownership(): Ownership {
+    return this.state.ownership;
+  }
+
+  get isDroppingStrays(): boolean {
+    return this.state.handOver.isDropping;
   }
 
   get hasPlacedKeys(): boolean {
     const { state } = this;
-    return !state.ownsAllSlots && state.placements.current.list.some(({ slot }) => state.ownsSlot(slot));
+    return !state.ownsAllSlots && state.placements.list.some(({ slot }) => state.ownsSlot(slot));
   }
 
   get queueBytes(): number {
     const { state } = this;
     let sum = 0;
-    for (const { database, prefix, slot, isQueue } of state.placements.current.list) {
+    for (const { database, prefix, slot, isQueue } of state.placements.list) {
       if (!state.ownsSlot(slot)) continue;
       const rule = database === undefined ? state.rules.withPrefix(encodeUtf8(prefix)) : null;
       if (rule?.eviction === 'never') sum += rule.usage.bytesInMemory;
@@ -478,7 +488,8 @@ class ShardKv implements Kv, LocalState {
     const needsExpiry = this.policy === 'volatile';
     const policy = evictsByDefault ? this.policy : state.rules.evictionPolicy;
     const mayEvict = (item: Item): boolean =>
-      (!state.placements.current.isQueue(state.databases.sweptDatabase) &&
+      (!state.placements.isQueue(state.databases.sweptDatabase) &&
+        state.mayChange(state.databases.sweptDatabase, item) &&
         state.rules.mayEvict(item, evictsByDefault && (!needsExpiry || item.expiryMs !== 0))) ||
       state.rules.mayDemote(item);
     const { bytesMax, itemsMax } = state.budget;
@@ -488,12 +499,17 @@ class ShardKv implements Kv, LocalState {
 
   figures(): KvFigures {
     const { count: sessions, duplicates: sessionDuplicates } = this.state.sessions;
-    const { itemCount: items, coldItemCount: coldItems, coldBytes } = this.state.databases;
+    const { itemCount, coldItemCount: coldItems, coldBytes } = this.state.databases;
+    const items = itemCount - this.state.handOver.strays.keyCount;
     return { items, bytes: this.bytes, coldItems, coldBytes, sessions, sessionDuplicates };
   }
 
   databaseFigures(): readonly DatabaseFigures[] {
-    return this.state.databases.figures();
+    const { databases, handOver } = this.state;
+    return databases.figures().flatMap((each) => {
+      const items = each.items - handOver.strays.keysIn(each.database);
+      return items > 0 ? [{ ...each, items, expiringItems: Math.min(items, each.expiringItems) }] : [];
+    });
   }
 
   nextDueMs(): number {
@@ -531,6 +547,7 @@ class ShardKv implements Kv, LocalState {
     this.state.found.release();
     this.state.dropJournal();
     this.state.keptVersions.clear();
+    this.state.dropSender();
   }
 
   close(): void {

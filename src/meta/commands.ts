@@ -10,7 +10,7 @@
  *                                              (the shards' shares of memory; ignored when the map has changed since)
  *   raise:  u8 8 | u32 to                      (the cluster version, if every node knows it)
  *
- * The others are in node-commands.ts, plan-commands.ts, placement-commands.ts, recoveries.ts and events.ts.
+ * The others are in node-commands.ts, plan-commands.ts, hand-overs.ts, recoveries.ts and events.ts.
  * state.ts describes the bytes of users and skipped requests.
  *
  * Result: u8 0 | u32 node or plan (0: none) | encoded state after the command (only for commands up to 8)
@@ -28,7 +28,7 @@ import {
 import { applyAdmit, applyForget, applyRegister } from './node-commands.js';
 import { raiseRefusal, readRaise, refusalOfReplicas } from './node-states.js';
 import { CommandKind, refused, type MetaOutcome } from './outcome.js';
-import { applyPlace } from './placement-commands.js';
+import { applyBeginHandOver, applyHandOverStep, applyPlace, applyRetire } from './hand-overs.js';
 import { applyAdvance, applyBeginPlan, applyPrefer, applyPlanAction } from './plan-commands.js';
 import { applyRecovered, REPLICA_ID_GAP, VERSION_GAP } from './recoveries.js';
 import {
@@ -171,6 +171,12 @@ export function applyMetaCommand(state: MetaState, bytes: Uint8Array, nowMs: Wal
       return skipRequest(state, r.u64(), decodeSkipped(r));
     case CommandKind.place:
       return applyPlace(state, r);
+    case CommandKind.beginHandOver:
+      return applyBeginHandOver(state, r, nowMs);
+    case CommandKind.handOverStep:
+      return applyHandOverStep(state, r, nowMs);
+    case CommandKind.retire:
+      return applyRetire(state, r, nowMs);
     default:
       throw new RangeError(`unknown meta command ${kind}`);
   }

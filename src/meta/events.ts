@@ -17,7 +17,7 @@ import {
 } from '../base/index.js';
 import type { ClusterEventKind } from '../ports/index.js';
 import { CommandKind } from './outcome.js';
-import { placementsOf } from './placement-commands.js';
+import { placementsOf } from './ownership.js';
 import { isMoveOver, type Move, type Plan, type ReplicaPlacement } from './plans.js';
 import { historyOf } from './recoveries.js';
 import type { MetaState } from './state.js';
@@ -219,7 +219,7 @@ export function addEventsBetween(before: MetaState, after: MetaState, add: AddEv
 }
 
 function addOfPlacements(before: MetaState, after: MetaState, add: AddEvent): void {
-  const [former, present] = [placementsOf(before).current, placementsOf(after).current];
+  const [former, present] = [placementsOf(before), placementsOf(after)];
   for (const placement of former.list)
     if (present.find(placement) === undefined)
       add('placement', `${describePlaced(placement)} is no longer placed`);

@@ -47,6 +47,8 @@ export {
   isAbortable,
   isMoveOver,
   isPlanOver,
+  type HandOver,
+  type HandOverPhase,
   type Move,
   type MovePhase,
   type NewMove,
@@ -58,9 +60,19 @@ export {
 export { isSkipped, USER_TABLE_BYTES_MAX, type SkippedRequest, type StoredUsers } from './state.js';
 export { joinRefusal, upgradeTarget } from './node-states.js';
 export { SETTING_VALUE_MAX } from './settings-and-shares.js';
+export * from './ownership.js';
 export {
-  encodeAbortPlacement,
-  encodeBeginPlacement,
-  encodeCommitPlacement,
-  placementsOf,
-} from './placement-commands.js';
+  describeSlots,
+  encodeBeginHandOver,
+  encodeHandOverStep,
+  encodePlace,
+  encodeRetire,
+  handOverProblem,
+  movesKeys,
+  SHARDS_MAX,
+  whyHandOversWait,
+  type HandOverKind,
+  type HandOverProblem,
+  type HandOverStep,
+  type NewHandOver,
+} from './hand-overs.js';

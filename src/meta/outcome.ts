@@ -21,6 +21,9 @@ export const CommandKind = {
   recordEvents: 24,
   skipRequest: 25,
   place: 26,
+  beginHandOver: 27,
+  handOverStep: 28,
+  retire: 29,
 } as const;
 
 export interface MetaOutcome {

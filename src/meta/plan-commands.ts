@@ -13,6 +13,7 @@
  */
 import type { ByteReader } from '../base/index.js';
 import { ByteWriter, META_GROUP, type GroupId, type NodeId, type WallMs } from '../base/index.js';
+import { abortHandOver, HAND_OVER_KINDS } from './hand-overs.js';
 import { CommandKind, refused, type MetaOutcome } from './outcome.js';
 import { refusalToLeave, withNodeState } from './node-states.js';
 import {
@@ -123,6 +124,7 @@ export function applyBeginPlan(state: MetaState, r: ByteReader, nowMs: WallMs): 
   const node = r.u32();
   const note = r.string16();
   const moves = decodeNewMoves(r);
+  if (HAND_OVER_KINDS.some((each) => each === kind)) throw new RangeError(`a ${kind} has no moves`);
   if (kind === 'recover') {
     const prepared = prepareRecovery(state, moves, nowMs);
     if ('answer' in prepared) return prepared.answer;
@@ -161,7 +163,7 @@ function begin(
 function extend(state: MetaState, id: number, moves: readonly Move[]): MetaOutcome {
   const plan = state.plans.find((known) => known.id === id);
   if (plan === undefined) return refused(state, 'INVALID_ARGUMENT', noSuchPlan(state, id));
-  if (plan.state !== 'running' || plan.moves.length + moves.length > MOVES_MAX)
+  if (plan.state !== 'running' || plan.handOver !== undefined || plan.moves.length + moves.length > MOVES_MAX)
     return refused(state, 'REFUSED', `plan ${id} is ${plan.state}: it gets no more moves`);
   return { state: withPlan(state, { ...plan, moves: [...plan.moves, ...moves] }), nodeId: 0, planId: id };
 }
@@ -250,6 +252,12 @@ export function applyPlanAction(state: MetaState, r: ByteReader, nowMs: WallMs):
         planId: id,
       };
     case 'abort':
+      if (plan.handOver?.isCommitted === true)
+        return refused(
+          state,
+          'REFUSED',
+          `plan ${id} has handed over its keys already, and is only cleaning up`,
+        );
       return { state: abort(state, plan, nowMs), nodeId: 0, planId: id };
     case 'end':
       return end(state, plan, nowMs);
@@ -261,6 +269,8 @@ export function applyPlanAction(state: MetaState, r: ByteReader, nowMs: WallMs):
  * planned.
  */
 export function abort(state: MetaState, plan: Plan, nowMs: WallMs): MetaState {
+  const { handOver } = plan;
+  if (handOver !== undefined) return abortHandOver(state, { ...plan, handOver }, '', nowMs);
   const moves = plan.moves.map((move): Move => {
     if (!isAbortable(move)) return move;
     return { ...move, phase: move.phase === 'planned' ? 'aborted' : 'aborting', sinceMs: nowMs };
@@ -279,6 +289,8 @@ function end(state: MetaState, plan: Plan, nowMs: WallMs): MetaOutcome {
       'REFUSED',
       `plan ${plan.id} is not over: a move of shard ${open.group} is ${open.phase}`,
     );
+  if (plan.handOver !== undefined && plan.handOver.phase !== 'over')
+    return refused(state, 'REFUSED', `plan ${plan.id} is not over: it is ${plan.handOver.phase}`);
   // A drain is done when the node has no replicas left, whatever became of single moves.
   const isAboutNode = plan.kind === 'drain' || plan.kind === 'remove';
   const isFailed = !isAboutNode && plan.moves.some(({ phase }) => phase === 'aborted');
@@ -290,6 +302,8 @@ function end(state: MetaState, plan: Plan, nowMs: WallMs): MetaOutcome {
       return refused(state, 'REFUSED', `node ${plan.node} still has a replica of group ${group}`);
     after = withNodeState(state, plan.node, 'removed');
   }
+  // Nodes get plans with the map, and must learn that a hand-over has ended.
+  if (plan.handOver !== undefined) after = { ...state, mapVersion: state.mapVersion + 1 };
   const ended: Plan = { ...plan, state: isAborted ? 'aborted' : 'done', endedMs: nowMs };
   return { state: forgetOldest(withPlan(after, ended)), nodeId: 0, planId: plan.id };
 }

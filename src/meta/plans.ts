@@ -3,10 +3,26 @@
  * move changes the members of one group in several phases, each of which is committed here before it is carried out.
  *
  *   plan: u32 id | u8 kind | u8 state | u32 node | u64 begun ms | u64 ended ms | string16 note | u32 count | move…
+ *         | u8 has hand-over | [wanted | u8 phase | u64 since ms | u64 epoch | u32 attempts | u8 is committed | string16 note]
+ *   wanted: u32 source | u32 target | slots | u32 count | u32 node… | u8 is forced | u8 has placements | [placements]
  *   move: u32 group | u8 phase | u8 stays learner | u64 since ms | string16 note | replicas to add | replicas to drop
  *   replicas: u32 count | (u32 node | u32 replica)…
  */
-import type { ByteReader, ByteWriter, GroupId, NodeId, ReplicaId, WallMs } from '../base/index.js';
+import {
+  putPlacements,
+  putSlots,
+  readPlacements,
+  readSlots,
+  type ByteReader,
+  type ByteWriter,
+  type GroupId,
+  type KeyPlacements,
+  type MapVersion,
+  type NodeId,
+  type ReplicaId,
+  type SlotRange,
+  type WallMs,
+} from '../base/index.js';
 
 /** The position in these lists is the number on disk: only ever append. */
 export const PLAN_KINDS = [
@@ -18,6 +34,10 @@ export const PLAN_KINDS = [
   'repair',
   'meta',
   'recover',
+  'split',
+  'merge',
+  'move-slots',
+  'place',
 ] as const;
 export type PlanKind = (typeof PLAN_KINDS)[number];
 
@@ -87,6 +107,37 @@ export interface Plan {
   /** Why the plan was made, for people. */
   readonly note: string;
   readonly moves: readonly Move[];
+  /** Set in a plan that changes which shard owns some keys. It has no moves. */
+  readonly handOver?: HandOver;
+}
+
+/** See docs/decisions/0110-hand-over.md. */
+export const HAND_OVER_PHASES = ['waiting', 'creating', 'copying', 'cleaning', 'over'] as const;
+export type HandOverPhase = (typeof HAND_OVER_PHASES)[number];
+
+/** Either slots go from `source` to `target`, or the cluster gets other `placements`. */
+export interface WantedHandOver {
+  readonly source: GroupId;
+  /** For a split, 0 until the new shard is created. */
+  readonly target: GroupId;
+  readonly slots: SlotRange;
+  /** For a split, the nodes of the new shard, its preferred leader first. */
+  readonly nodes: readonly NodeId[];
+  readonly placements: KeyPlacements | null;
+  /** It may separate keys that have been used together. */
+  readonly isForced: boolean;
+}
+
+export interface HandOver extends WantedHandOver {
+  readonly phase: HandOverPhase;
+  /** Log time at which it entered the phase. */
+  readonly sinceMs: WallMs;
+  /** The epoch of the shards that take part; 0 before the first attempt. */
+  readonly epoch: MapVersion;
+  readonly attempts: number;
+  readonly isCommitted: boolean;
+  /** Why the last attempt, or the plan, was given up; may be empty. */
+  readonly note: string;
 }
 
 export const NOTE_MAX = 256;
@@ -132,6 +183,16 @@ export function encodePlan(w: ByteWriter, plan: Plan): void {
     encodePlacements(w, move.add);
     encodePlacements(w, move.drop);
   }
+  const { handOver } = plan;
+  w.u8(handOver === undefined ? 0 : 1);
+  if (handOver === undefined) return;
+  encodeWantedHandOver(w, handOver);
+  w.u8(HAND_OVER_PHASES.indexOf(handOver.phase));
+  w.u64(handOver.sinceMs);
+  w.u64(handOver.epoch);
+  w.u32(handOver.attempts);
+  w.u8(handOver.isCommitted ? 1 : 0);
+  w.string16(handOver.note);
 }
 
 export function decodePlan(r: ByteReader): Plan {
@@ -156,7 +217,40 @@ export function decodePlan(r: ByteReader): Plan {
       drop: decodePlacements(r),
     };
   });
-  return { id, kind, state, node, begunMs, endedMs, note, moves };
+  const plan = { id, kind, state, node, begunMs, endedMs, note, moves };
+  if (r.u8() === 0) return plan;
+  const handOver = {
+    ...decodeWantedHandOver(r),
+    phase: nameOf(HAND_OVER_PHASES, r.u8()),
+    sinceMs: r.u64(),
+    epoch: r.u64(),
+    attempts: r.u32(),
+    isCommitted: r.u8() === 1,
+    note: r.string16(),
+  };
+  return { ...plan, handOver };
+}
+
+export function encodeWantedHandOver(w: ByteWriter, wanted: WantedHandOver): void {
+  w.u32(wanted.source);
+  w.u32(wanted.target);
+  putSlots(w, wanted.slots);
+  w.u32(wanted.nodes.length);
+  for (const node of wanted.nodes) w.u32(node);
+  w.u8(wanted.isForced ? 1 : 0);
+  w.u8(wanted.placements === null ? 0 : 1);
+  if (wanted.placements !== null) putPlacements(w, wanted.placements);
+}
+
+export function decodeWantedHandOver(r: ByteReader): WantedHandOver {
+  return {
+    source: r.u32(),
+    target: r.u32(),
+    slots: readSlots(r),
+    nodes: listOf(r, PLACEMENTS_MAX, () => r.u32()),
+    isForced: r.u8() === 1,
+    placements: r.u8() === 0 ? null : readPlacements(r),
+  };
 }
 
 /** Encodes moves for a command, without their progress. */

@@ -4,22 +4,31 @@
  *
  * Encoded: u8 layout | clusterId | u32 clusterVersion | u64 mapVersion | u32 nextNodeId | u32 replicas
  * | nodes | shards | meta group | settings and shares (settings-and-shares.ts) | profiles and plans
- * | u8 has users | [users] | skipped requests | [key placements (base/key-placements.ts)]
+ * | u8 has users | [users] | skipped requests | u32 nextShardId | u64 routingVersion | placements (base/key-placements.ts)
+ *
+ *   shard: u32 id | slots | u32 initialClusterVersion | members | u64 epoch | u8 has founding slots | [slots] | u64 mergedAtMs
+ *
+ * An absent number is encoded as 0.
  */
 import {
   ByteReader,
   ByteWriter,
   LABELS_MAX,
   META_GROUP,
-  putPlacementState,
-  readPlacementState,
+  NO_PLACEMENTS,
+  putPlacements,
+  putSlots,
+  readPlacements,
+  readSlots,
   ShortBytesError,
   type GroupId,
   type LogIndex,
   type MapVersion,
   type NodeAddresses,
   type NodeId,
-  type PlacementState,
+  type KeyPlacements,
+  type SlotRange,
+  type WallMs,
   type ReplicaId,
   type StartProfile,
   type Term,
@@ -56,12 +65,17 @@ export interface GroupMembers {
   readonly replicas: readonly MetaReplica[];
 }
 
-export interface MetaShard extends GroupMembers {
+/** It has `NO_SLOTS` while it is the target of a split, and from its merge until it is retired. */
+export interface MetaShard extends GroupMembers, SlotRange {
   readonly id: GroupId;
-  readonly firstSlot: number;
-  readonly lastSlot: number;
   /** The cluster version at which the shard's log began; never changes. */
   readonly initialClusterVersion: number;
+  /** See `Ownership.epoch`. Absent until that first changes. */
+  readonly epoch?: MapVersion;
+  /** The slots with which its log began. Absent if it was created with the cluster, and its slots never changed. */
+  readonly foundingSlots?: SlotRange;
+  /** When it handed over its last slots. */
+  readonly mergedAtMs?: WallMs;
 }
 
 export interface MetaState extends MemoryState, CoordinationState {
@@ -74,6 +88,7 @@ export interface MetaState extends MemoryState, CoordinationState {
   /** Replicas of each shard, as chosen when the cluster was created. */
   readonly replicas: number;
   readonly nodes: readonly MetaNode[];
+  /** Ascending by id, which says nothing about their slots. */
   readonly shards: readonly MetaShard[];
   /** Members of the meta group. */
   readonly metaGroup: GroupMembers;
@@ -81,8 +96,12 @@ export interface MetaState extends MemoryState, CoordinationState {
   readonly users?: StoredUsers;
   /** Absent until the first request is skipped. */
   readonly skipped?: readonly SkippedRequest[];
-  /** Absent until the first keys are placed. */
-  readonly placements?: PlacementState;
+  /** May be absent if no keys are placed. */
+  readonly placements?: KeyPlacements;
+  /** The map version at which a key last changed its shard or its slot. Absent if none ever did. */
+  readonly routingVersion?: MapVersion;
+  /** Absent until a shard is added or retired. */
+  readonly nextShardId?: GroupId;
 }
 
 export const NO_COORDINATION: CoordinationState = { profiles: [], nextPlanId: 1, plans: [] };
@@ -101,7 +120,7 @@ export const EMPTY_META: MetaState = {
   ...NO_COORDINATION,
 };
 
-const LAYOUT = 9;
+const LAYOUT = 10;
 /** Limits what a malformed count can allocate. */
 const COUNT_MAX = 65_536;
 
@@ -124,10 +143,13 @@ export function encodeMetaState(state: MetaState): Uint8Array {
   w.u32(state.shards.length);
   for (const shard of state.shards) {
     w.u32(shard.id);
-    w.u16(shard.firstSlot);
-    w.u16(shard.lastSlot);
+    putSlots(w, shard);
     w.u32(shard.initialClusterVersion);
     encodeMembers(w, shard);
+    w.u64(shard.epoch ?? 0);
+    w.u8(shard.foundingSlots === undefined ? 0 : 1);
+    if (shard.foundingSlots !== undefined) putSlots(w, shard.foundingSlots);
+    w.u64(shard.mergedAtMs ?? 0);
   }
   encodeMembers(w, state.metaGroup);
   encodeMemory(w, state);
@@ -137,7 +159,9 @@ export function encodeMetaState(state: MetaState): Uint8Array {
   const { skipped = [] } = state;
   w.u32(skipped.length);
   for (const request of skipped) encodeSkipped(w, request);
-  if (state.placements !== undefined) putPlacementState(w, state.placements);
+  w.u32(state.nextShardId ?? 0);
+  w.u64(state.routingVersion ?? 0);
+  putPlacements(w, state.placements ?? NO_PLACEMENTS);
   return w.take();
 }
 
@@ -161,18 +185,23 @@ export function decodeMetaState(bytes: Uint8Array): MetaState {
     return { id, instanceId, addresses, state, versions: decodeVersions(r) };
   });
   const shards = list(r, (): MetaShard => {
-    const id = r.u32();
-    const firstSlot = r.u16();
-    const lastSlot = r.u16();
-    const initialClusterVersion = r.u32();
-    return { id, firstSlot, lastSlot, initialClusterVersion, ...decodeMembers(r) };
+    const shard = { id: r.u32(), ...readSlots(r), initialClusterVersion: r.u32(), ...decodeMembers(r) };
+    const epoch = r.u64();
+    const foundingSlots = r.u8() === 0 ? null : readSlots(r);
+    const mergedAtMs = r.u64();
+    return {
+      ...shard,
+      ...(epoch > 0 && { epoch }),
+      ...(foundingSlots && { foundingSlots }),
+      ...(mergedAtMs > 0 && { mergedAtMs }),
+    };
   });
   const metaGroup = decodeMembers(r);
   const { settings, shares } = decodeMemory(r);
   const coordination = decodeCoordination(r);
   const users = r.u8() !== 0 ? { users: decodeUsers(r) } : {};
   const skipped = list(r, () => decodeSkipped(r));
-  const placements = r.remaining > 0 ? { placements: readPlacementState(r) } : {};
+  const [nextShardId, routingVersion, placements] = [r.u32(), r.u64(), readPlacements(r)];
   if (r.remaining > 0) throw new RangeError(`meta state with ${r.remaining} bytes left over`);
   return {
     clusterId,
@@ -188,7 +217,9 @@ export function decodeMetaState(bytes: Uint8Array): MetaState {
     ...coordination,
     ...users,
     ...(skipped.length > 0 && { skipped }),
-    ...placements,
+    ...(nextShardId > 0 && { nextShardId }),
+    ...(routingVersion > 0 && { routingVersion }),
+    ...(!placements.isEmpty && { placements }),
   };
 }
 

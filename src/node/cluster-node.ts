@@ -71,10 +71,11 @@ import { HaltedReplicas } from './replicas/halted-replicas.js';
 import { Lifecycle } from './replicas/lifecycle.js';
 import { Memory } from './replicas/memory.js';
 import { PowerLoss } from './replicas/power-loss.js';
-import { PrefixRules, ReadOnlySwitch, ShardPlacements, ShardVersions } from './replicas/shard-settings.js';
+import { PrefixRules, ReadOnlySwitch, ShardVersions } from './replicas/shard-settings.js';
 import { ReplicaChecks } from './replicas/replica-checks.js';
 import { ReplicaLoader } from './replicas/replica-loader.js';
 import { ShardCheckpoints } from './replicas/shard-checkpoints.js';
+import { ShardOwnership } from './replicas/shard-ownership.js';
 import { ShardVerifier } from './replicas/shard-verify.js';
 
 /** A leader that was silent for this long may have changed keys without telling (links carry a frame about once a second). */
@@ -266,6 +267,7 @@ export class ClusterNode {
       checkpoints: checkpointStore,
       createKv: (shard) => createKv({ ...shard, cold, scripts }),
       versions,
+      deleteRetired: (group) => this.lifecycle.delete(group),
       haltOf: (found) => this.halted.haltOf(found),
     });
     const lifecycle = (this.lifecycle = new Lifecycle({
@@ -275,6 +277,8 @@ export class ClusterNode {
       logger,
       events,
       checkpoints: checkpointStore,
+      firstState: options.state,
+      onFounded: (group) => this.firstElections.onShardFounded(group),
       knownVersionOf: (group) => view.configurationVersionOf(group),
       report: (group, members, done) => this.report(group, members, done),
       askGroup: (group, done) => this.coordination.askMembers(group, done),
@@ -284,7 +288,7 @@ export class ClusterNode {
     }));
     this.repair = new SuspectRepair(host, ports.logger);
     this.powerLoss = new PowerLoss({ host, store, view, lifecycle, controlClient, logger });
-    this.firstElections = new FirstElections({ host, view, clock });
+    this.firstElections = new FirstElections({ host, view, clock, timers });
     this.rules = new PrefixRules({ host, view, metrics });
     this.loadHistory = new LoadHistory({ host, leaderOf, metrics, renderMetrics: ports.renderMetrics });
     const verifier = (this.verifier = new ShardVerifier({ host, view, calls, clock, timers }));
@@ -369,6 +373,7 @@ export class ClusterNode {
       controlClient,
       clock,
       timers,
+      wakeCoordinator: () => this.coordination.wake(),
     });
 
     // ---- clients
@@ -493,6 +498,7 @@ export class ClusterNode {
       liveness,
       leaderOf,
       isStopping,
+      gateway,
       succeed: (replica, successor, done) => lifecycle.succeed(replica, successor, done),
     }));
     const administration = (this.administration = new Administration({
@@ -545,7 +551,7 @@ export class ClusterNode {
       redisOperations,
       new ShardVersions(host, options.state.clusterVersion),
       this.rules,
-      new ShardPlacements(host, view),
+      new ShardOwnership({ host, view, clock, timers }),
       this.placements,
       new ReadOnlySwitch({ host, view, clock, metrics }),
       new MetaBootstrap(host, options.state),

@@ -52,6 +52,10 @@ export interface ClusterSettings {
   readonly movesBytesPerSecondMax: number;
   /** The longest pause of writes when a leadership is transferred for a move. */
   readonly movesPauseMsMax: number;
+  /** How fast a split, merge or placement copies keys. */
+  readonly shardsCopyBytesPerSecondMax: number;
+  /** How long a merged shard is kept without slots. */
+  readonly shardsRetireAfterMs: number;
   /** How long a node is down until its replicas are rebuilt elsewhere; Infinity: never. */
   readonly repairAfterMs: number;
   /** Time between two comparisons of a group's replicas, and between two rehashes of their tables; Infinity: never. */
@@ -191,6 +195,21 @@ export const CLUSTER_SETTINGS = {
     accepts: 'milliseconds from 10 to 5000, or a time such as 200ms',
     read: timeBetween(10, 5000),
   },
+  'shards.copyBytesPerSecondMax': {
+    help: 'how fast a split, merge or placement copies keys to their new shard',
+    fallback: '32mb',
+    accepts: 'a size of at least 1kb, such as 32mb',
+    read: (text) => {
+      const bytes = parseByteSize(text);
+      return bytes === null || bytes < 1024 ? null : describeByteSize(bytes);
+    },
+  },
+  'shards.retireAfterMs': {
+    help: 'how long a merged shard is kept without slots, so that lost replies can be looked up and watches can resume',
+    fallback: '600000',
+    accepts: 'milliseconds from 0 to 86400000 (a day), or a time such as 10m',
+    read: timeBetween(0, 86_400_000),
+  },
   'repair.afterMs': {
     help: 'how long a node is down until its replicas are rebuilt elsewhere',
     fallback: '300000',
@@ -329,6 +348,8 @@ function readSettings({ settings }: SettingsState): ClusterSettings {
     movesPerNodeMax: Number(textOf('moves.perNodeMax')),
     movesBytesPerSecondMax: parseByteSize(textOf('moves.bytesPerSecondMax')) ?? 0,
     movesPauseMsMax: Number(textOf('moves.pauseMsMax')),
+    shardsCopyBytesPerSecondMax: parseByteSize(textOf('shards.copyBytesPerSecondMax')) ?? Infinity,
+    shardsRetireAfterMs: Number(textOf('shards.retireAfterMs')),
     repairAfterMs: Number(textOf('repair.afterMs').replace(OFF, 'Infinity')),
     verifyCompareMs: Number(textOf('verify.compareMs').replace(OFF, 'Infinity')),
     verifyRehashMs: Number(textOf('verify.rehashMs').replace(OFF, 'Infinity')),

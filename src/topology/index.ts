@@ -20,5 +20,4 @@ export {
   type NodeEntry,
   type NodeState,
   type ShardEntry,
-  type SlotRange,
 } from './shard-map.js';

@@ -7,6 +7,8 @@
  */
 import {
   assert,
+  hasSlots,
+  isSlotRange,
   NO_PLACEMENTS,
   SLOT_COUNT,
   type GroupId,
@@ -16,6 +18,7 @@ import {
   type NodeId,
   type ReplicaId,
   type Slot,
+  type SlotRange,
 } from '../base/index.js';
 
 export type NodeState = 'joining' | 'up' | 'draining' | 'removed';
@@ -33,11 +36,10 @@ export interface ReplicaEntry {
   readonly node: NodeId;
 }
 
-export interface ShardEntry {
+export interface ShardEntry extends SlotRange {
   readonly id: GroupId;
-  readonly firstSlot: Slot;
-  /** Inclusive. */
-  readonly lastSlot: Slot;
+  /** See `Ownership.epoch`; absent: 0. */
+  readonly epoch?: MapVersion;
   /** The preferred leader first. */
   readonly replicas: readonly ReplicaEntry[];
 }
@@ -45,6 +47,8 @@ export interface ShardEntry {
 const NO_SHARD = 0xffff;
 
 export class ShardMap {
+  /** The shards that have slots, in the order of their slots. */
+  readonly shards: readonly ShardEntry[];
   /** Index into `shards` for each slot. */
   private readonly bySlot = new Uint16Array(SLOT_COUNT).fill(NO_SHARD);
   private readonly nodesById = new Map<NodeId, NodeEntry>();
@@ -55,17 +59,20 @@ export class ShardMap {
     /** Only grows; 0 for the map of a node that has none yet. */
     readonly version: MapVersion,
     readonly nodes: readonly NodeEntry[],
-    readonly shards: readonly ShardEntry[],
+    /** Including those without slots: the target of a split, and merged shards that aren't retired yet. */
+    readonly allShards: readonly ShardEntry[],
     /** Gives each key its slot. */
     readonly placements: KeyPlacements = NO_PLACEMENTS,
-    /** The version at which the placements last changed. */
-    readonly placementsVersion: MapVersion = 0,
+    /** The version at which a key last changed its shard or its slot. */
+    readonly routingVersion: MapVersion = 0,
   ) {
     for (const node of nodes) {
       refuseIf(this.nodesById.has(node.id), `node ${node.id} is listed twice`);
       this.nodesById.set(node.id, node);
     }
-    for (const [index, shard] of shards.entries()) this.addShard(index, shard);
+    this.shards = allShards.filter(hasSlots).sort((a, b) => a.firstSlot - b.firstSlot);
+    for (const [index, shard] of this.shards.entries()) this.addShard(index, shard);
+    for (const shard of allShards) if (!hasSlots(shard)) this.addShard(NO_SHARD, shard);
   }
 
   /** The shard that owns the slot, or null. */
@@ -78,6 +85,7 @@ export class ShardMap {
     return this.shards[this.bySlot[slot] as number]?.id ?? -1;
   }
 
+  /** It may have no slots. */
   shard(id: GroupId): ShardEntry | null {
     return this.shardsById.get(id) ?? null;
   }
@@ -89,10 +97,7 @@ export class ShardMap {
   private addShard(index: number, shard: ShardEntry): void {
     const { id, firstSlot, lastSlot } = shard;
     refuseIf(this.shardsById.has(id), `shard ${id} is listed twice`);
-    refuseIf(
-      firstSlot < 0 || lastSlot < firstSlot || lastSlot >= SLOT_COUNT,
-      `shard ${id} has slots ${firstSlot} to ${lastSlot}`,
-    );
+    refuseIf(!isSlotRange(shard), `shard ${id} has slots ${firstSlot} to ${lastSlot}`);
     for (let slot = firstSlot; slot <= lastSlot; slot++) {
       refuseIf(this.bySlot[slot] !== NO_SHARD, `slot ${slot} belongs to two shards`);
       this.bySlot[slot] = index;
@@ -111,12 +116,6 @@ export class ShardMap {
 }
 
 export const EMPTY_SHARD_MAP = new ShardMap(0, [], []);
-
-export interface SlotRange {
-  readonly firstSlot: Slot;
-  /** Inclusive. */
-  readonly lastSlot: Slot;
-}
 
 /** Divides all slots into `shardCount` contiguous ranges whose sizes differ by at most one: those of a new cluster's shards. */
 export function slotRanges(shardCount: number): SlotRange[] {

@@ -151,7 +151,7 @@ const SESSION_OF_OTHER_ROUTING: Refusal = {
  * attempts must be routed alike.
  */
 export function refusalOfRouting(header: RequestHeader, directory: ClusterDirectory): Refusal | null {
-  return header.sessionRoutingVersion === directory.map().placementsVersion ? null : SESSION_OF_OTHER_ROUTING;
+  return header.sessionRoutingVersion === directory.map().routingVersion ? null : SESSION_OF_OTHER_ROUTING;
 }
 
 /** Refuses a request that names another cluster than this node's. */

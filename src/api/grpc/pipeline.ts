@@ -344,8 +344,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   /** Whether this node's map can tell if the keys of the operation are in one shard. If not, the shard decides. */
   private get isRoutedAlike(): boolean {
     const { shard, isResolve, header } = this.reader;
-    const { version, placementsVersion } = this.deps.directory.map();
-    const isSameRouting = header.mapVersion >= placementsVersion && header.mapVersion <= version;
+    const { version, routingVersion } = this.deps.directory.map();
+    const isSameRouting = header.mapVersion >= routingVersion && header.mapVersion <= version;
     return !isResolve && (shard === 0 || header.mapVersion === 0 || isSameRouting);
   }
 
@@ -362,9 +362,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
       return isResolve && header.mapVersion <= map.version ? RETIRED_SHARD : UNKNOWN_SHARD;
     // No key would show the shard that the client has missed a change.
     const isOnAllKeys = !isResolve && operation instanceof ShardOperation && operation.isOnAllKeys;
-    return isOnAllKeys && header.mapVersion !== 0 && header.mapVersion < map.placementsVersion
-      ? OLD_MAP
-      : null;
+    return isOnAllKeys && header.mapVersion !== 0 && header.mapVersion < map.routingVersion ? OLD_MAP : null;
   }
 
   /**

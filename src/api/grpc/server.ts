@@ -257,7 +257,7 @@ class Server implements CacheServer, PipelineDeps {
   }
 
   grantSession(): SessionMessage {
-    return { ...this.deps.sessions.grant(), routingVersion: this.directory.map().placementsVersion };
+    return { ...this.deps.sessions.grant(), routingVersion: this.directory.map().routingVersion };
   }
 
   onClosed(pipeline: Pipeline): void {

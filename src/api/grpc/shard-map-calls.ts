@@ -85,7 +85,7 @@ export class ShardMapCalls {
   private onChange(): void {
     this.encoded = null;
     for (const watcher of this.watchers) watcher.isStale = true;
-    const routingVersion = this.deps.directory.map().placementsVersion;
+    const routingVersion = this.deps.directory.map().routingVersion;
     if (routingVersion !== this.routingVersion) {
       // Clients hold their calls for the moved keys until they have this map.
       this.routingVersion = routingVersion;

@@ -368,7 +368,7 @@ class WatchCall implements MessageStreamHandler, ResultSink {
     const ofKeys = new Set(keys.map((key) => gateway.shardOf(gateway.placements.slotOf(0, key))));
     // A placement may have given a key a shard of which the client has no position.
     const mayHaveMoved =
-      prefixes.length === 0 && from.length > 0 && this.deps.directory.map().placementsVersion > 0;
+      prefixes.length === 0 && from.length > 0 && this.deps.directory.map().routingVersion > 0;
     this.placements = gateway.placements;
     for (const { shard: id, firstSlot: slot } of gateway.shards()) {
       if (prefixes.length === 0 && !ofKeys.has(id)) continue;

@@ -90,7 +90,7 @@ export class PlanDriver {
 
   poll(state: MetaState, nowMs: MonoMs): void {
     this.polledAtMs = nowMs;
-    const open = state.plans.filter((plan) => !isPlanOver(plan));
+    const open = state.plans.filter((plan) => !isPlanOver(plan) && plan.handOver === undefined);
     if (open.length === 0) {
       if (this.tracks.size > 0) this.forget();
       return;

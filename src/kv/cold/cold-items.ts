@@ -159,12 +159,11 @@ export class ColdItems {
     }
     if (item !== null) {
       this.count(item, 1);
-      records.addValue(item);
       after.push(item);
     }
     after.sort((a, b) => a.version - b.version);
     if (after.length === 0) records.delete(hash);
-    else records.write(hash, after);
+    else records.write(hash, after, item === null ? NO_ITEMS : [item]);
     this.forget();
   }
 

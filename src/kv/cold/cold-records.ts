@@ -2,8 +2,8 @@
  * Cold items as records of a `ColdSpace`, with the filter that knows them. One record has all items with the same hash, which is
  * nearly always one. So a lookup reads the disk once.
  *
- *   id hash:             u16 stamp | (u64 version | u64 expiryMs | u8 type | u16 key length | u32 value length | key | short value)…
- *   id 2^32 + version:   a long value
+ *   id hash:             u16 stamp | (u64 version | u64 expiryMs | u8 type | u16 key length | u32 value length | key | short value or u64 id)…
+ *   ids from 2^32 on:    a long value
  *
  * Long values are apart, so that scans and evictions don't read them. Each write of a record has another stamp, which the filter
  * keeps too: a damaged store may return an older record of the same id, with a correct CRC.
@@ -23,9 +23,16 @@ export const NO_ITEMS: readonly Item[] = [];
 const reader = new ByteReader(EMPTY_BYTES);
 const writer = new ByteWriter(4096);
 
+/** An item as it was read from a record. */
+class ColdItem extends Item {
+  /** Where its value is, if that is long. */
+  valueId = 0;
+}
+
 export class ColdRecords {
   readonly filter = new CuckooFilter();
   private lastStamp = 0;
+  private nextValueId = END_OF_HASHES;
 
   constructor(private readonly space: ColdSpace) {}
 
@@ -37,7 +44,7 @@ export class ColdRecords {
     if (reader.reset(bytes).u16() !== stamp) this.space.reportDamage('a record is older than its last write');
     const items: Item[] = [];
     while (reader.remaining > 0) {
-      const item = new Item();
+      const item = new ColdItem();
       item.hash = hash;
       item.isCold = true;
       item.version = reader.u64();
@@ -47,8 +54,10 @@ export class ColdRecords {
       const valueLength = reader.u32();
       item.setKey(bytes, reader.position, reader.position + keyLength);
       reader.skip(keyLength);
-      if (valueLength > SHORT_VALUE_BYTES_MAX) item.setValue(EMPTY_BYTES, 0, valueLength);
-      else {
+      if (valueLength > SHORT_VALUE_BYTES_MAX) {
+        item.setValue(EMPTY_BYTES, 0, valueLength);
+        item.valueId = reader.u64();
+      } else {
         item.setValue(bytes, reader.position, reader.position + valueLength);
         reader.skip(valueLength);
       }
@@ -60,12 +69,12 @@ export class ColdRecords {
 
   /** Reads the value of an item that `read` has returned, if it is long. */
   loadValue(item: Item): Item {
-    if (item.valueBytes === EMPTY_BYTES) item.valueBytes = this.space.get(END_OF_HASHES + item.version);
+    if (item.valueBytes === EMPTY_BYTES) item.valueBytes = this.space.get((item as ColdItem).valueId);
     return item;
   }
 
-  /** Replaces the record of a hash; it may have no items. `addValue` must be called for each new item. */
-  write(hash: number, items: readonly Item[]): void {
+  /** Replaces the record of a hash; it may have no items. Those of `added` must have their values, and the others be from `read`. */
+  write(hash: number, items: readonly Item[], added: readonly Item[]): void {
     const stamp = (this.lastStamp = (this.lastStamp % STAMP_MAX) + 1);
     let dueMs = Infinity;
     writer.reset();
@@ -78,6 +87,7 @@ export class ColdRecords {
       writer.u32(item.valueEnd - item.valueStart);
       writer.bytes(item.keyBytes, item.keyStart, item.keyEnd);
       if (!hasLongValue(item)) writer.bytes(item.valueBytes, item.valueStart, item.valueEnd);
+      else writer.u64(added.includes(item) ? this.addValue(item) : (item as ColdItem).valueId);
       dueMs = Math.min(dueMs, item.expiryMs || Infinity);
     }
     this.space.put(hash, writer.view());
@@ -89,13 +99,14 @@ export class ColdRecords {
     this.filter.delete(hash);
   }
 
-  addValue(item: Item): void {
-    if (hasLongValue(item))
-      this.space.put(END_OF_HASHES + item.version, item.valueBytes.subarray(item.valueStart, item.valueEnd));
+  private addValue(item: Item): number {
+    this.space.put(this.nextValueId, item.valueBytes.subarray(item.valueStart, item.valueEnd));
+    return this.nextValueId++;
   }
 
+  /** For an item that `read` has returned. */
   deleteValue(item: Item): void {
-    if (hasLongValue(item)) this.space.delete(END_OF_HASHES + item.version);
+    if (hasLongValue(item)) this.space.delete((item as ColdItem).valueId);
   }
 
   /** Deletes everything. The object must not be used again. */

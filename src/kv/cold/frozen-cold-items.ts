@@ -35,8 +35,8 @@ export class FrozenColdItems implements FrozenItems {
     if (hash < this.cursor) return;
     const saved = (this.saved ??= new ColdRecords(this.store.createSpace()));
     if (saved.filter.stampOf(hash) !== 0) return;
-    for (const item of items) saved.addValue(this.live.loadValue(item));
-    saved.write(hash, items);
+    for (const item of items) this.live.loadValue(item);
+    saved.write(hash, items, items);
   }
 
   next(into: Item): boolean {

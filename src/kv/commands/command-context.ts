@@ -62,8 +62,8 @@ export const KEEP_EXPIRY = -2;
 export class WrongShardError extends Error {
   override readonly name = 'WrongShardError';
 
-  /** `hint` has the key. */
-  constructor(readonly hint = new PlacementHint()) {
+  /** `hint` has the key. Null if a hand-over is in the way: the whole request then fails, and can be sent again. */
+  constructor(readonly hint: PlacementHint | null = null) {
     super('the key belongs to another shard');
   }
 }
@@ -196,8 +196,17 @@ export class CommandContext implements CollectionHost {
   checkKey(bytes: Uint8Array, start: number, end: number): void {
     if (end - start > KEY_BYTES_MAX) reject(KEY_TOO_LONG);
     this.state.work.spend(stepsForKey(end - start));
-    if (!this.state.ownsKey(bytes, start, end))
-      throw new WrongShardError(new PlacementHint().add(bytes, start, end));
+    if (this.state.ownsKey(bytes, start, end)) return;
+    const isSealed = this.state.isSealedKey(this.state.database, bytes, start, end);
+    throw new WrongShardError(isSealed ? null : new PlacementHint().add(bytes, start, end));
+  }
+
+  /**
+   * For a command on all keys of the shard. While it is sealed, some of them may have another owner already.
+   * @throws WrongShardError
+   */
+  checkWholeShard(): void {
+    if (this.state.handOver.isSealed || !this.state.ownsAnySlot) throw new WrongShardError();
   }
 
   /** Whether the arguments are so few that the command needn't pause. */

@@ -166,12 +166,7 @@ function copyFound(
   isMove: boolean,
 ): boolean | null {
   const { args, state } = c;
-  const targetSlot = state.placements.current.slotOf(
-    database,
-    args.bytes,
-    args.start(targetAt),
-    args.end(targetAt),
-  );
+  const targetSlot = state.placements.slotOf(database, args.bytes, args.start(targetAt), args.end(targetAt));
   if (!state.ownsSlot(targetSlot)) reject(OTHER_DATABASE_ELSEWHERE);
   const { found, draft } = state;
   const { version, isCold } = found;

@@ -24,7 +24,7 @@ import { putArray, putBytes, putErrorText, putInt, putNil, putOk, putString } fr
 import { END_OF_HASHES } from '../rules/rule-usage.js';
 import { typeCodeOf } from '../types/value-types.js';
 import type { Pausable } from '../work-budget.js';
-import { WrongShardError, type CommandContext } from './command-context.js';
+import type { CommandContext } from './command-context.js';
 import { allKeys, allowsNamesLike, Verdict, type AccessCheck, type CommandDefinition } from './command.js';
 import { checkDatabase, int32At } from './keys.js';
 
@@ -93,6 +93,7 @@ function* scanPage(
 ): Pausable<number> {
   const { state } = c;
   const { found, work, database } = state;
+  c.checkWholeShard();
   const glob = pattern === null ? null : new Glob(pattern);
   const mark = out.length;
   let nextHash = END_OF_HASHES;
@@ -112,7 +113,8 @@ function* scanPage(
     }
     visited++;
     const matches = glob === null || glob.matches(found.keyBytes, found.keyStart, found.keyEnd);
-    if (matches && (type === ANY_TYPE || type === found.type) && state.isLive(c.nowMs)) {
+    const isWanted = matches && (type === ANY_TYPE || type === found.type);
+    if (isWanted && !state.isStray(database, found) && state.isLive(c.nowMs)) {
       putBytes(out, found.keyBytes, found.keyStart, found.keyEnd);
       c.tally++;
     }
@@ -190,7 +192,7 @@ export function scanOptionsOf(args: Arguments): ScanOptions {
 
 function* runScan(c: CommandContext): Pausable<void> {
   const { cursor, count, pattern, type } = scanOptionsOf(c.args);
-  const { firstSlot, lastSlot } = c.state.seed;
+  const { firstSlot, lastSlot } = c.state.ownership;
   const slot = cursor === 0 ? firstSlot : Math.floor(cursor / END_OF_HASHES);
   const keys = new ByteWriter();
   c.tally = 0;
@@ -237,12 +239,13 @@ function putKeyAfter(c: CommandContext, atHash: number): void {
   const { state, out } = c;
   const { found, database } = state;
   const mark = out.length;
+  c.checkWholeShard();
   const stepsBefore = state.work.stepsLeft;
   let passed = 0;
   const canContinue = (): boolean =>
     passed <= EXPIRED_PASSED_MAX && stepsBefore - state.work.stepsLeft <= RANDOM_KEY_STEPS_MAX;
   const visit = (): boolean => {
-    if (!state.isLive(c.nowMs)) {
+    if (state.isStray(database, found) || !state.isLive(c.nowMs)) {
       passed++;
       return canContinue();
     }
@@ -255,9 +258,11 @@ function putKeyAfter(c: CommandContext, atHash: number): void {
 }
 
 /** SYNC and ASYNC mean the same: the reply comes after every shard has deleted its keys. */
-function runFlush({ args, state, out }: CommandContext, isAll: boolean): void {
+function runFlush(c: CommandContext, isAll: boolean): void {
+  const { args, state, out } = c;
   if (args.count > 2 || (args.count === 2 && wordAt(args, 1, ['sync', 'async']) === undefined))
     reject(SYNTAX_ERROR);
+  c.checkWholeShard();
   if (isAll) state.clearAll();
   else state.clear();
   putOk(out);
@@ -268,15 +273,16 @@ const SWAP_STRANDS_KEYS =
   'Place both in the same shard with: quorate place database N --shard ID';
 
 /** Every shard decides alike, whether or not it has the keys. */
-function runSwapdb({ args, state, out }: CommandContext): void {
+function runSwapdb(c: CommandContext): void {
+  const { args, state, out } = c;
   const first = int32At(args, 1, 'ERR invalid first DB index');
   const second = int32At(args, 2, 'ERR invalid second DB index');
-  const { current, next } = state.placements;
-  const slotOf = (database: number): number | undefined => current.ofDatabase(checkDatabase(database))?.slot;
+  const { placements } = state;
+  const slotOf = (database: number): number | undefined =>
+    placements.ofDatabase(checkDatabase(database))?.slot;
   const areAlike = slotOf(first) === slotOf(second);
   if (!state.ownsAllSlots && !areAlike) reject(SWAP_STRANDS_KEYS);
-  // The count of keys that a new placement would move goes through one database after the other.
-  if (!state.ownsAllSlots && next !== null) throw new WrongShardError();
+  c.checkWholeShard();
   state.swap(first, second);
   putOk(out);
 }
@@ -348,7 +354,10 @@ export const KEYSPACE_COMMANDS: readonly CommandDefinition[] = [
     summary: 'Count the keys of the selected database',
     acrossShards: 'sum',
     // Expired keys count until they are removed, as in Redis.
-    run: (c) => putInt(c.out, c.state.table.itemCount),
+    run(c) {
+      c.checkWholeShard();
+      putInt(c.out, c.state.table.itemCount - c.state.handOver.strays.keysIn(c.state.database));
+    },
   },
   {
     ...FLUSH,

@@ -2,7 +2,14 @@
  * All commands: by name for front ends and scripts, and by id for the log. To add a data command, add its definition to the
  * file of its data type. A new file also needs a line in `DEFINITIONS`. CONTRIBUTING.md has an example.
  */
-import { assert, must, ShortBytesError, type ByteReader, type ByteWriter } from '../../base/index.js';
+import {
+  assert,
+  must,
+  ShortBytesError,
+  type ByteReader,
+  type ByteWriter,
+  type PlacementHint,
+} from '../../base/index.js';
 import {
   ArgumentError,
   lower,
@@ -37,7 +44,7 @@ import { ALGEBRA_COMMANDS } from './set-algebra.js';
 import { SET_COMMANDS } from './sets.js';
 import { SORTED_SET_COMMANDS } from './sorted-sets.js';
 import { NODE_COMMANDS } from './node-commands.js';
-import { PLACEMENT_COMMANDS } from './placement.js';
+import { PLACEMENT_COMMANDS } from './placed-keys.js';
 import { isRedisCommand, isUnservedAclName } from './redis-names.js';
 import { STREAM_GROUP_COMMANDS } from './stream-groups.js';
 import { STREAM_INFO_COMMANDS } from './stream-info.js';
@@ -275,13 +282,14 @@ function putRejection(c: CommandContext, error: unknown, out: ByteWriter, mark: 
   out.length = mark;
   if (error instanceof ArgumentError) putErrorText(out, error.text);
   else if (error instanceof Refusal) putError(out, error.error);
-  else if (error instanceof WrongShardError) putErrorText(out, otherShardText(c, error));
+  else if (error instanceof WrongShardError && error.hint !== null)
+    putErrorText(out, otherShardText(c, error.hint));
   else if (error instanceof ShortBytesError) putError(out, KvError.malformed);
   else throw error;
 }
 
 /** It begins with Redis' text. */
-function otherShardText({ scriptKey, state }: CommandContext, { hint }: WrongShardError): string {
+function otherShardText({ scriptKey, state }: CommandContext, hint: PlacementHint): string {
   return (
     'ERR Script attempted to access a non local key in a cluster node: the key is in another shard than the keys of the script. ' +
     hint.add(scriptKey).text(state.database)

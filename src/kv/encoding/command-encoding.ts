@@ -19,7 +19,7 @@
  *   reap, evict, evictForRules, demote: u32 count | (u64 hash | u64 version)…
  *   promote: u32 count | u32 hash…               setBudget: u64 version | u64 bytesMax | u64 itemsMax
  *   setRules: rules/rule-encoding.ts             setReadOnly: state/read-only.ts
- *   setPlacements: base/key-placements.ts
+ *   setOwnership, seal, receive, dropStrays, and the read readBatch: hand-over-encoding.ts
  *   raiseVersion: u32 cluster version            mark, recovered, scanForRules: nothing
  *
  * Between a node and a shard, about the node's session (requests/pops.ts):
@@ -42,6 +42,8 @@ export const Op = {
   evalRead: 26,
   /** bytes: events of the change feed. Only outside the log. */
   changes: 27,
+  /** bytes: the next keys of a hand-over. Only outside the log. */
+  readBatch: 28,
   /** A command of the registry that may write. */
   call: 64,
   /** nil if a watched key has changed, else an array with the result of each command. */
@@ -73,8 +75,11 @@ export const Op = {
   demote: 230,
   /** int: items that came back into memory. */
   promote: 231,
-  /** int: the version of the placements in force. */
-  setPlacements: 240,
+  /** These four: see hand-over-encoding.ts. */
+  setOwnership: 240,
+  seal: 241,
+  receive: 242,
+  dropStrays: 243,
   /** The kept reply of the write with the same session and sequence, or else the error `notApplied`, which is then kept. */
   resolve: 244,
   /** int: pops settled. */

@@ -87,15 +87,15 @@ export function runRemoveItems(
   for (let i = 0; i < count; i++) {
     const hash = reader.u64();
     const version = reader.u64();
-    if (!state.findVersion(hash, version)) continue;
-    if (kind === 'reap' && (found.expiryMs === 0 || found.expiryMs > timestampMs)) continue;
+    if (!state.findVersion(hash, version, kind === 'reap' ? timestampMs : null)) continue;
     const freesMemory = kind === 'evict' || kind === 'demote';
     // The rules, and the item's tier, may have changed since the leader chose it.
     if (freesMemory ? state.rules.mayDemote(found) : kind !== 'reap' && state.rules.isToDemote(found)) {
       state.moveFound();
       continue;
     }
-    if (kind !== 'reap' && state.placements.current.isQueue(state.database)) continue;
+    if (!state.mayChange(state.database, found)) continue;
+    if (kind !== 'reap' && state.placements.isQueue(state.database)) continue;
     if (freesMemory && (found.isCold || !state.rules.mayEvict(found, kind === 'evict'))) continue;
     if (kind === 'evictForRules' && !state.rules.isExcess(found)) continue;
     state.removeFound(kind === 'reap' ? EventKind.expired : EventKind.evicted);

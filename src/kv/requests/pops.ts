@@ -121,7 +121,7 @@ export function recordPop(c: CommandContext, state: ShardState, call: Uint8Array
   if (!hasElements(out.buffer, mark)) return;
   const undo = undoOf(call, out.buffer.subarray(mark, out.length));
   const keyEnd = UNDO_KEY_AT + (((undo[2] as number) << 8) | (undo[3] as number));
-  const isQueue = state.placements.current.isQueue(databaseOf(call, 0));
+  const isQueue = state.placements.isQueue(databaseOf(call, 0));
   if (!isQueue && state.rules.match(undo, UNDO_KEY_AT, keyEnd)?.redelivers !== true) return;
   state.sessions.addUnsettled(undo, c.index);
   out.u8(0);
@@ -141,12 +141,7 @@ function checkUndo(undo: Uint8Array): void {
  * Pushes the elements back. No limit of memory or work applies, since they were in the shard a moment ago. Nothing happens if
  * the key has another type by now.
  */
-function* undoPop(
-  c: CommandContext,
-  state: ShardState,
-  undo: Uint8Array,
-  wasUnsettled: boolean,
-): Pausable<void> {
+function* undoPop(c: CommandContext, state: ShardState, undo: Uint8Array): Pausable<void> {
   const { out } = c;
   const { work, rules } = state;
   const reader = new ByteReader(undo);
@@ -173,10 +168,9 @@ function* undoPop(
     ignored.reset();
     beginNested(c, database, true);
     rules.areLimitsSuspended = true;
-    state.isFenceLifted = wasUnsettled;
     const rest = runNested(c, w.length, ignored, () => runCommand(c, command, args));
     if (rest !== undefined) yield* rest;
-    rules.areLimitsSuspended = state.isFenceLifted = false;
+    rules.areLimitsSuspended = false;
     c.out = out;
     if (work.shouldPause) yield;
   }
@@ -229,7 +223,7 @@ export function* runPutBack(c: CommandContext, state: ShardState): Pausable<void
     // An unsettled pop that is gone has been redelivered.
     const undo = given.length > 0 ? given : state.sessions.pops.remove(session, sequence);
     if (undo === undefined) continue;
-    yield* undoPop(c, state, undo, given.length === 0);
+    yield* undoPop(c, state, undo);
     undone++;
   }
   putInt(c.out, undone);
@@ -252,7 +246,7 @@ export function* runRedeliver(c: CommandContext, state: ShardState): Pausable<vo
   const sequences = pops?.heardAt === heardAt ? [...pops.undos.keys()].reverse() : [];
   for (const sequence of sequences) {
     sessions.revoke(session, sequence);
-    yield* undoPop(c, state, sessions.pops.remove(session, sequence) as Uint8Array, true);
+    yield* undoPop(c, state, sessions.pops.remove(session, sequence) as Uint8Array);
   }
   putInt(c.out, sequences.length);
 }

@@ -7,7 +7,6 @@
  */
 import { ShortBytesError, type ByteWriter, type VersionRange } from '../../base/index.js';
 import { WrongShardError, type CommandContext } from '../commands/command-context.js';
-import { runSetPlacements } from '../commands/placement.js';
 import { readCall, runCommand } from '../commands/registry.js';
 import { ArgumentError } from '../encoding/arguments.js';
 import {
@@ -44,6 +43,7 @@ import {
   type WorkDebt,
 } from '../work-budget.js';
 import { runChanges } from './changes-command.js';
+import { runDropStrays, runReadBatch, runReceive, runSeal, runSetOwnership } from './hand-over-commands.js';
 import {
   runMark,
   runPromote,
@@ -207,8 +207,17 @@ export class RequestRunner {
         return runSetReadOnly(context);
       case Op.setRules:
         return runSetRules(context);
-      case Op.setPlacements:
-        return runSetPlacements(context);
+      case Op.setOwnership:
+        return runSetOwnership(context, state);
+      case Op.readBatch:
+        if (context.local === null || this.debt !== null) throw malformed('readBatch in the log');
+        return runReadBatch(context, context.local);
+      case Op.seal:
+        return runSeal(context, state);
+      case Op.receive:
+        return runReceive(context, state);
+      case Op.dropStrays:
+        return runDropStrays(context, state);
       case Op.scanForRules:
         return runScanForRules(context);
       case Op.resolve:
@@ -250,7 +259,7 @@ export class RequestRunner {
     if (!state.sessions.admit(reader, state.timestampMs, out, isOfNode, taking !== Taking.nothing))
       return false;
     reader.position = operandsAt;
-    if (taking === Taking.pop && isOfNode && (state.rules.redelivers || state.placements.current.hasQueues)) {
+    if (taking === Taking.pop && isOfNode && (state.rules.redelivers || state.placements.hasQueues)) {
       if (state.sessions.pops.isFull) {
         putError(out, KvError.repliesFull);
         return false;

@@ -81,8 +81,9 @@ export function encodeRuleCommand(state: ShardState, rule: Rule, w: ByteWriter):
   const isCandidate = (item: Item): boolean => {
     visited++;
     if (!hasPrefixOf(rule, item)) return false;
-    const isInQueue = state.placements.current.isQueue(databases.sweptDatabase);
-    return (!isInQueue && rules.mayEvict(item, false)) || (rule.diskBytesMax > 0 && rules.mayDemote(item));
+    const database = databases.sweptDatabase;
+    const mayGo = !state.placements.isQueue(database) && state.mayChange(database, item);
+    return (mayGo && rules.mayEvict(item, false)) || (rule.diskBytesMax > 0 && rules.mayDemote(item));
   };
   const choose = (from: RuleEvictor | null, source: SweepSource, bytes: number): ItemRef[] =>
     from === null || from.isExhausted || bytes === 0
@@ -139,6 +140,8 @@ function scanDatabase(state: ReplicatedState, database: number, fromHash: number
   for (const { usage } of rules.list) usage.advance(database, nextHash);
   for (const { hash, version } of outliving) {
     state.findVersion(hash, version);
+    // The scan is repeated after the hand-over.
+    if (!state.mayChange(state.database, found)) continue;
     // A write needs a lookup by key before it. The rule shortens the expiry, as for any write.
     state.find(found.keyBytes, found.keyStart, found.keyEnd, timestampMs);
     state.loadFound();

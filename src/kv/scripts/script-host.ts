@@ -106,7 +106,7 @@ export class ShardScriptHost implements ScriptHost {
 
   call(args: Arguments, version: RespVersion, reply: ByteWriter): Pausable<void> | null {
     const { context, result } = this;
-    const { work, seed } = context.state;
+    const { work, ownership } = context.state;
     work.charge(CALL_STEPS + ARGUMENT_STEPS * args.count);
     const command = this.find(args);
     const error = command === undefined ? unknownText(args) : this.errorOf(command, args);
@@ -114,7 +114,7 @@ export class ShardScriptHost implements ScriptHost {
       writeError(reply, error);
       return null;
     }
-    work.shortenSlice(this.observer?.(args, this.database, seed.firstSlot, context.local === null) ?? 0);
+    work.shortenSlice(this.observer?.(args, this.database, ownership.firstSlot, context.local === null) ?? 0);
     this.command = command;
     this.args = args;
     result.reset();
@@ -178,10 +178,7 @@ export class ShardScriptHost implements ScriptHost {
     // The command rejects such a pattern. Searching it here could block the node for a second.
     if (at !== 0 && lengthOf(args, at) > PATTERN_BYTES_MAX) return false;
     const pattern = at === 0 ? EVERY_KEY : args.bytes.subarray(args.start(at), args.end(at));
-    const { current, next } = state.placements;
-    return [current, next ?? current].some(
-      (table) => !state.ownsSlot(slotOfPattern(table, this.database, pattern)),
-    );
+    return !state.ownsSlot(slotOfPattern(state.placements, this.database, pattern));
   }
 
   private otherShardsText({ name, definition }: Command, args: Arguments): string {

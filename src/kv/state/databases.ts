@@ -266,10 +266,15 @@ export class Databases {
     return found;
   }
 
-  /** Finds an item by hash and version, which is unique among all databases. Returns its database; -1 when it is gone. */
-  findVersion(hash: number, version: number, into: Item): number {
+  /**
+   * Finds the first item with this hash and version, and returns its database; -1 when it is gone. With `dueMs`, the item must
+   * have expired by then.
+   */
+  findVersion(hash: number, version: number, into: Item, dueMs: number | null = null): number {
     for (const table of this.existing) {
-      if (table.findVersion(hash, version, into)) return this.tables.indexOf(table);
+      if (!table.findVersion(hash, version, into)) continue;
+      if (dueMs === null || (into.expiryMs !== 0 && into.expiryMs <= dueMs))
+        return this.tables.indexOf(table);
     }
     return -1;
   }

@@ -34,8 +34,18 @@ export interface ReplicatedRules extends Pick<
   ruleOf(item: StoredItem): ReplicatedRule | null;
 }
 
-type Fields = 'seed' | 'clusterVersion' | 'timestampMs' | 'lastVersion' | 'budget' | 'readOnly' | 'scripts';
-type Ownership = 'placements' | 'replacePlacements' | 'ownsAllSlots' | 'ownsSlot' | 'ownsKey';
+type Fields = 'clusterVersion' | 'timestampMs' | 'lastVersion' | 'budget' | 'readOnly' | 'scripts';
+type Ownership =
+  | 'ownership'
+  | 'handOver'
+  | 'placements'
+  | 'ownsAllSlots'
+  | 'ownsAnySlot'
+  | 'ownsSlot'
+  | 'ownsKey'
+  | 'isSealedKey'
+  | 'isStray'
+  | 'mayChange';
 type Reads =
   | 'database'
   | 'select'

@@ -2,16 +2,24 @@
  * One shard's state. An item is expired, and absent for every command, once its expiry is at or before the timestamp of
  * the last applied entry. No clock is asked, so every replica decides the same.
  *
- * Invariants: `timestampMs` and `lastVersion` never go back; every item's version is at most `lastVersion`, and no
- * version is ever used twice.
+ * Invariants: `timestampMs` and `lastVersion` never go back; the version of every item that the shard owns is at most
+ * `lastVersion`. Two items have the same version only if one of them was handed over from another shard.
  */
 import {
+  areSameOwnedKeys,
+  containsKeys,
+  foundingOwnership,
+  hasKey,
+  hasSlot,
+  hasSlots,
   KNOWN_VERSIONS,
   must,
-  NEVER_PLACED,
   SLOT_COUNT,
-  type PlacementState,
+  slotCountOf,
+  type KeyPlacements,
+  type Ownership,
   type Slot,
+  type SlotRange,
 } from '../../base/index.js';
 import { ColdTier, type ColdTierDeps } from '../cold/cold-tier.js';
 import { MEMORY_COLD_STORE } from '../cold/memory-cold-store.js';
@@ -54,16 +62,15 @@ import {
 } from '../work-budget.js';
 import { KeyPrefetcher } from './key-prefetcher.js';
 import { UndoJournal } from './undo-journal.js';
+import { HandOverState } from './hand-over-state.js';
+import type { KeySender } from './key-sender.js';
 import { Databases, EMPTY_TABLE } from './databases.js';
 import { NEVER_READ_ONLY } from './read-only.js';
 
-/** Parameters of a shard that never change; kept in snapshots. */
-export interface StateSeed {
-  /** Seed of the table's hash; drawn once when the shard is created, the same on every replica. */
+/** What a shard's state begins with. */
+export interface StateSeed extends SlotRange {
+  /** Seed of the table's hash, which is the same in all shards of a cluster. */
   readonly hashSeed: number;
-  readonly firstSlot: number;
-  /** Inclusive. */
-  readonly lastSlot: number;
 }
 
 export const SHARD_LIMITS = { ...WORK_LIMITS, ...SCRIPT_LIMITS };
@@ -99,9 +106,11 @@ export class ShardState {
   budget: Budget = NO_BUDGET;
   rules = NO_RULES;
   readOnly = NEVER_READ_ONLY;
-  placements = NEVER_PLACED;
-  /** Set while an unsettled pop is undone. It has counted as a stray, so the next placements can't take effect. */
-  isFenceLifted = false;
+  readonly hashSeed: number;
+  ownership: Ownership;
+  readonly handOver = new HandOverState();
+  /** Set on the replica from which a hand-over reads. Not part of the state. */
+  sender: KeySender | null = null;
   readonly scripts: ScriptTable;
   readonly debt: WorkDebt;
   /** The budget of the running request. Scans and changes are charged to it here. */
@@ -149,10 +158,12 @@ export class ShardState {
   private keptJournal: UndoJournal | null = null;
 
   constructor(
-    readonly seed: StateSeed,
+    seed: StateSeed,
     readonly cold: ColdTierDeps = { store: MEMORY_COLD_STORE },
     readonly limits: ShardLimits = SHARD_LIMITS,
   ) {
+    this.hashSeed = seed.hashSeed;
+    this.ownership = foundingOwnership(seed);
     this.scripts = new ScriptTable(limits);
     this.debt = new WorkDebt(limits);
     this.hasher = new KeyHasher(seed.hashSeed);
@@ -206,34 +217,92 @@ export class ShardState {
     this.setRules(new ShardRules(list, this.rules));
   }
 
+  // Ownership (docs/decisions/0110-hand-over.md).
+
+  get placements(): KeyPlacements {
+    return this.ownership.placements;
+  }
+
   get ownsAllSlots(): boolean {
-    return this.seed.lastSlot - this.seed.firstSlot === SLOT_COUNT - 1;
+    return slotCountOf(this.ownership) === SLOT_COUNT;
+  }
+
+  get ownsAnySlot(): boolean {
+    return hasSlots(this.ownership);
   }
 
   ownsSlot(slot: Slot): boolean {
-    return slot >= this.seed.firstSlot && slot <= this.seed.lastSlot;
+    return hasSlot(this.ownership, slot);
   }
 
-  /** Whether the shard serves the key in the selected database. While placements change, it must own the key before and after. */
+  /** Whether the shard serves the key in the selected database. */
   ownsKey(bytes: Uint8Array, start: number, end: number): boolean {
-    if (this.ownsAllSlots) return true;
-    const { current, next } = this.placements;
-    if (!this.ownsSlot(current.slotOf(this.database, bytes, start, end))) return false;
+    const { database } = this;
+    if (!this.ownsAllSlots && !hasKey(this.ownership, database, bytes, start, end)) return false;
+    return !this.handOver.isSealed || !this.isSealedKey(database, bytes, start, end);
+  }
+
+  /** Whether the shard is sealed, and is about to gain or lose the key. */
+  isSealedKey(database: number, bytes: Uint8Array, start: number, end: number): boolean {
+    const { ownership } = this;
+    if (!this.handOver.isSealed || ownership.next === null) return false;
     return (
-      next === null || this.isFenceLifted || this.ownsSlot(next.slotOf(this.database, bytes, start, end))
+      hasKey(ownership, database, bytes, start, end) !== hasKey(ownership.next, database, bytes, start, end)
     );
   }
 
-  /**
-   * A key that changes its shard is absent, but it has a past. Its next version must be higher than all before, since versions
-   * are fencing tokens. And a reader must not get its old events after its new ones, so the feed begins again.
-   */
-  replacePlacements(placements: PlacementState): void {
-    const haveKeysMoved = !this.ownsAllSlots && !placements.current.hasSlotsOf(this.placements.current);
-    this.placements = placements;
-    if (!haveKeysMoved) return;
-    this.lastVersion = Math.max(this.lastVersion, placements.versionFloor);
-    this.feed.restartAt(this.feed.index, this.feed.term, this.lastVersion);
+  /** Whether a stored item belongs to another shard. */
+  isStray(database: number, { keyBytes, keyStart, keyEnd }: StoredItem): boolean {
+    return this.handOver.mayHaveStrays && !hasKey(this.ownership, database, keyBytes, keyStart, keyEnd);
+  }
+
+  /** Whether the running attempt hands the item's key to this shard. */
+  isIncoming(database: number, item: StoredItem): boolean {
+    const { next } = this.ownership;
+    const { keyBytes, keyStart, keyEnd } = item;
+    return (
+      next !== null && hasKey(next, database, keyBytes, keyStart, keyEnd) && this.isStray(database, item)
+    );
+  }
+
+  /** Whether a stored item may be reaped, evicted or given another expiry. */
+  mayChange(database: number, item: StoredItem): boolean {
+    return (
+      !this.isStray(database, item) && !this.isSealedKey(database, item.keyBytes, item.keyStart, item.keyEnd)
+    );
+  }
+
+  seal(): void {
+    this.handOver.isSealed = true;
+  }
+
+  /** Commits or ends the running attempt, if there is one. The epoch must be higher than the present one. */
+  setOwnership(ownership: Ownership): void {
+    const { handOver, ownership: former } = this;
+    const gainsKeys = !containsKeys(former, ownership);
+    const losesKeys = !containsKeys(ownership, former);
+    if (handOver.isPrepared && former.next !== null && areSameOwnedKeys(former.next, ownership)) {
+      handOver.strays = handOver.outgoing;
+      this.lastVersion = Math.max(this.lastVersion, handOver.versionFloor);
+    } else if (gainsKeys && (handOver.isDropping || handOver.strays.keyCount > 0)) {
+      // The shard was recovered from a replica that had only a part of the copy, in which collections may be half built.
+      handOver.isBroken = true;
+      handOver.isPrepared = false;
+      if (!handOver.isDropping) handOver.restartDropping();
+      return;
+    } else if (losesKeys) handOver.areStraysUncounted = true;
+
+    this.ownership = ownership;
+    handOver.endAttempt();
+    this.dropSender();
+    if (former.next !== null)
+      for (const { ttlMs, usage } of this.rules.list) if (ttlMs !== Infinity) usage.scanAgain();
+    if (gainsKeys || losesKeys) this.feed.restartAt(this.feed.index, this.feed.term, this.lastVersion);
+  }
+
+  dropSender(): void {
+    this.sender?.close();
+    this.sender = null;
   }
 
   /** From now on the shard may have cold items. */
@@ -246,6 +315,11 @@ export class ShardState {
   /** An entry begins, whose time stamp is `timestampMs`. */
   beginEntry(timestampMs: number): void {
     this.editCosts.beginEntry(this.lastVersion);
+    this.advanceTime(timestampMs);
+    this.sender?.beginEntry(this.timestampMs);
+  }
+
+  advanceTime(timestampMs: number): void {
     if (timestampMs <= this.timestampMs) return;
     this.sessions.onTime(this.timestampMs, timestampMs);
     this.debt.onTime(timestampMs - this.timestampMs);
@@ -366,6 +440,7 @@ export class ShardState {
     this.editCosts.charge(this.work, found, this.lastVersion + 1, end - start, addedBytes);
     if (!this.rules.isEmpty) this.rules.beforeEdit(this.database, found, addedBytes);
     this.lastVersion++;
+    this.sender?.onChange(this.database, found, false);
     if (this.journal === null) this.feed.record(EventKind.set, this.lastVersion, this.database, found);
     else this.journal.saveEdit(EventKind.set, found, offset, end - start);
     table.editAtLookup(this.lastVersion, offset, bytes, start, end, oldLength + addedBytes);
@@ -424,16 +499,17 @@ export class ShardState {
   /** To be called before each change of an item, which gets the version `lastVersion`. */
   private onChange(kind: EventKind, item: Item, name: EventName): void {
     this.sampler?.onChange(kind, item, this.timestampMs, this.hasCaller);
+    this.sender?.onChange(this.database, item, kind !== EventKind.set && kind !== EventKind.expiry);
     if (this.journal === null) this.feed.record(kind, this.lastVersion, this.database, item, name);
     else this.journal.saveItem(kind, name, item);
   }
 
   /**
-   * Finds an item of any database by hash and version, and selects its database, so that it can be removed. Whether it is
-   * expired doesn't matter.
+   * Finds an item of any database by hash and version, and selects its database, so that it can be removed. With `dueMs`, it
+   * must have expired by then.
    */
-  findVersion(hash: number, version: number): boolean {
-    const database = this.databases.findVersion(hash, version, this.found);
+  findVersion(hash: number, version: number, dueMs: number | null = null): boolean {
+    const database = this.databases.findVersion(hash, version, this.found, dueMs);
     if (database < 0) return false;
     this.select(database);
     return true;
@@ -458,6 +534,8 @@ export class ShardState {
       this.work.spend(steps, journal === null ? 0 : UNDO_BYTES_PER_STEP * steps);
       if (journal !== null) for (const { usage } of rules.list) undoSteps.push(usage.saveForUndo(database));
       rules.onCleared(database);
+      if (this.handOver.mayHaveStrays) undoSteps.push(this.handOver.onCleared(database));
+      this.sender?.onReplaced(database);
       if (table.itemCount === 0) continue;
       if (journal === null) table.clear();
       else undoSteps.push(databases.detach(database));
@@ -474,6 +552,9 @@ export class ShardState {
     const exchange = (): void => {
       this.databases.swap(a, b);
       this.rules.onSwapped(a, b);
+      this.handOver.onSwapped(a, b);
+      this.sender?.onReplaced(a);
+      this.sender?.onReplaced(b);
     };
     exchange();
     const other = new Item();
@@ -520,6 +601,7 @@ export class ShardState {
       if (this.work.shouldPause) yield;
     }
     this.lastVersion = lastVersion;
+    this.sender?.onRollBack(lastVersion);
   }
 
   /**

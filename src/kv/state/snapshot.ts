@@ -7,7 +7,7 @@
  *                 | u32 sessions | u32 sum a | u32 sum b of the sessions
  *                 | if the shard ever had rules: the rules (rule-encoding.ts) | the usage of each (rule-usage.ts)
  *   if it was ever read-only:  u8 9 | the mode (read-only.ts)
- *   if keys were ever placed:  u8 20 | the placements (base/key-placements.ts)
+ *   from its first epoch on:  u8 20 | its ownership (base/ownership.ts) | its part of a hand-over (hand-over-state.ts)
  *   if it has work debt:  u8 10 | u64 steps (work-budget.ts)
  *   for each stored script:  u8 11 | the script (script-table.ts)
  *   if any are cold:  u8 6 | u64 cold items
@@ -33,9 +33,10 @@ import {
   copyBytes,
   KNOWN_VERSIONS,
   knowsVersion,
-  putPlacementState,
-  readPlacementState,
-  SLOT_COUNT,
+  putOwnership,
+  putSlots,
+  readOwnership,
+  isSlotRange,
   UnknownSnapshotFormat,
   UnknownVersionError,
   type VersionRange,
@@ -61,7 +62,7 @@ const CHUNK_DATABASE_ITEMS = 4;
 const CHUNK_READ_ONLY = 9;
 const CHUNK_WORK_DEBT = 10;
 const CHUNK_SCRIPT = 11;
-const CHUNK_PLACEMENTS = 20;
+const CHUNK_OWNERSHIP = 20;
 const CHUNK_COLD_ITEMS = 5;
 const CHUNK_COLD_COUNT = 6;
 const LAYOUT = 4;
@@ -87,7 +88,7 @@ export class KvSnapshotSource implements SnapshotSource {
       ...encodeColdCount(state),
       ...encodeScripts(state).reverse(),
       ...encodeWorkDebt(state),
-      ...encodePlacements(state),
+      ...encodeOwnership(state),
       ...encodeReadOnly(state),
       encodeHeader(state),
     ];
@@ -211,9 +212,10 @@ export class KvSnapshotLoader implements SnapshotLoader {
     } else if (kind === CHUNK_READ_ONLY) {
       this.state.readOnly = readReadOnlyMode(reader);
       refuseIf(reader.remaining !== 0, 'read-only mode of another length');
-    } else if (kind === CHUNK_PLACEMENTS) {
-      this.state.placements = readPlacementState(reader);
-      refuseIf(reader.remaining !== 0, 'placements of another length');
+    } else if (kind === CHUNK_OWNERSHIP) {
+      this.state.ownership = readOwnership(reader);
+      this.state.handOver.load(reader);
+      refuseIf(reader.remaining !== 0, 'ownership of another length');
     } else if (kind === CHUNK_WORK_DEBT) {
       this.state.debt.steps = reader.u64();
       refuseIf(reader.remaining !== 0, 'work debt of another length');
@@ -275,10 +277,9 @@ export class KvSnapshotLoader implements SnapshotLoader {
     if (!knowsVersion(this.known, clusterVersion))
       throw new UnknownVersionError('the snapshot of a shard', clusterVersion, this.known);
     const hashSeed = reader.u64();
-    const firstSlot = reader.u16();
-    const lastSlot = reader.u16();
-    refuseIf(lastSlot < firstSlot || lastSlot >= SLOT_COUNT, `slots ${firstSlot} to ${lastSlot}`);
-    const state = new ShardState({ hashSeed, firstSlot, lastSlot }, this.cold, this.limits);
+    const slots = { firstSlot: reader.u16(), lastSlot: reader.u16() };
+    refuseIf(!isSlotRange(slots), `slots ${slots.firstSlot} to ${slots.lastSlot}`);
+    const state = new ShardState({ hashSeed, ...slots }, this.cold, this.limits);
     state.clusterVersion = clusterVersion;
     state.timestampMs = reader.u64();
     state.lastVersion = reader.u64();
@@ -342,7 +343,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
     const start = reader.position;
     reader.skip(keyLength);
     reader.skip(valueLength);
-    if (item.version === 0 || item.version > state.lastVersion)
+    if (item.version === 0 || (item.version > state.lastVersion && !state.handOver.mayHaveStrays))
       refuseIf(true, `item of version ${item.version}`);
     item.setKey(reader.buffer, start, start + keyLength);
     item.setValue(reader.buffer, start + keyLength, reader.position);
@@ -396,15 +397,14 @@ export class KvSnapshotLoader implements SnapshotLoader {
 }
 
 function encodeHeader(state: ShardState): Uint8Array {
-  const { seed, databases, budget, sessions } = state;
+  const { databases, budget, sessions } = state;
   const { a: sumA, b: sumB } = digestsOf(state);
   const w = new ByteWriter(64);
   w.u8(CHUNK_HEADER);
   w.u8(LAYOUT);
   w.u32(state.clusterVersion);
-  w.u64(seed.hashSeed);
-  w.u16(seed.firstSlot);
-  w.u16(seed.lastSlot);
+  w.u64(state.hashSeed);
+  putSlots(w, state.ownership);
   w.u64(state.timestampMs);
   w.u64(state.lastVersion);
   w.u64(databases.itemCount);
@@ -437,11 +437,12 @@ function encodeReadOnly({ readOnly }: ShardState): Uint8Array[] {
   return [w.take()];
 }
 
-function encodePlacements({ placements }: ShardState): Uint8Array[] {
-  if (placements.version === 0) return [];
-  const w = new ByteWriter(256);
-  w.u8(CHUNK_PLACEMENTS);
-  putPlacementState(w, placements);
+function encodeOwnership({ ownership, handOver }: ShardState): Uint8Array[] {
+  if (ownership.epoch === 0) return [];
+  const w = new ByteWriter(512);
+  w.u8(CHUNK_OWNERSHIP);
+  putOwnership(w, ownership);
+  handOver.encode(w);
   return [w.take()];
 }
 
@@ -544,6 +545,6 @@ export class SnapshotReader extends KvSnapshotLoader {
 
   protected override addItem(state: ShardState, item: Item): void {
     this.itemsRead++;
-    this.onItem(state.database, item);
+    if (!state.isStray(state.database, item)) this.onItem(state.database, item);
   }
 }

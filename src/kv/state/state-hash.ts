@@ -1,5 +1,5 @@
 /** The hash of a shard's whole state, by which replicas are compared: computing it, its recent history, and verifying it. */
-import { ByteWriter, putPlacementState, type LogIndex, type PlacementState } from '../../base/index.js';
+import { ByteWriter, putOwnership, type LogIndex, type Ownership } from '../../base/index.js';
 import type { StateRehash } from '../../ports/index.js';
 import { Digest, DIGEST_BLOCK_BYTES } from '../table/hashing.js';
 import { Item } from '../table/item.js';
@@ -15,7 +15,7 @@ export function hashState(state: ShardState, digest: Digest): void {
   digest.integer(state.timestampMs);
   digest.integer(state.lastVersion);
   digest.integer(state.databases.firstItemCount);
-  digest.integer(state.seed.hashSeed);
+  digest.integer(state.hashSeed);
   if (state.budget.version !== 0) {
     digest.integer(state.budget.version);
     digest.integer(state.budget.bytesMax);
@@ -26,7 +26,7 @@ export function hashState(state: ShardState, digest: Digest): void {
     digest.integer(state.readOnly.version);
     digest.integer(state.readOnly.isOn ? state.readOnly.writer + 1 : 0);
   }
-  if (state.placements.version !== 0) mixPlacements(state.placements, digest);
+  mixOwnership(state, digest);
   if (state.debt.steps !== 0) digest.integer(state.debt.steps);
   digest.end();
   digest.a = (digest.a + state.sessions.sumA + state.scripts.sumA) | 0;
@@ -34,18 +34,25 @@ export function hashState(state: ShardState, digest: Digest): void {
   state.databases.addDigests(digest);
 }
 
-const placementDigests = new WeakMap<PlacementState, Digest>();
+const ownershipDigests = new WeakMap<Ownership, Digest>();
+const encoded = new ByteWriter(512);
 
-function mixPlacements(placements: PlacementState, digest: Digest): void {
-  let own = placementDigests.get(placements);
+function mixOwnership({ ownership, handOver }: ShardState, digest: Digest): void {
+  digest.word((ownership.firstSlot << 16) | ownership.lastSlot);
+  if (ownership.epoch === 0) return;
+  let own = ownershipDigests.get(ownership);
   if (own === undefined) {
-    const w = new ByteWriter(256);
-    putPlacementState(w, placements);
-    placementDigests.set(placements, (own = new Digest()));
-    own.bytes(w.buffer, 0, w.length);
+    encoded.reset();
+    putOwnership(encoded, ownership);
+    ownershipDigests.set(ownership, (own = new Digest()));
+    own.bytes(encoded.buffer, 0, encoded.length);
   }
   digest.word(own.a);
   digest.word(own.b);
+  if (!handOver.isActive) return;
+  encoded.reset();
+  handOver.encode(encoded);
+  digest.bytes(encoded.buffer, 0, encoded.length);
 }
 
 const NOTES_MAX = 1000;

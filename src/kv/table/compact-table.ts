@@ -20,7 +20,7 @@ import {
   type FrozenLargeItems,
   type LargeItem,
 } from './large-items.js';
-import { forgetPages, type Forest } from './tree.js';
+import { compareRecord, forgetPages, type Forest } from './tree.js';
 import { reclaimPages } from './pages.js';
 import { DuePages, PageIndex } from './page-index.js';
 import {
@@ -135,15 +135,31 @@ export class CompactTable implements Table {
     // Hash and version come from the log: the hash may be any number, and need not be that of the item's key.
     if (hash >= HASH_COUNT) return false;
     const { index, store } = this;
+    let found = -1;
     index.open(hash);
     for (let slot = index.match(hash, 0); slot >= 0; slot = index.match(hash, slot + 1)) {
       const position = index.positionAt(slot);
       if (store.versionOf(position) !== version) continue;
       store.view(position, into);
-      into.hash = this.hasher.hash32(into.keyBytes, into.keyStart, into.keyEnd) >>> 0;
-      return into.hash === hash;
+      if (this.hashAt(position, into) !== hash) continue;
+      if (found < 0 || this.compareTwins(position, found) < 0) found = position;
     }
-    return false;
+    if (found < 0) return false;
+    store.view(found, into);
+    into.hash = hash;
+    return true;
+  }
+
+  /** Orders items from different shards that have the same hash and version, so that their positions don't decide. */
+  private compareTwins(a: number, b: number): number {
+    const [first, second] = [new Item(), new Item()];
+    this.store.view(a, first);
+    this.store.view(b, second);
+    const key = { bytes: first.keyBytes, start: first.keyStart, end: first.keyEnd };
+    return (
+      (first.expiryMs || Number.MAX_VALUE) - (second.expiryMs || Number.MAX_VALUE) ||
+      compareRecord(key, second.keyBytes, second.keyStart, second.keyEnd)
+    );
   }
 
   put(item: Item): void {
@@ -631,7 +647,9 @@ export class CompactTable implements Table {
       const own = this.hashAt(position, scratch);
       if (own >= hash) list.push({ hash: own, version: scratch.version, position });
     }
-    return list.sort((a, b) => a.hash - b.hash || a.version - b.version);
+    return list.sort(
+      (a, b) => a.hash - b.hash || a.version - b.version || this.compareTwins(a.position, b.position),
+    );
   }
 
   /** A scan hashes a whole page to visit even one item, so large items, whose keys may be long, keep their hashes. */

@@ -6,7 +6,7 @@
 import type { Item } from './item.js';
 import type { Forest } from './tree.js';
 
-/** Refers to one version of one item without its key: versions are unique within a shard. */
+/** Refers to one version of one item without its key. After a hand-over, it may in very rare cases fit two items. */
 export interface ItemRef {
   readonly hash: number;
   readonly version: number;

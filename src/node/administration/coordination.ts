@@ -10,6 +10,7 @@ import {
   type CoordinatorSettings,
   type Refusal,
 } from '../../coordinator/index.js';
+import type { Gateway } from '../../gateway/index.js';
 import type { Host } from '../../host/index.js';
 import { isPlanOver, MetaMachine, type MetaState } from '../../meta/index.js';
 import type { OrderRequest, ReportedMembers } from '../../ports/index.js';
@@ -42,6 +43,7 @@ export interface CoordinationDeps {
   readonly view: ClusterView;
   readonly ports: Pick<NodePorts, 'clock' | 'timers' | 'logger' | 'metrics'>;
   readonly calls: NodeCalls;
+  readonly gateway: Pick<Gateway, 'askShard'>;
   readonly liveness: Pick<MemberLiveness, 'isAlive'>;
   /** The node that leads a group, as far as this node knows; 0 when it doesn't. */
   readonly leaderOf: (group: GroupId) => NodeId;
@@ -54,6 +56,7 @@ export class Coordination {
   readonly orders: Orders;
   readonly coordinator: Coordinator;
   private isWoken = false;
+  private isStopped = false;
 
   constructor(private readonly deps: CoordinationDeps) {
     const { ports, ...rest } = deps;
@@ -68,6 +71,10 @@ export class Coordination {
       fenced: (kind) => metrics.counter('fenced_total', FENCED_HELP, { kind }),
     });
     this.coordinator = new Coordinator(this.createPorts(), metrics);
+  }
+
+  stop(): void {
+    this.isStopped = true;
   }
 
   poll(): void {
@@ -119,8 +126,8 @@ export class Coordination {
   }
 
   private createPorts(): CoordinatorPorts {
-    const { view, ports, liveness, leaderOf } = this.deps;
-    const { clock, logger } = ports;
+    const { view, ports, liveness, leaderOf, gateway } = this.deps;
+    const { clock, timers, logger } = ports;
     return {
       state: () => this.state(),
       settings: () => settingsOf(this.state() ?? view.state),
@@ -130,6 +137,13 @@ export class Coordination {
       hears: (witness, node) => view.reachability.hears(witness, node),
       leaderOf,
       wallMs: () => clock.wallMs(),
+      monoMs: () => clock.monoMs(),
+      after: (delayMs, run) => {
+        const runUnlessStopped = (): void => (this.isStopped ? undefined : run());
+        if (delayMs < 1) timers.soon(runUnlessStopped);
+        else timers.after(Math.round(delayMs), runUnlessStopped);
+      },
+      askShard: (shard, command, done) => gateway.askShard(shard, command, done),
       wake: () => this.wake(),
       logger,
     };
@@ -162,7 +176,8 @@ export class Coordination {
     );
   }
 
-  private wake(): void {
+  /** Has the coordinator look at the state soon. */
+  wake(): void {
     if (this.isWoken) return;
     this.isWoken = true;
     this.deps.ports.timers.after(WAKE_MS, () => {
@@ -173,6 +188,13 @@ export class Coordination {
 }
 
 function settingsOf(state: MetaState): CoordinatorSettings {
-  const { movesPerNodeMax, movesPauseMsMax, rebalance, repairAfterMs } = clusterSettingsOf(state);
-  return { movesPerNodeMax, pauseMsMax: movesPauseMsMax, isRebalancing: rebalance === 'auto', repairAfterMs };
+  const settings = clusterSettingsOf(state);
+  return {
+    movesPerNodeMax: settings.movesPerNodeMax,
+    pauseMsMax: settings.movesPauseMsMax,
+    isRebalancing: settings.rebalance === 'auto',
+    repairAfterMs: settings.repairAfterMs,
+    copyBytesPerSecondMax: settings.shardsCopyBytesPerSecondMax,
+    retireAfterMs: settings.shardsRetireAfterMs,
+  };
 }

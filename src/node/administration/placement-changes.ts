@@ -1,12 +1,6 @@
 /**
- * Adds and removes key placements, on the leader of the meta group (docs/decisions/0105-key-placement.md).
- *
- *   survey   count the keys that would change their shard. Nothing is fenced yet, so a refusal disturbs nobody
- *   begin    the meta group records the next table, and the shards stop serving the keys that it moves
- *   verify   count again, in each shard after it has applied that fence
- *   commit   if no shard has such a key; else abort
- *
- * Nothing is resumed. A change that no call on this node is working on is aborted, so a crash can't leave keys fenced.
+ * Adds and removes key placements, on the leader of the meta group (docs/decisions/0105-key-placement.md). A new placement goes to
+ * the shard that has most of its keys. A hand-over then moves the others (docs/decisions/0110-hand-over.md), and the call waits for it.
  */
 import {
   ByteReader,
@@ -16,23 +10,21 @@ import {
   encodeUtf8,
   META_GROUP,
   NO_HOME,
-  NO_PLACEMENTS,
   placementProblem,
   PLACEMENTS_MAX,
   type GroupId,
   type KeyPlacements,
   type MonoMs,
   type PlacedKeys,
-  type PlacementState,
   type Slot,
 } from '../../base/index.js';
 import { PendingCounts, type CommandGateway, type ShardRange } from '../../gateway/index.js';
 import type { Host } from '../../host/index.js';
-import { encodeCountStrays, readStrayCount, STRAYS_END, type StrayCount } from '../../kv/index.js';
+import { encodeCountKeys, readKeyCount, KEY_COUNT_END, type KeyCount } from '../../kv/index.js';
 import {
-  encodeAbortPlacement,
-  encodeBeginPlacement,
-  encodeCommitPlacement,
+  encodeBeginHandOver,
+  encodePlace,
+  movesKeys,
   placementsOf,
   type MetaState,
 } from '../../meta/index.js';
@@ -52,7 +44,8 @@ import { askStatuses, noLeaderOf, type Answered, type NodeCalls } from '../clust
 
 /** A call that is forwarded waits this long: the survey reads every key. */
 const CALL_MS = 600_000;
-/** A change fails when a shard makes no progress for this long. It bounds how long an outage keeps keys fenced. */
+const PLAN_PATIENCE_MS = CALL_MS / 2;
+/** A change fails when a shard makes no progress for this long. */
 const SHARD_PATIENCE_MS = 10_000;
 /** How long a finished change waits for the other nodes to get the map. */
 const NODES_PATIENCE_MS = 3000;
@@ -76,12 +69,12 @@ export interface PlacementChangesDeps {
   readonly controlClient: ControlClient;
   readonly clock: Clock;
   readonly timers: Timers;
+  readonly wakeCoordinator: () => void;
 }
 
 interface ShardCount {
   readonly range: ShardRange;
-  strays: number;
-  lastVersion: number;
+  keys: number;
 }
 
 type Failed = (failure: ControlFailure) => void;
@@ -91,15 +84,6 @@ export class PlacementChanges {
   private isStopped = false;
 
   constructor(private readonly deps: PlacementChangesDeps) {}
-
-  poll(): void {
-    const { host, view } = this.deps;
-    const seen = placementsOf(view.state);
-    if (seen.next === null || this.isBusy || leadingMetaReplica(host, view) === null) return;
-    this.isBusy = true;
-    const done = (): void => void (this.isBusy = false);
-    this.propose(encodeAbortPlacement(seen), done, done);
-  }
 
   stop(): void {
     this.isStopped = true;
@@ -128,7 +112,6 @@ export class PlacementChanges {
       this.isBusy = true;
       const failed: Failed = (why) => {
         this.isBusy = false;
-        this.poll();
         reply(why, null);
       };
       this.change(request, view.state, failed, (isChanged) => {
@@ -156,14 +139,13 @@ export class PlacementChanges {
     const { map } = this.deps.view;
     const { database, prefix, shard = 0 } = request;
     const keys = { database, prefix };
-    const seen = placementsOf(state);
-    const { current } = seen;
+    const current = placementsOf(state);
     const present = current.find(keys);
     const isQueue = request.isQueue === true || present?.isQueue === true;
     const refuse = (message: string): void => failed({ code: 'REFUSED', message });
     const changed = (): void => done(true);
 
-    if (shard !== 0 && map.shard(shard) === null)
+    if (shard !== 0 && !map.shards.some(({ id }) => id === shard))
       return failed({ code: 'INVALID_ARGUMENT', message: `there is no shard ${shard}` });
     if (request.action === 'remove' && present === undefined) return done(false);
     const wider = request.action === 'add' ? current.findWider(keys) : undefined;
@@ -176,96 +158,89 @@ export class PlacementChanges {
       [0, map.shardIdOfSlot(present.slot)].includes(shard)
     ) {
       if (isQueue === present.isQueue) return done(false);
-      // No key moves, so nothing has to be fenced.
-      const command = encodeCommitPlacement(seen, current.with({ ...present, isQueue }), seen.versionFloor);
-      return this.propose(command, failed, changed);
+      return this.replace(state, current.with({ ...present, isQueue }), '', failed, changed);
     }
     if (restoreOf(state) !== null) return failed(RESTORING);
-
-    if (request.action === 'remove') {
-      const next = current.without(keys);
-      return this.count(next, 0, seen.version, failed, (counts) => {
-        if (sumOf(counts) > 0) refuse(strandedText(keys, counts, 'remove'));
-        else this.replace(seen, next, request, failed, changed);
-      });
-    }
+    if (request.action === 'remove')
+      return this.replace(state, current.without(keys), `unplace ${describePlaced(keys)}`, failed, changed);
     if (present === undefined && current.list.length === PLACEMENTS_MAX)
       return refuse(`a cluster has at most ${PLACEMENTS_MAX} placements; remove one first`);
-    // Without a home, every key that the placement would decide about is a stray.
-    this.count(current.with({ ...keys, slot: NO_HOME, isQueue }), 0, seen.version, failed, (counts) => {
-      const home = counts.find(({ range }) => range.shard === wanted) ?? homeAmong(counts, current);
-      const elsewhere = counts.filter((each) => each !== home);
-      if (sumOf(elsewhere) > 0) return refuse(strandedText(keys, elsewhere, 'add'));
-      const next = current.with({ ...keys, slot: slotIn(home.range, keys), isQueue });
-      this.replace(seen, next, request, failed, changed);
-    });
+    const placeIn = (home: ShardRange): void => {
+      const next = current.with({ ...keys, slot: slotIn(home, keys), isQueue });
+      this.replace(state, next, `place ${describePlaced(keys)} in shard ${home.shard}`, failed, changed);
+    };
+    const ranges = this.deps.gateway.shards();
+    const named = ranges.length === 1 ? ranges[0] : ranges.find((range) => range.shard === wanted);
+    if (named !== undefined) return placeIn(named);
+    // Without a home, every key that the placement would decide about is counted.
+    this.count(current.with({ ...keys, slot: NO_HOME, isQueue }), failed, (counts) =>
+      placeIn(homeAmong(counts, current).range),
+    );
   }
 
   private replace(
-    seen: PlacementState,
-    next: KeyPlacements,
-    request: PlaceRequest,
+    seen: MetaState,
+    placements: KeyPlacements,
+    note: string,
     failed: Failed,
     done: () => void,
   ): void {
-    this.propose(encodeBeginPlacement(seen, next), failed, (fence) => {
-      this.count(next, 0, fence.version, failed, (counts) => {
-        if (sumOf(counts) > 0)
-          return failed({ code: 'REFUSED', message: strandedText(request, counts, request.action) });
-        if (restoreOf(this.deps.view.state) !== null) return failed(RESTORING);
-        const versionFloor = counts.reduce((most, { lastVersion }) => Math.max(most, lastVersion), 0);
-        this.propose(encodeCommitPlacement(fence, next, versionFloor), failed, done);
-      });
-    });
-  }
-
-  private propose(command: Uint8Array, failed: Failed, done: (state: PlacementState) => void): void {
-    const { host, view } = this.deps;
+    const { host, view, wakeCoordinator } = this.deps;
     const replica = leadingMetaReplica(host, view);
     if (replica === null) return failed(noLeaderOf(META_GROUP));
+    const command = movesKeys(seen, placements)
+      ? encodeBeginHandOver({ kind: 'place', note, placements, routingVersion: seen.routingVersion ?? 0 })
+      : encodePlace(seen, placements);
     proposeToMeta(replica, command, (failure, result) => {
       if (result === null) return failed(failure ?? noLeaderOf(META_GROUP));
       view.update(result.state);
-      done(placementsOf(result.state));
+      if (result.id === 0) return done();
+      wakeCoordinator();
+      this.untilEnded(result.id, this.deps.clock.monoMs() + PLAN_PATIENCE_MS, failed, done);
     });
   }
 
-  /**
-   * Counts in each shard the keys that `table` gives to another one, from `fromCursor` on. Only pages that were read with
-   * placements of `version` or later count.
-   */
-  private count(
-    table: KeyPlacements,
-    fromCursor: number,
-    version: number,
-    failed: Failed,
-    done: (counts: readonly ShardCount[]) => void,
-  ): void {
+  private untilEnded(id: number, untilMs: MonoMs, failed: Failed, done: () => void): void {
+    const { view, clock, timers } = this.deps;
+    if (this.isStopped) return;
+    const plan = view.state.plans.find((each) => each.id === id);
+    if (plan?.state === 'done') return done();
+    if (plan?.state === 'aborted') {
+      const why = plan.handOver?.note ?? '';
+      return failed({ code: 'REFUSED', message: `plan ${id} was aborted${why === '' ? '' : `: ${why}`}` });
+    }
+    if (clock.monoMs() < untilMs)
+      return void timers.after(RETRY_MS, () => this.untilEnded(id, untilMs, failed, done));
+    failed({ code: 'OUTCOME_UNKNOWN', message: `plan ${id} is still moving the keys` });
+  }
+
+  /** Counts in each shard the keys that `table` gives to another one. */
+  private count(table: KeyPlacements, failed: Failed, done: (counts: readonly ShardCount[]) => void): void {
     const { gateway, clock, timers } = this.deps;
-    const counts = gateway.shards().map((range) => ({ range, strays: 0, lastVersion: 0 }));
+    const counts = gateway.shards().map((range) => ({ range, keys: 0 }));
     const waiting = [...counts];
     let left = counts.length;
     let hasFailed = false;
+
     const readPage = (count: ShardCount, cursor: number, sinceMs: MonoMs): void => {
       if (hasFailed || this.isStopped) return;
       this.read(count.range.firstSlot, cursor, table, (page) => {
         if (hasFailed) return;
-        if (page === null || page.placementsVersion < version) {
+        if (page === null) {
           hasFailed = clock.monoMs() - sinceMs >= SHARD_PATIENCE_MS;
           if (hasFailed) failed(unavailable(count.range.shard));
           else timers.after(RETRY_MS, () => readPage(count, cursor, sinceMs));
           return;
         }
-        count.strays += page.strays;
-        count.lastVersion = page.lastVersion;
-        if (page.nextCursor < STRAYS_END) readPage(count, page.nextCursor, clock.monoMs());
+        count.keys += page.keys;
+        if (page.nextCursor < KEY_COUNT_END) readPage(count, page.nextCursor, clock.monoMs());
         else if (--left === 0) done(counts);
         else beginNext();
       });
     };
     const beginNext = (): void => {
       const count = waiting.pop();
-      if (count !== undefined) readPage(count, fromCursor, clock.monoMs());
+      if (count !== undefined) readPage(count, 0, clock.monoMs());
     };
     for (let i = 0; i < COUNTS_MAX; i++) beginNext();
   }
@@ -275,24 +250,24 @@ export class PlacementChanges {
     slot: Slot,
     cursor: number,
     table: KeyPlacements,
-    done: (page: StrayCount | null) => void,
+    done: (page: KeyCount | null) => void,
   ): void {
     const { gateway, clock } = this.deps;
     const w = new ByteWriter(256);
-    encodeCountStrays(w, cursor, table);
+    encodeCountKeys(w, cursor, table);
     const onResult = (_token: number, bytes: Uint8Array, start: number, end: number): void =>
-      done(readStrayCount(new ByteReader(bytes, start, end)));
+      done(readKeyCount(new ByteReader(bytes, start, end)));
     const sink = { unanswered: new PendingCounts(), onResult };
     gateway.submit(slot, w.buffer, 0, w.length, clock.monoMs() + READ_MS, sink, 0);
   }
 
   /**
-   * Waits until the shards and the nodes that answer have the placements, so that a program which starts next gets no error.
+   * Waits until the nodes that answer have the placements, so that a program which starts next gets no error.
    * Safety doesn't depend on this.
    */
   private untilKnown(done: () => void): void {
     const { view, controlClient, clock, timers } = this.deps;
-    const { version } = placementsOf(view.state);
+    const version = view.map.routingVersion;
     const askNodes = (untilMs: MonoMs): void => {
       if (this.isStopped) return;
       const nodes = view.state.nodes.filter(({ state }) => state !== 'removed');
@@ -301,8 +276,7 @@ export class PlacementChanges {
         else timers.after(RETRY_MS, () => askNodes(untilMs));
       });
     };
-    const next = (): void => askNodes(clock.monoMs() + NODES_PATIENCE_MS);
-    this.count(NO_PLACEMENTS, STRAYS_END, version, next, next);
+    askNodes(clock.monoMs() + NODES_PATIENCE_MS);
   }
 }
 
@@ -319,32 +293,16 @@ function unavailable(shard: GroupId): ControlFailure {
   };
 }
 
-function sumOf(counts: readonly ShardCount[]): number {
-  return counts.reduce((sum, { strays }) => sum + strays, 0);
-}
-
 /** The shard that has most of the keys. Without any keys, the first of those with the fewest placements. */
 function homeAmong(counts: readonly ShardCount[], { list }: KeyPlacements): ShardCount {
   const placed = ({ range }: ShardCount): number =>
     list.filter(({ slot }) => slot >= range.firstSlot && slot <= range.lastSlot).length;
   return counts.reduce((best, each) =>
-    (each.strays - best.strays || placed(best) - placed(each)) > 0 ? each : best,
+    (each.keys - best.keys || placed(best) - placed(each)) > 0 ? each : best,
   );
 }
 
 /** The databases of a shard share a slot, so that SWAPDB works between them. Prefixes are spread, so that a split can part them. */
 function slotIn({ firstSlot, lastSlot }: ShardRange, { prefix }: PlacedKeys): Slot {
   return firstSlot + (crc16(encodeUtf8(prefix)) % (lastSlot - firstSlot + 1));
-}
-
-function strandedText(
-  { database, prefix }: PlacedKeys,
-  counts: readonly ShardCount[],
-  action: PlaceRequest['action'],
-): string {
-  const keys = sumOf(counts);
-  const shards = counts.filter(({ strays }) => strays > 0).length;
-  const which = database === undefined ? `with the prefix "${prefix}"` : `of database ${database}`;
-  const where = action === 'add' ? ` in ${shards === 1 ? 'another shard' : `${shards} other shards`}` : '';
-  return `${keys} ${keys === 1 ? 'key' : 'keys'} ${which}${where} would become unreachable, so nothing was changed`;
 }

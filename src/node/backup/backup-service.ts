@@ -74,7 +74,7 @@ export class BackupService {
       const content = {
         settings: settings.filter(({ name }) => name !== LAST_BACKUP_ENTRY && name !== RESTORE_ENTRY),
         users: users?.table ?? EMPTY_BYTES,
-        placements: placementsOf(result.state).current.list,
+        placements: placementsOf(result.state).list,
       };
       reply(null, { clusterId, clusterVersion, index: replica.appliedIndex, nowMs: clock.wallMs(), content });
     });

@@ -139,12 +139,13 @@ export function toShardMap(state: MetaState): ShardMap {
       id: shard.id,
       firstSlot: shard.firstSlot,
       lastSlot: shard.lastSlot,
+      epoch: shard.epoch ?? 0,
       replicas: shard.replicas
         .filter(({ isLearner, node }) => !isLearner && ids.has(node))
         .map(({ replica, node }) => ({ id: replica, node })),
     })),
-    placementsOf(state).current,
-    placementsOf(state).version,
+    placementsOf(state),
+    state.routingVersion,
   );
 }
 

@@ -70,10 +70,10 @@ export class Gossip {
   private stopped = false;
   private readonly knowledge = new Map<NodeId, PeerKnowledge>();
   private periods = 0;
-  private usersVersion: MapVersion | undefined;
+  private urgentVersion: MapVersion;
 
   constructor(private readonly deps: GossipDeps) {
-    this.usersVersion = deps.view.state.users?.version;
+    this.urgentVersion = urgentVersionOf(deps.view.state);
   }
 
   start(): void {
@@ -101,11 +101,12 @@ export class Gossip {
     this.sendAddresses(peer);
   }
 
-  /** The members of the meta group tell every node at once that users have changed. */
-  onMap({ users, metaGroup }: MetaState): void {
-    if (users?.version === this.usersVersion) return;
-    this.usersVersion = users?.version;
-    if (!metaGroup.replicas.some(({ node }) => node === this.deps.nodeId)) return;
+  /** The members of the meta group tell every node at once that users, or the keys of a shard, have changed. */
+  onMap(state: MetaState): void {
+    const version = urgentVersionOf(state);
+    if (version === this.urgentVersion) return;
+    this.urgentVersion = version;
+    if (!state.metaGroup.replicas.some(({ node }) => node === this.deps.nodeId)) return;
     for (const peer of this.deps.book.nodes()) this.sendNews(peer);
   }
 
@@ -191,6 +192,10 @@ export class Gossip {
     const news = this.deps.book.changedAddresses();
     return news.length === 0 || this.deps.peers.send(peer, 'forward', encodeAddressRecords(this.w, news));
   }
+}
+
+function urgentVersionOf({ users, shards }: MetaState): MapVersion {
+  return shards.reduce((newest, { epoch = 0 }) => Math.max(newest, epoch), users?.version ?? 0);
 }
 
 /** By then the first leaders after a start are known. */

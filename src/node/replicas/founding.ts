@@ -1,17 +1,21 @@
 /** The first steps of a cluster that was just founded: its first leaders, and its state in the log of the meta group. */
 import type { Host } from '../../host/index.js';
-import type { Clock } from '../../ports/index.js';
+import type { Clock, Timers } from '../../ports/index.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
-import { META_GROUP } from '../../base/index.js';
+import { META_GROUP, type GroupId } from '../../base/index.js';
 import { encodeBootstrap, MetaMachine, type MetaState } from '../../meta/index.js';
 
 /** How long after the founding the preferred leaders campaign whenever a link comes up. */
 const NEW_CLUSTER_MS = 2000;
+/** The preferred leader of a new shard campaigns this often, since the other replicas are created a moment later. */
+const NEW_SHARD_CAMPAIGNS = 8;
+const NEW_SHARD_CAMPAIGN_MS = 25;
 
 export interface FirstElectionsDeps {
-  readonly host: Pick<Host, 'all' | 'markDirty'>;
+  readonly host: Pick<Host, 'all' | 'replica' | 'markDirty'>;
   readonly view: Pick<ClusterView, 'preferredLeader'>;
   readonly clock: Clock;
+  readonly timers: Timers;
 }
 
 /**
@@ -31,6 +35,18 @@ export class FirstElections {
 
   onLinkUp(): void {
     if (this.deps.clock.monoMs() < this.endMs) this.campaign();
+  }
+
+  /** A replica of a split's new shard has been created on this node. */
+  onShardFounded(group: GroupId, campaignsLeft = NEW_SHARD_CAMPAIGNS): void {
+    const { host, view, timers } = this.deps;
+    timers.after(NEW_SHARD_CAMPAIGN_MS, () => {
+      const replica = host.replica(group);
+      if (replica === null || view.preferredLeader(group) !== replica.id || replica.raft.term > 0) return;
+      replica.raft.campaign();
+      host.markDirty(replica);
+      if (campaignsLeft > 1) this.onShardFounded(group, campaignsLeft - 1);
+    });
   }
 
   private campaign(): void {

@@ -6,6 +6,9 @@
  *                is created, empty. But if the commit index in the heartbeat shows that the replica acknowledged entries, it
  *                existed, and was lost with the disk: then the leader is asked for a successor. The same is done after the log
  *                lost batches, since a new leader does not know yet what was acknowledged (storage/log/lost-replicas.ts).
+ *   founding     The map gets a new shard with a replica on this node. The replica is written in the same batch as that map, so
+ *                it is never created twice.
+ *   retirement   The map no longer has a shard: its replica is deleted.
  *   removal      A group, or the replica's own log, says that the replica is no member. The meta group is asked, linearizably.
  *                If it knows a configuration at least as new without the replica, a tombstone is written, and then the data is
  *                deleted. If only the map lacks the replica, the group's leader is asked first.
@@ -31,17 +34,20 @@ import {
 import type { Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import {
+  isRetired,
   membersOf,
+  nextShardIdOf,
   REPLICA_ID_GAP,
   VERSION_GAP,
   type GroupMembers,
+  type MetaShard,
   type MetaState,
 } from '../../meta/index.js';
 import type { Clock, EventRecorder, Logger } from '../../ports/index.js';
 import { NO_CONFIGURATION, type Configuration, type Message } from '../../raft/index.js';
 import type { CheckpointStore, LogStore, RecoveredGroup, Successor } from '../../storage/index.js';
 import { nameOf } from '../cluster/node-calls.js';
-import { freshGroup } from './recovery.js';
+import { configurationOf, freshGroup } from './recovery.js';
 
 /** Time between two questions, or two reports, about one group. */
 const RETRY_MS = 1000;
@@ -58,6 +64,10 @@ export interface LifecycleDeps {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly events: EventRecorder;
+  /** The map with which the node started. */
+  readonly firstState: MetaState;
+  /** A replica of a new shard runs. */
+  readonly onFounded: (group: GroupId) => void;
   /** The version of a group's configuration in this node's copy of the meta group's state. */
   readonly knownVersionOf: (group: GroupId) => number;
   /**
@@ -94,7 +104,13 @@ export class Lifecycle {
   /** Groups whose replica is being created or deleted. */
   private readonly busy = new Set<GroupId>();
 
-  constructor(private readonly deps: LifecycleDeps) {}
+  /** The last map that `onMap` has seen. */
+  private state: MetaState;
+  private isRetirementDue = false;
+
+  constructor(private readonly deps: LifecycleDeps) {
+    this.state = deps.firstState;
+  }
 
   /** A message came for a replica that does not exist on this node. */
   onUnknownReplica(group: GroupId, message: Message, from: NodeId): void {
@@ -145,6 +161,10 @@ export class Lifecycle {
    * A learner that was removed while its node was down gets no message about it. So each new map is compared with the replicas.
    */
   onMap(state: MetaState): void {
+    const firstNewId = nextShardIdOf(this.state);
+    this.state = state;
+    this.isRetirementDue = state.nextShardId !== undefined;
+    for (const shard of state.shards) if (shard.id >= firstNewId) this.found(shard);
     this.compare(META_GROUP, state.metaGroup);
     for (const shard of state.shards) this.compare(shard.id, shard);
   }
@@ -199,12 +219,34 @@ export class Lifecycle {
   }
 
   poll(nowMs: MonoMs): void {
+    if (this.isRetirementDue) this.retireShards();
     for (const [group, removal] of this.possibleRemovals) this.askAbout(group, removal, nowMs);
     for (const [group, known] of this.inventedMembers) this.correct(group, known);
     for (const [group, dueMs] of this.unreported) if (dueMs <= nowMs) this.reportGroup(group, nowMs);
   }
 
   // ---- creation ---------------------------------------------------------------------------------------------------
+
+  /** A node that learns of the shard after its members have changed gets its replica from the leader, as after a move. */
+  private found(shard: MetaShard): void {
+    const { host, store, logger, recover, onFounded } = this.deps;
+    const { id: group } = shard;
+    const replica = shard.replicas.find(({ node }) => node === host.nodeId)?.replica;
+    if (replica === undefined || shard.configurationVersion !== 1 || store.mayHaveLost(group, replica))
+      return;
+    if (store.tombstoneOf(group) > 0 || store.recovered.groups.some((found) => found.group === group)) return;
+    const configuration = configurationOf(shard);
+    this.busy.add(group);
+    logger.info('replica created', { group, replica });
+    store.createGroup(group, replica, configuration);
+    host.whenDurable(() =>
+      recover(freshGroup(group, replica, configuration), () => {
+        this.busy.delete(group);
+        this.isRetirementDue = true;
+        onFounded(group);
+      }),
+    );
+  }
 
   private createInPlaceOf(group: GroupId, replica: ReplicaId, old: Replica | null): void {
     if (old === null) {
@@ -353,16 +395,30 @@ export class Lifecycle {
   }
 
   private deleteReplica(group: GroupId, replica: ReplicaId, state: MetaState): void {
-    const { host, store, logger, removed, onRemoving } = this.deps;
+    const { host, onRemoving } = this.deps;
     const here = host.replica(group);
     if (this.busy.has(group) || here?.id !== replica) return;
     onRemoving(here, state);
+    this.delete(group);
+  }
+
+  private retireShards(): void {
+    const retired = [...this.deps.host.all()].filter(({ group }) => isRetired(this.state, group));
+    for (const { group } of retired) if (!this.busy.has(group)) this.delete(group);
+    // A replica that is being created or loaded again appears later.
+    this.isRetirementDue = this.busy.size > 0;
+  }
+
+  /** Deletes the replica that the log store has of a group, whether or not it is loaded. */
+  delete(group: GroupId): void {
+    const { host, store, logger, removed } = this.deps;
+    const replica = host.replica(group);
     this.possibleRemovals.delete(group);
     removed.inc();
-    logger.info('replica removed', { group, replica });
+    logger.info('replica removed', { group, replica: replica?.id });
     store.removeGroup(group);
     this.busy.add(group);
-    host.removeReplica(group);
+    if (replica !== null) host.removeReplica(group);
     // The files are deleted after the tombstone is durable: until then a restart would need them.
     host.whenDurable(() => this.deleteFiles(group, () => undefined));
   }

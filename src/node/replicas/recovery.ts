@@ -306,7 +306,7 @@ function missingReplicas(nodeId: NodeId, state: MetaState, store: LogStore): Mis
   });
 }
 
-function configurationOf({ configurationVersion, highestId, replicas }: GroupMembers): Configuration {
+export function configurationOf({ configurationVersion, highestId, replicas }: GroupMembers): Configuration {
   return {
     ...NO_CONFIGURATION,
     version: configurationVersion,

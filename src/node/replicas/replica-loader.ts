@@ -1,6 +1,7 @@
 /** Loads the replicas that the log store recovered, each with its group's state machine and the node's cold tier. */
 import {
   META_GROUP,
+  NO_SLOTS,
   type ByteWriter,
   type Fatal,
   type GroupId,
@@ -17,7 +18,7 @@ import {
   type Kv,
   type KvOptions,
 } from '../../kv/index.js';
-import { type MetaState, MetaMachine } from '../../meta/index.js';
+import { isRetired, MetaMachine, type MetaState } from '../../meta/index.js';
 import { feedBytesMax, memoryPlan, type NodeSettings } from '../../settings/index.js';
 import { BufferedColdStore, type RecoveredGroup, type CheckpointStore } from '../../storage/index.js';
 import type { Entropy, Logger } from '../../ports/index.js';
@@ -39,6 +40,8 @@ export interface ReplicaLoaderDeps {
   readonly host: Host;
   readonly view: ClusterView;
   readonly memory: Memory;
+  /** Deletes a replica of a retired shard instead of loading it. */
+  readonly deleteRetired: (group: GroupId) => void;
   readonly haltOf: (recovered: RecoveredGroup) => Halt | null;
 }
 
@@ -76,6 +79,10 @@ export class ReplicaLoader {
   private loadKnown(recovered: RecoveredGroup, next: () => void): void {
     const { host, view, logger } = this.deps;
     const { group } = recovered;
+    if (isRetired(view.state, group)) {
+      this.deps.deleteRetired(group);
+      return next();
+    }
     const own = view.replicasOf(group).find(({ node }) => node === host.nodeId);
     const replica = recovered.replica === 0 ? (own?.replica ?? 0) : recovered.replica;
     if (replica !== 0) {
@@ -98,11 +105,12 @@ function createStateMachine(group: GroupId, deps: ReplicaLoaderDeps): Machine {
   const { shards } = view.state;
   const shard = shards.find(({ id }) => id === group);
   const initialClusterVersion = shard?.initialClusterVersion ?? versions.min;
+  const { firstSlot, lastSlot } = shard?.foundingSlots ?? shard ?? NO_SLOTS;
   const kv = createKv({
-    hashSeed: hashSeed(view.state, group),
+    hashSeed: hashSeed(view.state),
     valueBytesMax: APPLY_VALUE_BYTES_MAX,
-    firstSlot: shard?.firstSlot ?? 0,
-    lastSlot: shard?.lastSlot ?? 0,
+    firstSlot,
+    lastSlot,
     initialClusterVersion,
     versions,
     sliceSteps: SLICE_STEPS,
@@ -117,15 +125,12 @@ function createStateMachine(group: GroupId, deps: ReplicaLoaderDeps): Machine {
 }
 
 /**
- * The seed of a shard's hash function. It is equal on all replicas of the shard, and different in each cluster. A client that
+ * The seed of the shards' hash function. All have the same, so that keys can move between them, but each cluster has another. A client that
  * knows the seed could send keys that all collide. The cluster's id is no secret, so it also uses the instance id that the
  * first node drew, which only nodes know. It stays in the meta group's state when that node leaves.
  */
-export function hashSeed(
-  { clusterId, nodes }: Pick<MetaState, 'clusterId' | 'nodes'>,
-  group: GroupId,
-): number {
-  const low = fnv(0x811c9dc5 ^ group, clusterId);
+export function hashSeed({ clusterId, nodes }: Pick<MetaState, 'clusterId' | 'nodes'>): number {
+  const low = fnv(0x811c9dc5, clusterId);
   const secret = nodes.find(({ id }) => id === 1)?.instanceId ?? '';
   const high = fnv(low, secret);
   return (high % 2 ** 21) * 2 ** 32 + fnv(high, secret);

@@ -1,6 +1,6 @@
 /**
- * Copies cluster-wide settings into the logs of the shards that this node leads: prefix rules, read-only mode, key
- * placements, and the cluster version. So all replicas of a shard apply them at the same index.
+ * Copies cluster-wide settings into the logs of the shards that this node leads: prefix rules, read-only mode
+ * and the cluster version. So all replicas of a shard apply them at the same index.
  */
 import {
   ByteWriter,
@@ -17,7 +17,6 @@ import { NO_ANSWER, CommandFlag, type Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import {
   encodeRaiseVersion,
-  encodeSetPlacements,
   encodeSetReadOnly,
   encodeSetRules,
   type Rule,
@@ -109,7 +108,7 @@ export class PrefixRules {
 
   onMap(state: MetaState): void {
     const { settings, shards } = state;
-    this.placements = placementsOf(state).current;
+    this.placements = placementsOf(state);
     this.rules = rulesOf(settings);
     this.slotCounts = new Map(shards.map(({ id, firstSlot, lastSlot }) => [id, lastSlot - firstSlot + 1]));
     this.compareAtMs = new WeakMap();
@@ -280,33 +279,6 @@ export class ReadOnlySwitch {
 
   private get settings(): ClusterSettings {
     return clusterSettingsOf(this.deps.view.state);
-  }
-}
-
-/** Brings the key placements into the logs of the shards that this node leads (docs/decisions/0105-key-placement.md). */
-export class ShardPlacements {
-  private retryAtMs = new WeakMap<Replica, MonoMs>();
-  private version = 0;
-
-  constructor(
-    private readonly host: Pick<Host, 'all'>,
-    private readonly view: ClusterView,
-  ) {}
-
-  poll(nowMs: MonoMs): void {
-    const placements = placementsOf(this.view.state);
-    if (placements.version === 0) return;
-    if (placements.version !== this.version) this.retryAtMs = new WeakMap();
-    this.version = placements.version;
-    for (const replica of this.host.all()) {
-      const applied = replica.machine.memory?.placements;
-      if (applied === undefined || applied.version >= placements.version || !replica.serves) continue;
-      if (nowMs < (this.retryAtMs.get(replica) ?? -Infinity)) continue;
-      this.retryAtMs.set(replica, nowMs + RETRY_MS);
-      const w = new ByteWriter(256);
-      encodeSetPlacements(w, placements);
-      replica.submitWrite(w.buffer, 0, w.length, NO_ANSWER, 0, CommandFlag.alone);
-    }
   }
 }
 

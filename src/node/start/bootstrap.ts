@@ -22,7 +22,7 @@ import {
   type NodeId,
 } from '../../base/index.js';
 import { foundingVersion, planGenesis } from '../../coordinator/index.js';
-import { encodeMetaState, readMetaState, type MetaState } from '../../meta/index.js';
+import { SHARDS_MAX, encodeMetaState, readMetaState, type MetaState } from '../../meta/index.js';
 import type { NodeSettings } from '../../settings/index.js';
 import type { AddressProblems } from '../cluster/addresses.js';
 import { callNode, greet, type Answered } from '../cluster/node-calls.js';
@@ -53,7 +53,6 @@ const CALL_MS = 2000;
 /** A claim is forgotten after this time: its founder has died. */
 const CLAIM_MS = 15_000;
 /** The limits of `quorate init`. */
-const SHARDS_MAX = 4096;
 const REPLICAS_MAX = 9;
 /** An init whose caller has gone must not block other inits for ever. */
 const WAIT_MS_MAX = 3_600_000;

@@ -88,6 +88,8 @@ class Node {
     };
     this.lifecycle = new Lifecycle({
       events: { record: () => undefined },
+      firstState: EMPTY_META,
+      onFounded: () => undefined,
       host: host as unknown as Host,
       store,
       checkpoints: world.checkpoints(),

@@ -3,14 +3,15 @@ import { expect, test } from 'vitest';
 
 import { META_GROUP } from '../../../src/base/index.js';
 import type { Kv } from '../../../src/kv/index.js';
-import { placementsOf } from '../../../src/meta/index.js';
+import { EMPTY_META, openHandOver, placementsOf } from '../../../src/meta/index.js';
 import type { PlaceRequest } from '../../../src/ports/index.js';
 import type { CreateSimNode } from '../world/cluster.js';
 import { BackupWorld } from '../worlds/backup-world.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';
 import type { PlainWorld } from '../worlds/plain-world.js';
 
-const stateOf = (world: PlainWorld) => placementsOf(world.checkers.truth.state ?? {});
+const stateOf = (world: PlainWorld) => world.checkers.truth.state ?? EMPTY_META;
+const isMoving = (world: PlainWorld): boolean => openHandOver(stateOf(world)) !== undefined;
 const countOk = (replies: readonly string[]): number =>
   replies.filter((reply) => reply.includes('OK')).length;
 
@@ -46,14 +47,9 @@ test('presets place their keys, protect them, and can be run again', async () =>
   // The existing keys decide the shard of a wider placement.
   expect(await world.json('place sidekiq')).toMatchObject({ database: 0, shard: 1, queue: true });
   expect(await world.json('place remove database 0')).toMatchObject({ changed: true });
-  const refused = await world.quorate('place remove bullmq');
-  expect([refused.code, refused.err]).toEqual([
-    3,
-    expect.stringMatching(/\d+ keys with the prefix "bull:" would become unreachable/),
-  ]);
-  expect(world.number('DEL', ...keys)).toBe(89);
   expect((await world.quorate('place remove bullmq')).out).toMatch(/^prefix bull: is no longer placed\n/);
   expect(await world.json('place remove bullmq')).toMatchObject({ changed: false });
+  expect(world.number('DEL', ...keys)).toBe(89);
   expect(world.ask(['RENAME', 'bull:1', 'bull:2'])[0]).toContain('CROSSSLOT');
   expect((await world.quorate('events')).out).toContain('prefix bull: is placed in shard 1');
   for (const words of [
@@ -80,102 +76,72 @@ test('a prefix inside a placed prefix is reported in the shard that has its keys
   expect(await world.json('place remove prefix app:')).toMatchObject({ changed: true });
 });
 
-test('E217 a placement over keys in several shards is refused with their number, and nothing is fenced', async () => {
+test('E217 a placement over keys in several shards moves them to the shard that has the most, and back', async () => {
   const world = new BackupWorld(4, 2);
-  world.ask(
-    ['MSET', 'rq:{a}1', '1', 'rq:{a}2', '1', 'rq:{a}3', '1', 'rq:{b}', '1'],
-    ['SELECT', '9'],
-    ['SET', 'rq:{c}', '1'],
-  );
-  const { code, err } = await world.quorate('place rq');
-  expect([code, err]).toEqual([
-    3,
-    expect.stringContaining('2 keys with the prefix "rq:" in 2 other shards would become unreachable'),
-  ]);
-  expect(stateOf(world).version).toBe(0);
-  expect(await world.json('rules list')).toMatchObject({ rules: [] });
-});
-
-test('E217 a key that is written between the count and the fence aborts the placement, and stays readable', () => {
-  const world = new BackupWorld(4, 3);
-  const outcome = begin(world, { action: 'add', prefix: 'rq:' });
-  world.stepUntil('begun', 5000, () => stateOf(world).next !== null);
-  const keys = Array.from({ length: 12 }, (_, i) => `rq:${i}`);
-  const written = countOk(world.ask(...keys.map((key) => ['SET', key, 'v'])));
-  world.run(2000);
-  expect(outcome()).toMatch(/^REFUSED: \d+ keys? with the prefix/);
-  expect(stateOf(world)).toMatchObject({ next: null, current: { isEmpty: true } });
-  expect(world.number('EXISTS', ...keys)).toBe(written);
-});
-
-test('other keys are served in order behind the fence', () => {
-  const world = new BackupWorld(3, 10);
-  begin(world, { action: 'add', prefix: 'rq:' });
-  world.stepUntil('begun', 5000, () => stateOf(world).next !== null);
-  const counters = ['{a}', '{b}', '{c}'];
-  let refused = 0;
-  for (let round = 1; stateOf(world).next !== null; round++) {
-    const replies = world.ask(
-      ...counters.flatMap((tag) => [
-        ['DEL', `rq:${tag}`],
-        ['INCR', tag],
-      ]),
-    );
-    refused += replies.filter((reply) => reply.includes('CLUSTERDOWN')).length;
-    expect(replies.filter((_, i) => i % 2 === 1)).toEqual(
-      counters.map(() => expect.stringContaining(`:${round}}`) as string),
-    );
-  }
-  expect(refused).toBeGreaterThan(0);
+  const keys = [
+    ...world.fill('rq:', 100, 10),
+    ...world.fill('rq:{a}', 100, 10),
+    ...world.fill('other:', 100, 10),
+  ];
+  world.ask(['RPUSH', 'rq:queue', ...keys], ['SELECT', '9'], ['SET', 'rq:{c}', 'nine']);
+  const before = world.contents(keys);
+  const expectAllKeys = (): void => {
+    expect([world.contents(keys), world.number('LLEN', 'rq:queue'), world.number('DBSIZE')]).toEqual([
+      before,
+      300,
+      301,
+    ]);
+    expect(world.ask(['SELECT', '9'], ['GET', 'rq:{c}'])[1]).toContain('nine');
+  };
+  expect(await world.json('place rq')).toMatchObject({ shard: 4 });
+  expectAllKeys();
+  expect(
+    world.number('EVAL', "return redis.call('EXISTS', unpack(ARGV))", '1', 'rq:1', ...keys.slice(0, 200)),
+  ).toBe(200);
+  expect(await world.json('place rq --shard 2')).toMatchObject({ shard: 2 });
+  expectAllKeys();
+  await world.json('place remove rq');
+  expectAllKeys();
 });
 
 test('a command that meets another change waits its turn', async () => {
   const world = new BackupWorld(2, 11, undefined, { nodes: 1 });
   begin(world, { action: 'add', prefix: 'rq:' });
-  world.stepUntil('begun', 5000, () => stateOf(world).next !== null);
+  world.stepUntil('begun', 5000, () => isMoving(world));
   await world.json('place bullmq');
-  expect(stateOf(world).current.list).toHaveLength(2);
+  expect(placementsOf(stateOf(world)).list).toHaveLength(2);
 });
 
-const CRASHES = (['begun', 'fenced', 'committed'] as const).flatMap((step) =>
+const CRASHES = (['begun', 'copying', 'committed'] as const).flatMap((step) =>
   (['the coordinator', 'a leader', 'all nodes'] as const).map((victim) => [victim, step] as const),
 );
 
-test.each(CRASHES)(
-  'E217 a crash of %s when a placement is %s strands no key, and leaves none fenced',
-  async (victim, step) => {
-    const kvs: Kv[] = [];
-    const createNode: CreateSimNode = (ports, settings, onRaft, onKv) =>
-      nodeUnderTest(null)(ports, settings, onRaft, (...told) => {
-        kvs.push(told[0]);
-        onKv?.(...told);
-      });
-    const world = new BackupWorld(3, 4, undefined, { createNode });
-    const coordinator = world.leaderOf(META_GROUP);
-    const leader = [1, 2, 3].map((shard) => world.leaderOf(shard)).find((machine) => machine !== coordinator);
-    const victims =
-      victim === 'all nodes' ? world.three : [victim === 'a leader' ? (leader ?? coordinator) : coordinator];
-    begin(world, { action: 'add', prefix: 'rq:' });
-    world.stepUntil('begun', 5000, () => stateOf(world).next !== null);
-    const { version } = stateOf(world);
-    const hasFence = (): boolean => kvs.some(({ placements }) => placements.version === version);
-    if (step === 'fenced') world.stepUntil(step, 5000, hasFence);
-    if (step === 'committed') world.stepUntil(step, 5000, () => !stateOf(world).current.isEmpty);
-    for (const machine of victims) world.cluster.crash(machine, 'kill');
-    for (const machine of victims) world.cluster.start(machine);
-    world.until('ready', 30_000, () => (world.cluster.ready ? null : 'not ready'));
+test.each(CRASHES)('E217 after a crash of %s when a placement is %s, all keys arrive', (victim, step) => {
+  const kvs: Kv[] = [];
+  const createNode: CreateSimNode = (ports, settings, onRaft, onKv) =>
+    nodeUnderTest(null)(ports, settings, onRaft, (...told) => {
+      kvs.push(told[0]);
+      onKv?.(...told);
+    });
+  const world = new BackupWorld(3, 4, undefined, { createNode });
+  const coordinator = world.leaderOf(META_GROUP);
+  const leader = [1, 2, 3].map((shard) => world.leaderOf(shard)).find((machine) => machine !== coordinator);
+  const victims =
+    victim === 'all nodes' ? world.three : [victim === 'a leader' ? (leader ?? coordinator) : coordinator];
+  const keys = world.fill('rq:', 30, 10);
+  const isPlaced = (): boolean => !placementsOf(stateOf(world)).isEmpty;
 
-    // Some nodes and shards still have older placements.
-    const keys = Array.from({ length: 12 }, (_, i) => `rq:${i}`);
-    const written = countOk(world.ask(...keys.map((key) => ['SET', key, 'v'])));
-    world.run(3000);
-    expect(stateOf(world).next).toBeNull();
-    expect([world.number('EXISTS', ...keys), world.number('DBSIZE')]).toEqual([written, written]);
-    expect(countOk(world.ask(...keys.map((key) => ['SET', key, 'v'])))).toBe(keys.length);
-    world.ask(['DEL', ...keys]);
-    await world.json('place rq');
-  },
-);
+  begin(world, { action: 'add', prefix: 'rq:' });
+  world.stepUntil('begun', 5000, () => isMoving(world));
+  if (step === 'copying')
+    world.stepUntil(step, 5000, () => kvs.some(({ ownership }) => ownership.next !== null));
+  if (step === 'committed') world.stepUntil(step, 5000, isPlaced);
+  for (const machine of victims) world.cluster.crash(machine, 'kill');
+  for (const machine of victims) world.cluster.start(machine);
+  world.until('moved', 30_000, () => (world.cluster.ready && !isMoving(world) ? null : 'not yet'));
+  expect([isPlaced(), world.number('EXISTS', ...keys), world.number('DBSIZE')]).toEqual([true, 30, 30]);
+  expect(countOk(world.ask(['RENAME', 'rq:1', 'rq:2']))).toBe(1);
+});
 
 test.each(['none', 'lfu'])(
   'a placed queue outgrows its even share without an error, with eviction policy %s',
@@ -234,7 +200,7 @@ test('a restore brings the placements back before the keys, with any number of s
 test('a backup fails if the placements change while it is made', async () => {
   const world = new BackupWorld(2, 9, undefined, { nodes: 1 });
   world.beforeCall = (method) => {
-    if (method !== 'backupCut' || stateOf(world).version > 0) return;
+    if (method !== 'backupCut' || stateOf(world).routingVersion !== undefined) return;
     begin(world, { action: 'add', prefix: 'rq:' });
     world.run(2000);
   };

@@ -26,6 +26,8 @@ export class FakedCoordinatorWorld {
     pauseMsMax: 200,
     isRebalancing: false,
     repairAfterMs: Infinity,
+    copyBytesPerSecondMax: Infinity,
+    retireAfterMs: 0,
   };
   /** What the nodes say to an order. */
   answer: (order: Order) => OrderResponse | ControlFailure = () => ({
@@ -65,7 +67,10 @@ export class FakedCoordinatorWorld {
     isAlive: (node) => !this.dead.has(node),
     hears: (_, node) => !this.dead.has(node),
     leaderOf: (group) => this.leaders.get(group) ?? 0,
+    askShard: () => undefined,
     wallMs: () => 0,
+    monoMs: () => 0,
+    after: () => undefined,
     wake: () => undefined,
     logger: quietLogger,
   };

@@ -4,9 +4,8 @@
  *
  * Slots belong to no node while their leader is unknown or has no such listener.
  */
-import type { NodeId } from '../../../base/index.js';
+import { type NodeId, type SlotRange } from '../../../base/index.js';
 import { splitAddress, type RespRouting } from '../../../settings/index.js';
-import type { SlotRange } from '../../../topology/index.js';
 import type { ClusterDirectory } from '../../../gateway/index.js';
 import { respAddressOf } from '../listener-routing.js';
 

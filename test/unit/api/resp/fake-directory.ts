@@ -1,7 +1,7 @@
 /** A cluster's directory for tests: its nodes have both kinds of listeners, and the test sets the leaders. */
 import type { ClusterDirectory } from '../../../../src/gateway/gateway-port.js';
-import type { NodeAddresses } from '../../../../src/base/index.js';
-import { EMPTY_SHARD_MAP, ShardMap, slotRanges, type SlotRange } from '../../../../src/topology/index.js';
+import type { NodeAddresses, SlotRange } from '../../../../src/base/index.js';
+import { EMPTY_SHARD_MAP, ShardMap, slotRanges } from '../../../../src/topology/index.js';
 
 /** Nodes 1 to 3, shards 1 to `shardCount`; shard n is led by node ((n - 1) mod 3) + 1 in term 10 + n. */
 export class FakeDirectory implements ClusterDirectory {

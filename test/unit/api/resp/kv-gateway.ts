@@ -10,7 +10,7 @@ import {
   NO_PLACEMENTS,
   type ErrorReason,
   type MonoMs,
-  type PlacementState,
+  type KeyPlacements,
   type Slot,
 } from '../../../../src/base/index.js';
 import { ChangeSubscriptions, CommandFlag, isInLog } from '../../../../src/group/index.js';
@@ -19,7 +19,7 @@ import {
   appendCommand,
   beginEntry,
   createKv,
-  encodeSetPlacements,
+  encodeSetOwnership,
   finishEntry,
   isWriteOp,
   putFailed,
@@ -182,10 +182,12 @@ export class KvGateway implements CommandGateway {
   }
 
   /** Gives the shards these placements. The gateway's own table is `placements`. */
-  placeInShards(state: PlacementState): void {
-    const w = new ByteWriter();
-    encodeSetPlacements(w, state);
-    for (const { shard } of this.ranges) this.run(shard, w.view(), new ByteWriter());
+  placeInShards(placements: KeyPlacements, epoch = 1): void {
+    for (const { shard, ...slots } of this.ranges) {
+      const w = new ByteWriter();
+      encodeSetOwnership(w, { ...slots, placements, epoch, next: null });
+      this.run(shard, w.view(), new ByteWriter());
+    }
   }
 
   stateHash(shard: number): string {

@@ -17,7 +17,7 @@ const database = (number: number, slot: number): KeyPlacement => ({
 function placed(list: readonly KeyPlacement[], routing: RespRouting = 'forward', shards = 16) {
   const gateway = new KvGateway(shards);
   gateway.placements = new KeyPlacements(list);
-  gateway.placeInShards({ version: 1, versionFloor: 0, current: gateway.placements, next: null });
+  gateway.placeInShards(gateway.placements);
   const harness = new RespHarness({}, gateway);
   const client = harness.connect(true, routing, true);
   /** Commands are separated by `;`, and arguments by a space. */
@@ -101,10 +101,5 @@ test('E219 SWAPDB, MOVE and COPY strand no key between databases with different 
     '+OK|+OK|:1|:1|+OK|:2|',
   );
   expect(ask('SWAPDB 0 4; SELECT 4; MOVE bull:a 5; EXISTS a b')).toBe('+OK|+OK|:1|:2|');
-
-  const { placements: current } = gateway;
-  gateway.placeInShards({ version: 2, versionFloor: 0, current, next: current.with(database(6, 0)) });
-  expect(ask('SWAPDB 4 6')).toMatch(/^-CLUSTERDOWN/);
-  expect(ask('MOVE a 6')).toMatch(/^-CLUSTERDOWN/);
   expect(placed([database(1, 0)], 'forward', 1).ask('SWAPDB 0 1')).toBe('+OK|');
 });

@@ -19,7 +19,14 @@ it('a plan and a move that the meta group refused at first are counted once', ()
   let isRefusing = true;
   const world: CoordinatorPorts = {
     state: () => state,
-    settings: () => ({ movesPerNodeMax: 1, pauseMsMax: 200, isRebalancing: false, repairAfterMs: Infinity }),
+    settings: () => ({
+      movesPerNodeMax: 1,
+      pauseMsMax: 200,
+      isRebalancing: false,
+      repairAfterMs: Infinity,
+      copyBytesPerSecondMax: 1,
+      retireAfterMs: 0,
+    }),
     propose: (command, done) => {
       if (isRefusing) return done(NOT_NOW, 0);
       const outcome = applyMetaCommand(state, command, 0);
@@ -31,6 +38,9 @@ it('a plan and a move that the meta group refused at first are counted once', ()
     hears: () => true,
     leaderOf: () => 0,
     wallMs: () => 0,
+    askShard: () => undefined,
+    monoMs: () => 0,
+    after: () => undefined,
     wake: () => undefined,
     logger: quietLogger,
   };

@@ -9,7 +9,14 @@ const HOUR_MS = 3_600_000;
 
 /** `deaf`: nodes that say that they don't hear node 5. Node 1 coordinates. */
 function isGivenUp(deaf: readonly number[], dead: readonly number[] = [5], afterMs = AFTER_MS): boolean {
-  const settings = { movesPerNodeMax: 1, pauseMsMax: 200, isRebalancing: true, repairAfterMs: AFTER_MS };
+  const settings = {
+    movesPerNodeMax: 1,
+    pauseMsMax: 200,
+    isRebalancing: true,
+    repairAfterMs: AFTER_MS,
+    copyBytesPerSecondMax: 1,
+    retireAfterMs: 0,
+  };
   const absence = new DeadNodes({
     isAlive: (node) => !dead.includes(node),
     hears: (witness, node) => node !== 5 || !deaf.includes(witness),

@@ -1,13 +1,13 @@
 /** The sampler of keys under a heavy load: how little it looks at, and how well it estimates. */
 import { expect, it, vi } from 'vitest';
-import { decodeUtf8, encodeUtf8, NEVER_PLACED, Prng } from '../../../../src/base/index.js';
+import { decodeUtf8, encodeUtf8, NO_PLACEMENTS, Prng } from '../../../../src/base/index.js';
 import { Item, KeySampler } from '../../../../src/kv/index.js';
 
 const ROUND_MS = 250;
 const found = new Item();
 
 function read(sampler: KeySampler, key: Uint8Array): void {
-  const state = { placements: NEVER_PLACED, database: 0, lookupHash: 1, found };
+  const state = { placements: NO_PLACEMENTS, database: 0, lookupHash: 1, found };
   sampler.onLookup({ keyBytes: key, keyStart: 0, keyEnd: key.length, nowMs: 0, isWrite: false, state }, true);
 }
 

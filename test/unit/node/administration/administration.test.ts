@@ -89,7 +89,7 @@ class World {
     };
     this.administration = new Administration({
       ...common,
-      coordination: new Coordination(common),
+      coordination: new Coordination({ ...common, gateway: { askShard: () => undefined } }),
       bytesOf: (group) => (group === 0 ? 0 : SHARD_BYTES),
       unserved: () => [],
     });

@@ -61,6 +61,8 @@ class LifecycleUnderTest {
     };
     this.lifecycle = new Lifecycle({
       events: { record: () => undefined },
+      firstState: EMPTY_META,
+      onFounded: () => undefined,
       host: host as unknown as Host,
       store: this.store,
       checkpoints: this.checkpoints,

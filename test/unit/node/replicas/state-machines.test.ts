@@ -11,10 +11,10 @@ const renamed = {
 };
 
 test('the seed of a shard comes from the id of the first node, also after that node has left', () => {
-  const seed = hashSeed(state, 1);
+  const seed = hashSeed(state);
   expect(Number.isSafeInteger(seed)).toBe(true);
   const nodes = state.nodes.map((node) => ({ ...node, state: 'removed' as const }));
-  expect(hashSeed({ ...state, nodes }, 1)).toBe(seed);
-  expect(hashSeed(renamed, 1)).not.toBe(seed);
-  expect(hashSeed(state, 2)).not.toBe(seed);
+  expect(hashSeed({ ...state, nodes })).toBe(seed);
+  expect(hashSeed(renamed)).not.toBe(seed);
+  expect(hashSeed({ ...state, clusterId: 'another' })).not.toBe(seed);
 });

@@ -1,0 +1,349 @@
+/**
+ * One attempt of a hand-over (docs/decisions/0110-hand-over.md), from the first batch until all shards are prepared for the commit.
+ *
+ *   tell the shards -> copy, in rounds -> seal the sources -> the last changes -> prepare all shards -> compare their tallies
+ *
+ * A round reads a batch from some sources, and writes its records to their targets. One command is in flight for each shard, and
+ * is repeated until it has a result. An attempt is never resumed: whatever goes wrong, the next one starts from the beginning.
+ */
+import {
+  ByteWriter,
+  containsKeys,
+  hasSlot,
+  must,
+  type GroupId,
+  type KeyPlacements,
+  type MapVersion,
+  type MonoMs,
+  type OwnedKeys,
+  type Ownership,
+} from '../../base/index.js';
+import {
+  BatchState,
+  beginReceive,
+  encodeReadBatch,
+  encodeSeal,
+  encodeSetOwnership,
+  forEachRecord,
+  readBatch,
+  readOwnershipStatus,
+  readReceipt,
+  Receipt,
+  Tag,
+  Tally,
+  type Batch,
+  type Summary,
+} from '../../kv/index.js';
+import { openHandOver, ownershipOf, takesPart, type HandOverPlan, type MetaState } from '../../meta/index.js';
+import type { CoordinatorPorts } from '../ports.js';
+
+/** New keys in one batch. A small entry keeps the target's clients from waiting behind it. */
+const COPY_BYTES = 128 * 1024;
+/** Sources that are read in one round while none is sealed. */
+const SOURCES_AT_ONCE = 8;
+/** A round is followed by a rest of this many times its duration, so a busy cluster copies more slowly. */
+const REST_RATIO = 1;
+/** How often a paused copy fetches the changes. */
+const PAUSED_ROUND_MS = 100;
+/** The sources are sealed after this time even if changes come faster than they are copied. */
+const CATCH_UP_MS_MAX = 10_000;
+/** The plan is aborted when a target has had no memory for this long. */
+const FULL_MS_MAX = 30_000;
+const RETRY_MS = 10;
+const RETRY_MS_MAX = 250;
+/** Batches are joined into one command up to this size. */
+const RECEIVE_BYTES = 2 * 1024 * 1024;
+
+export interface HandOverProgress {
+  readonly plan: number;
+  /** The keys of this attempt, and their bytes with all changes. */
+  keys: number;
+  bytes: number;
+  /** How much of the sources has been visited, from 0 to 1. */
+  ratio: number;
+  /** From the seal until the targets have applied the commit; 0 before that. */
+  pausedMs: number;
+}
+
+/** `commit`: every shard is prepared. `attempt`: try again. `abort`: that wouldn't help. */
+export type AttemptEnd = (step: 'commit' | 'attempt' | 'abort', note: string) => void;
+
+interface Participant {
+  readonly id: GroupId;
+  readonly ownership: Ownership;
+  readonly next: OwnedKeys;
+  readonly isSource: boolean;
+  readonly isTarget: boolean;
+  /** As a source: its last batch, without the records. */
+  last: Omit<Batch, 'records'> | null;
+  /** As a target: the records of this round, and the number of commands that it has got. */
+  records: Uint8Array[];
+  receivedCount: number;
+}
+
+export class Attempt {
+  readonly epoch: MapVersion;
+  readonly progress: HandOverProgress;
+  /** When the first source was asked to seal; null before. */
+  sealedAtMs: MonoMs | null = null;
+  private isOver = false;
+  private readonly shards: readonly Participant[];
+  private readonly sources: readonly Participant[];
+  readonly targets: readonly Participant[];
+  private readonly placements: KeyPlacements;
+  private nextSource = 0;
+  private copiedAtMs: MonoMs | null = null;
+
+  /** @param sealedMsMax The attempt is given up, which unseals the shards, if they aren't prepared after this time. */
+  constructor(
+    private readonly ports: CoordinatorPorts,
+    state: MetaState,
+    { id, handOver }: HandOverPlan,
+    private readonly sealedMsMax: number,
+    private readonly onEnd: AttemptEnd,
+  ) {
+    this.epoch = handOver.epoch;
+    this.progress = { plan: id, keys: 0, bytes: 0, ratio: 0, pausedMs: 0 };
+    this.shards = state.shards
+      .filter((shard) => takesPart(handOver, shard))
+      .map((shard) => {
+        const ownership = ownershipOf(state, shard);
+        const next = must(ownership.next, 'the next keys of a shard in an attempt');
+        const roles = { isSource: !containsKeys(next, ownership), isTarget: !containsKeys(ownership, next) };
+        return { id: shard.id, ownership, next, ...roles, last: null, records: [], receivedCount: 0 };
+      });
+    this.sources = this.shards.filter(({ isSource }) => isSource);
+    this.targets = this.shards.filter(({ isTarget }) => isTarget);
+    this.placements = must(this.shards[0], 'a shard in an attempt').next.placements;
+  }
+
+  start(delayMs: number): void {
+    this.after(delayMs, () =>
+      forAll(
+        this.shards,
+        (shard, done) => this.tell(shard, done),
+        () => this.copyRound(),
+      ),
+    );
+  }
+
+  /** Nothing more is sent, and `onEnd` is not called. */
+  cancel(): void {
+    this.isOver = true;
+  }
+
+  private end(...[step, note]: Parameters<AttemptEnd>): void {
+    if (this.isOver) return;
+    this.isOver = true;
+    this.onEnd(step, note);
+  }
+
+  // ---- the steps
+
+  private tell({ id, ownership }: Participant, done: () => void): void {
+    const w = new ByteWriter(256);
+    encodeSetOwnership(w, ownership);
+    this.send(id, w, (result) => {
+      if (readOwnershipStatus(result)?.epoch !== this.epoch) return false;
+      done();
+      return true;
+    });
+  }
+
+  private copyRound(): void {
+    const { ports, sources } = this;
+    const beganAtMs = ports.monoMs();
+    const state = ports.state();
+    const isPaused = state === null || openHandOver(state)?.state !== 'running';
+    const round = Array.from(
+      { length: Math.min(SOURCES_AT_ONCE, sources.length) },
+      () => sources[this.nextSource++ % sources.length] as Participant,
+    );
+    this.readAll(round, isPaused ? 0 : COPY_BYTES, () =>
+      this.writeAll(() => {
+        const nowMs = ports.monoMs();
+        const least = Math.min(...sources.map(({ last }) => last?.state ?? BatchState.copying));
+        this.copiedAtMs = isPaused || least === BatchState.copying ? null : (this.copiedAtMs ?? nowMs);
+        if (
+          this.copiedAtMs !== null &&
+          (least > BatchState.behind || nowMs - this.copiedAtMs >= CATCH_UP_MS_MAX)
+        )
+          return this.seal();
+        const tookMs = nowMs - beganAtMs;
+        const copiedBytes = round.reduce((sum, { last }) => sum + (last?.copiedBytes ?? 0), 0);
+        const throttledMs = (1000 * copiedBytes) / ports.settings().copyBytesPerSecondMax - tookMs;
+        const isBehind = this.copiedAtMs !== null;
+        const restMs = isPaused
+          ? PAUSED_ROUND_MS
+          : isBehind
+            ? 0
+            : Math.min(PAUSED_ROUND_MS, REST_RATIO * tookMs);
+        this.after(Math.max(restMs, throttledMs), () => this.copyRound());
+      }),
+    );
+  }
+
+  private seal(): void {
+    this.sealedAtMs = this.ports.monoMs();
+    this.after(this.sealedMsMax, () => this.end('attempt', `the last step took over ${this.sealedMsMax} ms`));
+    const w = new ByteWriter(16);
+    encodeSeal(w, this.epoch);
+    forAll(
+      this.sources,
+      (source, done) => this.write(source, w, done),
+      () => this.sealedRound(),
+    );
+  }
+
+  private sealedRound(): void {
+    const incomplete = (): Participant[] =>
+      this.sources.filter(({ last }) => last?.state !== BatchState.complete);
+    this.readAll(incomplete(), COPY_BYTES, () => {
+      if (incomplete().length === 0 && this.targets.every(({ records }) => bytesOf(records) <= RECEIVE_BYTES))
+        this.prepare();
+      else this.writeAll(() => this.sealedRound());
+    });
+  }
+
+  private prepare(): void {
+    const summaries = this.sources.map(({ last }) => must(last?.summary, "a source's summary"));
+    const sent = summaries.reduce((sum, { tally }) => sum.add(tally), new Tally());
+    const received = new Tally();
+    const floor = {
+      lastVersion: Math.max(0, ...summaries.map(({ lastVersion }) => lastVersion)),
+      timestampMs: Math.max(0, ...summaries.map(({ timestampMs }) => timestampMs)),
+    };
+    const prepareShard = (shard: Participant, done: () => void): void => {
+      const tally = shard.last?.summary?.tally ?? new Tally();
+      const last = shard.isTarget ? { ...floor, tally } : { lastVersion: 0, timestampMs: 0, tally };
+      this.receive(shard, shard.records.splice(0), last, (strays) => {
+        received.add(strays);
+        done();
+      });
+    };
+    forAll(this.shards, prepareShard, () => {
+      if (received.equals(sent)) return this.end('commit', '');
+      const fields = { plan: this.progress.plan, sentKeys: sent.keyCount, receivedKeys: received.keyCount };
+      this.ports.logger.error('the copy of a hand-over differs from its source', fields);
+      this.end('attempt', 'the copy differed from its source');
+    });
+  }
+
+  // ---- batches
+
+  private readAll(sources: readonly Participant[], copyBytesMax: number, done: () => void): void {
+    forAll(sources, (source, next) => this.read(source, copyBytesMax, next), done);
+  }
+
+  private read(source: Participant, copyBytesMax: number, done: () => void): void {
+    const { progress, sources } = this;
+    const w = new ByteWriter(32);
+    encodeReadBatch(w, this.epoch, source.last?.token ?? 0, copyBytesMax);
+    this.send(source.id, w, (result) => {
+      const batch = readBatch(result);
+      if (batch === null) {
+        if (result[0] !== Tag.nil) return false;
+        this.end(
+          'attempt',
+          `shard ${source.id} changed its leader, or one of its databases was flushed or swapped`,
+        );
+        return true;
+      }
+      const { records, ...last } = batch;
+      source.last = last;
+      progress.keys += batch.copiedKeys;
+      progress.bytes += records.length;
+      progress.ratio = sources.reduce((sum, each) => sum + (each.last?.ratio ?? 0), 0) / sources.length;
+      this.distribute(records);
+      done();
+      return true;
+    });
+  }
+
+  private distribute(records: Uint8Array): void {
+    const { targets, placements } = this;
+    if (records.length === 0) return;
+    if (targets.length === 1) return void targets[0]?.records.push(records);
+    forEachRecord(records, (start, end, database, keyStart, keyEnd) => {
+      const slot = placements.slotOf(database, records, keyStart, keyEnd);
+      targets.find(({ next }) => hasSlot(next, slot))?.records.push(records.subarray(start, end));
+    });
+  }
+
+  private writeAll(done: () => void): void {
+    const writeTarget = (target: Participant, next: () => void): void => {
+      const { records } = target;
+      if (records.length === 0) return next();
+      let count = 1;
+      for (let bytes = bytesOf(records.slice(0, 1)); count < records.length; count++)
+        if ((bytes += (records[count] as Uint8Array).length) > RECEIVE_BYTES) break;
+      this.receive(target, records.splice(0, count), null, () => writeTarget(target, next));
+    };
+    forAll(this.targets, writeTarget, done);
+  }
+
+  // ---- commands
+
+  private receive(
+    shard: Participant,
+    records: readonly Uint8Array[],
+    last: Summary | null,
+    done: (strays: Tally) => void,
+  ): void {
+    const w = new ByteWriter(256 + bytesOf(records));
+    beginReceive(w, this.epoch, shard.receivedCount++, last);
+    for (const part of records) w.bytes(part);
+    this.write(shard, w, done);
+  }
+
+  private write({ id }: Participant, command: ByteWriter, done: (strays: Tally) => void): void {
+    let fullSinceMs: MonoMs | null = null;
+    this.send(id, command, (result) => {
+      const receipt = readReceipt(result);
+      if (receipt === Receipt.done || receipt instanceof Tally)
+        done(receipt === Receipt.done ? new Tally() : receipt);
+      else if (receipt === Receipt.broken) this.end('attempt', `shard ${id} lost a part of the copy`);
+      else if (receipt !== Receipt.full) return false;
+      else if (this.ports.monoMs() - (fullSinceMs ??= this.ports.monoMs()) < FULL_MS_MAX) return false;
+      else this.end('abort', `shard ${id} has no memory for the keys`);
+      return true;
+    });
+  }
+
+  /** Sends the command until `accept` returns true for its result, each time a little later. */
+  private send(
+    shard: GroupId,
+    command: ByteWriter,
+    accept: (result: Uint8Array) => boolean,
+    retryMs = RETRY_MS,
+  ): void {
+    this.ports.askShard(shard, command.view(), (result) => {
+      if (this.isOver || accept(result)) return;
+      this.after(retryMs, () => this.send(shard, command, accept, Math.min(2 * retryMs, RETRY_MS_MAX)));
+    });
+  }
+
+  private after(delayMs: number, run: () => void): void {
+    this.ports.after(delayMs, () => {
+      if (!this.isOver) run();
+    });
+  }
+}
+
+function bytesOf(records: readonly Uint8Array[]): number {
+  return records.reduce((sum, { length }) => sum + length, 0);
+}
+
+/** Runs `step` for all items at once, and `done` after each has called back. */
+export function forAll<T>(
+  items: readonly T[],
+  step: (item: T, done: () => void) => void,
+  done: () => void,
+): void {
+  let left = items.length + 1;
+  const onDone = (): void => {
+    if (--left === 0) done();
+  };
+  for (const item of items) step(item, onDone);
+  onDone();
+}

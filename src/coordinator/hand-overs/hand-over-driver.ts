@@ -1,0 +1,173 @@
+/**
+ * Takes the open hand-over through its phases, and retires merged shards (docs/decisions/0110-hand-over.md). Each step is committed in
+ * the meta group before anything is done about it. A coordinator continues only an attempt that it has begun itself.
+ */
+import { ByteWriter, type GroupId, type MonoMs } from '../../base/index.js';
+import { encodeSetOwnership, readOwnershipStatus, type OwnershipStatus } from '../../kv/index.js';
+import {
+  encodeHandOverStep,
+  encodePlanAction,
+  encodeRetire,
+  openHandOver,
+  ownershipOf,
+  takesPart,
+  whyHandOversWait,
+  type HandOverPlan,
+  type HandOverStep,
+  type MetaShard,
+  type MetaState,
+} from '../../meta/index.js';
+import type { CoordinatorPorts } from '../ports.js';
+import { Attempt, forAll, type HandOverProgress } from './attempt.js';
+
+/** A split is aborted if its new shard has no leader after this time. */
+const CREATING_MS_MAX = 60_000;
+/** The shards may stay sealed for this long. It doubles each time that an attempt fails while they are sealed. */
+const SEALED_MS = 2000;
+const SEALED_MS_MAX = 32_000;
+/** The wait before the third attempt of a plan, which doubles with each further one. */
+const BACKOFF_MS = 100;
+const BACKOFF_MS_MAX = 5000;
+/** How often a shard is asked whether it has a leader yet, or has finished cleaning. */
+const ASK_MS = 50;
+const RETIRE_RETRY_MS = 5000;
+
+export class HandOverDriver {
+  /** Of the last attempt that this node has run. */
+  progress: HandOverProgress | null = null;
+  private attempt: Attempt | null = null;
+  /** A command to the meta group, or a question to the shards, is in flight. */
+  private isBusy = false;
+  private sealedMsMax = SEALED_MS;
+  /** When a merged shard may be asked again whether it can be retired. */
+  private readonly retireAtMs = new Map<GroupId, MonoMs>();
+
+  constructor(private readonly ports: CoordinatorPorts) {}
+
+  /** This node no longer coordinates. */
+  forget(): void {
+    this.attempt?.cancel();
+    this.attempt = null;
+    this.retireAtMs.clear();
+  }
+
+  poll(state: MetaState, nowMs: MonoMs): void {
+    const plan = openHandOver(state);
+    this.retireMergedShards(state, plan, nowMs);
+    if (this.attempt !== null && this.attempt.epoch !== plan?.handOver.epoch) {
+      this.attempt.cancel();
+      this.attempt = null;
+    }
+    if (plan === undefined || this.isBusy || this.attempt !== null) return;
+    const { phase, target, sinceMs } = plan.handOver;
+    switch (phase) {
+      case 'waiting':
+        this.sealedMsMax = SEALED_MS;
+        if (plan.state === 'running' && whyHandOversWait(state) === null) this.takeStep(plan, 'start');
+        return;
+      case 'creating': {
+        if (this.ports.wallMs() - sinceMs > CREATING_MS_MAX)
+          return this.takeStep(plan, 'abort', `the new shard ${target} got no leader`);
+        const created = state.shards.filter(({ id }) => id === target);
+        return this.whenSettled(state, created, () => this.takeStep(plan, 'attempt'));
+      }
+      case 'copying':
+        return this.takeStep(plan, 'attempt', 'the coordinator changed');
+      case 'cleaning': {
+        const shards = state.shards.filter((shard) => takesPart(plan.handOver, shard));
+        return this.whenSettled(state, shards, () => this.takeStep(plan, 'cleaned'));
+      }
+      case 'over':
+        return this.propose(encodePlanAction(plan.id, 'end'), () => undefined);
+    }
+  }
+
+  private takeStep(plan: HandOverPlan, step: HandOverStep, note = ''): void {
+    const { ports, attempt: former } = this;
+    this.attempt = null;
+    if (note !== '') ports.logger.warn('hand-over interrupted', { plan: plan.id, next: step, reason: note });
+    this.propose(encodeHandOverStep(plan, step, note), (state) => {
+      const changed = openHandOver(state);
+      if (changed?.handOver.phase === 'copying') this.beginAttempt(state, changed);
+      else if (step === 'commit' && former !== null) this.openTargets(state, former);
+    });
+  }
+
+  private beginAttempt(state: MetaState, plan: HandOverPlan): void {
+    const { attempts } = plan.handOver;
+    const attempt: Attempt = new Attempt(this.ports, state, plan, this.sealedMsMax, (step, note) => {
+      if (step === 'attempt' && attempt.sealedAtMs !== null)
+        this.sealedMsMax = Math.min(SEALED_MS_MAX, 2 * this.sealedMsMax);
+      this.takeStep(plan, step, note);
+    });
+    this.attempt = attempt;
+    this.progress = attempt.progress;
+    attempt.start(attempts < 3 ? 0 : Math.min(BACKOFF_MS_MAX, BACKOFF_MS * 2 ** (attempts - 3)));
+  }
+
+  /** The targets' leaders would learn of the commit from the map, but clients are waiting. */
+  private openTargets(state: MetaState, { targets, progress, sealedAtMs }: Attempt): void {
+    const shards = state.shards.filter((shard) => targets.some(({ id }) => id === shard.id));
+    const tell = (shard: MetaShard, done: () => void): void => this.tell(state, shard, done);
+    forAll(shards, tell, () => {
+      progress.pausedMs = Math.ceil(this.ports.monoMs() - (sealedAtMs ?? 0));
+      const { plan, keys, bytes, pausedMs } = progress;
+      this.ports.logger.info('hand-over committed', { plan, keys, bytes, pausedMs });
+    });
+  }
+
+  /** Calls `then` if each shard has applied its ownership, and has no strays. Otherwise a later poll asks again. */
+  private whenSettled(state: MetaState, shards: readonly MetaShard[], then: () => void): void {
+    let isSettled = true;
+    const ask = (shard: MetaShard, done: () => void): void =>
+      this.tell(state, shard, (status) => {
+        isSettled &&= status !== null && status.epoch >= (shard.epoch ?? 0) && !status.isDropping;
+        done();
+      });
+    this.isBusy = true;
+    forAll(shards, ask, () => {
+      if (isSettled) return then();
+      this.ports.after(ASK_MS, () => {
+        this.isBusy = false;
+        this.ports.wake();
+      });
+    });
+  }
+
+  /** A merged shard is needed while a write in doubt may be looked up there, or a pop redelivered. */
+  private retireMergedShards(state: MetaState, open: HandOverPlan | undefined, nowMs: MonoMs): void {
+    const { ports, retireAtMs } = this;
+    const mergedByMs = ports.wallMs() - ports.settings().retireAfterMs;
+    for (const shard of state.shards) {
+      const { id, mergedAtMs = Infinity } = shard;
+      if (mergedAtMs > mergedByMs || id === open?.handOver.source || nowMs < (retireAtMs.get(id) ?? nowMs))
+        continue;
+      retireAtMs.set(id, nowMs + RETIRE_RETRY_MS);
+      this.tell(state, shard, (status) => {
+        if (status?.unsettledSessions !== 0) return;
+        ports.propose(encodeRetire(id), (refusal) => {
+          if (refusal === null) retireAtMs.delete(id);
+        });
+      });
+    }
+  }
+
+  private tell(state: MetaState, shard: MetaShard, done: (status: OwnershipStatus | null) => void): void {
+    const w = new ByteWriter(256);
+    encodeSetOwnership(w, ownershipOf(state, shard));
+    this.ports.askShard(shard.id, w.view(), (result) => done(readOwnershipStatus(result)));
+  }
+
+  /** `done` gets the state after the command, unless it was refused or this node no longer coordinates. */
+  private propose(command: Uint8Array, done: (state: MetaState) => void): void {
+    const { ports } = this;
+    this.isBusy = true;
+    ports.propose(command, (refusal) => {
+      this.isBusy = false;
+      const state = refusal === null ? ports.state() : null;
+      if (state === null) return;
+      done(state);
+      ports.wake();
+    });
+  }
+}

@@ -1,0 +1,89 @@
+/**
+ * The read that counts a shard's keys of a database or a prefix, by which a new placement gets its shard
+ * (docs/decisions/0105-key-placement.md).
+ */
+import {
+  ByteReader,
+  ByteWriter,
+  putPlacements,
+  readPlacements,
+  type KeyPlacements,
+} from '../../base/index.js';
+import { integerAt, reject, SYNTAX_ERROR } from '../encoding/arguments.js';
+import { beginCall, DATABASE_COUNT, putNumber, putValue } from '../encoding/command-encoding.js';
+import { putArray, putInt, Tag } from '../encoding/result.js';
+import { END_OF_HASHES } from '../rules/rule-usage.js';
+import type { CommandContext } from './command-context.js';
+import type { CommandDefinition } from './command.js';
+
+/** A cursor is `database * 2^32 + hash`. This one is behind the last key. */
+export const KEY_COUNT_END = DATABASE_COUNT * END_OF_HASHES;
+/** One page takes a few milliseconds. */
+const PAGE_STEPS = 200_000;
+const COUNT_KEYS = { id: 460, isWrite: false };
+
+export interface KeyCount {
+  readonly nextCursor: number;
+  /** The keys of this page that the table gives to another shard. */
+  readonly keys: number;
+}
+
+export function encodeCountKeys(w: ByteWriter, cursor: number, table: KeyPlacements): void {
+  const encoded = new ByteWriter(256);
+  putPlacements(encoded, table);
+  beginCall(w, COUNT_KEYS);
+  putNumber(w, cursor);
+  putValue(w, encoded.view());
+}
+
+/** Null if the result is a failure. */
+export function readKeyCount(r: ByteReader): KeyCount | null {
+  if (r.u8() !== Tag.array || r.u32() !== 2) return null;
+  const next = (): number => {
+    r.skip(1);
+    return r.u64();
+  };
+  return { nextCursor: next(), keys: next() };
+}
+
+function runCountKeys({ args, state, out }: CommandContext): void {
+  let cursor = integerAt(args, 1);
+  if (cursor < 0 || cursor > KEY_COUNT_END) reject(SYNTAX_ERROR);
+  const table = readPlacements(new ByteReader(args.bytes, args.start(2), args.end(2)));
+  const { found, work } = state;
+  const pageEnd = work.stepsLeft - PAGE_STEPS;
+  let keys = 0;
+  while (cursor < KEY_COUNT_END && work.stepsLeft > pageEnd) {
+    const database = Math.floor(cursor / END_OF_HASHES);
+    let lastHash = cursor % END_OF_HASHES;
+    let nextHash = END_OF_HASHES;
+    const visit = (): boolean => {
+      if (found.hash !== lastHash && work.stepsLeft <= pageEnd) {
+        nextHash = found.hash;
+        return false;
+      }
+      lastHash = found.hash;
+      const slot = table.slotOf(database, found.keyBytes, found.keyStart, found.keyEnd);
+      if (!state.ownsSlot(slot) && !state.isStray(database, found) && state.isLive(state.timestampMs)) keys++;
+      return true;
+    };
+    if (!table.hasSlotsIn(database, state.placements)) state.scan(database, lastHash, visit);
+    cursor = database * END_OF_HASHES + nextHash;
+  }
+  putArray(out, 2);
+  for (const number of [cursor, keys]) putInt(out, number);
+}
+
+export const PLACEMENT_COMMANDS: readonly CommandDefinition[] = [
+  {
+    id: COUNT_KEYS.id,
+    name: 'count-keys',
+    isInternal: true,
+    arity: 3,
+    flags: ['readonly'],
+    group: 'generic',
+    since: '1.0.0',
+    summary: 'CURSOR TABLE: see encodeCountKeys',
+    run: runCountKeys,
+  },
+];

@@ -1,0 +1,213 @@
+/**
+ * The commands between the coordinator and the shards during a hand-over, and their results (docs/decisions/0110-hand-over.md).
+ *
+ *   setOwnership:  ownership (base/ownership.ts)             result: array [int epoch, int isDropping, int unsettled pops]
+ *   readBatch:     u64 epoch | u64 token | u32 copyBytesMax   result: bytes batch, or nil if this replica can't continue the copy
+ *   seal:          u64 epoch                                  result: int `Receipt`
+ *   receive:       u64 epoch | u64 number | u8 isLast | [summary] | record…
+ *                                                             result: int `Receipt`, or after the last one bytes tally
+ *   dropStrays:    nothing                                    result: int 1 if more are left
+ *
+ *   batch:    u64 token | u8 `BatchState` | u32 copied bytes | u32 copied keys | u16 ratio | [summary] | record…
+ *   summary:  u64 lastVersion | u64 timestampMs | tally
+ *   tally:    u64 keys for each database | u32 sum of their versions
+ *   record:   u32 length | u8 `RecordKind` | u8 database | key | [u64 version | u64 expiryMs | u8 type | value, or edit…]
+ *   edit:     u8 length below `Edit.insert` | the tree's record; or u8 `Edit` | its operands
+ */
+import { ByteReader, ByteWriter, putOwnership, type MapVersion, type Ownership } from '../../base/index.js';
+import { beginCommand, DATABASE_COUNT, malformed, Op, readKey } from './command-encoding.js';
+import { Tag } from './result.js';
+
+/** Counts the keys that change their shard. */
+export class Tally {
+  readonly keys: number[] = new Array<number>(DATABASE_COUNT).fill(0);
+  /** Modulo 2^32. It shows a copy that has missed a change. */
+  versionSum = 0;
+
+  get keyCount(): number {
+    return this.keys.reduce((sum, count) => sum + count, 0);
+  }
+
+  keysIn(database: number): number {
+    return this.keys[database] as number;
+  }
+
+  count(database: number, version: number, change: 1 | -1): void {
+    this.keys[database] = this.keysIn(database) + change;
+    this.versionSum = (this.versionSum + change * (version >>> 0)) >>> 0;
+  }
+
+  add(other: Tally): this {
+    other.keys.forEach((count, database) => (this.keys[database] = this.keysIn(database) + count));
+    this.versionSum = (this.versionSum + other.versionSum) >>> 0;
+    return this;
+  }
+
+  equals(other: Tally): boolean {
+    return this.versionSum === other.versionSum && this.keys.every((count, i) => count === other.keys[i]);
+  }
+
+  encode(w: ByteWriter): void {
+    for (const count of this.keys) w.u64(count);
+    w.u32(this.versionSum);
+  }
+
+  /** @throws ShortBytesError */
+  static read(r: ByteReader): Tally {
+    const tally = new Tally();
+    for (let database = 0; database < DATABASE_COUNT; database++) tally.keys[database] = r.u64();
+    tally.versionSum = r.u32();
+    return tally;
+  }
+}
+
+/** From a source: its state when it was sealed. To a shard: what it must continue above, and the keys that it gives away. */
+export interface Summary {
+  readonly lastVersion: number;
+  readonly timestampMs: number;
+  readonly tally: Tally;
+}
+
+export function putSummary(w: ByteWriter, { lastVersion, timestampMs, tally }: Summary): void {
+  w.u64(lastVersion);
+  w.u64(timestampMs);
+  tally.encode(w);
+}
+
+/** @throws ShortBytesError */
+export function readSummary(r: ByteReader): Summary {
+  const [lastVersion, timestampMs] = [r.u64(), r.u64()];
+  // Half of the safe integers are left for what follows.
+  if (Math.max(lastVersion, timestampMs) > 2 ** 52) throw malformed('summary of a hand-over');
+  return { lastVersion, timestampMs, tally: Tally.read(r) };
+}
+
+// Records.
+
+/** `newTrees` begins a large collection, and `editTrees` changes the one that the target has. */
+export const RecordKind = { remove: 0, put: 1, newTrees: 2, editTrees: 3 } as const;
+export const RECORD_LENGTH_BYTES = 4;
+
+/**
+ * Edits apply at a position, which an insert advances.
+ *
+ *   insert: u32 length | record      seek: u8 tree | u32 rank      remove: u32 count      check: u32 count | u32 sumA | u32 sumB
+ */
+export const Edit = { insert: 252, seek: 253, remove: 254, check: 255 } as const;
+
+/** Calls `visit` for each record, with its database and its key, which is `records[keyStart, keyEnd)`. */
+export function forEachRecord(
+  records: Uint8Array,
+  visit: (start: number, end: number, database: number, keyStart: number, keyEnd: number) => void,
+): void {
+  for (const r = new ByteReader(records); r.remaining > 0;) {
+    const start = r.position;
+    const end = start + RECORD_LENGTH_BYTES + r.u32();
+    r.skip(1);
+    visit(start, end, r.u8(), readKey(r), r.position);
+    r.position = end;
+  }
+}
+
+// Commands.
+
+/** It never lowers a shard's epoch, so it may be late or repeated. */
+export function encodeSetOwnership(w: ByteWriter, ownership: Ownership): void {
+  beginCommand(w, Op.setOwnership);
+  putOwnership(w, ownership);
+}
+
+export interface OwnershipStatus {
+  /** The epoch in force. */
+  readonly epoch: MapVersion;
+  /** Whether the shard still has strays to drop. */
+  readonly isDropping: boolean;
+  /** The number of sessions with unsettled pops. */
+  readonly unsettledSessions: number;
+}
+
+/** Reads the result of `setOwnership`; null if it is a failure. */
+export function readOwnershipStatus(result: Uint8Array): OwnershipStatus | null {
+  const r = new ByteReader(result);
+  if (r.u8() !== Tag.array || r.u32() !== 3) return null;
+  const next = (): number => {
+    r.skip(1);
+    return r.u64();
+  };
+  return { epoch: next(), isDropping: next() === 1, unsettledSessions: next() };
+}
+
+/**
+ * @param token That of the last batch, which acknowledges it; 0 for the first.
+ * @param copyBytesMax About how much to send of keys that haven't been sent yet. Changes of the others come on top.
+ */
+export function encodeReadBatch(w: ByteWriter, epoch: MapVersion, token: number, copyBytesMax: number): void {
+  beginCommand(w, Op.readBatch);
+  w.u64(epoch);
+  w.u64(token);
+  w.u32(copyBytesMax);
+}
+
+/** `behind`: every key has been sent once, but changes are left. `caughtUp`: none is. `complete`: and the shard is sealed. */
+export const BatchState = { copying: 0, behind: 1, caughtUp: 2, complete: 3 } as const;
+export const BATCH_RATIO_MAX = 0xffff;
+
+export interface Batch {
+  readonly token: number;
+  readonly state: number;
+  /** The part of `records` that is sent for the first time. */
+  readonly copiedBytes: number;
+  readonly copiedKeys: number;
+  /** How much of the shard has been visited, from 0 to 1. */
+  readonly ratio: number;
+  /** Null unless the state is `complete`. */
+  readonly summary: Summary | null;
+  readonly records: Uint8Array;
+}
+
+/** Reads the result of `readBatch`; null if it isn't a batch. `records` is a view of `result`. */
+export function readBatch(result: Uint8Array): Batch | null {
+  const r = new ByteReader(result);
+  if (r.u8() !== Tag.bytes) return null;
+  r.skip(4);
+  const head = { token: r.u64(), state: r.u8(), copiedBytes: r.u32(), copiedKeys: r.u32() };
+  const ratio = r.u16() / BATCH_RATIO_MAX;
+  const summary = head.state === BatchState.complete ? readSummary(r) : null;
+  return { ...head, ratio, summary, records: r.view(r.remaining) };
+}
+
+export function encodeSeal(w: ByteWriter, epoch: MapVersion): void {
+  beginCommand(w, Op.seal);
+  w.u64(epoch);
+}
+
+/**
+ * The caller appends the records.
+ *
+ * @param number Counts the commands that this shard gets in the attempt, from 0.
+ * @param last Makes it the last one, which seals the shard.
+ */
+export function beginReceive(w: ByteWriter, epoch: MapVersion, number: number, last: Summary | null): void {
+  beginCommand(w, Op.receive);
+  w.u64(epoch);
+  w.u64(number);
+  w.u8(last === null ? 0 : 1);
+  if (last !== null) putSummary(w, last);
+}
+
+/** `dropping` and `full`: nothing was done, and the command may be repeated. `broken`: this attempt can't succeed. */
+export const Receipt = { done: 0, dropping: 1, full: 2, broken: 3 } as const;
+
+/** Reads the result of `seal` or `receive`: a `Receipt`, the shard's strays after the last `receive`, or null for a failure. */
+export function readReceipt(result: Uint8Array): number | Tally | null {
+  const r = new ByteReader(result);
+  const tag = r.u8();
+  if (tag === Tag.int) return r.u64();
+  if (tag !== Tag.bytes) return null;
+  r.skip(4);
+  return Tally.read(r);
+}
+
+export function encodeDropStrays(w: ByteWriter): void {
+  beginCommand(w, Op.dropStrays);
+}

@@ -1,0 +1,268 @@
+/**
+ * A shard's commands in a hand-over (docs/decisions/0110-hand-over.md); encoding/hand-over-encoding.ts has their bytes. Each names the
+ * epoch of its attempt, and does nothing in any other. All of them may be repeated.
+ */
+import { ByteReader, ByteWriter, readOwnership, ShortBytesError } from '../../base/index.js';
+import type { CommandContext, LocalState } from '../commands/command-context.js';
+import {
+  DATABASE_COUNT,
+  expectEnd,
+  malformed,
+  putKey,
+  readFlag,
+  readKey,
+} from '../encoding/command-encoding.js';
+import { Edit, readSummary, Receipt, RecordKind, type Summary } from '../encoding/hand-over-encoding.js';
+import { putArray, putBytes, putInt, putNil } from '../encoding/result.js';
+import { chargeLimit, itemsLimit } from '../eviction/budget.js';
+import { KeySender } from '../state/key-sender.js';
+import type { ShardState } from '../state/shard-state.js';
+import { HashWalk } from '../table/hash-walk.js';
+import { Item, STRING_TYPE } from '../table/item.js';
+import { Forest, Tree } from '../table/tree.js';
+import { PACKED_BYTES_MAX } from '../types/records.js';
+import { valueTypeWithCode } from '../types/value-types.js';
+import { stepsForBytes, stepsForRemoval, stepsForWrite, type Pausable } from '../work-budget.js';
+
+/** One `dropStrays` visits this many items, and fewer cold ones. Both decide the state, so they belong to the cluster version. */
+const DROP_ITEMS_MAX = 1024;
+const DROP_COLD_ITEMS_MAX = 64;
+const EDIT_STEPS = 40;
+
+export function runSetOwnership({ reader, out }: CommandContext, state: ShardState): void {
+  const ownership = readOwnership(reader);
+  expectEnd(reader);
+  if (ownership.epoch > state.ownership.epoch) state.setOwnership(ownership);
+  // This is all that a small shard needs.
+  dropSomeStrays(state);
+  putArray(out, 3);
+  putInt(out, state.ownership.epoch);
+  putInt(out, state.handOver.isDropping ? 1 : 0);
+  putInt(out, state.sessions.pops.bySession.size);
+}
+
+/** The result depends on what this replica has sent before, so the command never runs in the log. */
+export function runReadBatch({ reader, out }: CommandContext, { state }: LocalState): void {
+  const [epoch, token, copyBytesMax] = [reader.u64(), reader.u64(), reader.u32()];
+  expectEnd(reader);
+  const { ownership } = state;
+  if (epoch !== ownership.epoch || ownership.next === null) return putNil(out);
+  state.sender ??= token === 0 ? new KeySender(state, ownership, ownership.next) : null;
+  const batch = state.sender?.batchAfter(token, copyBytesMax) ?? null;
+  if (batch === null) return putNil(out);
+  putBytes(out, batch);
+  state.work.shortenSlice(stepsForBytes(batch.length));
+}
+
+function isInAttempt({ ownership, handOver }: ShardState, epoch: number): boolean {
+  return epoch === ownership.epoch && ownership.next !== null && !handOver.isBroken;
+}
+
+export function runSeal({ reader, out }: CommandContext, state: ShardState): void {
+  const epoch = reader.u64();
+  expectEnd(reader);
+  if (!isInAttempt(state, epoch)) return putInt(out, Receipt.broken);
+  state.seal();
+  putInt(out, Receipt.done);
+}
+
+// Receiving.
+
+export function* runReceive({ reader, out }: CommandContext, state: ShardState): Pausable<void> {
+  const { handOver } = state;
+  const [epoch, number] = [reader.u64(), reader.u64()];
+  const last = readFlag(reader) ? readSummary(reader) : null;
+  const isRepeated = number === handOver.receivedCount - 1;
+  const isNext = number === handOver.receivedCount && !handOver.isPrepared;
+  if (!isInAttempt(state, epoch) || !(isRepeated || isNext)) return putInt(out, Receipt.broken);
+  if (isNext) {
+    if (handOver.isDropping) return putInt(out, Receipt.dropping);
+    if (reader.remaining > 0 && last === null && isFull(state)) return putInt(out, Receipt.full);
+    handOver.receivedCount++;
+    const records = new ByteReader(reader.buffer, reader.position, reader.end);
+    const record = new ByteReader(reader.buffer);
+    try {
+      while (records.remaining > 0) {
+        const length = records.u32();
+        records.skip(length);
+        receiveRecord(state, record.reset(records.buffer, records.position - length, records.position));
+        if (state.work.shouldPause) yield;
+      }
+    } catch (error) {
+      if (!(error instanceof ShortBytesError)) throw error;
+      handOver.isBroken = true;
+      return putInt(out, Receipt.broken);
+    } finally {
+      incoming.release();
+      present.release();
+    }
+    if (last !== null) prepare(state, last);
+  }
+  if (!handOver.isPrepared) return putInt(out, Receipt.done);
+  const tally = new ByteWriter(256);
+  handOver.strays.encode(tally);
+  putBytes(out, tally.view());
+}
+
+function isFull({ budget, charge, databases }: ShardState): boolean {
+  return (
+    charge > chargeLimit(budget) || (budget.itemsMax > 0 && databases.itemsInMemory > itemsLimit(budget))
+  );
+}
+
+/** A key that a source has reported as expired must not be alive here, so the shard's time follows the sources'. */
+function prepare(state: ShardState, { lastVersion, timestampMs, tally }: Summary): void {
+  const { handOver } = state;
+  state.seal();
+  state.advanceTime(timestampMs);
+  handOver.isPrepared = true;
+  handOver.versionFloor = lastVersion;
+  handOver.outgoing = tally;
+}
+
+// A record never pauses, so all shards share these.
+const incoming = new Item();
+const present = new Item();
+
+/** @throws ShortBytesError before it changes anything */
+function receiveRecord(state: ShardState, r: ByteReader): void {
+  const kind = r.u8();
+  const database = r.u8();
+  const keyStart = readKey(r);
+  const { buffer, position: keyEnd } = r;
+  if (database >= DATABASE_COUNT || kind > RecordKind.editTrees) throw malformed('record');
+  incoming.setKey(buffer, keyStart, keyEnd);
+  if (!state.isIncoming(database, incoming)) throw malformed('a key that is not handed to this shard');
+  incoming.hash = state.hash(buffer, keyStart, keyEnd);
+  state.select(database);
+  const exists = state.table.find(incoming.hash, buffer, keyStart, keyEnd, present, false);
+  if (kind === RecordKind.remove) return exists ? removeStray(state, present) : undefined;
+
+  incoming.version = r.u64();
+  incoming.expiryMs = r.u64();
+  const type = r.u8();
+  const valueType = valueTypeWithCode(type);
+  if (incoming.version === 0) throw malformed('version of a record');
+  if (kind === RecordKind.put) {
+    const isPacked = valueType?.canPack === true && r.remaining > 0 && r.remaining <= PACKED_BYTES_MAX;
+    if (type !== STRING_TYPE && !isPacked) throw malformed('value of a record');
+    incoming.setValue(buffer, r.position, r.end);
+    incoming.type = type;
+    incoming.isValueLasting = buffer === state.entryData;
+    return putStray(state, exists);
+  }
+  const base = exists && present.type === type ? present.forest : null;
+  if (valueType === undefined || (kind === RecordKind.editTrees && base === null)) throw malformed('trees');
+  const forest =
+    base !== null && kind === RecordKind.editTrees
+      ? base.clone()
+      : new Forest(valueType.trees.map((isSorted) => new Tree(isSorted)));
+  try {
+    applyEdits(state, forest, r);
+    incoming.setForest(type, forest);
+    putStray(state, exists);
+  } finally {
+    forest.release();
+  }
+}
+
+function applyEdits({ work }: ShardState, { trees }: Forest, r: ByteReader): void {
+  let tree: Tree | undefined;
+  let rank = 0;
+  while (r.remaining > 0) {
+    const edit = r.u8();
+    work.shortenSlice(EDIT_STEPS);
+    if (edit === Edit.seek) {
+      tree = trees[r.u8()];
+      rank = r.u32();
+    } else if (tree === undefined || rank > tree.count) throw malformed('position of an edit');
+    else if (edit === Edit.remove) {
+      const end = rank + r.u32();
+      if (end > tree.count) throw malformed('removal beyond the end of a tree');
+      tree.remove(rank, end);
+    } else if (edit === Edit.check) {
+      if (r.u32() !== tree.count || r.u32() !== tree.sumA >>> 0 || r.u32() !== tree.sumB >>> 0)
+        throw malformed('a tree that differs from its original');
+    } else {
+      const length = edit === Edit.insert ? r.u32() : edit;
+      r.skip(length);
+      tree.insert(rank++, r.buffer, r.position - length, r.position);
+    }
+  }
+}
+
+/** Stores `incoming`, which replaces `present` if that exists. It has no event, and no limit of a prefix refuses it. */
+function putStray(state: ShardState, exists: boolean): void {
+  const { rules, table, database } = state;
+  const { strays } = state.handOver;
+  if (exists) strays.count(database, present.version, -1);
+  strays.count(database, incoming.version, 1);
+  incoming.isCold = false;
+  if (!rules.isEmpty) {
+    rules.areLimitsSuspended = true;
+    rules.beforePut(state, incoming, null);
+    rules.areLimitsSuspended = false;
+  }
+  state.work.shortenSlice(stepsForWrite(incoming));
+  table.putAtLookup(incoming);
+  state.evictor?.onWrite(incoming.hash, !exists);
+}
+
+// Dropping.
+
+/** Removes an item that was just found in the selected database, without an event. */
+function removeStray(state: ShardState, item: Item): void {
+  const { database } = state;
+  const { strays } = state.handOver;
+  if (strays.keysIn(database) > 0) strays.count(database, item.version, -1);
+  state.rules.count(database, item, -1);
+  state.work.shortenSlice(stepsForRemoval(item));
+  state.table.remove(item);
+}
+
+export function runDropStrays({ reader, out }: CommandContext, state: ShardState): void {
+  expectEnd(reader);
+  dropSomeStrays(state);
+  putInt(out, state.handOver.isDropping ? 1 : 0);
+}
+
+/** Goes through the databases until one needs another step. */
+function dropSomeStrays(state: ShardState): void {
+  const { handOver } = state;
+  if (!handOver.isDropping) return;
+  for (; handOver.dropDatabase < DATABASE_COUNT; handOver.dropDatabase++) {
+    if (!dropFromDatabase(state, handOver.dropDatabase)) return;
+    handOver.strays.keys[handOver.dropDatabase] = 0;
+    handOver.dropWalk = null;
+  }
+  handOver.areStraysUncounted = false;
+  handOver.restartDropping();
+}
+
+/** Returns true when the database has no more strays. */
+function dropFromDatabase(state: ShardState, database: number): boolean {
+  const { handOver, databases, rules } = state;
+  const table = databases.toRead(database);
+  if (table.itemCount === 0 || (handOver.strays.keysIn(database) === 0 && !handOver.areStraysUncounted))
+    return true;
+  state.select(database);
+  if (!state.ownsAnySlot) {
+    rules.onCleared(database);
+    table.clear();
+    return true;
+  }
+  const keys = new ByteWriter(4096);
+  const walk = (handOver.dropWalk ??= HashWalk.over(table));
+  let coldItems = 0;
+  walk.advance(table, DROP_ITEMS_MAX, present, () => {
+    if (state.isStray(database, present)) {
+      keys.u32(present.hash);
+      putKey(keys, present.keyBytes, present.keyStart, present.keyEnd);
+    }
+    return !present.isCold || ++coldItems < DROP_COLD_ITEMS_MAX;
+  });
+  for (const r = new ByteReader(keys.view()); r.remaining > 0;)
+    if (table.find(r.u32(), r.buffer, readKey(r), r.position, present, false)) removeStray(state, present);
+  present.release();
+  return walk.isDone;
+}

@@ -1,0 +1,105 @@
+/**
+ * A shard's replicated part of a hand-over (docs/decisions/0110-hand-over.md): whether it is sealed, what it has received, and its
+ * strays, which are the keys that it has but doesn't own.
+ *
+ *   u8 flags | u64 receivedCount | u64 versionFloor | tally strays | tally outgoing | u8 dropDatabase | [u8 stripeBits | u64 position]
+ */
+import type { ByteReader, ByteWriter } from '../../base/index.js';
+import { DATABASE_COUNT, malformed } from '../encoding/command-encoding.js';
+import { Tally } from '../encoding/hand-over-encoding.js';
+import { HashWalk, STRIPE_BITS_MAX } from '../table/hash-walk.js';
+
+const FLAGS = ['isSealed', 'isPrepared', 'isBroken', 'isDropping', 'areStraysUncounted'] as const;
+const HAS_WALK = 1 << FLAGS.length;
+
+export class HandOverState {
+  /** The shard serves no key that changes its owner, and no command on all its keys. */
+  isSealed = false;
+  /** It has received everything, so the attempt may commit. It is sealed too. */
+  isPrepared = false;
+  /** What it has received is incomplete, so the attempt can't commit. */
+  isBroken = false;
+  /** The number of `receive` commands of this attempt. */
+  receivedCount = 0;
+  /** The highest version that a source has used. */
+  versionFloor = 0;
+  strays = new Tally();
+  /** The keys that become strays if the attempt commits. Known once the shard is prepared. */
+  outgoing = new Tally();
+
+  /** The strays are left over, and its leader removes them in steps. */
+  isDropping = false;
+  /** The shard lost keys without being prepared, which takes a `shard recover`. It may have more strays than `strays` says. */
+  areStraysUncounted = false;
+  dropDatabase = 0;
+  /** Null until the first step in that database. */
+  dropWalk: HashWalk | null = null;
+
+  /** False for nearly all of a shard's life. */
+  get isActive(): boolean {
+    return this.isSealed || this.isBroken || this.isDropping || this.receivedCount > 0;
+  }
+
+  get mayHaveStrays(): boolean {
+    return this.isDropping || this.receivedCount > 0;
+  }
+
+  /** The attempt is over. Whatever strays there are will be dropped. */
+  endAttempt(): void {
+    this.isSealed = this.isPrepared = this.isBroken = false;
+    this.receivedCount = this.versionFloor = 0;
+    this.outgoing = new Tally();
+    this.restartDropping();
+  }
+
+  restartDropping(): void {
+    this.isDropping = this.areStraysUncounted || this.strays.keyCount > 0;
+    this.dropDatabase = 0;
+    this.dropWalk = null;
+    if (!this.isDropping) this.strays = new Tally();
+  }
+
+  /** A database was emptied. Returns the function that undoes this; the attempt stays broken. */
+  onCleared(database: number): () => void {
+    const { keys } = this.strays;
+    const count = this.strays.keysIn(database);
+    this.isBroken ||= count > 0 && !this.isDropping;
+    keys[database] = 0;
+    return () => void (keys[database] = count);
+  }
+
+  onSwapped(a: number, b: number): void {
+    const { strays } = this;
+    this.isBroken ||= strays.keysIn(a) + strays.keysIn(b) > 0 && !this.isDropping;
+    [strays.keys[a], strays.keys[b]] = [strays.keysIn(b), strays.keysIn(a)];
+    this.dropDatabase = 0;
+    this.dropWalk = null;
+  }
+
+  encode(w: ByteWriter): void {
+    const { dropWalk } = this;
+    w.u8(FLAGS.reduce((bits, name, i) => bits | (this[name] ? 1 << i : 0), dropWalk === null ? 0 : HAS_WALK));
+    w.u64(this.receivedCount);
+    w.u64(this.versionFloor);
+    this.strays.encode(w);
+    this.outgoing.encode(w);
+    w.u8(this.dropDatabase);
+    if (dropWalk === null) return;
+    w.u8(dropWalk.stripeBits);
+    w.u64(dropWalk.position);
+  }
+
+  /** Fills a new object from a snapshot. Throws `ShortBytesError`. */
+  load(r: ByteReader): void {
+    const bits = r.u8();
+    FLAGS.forEach((name, i) => (this[name] = (bits & (1 << i)) !== 0));
+    this.receivedCount = r.u64();
+    this.versionFloor = r.u64();
+    this.strays = Tally.read(r);
+    this.outgoing = Tally.read(r);
+    this.dropDatabase = r.u8();
+    this.dropWalk = (bits & HAS_WALK) === 0 ? null : new HashWalk(r.u8(), r.u64());
+    if (this.dropDatabase >= DATABASE_COUNT || (this.dropWalk?.stripeBits ?? 0) > STRIPE_BITS_MAX)
+      throw malformed('state of a hand-over');
+  }
+}

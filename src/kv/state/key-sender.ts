@@ -1,0 +1,502 @@
+/**
+ * Reads the keys that a shard hands over, in batches, while clients go on changing them (docs/decisions/0110-hand-over.md). It exists
+ * only on the replica that the coordinator reads from, and is not part of the state.
+ *
+ * It walks each database once, and queues the keys that change behind the walk. A batch has the queued keys as they are now, and then
+ * the next keys of the walk. Once the walks are done and the queue is empty, the batches add up to exactly the outgoing keys.
+ */
+import { ByteReader, ByteWriter, copyBytes, equalBytes, hasKey, type OwnedKeys } from '../../base/index.js';
+import { DATABASE_COUNT, putKey, readKey } from '../encoding/command-encoding.js';
+import {
+  BATCH_RATIO_MAX,
+  BatchState,
+  Edit,
+  putSummary,
+  RECORD_LENGTH_BYTES,
+  RecordKind,
+  Tally,
+} from '../encoding/hand-over-encoding.js';
+import { HashWalk } from '../table/hash-walk.js';
+import { Digest } from '../table/hashing.js';
+import { Item } from '../table/item.js';
+import type { RecordView } from '../table/pages.js';
+import { diffTrees, type TreeEdits } from '../table/tree-diff.js';
+import { Tree, type Forest } from '../table/tree.js';
+import type { Databases } from './databases.js';
+
+/** The work of one batch, in items or records, for the walk and for changes: a millisecond or two, and a few. */
+const COPY_WORK_MAX = 2048;
+const CHANGES_WORK_MAX = 16_384;
+const CHANGES_BYTES_MAX = 1024 * 1024;
+/** Reading a cold item costs as much as this many others. */
+const COLD_WORK = 32;
+
+/** The sender gives up when this much is queued, or when it isn't read for this long. */
+const QUEUED_BYTES_MAX = 64 * 1024 * 1024;
+const IDLE_MS_MAX = 60_000;
+const QUEUE_CHUNK_BYTES = 64 * 1024;
+
+/** The version that was sent is kept of a collection with this charge, or of one that has changed during the copy. */
+const BASE_BYTES_MIN = 64 * 1024;
+const BASES_MAX = 65_536;
+
+/** The part of `ShardState` that the sender reads. */
+interface SendingShard {
+  readonly databases: Databases;
+  readonly lastVersion: number;
+  readonly timestampMs: number;
+  readonly handOver: { readonly isSealed: boolean };
+}
+
+interface KeyName {
+  readonly database: number;
+  readonly hash: number;
+  readonly key: Uint8Array;
+}
+
+/** One version of a large collection. Its trees are clones, and must be released. */
+interface KeptCollection extends KeyName {
+  readonly version: number;
+  readonly expiryMs: number;
+  readonly type: number;
+  readonly forest: Forest;
+}
+
+/** The keys that are sent for the first time, or the changes. Each has its own limits in a batch. */
+class Lane {
+  out = new ByteWriter(0);
+  bytesMax = 0;
+  workLeft = 0;
+  /** The large collection that is being sent. */
+  transfer: Transfer | null = null;
+
+  begin(bytesMax: number, workMax: number): void {
+    this.out = new ByteWriter(1024);
+    this.bytesMax = bytesMax;
+    this.workLeft = workMax;
+  }
+
+  get isFull(): boolean {
+    return this.out.length >= this.bytesMax || this.workLeft <= 0;
+  }
+}
+
+export class KeySender {
+  /** The batches can't be completed any more. */
+  isBroken = false;
+
+  private readonly walks = new Array<HashWalk | null>(DATABASE_COUNT).fill(null);
+  /** Whether a database has had an outgoing key behind its walk. */
+  private readonly isInvolved = new Array<boolean>(DATABASE_COUNT).fill(false);
+  /** The outgoing keys behind the walks. It is kept apart from what is sent, in order to check that. */
+  private readonly tally = new Tally();
+  /** What the running entry has counted, in case it is rolled back: change, database, old version and new version of each. */
+  private readonly counted: number[] = [];
+
+  private readonly queue = new KeyQueue();
+  private readonly changes = new Lane();
+  private readonly copy = new Lane();
+  /** Large and cold items that the walk has passed, and that wait for its lane. */
+  private readonly largeKeys: KeyName[] = [];
+  /** What the target has of some large collections, by hash. */
+  private readonly bases = new Map<number, KeptCollection>();
+  private copiedKeys = 0;
+  private readonly item = new Item();
+
+  /** The last batch and its token, and the token before it. A token is a digest of all batches so far. */
+  private batch: Uint8Array | null = null;
+  private token = 0;
+  private previousToken = 0;
+  /** Null until the first entry after the last read. */
+  private idleSinceMs: number | null = null;
+
+  constructor(
+    private readonly shard: SendingShard,
+    private readonly current: OwnedKeys,
+    private readonly next: OwnedKeys,
+  ) {}
+
+  // ---- changes of the shard
+
+  beginEntry(timestampMs: number): void {
+    if (this.counted.length > 0) this.counted.length = 0;
+    this.idleSinceMs ??= timestampMs;
+    if (timestampMs - this.idleSinceMs > IDLE_MS_MAX) this.close();
+  }
+
+  /** Call before the item with the key of `changed` is stored or removed, as the shard's `lastVersion`. */
+  onChange(database: number, changed: Item, isRemoval: boolean): void {
+    const { hash, keyBytes, keyStart, keyEnd } = changed;
+    if (this.walks[database]?.hasPassed(hash) !== true || !this.isOutgoing(database, changed)) return;
+    const { item, shard } = this;
+    const exists = shard.databases.toRead(database).find(hash, keyBytes, keyStart, keyEnd, item, false);
+    const oldVersion = exists ? item.version : 0;
+    const newVersion = isRemoval ? 0 : shard.lastVersion;
+    item.release();
+    this.recount(database, oldVersion, newVersion);
+    this.counted.push(shard.lastVersion, database, oldVersion, newVersion);
+    this.isInvolved[database] = true;
+    this.queue.push(database, hash, shard.lastVersion, keyBytes, keyStart, keyEnd);
+    if (this.queue.bytes > QUEUED_BYTES_MAX) this.close();
+  }
+
+  /** The changes after this version were undone. Their keys stay queued, which does no harm. */
+  onRollBack(lastVersion: number): void {
+    for (const { counted } = this; (counted.at(-4) ?? 0) > lastVersion;) {
+      const [, database = 0, oldVersion = 0, newVersion = 0] = counted.splice(-4);
+      this.recount(database, newVersion, oldVersion);
+    }
+  }
+
+  /** The database was emptied, or swapped with another. */
+  onReplaced(database: number): void {
+    if (this.isInvolved[database] === true) this.close();
+    this.walks[database] = null;
+  }
+
+  /** Frees everything. */
+  close(): void {
+    this.isBroken = true;
+    this.walks.fill(null);
+    this.queue.clear();
+    this.batch = null;
+    for (const { forest } of this.bases.values()) forest.release();
+    this.bases.clear();
+    for (const lane of [this.changes, this.copy]) {
+      lane.transfer?.base?.release();
+      lane.transfer?.collection.forest.release();
+      lane.transfer = null;
+    }
+  }
+
+  private recount(database: number, oldVersion: number, newVersion: number): void {
+    if (oldVersion !== 0) this.tally.count(database, oldVersion, -1);
+    if (newVersion !== 0) this.tally.count(database, newVersion, 1);
+  }
+
+  private isOutgoing(database: number, { keyBytes, keyStart, keyEnd }: Item): boolean {
+    return (
+      !hasKey(this.next, database, keyBytes, keyStart, keyEnd) &&
+      hasKey(this.current, database, keyBytes, keyStart, keyEnd)
+    );
+  }
+
+  // ---- batches
+
+  /** The batch after the one with this token, which may have been asked for before. Null if this sender doesn't know the token. */
+  batchAfter(token: number, copyBytesMax: number): Uint8Array | null {
+    if (this.isBroken) return null;
+    this.idleSinceMs = null;
+    if (token !== this.token) return token === this.previousToken ? this.batch : null;
+    const { changes, copy, shard } = this;
+    this.copiedKeys = 0;
+    changes.begin(CHANGES_BYTES_MAX, CHANGES_WORK_MAX);
+    // One value may be nearly as large as a command can be.
+    this.sendChanges();
+    copy.begin(changes.out.length > 2 * CHANGES_BYTES_MAX ? 0 : copyBytesMax, COPY_WORK_MAX);
+    this.sendNewKeys();
+    this.item.release();
+
+    const w = new ByteWriter(256 + changes.out.length + copy.out.length);
+    const { state } = this;
+    w.u64(token);
+    w.u8(state);
+    w.u32(copy.out.length);
+    w.u32(this.copiedKeys);
+    w.u16(Math.floor(this.ratio * BATCH_RATIO_MAX));
+    if (state === BatchState.complete)
+      putSummary(w, { lastVersion: shard.lastVersion, timestampMs: shard.timestampMs, tally: this.tally });
+    for (const { out } of [changes, copy]) w.bytes(out.buffer, 0, out.length);
+    this.batch = w.view();
+    this.previousToken = token;
+    this.token = tokenOf(this.batch);
+    w.length = 0;
+    w.u64(this.token);
+    return this.batch;
+  }
+
+  private get state(): number {
+    if (this.copy.transfer !== null || this.largeKeys.length > 0 || this.nextDatabase() >= 0)
+      return BatchState.copying;
+    if (this.changes.transfer !== null || !this.queue.isEmpty) return BatchState.behind;
+    return this.shard.handOver.isSealed ? BatchState.complete : BatchState.caughtUp;
+  }
+
+  private get ratio(): number {
+    const { databases } = this.shard;
+    const visited = this.walks.reduce(
+      (sum, walk, database) => sum + (walk?.ratio ?? 0) * databases.toRead(database).itemCount,
+      0,
+    );
+    return databases.itemCount === 0 ? 1 : visited / databases.itemCount;
+  }
+
+  /**
+   * The database to walk; -1 when all are done. The largest comes first, so that a small one that is flushed often has little time
+   * to break the copy.
+   */
+  private nextDatabase(): number {
+    const begun = this.walks.findIndex((walk) => walk?.isDone === false);
+    if (begun >= 0) return begun;
+    const bytesOf = (database: number): number => this.shard.databases.toRead(database).contentBytes;
+    return this.walks.reduce(
+      (best, walk, database) =>
+        walk === null && (best < 0 || bytesOf(database) > bytesOf(best)) ? database : best,
+      -1,
+    );
+  }
+
+  private sendChanges(): void {
+    const { changes, queue } = this;
+    while (!changes.isFull) {
+      if (changes.transfer !== null) this.continueTransfer(changes);
+      else if (!queue.shift()) return;
+      else if (this.copy.transfer?.isOf(queue) === true) this.copy.transfer.isOutdated = true;
+      else this.sendKey(changes, queue, queue.version);
+      changes.workLeft--;
+    }
+  }
+
+  private sendNewKeys(): void {
+    const { copy, largeKeys } = this;
+    while (!copy.isFull) {
+      if (copy.transfer !== null) {
+        this.continueTransfer(copy);
+        continue;
+      }
+      const large = largeKeys.pop();
+      if (large === undefined) {
+        const database = this.nextDatabase();
+        if (database < 0) return;
+        this.walk(database);
+      } else if (this.changes.transfer?.isOf(large) !== true) this.sendKey(copy, large, Infinity);
+    }
+  }
+
+  private walk(database: number): void {
+    const { copy, item } = this;
+    const table = this.shard.databases.toRead(database);
+    const walk = (this.walks[database] ??= HashWalk.over(table));
+    walk.advance(table, copy.workLeft, item, () => {
+      copy.workLeft -= item.isCold ? COLD_WORK : 1;
+      if (!this.isOutgoing(database, item)) return !copy.isFull;
+      this.isInvolved[database] = true;
+      this.tally.count(database, item.version, 1);
+      this.copiedKeys++;
+      const isLarge = item.forest !== null || item.valueEnd - item.valueStart > CHANGES_BYTES_MAX;
+      if (isLarge || item.isCold) {
+        const key = copyBytes(item.keyBytes, item.keyStart, item.keyEnd);
+        this.largeKeys.push({ database, hash: item.hash, key });
+      } else putItem(copy.out, database, item);
+      return !copy.isFull;
+    });
+    // Empty stripes cost something too.
+    copy.workLeft -= COLD_WORK;
+  }
+
+  /** Sends the key as it is now, unless it has changed since `version`: then it is queued again further on. */
+  private sendKey(lane: Lane, name: KeyName, version: number): void {
+    const { item, bases } = this;
+    const { database, hash, key } = name;
+    const exists = this.shard.databases.toRead(database).find(hash, key, 0, key.length, item);
+    if (exists && item.version > version) return;
+    let base = bases.get(hash);
+    if (base !== undefined && isSameKey(base, name)) bases.delete(hash);
+    else base = undefined;
+    if (exists && item.forest !== null) {
+      const { expiryMs, type } = item;
+      const kept = { database, hash, key: copyBytes(key), version: item.version, expiryMs, type };
+      if (base?.type !== type) base?.forest.release();
+      const baseForest = base?.type === type ? base.forest : null;
+      lane.transfer = new Transfer(lane, { ...kept, forest: item.forest.clone() }, baseForest);
+      return;
+    }
+    base?.forest.release();
+    if (exists && item.isCold) lane.workLeft -= COLD_WORK;
+    if (exists) putItem(lane.out, database, item);
+    else endRecord(lane.out, beginRecord(lane.out, RecordKind.remove, database, key, 0, key.length));
+  }
+
+  private continueTransfer(lane: Lane): void {
+    const { bases } = this;
+    const transfer = lane.transfer as Transfer;
+    if (!transfer.sendPiece()) return;
+    const { collection } = transfer;
+    const { database, hash, key, forest } = collection;
+    lane.transfer = null;
+    transfer.base?.release();
+    const mayChange = lane === this.changes || transfer.isOutdated || forest.charge >= BASE_BYTES_MIN;
+    if (mayChange && bases.size < BASES_MAX && !bases.has(hash)) bases.set(hash, collection);
+    else forest.release();
+    if (transfer.isOutdated) this.queue.push(database, hash, this.shard.lastVersion, key, 0, key.length);
+  }
+}
+
+/** Never 0. */
+function tokenOf(batch: Uint8Array): number {
+  const digest = new Digest();
+  digest.ofRecord(batch, 0, batch.length);
+  return 1 + (digest.a >>> 12) * 2 ** 32 + (digest.b >>> 0);
+}
+
+function isSameKey(a: KeyName, b: KeyName): boolean {
+  return a.hash === b.hash && a.database === b.database && equalBytes(a.key, b.key);
+}
+
+/** Returns the position to pass to `endRecord`. */
+function beginRecord(
+  w: ByteWriter,
+  kind: number,
+  database: number,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): number {
+  w.u32(0);
+  const at = w.length;
+  w.u8(kind);
+  w.u8(database);
+  putKey(w, bytes, start, end);
+  return at;
+}
+
+function endRecord(w: ByteWriter, at: number): void {
+  w.putU32(at - RECORD_LENGTH_BYTES, w.length - at);
+}
+
+function putFields(w: ByteWriter, { version, expiryMs, type }: Item | KeptCollection): void {
+  w.u64(version);
+  w.u64(expiryMs);
+  w.u8(type);
+}
+
+function putItem(w: ByteWriter, database: number, item: Item): void {
+  const at = beginRecord(w, RecordKind.put, database, item.keyBytes, item.keyStart, item.keyEnd);
+  putFields(w, item);
+  w.bytes(item.valueBytes, item.valueStart, item.valueEnd);
+  endRecord(w, at);
+}
+
+/** Sends one version of a large collection, as edits of the version that the target has. It takes one record in each batch. */
+class Transfer implements TreeEdits {
+  /** The key has changed again, and has to be queued when this version is complete. */
+  isOutdated = false;
+  private readonly steps = this.run();
+  private isNew: boolean;
+  private tree = 0;
+  /** Where the next edit of the record applies; -1 if it needs a seek. */
+  private rank = -1;
+
+  constructor(
+    private readonly lane: Lane,
+    readonly collection: KeptCollection,
+    readonly base: Forest | null,
+  ) {
+    this.isNew = base === null;
+  }
+
+  isOf(name: KeyName): boolean {
+    return isSameKey(this.collection, name);
+  }
+
+  /** Writes edits until the lane is full. Returns true after the last one. */
+  sendPiece(): boolean {
+    const { out } = this.lane;
+    const { database, key } = this.collection;
+    const kind = this.isNew ? RecordKind.newTrees : RecordKind.editTrees;
+    const at = beginRecord(out, kind, database, key, 0, key.length);
+    putFields(out, this.collection);
+    this.isNew = false;
+    this.rank = -1;
+    const isDone = this.steps.next().done === true;
+    endRecord(out, at);
+    return isDone;
+  }
+
+  private *run(): Generator<undefined, void> {
+    for (const [index, tree] of this.collection.forest.trees.entries()) {
+      this.tree = index;
+      this.rank = -1;
+      yield* diffTrees(this.base?.trees[index] ?? new Tree(tree.isSorted), tree, this);
+      const out = this.seek(0);
+      out.u8(Edit.check);
+      for (const word of [tree.count, tree.sumA, tree.sumB]) out.u32(word >>> 0);
+    }
+  }
+
+  remove(rank: number, count: number): void {
+    const out = this.seek(rank);
+    out.u8(Edit.remove);
+    out.u32(count);
+  }
+
+  insert(rank: number, { bytes, start, end }: RecordView): void {
+    const out = this.seek(rank);
+    out.u8(Math.min(end - start, Edit.insert));
+    if (end - start >= Edit.insert) out.u32(end - start);
+    out.bytes(bytes, start, end);
+    this.rank++;
+  }
+
+  shouldPause(records: number): boolean {
+    // A record costs much less than an item.
+    this.lane.workLeft -= records / 4;
+    return this.lane.isFull;
+  }
+
+  private seek(rank: number): ByteWriter {
+    const { out } = this.lane;
+    if (rank === this.rank) return out;
+    out.u8(Edit.seek);
+    out.u8(this.tree);
+    out.u32((this.rank = rank));
+    return out;
+  }
+}
+
+/** The keys that have changed, oldest first, in buffers. `shift` fills the fields. */
+class KeyQueue implements KeyName {
+  database = 0;
+  hash = 0;
+  version = 0;
+  key: Uint8Array = new Uint8Array(0);
+  bytes = 0;
+  private chunks: ByteWriter[] = [];
+  /** In the first chunk. */
+  private position = 0;
+  private readonly reader = new ByteReader(this.key);
+
+  get isEmpty(): boolean {
+    return this.bytes === 0;
+  }
+
+  push(database: number, hash: number, version: number, bytes: Uint8Array, start: number, end: number): void {
+    let w = this.chunks.at(-1);
+    if (w === undefined || w.length >= QUEUE_CHUNK_BYTES) this.chunks.push((w = new ByteWriter(1024)));
+    const before = w.length;
+    w.u8(database);
+    w.u32(hash);
+    w.u64(version);
+    putKey(w, bytes, start, end);
+    this.bytes += w.length - before;
+  }
+
+  shift(): boolean {
+    const [chunk] = this.chunks;
+    if (chunk === undefined) return false;
+    const r = this.reader.reset(chunk.buffer, this.position, chunk.length);
+    this.database = r.u8();
+    this.hash = r.u32();
+    this.version = r.u64();
+    this.key = chunk.buffer.subarray(readKey(r), r.position);
+    this.bytes -= r.position - this.position;
+    this.position = r.remaining === 0 ? 0 : r.position;
+    if (r.remaining === 0) this.chunks.shift();
+    return true;
+  }
+
+  clear(): void {
+    this.chunks = [];
+    this.bytes = this.position = 0;
+  }
+}

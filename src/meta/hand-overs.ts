@@ -1,0 +1,399 @@
+/**
+ * The commands that split and merge shards, move slots, and place keys (docs/decisions/0110-hand-over.md). Each raises the map
+ * version, so that every node learns of it.
+ *
+ *   beginHandOver:  u8 kind | string16 note | u64 routing version | what is wanted (plans.ts)
+ *   handOverStep:   u32 plan | u8 step | u64 epoch | string16 note
+ *   place:          u64 routing version | placements (base/key-placements.ts)       when no key changes its shard
+ *   retire:         u32 shard
+ *
+ * A step names the epoch that the coordinator saw, and is refused in any other. So an attempt commits only if no later one has
+ * begun, and nobody has aborted it.
+ */
+import {
+  areSameSlots,
+  ByteWriter,
+  containsSlots,
+  hasSlots,
+  isSlotRange,
+  NO_SLOTS,
+  putPlacements,
+  readPlacements,
+  type ByteReader,
+  type ErrorReason,
+  type GroupId,
+  type KeyPlacements,
+  type MapVersion,
+  type NodeId,
+  type SlotRange,
+  type WallMs,
+} from '../base/index.js';
+import { CommandKind, refused, type MetaOutcome } from './outcome.js';
+import {
+  keysAfter,
+  nextShardIdOf,
+  openHandOver,
+  placementsOf,
+  shardWithId,
+  takesPart,
+  type HandOverPlan,
+} from './ownership.js';
+import {
+  decodeWantedHandOver,
+  encodeWantedHandOver,
+  isMoveOver,
+  nameOf,
+  NOTE_MAX,
+  type HandOver,
+  type Plan,
+  type WantedHandOver,
+} from './plans.js';
+import { firstMembers, type MetaShard, type MetaState } from './state.js';
+
+/** The most shards with slots. */
+export const SHARDS_MAX = 4096;
+
+export const HAND_OVER_KINDS = ['split', 'merge', 'move-slots', 'place'] as const;
+export type HandOverKind = (typeof HAND_OVER_KINDS)[number];
+
+export interface NewHandOver extends Partial<WantedHandOver> {
+  readonly kind: HandOverKind;
+  /** Why the plan was made, for people. */
+  readonly note: string;
+  /** With `placements`: the routing version of the state from which they were made. */
+  readonly routingVersion?: MapVersion;
+}
+
+/** `start` leaves the phase `waiting`, `attempt` begins another attempt, and `cleaned` ends the last phase. */
+const STEPS = ['start', 'attempt', 'commit', 'abort', 'cleaned'] as const;
+export type HandOverStep = (typeof STEPS)[number];
+
+function wantedOf(request: Partial<WantedHandOver>): WantedHandOver {
+  const {
+    source = 0,
+    target = 0,
+    slots = NO_SLOTS,
+    nodes = [],
+    placements = null,
+    isForced = false,
+  } = request;
+  return { source, target, slots, nodes, placements, isForced };
+}
+
+/** Check `handOverProblem` first: slots that don't exist can't be encoded. */
+export function encodeBeginHandOver(request: NewHandOver): Uint8Array {
+  const w = new ByteWriter(256);
+  w.u8(CommandKind.beginHandOver);
+  w.u8(HAND_OVER_KINDS.indexOf(request.kind));
+  w.string16(request.note.slice(0, NOTE_MAX));
+  w.u64(request.routingVersion ?? 0);
+  encodeWantedHandOver(w, wantedOf(request));
+  return w.take();
+}
+
+/** `note` says why an attempt or the plan is given up. */
+export function encodeHandOverStep(
+  { id, handOver }: HandOverPlan,
+  step: HandOverStep,
+  note = '',
+): Uint8Array {
+  const w = new ByteWriter(64);
+  w.u8(CommandKind.handOverStep);
+  w.u32(id);
+  w.u8(STEPS.indexOf(step));
+  w.u64(handOver.epoch);
+  w.string16(note.slice(0, NOTE_MAX));
+  return w.take();
+}
+
+/** `seen` is the state from which the placements were made. */
+export function encodePlace(seen: MetaState, placements: KeyPlacements): Uint8Array {
+  const w = new ByteWriter(256);
+  w.u8(CommandKind.place);
+  w.u64(seen.routingVersion ?? 0);
+  putPlacements(w, placements);
+  return w.take();
+}
+
+export function encodeRetire(shard: GroupId): Uint8Array {
+  const w = new ByteWriter(8);
+  w.u8(CommandKind.retire);
+  w.u32(shard);
+  return w.take();
+}
+
+// ---- begin
+
+export interface HandOverProblem {
+  readonly code: ErrorReason;
+  readonly message: string;
+}
+
+/** Why the meta group would refuse the hand-over; null if it wouldn't. */
+export function handOverProblem(
+  state: MetaState,
+  request: Omit<NewHandOver, 'note'>,
+): HandOverProblem | null {
+  const wanted = wantedOf(request);
+  const invalid = request.kind === 'place' ? placeProblem(wanted) : slotsProblem(state, request.kind, wanted);
+  if (invalid !== null) return { code: 'INVALID_ARGUMENT', message: invalid };
+  const message =
+    busyProblem(state) ??
+    (request.kind === 'split' ? newShardProblem(state, wanted.nodes) : null) ??
+    (request.kind === 'place' ? changedProblem(state, request.routingVersion ?? 0) : null);
+  return message === null ? null : { code: 'REFUSED', message };
+}
+
+function placeProblem({ source, target, slots, nodes, placements }: WantedHandOver): string | null {
+  const isPlain = source === 0 && target === 0 && !hasSlots(slots) && nodes.length === 0;
+  return isPlain && placements !== null ? null : 'a change of the placements names no shards or slots';
+}
+
+function slotsProblem(state: MetaState, kind: string, wanted: WantedHandOver): string | null {
+  const { slots, nodes } = wanted;
+  const [source, target] = [shardWithId(state, wanted.source), shardWithId(state, wanted.target)];
+  if (source === undefined || !hasSlots(source)) return `there is no shard ${wanted.source}`;
+  const has = `shard ${source.id} has ${describeSlots(source)}`;
+  if (wanted.placements !== null || !hasSlots(slots) || !isSlotRange(slots) || !containsSlots(source, slots))
+    return `${has}, so it can't hand over ${describeSlots(slots)}`;
+  if (slots.firstSlot !== source.firstSlot && slots.lastSlot !== source.lastSlot)
+    return `a shard's slots are one range, so only slots at its start or end can move: ${has}`;
+  if (areSameSlots(slots, source) !== (kind === 'merge'))
+    return kind === 'merge' ? `a merge moves all slots: ${has}` : `${has}, and must keep at least one`;
+  if (kind === 'split') return wanted.target === 0 && nodes.length > 0 ? null : 'a split needs a new shard';
+  if (target === undefined || !hasSlots(target)) return `there is no shard ${wanted.target}`;
+  if (target === source || nodes.length > 0) return 'slots move between two existing shards';
+  if (target.lastSlot + 1 === slots.firstSlot || slots.lastSlot + 1 === target.firstSlot) return null;
+  return `a shard's slots are one range: shard ${target.id} has ${describeSlots(target)}, which is not next to ${describeSlots(slots)}`;
+}
+
+export function describeSlots({ firstSlot, lastSlot }: SlotRange): string {
+  return firstSlot === lastSlot ? `slot ${firstSlot}` : `slots ${firstSlot}-${lastSlot}`;
+}
+
+function busyProblem(state: MetaState): string | null {
+  const open = openHandOver(state);
+  if (open === undefined) return null;
+  return `plan ${open.id} (${open.kind}) is handing over keys, and only one plan can do that at a time; wait for it, or abort it`;
+}
+
+function changedProblem({ routingVersion = 0 }: MetaState, seen: MapVersion): string | null {
+  return seen === routingVersion ? null : 'the shards or the placements were changed meanwhile; try again';
+}
+
+function newShardProblem(state: MetaState, nodes: readonly NodeId[]): string | null {
+  if (state.shards.filter(hasSlots).length >= SHARDS_MAX) return `a cluster has at most ${SHARDS_MAX} shards`;
+  if (new Set(nodes).size < nodes.length) return 'a node can have only one replica of a shard';
+  for (const id of nodes) {
+    const node = state.nodes.find((each) => each.id === id);
+    if (node?.state !== 'up')
+      return node === undefined
+        ? `there is no node ${id}`
+        : `node ${id} is ${node.state}: it gets no replicas`;
+  }
+  return null;
+}
+
+/** Why a hand-over stays in the phase `waiting`; null if it needn't. */
+export function whyHandOversWait({ settings }: MetaState): string | null {
+  const restore = settings.find(({ name }) => name === 'restore:state')?.value;
+  return restore === undefined || restore.startsWith('{"endedBy"') ? null : 'a restore is unfinished';
+}
+
+export function applyBeginHandOver(state: MetaState, r: ByteReader, nowMs: WallMs): MetaOutcome {
+  const kind = nameOf(HAND_OVER_KINDS, r.u8());
+  const [note, routingVersion, wanted] = [r.string16(), r.u64(), decodeWantedHandOver(r)];
+  const problem = handOverProblem(state, { ...wanted, kind, routingVersion });
+  if (problem !== null) return refused(state, problem.code, problem.message);
+  const id = state.nextPlanId;
+  const progress = {
+    phase: 'waiting',
+    sinceMs: nowMs,
+    epoch: 0,
+    attempts: 0,
+    isCommitted: false,
+    note: '',
+  } as const;
+  const handOver = { ...wanted, ...progress };
+  const plan: Plan = {
+    id,
+    kind,
+    state: 'running',
+    node: 0,
+    begunMs: nowMs,
+    endedMs: 0,
+    note,
+    moves: [],
+    handOver,
+  };
+  const plans = [...state.plans, plan];
+  return {
+    state: { ...state, mapVersion: state.mapVersion + 1, nextPlanId: id + 1, plans },
+    nodeId: 0,
+    planId: id,
+  };
+}
+
+// ---- steps
+
+export function applyHandOverStep(state: MetaState, r: ByteReader, nowMs: WallMs): MetaOutcome {
+  const [id, step, epoch, note] = [r.u32(), nameOf(STEPS, r.u8()), r.u64(), r.string16()];
+  const plan = openHandOver(state);
+  const after =
+    plan?.id === id && plan.handOver.epoch === epoch ? takeStep(state, plan, step, note, nowMs) : null;
+  if (after === null)
+    return refused(state, 'REFUSED', `plan ${id} has changed, so it can't take the step "${step}"`);
+  return { state: after, nodeId: 0, planId: id };
+}
+
+/** Null if the step can't follow. */
+function takeStep(
+  state: MetaState,
+  plan: HandOverPlan,
+  step: HandOverStep,
+  note: string,
+  nowMs: WallMs,
+): MetaState | null {
+  const { phase, nodes } = plan.handOver;
+  switch (step) {
+    case 'start': {
+      if (phase !== 'waiting' || plan.state !== 'running' || whyHandOversWait(state) !== null) return null;
+      if (plan.kind !== 'split') return beginAttempt(state, plan, '', nowMs);
+      const problem = newShardProblem(state, nodes);
+      return problem === null ? createTarget(state, plan, nowMs) : abortHandOver(state, plan, problem, nowMs);
+    }
+    case 'attempt':
+      return phase === 'creating' || phase === 'copying' ? beginAttempt(state, plan, note, nowMs) : null;
+    case 'commit':
+      return phase === 'copying' ? commit(state, plan, nowMs) : null;
+    case 'abort':
+      return phase === 'cleaning' || phase === 'over' ? null : abortHandOver(state, plan, note, nowMs);
+    case 'cleaned':
+      return phase === 'cleaning' ? withProgress(state, plan, { phase: 'over' }, nowMs) : null;
+  }
+}
+
+function withProgress(
+  state: MetaState,
+  plan: HandOverPlan,
+  change: Partial<HandOver>,
+  nowMs: WallMs,
+): MetaState {
+  const { handOver } = plan;
+  const sinceMs = change.phase === handOver.phase ? handOver.sinceMs : nowMs;
+  const changed = { ...plan, handOver: { ...handOver, ...change, sinceMs } };
+  const plans = state.plans.map((each) => (each.id === plan.id ? changed : each));
+  return { ...state, plans, mapVersion: state.mapVersion + 1 };
+}
+
+function createTarget(state: MetaState, plan: HandOverPlan, nowMs: WallMs): MetaState {
+  const id = nextShardIdOf(state);
+  const target: MetaShard = {
+    id,
+    ...NO_SLOTS,
+    initialClusterVersion: state.clusterVersion,
+    ...firstMembers(plan.handOver.nodes.map((node, i) => ({ replica: i + 1, node }))),
+    epoch: state.mapVersion + 1,
+    foundingSlots: NO_SLOTS,
+  };
+  const created = { ...state, nextShardId: id + 1, shards: [...state.shards, target] };
+  return withProgress(created, plan, { phase: 'creating', target: id }, nowMs);
+}
+
+/** Gives the shards that pass the test the next map version as their epoch. */
+function withNextEpoch(state: MetaState, test: (shard: MetaShard) => boolean): MetaState {
+  const epoch = state.mapVersion + 1;
+  return { ...state, shards: state.shards.map((shard) => (test(shard) ? { ...shard, epoch } : shard)) };
+}
+
+function beginAttempt(state: MetaState, plan: HandOverPlan, note: string, nowMs: WallMs): MetaState {
+  const { handOver } = plan;
+  const change = {
+    phase: 'copying',
+    epoch: state.mapVersion + 1,
+    attempts: handOver.attempts + 1,
+    note,
+  } as const;
+  return withProgress(
+    withNextEpoch(state, (shard) => takesPart(handOver, shard)),
+    plan,
+    change,
+    nowMs,
+  );
+}
+
+function commit(state: MetaState, plan: HandOverPlan, nowMs: WallMs): MetaState {
+  const { handOver } = plan;
+  const epoch = state.mapVersion + 1;
+  const withNewSlots = (shard: MetaShard): MetaShard => {
+    if (!takesPart(handOver, shard)) return shard;
+    const { firstSlot, lastSlot } = keysAfter(state, handOver, shard);
+    const { foundingSlots = { firstSlot: shard.firstSlot, lastSlot: shard.lastSlot } } = shard;
+    const changed = { ...shard, firstSlot, lastSlot, epoch, foundingSlots };
+    return hasSlots(changed) ? changed : { ...changed, mergedAtMs: Math.max(1, nowMs) };
+  };
+  const committed =
+    handOver.placements === null
+      ? { ...state, shards: state.shards.map(withNewSlots), routingVersion: epoch }
+      : withPlacements(state, handOver.placements);
+  return withProgress(committed, plan, { phase: 'cleaning', epoch, isCommitted: true, note: '' }, nowMs);
+}
+
+/** The caller raises the map version. */
+function withPlacements(state: MetaState, placements: KeyPlacements): MetaState {
+  return { ...withNextEpoch(state, () => true), placements, routingVersion: state.mapVersion + 1 };
+}
+
+/** Before the commit. The new epoch unseals the shards. A new shard has never had a client, so it is retired at once. */
+export function abortHandOver(state: MetaState, plan: HandOverPlan, note: string, nowMs: WallMs): MetaState {
+  const { handOver } = plan;
+  if (handOver.phase === 'cleaning' || handOver.phase === 'over') return state;
+  const aborting = { ...plan, state: 'aborting' } as const;
+  if (handOver.phase === 'waiting') return withProgress(state, aborting, { phase: 'over', note }, nowMs);
+  const unsealed = withNextEpoch(state, (shard) => takesPart(handOver, shard));
+  const rest = plan.kind === 'split' ? withoutShard(unsealed, handOver.target, nowMs) : unsealed;
+  return withProgress(rest, aborting, { phase: 'cleaning', epoch: state.mapVersion + 1, note }, nowMs);
+}
+
+// ---- placing and retiring
+
+export function applyPlace(state: MetaState, r: ByteReader): MetaOutcome {
+  const [seen, placements] = [r.u64(), readPlacements(r)];
+  const problem =
+    busyProblem(state) ??
+    changedProblem(state, seen) ??
+    (movesKeys(state, placements) ? 'these placements need a hand-over' : null);
+  if (problem !== null) return refused(state, 'REFUSED', problem);
+  return { state: { ...withPlacements(state, placements), mapVersion: state.mapVersion + 1 }, nodeId: 0 };
+}
+
+/** Whether a key could get another shard from these placements. */
+export function movesKeys(state: MetaState, placements: KeyPlacements): boolean {
+  return state.shards.filter(hasSlots).length > 1 && !placements.hasSlotsOf(placementsOf(state));
+}
+
+export function applyRetire(state: MetaState, r: ByteReader, nowMs: WallMs): MetaOutcome {
+  const id = r.u32();
+  if (shardWithId(state, id)?.mergedAtMs === undefined || openHandOver(state)?.handOver.source === id)
+    return refused(state, 'REFUSED', `shard ${id} is not a merged shard that can be retired`);
+  return { state: { ...withoutShard(state, id, nowMs), mapVersion: state.mapVersion + 1 }, nodeId: 0 };
+}
+
+/** Its unfinished moves end, since all of its replicas are deleted. */
+function withoutShard(state: MetaState, id: GroupId, nowMs: WallMs): MetaState {
+  const withoutMoves = (plan: Plan): Plan => {
+    if (plan.moves.every((move) => move.group !== id || isMoveOver(move))) return plan;
+    const ended = { phase: 'aborted', sinceMs: nowMs, note: 'the shard was retired' } as const;
+    const moves = plan.moves.map((move) =>
+      move.group !== id || isMoveOver(move) ? move : { ...move, ...ended },
+    );
+    return { ...plan, moves };
+  };
+  return {
+    ...state,
+    nextShardId: nextShardIdOf(state),
+    shards: state.shards.filter((shard) => shard.id !== id),
+    shares: state.shares.filter(({ group }) => group !== id),
+    plans: state.plans.map(withoutMoves),
+  };
+}

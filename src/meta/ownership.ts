@@ -1,0 +1,78 @@
+/** Which keys each shard owns, as the meta group has decided (docs/decisions/0110-hand-over.md). */
+import {
+  containsSlots,
+  hasSlots,
+  NO_PLACEMENTS,
+  NO_SLOTS,
+  type GroupId,
+  type KeyPlacements,
+  type OwnedKeys,
+  type Ownership,
+  type SlotRange,
+} from '../base/index.js';
+import { isPlanOver, type HandOver, type Plan } from './plans.js';
+import type { MetaShard, MetaState } from './state.js';
+
+export type HandOverPlan = Plan & { readonly handOver: HandOver };
+
+/** The hand-over that has not ended. There is at most one. */
+export function openHandOver({ plans }: Pick<MetaState, 'plans'>): HandOverPlan | undefined {
+  return plans.find((plan): plan is HandOverPlan => plan.handOver !== undefined && !isPlanOver(plan));
+}
+
+export function placementsOf({ placements = NO_PLACEMENTS }: Pick<MetaState, 'placements'>): KeyPlacements {
+  return placements;
+}
+
+export function shardWithId({ shards }: Pick<MetaState, 'shards'>, id: GroupId): MetaShard | undefined {
+  return shards.find((shard) => shard.id === id);
+}
+
+/** The id that the next new shard gets. Ids are never reused. */
+export function nextShardIdOf({ shards, nextShardId }: MetaState): GroupId {
+  return nextShardId ?? (shards.at(-1)?.id ?? 0) + 1;
+}
+
+/** Whether the cluster had this shard, and will never need it again. */
+export function isRetired(state: MetaState, group: GroupId): boolean {
+  return group > 0 && group < (state.nextShardId ?? 0) && shardWithId(state, group) === undefined;
+}
+
+/** Whether the shard gives or gets keys. A change of the placements involves every shard that has slots. */
+export function takesPart({ source, target, placements }: HandOver, shard: MetaShard): boolean {
+  return placements === null ? shard.id === source || shard.id === target : hasSlots(shard);
+}
+
+/** What the shard's log must have. */
+export function ownershipOf(state: MetaState, shard: MetaShard): Ownership {
+  const { epoch = 0, firstSlot, lastSlot } = shard;
+  const handOver = openHandOver(state)?.handOver;
+  const isInAttempt = handOver?.phase === 'copying' && takesPart(handOver, shard);
+  const next = isInAttempt ? keysAfter(state, handOver, shard) : null;
+  return { epoch, firstSlot, lastSlot, placements: placementsOf(state), next };
+}
+
+/** What the shard owns once a hand-over commits that hasn't yet. */
+export function keysAfter(state: MetaState, handOver: HandOver, shard: MetaShard): OwnedKeys {
+  const { source, target, slots, placements } = handOver;
+  const { firstSlot, lastSlot } =
+    shard.id === source ? slotsWithout(shard, slots) : shard.id === target ? slotsWith(shard, slots) : shard;
+  return { firstSlot, lastSlot, placements: placements ?? placementsOf(state) };
+}
+
+/** `part` must be at one end of `range`. */
+function slotsWithout(range: SlotRange, part: SlotRange): SlotRange {
+  if (containsSlots(part, range)) return NO_SLOTS;
+  return part.firstSlot === range.firstSlot
+    ? { firstSlot: part.lastSlot + 1, lastSlot: range.lastSlot }
+    : { firstSlot: range.firstSlot, lastSlot: part.firstSlot - 1 };
+}
+
+/** `part` must be next to `range`, unless that is empty. */
+function slotsWith(range: SlotRange, part: SlotRange): SlotRange {
+  if (!hasSlots(range)) return part;
+  return {
+    firstSlot: Math.min(range.firstSlot, part.firstSlot),
+    lastSlot: Math.max(range.lastSlot, part.lastSlot),
+  };
+}

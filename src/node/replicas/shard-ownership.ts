@@ -1,0 +1,69 @@
+/**
+ * A node's part in hand-overs (docs/decisions/0110-hand-over.md). The shards that it leads follow the map and drop their strays
+ * without the coordinator, so that no crash of the coordinator leaves a shard sealed.
+ */
+import { ByteWriter, type MonoMs } from '../../base/index.js';
+import { CommandFlag, type Replica } from '../../group/index.js';
+import type { Host } from '../../host/index.js';
+import { encodeDropStrays, encodeSetOwnership } from '../../kv/index.js';
+import { ownershipOf } from '../../meta/index.js';
+import type { Clock, Timers } from '../../ports/index.js';
+import type { ClusterView } from '../cluster/cluster-view.js';
+
+/** A step is followed by a rest as long as it took, but at most this long. */
+const REST_MS_MAX = 50;
+
+export interface ShardOwnershipDeps {
+  readonly host: Pick<Host, 'replica'>;
+  readonly view: ClusterView;
+  readonly clock: Clock;
+  readonly timers: Timers;
+}
+
+export class ShardOwnership {
+  /** Replicas with a command in flight, or in the rest after one. */
+  private readonly busy = new WeakSet<Replica>();
+  private isStopped = false;
+
+  constructor(private readonly deps: ShardOwnershipDeps) {}
+
+  /** The map may come from an entry that is being applied, and commands are submitted between turns. */
+  onMap(): void {
+    this.deps.timers.soon(() => this.poll());
+  }
+
+  poll(): void {
+    const { host, view, clock } = this.deps;
+    if (this.isStopped) return;
+    for (const shard of view.state.shards) {
+      const replica = shard.epoch === undefined ? null : host.replica(shard.id);
+      const memory = replica?.machine.memory;
+      if (replica === null || memory === undefined || !replica.serves || this.busy.has(replica)) continue;
+      const isBehind = memory.ownership.epoch < (shard.epoch ?? 0);
+      if (!isBehind && !memory.isDroppingStrays) continue;
+      const w = new ByteWriter(256);
+      if (isBehind) encodeSetOwnership(w, ownershipOf(view.state, shard));
+      else encodeDropStrays(w);
+      this.propose(replica, w, clock.monoMs());
+    }
+  }
+
+  stop(): void {
+    this.isStopped = true;
+  }
+
+  private propose(replica: Replica, command: ByteWriter, nowMs: MonoMs): void {
+    const { clock, timers } = this.deps;
+    const restFor = (restMs: number): void =>
+      void timers.after(restMs, () => {
+        this.busy.delete(replica);
+        this.poll();
+      });
+    const sink = {
+      onResult: () => restFor(Math.min(REST_MS_MAX, Math.ceil(clock.monoMs() - nowMs))),
+      onRefused: () => restFor(REST_MS_MAX),
+    };
+    this.busy.add(replica);
+    replica.submitWrite(command.buffer, 0, command.length, sink, 0, CommandFlag.alone);
+  }
+}
