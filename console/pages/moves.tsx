@@ -1,4 +1,4 @@
-/** The plans that move replicas: those under way with their progress, and the last that ended. */
+/** The plans that move replicas or keys: those under way with their progress, and the last that ended. */
 import type { VNode } from 'preact';
 
 import { isOver, planName, sentShare } from '../../src/operations/plans.js';
@@ -6,7 +6,7 @@ import type { PlanInfo } from '../../src/ports/index.js';
 import { count, duration, percent, sentence, time, whole } from '../data/format.js';
 import { useCluster } from '../data/live.js';
 import { Badge, Card, Empty, Loaded, Meter } from '../parts/basics.js';
-import { MovesTable, PlanButton, toneOfState } from '../parts/plans.js';
+import { HandOverFacts, MovesTable, PlanButton, toneOfState } from '../parts/plans.js';
 import { Table, type Column } from '../parts/table.js';
 
 const ENDED: readonly Column<PlanInfo>[] = [
@@ -38,7 +38,8 @@ export function MovesPage(): VNode {
               actions={<PlanButton label="Rebalance" request={{ action: 'rebalance' }} />}
             >
               <Empty>
-                Nothing moves. Drain a node on the page Nodes, or migrate a replica on the page Shards.
+                Nothing moves. Drain a node on the page Nodes, or migrate, split or merge a shard on the page
+                Shards.
               </Empty>
             </Card>
           )}
@@ -57,7 +58,7 @@ export function MovesPage(): VNode {
 }
 
 function RunningPlan({ plan }: { plan: PlanInfo }): VNode {
-  const { id, state, moves, note, begunMs } = plan;
+  const { id, state, moves, note, begunMs, handOver } = plan;
   const done = moves.filter(({ phase }) => phase === 'done').length;
   const share = sentShare(plan);
   return (
@@ -67,12 +68,14 @@ function RunningPlan({ plan }: { plan: PlanInfo }): VNode {
           {sentence(planName(plan))} <Badge tone={toneOfState(state)}>{state}</Badge>
         </>
       }
-      hint={`${done} of ${count(moves.length, 'move')} done, since ${time(begunMs)}${note && `: ${note}`}`}
+      hint={`${handOver ? 'Running' : `${done} of ${count(moves.length, 'move')} done,`} since ${time(begunMs)}${note && `: ${note}`}`}
       actions={
         <>
           {state === 'running' && <PlanButton label="Pause" request={{ action: 'pause', plan: id }} />}
           {state === 'paused' && <PlanButton label="Resume" request={{ action: 'resume', plan: id }} />}
-          {state !== 'aborting' && <PlanButton label="Abort" request={{ action: 'abort', plan: id }} />}
+          {state !== 'aborting' && handOver?.isCommitted !== true && (
+            <PlanButton label="Abort" request={{ action: 'abort', plan: id }} />
+          )}
         </>
       }
     >
@@ -80,7 +83,7 @@ function RunningPlan({ plan }: { plan: PlanInfo }): VNode {
         <Meter share={share} label={`Plan ${id}`} tone={toneOfState(state)} />{' '}
         <b>{percent(Math.floor(share * 100) / 100)}</b>
       </div>
-      <MovesTable plan={plan} />
+      {handOver ? <HandOverFacts plan={plan} handOver={handOver} /> : <MovesTable plan={plan} />}
     </Card>
   );
 }

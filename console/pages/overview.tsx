@@ -4,7 +4,7 @@ import { useState } from 'preact/hooks';
 
 import type { Finding } from '../../src/operations/findings/finding.js';
 import { isOver } from '../../src/operations/plans.js';
-import { problemsOf } from '../../src/operations/health.js';
+import { problemsOf, shardsWithSlots } from '../../src/operations/health.js';
 import type { ResponseOf } from '../data/api.js';
 import { useCell } from '../data/cell.js';
 import { compact, count, latency, NONE, percent, sentence, size, sum } from '../data/format.js';
@@ -118,7 +118,7 @@ function Health(): VNode | null {
           {members.filter(({ isAlive }) => isAlive).length} of {count(members.length, 'node')} up
         </a>
         <a href={linkTo('shards')}>
-          {count(cluster.shards.length - 1, 'shard')} × {count(cluster.replicas, 'replica')}
+          {count(shardsWithSlots(cluster).length, 'shard')} × {count(cluster.replicas, 'replica')}
         </a>
         {plans.length > 0 && <a href={linkTo('moves')}>{count(plans.length, 'plan')} under way</a>}
       </div>

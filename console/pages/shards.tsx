@@ -1,8 +1,9 @@
 /** The shards as a map of the slots, with their leaders and sizes, and what can be done with a single one. */
 import type { VNode } from 'preact';
 
-import { isMoveOver } from '../../src/operations/plans.js';
-import { findWeakShards } from '../../src/operations/health.js';
+import { hasSlots } from '../../src/base/index.js';
+import { isMoveOver, isOver } from '../../src/operations/plans.js';
+import { findWeakShards, shardsWithSlots } from '../../src/operations/health.js';
 import type { ClusterResponse, ShardInfo } from '../../src/ports/index.js';
 import { administer, may } from '../data/api.js';
 import { count, size, whole } from '../data/format.js';
@@ -45,7 +46,7 @@ export function ShardsPage(): VNode {
               title="Map of the 16,384 slots"
               hint="Each block is a shard. Its colour is that of its leader, and it is filled by its size."
             >
-              <SlotMap rows={rows.filter(({ id }) => id !== 0)} chosen={shard} />
+              <SlotMap rows={rows.filter((row) => row.id !== 0 && hasSlots(row))} chosen={shard} />
             </Card>
             {shard && (
               <Card
@@ -63,7 +64,7 @@ export function ShardsPage(): VNode {
                 />
               </Card>
             )}
-            <Card title={count(rows.length - 1, 'shard')}>
+            <Card title={count(shardsWithSlots(cluster).length, 'shard')}>
               <Table
                 rows={rows}
                 keyOf={({ id }) => id}
@@ -81,7 +82,8 @@ export function ShardsPage(): VNode {
                   },
                   {
                     title: 'Slots',
-                    show: ({ id, firstSlot, lastSlot }) => id !== 0 && `${firstSlot} to ${lastSlot}`,
+                    show: (row) =>
+                      row.id !== 0 && (hasSlots(row) ? `${row.firstSlot} to ${row.lastSlot}` : 'none'),
                   },
                   {
                     title: 'State',
@@ -113,6 +115,13 @@ function rowsOf(cluster: ClusterResponse, load: Load | undefined): Row[] {
   for (const { id } of short) states.set(id, ['replica missing', 'warning']);
   for (const { group, phase } of cluster.plans.flatMap(({ moves }) => moves))
     if (phase !== 'planned' && !isMoveOver(phase)) states.set(group, ['moving', 'busy']);
+  for (const shard of cluster.shards) if (!hasSlots(shard)) states.set(shard.id, ['to be deleted', 'plain']);
+  for (const { handOver } of cluster.plans.filter((plan) => !isOver(plan))) {
+    if (handOver === undefined || ['cleaning', 'over'].includes(handOver.phase) || handOver.source === 0)
+      continue;
+    states.set(handOver.source, ['sending keys', 'busy']);
+    if (handOver.target !== 0) states.set(handOver.target, ['receiving keys', 'busy']);
+  }
   for (const { id } of leaderless) states.set(id, ['no leader', 'bad']);
   for (const { id } of lost) states.set(id, ['no majority', 'bad']);
   return cluster.shards.map((shard) => {
@@ -158,6 +167,94 @@ function SlotMap({ rows, chosen }: { rows: readonly Row[]; chosen: Row | undefin
   );
 }
 
+const FORCE: Field = {
+  name: 'force',
+  label: 'If that separates keys that are used together',
+  options: [
+    { value: 'no', label: 'Refuse' },
+    { value: 'yes', label: 'Continue (--force)' },
+  ],
+};
+
+/** Split, merge and move slots, as far as the shard's slots and neighbors allow. */
+function handOverQuestions(shard: ShardInfo, cluster: ClusterResponse): Record<string, Question> {
+  const { id: group, firstSlot, lastSlot } = shard;
+  if (group === 0 || !hasSlots(shard)) return {};
+  const neighbors = shardsWithSlots(cluster).filter(
+    (other) => other.lastSlot + 1 === firstSlot || other.firstSlot === lastSlot + 1,
+  );
+  const neighbor: Field = {
+    name: 'to',
+    label: 'To',
+    options: neighbors.map((other) => ({
+      value: String(other.id),
+      label: `Shard ${other.id} (slots ${other.firstSlot} to ${other.lastSlot})`,
+    })),
+  };
+  const confirm = 'Show the plan';
+  const questions: Record<string, Question> = {};
+  if (firstSlot < lastSlot) {
+    questions['Split'] = {
+      title: `Split shard ${group}`,
+      fields: [
+        {
+          name: 'at',
+          label: "The new shard's first slot",
+          hint: `From ${firstSlot + 1} to ${lastSlot}. Leave it empty to halve the data.`,
+          type: 'number',
+          isOptional: true,
+        },
+        FORCE,
+      ],
+      confirm,
+      run: (valueOf) =>
+        requestPlan('Split', {
+          action: 'split',
+          group,
+          at: Number(valueOf('at')),
+          parts: 0,
+          nodes: [],
+          force: valueOf('force') === 'yes',
+        }),
+    };
+  }
+  if (neighbors.length === 0) return questions;
+  questions['Merge'] = {
+    title: `Merge shard ${group} into a neighbor`,
+    fields: [neighbor],
+    confirm,
+    run: (valueOf) =>
+      requestPlan('Merge into', {
+        action: 'merge',
+        group: Number(valueOf('to')),
+        source: group,
+        force: false,
+      }),
+  };
+  questions['Move slots'] = {
+    title: `Move slots of shard ${group} to a neighbor`,
+    fields: [neighbor, { name: 'count', label: 'Number of slots', type: 'number' }, FORCE],
+    confirm,
+    run(valueOf) {
+      const [to, slots] = [Number(valueOf('to')), Number(valueOf('count'))];
+      const most = lastSlot - firstSlot + 1;
+      if (!(slots >= 1 && slots <= most))
+        return Promise.reject(new Error(`enter a number from 1 to ${most}`));
+      const isBelow = neighbors.some((other) => other.id === to && other.lastSlot < firstSlot);
+      const range = isBelow
+        ? { firstSlot, lastSlot: firstSlot + slots - 1 }
+        : { firstSlot: lastSlot - slots + 1, lastSlot };
+      return requestPlan('Move slots', {
+        action: 'moveSlots',
+        ...range,
+        to,
+        force: valueOf('force') === 'yes',
+      });
+    },
+  };
+  return questions;
+}
+
 function Actions({ shard, cluster }: { shard: Row; cluster: ClusterResponse }): VNode | null {
   if (!may('quorate|manage')) return null;
   const { id: group, replicas, leader } = shard;
@@ -184,6 +281,7 @@ function Actions({ shard, cluster }: { shard: Row; cluster: ClusterResponse }): 
     ),
   });
   const questions: Record<string, Question> = {
+    ...handOverQuestions(shard, cluster),
     Migrate: {
       title: `Move a replica of shard ${group}`,
       body: others.length === 0 && <p>Every node that is up has a replica of it already.</p>,

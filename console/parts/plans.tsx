@@ -1,12 +1,12 @@
 /** The moves of a plan, and the buttons that ask for plans. Their questions are those of the command line. */
 import type { VNode } from 'preact';
 
-import { dangerOf, planName, sentShare } from '../../src/operations/plans.js';
-import type { AdminRequest, PlanInfo } from '../../src/ports/index.js';
+import { dangerOf, handOverText, planName, sentShare } from '../../src/operations/plans.js';
+import type { AdminRequest, HandOverInfo, PlanInfo } from '../../src/ports/index.js';
 import { administer, may } from '../data/api.js';
 import { count, duration, NONE, sentence, size, sum, whole } from '../data/format.js';
 import { goTo } from '../data/place.js';
-import { Badge, Meter, NodeChip, Notice, type Tone } from './basics.js';
+import { Badge, Facts, Meter, NodeChip, Notice, type Tone } from './basics.js';
 import { act, type Question } from './dialog.js';
 import { Table, type Column } from './table.js';
 
@@ -70,6 +70,28 @@ export function MovesTable({ plan }: { plan: PlanInfo }): VNode {
   );
 }
 
+/** What a plan moves between shards. A plan that has begun also shows its progress. */
+export function HandOverFacts({ plan, handOver }: { plan: PlanInfo; handOver: HandOverInfo }): VNode {
+  const { nodes, totalKeys, totalBytes, phase, sentKeys, sentBytes, attempts, note } = handOver;
+  return (
+    <Facts
+      rows={{
+        Moves: sentence(handOverText(handOver)),
+        ...(nodes.length > 0 && { Nodes: nodes.map((node) => <NodeChip key={node} id={node} />) }),
+        ...((plan.id === 0 || totalBytes > 0) && {
+          Size: `about ${count(totalKeys, 'key')}, ${size(totalBytes)}`,
+        }),
+        ...(plan.id !== 0 && {
+          Phase: <Badge tone={toneOfState(plan.state)}>{phase}</Badge>,
+          Copied: `${count(sentKeys, 'key')}, ${size(sentBytes)}`,
+        }),
+        ...(attempts > 1 && { Attempts: whole(attempts) }),
+        ...(note !== '' && { Note: sentence(note) }),
+      }}
+    />
+  );
+}
+
 /** It is not shown to a user without the right. */
 export function PlanButton({ label, request }: { label: string; request: AdminRequest }): VNode | null {
   if (!may('quorate|manage')) return null;
@@ -79,7 +101,8 @@ export function PlanButton({ label, request }: { label: string; request: AdminRe
 /** Shows what the cluster would do, and does it once the user agrees. */
 export async function requestPlan(label: string, request: AdminRequest): Promise<string | Question> {
   const { action, ...fields } = request;
-  const call = (dryRun: boolean) => administer<'manage'>(`manage/${action}`, { ...fields, dryRun });
+  const route = action === 'moveSlots' ? 'move-slots' : action;
+  const call = (dryRun: boolean) => administer<'manage'>(`manage/${route}`, { ...fields, dryRun });
   const run = async (): Promise<string> => {
     const { plan, problems } = await call(false);
     if (plan !== null) goTo('moves');
@@ -89,22 +112,31 @@ export async function requestPlan(label: string, request: AdminRequest): Promise
     ].join('; ');
   };
   if (AT_ONCE.includes(action)) return run();
-  const { plan, problems, losses = [] } = await call(true);
+  const { plan, problems, losses = [], refusals = [] } = await call(true);
   const danger = dangerOf(request);
   return {
     title: `${label}${'node' in request ? ` node ${request.node}` : 'plan' in request ? ` plan ${request.plan}` : 'group' in request ? ` shard ${request.group}` : ''}?`,
     body: (
       <>
-        <p>
-          {danger && `${sentence(danger)}. `}
-          {plan === null
-            ? 'Nothing has to be moved.'
-            : `The plan has ${count(plan.moves.length, 'move')}, with ${size(sum(plan.moves, (move) => move.totalBytes))}.`}
-        </p>
+        {plan?.handOver ? (
+          <HandOverFacts plan={plan} handOver={plan.handOver} />
+        ) : (
+          <p>
+            {danger && `${sentence(danger)}. `}
+            {plan === null
+              ? 'Nothing has to be moved.'
+              : `The plan has ${count(plan.moves.length, 'move')}, with ${size(sum(plan.moves, (move) => move.totalBytes))}.`}
+          </p>
+        )}
         {plan !== null && plan.moves.length > 0 && <MovesTable plan={{ ...plan, id: 0 }} />}
         {problems.map((problem) => (
           <Notice key={problem} tone="warning">
             Not possible: {problem}
+          </Notice>
+        ))}
+        {refusals.map((refusal) => (
+          <Notice key={refusal} tone="bad">
+            Not allowed now: {refusal}
           </Notice>
         ))}
         {losses.map((loss) => (
@@ -114,7 +146,7 @@ export async function requestPlan(label: string, request: AdminRequest): Promise
         ))}
       </>
     ),
-    confirm: label,
+    ...(refusals.length === 0 && { confirm: label }),
     isDangerous: danger !== undefined,
     run,
   };

@@ -163,6 +163,14 @@ export const ALERTS: readonly Alert[] = [
     todo: 'start the node with `--log-sync true`',
   },
   {
+    name: 'QuorateHandOverStuck',
+    expr: 'quorate_hand_over_stalled_seconds > 300',
+    holds: '1m',
+    severity: 'ticket',
+    means: 'a split, merge or other hand-over of keys has made no progress for five minutes',
+    todo: '`quorate doctor` names the plan, and `quorate plan show` says what it waits for',
+  },
+  {
     name: 'QuorateReplicasSuspect',
     expr: 'quorate_suspect_replicas > 0',
     holds: '10m',

@@ -12,6 +12,7 @@ import { Janitor } from './planning/janitor.js';
 import { createMigrationMetrics, type MigrationMetrics } from './moves/migration-metrics.js';
 import { openMoves, placedShards, placementNodes, type NodeFacts } from './planning/placement-view.js';
 import { HandOverDriver } from './hand-overs/hand-over-driver.js';
+import { HandOverMetrics } from './hand-overs/hand-over-metrics.js';
 import { PlanDriver } from './moves/plan-driver.js';
 import type { CoordinatorPorts, Refusal } from './ports.js';
 
@@ -27,6 +28,7 @@ const SETTLE_MS = 3_000;
 export class Coordinator {
   readonly driver: PlanDriver;
   readonly handOvers: HandOverDriver;
+  readonly handOverMetrics: HandOverMetrics;
   private readonly janitor: Janitor;
   private readonly metrics: MigrationMetrics;
   /** When it began to coordinate; null while it does not. */
@@ -53,6 +55,7 @@ export class Coordinator {
     );
     this.driver = new PlanDriver(ports, this.metrics);
     this.handOvers = new HandOverDriver(ports);
+    this.handOverMetrics = new HandOverMetrics(registry);
     this.janitor = new Janitor(ports, this.metrics);
     this.deadNodes = new DeadNodes(ports);
     this.forgetting = new Forgetting(ports, this.deadNodes);
@@ -85,6 +88,7 @@ export class Coordinator {
     this.deadNodes.poll(state, nowMs);
     this.noteNodeChanges(state, nowMs);
     this.driver.poll(state, nowMs);
+    this.handOverMetrics.poll(state, this.handOvers.progress, nowMs);
     this.handOvers.poll(state, nowMs);
     this.janitor.poll(state, nowMs);
     this.forgetting.poll(state, nowMs);
@@ -107,6 +111,7 @@ export class Coordinator {
     this.deadNodes.forget();
     this.driver.forget();
     this.handOvers.forget();
+    this.handOverMetrics.forget();
     this.janitor.forget();
   }
 

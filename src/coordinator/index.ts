@@ -23,4 +23,13 @@ export {
   planToMigrate,
   type PlanDecision,
 } from './planning/admin-requests.js';
+export {
+  nodesForNewShard,
+  planHandOvers,
+  sourceOf,
+  splitPoints,
+  type HandOverRequest,
+  type SlotHandOver,
+  type SlotWeights,
+} from './planning/hand-over-requests.js';
 export type { CoordinatorSettings, CoordinatorPorts, Refusal } from './ports.js';

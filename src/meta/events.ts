@@ -17,7 +17,8 @@ import {
 } from '../base/index.js';
 import type { ClusterEventKind } from '../ports/index.js';
 import { CommandKind } from './outcome.js';
-import { placementsOf } from './ownership.js';
+import { describeSlots } from './hand-overs.js';
+import { isRetired, placementsOf } from './ownership.js';
 import { isMoveOver, type Move, type Plan, type ReplicaPlacement } from './plans.js';
 import { historyOf } from './recoveries.js';
 import type { MetaState } from './state.js';
@@ -213,6 +214,10 @@ export function addEventsBetween(before: MetaState, after: MetaState, add: AddEv
   if (after.settings !== before.settings) addOfSettings(before, after, add);
   if (after.placements !== before.placements) addOfPlacements(before, after, add);
   if (after.plans !== before.plans) addOfPlans(before, after, add);
+  if (shards.length < before.shards.length) {
+    for (const { id } of before.shards.filter((shard) => isRetired(after, shard.id)))
+      add('shard_retired', `shard ${id} was deleted, since it has no slots`, 0, id);
+  }
   if (after.users?.version !== before.users?.version) add('users', 'users, roles or tokens were changed');
   for (const { group, index, position } of after.skipped?.slice(before.skipped?.length ?? 0) ?? [])
     add('request_skipped', `request ${position} of entry ${index} in shard ${group} was skipped`, 0, group);
@@ -280,12 +285,33 @@ function addOfPlans(before: MetaState, after: MetaState, add: AddEvent): void {
     const name = `plan ${plan.id} (${plan.kind})`;
     if (former === undefined) {
       const why = plan.note === '' ? '' : `: ${plan.note}`;
-      add('plan_begun', `${name} began, with ${counted(plan.moves.length, 'move')}${why}`, plan.node);
+      const moves = plan.handOver === undefined ? `, with ${counted(plan.moves.length, 'move')}` : '';
+      add('plan_begun', `${name} began${moves}${why}`, plan.node, plan.handOver?.source);
       continue;
     }
     addOfMoves(former, plan, add);
+    addOfHandOver(former, plan, add);
     if (former.state !== plan.state) add('plan_state', `${name} is ${plan.state}`, plan.node);
   }
+}
+
+function addOfHandOver(former: Plan, { id, kind, state, handOver }: Plan, add: AddEvent): void {
+  if (handOver === undefined) return;
+  const { source, target, slots, placements, isCommitted, note } = handOver;
+  if (isCommitted && former.handOver?.isCommitted === false) {
+    const what =
+      placements === null
+        ? `${describeSlots(slots)} moved from shard ${source} to shard ${target}`
+        : 'the keys of a placement moved to their shards';
+    add('hand_over', `${what} (plan ${id})`, 0, target);
+  }
+  if (state === 'aborting' && former.state !== 'aborting')
+    add(
+      'hand_over_aborted',
+      `plan ${id} (${kind}) moved no keys${note === '' ? '' : `: ${note}`}`,
+      0,
+      source,
+    );
 }
 
 function addOfMoves(former: Plan, plan: Plan, add: AddEvent): void {

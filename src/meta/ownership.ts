@@ -28,6 +28,16 @@ export function shardWithId({ shards }: Pick<MetaState, 'shards'>, id: GroupId):
   return shards.find((shard) => shard.id === id);
 }
 
+const NAMED_MAX = 16;
+
+export function noSuchShard({ shards }: Pick<MetaState, 'shards'>, id: GroupId): string {
+  const ids = shards.filter(hasSlots).map((shard) => shard.id);
+  if (ids.length === 1) return `there is no shard ${id}: there is only shard ${ids[0]}`;
+  const more = ids.length > NAMED_MAX ? ` and ${ids.length - NAMED_MAX} more` : '';
+  const known = ids.at(-1) === ids.length ? `1 to ${ids.length}` : ids.slice(0, NAMED_MAX).join(', ') + more;
+  return `there is no shard ${id}: there are ${known}`;
+}
+
 /** The id that the next new shard gets. Ids are never reused. */
 export function nextShardIdOf({ shards, nextShardId }: MetaState): GroupId {
   return nextShardId ?? (shards.at(-1)?.id ?? 0) + 1;

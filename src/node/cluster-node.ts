@@ -511,6 +511,7 @@ export class ClusterNode {
       coordination,
       leaderOf,
       bytesOf: (group) => memory.chargeOf(group),
+      slotUsage: (group, reply) => this.monitor.slotUsage(group, reply),
       unserved: () => this.readiness.unserved(),
     }));
 

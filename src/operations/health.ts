@@ -2,8 +2,14 @@
  * What is wrong with a cluster, judged from the answer of one node. The command line, the doctor and the web console
  * share this. Pure.
  */
+import { hasSlots } from '../base/index.js';
 import type { ClusterResponse, NodeInfo, RestoreState, ShardInfo } from '../ports/index.js';
 import { count, rangesText } from './text.js';
+
+/** The shards that hold keys: not the meta group, nor a shard that a split is filling or a merge has emptied. */
+export function shardsWithSlots({ shards }: Pick<ClusterResponse, 'shards'>): ShardInfo[] {
+  return shards.filter((shard) => shard.id !== 0 && hasSlots(shard));
+}
 
 /** Groups that do not work as they should, each in the worst list that applies. The meta group is shard 0. */
 export interface WeakShards {
@@ -19,6 +25,9 @@ export function findWeakShards({ nodes, shards, replicas }: ClusterResponse): We
   const living = new Set(members.filter(({ isAlive }) => isAlive).map(({ id }) => id));
   const weak = { lost: [] as ShardInfo[], leaderless: [] as ShardInfo[], short: [] as ShardInfo[] };
   for (const shard of shards) {
+    // A shard that a split has just added is still electing its first leader.
+    if (!hasSlots(shard) && shard.leader === 0 && shard.replicas.every(({ node }) => living.has(node)))
+      continue;
     const voters = shard.replicas.filter(({ isLearner }) => !isLearner);
     const alive = voters.filter(({ node }) => living.has(node)).length;
     if (alive * 2 <= voters.length) weak.lost.push(shard);
@@ -38,14 +47,17 @@ export function outageOfCluster(
   );
   const unserved = shards.filter(({ leader }) => leader === 0).map(({ id }) => id);
   return outageOf(
-    { nodes, shards, unserved },
+    { nodes, shards: shardsWithSlots({ shards }), unserved },
     down.map(({ id }) => id),
   );
 }
 
 /** `the meta group and shards 1-2`; null: there are none. */
 export function namesOf(shards: readonly ShardInfo[]): string | null {
-  const real = shards.map(({ id }) => id).filter((id) => id !== 0);
+  const real = shards
+    .map(({ id }) => id)
+    .filter((id) => id !== 0)
+    .sort((a, b) => a - b);
   const names = real.length === 0 ? [] : [`shard${real.length === 1 ? '' : 's'} ${rangesText(real)}`];
   if (real.length < shards.length) names.unshift('the meta group');
   return names.length === 0 ? null : names.join(' and ');
@@ -104,6 +116,7 @@ export interface KnownCluster {
   /** The meta group is ignored, since clients don't need it. */
   readonly shards?: readonly {
     readonly id: number;
+    readonly slots?: readonly [first: number, last: number];
     readonly replicas: readonly { readonly node: number; readonly isLearner: boolean }[];
   }[];
   /** Shards that have had no working leader for some seconds. */
@@ -121,7 +134,9 @@ export interface Outage {
 /** Null while every shard serves. `down`: the nodes that don't answer. */
 export function outageOf(known: KnownCluster, down: readonly number[]): Outage | null {
   const { nodes = [], unserved = [] } = known;
-  const shards = (known.shards ?? []).filter(({ id }) => id !== 0);
+  const shards = (known.shards ?? []).filter(
+    ({ id, slots: [first, last] = [0, 0] }) => id !== 0 && first <= last,
+  );
   const lost = shards.filter(({ replicas }) => {
     const voters = replicas.filter(({ isLearner }) => !isLearner);
     return 2 * voters.filter(({ node }) => down.includes(node)).length >= voters.length;
@@ -130,7 +145,7 @@ export function outageOf(known: KnownCluster, down: readonly number[]): Outage |
   if (affected.length === 0) return null;
   const isTotal = affected.length === shards.length;
   const state = isTotal ? 'Unavailable' : 'Partly unavailable';
-  const named = `shard${affected.length === 1 ? '' : 's'} ${rangesText(affected.map(({ id }) => id))}`;
+  const named = `shard${affected.length === 1 ? '' : 's'} ${rangesText(affected.map(({ id }) => id).sort((a, b) => a - b))}`;
   const effect = `clients can't read or write ${isTotal ? 'any keys' : `the keys of ${named}`}`;
   if (lost.length === 0) {
     const headline = `${state}: no working leader for ${affected.length} of ${count(shards.length, 'shard')}`;

@@ -30,14 +30,7 @@ export async function place(admin: AdminClient, request: PlaceRequest): Promise<
     if (!QuorateError.is(error)) throw error;
     if (error.code === 'OUTCOME_UNKNOWN' || error.code === 'OVERLOADED')
       throw new QuorateError(error.code, error.message, { next: 'run the same command again' });
-    if (error.code !== 'REFUSED' || !error.message.includes('unreachable')) throw error;
-    const other = request.database === undefined ? 'prefix' : 'database';
-    const keys = request.database === undefined ? 'these keys in every database' : 'these keys';
-    const next =
-      request.action === 'add'
-        ? `use an empty ${other}, or export and delete ${keys}, run this command again, and import them (docs/placement.md)`
-        : `export and delete ${keys}, run this command again, and import them (docs/placement.md)`;
-    throw new QuorateError('REFUSED', error.message, { next });
+    throw error;
   }
 }
 

@@ -2,7 +2,7 @@
  * What the command line and the web console both say about plans: their names, their progress, and what needs
  * confirmation. Pure.
  */
-import type { AdminRequest, MoveInfo, PlanInfo } from '../ports/index.js';
+import type { AdminRequest, HandOverInfo, MoveInfo, PlanInfo } from '../ports/index.js';
 
 /** What an administrator has to confirm before the plan begins; undefined if the request is not dangerous. */
 export function dangerOf(request: AdminRequest): string | undefined {
@@ -41,9 +41,26 @@ export function planName({ id, kind, node }: PlanInfo): string {
 
 /** The share of the data that has arrived, from 0 to 1. A plan without moves waits for some, or is over. */
 export function sentShare(plan: PlanInfo): number {
-  const { moves } = plan;
+  const { moves, handOver } = plan;
+  if (handOver !== undefined) return copiedShare(handOver);
   if (moves.length === 0) return isOver(plan) ? 1 : 0;
   return moves.reduce((total, move) => total + sentPart(move), 0) / moves.length;
+}
+
+/** The total is an estimate, so only the commit makes it 1. */
+function copiedShare({ isCommitted, sentBytes, totalBytes }: HandOverInfo): number {
+  if (isCommitted) return 1;
+  return totalBytes === 0 ? 0 : Math.min(0.99, sentBytes / totalBytes);
+}
+
+/** A hand-over that has made no progress for this long is reported as stuck. */
+export const STUCK_MS = 300_000;
+
+/** `slots 8192-16383 from shard 1 to shard 2` */
+export function handOverText({ source, target, firstSlot, lastSlot }: HandOverInfo): string {
+  if (source === 0 || firstSlot > lastSlot) return 'the keys of a placement';
+  const slots = firstSlot === lastSlot ? `slot ${firstSlot}` : `slots ${firstSlot}-${lastSlot}`;
+  return `${slots} from shard ${source} to ${target === 0 ? 'a new shard' : `shard ${target}`}`;
 }
 
 function sentPart({ phase, sentBytes, totalBytes }: MoveInfo): number {

@@ -16,6 +16,7 @@ import type { Caller, CloseListener } from './listeners.js';
 
 export const LOG_LEVEL_MS_MAX = 24 * 3_600_000;
 export const PROFILE_MS_MAX = 300_000;
+export const SPLIT_PARTS_MAX = 64;
 
 /** All calls except `manage`, whose request depends on its action. */
 export const CONTROL_CALLS = { ...CONTROL_SERVICE, ...MONITOR_SERVICE, cluster: ADMIN_SERVICE.getCluster };
@@ -28,6 +29,9 @@ export const MANAGE_CALLS = {
   undrain: ADMIN_SERVICE.undrainNode,
   remove: ADMIN_SERVICE.removeNode,
   migrate: ADMIN_SERVICE.migrateShard,
+  split: ADMIN_SERVICE.splitShard,
+  merge: ADMIN_SERVICE.mergeShards,
+  moveSlots: ADMIN_SERVICE.moveSlots,
   recover: ADMIN_SERVICE.recoverShard,
   skip: ADMIN_SERVICE.skipRequest,
   rebalance: ADMIN_SERVICE.rebalance,

@@ -5,10 +5,12 @@ import { QuorateError } from '../../base/errors/index.js';
 import { areSameKeys, describePlaced, PLACEMENT_PRESETS, type PlacedKeys } from '../../base/index.js';
 import { ruleArguments } from '../../operations/node-status.js';
 import { place, protectQueue } from '../../operations/placements.js';
-import type { PlaceResponse } from '../../ports/index.js';
+import type { PlaceRequest, PlaceResponse } from '../../ports/index.js';
+import { outcomeLine } from '../output/cluster-text.js';
 import { alignColumns } from '../output/tables.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
+import { followPlanWithId } from '../runtime/plans.js';
 
 interface PlaceOptions {
   readonly shard?: number;
@@ -16,15 +18,16 @@ interface PlaceOptions {
   readonly prefix?: string;
 }
 
-/** A change reads the names of all keys twice. */
+/** To choose a shard, the cluster reads the names of all keys. */
 const CHANGE = { timeoutMs: 600_000 };
-const SHARD_HELP = 'the shard to use (default: the one that has the keys, or else one with few placements)';
+const SHARD_HELP =
+  'the shard to use (default: the one that has most of the keys, or else one with few placements)';
 const GROUP_HELP = `
 Scripts, transactions and commands with several keys need their keys in one shard. A placement puts all keys of a prefix
 or a database there, so programs that were written for a single Redis run unchanged.
 
-Place keys before the program writes them. Existing keys are not moved: if some are in other shards, the command reports
-how many, and changes nothing. Running it again is harmless. See docs/placement.md.`;
+Existing keys are moved to that shard while clients keep writing, and the command shows the progress. A cluster with one
+shard needs no placements until you split it. Running the command again is harmless. See docs/placement.md.`;
 
 export function define(group: Command, { cluster }: CommandSetup): void {
   group.addHelpText('after', GROUP_HELP);
@@ -75,20 +78,14 @@ export function define(group: Command, { cluster }: CommandSetup): void {
     watches: true,
   });
   cluster
-    .define(
-      group
-        .command('remove')
-        .description('spread keys over all shards again; delete the existing ones first'),
-      remove,
-      {
-        ...CHANGE,
-        examples: [
-          'quorate place remove bullmq',
-          'quorate place remove database 1',
-          'quorate place remove prefix jobs:',
-        ],
-      },
-    )
+    .define(group.command('remove').description('spread keys over all shards again'), remove, {
+      ...CHANGE,
+      examples: [
+        'quorate place remove bullmq',
+        'quorate place remove database 1',
+        'quorate place remove prefix jobs:',
+      ],
+    })
     .addArgument(
       new Argument('<KIND>', 'what was placed').choices([
         'prefix',
@@ -116,15 +113,28 @@ function keysOfPreset(
   return { database, prefix };
 }
 
+/** Shows the progress while existing keys are moved. */
+async function change(run: CommandRun, request: PlaceRequest): Promise<PlaceResponse> {
+  const begun = await place(run, { ...request, noWait: true });
+  if (begun.plan === undefined) return begun;
+  const ended = await followPlanWithId(run, begun.plan, 'place');
+  if (ended.state !== 'done')
+    throw new QuorateError('REFUSED', outcomeLine(ended), {
+      next: 'fix the cause, and run the command again',
+    });
+  // This changes nothing more, but returns only when all reachable nodes know of the change.
+  return { ...(await place(run, request)), isChanged: true };
+}
+
 async function add(run: CommandRun, keys: PlacedKeys, { shard }: PlaceOptions): Promise<void> {
-  const response = await place(run, { action: 'add', ...keys, shard });
+  const response = await change(run, { action: 'add', ...keys, shard });
   const { result, line } = outcomeOf(response, keys);
   run.print(result, [line]);
 }
 
 async function addQueue(run: CommandRun, keys: PlacedKeys, { shard }: PlaceOptions): Promise<void> {
   const isQueue = keys.database !== undefined;
-  const { result, line } = outcomeOf(await place(run, { action: 'add', ...keys, shard, isQueue }), keys);
+  const { result, line } = outcomeOf(await change(run, { action: 'add', ...keys, shard, isQueue }), keys);
   const rule = isQueue ? null : await protectQueue(run, keys.prefix);
   const source = rule === null ? '' : ` (rule ${ruleArguments(rule)})`;
   run.print({ ...result, rule }, [line, `its keys are never evicted, and jobs are redelivered${source}`]);
@@ -163,7 +173,7 @@ async function remove(run: CommandRun, kind: string, value: string | undefined):
       (kind === 'prefix' ? { prefix: prefixOf(value ?? '') } : { database: Number(value), prefix: '' }),
     {},
   );
-  const { isChanged } = await place(run, { action: 'remove', ...keys });
+  const { isChanged } = await change(run, { action: 'remove', ...keys });
   const hasRule = preset !== undefined && keys.database === undefined;
   run.print({ ...keys, isChanged }, [
     `${describePlaced(keys)} ${isChanged ? 'is no longer' : 'was not'} placed`,

@@ -2,6 +2,7 @@
 import type { Command } from 'commander';
 
 import { QuorateError } from '../../base/errors/index.js';
+import { isOver, sentShare } from '../../operations/plans.js';
 import { count } from '../../operations/text.js';
 import type { PlanInfo } from '../../ports/index.js';
 import { describePlan, planData } from '../output/cluster-text.js';
@@ -12,7 +13,7 @@ import type { CommandSetup } from '../runtime/command-setup.js';
 import { followToEnd, requestPlan } from '../runtime/plans.js';
 
 const PLAN_HELP = `
-Everything that moves replicas is a plan: a drain, a removal, a move by hand, a repair. The cluster carries it
+Everything that moves replicas or keys is a plan: a drain, a removal, a repair, a split, a merge. The cluster carries it
 out by itself, also when no command waits for it, and keeps the last 32 plans that ended.`;
 
 export function definePlan(plan: Command, { cluster }: CommandSetup): void {
@@ -26,7 +27,7 @@ export function definePlan(plan: Command, { cluster }: CommandSetup): void {
     { examples: ["quorate plan list --json | jq '.plans[].state'"], watches: true },
   );
   cluster
-    .define(plan.command('show').description('show every move of a plan'), showPlan, {
+    .define(plan.command('show').description('show the progress of a plan'), showPlan, {
       examples: ['quorate plan show 7 --wait  # follows it to its end'],
       waits: 'on request',
       watches: true,
@@ -40,7 +41,7 @@ export function definePlan(plan: Command, { cluster }: CommandSetup): void {
         { examples: [`quorate plan ${action} 7`], asks: action === 'abort', waits: 'on request' },
       )
       .argument('<PLAN>', 'number of the plan', idNumber);
-  steer('pause', 'start no more moves; those under way continue');
+  steer('pause', 'start no more moves, or stop copying keys; moves under way continue');
   steer('resume', 'continue a paused plan');
   steer('abort', 'undo what can be undone, and finish the rest');
 }
@@ -57,15 +58,22 @@ async function showPlan(run: CommandRun, id: number): Promise<number | void> {
 }
 
 function describePlans(plans: readonly PlanInfo[]): string[] {
-  const rows = plans.map(({ id, kind, node, state, moves, note }) => [
-    String(id),
-    kind,
-    node === 0 ? '-' : String(node),
-    state,
-    `${moves.filter(({ phase }) => phase === 'done').length} of ${count(moves.length, 'move')}`,
-    note,
+  const rows = plans.map((plan) => [
+    String(plan.id),
+    plan.kind,
+    plan.node === 0 ? '-' : String(plan.node),
+    plan.state,
+    doneText(plan),
+    plan.note,
   ]);
   return alignColumns([['plan', 'kind', 'node', 'state', 'done', ''], ...rows]);
+}
+
+function doneText(plan: PlanInfo): string {
+  const { moves, handOver } = plan;
+  if (handOver === undefined)
+    return `${moves.filter(({ phase }) => phase === 'done').length} of ${count(moves.length, 'move')}`;
+  return `${Math.floor(100 * sentShare(plan))}%${isOver(plan) ? '' : ` (${handOver.phase})`}`;
 }
 
 /** `quorate rebalance`: asks for a plan that evens out replicas and leaders. */

@@ -3,7 +3,9 @@ import { InvalidArgumentError, type Command } from 'commander';
 
 import { QuorateError } from '../../base/errors/index.js';
 import { unlessInterrupted } from '../../operations/cluster.js';
+import { shardsWithSlots } from '../../operations/health.js';
 import { parseStatus } from '../../operations/node-status.js';
+import { rangesText } from '../../operations/text.js';
 import type {
   CheckpointResponse,
   CheckpointRow,
@@ -19,14 +21,15 @@ import type { ClusterCommands, CommandSetup } from '../runtime/command-setup.js'
 import { EXIT } from '../runtime/exit-codes.js';
 import { requestPlan } from '../runtime/plans.js';
 import { ShardProgress } from '../runtime/progress.js';
+import { defineHandOvers } from './hand-overs.js';
 
-const SHARD_MAX = 16_384;
 /** The node waits `--timeout` for the replicas; the command waits this much longer for the node's answer. */
 const ANSWER_MS = 2_000;
 
 const EACH_SHARD = { timeoutMs: 60_000, timeoutHelp: 'how long each shard may take' };
 
-const shardNumber = countBetween(1, SHARD_MAX);
+/** Ids are never reused, so they can exceed the number of shards. */
+const shardNumber = idNumber;
 
 function shardOrAll(text: string): number | 'all' {
   if (text === 'all') return 'all';
@@ -47,8 +50,8 @@ export function define(shard: Command, { cluster }: CommandSetup): void {
   cluster.define(
     shard.command('list').description('show all shards: their leaders, and where their replicas are'),
     async (run) => {
-      const { shards } = await run.call('cluster', { forwarded: false });
-      run.print({ shards }, describeShards(shards));
+      const { shards, plans } = await run.call('cluster', { forwarded: false });
+      run.print({ shards }, describeShards({ shards, plans }));
     },
     { examples: ['quorate shard list --watch'], watches: true },
   );
@@ -58,6 +61,7 @@ export function define(shard: Command, { cluster }: CommandSetup): void {
       watches: true,
     })
     .argument('<SHARD>', 'number of the shard', shardNumber);
+  defineHandOvers(shard, cluster);
   cluster
     .define(
       shard.command('migrate').description('move a replica from one node to another, while clients write'),
@@ -105,8 +109,12 @@ async function showShard(run: CommandRun, id: number): Promise<void> {
   const { shards } = await run.call('cluster', { forwarded: false });
   const found = shards.find((other) => other.id === id);
   if (found === undefined) {
-    const last = shards.at(-1)?.id ?? 0;
-    throw new QuorateError('INVALID_ARGUMENT', `there is no shard ${id}: there are 1 to ${last}`);
+    const known = rangesText(
+      shardsWithSlots({ shards })
+        .map((shard) => shard.id)
+        .sort((a, b) => a - b),
+    );
+    throw new QuorateError('INVALID_ARGUMENT', `there is no shard ${id}; known: ${known}`);
   }
   run.print(found, describeShard(found));
 }
@@ -125,7 +133,7 @@ function describeShard({
     isLearner ? 'learner' : node === leader ? 'leader' : 'voter',
   ]);
   return [
-    `shard ${id}: slots ${firstSlot} to ${lastSlot}, configuration ${configurationVersion}`,
+    `shard ${id}: ${firstSlot > lastSlot ? 'no slots' : `slots ${firstSlot} to ${lastSlot}`}, configuration ${configurationVersion}`,
     ...alignColumns([['replica', 'node', 'role'], ...rows]),
   ];
 }

@@ -4,7 +4,7 @@ import type { Command } from 'commander';
 import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
 import { isInMemory } from '../../base/index.js';
 import { isAccessError, orFailure } from '../../operations/cluster.js';
-import { outageOf, outageOfCluster, problemsOf } from '../../operations/health.js';
+import { outageOf, outageOfCluster, problemsOf, shardsWithSlots } from '../../operations/health.js';
 import { membersKnownTo, parseStatus } from '../../operations/node-status.js';
 import { isOver } from '../../operations/plans.js';
 import { count, durationText } from '../../operations/text.js';
@@ -108,7 +108,7 @@ function summary({
   replicas,
 }: ClusterResponse): string {
   const members = nodes.filter(({ state }) => state !== 'removed').length;
-  const size = `${count(members, 'node')}, ${count(shards.length - 1, 'shard')}, ${count(replicas, 'replica')} of each`;
+  const size = `${count(members, 'node')}, ${count(shardsWithSlots({ shards }).length, 'shard')}, ${count(replicas, 'replica')} of each`;
   return `cluster ${clusterId}: ${size}, version ${clusterVersion}, coordinated by node ${coordinator}`;
 }
 
@@ -123,8 +123,8 @@ function describeCluster({ nodes, shards, plans }: ClusterResponse, width: numbe
   const running = plans.filter((plan) => !isOver(plan));
   const table =
     shards.length <= SHARDS_SHOWN
-      ? describeShards(shards)
-      : [`${count(shards.length - 1, 'shard')}: quorate shard list shows them`];
+      ? describeShards({ shards, plans })
+      : [`${count(shardsWithSlots({ shards }).length, 'shard')}: quorate shard list shows them`];
   return [
     '',
     ...describeNodes(nodes.filter(({ state }) => state !== 'removed')),

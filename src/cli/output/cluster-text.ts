@@ -1,5 +1,5 @@
 /** Nodes, shards and plans as text. */
-import { describeVersions } from '../../base/index.js';
+import { describeVersions, hasSlots } from '../../base/index.js';
 import type { Outage } from '../../operations/health.js';
 import {
   addressProblemsOf,
@@ -8,9 +8,23 @@ import {
   parseStatus,
   secretProblemsOf,
 } from '../../operations/node-status.js';
-import { isMoveOver, planName, SENT_PHASES, sentShare } from '../../operations/plans.js';
-import { bytesText, count, durationText, shardName } from '../../operations/text.js';
-import type { MoveInfo, NodeInfo, PlanInfo, ShardInfo, StatusResponse } from '../../ports/index.js';
+import {
+  handOverText,
+  isMoveOver,
+  isOver,
+  planName,
+  SENT_PHASES,
+  sentShare,
+} from '../../operations/plans.js';
+import { bytesText, count, durationText, keysText, rangesText, shardName } from '../../operations/text.js';
+import type {
+  ClusterResponse,
+  HandOverInfo,
+  MoveInfo,
+  NodeInfo,
+  PlanInfo,
+  StatusResponse,
+} from '../../ports/index.js';
 import { alignColumns, indent } from './tables.js';
 
 export function describeNodes(nodes: readonly NodeInfo[]): string[] {
@@ -31,14 +45,28 @@ export function describeNodes(nodes: readonly NodeInfo[]): string[] {
   ]);
 }
 
-export function describeShards(shards: readonly ShardInfo[]): string[] {
-  const rows = shards.map(({ id, firstSlot, lastSlot, leader, replicas }) => [
-    shardName(id),
-    id === 0 ? '-' : `${firstSlot}-${lastSlot}`,
-    leader === 0 ? 'NONE' : `node ${leader}`,
-    replicas.map(({ node, isLearner }) => (isLearner ? `${node} (learner)` : String(node))).join(', '),
-  ]);
-  return alignColumns([['shard', 'slots', 'leader', 'on nodes'], ...rows]);
+/** Shards without slots hold no keys that clients see, so they get a sentence instead of a row. */
+export function describeShards({ shards, plans }: Pick<ClusterResponse, 'shards' | 'plans'>): string[] {
+  const rows = shards
+    .filter(hasSlots)
+    .map(({ id, firstSlot, lastSlot, leader, replicas }) => [
+      shardName(id),
+      id === 0 ? '-' : `${firstSlot}-${lastSlot}`,
+      leader === 0 ? 'NONE' : `node ${leader}`,
+      replicas.map(({ node, isLearner }) => (isLearner ? `${node} (learner)` : String(node))).join(', '),
+    ]);
+  const empty = shards.filter((shard) => !hasSlots(shard)).map(({ id }) => id);
+  const filling = plans.find((plan) => !isOver(plan) && plan.kind === 'split' && plan.state !== 'aborting');
+  const target = empty.find((id) => id === filling?.handOver?.target);
+  const unused = empty.filter((id) => id !== target);
+  const [noun, verb] = unused.length === 1 ? ['shard', 'has'] : ['shards', 'have'];
+  return [
+    ...alignColumns([['shard', 'slots', 'leader', 'on nodes'], ...rows]),
+    ...(target === undefined
+      ? []
+      : [`shard ${target} gets its slots when plan ${filling?.id} has copied their keys`]),
+    ...(unused.length === 0 ? [] : [`${noun} ${rangesText(unused)} ${verb} no slots, and will be deleted`]),
+  ];
 }
 
 const BAR_COLUMNS = 20;
@@ -49,7 +77,8 @@ export function planData({ moves, ...plan }: PlanInfo): unknown {
 }
 
 export function describePlan(plan: PlanInfo): string[] {
-  const { moves, note } = plan;
+  const { moves, note, handOver } = plan;
+  if (handOver !== undefined) return describeHandOver(plan, handOver);
   const bytes = moves.reduce((sum, move) => sum + move.totalBytes, 0);
   const size = bytes === 0 ? '' : `, ${bytesText(bytes)}`;
   // The progress line of a running plan has the time.
@@ -61,6 +90,43 @@ export function describePlan(plan: PlanInfo): string[] {
     `${planName(plan)}: ${state} ${count(moves.length, 'move')}${size}${time}${note === '' ? '' : `: ${note}`}`,
     ...(moves.length === 0 ? [] : indent(alignColumns([header, ...moves.map(rowOf)]))),
   ];
+}
+
+/** One line about a hand-over that has not begun. */
+export function previewLine(kind: string, handOver: HandOverInfo): string {
+  const { nodes, totalKeys: keys, totalBytes: bytes } = handOver;
+  const where = nodes.length === 0 ? '' : ` on node${nodes.length === 1 ? '' : 's'} ${nodes.join(', ')}`;
+  return `${kind}: would move ${handOverText(handOver)}${where}: about ${keysText({ keys, bytes })}`;
+}
+
+function describeHandOver(plan: PlanInfo, handOver: HandOverInfo): string[] {
+  if (plan.id === 0) return [previewLine(plan.kind, handOver)];
+  const { phase, nodes, attempts, note, sentKeys, pausedMs } = handOver;
+  const rows = [
+    ['reason', plan.note],
+    ['nodes', nodes.join(', ')],
+    ['phase', isOver(plan) ? '' : phase],
+    ['copied', sentKeys === 0 ? '' : copiedText(handOver)],
+    ['attempts', attempts > 1 ? String(attempts) : ''],
+    ['paused for', pausedMs === 0 ? '' : `${pausedMs} ms`],
+    ['note', note],
+  ].filter(([, value]) => value !== '');
+  return [`${planName(plan)}: ${plan.state}, ${handOverText(handOver)}`, ...indent(alignColumns(rows))];
+}
+
+function copiedText({ sentKeys, sentBytes, totalBytes, isCommitted }: HandOverInfo): string {
+  const total = isCommitted || totalBytes <= sentBytes ? '' : ` of about ${bytesText(totalBytes)}`;
+  return `${count(sentKeys, 'key')}, ${bytesText(sentBytes)}${total}`;
+}
+
+/** The last line of a command that followed a plan to its end. */
+export function outcomeLine(plan: PlanInfo): string {
+  const { handOver } = plan;
+  const line = `${planName(plan)}: ${plan.state}`;
+  if (handOver === undefined) return line;
+  if (!handOver.isCommitted) return `${line}, no keys were moved${handOver.note && `: ${handOver.note}`}`;
+  const pause = handOver.pausedMs === 0 ? '' : `, with a pause of ${handOver.pausedMs} ms`;
+  return `${line}, moved ${handOverText(handOver)}${pause}`;
 }
 
 function rowOf(move: MoveInfo): string[] {
@@ -92,7 +158,7 @@ export function progressLine(
   plan: PlanInfo,
   { columns = 0, leftMs: estimatedMs = 0 }: ProgressLineOptions = {},
 ): string {
-  const { moves } = plan;
+  const { moves, handOver } = plan;
   const sum = (of: (move: MoveInfo) => number): number => moves.reduce((total, move) => total + of(move), 0);
   const sent = sentShare(plan);
   const filled = Math.floor(sent * BAR_COLUMNS);
@@ -101,7 +167,8 @@ export function progressLine(
   const done = moves.length - open.length;
   // A move has an estimate of its own once it has begun. Before, the caller's estimate is used.
   const isAllBegun = moves.every(({ phase }) => phase !== 'planned');
-  const leftMs = isAllBegun ? Math.max(0, ...open.map((move) => move.leftMs)) : estimatedMs;
+  const leftMs =
+    isAllBegun && handOver === undefined ? Math.max(0, ...open.map((move) => move.leftMs)) : estimatedMs;
   // A move that has sent everything keeps its last rate, which does not count.
   const rate = sum(({ phase, bytesPerSecond }) => (SENT_PHASES.has(phase) ? 0 : bytesPerSecond));
   const behind = open.reduce((total, move) => total + move.entriesBehind, 0);
@@ -110,11 +177,23 @@ export function progressLine(
     ...(plan.state === 'running' ? [] : [plan.state]),
     ...(leftMs === 0 ? [] : [`${durationText(leftMs)} left`]),
     ...(rate === 0 ? [] : [`${bytesText(rate)}/s`]),
-    `${done} of ${count(moves.length, 'move')}${phasesOf(open)}`,
+    handOver === undefined
+      ? `${done} of ${count(moves.length, 'move')}${phasesOf(open)}`
+      : stepText(handOver),
     ...(sum((move) => move.totalBytes) === 0
       ? []
       : [`${bytesText(sum((move) => move.sentBytes))} of ${bytesText(sum((move) => move.totalBytes))}`]),
     ...(behind === 0 ? [] : [`${count(behind, 'entry', 'entries')} behind`]),
+  ].join(', ');
+}
+
+/** `copying, 1200 keys, 3.0 MiB of about 8.0 MiB` */
+function stepText(handOver: HandOverInfo): string {
+  const { phase, attempts, sentKeys, note } = handOver;
+  return [
+    attempts > 1 ? `${phase} (attempt ${attempts})` : phase,
+    ...(sentKeys === 0 ? [] : [copiedText(handOver)]),
+    ...(note === '' ? [] : [note]),
   ].join(', ');
 }
 

@@ -6,7 +6,7 @@ import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
 import { Interrupt } from '../../operations/cluster.js';
 import { dangerOf, isMoveOver, isOver, planName, sentShare } from '../../operations/plans.js';
 import type { AdminRequest, ManageResponse, PlanInfo } from '../../ports/index.js';
-import { describePlan, planData, progressLine } from '../output/cluster-text.js';
+import { describePlan, outcomeLine, planData, progressLine } from '../output/cluster-text.js';
 import type { CommandRun } from './command-run.js';
 import { EXIT } from './exit-codes.js';
 
@@ -49,7 +49,7 @@ export async function followToEnd(
   problems: readonly string[] = [],
 ): Promise<number> {
   const ended = await followPlan(run, plan);
-  run.print({ plan: planData(ended), problems }, [`${planName(ended)}: ${ended.state}`]);
+  run.print({ plan: planData(ended), problems }, [outcomeLine(ended)]);
   return ended.state === 'done' ? EXIT.done : EXIT.failed;
 }
 
@@ -80,7 +80,7 @@ const TRANSIENT: ReadonlySet<ErrorReason> = new Set([
 ]);
 
 /** Returns the plan as it ended. */
-async function followPlan(run: CommandRun, plan: PlanInfo): Promise<PlanInfo> {
+export async function followPlan(run: CommandRun, plan: PlanInfo): Promise<PlanInfo> {
   const { tty } = run.deps;
   const beganMs = tty.monoMs();
   const timeoutMs = run.options.timeout ?? Infinity;
@@ -91,7 +91,7 @@ async function followPlan(run: CommandRun, plan: PlanInfo): Promise<PlanInfo> {
   const interrupt = new Interrupt(tty);
   try {
     while (!isOver(latest)) {
-      progress.show(latest);
+      if (latest.begunMs !== 0) progress.show(latest);
       await Promise.race([tty.sleep(pollMs), interrupt.came]);
       if (interrupt.hasCome) throw stoppedWaiting(plan, 'interrupted');
       if (tty.monoMs() - beganMs > timeoutMs)
@@ -109,6 +109,20 @@ async function followPlan(run: CommandRun, plan: PlanInfo): Promise<PlanInfo> {
     interrupt.forget();
     progress.end();
   }
+}
+
+/** The same for a plan that has just begun, of which only the id and the kind are known. */
+export function followPlanWithId(run: CommandRun, id: number, kind: string): Promise<PlanInfo> {
+  return followPlan(run, {
+    id,
+    kind,
+    state: 'running',
+    node: 0,
+    note: '',
+    begunMs: 0,
+    endedMs: 0,
+    moves: [],
+  });
 }
 
 /** Null while no coordinator answers. */
@@ -165,7 +179,10 @@ class PlanProgress {
       tty.showProgress(line.slice(0, tty.columns - 1));
       return;
     }
-    const phases = plan.moves.map(({ phase }) => phase).join();
+    const { moves, handOver } = plan;
+    const phases = handOver
+      ? `${handOver.phase} ${handOver.attempts}`
+      : moves.map(({ phase }) => phase).join();
     if (phases === this.phases && nowMs - this.shownMs < LINE_MS) return;
     this.phases = phases;
     this.shownMs = nowMs;

@@ -9,6 +9,7 @@ import {
   isPlanOver,
   membersOf,
   noSuchNode,
+  noSuchShard,
   refusalToLeave,
   type MetaState,
   type NewPlan,
@@ -101,10 +102,7 @@ export function planToMigrate(
 ): PlanDecision {
   const members = membersOf(state, group);
   const name = group === META_GROUP ? 'the meta group' : `shard ${group}`;
-  if (members === null) {
-    const last = state.shards.at(-1)?.id ?? 0;
-    return refuse(`there is no shard ${group}: there are 1 to ${last}`, 'INVALID_ARGUMENT');
-  }
+  if (members === null) return refuse(noSuchShard(state, group), 'INVALID_ARGUMENT');
   const target = state.nodes.find(({ id }) => id === to);
   const holders = members.replicas.filter(({ isLearner }) => !isLearner).map(({ node }) => node);
   if (!holders.includes(from))

@@ -3,7 +3,7 @@
  */
 import { META_GROUP, type GroupId, type LogIndex, type NodeId, type ReplicaId } from '../../base/index.js';
 import type { Halt } from '../../group/index.js';
-import { membersOf, type MetaState, type SkippedRequest } from '../../meta/index.js';
+import { noSuchShard, membersOf, type MetaState, type SkippedRequest } from '../../meta/index.js';
 import type { Refusal } from '../ports.js';
 import { refuse, type PlanDecision } from './admin-requests.js';
 
@@ -48,8 +48,7 @@ export function planToRecover(
   if (group === META_GROUP)
     return refuse('the meta group is recovered on a stopped node: quorate recover-meta --help');
   const members = membersOf(state, group);
-  if (members === null)
-    return refuse(`there is no shard ${group}: there are 1 to ${state.shards.at(-1)?.id ?? 0}`);
+  if (members === null) return refuse(noSuchShard(state, group));
   const all = members.replicas.map((placement) => ({
     ...placement,
     name: `replica ${placement.replica} on node ${placement.node}`,

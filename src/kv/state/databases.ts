@@ -24,6 +24,10 @@ export function databaseOfCursor(cursor: number): number {
   return Math.floor(cursor / HASH_COUNT);
 }
 
+export function firstCursorOf(database: number): number {
+  return database * HASH_COUNT;
+}
+
 /** What INFO says of a database. */
 export interface DatabaseFigures {
   readonly database: number;

@@ -42,6 +42,7 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
     nodeReport: () => toRead(ACTS.debug),
     recordEvents: ofNodes,
     usage: ofNodes,
+    slotUsage: ofNodes,
     traceKey: () => onKeys(ACTS.traceKey),
     init: () => toChange(ACTS.changeAccess),
     // A node may do everything, so a join token is worth as much as the rights of an administrator.
@@ -93,7 +94,9 @@ export function rightFor<M extends ControlMethod>(
 /** The call's name, and its fields that are set, without secrets. */
 export function describeCall(method: ControlMethod, request: object): { act: string; details: string[] } {
   const { action, rules = [], ...fields } = request as { action?: string; rules?: readonly string[] };
-  const given = Object.entries(fields).filter(([, value]) => Boolean(value) && typeof value !== 'object');
+  const isShown = (value: unknown): boolean =>
+    Array.isArray(value) ? typeof value[0] === 'number' : Boolean(value) && typeof value !== 'object';
+  const given = Object.entries(fields).filter(([, value]) => isShown(value));
   return {
     act: action === undefined ? method : `${method}|${action}`,
     details: [

@@ -2,7 +2,15 @@
  * Answers administrators' calls about the cluster: `cluster` describes it, `manage` changes which nodes and replicas it has. The node
  * that coordinates the cluster answers; every other node passes the call on to it.
  */
-import { correlationIdOf, META_GROUP, type GroupId, type NodeId, type WallMs } from '../../base/index.js';
+import {
+  correlationIdOf,
+  hasSlots,
+  META_GROUP,
+  SLOT_COUNT,
+  type GroupId,
+  type NodeId,
+  type WallMs,
+} from '../../base/index.js';
 import {
   commandToAbort,
   decideSkip,
@@ -12,6 +20,7 @@ import {
   planToMigrate,
   planToRebalance,
   planToRecover,
+  type Coordinator,
   type PlanDecision,
   type Refusal,
 } from '../../coordinator/index.js';
@@ -25,6 +34,7 @@ import {
   wantedReplicas,
   type GroupMembers,
   type MetaNode,
+  type MetaShard,
   type MetaState,
   type Move,
   type NewPlan,
@@ -43,22 +53,21 @@ import { clusterSettingsOf } from '../../settings/index.js';
 import type { NodePorts } from '../api.js';
 import { backupStatusOf, restoreOf } from '../backup/stored-state.js';
 import type { ClusterView, MemberLiveness } from '../cluster/cluster-view.js';
-import { surveyReplicas, type Answered, type NodeCalls } from '../cluster/node-calls.js';
-import { NOT_COORDINATOR, type Coordination } from './coordination.js';
+import { surveyReplicas, type Answered } from '../cluster/node-calls.js';
+import { NOT_COORDINATOR } from './coordination.js';
+import { answerHandOver, describeHandOver, type HandOverCallsDeps } from './hand-over-calls.js';
 
 /** A plan is committed, or refused, within this time. What the plan does comes later. */
 const CALL_MS = 10_000;
 
 type ManageReply = Answered<'manage'>;
 
-export interface AdministrationDeps {
+export interface AdministrationDeps extends HandOverCallsDeps {
   readonly nodeId: NodeId;
   readonly host: Pick<Host, 'snapshotTraffic'>;
   readonly view: ClusterView;
   readonly ports: Pick<NodePorts, 'clock' | 'controlClient' | 'logger'>;
-  readonly calls: NodeCalls;
   readonly liveness: Pick<MemberLiveness, 'isAlive'>;
-  readonly coordination: Coordination;
   readonly leaderOf: (group: GroupId) => NodeId;
   /** The memory that a shard's items take, as its leader reported it; 0 when it has not. */
   readonly bytesOf: (group: GroupId) => number;
@@ -92,7 +101,7 @@ export class Administration {
       leaderOf: (group) => (unserved.has(group) ? 0 : this.deps.leaderOf(group)),
       isAlive: (node) => liveness.isAlive(node),
       hears: (witness, node) => view.reachability.hears(witness, node),
-      progressOf: (plan, move) => coordination.coordinator.driver.progressOf(plan, move),
+      coordinator: coordination.coordinator,
       wallMs: ports.clock.wallMs(),
     });
   }
@@ -126,6 +135,11 @@ export class Administration {
       }
       case 'migrate':
         this.begin(planToMigrate(state, facts, request.group, request.from, request.to), request, reply);
+        return;
+      case 'split':
+      case 'merge':
+      case 'moveSlots':
+        answerHandOver(this.deps, state, request, reply);
         return;
       case 'recover':
         this.recover(state, request, reply);
@@ -236,10 +250,12 @@ export class Administration {
   ): void {
     if (refusal !== null) return reply(refusal, null);
     const { coordination } = this.deps;
-    const plan = coordination.state()?.plans.find(({ id }) => id === planId);
-    const { driver } = coordination.coordinator;
-    const progressOf = (id: number, move: number) => driver.progressOf(id, move);
-    reply(null, { plan: plan === undefined ? null : describePlan(plan, progressOf), problems });
+    const state = coordination.state();
+    const plan = state?.plans.find(({ id }) => id === planId);
+    reply(null, {
+      plan: state && plan ? describePlan(state, plan, coordination.coordinator) : null,
+      problems,
+    });
   }
 }
 
@@ -255,8 +271,6 @@ interface Progress {
   readonly leftMs: number;
 }
 
-type ProgressOf = (plan: number, move: number) => Progress | null;
-
 export interface Observations {
   /** The node that coordinates the cluster. */
   readonly nodeId: NodeId;
@@ -264,12 +278,14 @@ export interface Observations {
   readonly isAlive: (node: NodeId) => boolean;
   readonly hears: (witness: NodeId, node: NodeId) => boolean;
   readonly wallMs: WallMs;
-  readonly progressOf: ProgressOf;
+  readonly coordinator: Coordinator;
 }
 
 function describeCluster(state: MetaState, seen: Observations): ClusterResponse {
   const meta = describeShard({ id: META_GROUP, firstSlot: 0, lastSlot: 0, ...state.metaGroup }, seen);
-  const shards = [meta, ...state.shards.map((shard) => describeShard(shard, seen))];
+  const positionOf = (shard: MetaShard): number => (hasSlots(shard) ? shard.firstSlot : SLOT_COUNT);
+  const sorted = [...state.shards].sort((a, b) => positionOf(a) - positionOf(b));
+  const shards = [meta, ...sorted.map((shard) => describeShard(shard, seen))];
   return {
     clusterId: state.clusterId,
     clusterVersion: state.clusterVersion,
@@ -278,7 +294,7 @@ function describeCluster(state: MetaState, seen: Observations): ClusterResponse 
     replicas: wantedReplicas(state),
     nodes: describeNodes(state, shards, seen),
     shards,
-    plans: state.plans.map((plan) => describePlan(plan, seen.progressOf)),
+    plans: state.plans.map((plan) => describePlan(state, plan, seen.coordinator)),
     backup: backupStatusOf(state, seen.wallMs),
     restore: restoreOf(state) ?? undefined,
     readOnly: readOnlyReasonOf(state),
@@ -329,8 +345,12 @@ function describeShard(
   return { id, firstSlot, lastSlot, configurationVersion, replicas, leader: leaderOf(id) };
 }
 
-function describePlan(plan: Plan, progressOf: ProgressOf): PlanInfo {
-  return { ...plan, moves: plan.moves.map((move, index) => describeMove(move, progressOf(plan.id, index))) };
+function describePlan(state: MetaState, { handOver, ...plan }: Plan, coordinator: Coordinator): PlanInfo {
+  const moves = plan.moves.map((move, index) =>
+    describeMove(move, coordinator.driver.progressOf(plan.id, index)),
+  );
+  if (handOver === undefined) return { ...plan, moves };
+  return { ...plan, moves, handOver: describeHandOver(state, { ...plan, handOver }, coordinator) };
 }
 
 function describeMove(move: Move, progress: Progress | null): MoveInfo {

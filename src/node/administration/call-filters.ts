@@ -23,6 +23,7 @@ export const OF_NODES: ReadonlySet<ControlMethod> = new Set([
   'report',
   'recordEvents',
   'usage',
+  'slotUsage',
   'order',
   'mark',
   'nodeLoad',

@@ -6,7 +6,7 @@ import { correlationIdOf, isAddress, META_GROUP, type NodeId } from '../../base/
 import { TOKEN_VALID_MS_MAX } from '../../codec/index.js';
 import type { Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
-import { encodeMetaState, knowsStart, readMetaState, type MetaState } from '../../meta/index.js';
+import { noSuchShard, encodeMetaState, knowsStart, readMetaState, type MetaState } from '../../meta/index.js';
 import type {
   ControlFailure,
   ControlMethod,
@@ -62,6 +62,7 @@ const HANDLERS: { readonly [M in ControlMethod]: Handler<ControlledNode, M> } = 
   slotLoad: byMember(({ monitor }, request, reply) => monitor.slotLoad(request, reply)),
   advice: byMember(({ monitor }, _request, reply) => monitor.advice(reply)),
   usage: byMember(({ monitor }, _request, reply) => reply(null, monitor.figures.usage())),
+  slotUsage: byMember(({ monitor }, { group }, reply) => monitor.slotUsage(group, reply)),
   logLevel: byMember(({ debug }, request, reply) => debug.logLevel(request, reply)),
   traceClient: byMember(({ debug }, request, reply) => debug.traceClient(request, reply)),
   profile: byMember(({ debug }, request, reply) => debug.profile(request, reply)),
@@ -246,7 +247,7 @@ function answerTransfer(
   const replica = host.replica(group);
   const isLeader = replica?.raft.role === 'leader';
   if (!isLeader && view.replicasOf(group).length === 0) {
-    const message = `there is no shard ${group}: there are 1 to ${view.state.shards.at(-1)?.id ?? 0}`;
+    const message = noSuchShard(view.state, group);
     reply({ code: 'INVALID_ARGUMENT', message }, null);
     return;
   }

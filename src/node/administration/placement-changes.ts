@@ -102,7 +102,7 @@ export class PlacementChanges {
   }
 
   private answerHere(request: PlaceRequest, reply: Answered<'place'>): void {
-    const { meta, view } = this.deps;
+    const { meta, view, clock } = this.deps;
     meta.read((failure, result) => {
       if (result === null) return reply(failure, null);
       view.update(result.state);
@@ -114,9 +114,16 @@ export class PlacementChanges {
         this.isBusy = false;
         reply(why, null);
       };
-      this.change(request, view.state, failed, (isChanged) => {
+      const finish = (isChanged: boolean): void => {
         this.isBusy = false;
         this.untilKnown(() => reply(null, this.responseOf(isChanged)));
+      };
+      this.change(request, view.state, failed, (isChanged, plan = 0) => {
+        if (plan !== 0 && request.noWait !== true)
+          return this.untilEnded(plan, clock.monoMs() + PLAN_PATIENCE_MS, failed, () => finish(true));
+        if (plan === 0) return finish(isChanged);
+        this.isBusy = false;
+        reply(null, { ...this.responseOf(false), plan });
       });
     });
   }
@@ -134,7 +141,7 @@ export class PlacementChanges {
     request: PlaceRequest,
     state: MetaState,
     failed: Failed,
-    done: (isChanged: boolean) => void,
+    done: (isChanged: boolean, plan?: number) => void,
   ): void {
     const { map } = this.deps.view;
     const { database, prefix, shard = 0 } = request;
@@ -143,7 +150,7 @@ export class PlacementChanges {
     const present = current.find(keys);
     const isQueue = request.isQueue === true || present?.isQueue === true;
     const refuse = (message: string): void => failed({ code: 'REFUSED', message });
-    const changed = (): void => done(true);
+    const changed = (plan: number): void => done(true, plan);
 
     if (shard !== 0 && !map.shards.some(({ id }) => id === shard))
       return failed({ code: 'INVALID_ARGUMENT', message: `there is no shard ${shard}` });
@@ -178,12 +185,13 @@ export class PlacementChanges {
     );
   }
 
+  /** `done` gets the plan that moves the keys; 0 if the placements are in force already. */
   private replace(
     seen: MetaState,
     placements: KeyPlacements,
     note: string,
     failed: Failed,
-    done: () => void,
+    done: (plan: number) => void,
   ): void {
     const { host, view, wakeCoordinator } = this.deps;
     const replica = leadingMetaReplica(host, view);
@@ -194,9 +202,8 @@ export class PlacementChanges {
     proposeToMeta(replica, command, (failure, result) => {
       if (result === null) return failed(failure ?? noLeaderOf(META_GROUP));
       view.update(result.state);
-      if (result.id === 0) return done();
-      wakeCoordinator();
-      this.untilEnded(result.id, this.deps.clock.monoMs() + PLAN_PATIENCE_MS, failed, done);
+      if (result.id !== 0) wakeCoordinator();
+      done(result.id);
     });
   }
 

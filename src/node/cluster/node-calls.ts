@@ -216,7 +216,7 @@ function changesNothing(method: ControlMethod, request: object): boolean {
   }
   const { action = '' } = request as { readonly action?: string };
   return (
-    ['hello', 'status', 'cluster', 'mark', 'audit'].includes(method) ||
+    ['hello', 'status', 'cluster', 'mark', 'audit', 'slotUsage'].includes(method) ||
     ['get', 'list', 'status', 'observe', 'gone'].includes(action)
   );
 }

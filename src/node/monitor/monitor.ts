@@ -2,14 +2,15 @@
  * The part of a node that lets people see the cluster (docs/monitoring.md): it records events, samples keys, and answers the calls
  * of monitor.proto by asking all nodes. No read or write waits for any of this.
  */
-import { type MonoMs, type NodeId } from '../../base/index.js';
+import { type GroupId, type MonoMs, type NodeId } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
 import type { MetaState } from '../../meta/index.js';
 import type { ControlMethods, EventsRequest, TopKeysRequest } from '../../ports/index.js';
 import type { RoleChange } from '../../raft/index.js';
-import type { Answered } from '../cluster/node-calls.js';
+import { noLeaderOf, type Answered } from '../cluster/node-calls.js';
 import type { NodeService } from '../api.js';
 import { adviceFor } from './advice.js';
+import { estimateSlotSizes } from './slot-sizes.js';
 import { DiskTrend, KeySampling, NodeFigures, type NodeFiguresDeps } from './node-figures.js';
 import { BigKeys, TOP_KEYS_MAX, type BigKeysDeps } from './big-keys.js';
 import {
@@ -129,6 +130,15 @@ export class Monitor implements NodeService {
       (done) => done(this.figures.slotLoad(sinceMs)),
       (all) => reply(null, joinSlotLoads(all)),
     );
+  }
+
+  /** Any replica has nearly the same keys, but only the leader knows the load. */
+  slotUsage(group: GroupId, reply: Answered<'slotUsage'>): void {
+    const { host, view } = this.deps;
+    const replica = host.replica(group);
+    if (replica?.serves !== true) return reply(noLeaderOf(group), null);
+    const slots = estimateSlotSizes(replica.machine, view.map.placements);
+    reply(null, { slots, slotUses: this.figures.slotUses() });
   }
 
   advice(reply: Answered<'advice'>): void {

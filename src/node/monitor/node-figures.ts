@@ -1,7 +1,7 @@
 /** What this node alone answers to the calls of monitor.proto. Key names are hidden later, for each user. */
 import type { AccessControl } from '../../access/index.js';
 import type { RespServer } from '../../api/index.js';
-import type { MetricsRegistry, MonoMs, NodeId, WallMs } from '../../base/index.js';
+import { SLOT_COUNT, type MetricsRegistry, type MonoMs, type NodeId, type WallMs } from '../../base/index.js';
 import type { NodeLimits } from '../../coordinator/index.js';
 import type { Host } from '../../host/index.js';
 import { KeySampler, LOAD_STEP_MS, SLOTS_PER_RANGE } from '../../kv/index.js';
@@ -22,6 +22,8 @@ import { TOP_KEYS_MAX, type BigKeys, type BigKeysResult } from './big-keys.js';
 const NO_BIG_KEYS: BigKeysResult = { big: [], searchedKeys: 0, totalKeys: 0 };
 /** A client chooses its name, and may make it very long. */
 const NAME_LENGTH_MAX = 128;
+
+const SLOT_USES_MS = 300_000;
 
 export interface NodeFiguresDeps {
   readonly nodeId: NodeId;
@@ -103,6 +105,19 @@ export class NodeFigures {
     const { spareBytes: diskSpareBytes, bytesPerHour: diskBytesPerHour } = diskTrend;
     const space = { memoryBytesMax, memoryItemsMax, diskSpareBytes, diskBytesPerHour };
     return { node, windowMs: prefixes.windowMs, prefixes: prefixes.all(), ...space };
+  }
+
+  /** The keys that this node has read or written in the last `SLOT_USES_MS`, for each range of slots. */
+  slotUses(): number[] {
+    const { sampling, clock } = this.deps;
+    const steps = sampling.sampler.slotLoad.since(clock.wallMs() - SLOT_USES_MS);
+    return Array.from({ length: SLOT_COUNT / SLOTS_PER_RANGE }, (_, range) => {
+      const uses = steps.reduce(
+        (sum, { reads, writes }) => sum + (reads[range] ?? 0) + (writes[range] ?? 0),
+        0,
+      );
+      return Math.min(uses, 0xffff_ffff);
+    });
   }
 }
 

@@ -3,7 +3,8 @@ import { META_GROUP, type NodeId } from '../../base/index.js';
 import type { ClusterResponse, NodeInfo } from '../../ports/index.js';
 import { findWeakShards, namesOf } from '../health.js';
 import { parseStatus } from '../node-status.js';
-import { count } from '../text.js';
+import { STUCK_MS } from '../plans.js';
+import { count, durationText } from '../text.js';
 import { isItself, nodesText, replicasOn, unservedBy, type Facts, type NodeFacts } from './facts.js';
 import { notice, wrong, type Finding } from './finding.js';
 import { findInShards } from './shard-findings.js';
@@ -20,6 +21,7 @@ export function findInCluster(facts: Facts): Finding[] {
     ...findInMembers(cluster, facts),
     ...findInShards(cluster, facts),
     ...judgePlans(cluster),
+    ...findStuckHandOver(cluster),
     ...judgeVersions(cluster),
     ...judgeSettings(cluster, settings),
   ];
@@ -36,6 +38,18 @@ function judgePlans({ plans }: ClusterResponse): Finding[] {
         `quorate plan resume ${id}`,
       ),
     );
+}
+
+function findStuckHandOver({ plans }: ClusterResponse): Finding[] {
+  return plans.flatMap(({ id, kind, handOver }) => {
+    if (handOver === undefined || handOver.stalledMs < STUCK_MS) return [];
+    const { phase, stalledMs, note, isCommitted } = handOver;
+    const what = `plan ${id} (${kind}) has made no progress for ${durationText(stalledMs)} in the phase ${phase}${note && `: ${note}`}`;
+    if (phase === 'cleaning' || isCommitted)
+      return wrong('hand_over_stuck', what, 'it ends once both shards have a leader', 'quorate shard list');
+    const next = 'it continues once the cause is fixed; to give it up, and leave the keys where they are';
+    return wrong('hand_over_stuck', what, next, `quorate plan abort ${id}`);
+  });
 }
 
 function judgeVersions({ nodes, clusterVersion }: ClusterResponse): Finding[] {

@@ -24,6 +24,7 @@ export const FINDING_KINDS = [
   'shards_leaderless',
   'shards_short',
   'plan_paused',
+  'hand_over_stuck',
   'upgrade_unfinished',
   'nodes_few',
   'replicas_few',

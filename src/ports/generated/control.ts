@@ -566,10 +566,12 @@ export interface PlaceRequest {
   readonly isQueue?: boolean | undefined;
   /** Passed on by another node: not to be passed on again. */
   readonly forwarded?: boolean | undefined;
+  /** If keys have to move: answer once the plan has begun. Follow it with GetCluster, and repeat the call when it is done. */
+  readonly noWait?: boolean | undefined;
 }
 export const PLACE_REQUEST: pb.JsonMessageType<PlaceRequest> = /* @__PURE__ */ pb.messageType({
   required: ['action'],
-  create: (): PlaceRequest => ({ action: undefined as never, database: undefined, prefix: '', shard: undefined, isQueue: undefined, forwarded: undefined }),
+  create: (): PlaceRequest => ({ action: undefined as never, database: undefined, prefix: '', shard: undefined, isQueue: undefined, forwarded: undefined, noWait: undefined }),
   readField(m: pb.Draft<PlaceRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.action = pb.readEnum(r, tag, PLACE_ACTION); return;
@@ -578,6 +580,7 @@ export const PLACE_REQUEST: pb.JsonMessageType<PlaceRequest> = /* @__PURE__ */ p
       case 4: m.shard = r.expect(tag, 0).uint32(); return;
       case 5: m.isQueue = r.expect(tag, 0).bool(); return;
       case 6: m.forwarded = r.expect(tag, 0).bool(); return;
+      case 7: m.noWait = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
@@ -588,29 +591,34 @@ export const PLACE_REQUEST: pb.JsonMessageType<PlaceRequest> = /* @__PURE__ */ p
     pb.writeUint32(w, 4, pb.clamp32(m.shard));
     pb.writeBool(w, 5, m.isQueue);
     pb.writeBool(w, 6, m.forwarded);
+    pb.writeBool(w, 7, m.noWait);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { action: { type: 'string', enum: Object.keys(PLACE_ACTION) }, database: pb.SCALAR_SCHEMAS.uint32, prefix: pb.SCALAR_SCHEMAS.string, shard: pb.SCALAR_SCHEMAS.uint32, isQueue: pb.SCALAR_SCHEMAS.bool, forwarded: pb.SCALAR_SCHEMAS.bool }, ['action'], ['database', 'shard', 'isQueue', 'forwarded']),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { action: { type: 'string', enum: Object.keys(PLACE_ACTION) }, database: pb.SCALAR_SCHEMAS.uint32, prefix: pb.SCALAR_SCHEMAS.string, shard: pb.SCALAR_SCHEMAS.uint32, isQueue: pb.SCALAR_SCHEMAS.bool, forwarded: pb.SCALAR_SCHEMAS.bool, noWait: pb.SCALAR_SCHEMAS.bool }, ['action'], ['database', 'shard', 'isQueue', 'forwarded', 'noWait']),
 });
 
 export interface PlaceResponse {
   /** All placements, after the change. */
   readonly placements: readonly PlacementRow[];
   readonly isChanged: boolean;
+  /** With `no_wait`: the plan that moves the keys. The change is not in force yet. */
+  readonly plan?: number | undefined;
 }
 export const PLACE_RESPONSE: pb.JsonMessageType<PlaceResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): PlaceResponse => ({ placements: [], isChanged: false }),
+  create: (): PlaceResponse => ({ placements: [], isChanged: false, plan: undefined }),
   readField(m: pb.Draft<PlaceResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.placements = pb.append(m.placements, pb.readMessage(r, tag, PLACEMENT_ROW)); return;
       case 2: m.isChanged = r.expect(tag, 0).bool(); return;
+      case 3: m.plan = r.expect(tag, 0).uint32(); return;
       default: r.skip(tag);
     }
   },
   writeFields(w: pb.WireWriter, m: Partial<PlaceResponse>) {
     pb.writeMessages(w, 1, PLACEMENT_ROW, m.placements);
     pb.writeBool(w, 2, m.isChanged);
+    pb.writeUint32(w, 3, pb.clamp32(m.plan));
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { placements: pb.listSchema(PLACEMENT_ROW.schema(use)), isChanged: pb.SCALAR_SCHEMAS.bool }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { placements: pb.listSchema(PLACEMENT_ROW.schema(use)), isChanged: pb.SCALAR_SCHEMAS.bool, plan: pb.SCALAR_SCHEMAS.uint32 }, [], ['plan']),
 });
 
 export interface PlacementRow {
@@ -2357,7 +2365,7 @@ export interface ClusterResponse {
   /** Replicas that each shard is to have. */
   readonly replicas: number;
   readonly nodes: readonly NodeInfo[];
-  /** The meta group first, as shard 0. */
+  /** The meta group first, as shard 0. Then the shards in the order of their slots, and last those without slots. */
   readonly shards: readonly ShardInfo[];
   /** Those that run, and the last that ended. */
   readonly plans: readonly PlanInfo[];
@@ -2471,7 +2479,7 @@ export const NODE_INFO: pb.JsonMessageType<NodeInfo> = /* @__PURE__ */ pb.messag
 export interface ShardInfo {
   readonly id: number;
   readonly firstSlot: number;
-  /** Included. */
+  /** Included. Below `first_slot` if the shard has no slots: a split is filling it, or it was merged and will be deleted. */
   readonly lastSlot: number;
   /** 0: not known at the moment. */
   readonly leader: number;
@@ -2528,7 +2536,7 @@ export const SHARD_INFO_REPLICA: pb.JsonMessageType<ShardInfoReplica> = /* @__PU
 export interface PlanInfo {
   /** 0: only looked at, not begun. */
   readonly id: number;
-  /** migrate, rebalance, drain, remove, replicas, repair, meta or recover. */
+  /** migrate, rebalance, drain, remove, replicas, repair, meta or recover; or, with `hand_over`: split, merge, move-slots or place. */
   readonly kind: string;
   /** running, paused, aborting, done or aborted. */
   readonly state: string;
@@ -2540,9 +2548,11 @@ export interface PlanInfo {
   readonly begunMs: number;
   readonly endedMs: number;
   readonly moves: readonly MoveInfo[];
+  /** Set if the plan moves keys between shards. Such a plan has no moves. */
+  readonly handOver?: HandOverInfo | undefined;
 }
 export const PLAN_INFO: pb.JsonMessageType<PlanInfo> = /* @__PURE__ */ pb.messageType({
-  create: (): PlanInfo => ({ id: 0, kind: '', state: '', node: 0, note: '', begunMs: 0, endedMs: 0, moves: [] }),
+  create: (): PlanInfo => ({ id: 0, kind: '', state: '', node: 0, note: '', begunMs: 0, endedMs: 0, moves: [], handOver: undefined }),
   readField(m: pb.Draft<PlanInfo>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.id = r.expect(tag, 0).uint32(); return;
@@ -2553,6 +2563,7 @@ export const PLAN_INFO: pb.JsonMessageType<PlanInfo> = /* @__PURE__ */ pb.messag
       case 6: m.begunMs = r.expect(tag, 0).uint64(); return;
       case 7: m.endedMs = r.expect(tag, 0).uint64(); return;
       case 8: m.moves = pb.append(m.moves, pb.readMessage(r, tag, MOVE_INFO)); return;
+      case 9: m.handOver = pb.readMessage(r, tag, HAND_OVER_INFO, m.handOver); return;
       default: r.skip(tag);
     }
   },
@@ -2565,8 +2576,83 @@ export const PLAN_INFO: pb.JsonMessageType<PlanInfo> = /* @__PURE__ */ pb.messag
     pb.writeUint64(w, 6, pb.clamp64(m.begunMs));
     pb.writeUint64(w, 7, pb.clamp64(m.endedMs));
     pb.writeMessages(w, 8, MOVE_INFO, m.moves);
+    pb.writeMessage(w, 9, HAND_OVER_INFO, m.handOver, false);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { id: pb.SCALAR_SCHEMAS.uint32, kind: pb.SCALAR_SCHEMAS.string, state: pb.SCALAR_SCHEMAS.string, node: pb.SCALAR_SCHEMAS.uint32, note: pb.SCALAR_SCHEMAS.string, begunMs: pb.SCALAR_SCHEMAS.uint64, endedMs: pb.SCALAR_SCHEMAS.uint64, moves: pb.listSchema(MOVE_INFO.schema(use)) }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { id: pb.SCALAR_SCHEMAS.uint32, kind: pb.SCALAR_SCHEMAS.string, state: pb.SCALAR_SCHEMAS.string, node: pb.SCALAR_SCHEMAS.uint32, note: pb.SCALAR_SCHEMAS.string, begunMs: pb.SCALAR_SCHEMAS.uint64, endedMs: pb.SCALAR_SCHEMAS.uint64, moves: pb.listSchema(MOVE_INFO.schema(use)), handOver: HAND_OVER_INFO.schema(use) }, [], ['handOver']),
+});
+
+/** A transfer of keys from one shard to another. */
+export interface HandOverInfo {
+  /** waiting, creating, copying, cleaning or over. */
+  readonly phase: string;
+  /** Shards. Both are 0 for a placement, which may involve all shards. In a preview of a split, the target is 0. */
+  readonly source: number;
+  readonly target: number;
+  readonly firstSlot: number;
+  /** Included. */
+  readonly lastSlot: number;
+  /** The nodes of the target's replicas. */
+  readonly nodes: readonly number[];
+  /** The target owns the keys, and the plan can no longer be aborted. */
+  readonly isCommitted: boolean;
+  readonly isForced: boolean;
+  /** How often the copy was started. */
+  readonly attempts: number;
+  /** What it waits for, or why the last attempt failed; may be empty. */
+  readonly note: string;
+  /** Estimates of what has to be copied, in a preview as memory; 0 when unknown. */
+  readonly totalKeys: number;
+  readonly totalBytes: number;
+  /** In the current attempt. A key that changes is sent again, so these can exceed the totals. */
+  readonly sentKeys: number;
+  readonly sentBytes: number;
+  /** How long the moving keys were unavailable for the commit; 0 when unknown. */
+  readonly pausedMs: number;
+  /** How long a running plan has made no progress. */
+  readonly stalledMs: number;
+}
+export const HAND_OVER_INFO: pb.JsonMessageType<HandOverInfo> = /* @__PURE__ */ pb.messageType({
+  create: (): HandOverInfo => ({ phase: '', source: 0, target: 0, firstSlot: 0, lastSlot: 0, nodes: [], isCommitted: false, isForced: false, attempts: 0, note: '', totalKeys: 0, totalBytes: 0, sentKeys: 0, sentBytes: 0, pausedMs: 0, stalledMs: 0 }),
+  readField(m: pb.Draft<HandOverInfo>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.phase = r.expect(tag, 2).text(); return;
+      case 2: m.source = r.expect(tag, 0).uint32(); return;
+      case 3: m.target = r.expect(tag, 0).uint32(); return;
+      case 4: m.firstSlot = r.expect(tag, 0).uint32(); return;
+      case 5: m.lastSlot = r.expect(tag, 0).uint32(); return;
+      case 6: m.nodes = pb.readUint32List(r, tag, m.nodes); return;
+      case 7: m.isCommitted = r.expect(tag, 0).bool(); return;
+      case 8: m.isForced = r.expect(tag, 0).bool(); return;
+      case 9: m.attempts = r.expect(tag, 0).uint32(); return;
+      case 10: m.note = r.expect(tag, 2).text(); return;
+      case 11: m.totalKeys = r.expect(tag, 0).uint64(); return;
+      case 12: m.totalBytes = r.expect(tag, 0).uint64(); return;
+      case 13: m.sentKeys = r.expect(tag, 0).uint64(); return;
+      case 14: m.sentBytes = r.expect(tag, 0).uint64(); return;
+      case 15: m.pausedMs = r.expect(tag, 0).uint32(); return;
+      case 16: m.stalledMs = r.expect(tag, 0).uint64(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<HandOverInfo>) {
+    pb.writeString(w, 1, m.phase);
+    pb.writeUint32(w, 2, pb.clamp32(m.source));
+    pb.writeUint32(w, 3, pb.clamp32(m.target));
+    pb.writeUint32(w, 4, pb.clamp32(m.firstSlot));
+    pb.writeUint32(w, 5, pb.clamp32(m.lastSlot));
+    pb.writeUint32List(w, 6, m.nodes);
+    pb.writeBool(w, 7, m.isCommitted);
+    pb.writeBool(w, 8, m.isForced);
+    pb.writeUint32(w, 9, pb.clamp32(m.attempts));
+    pb.writeString(w, 10, m.note);
+    pb.writeUint64(w, 11, pb.clamp64(m.totalKeys));
+    pb.writeUint64(w, 12, pb.clamp64(m.totalBytes));
+    pb.writeUint64(w, 13, pb.clamp64(m.sentKeys));
+    pb.writeUint64(w, 14, pb.clamp64(m.sentBytes));
+    pb.writeUint32(w, 15, pb.clamp32(m.pausedMs));
+    pb.writeUint64(w, 16, pb.clamp64(m.stalledMs));
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { phase: pb.SCALAR_SCHEMAS.string, source: pb.SCALAR_SCHEMAS.uint32, target: pb.SCALAR_SCHEMAS.uint32, firstSlot: pb.SCALAR_SCHEMAS.uint32, lastSlot: pb.SCALAR_SCHEMAS.uint32, nodes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32), isCommitted: pb.SCALAR_SCHEMAS.bool, isForced: pb.SCALAR_SCHEMAS.bool, attempts: pb.SCALAR_SCHEMAS.uint32, note: pb.SCALAR_SCHEMAS.string, totalKeys: pb.SCALAR_SCHEMAS.uint64, totalBytes: pb.SCALAR_SCHEMAS.uint64, sentKeys: pb.SCALAR_SCHEMAS.uint64, sentBytes: pb.SCALAR_SCHEMAS.uint64, pausedMs: pb.SCALAR_SCHEMAS.uint32, stalledMs: pb.SCALAR_SCHEMAS.uint64 }, [], []),
 });
 
 /** A change of one shard's members. */
@@ -2697,6 +2783,112 @@ export const MIGRATE_SHARD_REQUEST: pb.JsonMessageType<MigrateShardRequest> = /*
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { group: pb.SCALAR_SCHEMAS.uint32, from: pb.SCALAR_SCHEMAS.uint32, to: pb.SCALAR_SCHEMAS.uint32, dryRun: pb.SCALAR_SCHEMAS.bool, forwarded: pb.SCALAR_SCHEMAS.bool }, [], []),
 });
 
+export interface SplitShardRequest {
+  readonly group: number;
+  /** The new shard's first slot. 0: the slot that divides the data, or else the load or the slots, evenly. */
+  readonly at: number;
+  /** Without `at`: the new shard gets one of this many equal parts, and `later` lists the other splits. 0: 2. */
+  readonly parts: number;
+  /** The new shard's nodes, the preferred leader first. Empty: the cluster chooses. */
+  readonly nodes: readonly number[];
+  /** Also if that separates keys which transactions or scripts use together. */
+  readonly force: boolean;
+  readonly dryRun: boolean;
+  readonly forwarded: boolean;
+}
+export const SPLIT_SHARD_REQUEST: pb.JsonMessageType<SplitShardRequest> = /* @__PURE__ */ pb.messageType({
+  create: (): SplitShardRequest => ({ group: 0, at: 0, parts: 0, nodes: [], force: false, dryRun: false, forwarded: false }),
+  readField(m: pb.Draft<SplitShardRequest>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.group = r.expect(tag, 0).uint32(); return;
+      case 2: m.at = r.expect(tag, 0).uint32(); return;
+      case 3: m.parts = r.expect(tag, 0).uint32(); return;
+      case 4: m.nodes = pb.readUint32List(r, tag, m.nodes); return;
+      case 5: m.force = r.expect(tag, 0).bool(); return;
+      case 6: m.dryRun = r.expect(tag, 0).bool(); return;
+      case 7: m.forwarded = r.expect(tag, 0).bool(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<SplitShardRequest>) {
+    pb.writeUint32(w, 1, pb.clamp32(m.group));
+    pb.writeUint32(w, 2, pb.clamp32(m.at));
+    pb.writeUint32(w, 3, pb.clamp32(m.parts));
+    pb.writeUint32List(w, 4, m.nodes);
+    pb.writeBool(w, 5, m.force);
+    pb.writeBool(w, 6, m.dryRun);
+    pb.writeBool(w, 7, m.forwarded);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { group: pb.SCALAR_SCHEMAS.uint32, at: pb.SCALAR_SCHEMAS.uint32, parts: pb.SCALAR_SCHEMAS.uint32, nodes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32), force: pb.SCALAR_SCHEMAS.bool, dryRun: pb.SCALAR_SCHEMAS.bool, forwarded: pb.SCALAR_SCHEMAS.bool }, [], []),
+});
+
+export interface MergeShardsRequest {
+  /** The shard that remains. */
+  readonly group: number;
+  /** Its neighbor, which is deleted. */
+  readonly source: number;
+  /** As for a split. */
+  readonly force: boolean;
+  readonly dryRun: boolean;
+  readonly forwarded: boolean;
+}
+export const MERGE_SHARDS_REQUEST: pb.JsonMessageType<MergeShardsRequest> = /* @__PURE__ */ pb.messageType({
+  create: (): MergeShardsRequest => ({ group: 0, source: 0, force: false, dryRun: false, forwarded: false }),
+  readField(m: pb.Draft<MergeShardsRequest>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.group = r.expect(tag, 0).uint32(); return;
+      case 2: m.source = r.expect(tag, 0).uint32(); return;
+      case 3: m.force = r.expect(tag, 0).bool(); return;
+      case 4: m.dryRun = r.expect(tag, 0).bool(); return;
+      case 5: m.forwarded = r.expect(tag, 0).bool(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<MergeShardsRequest>) {
+    pb.writeUint32(w, 1, pb.clamp32(m.group));
+    pb.writeUint32(w, 2, pb.clamp32(m.source));
+    pb.writeBool(w, 3, m.force);
+    pb.writeBool(w, 4, m.dryRun);
+    pb.writeBool(w, 5, m.forwarded);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { group: pb.SCALAR_SCHEMAS.uint32, source: pb.SCALAR_SCHEMAS.uint32, force: pb.SCALAR_SCHEMAS.bool, dryRun: pb.SCALAR_SCHEMAS.bool, forwarded: pb.SCALAR_SCHEMAS.bool }, [], []),
+});
+
+export interface MoveSlotsRequest {
+  readonly firstSlot: number;
+  /** Included. */
+  readonly lastSlot: number;
+  /** The shard that gets them. */
+  readonly to: number;
+  /** As for a split. */
+  readonly force: boolean;
+  readonly dryRun: boolean;
+  readonly forwarded: boolean;
+}
+export const MOVE_SLOTS_REQUEST: pb.JsonMessageType<MoveSlotsRequest> = /* @__PURE__ */ pb.messageType({
+  create: (): MoveSlotsRequest => ({ firstSlot: 0, lastSlot: 0, to: 0, force: false, dryRun: false, forwarded: false }),
+  readField(m: pb.Draft<MoveSlotsRequest>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.firstSlot = r.expect(tag, 0).uint32(); return;
+      case 2: m.lastSlot = r.expect(tag, 0).uint32(); return;
+      case 3: m.to = r.expect(tag, 0).uint32(); return;
+      case 4: m.force = r.expect(tag, 0).bool(); return;
+      case 5: m.dryRun = r.expect(tag, 0).bool(); return;
+      case 6: m.forwarded = r.expect(tag, 0).bool(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<MoveSlotsRequest>) {
+    pb.writeUint32(w, 1, pb.clamp32(m.firstSlot));
+    pb.writeUint32(w, 2, pb.clamp32(m.lastSlot));
+    pb.writeUint32(w, 3, pb.clamp32(m.to));
+    pb.writeBool(w, 4, m.force);
+    pb.writeBool(w, 5, m.dryRun);
+    pb.writeBool(w, 6, m.forwarded);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { firstSlot: pb.SCALAR_SCHEMAS.uint32, lastSlot: pb.SCALAR_SCHEMAS.uint32, to: pb.SCALAR_SCHEMAS.uint32, force: pb.SCALAR_SCHEMAS.bool, dryRun: pb.SCALAR_SCHEMAS.bool, forwarded: pb.SCALAR_SCHEMAS.bool }, [], []),
+});
+
 export interface RecoverShardRequest {
   readonly group: number;
   /** The one to go on from. */
@@ -2810,14 +3002,20 @@ export interface ManageResponse {
   readonly problems: readonly string[];
   /** What is lost when the plan is carried out, in words. */
   readonly losses?: readonly string[] | undefined;
+  /** In a dry run of a hand-over: why the cluster would refuse it now. */
+  readonly refusals?: readonly string[] | undefined;
+  /** For a split into more than two parts: the splits that the caller should request after this one, in this order. */
+  readonly later?: readonly HandOverInfo[] | undefined;
 }
 export const MANAGE_RESPONSE: pb.JsonMessageType<ManageResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): ManageResponse => ({ plan: null, problems: [], losses: undefined }),
+  create: (): ManageResponse => ({ plan: null, problems: [], losses: undefined, refusals: undefined, later: undefined }),
   readField(m: pb.Draft<ManageResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.plan = pb.readMessage(r, tag, PLAN_INFO, m.plan); return;
       case 2: m.problems = pb.append(m.problems, r.expect(tag, 2).text()); return;
       case 3: m.losses = pb.append(m.losses, r.expect(tag, 2).text()); return;
+      case 4: m.refusals = pb.append(m.refusals, r.expect(tag, 2).text()); return;
+      case 5: m.later = pb.append(m.later, pb.readMessage(r, tag, HAND_OVER_INFO)); return;
       default: r.skip(tag);
     }
   },
@@ -2825,8 +3023,10 @@ export const MANAGE_RESPONSE: pb.JsonMessageType<ManageResponse> = /* @__PURE__ 
     pb.writeMessage(w, 1, PLAN_INFO, m.plan, true);
     pb.writeStringList(w, 2, m.problems);
     pb.writeStringList(w, 3, m.losses);
+    pb.writeStringList(w, 4, m.refusals);
+    pb.writeMessages(w, 5, HAND_OVER_INFO, m.later);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { plan: { ...PLAN_INFO.schema(use), nullable: true }, problems: pb.listSchema(pb.SCALAR_SCHEMAS.string), losses: pb.listSchema(pb.SCALAR_SCHEMAS.string) }, [], ['losses']),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { plan: { ...PLAN_INFO.schema(use), nullable: true }, problems: pb.listSchema(pb.SCALAR_SCHEMAS.string), losses: pb.listSchema(pb.SCALAR_SCHEMAS.string), refusals: pb.listSchema(pb.SCALAR_SCHEMAS.string), later: pb.listSchema(HAND_OVER_INFO.schema(use)) }, [], ['losses', 'refusals', 'later']),
 });
 
 export interface EventsRequest {
@@ -3375,7 +3575,7 @@ export const ADVICE_RESPONSE: pb.JsonMessageType<AdviceResponse> = /* @__PURE__ 
 });
 
 export interface Advice {
-  /** `more_memory`, `prefix_misses`, `ttl_short`, `prefix_evicted` or `disk_filling`. */
+  /** `more_memory`, `prefix_misses`, `ttl_short`, `prefix_evicted`, `disk_filling`, `split_shard`, `merge_shards` or `one_shard`. */
   readonly kind: string;
   /** Empty if the advice is about no prefix, or if it is hidden. */
   readonly prefix: Uint8Array;
@@ -3494,6 +3694,69 @@ export const USAGE_RESPONSE: pb.JsonMessageType<UsageResponse> = /* @__PURE__ */
     pb.writeUint64(w, 7, pb.clamp64(m.diskBytesPerHour));
   },
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { node: pb.SCALAR_SCHEMAS.uint32, windowMs: pb.SCALAR_SCHEMAS.uint64, prefixes: pb.listSchema(PREFIX_USAGE_INFO.schema(use)), memoryBytesMax: pb.SCALAR_SCHEMAS.uint64, memoryItemsMax: pb.SCALAR_SCHEMAS.uint64, diskSpareBytes: pb.SCALAR_SCHEMAS.uint64, diskBytesPerHour: pb.SCALAR_SCHEMAS.uint64 }, [], []),
+});
+
+export interface SlotUsageRequest {
+  readonly group: number;
+}
+export const SLOT_USAGE_REQUEST: pb.JsonMessageType<SlotUsageRequest> = /* @__PURE__ */ pb.messageType({
+  create: (): SlotUsageRequest => ({ group: 0 }),
+  readField(m: pb.Draft<SlotUsageRequest>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.group = r.expect(tag, 0).uint32(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<SlotUsageRequest>) {
+    pb.writeUint32(w, 1, pb.clamp32(m.group));
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { group: pb.SCALAR_SCHEMAS.uint32 }, [], []),
+});
+
+/** Estimated from a sample of the shard's keys. */
+export interface SlotUsageResponse {
+  /** In ascending order. Slots that have no key of the sample are left out. */
+  readonly slots: readonly SlotSize[];
+  /** The keys that the node has read or written in the last five minutes, for each range of slots as in SlotLoadResponse. */
+  readonly slotUses: readonly number[];
+}
+export const SLOT_USAGE_RESPONSE: pb.JsonMessageType<SlotUsageResponse> = /* @__PURE__ */ pb.messageType({
+  create: (): SlotUsageResponse => ({ slots: [], slotUses: [] }),
+  readField(m: pb.Draft<SlotUsageResponse>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.slots = pb.append(m.slots, pb.readMessage(r, tag, SLOT_SIZE)); return;
+      case 2: m.slotUses = pb.readUint32List(r, tag, m.slotUses); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<SlotUsageResponse>) {
+    pb.writeMessages(w, 1, SLOT_SIZE, m.slots);
+    pb.writeUint32List(w, 2, m.slotUses);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { slots: pb.listSchema(SLOT_SIZE.schema(use)), slotUses: pb.listSchema(pb.SCALAR_SCHEMAS.uint32) }, [], []),
+});
+
+export interface SlotSize {
+  readonly slot: number;
+  readonly keys: number;
+  readonly memoryBytes: number;
+}
+export const SLOT_SIZE: pb.JsonMessageType<SlotSize> = /* @__PURE__ */ pb.messageType({
+  create: (): SlotSize => ({ slot: 0, keys: 0, memoryBytes: 0 }),
+  readField(m: pb.Draft<SlotSize>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.slot = r.expect(tag, 0).uint32(); return;
+      case 2: m.keys = r.expect(tag, 0).uint64(); return;
+      case 3: m.memoryBytes = r.expect(tag, 0).uint64(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<SlotSize>) {
+    pb.writeUint32(w, 1, pb.clamp32(m.slot));
+    pb.writeUint64(w, 2, pb.clamp64(m.keys));
+    pb.writeUint64(w, 3, pb.clamp64(m.memoryBytes));
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { slot: pb.SCALAR_SCHEMAS.uint32, keys: pb.SCALAR_SCHEMAS.uint64, memoryBytes: pb.SCALAR_SCHEMAS.uint64 }, [], []),
 });
 
 export interface PrefixUsageInfo {
@@ -3850,6 +4113,12 @@ export const ADMIN_SERVICE = {
   removeNode: { path: '/quorate.v1.Admin/RemoveNode', request: NODE_REQUEST, response: MANAGE_RESPONSE },
   /** Moves one replica of a shard from one node to another. */
   migrateShard: { path: '/quorate.v1.Admin/MigrateShard', request: MIGRATE_SHARD_REQUEST, response: MANAGE_RESPONSE },
+  /** Hands the upper slots of a shard to a new shard (docs/scaling.md). */
+  splitShard: { path: '/quorate.v1.Admin/SplitShard', request: SPLIT_SHARD_REQUEST, response: MANAGE_RESPONSE },
+  /** Hands all slots of a shard to its neighbor. */
+  mergeShards: { path: '/quorate.v1.Admin/MergeShards', request: MERGE_SHARDS_REQUEST, response: MANAGE_RESPONSE },
+  /** Hands the slots at one end of a shard to the neighbor at that end. */
+  moveSlots: { path: '/quorate.v1.Admin/MoveSlots', request: MOVE_SLOTS_REQUEST, response: MANAGE_RESPONSE },
   /** Lets a shard that lost most of its replicas go on from one that is left. */
   recoverShard: { path: '/quorate.v1.Admin/RecoverShard', request: RECOVER_SHARD_REQUEST, response: MANAGE_RESPONSE },
   /** Turns a request that no replica of a shard can apply into an error. The response has no plan. */
@@ -3893,4 +4162,6 @@ export const MONITOR_SERVICE = {
   /** Only between nodes. */
   recordEvents: { path: '/quorate.v1.Monitor/RecordEvents', request: RECORD_EVENTS_REQUEST, response: RECORD_EVENTS_RESPONSE },
   usage: { path: '/quorate.v1.Monitor/Usage', request: USAGE_REQUEST, response: USAGE_RESPONSE },
+  /** To the leader of a shard: how its keys are spread over its slots. */
+  slotUsage: { path: '/quorate.v1.Monitor/SlotUsage', request: SLOT_USAGE_REQUEST, response: SLOT_USAGE_RESPONSE },
 } as const;

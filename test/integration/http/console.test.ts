@@ -185,6 +185,13 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await see('The plan has 1 move');
     await answer('Migrate');
     await page.getByRole('row').filter({ hasText: '(migrate)' }).filter({ hasText: 'done' }).waitFor();
+    await open('Shards');
+    await page.getByRole('link', { name: 'Shard 4', exact: true }).click();
+    await press('Split');
+    await answer('Show the plan');
+    await see(/Slots \d+-16383 from shard 4 to a new shard/);
+    await answer('Split');
+    await page.getByRole('row').filter({ hasText: '(split)' }).filter({ hasText: 'done' }).waitFor();
   });
 
   it('stays small with a thousand nodes, and finds the one that is down', async () => {

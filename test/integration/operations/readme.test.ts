@@ -6,6 +6,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { Running, Sandbox, until } from '../../../chaos/processes/process-cluster.js';
+import type { NodeInfo } from '../../../src/ports/index.js';
 
 const NODES = 3;
 /** The first port of each kind that README.md names, and the flag that moves it. */
@@ -33,13 +34,15 @@ let flags: string[];
 beforeAll(async () => {
   const free = await freePorts(NODES * Object.keys(BASES).length + 1);
   ports.set(WEB_SERVER, `${free.at(-1)}`);
+  // The node that the reader adds derives its other ports from this one, so all of them are free ones.
+  ports.set('7603', '0');
   flags = Object.entries(BASES).flatMap(([flag, base], kind) => {
     for (let i = 0; i < NODES; i++) ports.set(`${base + i}`, `${free[kind * NODES + i]}`);
     return [flag, `${free[kind * NODES]}`];
   });
   // A clone that is already installed and built. test/unit/setup-script.test.ts covers the installation.
   copyFileSync('package.json', sandbox.path('package.json'));
-  for (const name of ['scripts', 'dist']) symlinkSync(path.resolve(name), sandbox.path(name));
+  for (const name of ['scripts', 'dist', 'examples']) symlinkSync(path.resolve(name), sandbox.path(name));
   mkdirSync(sandbox.path('node_modules'));
   for (const name of RECIPE_PACKAGES) {
     const folder = existsSync(PACKAGES) ? PACKAGES : 'node_modules';
@@ -53,7 +56,8 @@ afterAll(async () => {
 });
 
 function startJob(command: string, ...words: string[]): Running {
-  const job = new Running(spawn(command, words, { cwd: sandbox.folder, detached: true }));
+  const env = { ...process.env, QUORATE_ENDPOINTS: withOwnPorts('127.0.0.1:7600') };
+  const job = new Running(spawn(command, words, { cwd: sandbox.folder, detached: true, env }));
   jobs.push(job);
   return job;
 }
@@ -94,6 +98,12 @@ async function type(shell: Running, commands: string): Promise<void> {
   expect(shell.out, commands).toContain(printedBy(commands).trimEnd());
 }
 
+async function showsFourNodes(): Promise<boolean> {
+  const { code, out } = await sandbox.run('status', '--json');
+  const { nodes } = (code === 0 ? JSON.parse(out) : { nodes: [] }) as { nodes: NodeInfo[] };
+  return nodes.filter(({ state, isAlive }) => state === 'up' && isAlive).length === 4;
+}
+
 it('README.md works from top to bottom, and the cluster starts again after Ctrl-C', async () => {
   const [first, second, ...blocks] = [
     ...readFileSync('README.md', 'utf8').matchAll(/^```(sh|js)\n([^]*?)^```$/gm),
@@ -104,6 +114,7 @@ it('README.md works from top to bottom, and the cluster starts again after Ctrl-
   const cluster = await npmStart();
   const shell = startJob('bash', '-e', '-O', 'expand_aliases');
   for (const [, language, code = ''] of blocks) {
+    if (code.includes('shard split')) await until(showsFourNodes, '`quorate status` shows four nodes');
     const missing = missingFor(code);
     if (missing !== undefined) console.warn(`README.md: skipped a block, since ${missing} is not installed`);
     else await (language === 'js' ? runRecipe(code) : type(shell, code));

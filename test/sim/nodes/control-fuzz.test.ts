@@ -61,6 +61,7 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
     profile: [{ node: 2, isOfHeap: false, durationMs: 1000 }],
     nodeReport: [{ node: 2 }],
     usage: [{}],
+    slotUsage: [{ group: 1 }],
     joinToken: [{ validMs: 60_000 }],
     init: [{ shards: 4, replicas: 3, waitMs: 100, allowFewer: false }],
     found: (['claim', 'genesis', 'release'] as const).map((step) => ({
@@ -123,6 +124,10 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
       { action: 'migrate', group: 1, from: 1, to: 2, ...asks },
       { action: 'recover', group: 1, replica: 2, ...asks },
       { action: 'skip', group: 1, index: 3, position: 0, withoutNodes: [2], ...asks },
+      { action: 'split', group: 1, at: 0, parts: 3, nodes: [], force: false, ...asks },
+      { action: 'split', group: 2, at: 5_000, parts: 0, nodes: [3, 2, 1], force: true, ...asks },
+      { action: 'merge', group: 3, source: 4, force: false, ...asks },
+      { action: 'moveSlots', firstSlot: 8_192, lastSlot: 8_200, to: 2, force: false, ...asks },
       { action: 'rebalance', ...asks },
       ...(['pause', 'resume', 'abort'] as const).map((action) => ({ action, plan: 1, ...asks })),
     ],

@@ -118,6 +118,10 @@ const SAMPLES: {
       ...{ diskSpareBytes: 5, diskBytesPerHour: 6 },
     },
   },
+  slotUsage: {
+    request: { group: 3 },
+    response: { slots: [{ slot: 7, keys: 2, memoryBytes: 2 ** 33 }], slotUses: [0, 5] },
+  },
   backupMeta: {
     request: {},
     response: {
@@ -427,6 +431,9 @@ const MANAGE: readonly ManageRequest[] = [
   ...(['pause', 'resume', 'abort'] as const).map((action) => ({ action, plan: 7 })),
   { action: 'recover' as const, group: 4, replica: 5 },
   { action: 'skip' as const, group: 4, index: 2 ** 40, position: 3, withoutNodes: [2, 5] },
+  { action: 'split' as const, group: 4, at: 100, parts: 2, nodes: [3, 1], force: true },
+  { action: 'merge' as const, group: 4, source: 5, force: false },
+  { action: 'moveSlots' as const, firstSlot: 0, lastSlot: 9, to: 2, force: true },
   { action: 'rebalance' as const },
 ].map((request) => ({ ...request, dryRun: false, forwarded: true }));
 

@@ -91,6 +91,7 @@ class World {
       ...common,
       coordination: new Coordination({ ...common, gateway: { askShard: () => undefined } }),
       bytesOf: (group) => (group === 0 ? 0 : SHARD_BYTES),
+      slotUsage: () => undefined,
       unserved: () => [],
     });
   }

@@ -1,0 +1,154 @@
+/** `quorate shard split`, `merge` and `move-slots`: the commands that hand slots from one shard to another (docs/scaling.md). */
+import { InvalidArgumentError, Option, type Command } from 'commander';
+
+import { QuorateError } from '../../base/errors/index.js';
+import { SLOT_COUNT, type SlotRange } from '../../base/index.js';
+import { usageError } from '../../operations/cluster.js';
+import { SPLIT_PARTS_MAX, type AdminRequest, type ManageResponse, type PlanInfo } from '../../ports/index.js';
+import { describePlan, outcomeLine, planData, previewLine } from '../output/cluster-text.js';
+import { countBetween, idNumber } from '../runtime/arguments.js';
+import type { CommandRun } from '../runtime/command-run.js';
+import type { ClusterCommands } from '../runtime/command-setup.js';
+import { EXIT } from '../runtime/exit-codes.js';
+import { followPlan } from '../runtime/plans.js';
+
+type HandOverRequest = Extract<AdminRequest, { action: 'split' | 'merge' | 'moveSlots' }>;
+
+interface HandOverFlags {
+  readonly force?: true;
+  readonly dryRun?: true;
+}
+
+interface SplitFlags extends HandOverFlags {
+  readonly at?: number;
+  readonly into?: number;
+  readonly nodes?: readonly number[];
+}
+
+const COMMON_HELP = `
+Clients keep reading and writing while the keys are copied. Commands on the moving keys wait briefly at the end.
+Only one split, merge or slot move runs at a time. \`quorate plan\` shows, pauses and aborts it.
+With --dry-run, the exit code is 3 if the cluster would refuse the command. See docs/scaling.md.`;
+
+const SPLIT_HELP = `
+The shard keeps its lower slots, and a new shard gets the rest. Transactions, scripts and commands such as RENAME
+need their keys in one shard, so use hash tags or \`quorate place\` for those keys first.`;
+
+export function defineHandOvers(shard: Command, cluster: ClusterCommands): void {
+  const withCommonFlags = (command: Command): Command =>
+    command
+      .option('--force', 'continue even if that separates keys that are used together')
+      .option('--dry-run', 'only show what would be moved, and what would prevent it')
+      .addHelpText('after', COMMON_HELP);
+  withCommonFlags(
+    cluster
+      .define(shard.command('split').description('split a shard, while clients write'), split, {
+        examples: [
+          'quorate shard split 1 --dry-run',
+          'quorate shard split 1 --into 4',
+          'quorate shard split 1 --at 8192 --nodes 4,5,6',
+        ],
+        waits: 'by default',
+      })
+      .argument('<SHARD>', 'number of the shard', idNumber)
+      .option(
+        '--at <SLOT>',
+        "the new shard's first slot (default: the slot that halves the data)",
+        countBetween(1, SLOT_COUNT - 1),
+      )
+      .addOption(
+        new Option('--into <N>', 'make this many equal shards, one after the other (default: 2)')
+          .argParser(countBetween(2, SPLIT_PARTS_MAX))
+          .conflicts('at'),
+      )
+      .option('--nodes <NODES>', "the new shard's nodes, such as 4,5,6 (default: the least loaded)", (text) =>
+        text.split(',').map(idNumber),
+      )
+      .addHelpText('after', SPLIT_HELP),
+  );
+  withCommonFlags(
+    cluster
+      .define(
+        shard.command('merge').description('merge two neighboring shards, while clients write'),
+        (run, group: number, source: number, flags: HandOverFlags) =>
+          handOver(run, { action: 'merge', group, source, force: flags.force === true }, flags),
+        { examples: ['quorate shard merge 1 2  # shard 1 gets the keys of shard 2'], waits: 'by default' },
+      )
+      .argument('<SHARD>', 'the shard that remains', idNumber)
+      .argument('<NEIGHBOR>', 'the shard whose keys are moved, and which is then deleted', idNumber),
+  );
+  withCommonFlags(
+    cluster
+      .define(
+        shard.command('move-slots').description('move the boundary between two shards, while clients write'),
+        (run, slots: SlotRange, flags: HandOverFlags & { readonly to: number }) =>
+          handOver(run, { action: 'moveSlots', ...slots, to: flags.to, force: flags.force === true }, flags),
+        { examples: ['quorate shard move-slots 6000-8191 --to 2'], waits: 'by default' },
+      )
+      .argument('<FIRST-LAST>', 'slots at one end of a shard, or a single slot', slotRange)
+      .requiredOption('--to <SHARD>', 'the neighbor at that end', idNumber),
+  );
+}
+
+function slotRange(text: string): SlotRange {
+  const [, first = NaN, last = first] = /^(\d+)(?:-(\d+))?$/.exec(text) ?? [];
+  const range = { firstSlot: Number(first), lastSlot: Number(last) };
+  if (range.firstSlot <= range.lastSlot && range.lastSlot < SLOT_COUNT) return range;
+  throw new InvalidArgumentError(`Expected a range such as 100-199, within 0-${SLOT_COUNT - 1}.`);
+}
+
+function split(run: CommandRun, group: number, flags: SplitFlags): Promise<number> {
+  const { at = 0, into: parts = 0, nodes = [], force = false } = flags;
+  if (parts > 2 && run.options.wait === false && flags.dryRun !== true)
+    throw usageError('--into starts each split when the one before is done', 'leave out --no-wait');
+  return handOver(run, { action: 'split', group, at, parts, nodes, force }, flags);
+}
+
+async function handOver(run: CommandRun, request: HandOverRequest, flags: HandOverFlags): Promise<number> {
+  const answer = await ask(run, request, flags.dryRun === true);
+  const { plan, problems, refusals = [], later = [] } = answer;
+  if (flags.dryRun === true) {
+    run.print({ plan: planData(plan), later, problems, refusals }, [
+      ...describePlan(plan),
+      ...later.map((each) => previewLine(plan.kind, each)),
+      ...refusals.map((refusal) => `would be refused: ${refusal}`),
+    ]);
+    return refusals.length === 0 ? EXIT.done : EXIT.refused;
+  }
+  if (run.options.wait === false) {
+    run.print({ plan: planData(plan), problems }, describePlan(plan));
+    return EXIT.done;
+  }
+  const plans: PlanInfo[] = [];
+  let ended = plan;
+  const follow = async (begun: PlanInfo): Promise<void> => {
+    ended = await followPlan(run, begun);
+    plans.push(ended);
+    run.printLines([outcomeLine(ended)]);
+  };
+  try {
+    await follow(plan);
+    for (const { firstSlot: at } of later) {
+      if (ended.state !== 'done' || request.action !== 'split') break;
+      await follow((await ask(run, { ...request, at, parts: 0 }, false)).plan);
+    }
+  } catch (error) {
+    if (!QuorateError.is(error) || later.length === 0) throw error;
+    const message = `${error.message}; ${plans.length} of ${later.length + 1} splits are done, and no more are started`;
+    throw new QuorateError(error.code, message, { next: '`quorate shard list` shows the shards' });
+  }
+  run.printData({ plan: planData(ended), plans: plans.map(planData), problems });
+  return ended.state === 'done' ? EXIT.done : EXIT.failed;
+}
+
+async function ask(
+  run: CommandRun,
+  request: HandOverRequest,
+  dryRun: boolean,
+): Promise<ManageResponse & { readonly plan: PlanInfo }> {
+  const { plan, ...rest } = await run.call('manage', { ...request, dryRun, forwarded: false });
+  if (plan !== null) return { ...rest, plan };
+  throw new QuorateError('OUTCOME_UNKNOWN', 'the plan began, and then the coordinator changed', {
+    next: '`quorate plan list` shows its progress',
+  });
+}

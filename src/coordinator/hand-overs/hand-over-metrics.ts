@@ -1,0 +1,85 @@
+/** Metrics of hand-overs, and how long the open one has made no progress. The node that coordinates them counts them. */
+import type { Counter, Histogram, MetricsRegistry, MonoMs } from '../../base/index.js';
+import { isPlanOver, openHandOver, type HandOverPhase, type MetaState } from '../../meta/index.js';
+import type { HandOverProgress } from './attempt.js';
+
+const PAUSE_SECONDS = [0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5];
+const PHASES = ['waiting', 'creating', 'copying', 'cleaning'] as const;
+
+interface Watched {
+  readonly plan: number;
+  phase: HandOverPhase;
+  /** The most that any attempt has copied. Attempts that fail again and again make no progress. */
+  bytesMax: number;
+  progressedAtMs: MonoMs;
+}
+
+export class HandOverMetrics {
+  /** Of the open hand-over, as of the last poll. A paused plan isn't stalled. */
+  stalledMs = 0;
+  private watched: Watched | null = null;
+  /** What the metrics include of the last attempt. */
+  private counted: { readonly progress: HandOverProgress; bytes: number; pausedMs: number } | null = null;
+  private readonly copiedBytes: Counter;
+  private readonly pauses: Histogram;
+
+  constructor(private readonly registry: MetricsRegistry) {
+    this.copiedBytes = registry.counter(
+      'hand_over_copied_bytes_total',
+      'Bytes that hand-overs copied between shards',
+    );
+    this.pauses = registry.histogram(
+      'hand_over_pause_seconds',
+      'How long commands on the moving keys waited while a hand-over committed',
+      {},
+      PAUSE_SECONDS,
+    );
+    registry.gauge('hand_over_phase', '1 for the phase of the running hand-over, otherwise 0', () =>
+      PHASES.map((phase) => ({ labels: { phase }, value: Number(phase === this.watched?.phase) })),
+    );
+    registry.gaugeValue(
+      'hand_over_stalled_seconds',
+      'How long the running hand-over has made no progress',
+      () => this.stalledMs / 1000,
+    );
+    for (const outcome of ['done', 'aborted']) this.ended('split', outcome);
+  }
+
+  /** This node no longer coordinates. */
+  forget(): void {
+    this.watched = null;
+    this.stalledMs = 0;
+  }
+
+  poll(state: MetaState, progress: HandOverProgress | null, nowMs: MonoMs): void {
+    if (progress !== null) this.count(progress);
+    const former = state.plans.find(({ id }) => id === this.watched?.plan);
+    if (former !== undefined && isPlanOver(former)) this.ended(former.kind, former.state).inc();
+    const plan = openHandOver(state);
+    if (plan === undefined) return this.forget();
+    const { phase } = plan.handOver;
+    if (this.watched?.plan !== plan.id)
+      this.watched = { plan: plan.id, phase, bytesMax: 0, progressedAtMs: nowMs };
+    const { watched } = this;
+    const bytes = progress?.plan === plan.id ? progress.bytes : 0;
+    if (phase !== watched.phase || bytes > watched.bytesMax || plan.state === 'paused')
+      watched.progressedAtMs = nowMs;
+    watched.phase = phase;
+    watched.bytesMax = Math.max(watched.bytesMax, bytes);
+    this.stalledMs = Math.floor(nowMs - watched.progressedAtMs);
+  }
+
+  private count(progress: HandOverProgress): void {
+    if (this.counted?.progress !== progress) this.counted = { progress, bytes: 0, pausedMs: 0 };
+    const { counted } = this;
+    this.copiedBytes.inc(progress.bytes - counted.bytes);
+    if (progress.pausedMs !== counted.pausedMs) this.pauses.observe(progress.pausedMs / 1000);
+    counted.bytes = progress.bytes;
+    counted.pausedMs = progress.pausedMs;
+  }
+
+  private ended(kind: string, outcome: string): Counter {
+    const help = 'Splits, merges, slot moves and placements that ended';
+    return this.registry.counter('hand_overs_total', help, { kind, outcome });
+  }
+}

@@ -1,0 +1,280 @@
+/**
+ * Turns requests to split, merge or move slots into hand-overs: checks their slots, and chooses where to split and which nodes get
+ * a new shard. Pure. The meta group checks the hand-over again when it begins it.
+ */
+import {
+  containsSlots,
+  hasSlot,
+  hasSlots,
+  machineOf,
+  must,
+  SLOT_COUNT,
+  slotCountOf,
+  type GroupId,
+  type NodeId,
+  type Slot,
+  type SlotRange,
+} from '../../base/index.js';
+import {
+  describeSlots,
+  nextShardIdOf,
+  noSuchNode,
+  noSuchShard,
+  shardWithId,
+  wantedReplicas,
+  type MetaShard,
+  type MetaState,
+  type NewHandOver,
+} from '../../meta/index.js';
+import { SPLIT_PARTS_MAX, type AdminRequest } from '../../ports/index.js';
+import { planRelocations, type PlacedShard } from '../../topology/index.js';
+import type { Refusal } from '../ports.js';
+import { placedShards, placementNodes, type NodeFacts } from './placement-view.js';
+
+export type HandOverRequest = Extract<AdminRequest, { action: 'split' | 'merge' | 'moveSlots' }>;
+type RequestOf<Action> = Extract<HandOverRequest, { action: Action }>;
+
+/** How much data or load a slot has, in any unit. */
+export type SlotWeights = (slot: Slot) => number;
+
+/** A hand-over of slots, as opposed to one of placed keys. */
+export type SlotHandOver = Required<Omit<NewHandOver, 'placements' | 'routingVersion'>>;
+
+/** `handOvers`: in the order in which they must run. Only a split into more than two parts has several. */
+export type HandOverDecision =
+  | { readonly handOvers: readonly SlotHandOver[] }
+  | { readonly refusal: Refusal };
+
+const ONE_RANGE = "a shard's slots must stay one contiguous range";
+
+/** The shard that would give up slots; 0 if there is none. */
+export function sourceOf(state: MetaState, request: HandOverRequest): GroupId {
+  if (request.action === 'moveSlots')
+    return state.shards.find((shard) => hasSlot(shard, request.firstSlot))?.id ?? 0;
+  return request.action === 'split' ? request.group : request.source;
+}
+
+/** `weightOf` describes the slots of the source. */
+export function planHandOvers(
+  state: MetaState,
+  facts: NodeFacts,
+  request: HandOverRequest,
+  weightOf: SlotWeights,
+): HandOverDecision {
+  switch (request.action) {
+    case 'split':
+      return planSplit(state, facts, request, weightOf);
+    case 'merge':
+      return planMerge(state, request);
+    case 'moveSlots':
+      return planMoveSlots(state, request);
+  }
+}
+
+function planSplit(
+  state: MetaState,
+  facts: NodeFacts,
+  request: RequestOf<'split'>,
+  weightOf: SlotWeights,
+): HandOverDecision {
+  const { group, at, nodes: named, force: isForced } = request;
+  const parts = request.parts || 2;
+  const source = shardWithSlots(state, group);
+  if (typeof source === 'string') return invalid(source);
+  if (parts < 2 || parts > SPLIT_PARTS_MAX) return invalid(`a split has 2 to ${SPLIT_PARTS_MAX} parts`);
+  if (slotCountOf(source) < parts)
+    return invalid(`shard ${group} has only ${describeSlots(source)}, which is too few for ${parts} shards`);
+  if (at !== 0 && parts > 2) return invalid('a split at a given slot has two parts');
+  if (at !== 0 && (at <= source.firstSlot || at > source.lastSlot)) {
+    const allowed = `from ${source.firstSlot + 1} to ${source.lastSlot}`;
+    return invalid(
+      `shard ${group} has ${describeSlots(source)}, so the new shard's first slot must be ${allowed}`,
+    );
+  }
+  const refusal = named.length === 0 ? null : refusalOfNodes(state, facts, named);
+  if (refusal !== null) return { refusal };
+
+  // The highest part leaves first, so that no key moves twice.
+  const points = at === 0 ? splitPoints(source, weightOf, parts).reverse() : [at];
+  const planned: PlacedShard[] = [];
+  const handOvers = points.map((firstSlot, i): SlotHandOver => {
+    const slots = { firstSlot, lastSlot: (points[i - 1] ?? source.lastSlot + 1) - 1 };
+    const nodes = named.length > 0 ? named : nodesForNewShard(state, facts, planned);
+    planned.push({ id: nextShardIdOf(state) + planned.length, nodes });
+    const note = `split shard ${group} at slot ${firstSlot}`;
+    return { kind: 'split', source: group, target: 0, slots, nodes, isForced, note };
+  });
+  const [wanted, found] = [replicasOfNewShard(state), handOvers[0]?.nodes.length ?? 0];
+  if (found >= wanted) return { handOvers };
+  const message = `the new shard needs ${wanted} replicas, but only ${found} can be placed now: start the nodes that are down, or add one`;
+  return { refusal: { code: 'REFUSED', message } };
+}
+
+/** A cluster with fewer machines than replicas has one replica on each machine. */
+function replicasOfNewShard(state: MetaState): number {
+  const machines = state.nodes
+    .filter((node) => node.state === 'up')
+    .map(({ id }) => machineOfNode(state, id));
+  return Math.max(1, Math.min(wantedReplicas(state), new Set(machines).size));
+}
+
+function machineOfNode({ profiles }: MetaState, node: NodeId): string | number {
+  return machineOf(profiles.find((profile) => profile.node === node)?.labels, node);
+}
+
+function refusalOfNodes(state: MetaState, facts: NodeFacts, nodes: readonly NodeId[]): Refusal | null {
+  const wanted = replicasOfNewShard(state);
+  if (nodes.length !== wanted || new Set(nodes).size !== wanted)
+    return invalid(
+      `name ${wanted} different node${wanted === 1 ? '' : 's'}, one for each replica of the new shard`,
+    ).refusal;
+  for (const id of nodes) {
+    const node = state.nodes.find((known) => known.id === id);
+    if (node === undefined) return invalid(noSuchNode(state, id)).refusal;
+    if (node.state !== 'up')
+      return { code: 'REFUSED', message: `node ${id} is ${node.state}: it gets no replicas` };
+    if (!facts.isAlive(id)) return { code: 'REFUSED', message: `node ${id} is down: start it first` };
+    const first = nodes.find((other) => machineOfNode(state, other) === machineOfNode(state, id));
+    if (first !== id)
+      return {
+        code: 'REFUSED',
+        message: `nodes ${first} and ${id} are on one machine: they would fail together`,
+      };
+  }
+  // The coordinator would otherwise move a replica as soon as the shard exists.
+  const shard = { id: nextShardIdOf(state), nodes };
+  const [move] = planRelocations(placementNodes(state, facts), [shard], wanted, 'needed').relocations;
+  if (move?.reason !== 'two replicas in one failure domain') return null;
+  const message = `node ${move.drop.join(', ')} shares a failure domain with another of these nodes: use node ${move.add.join(', ')} instead`;
+  return { code: 'REFUSED', message };
+}
+
+/**
+ * The nodes for a new shard, the preferred leader first. They are in different failure domains, and have the fewest replicas for
+ * their weights. There are too few if nodes are down. `planned`: other new shards that will exist by then.
+ */
+export function nodesForNewShard(
+  state: MetaState,
+  facts: NodeFacts,
+  planned: readonly PlacedShard[] = [],
+): NodeId[] {
+  const nodes = placementNodes(state, facts);
+  const lasting = new Set(state.shards.filter(hasSlots).map(({ id }) => id));
+  const others = [...placedShards(state).filter(({ id }) => lasting.has(id)), ...planned];
+  const id = nextShardIdOf(state) + planned.length;
+  const { relocations } = planRelocations(
+    nodes,
+    [...others, { id, nodes: [] }],
+    wantedReplicas(state),
+    'needed',
+  );
+  const chosen = relocations.find(({ group }) => group === id)?.add ?? [];
+  const ledBy = (node: NodeId): number => others.filter((shard) => shard.nodes[0] === node).length;
+  return [...chosen].sort((a, b) => ledBy(a) - ledBy(b));
+}
+
+/** The part of the total weight that is spread evenly, so that slots without any weight are divided too. */
+const EVEN_SHARE = 0.01;
+
+/**
+ * Divides a range into parts of about equal weight, each with at least one slot. Returns the first slot of each part but the
+ * first, in ascending order.
+ */
+export function splitPoints(range: SlotRange, weightOf: SlotWeights, parts: number): Slot[] {
+  const { firstSlot, lastSlot } = range;
+  const weights = Array.from({ length: slotCountOf(range) }, (_, i) => weightOf(firstSlot + i));
+  const measured = weights.reduce((sum, weight) => sum + weight, 0);
+  const even = (measured * EVEN_SHARE) / weights.length || 1;
+  const points: Slot[] = [];
+  let left = measured + even * weights.length;
+  let slot = firstSlot;
+  for (let partsLeft = parts; partsLeft > 1; partsLeft--) {
+    const wanted = left / partsLeft;
+    const next = (): number => must(weights[slot - firstSlot], 'slot') + even;
+    let taken = 0;
+    do {
+      taken += next();
+      slot++;
+    } while (slot <= lastSlot - partsLeft + 1 && taken + next() / 2 < wanted);
+    left -= taken;
+    points.push(slot);
+  }
+  return points;
+}
+
+function planMerge(state: MetaState, { group, source: from, force }: RequestOf<'merge'>): HandOverDecision {
+  const [target, source] = [shardWithSlots(state, group), shardWithSlots(state, from)];
+  if (typeof target === 'string') return invalid(target);
+  if (typeof source === 'string') return invalid(source);
+  if (source === target) return invalid('a merge needs two different shards');
+  if (!areAdjacent(source, target)) {
+    const [a, b] = [target, source].map((shard) => `shard ${shard.id} (${describeSlots(shard)})`);
+    const neighbors = state.shards.filter((shard) => areAdjacent(shard, target)).map(({ id }) => id);
+    return invalid(
+      `${a} and ${b} aren't neighbors, and ${ONE_RANGE}: shard ${group} can merge with shard ${neighbors.join(' or ')}`,
+    );
+  }
+  return between(source, target, source, force);
+}
+
+function planMoveSlots(state: MetaState, request: RequestOf<'moveSlots'>): HandOverDecision {
+  const { firstSlot, lastSlot, to, force } = request;
+  const slots = { firstSlot, lastSlot };
+  if (!hasSlots(slots) || lastSlot >= SLOT_COUNT)
+    return invalid(`expected a range of slots within 0-${SLOT_COUNT - 1}`);
+  const target = shardWithSlots(state, to);
+  if (typeof target === 'string') return invalid(target);
+  if (containsSlots(target, slots)) return invalid(`shard ${to} has ${describeSlots(slots)} already`);
+  const source = must(
+    state.shards.find((shard) => hasSlot(shard, firstSlot)),
+    'owner of a slot',
+  );
+  if (!containsSlots(source, slots))
+    return invalid(
+      `${describeSlots(slots)} are in several shards, since shard ${source.id} ends at slot ${source.lastSlot}: move the slots of one shard at a time`,
+    );
+  if (!areAdjacent(slots, target)) {
+    const ends = [
+      ...(target.firstSlot > 0 ? [`ends at slot ${target.firstSlot - 1}`] : []),
+      ...(target.lastSlot < SLOT_COUNT - 1 ? [`begins at slot ${target.lastSlot + 1}`] : []),
+    ];
+    return invalid(
+      `${ONE_RANGE}: shard ${to} has ${describeSlots(target)}, so it can only take a range that ${ends.join(' or ')}`,
+    );
+  }
+  return between(source, target, slots, force);
+}
+
+/** A shard that gives up all its slots is merged, however that was requested. */
+function between(
+  source: MetaShard,
+  target: MetaShard,
+  range: SlotRange,
+  isForced: boolean,
+): HandOverDecision {
+  const slots = { firstSlot: range.firstSlot, lastSlot: range.lastSlot };
+  const common = { source: source.id, target: target.id, slots, nodes: [], isForced };
+  const handOver: SlotHandOver = containsSlots(slots, source)
+    ? { ...common, kind: 'merge', note: `merge shard ${source.id} into shard ${target.id}` }
+    : {
+        ...common,
+        kind: 'move-slots',
+        note: `move ${describeSlots(slots)} from shard ${source.id} to shard ${target.id}`,
+      };
+  return { handOvers: [handOver] };
+}
+
+/** Returns the shard, or why it can't take part. */
+function shardWithSlots(state: MetaState, id: GroupId): MetaShard | string {
+  const shard = shardWithId(state, id);
+  if (shard === undefined) return noSuchShard(state, id);
+  return hasSlots(shard) ? shard : `shard ${id} has no slots: a split is still filling it, or it was merged`;
+}
+
+function areAdjacent(a: SlotRange, b: SlotRange): boolean {
+  return hasSlots(a) && hasSlots(b) && (a.lastSlot + 1 === b.firstSlot || b.lastSlot + 1 === a.firstSlot);
+}
+
+function invalid(message: string): { readonly refusal: Refusal } {
+  return { refusal: { code: 'INVALID_ARGUMENT', message } };
+}

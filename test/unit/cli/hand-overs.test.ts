@@ -1,0 +1,76 @@
+/** The flags of `quorate shard split`, `merge` and `move-slots`, and a split into several parts that ends early. */
+import { expect, it } from 'vitest';
+
+import type { HandOverInfo, PlanInfo } from '../../../src/ports/index.js';
+import { FakeCluster, makePlan } from '../../support/clients/cluster-answers.js';
+import { runCommand } from '../../support/clients/command-line.js';
+
+const HAND_OVER: HandOverInfo = {
+  ...{ phase: 'cleaning', source: 1, target: 2, firstSlot: 200, lastSlot: 299, nodes: [1, 2, 3] },
+  ...{ isCommitted: true, isForced: false, attempts: 1, note: '', pausedMs: 12, stalledMs: 0 },
+  ...{ totalKeys: 5, totalBytes: 2048, sentKeys: 5, sentBytes: 2048 },
+};
+const DONE: PlanInfo = makePlan(7, { kind: 'split', state: 'done', node: 0, moves: [], handOver: HAND_OVER });
+const LATER = [{ ...HAND_OVER, target: 0, firstSlot: 100, lastSlot: 199 }];
+
+function answering(...answers: object[]): FakeCluster {
+  return new FakeCluster(({ method }) =>
+    method === 'status' ? { clusterId: 'c1' } : (answers.shift() ?? {}),
+  );
+}
+
+it.each([
+  ['split 1', { action: 'split', group: 1, at: 0, parts: 0, nodes: [], force: false }],
+  [
+    'split 1 --at 9 --nodes 3,1 --force',
+    { action: 'split', group: 1, at: 9, parts: 0, nodes: [3, 1], force: true },
+  ],
+  ['merge 4 2', { action: 'merge', group: 4, source: 2, force: false }],
+  ['move-slots 0-9 --to 2', { action: 'moveSlots', firstSlot: 0, lastSlot: 9, to: 2, force: false }],
+  ['move-slots 7 --to 2', { action: 'moveSlots', firstSlot: 7, lastSlot: 7, to: 2, force: false }],
+])('shard %s', async (words, request) => {
+  const cluster = answering({ plan: DONE, problems: [] });
+  expect(await runCommand(['shard', ...words.split(' ')], cluster)).toMatchObject({
+    code: 0,
+    out: 'plan 7 (split): done, moved slots 200-299 from shard 1 to shard 2, with a pause of 12 ms\n',
+  });
+  expect(cluster.planRequests).toEqual([{ ...request, dryRun: false, forwarded: false }]);
+});
+
+it.each([
+  'split 1 --at 0',
+  'split 1 --at 5 --into 3',
+  'split 1 --into 3 --no-wait',
+  'move-slots 9-5 --to 2',
+  'move-slots 0-16384 --to 2',
+  'move-slots x --to 2',
+])('shard %s is a usage error', async (words) => {
+  const cluster = answering();
+  expect([(await runCommand(['shard', ...words.split(' ')], cluster)).code, cluster.planRequests]).toEqual([
+    2,
+    [],
+  ]);
+});
+
+it('a dry run shows every part, and fails if the cluster would refuse', async () => {
+  const plan = { ...DONE, id: 0, handOver: { ...HAND_OVER, target: 0 } };
+  const cluster = answering({ plan, problems: [], later: LATER, refusals: ['node 3 has too little memory'] });
+  expect(await runCommand(['shard', 'split', '1', '--into', '3', '--dry-run'], cluster)).toMatchObject({
+    code: 3,
+    out:
+      'split: would move slots 200-299 from shard 1 to a new shard on nodes 1, 2, 3: about 5 keys (2.0 KiB)\n' +
+      'split: would move slots 100-199 from shard 1 to a new shard on nodes 1, 2, 3: about 5 keys (2.0 KiB)\n' +
+      'would be refused: node 3 has too little memory\n',
+  });
+});
+
+it('a split into three stops after an aborted plan, and says how far it got after a refusal', async () => {
+  const words = ['shard', 'split', '1', '--into', '3'];
+  const aborted = answering({ plan: { ...DONE, state: 'aborted' }, problems: [], later: LATER });
+  expect([(await runCommand(words, aborted)).code, aborted.planRequests.length]).toEqual([1, 1]);
+
+  const refusing = answering({ plan: DONE, problems: [], later: LATER }, { code: 'REFUSED', message: 'no' });
+  const { code, err } = await runCommand(words, refusing);
+  expect([code, err]).toEqual([3, expect.stringContaining('no; 1 of 2 splits are done')]);
+  expect(refusing.planRequests[1]).toMatchObject({ at: 100, parts: 0 });
+});
