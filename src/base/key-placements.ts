@@ -4,7 +4,14 @@
  *
  *   table:  u8 count | (u8 database, or 255 | string16 prefix | u16 slot | u8 isQueue)…
  */
-import { encodeUtf8, equalBytes, ShortBytesError, type ByteReader, type ByteWriter } from './bytes.js';
+import {
+  encodeUtf8,
+  equalBytes,
+  hashBytes,
+  ShortBytesError,
+  type ByteReader,
+  type ByteWriter,
+} from './bytes.js';
 import { slotOfKey, type Slot } from './ids.js';
 
 /** Each prefix is compared with every key. */
@@ -44,6 +51,8 @@ export class KeyPlacements {
   readonly list: readonly KeyPlacement[];
   readonly isEmpty: boolean;
   readonly hasQueues: boolean;
+  /** 32 bits that tell tables with different slots apart; 0 for the empty one. */
+  readonly digest: number;
   private readonly ofDatabases: (KeyPlacement | undefined)[] = new Array<undefined>(DATABASES).fill(
     undefined,
   );
@@ -55,6 +64,8 @@ export class KeyPlacements {
       .map(({ database, prefix, slot, isQueue }) => ({ database, prefix, slot, isQueue }))
       .sort(byWidth);
     this.isEmpty = list.length === 0;
+    const slots = JSON.stringify(this.list.map(({ database, prefix, slot }) => [database, prefix, slot]));
+    this.digest = this.isEmpty ? 0 : hashBytes(encodeUtf8(slots)) >>> 0;
     this.hasQueues = list.some(({ isQueue }) => isQueue);
     for (const each of this.list) if (each.database !== undefined) this.ofDatabases[each.database] = each;
     this.ofPrefixes = this.list.filter(({ database }) => database === undefined);

@@ -18,6 +18,8 @@ export interface SlotRange {
 /** The only empty range: that of a shard before its split commits, and after it was merged. */
 export const NO_SLOTS: SlotRange = { firstSlot: 1, lastSlot: 0 };
 
+export const ALL_SLOTS: SlotRange = { firstSlot: 0, lastSlot: SLOT_COUNT - 1 };
+
 export function slotCountOf({ firstSlot, lastSlot }: SlotRange): number {
   return lastSlot - firstSlot + 1;
 }
@@ -56,6 +58,11 @@ export function readSlots(r: ByteReader): SlotRange {
   const range = { firstSlot: r.u16(), lastSlot: r.u16() };
   if (!isSlotRange(range)) throw new ShortBytesError(`slots ${range.firstSlot} to ${range.lastSlot}`);
   return range;
+}
+
+/** What a scan has left to read of these slots: the keys from this hash on. All shards give a key the same hash. */
+export interface ScanRange extends SlotRange {
+  readonly hash: number;
 }
 
 /** The keys that these placements give one of these slots. */

@@ -4,6 +4,7 @@
  * It names the cluster, so a new cluster at the same addresses is never taken for the old one.
  */
 import {
+  ALL_SLOTS,
   concatBytes,
   copyBytes,
   EMPTY_BYTES,
@@ -18,6 +19,7 @@ import {
   type KeyPlacements,
   type PiecePosition,
   type Slot,
+  type SlotRange,
 } from '../base/index.js';
 import {
   CacheExpiryKind,
@@ -32,6 +34,8 @@ import {
 import { ConnectedClient, type CacheClient } from './cache-client.js';
 import { Call, type AnswerReader } from './calls/call.js';
 import type { ClientDeps } from './client-deps.js';
+import { inAllShards } from './keys/all-shards.js';
+import { scanPages } from './keys/scan-pages.js';
 import { hashTagOf } from './keys-and-values.js';
 import { scanCall } from './keys/operations.js';
 import { WatchStream, type WatchStreamOwner } from './watch/watch-stream.js';
@@ -150,22 +154,21 @@ export class BulkClient {
 
   async syncClock(): Promise<void> {
     const beforeMs = this.wallMs;
-    const { nowMs } = await this.run(scanCall(0, EMPTY_BYTES, 0, 1));
+    const { nowMs } = await this.run(scanCall({ ...ALL_SLOTS, hash: 0 }, { count: 1 }));
     if (nowMs !== 0) this.clockOffsetMs = clockOffsetOf(nowMs, beforeMs, this.wallMs, this.clockOffsetMs);
   }
 
-  /** The keys of one database in a shard, page by page. Each key that exists during the whole scan comes once. */
-  async *keysOf(
-    { firstSlot }: ShardSlots,
+  /**
+   * The keys of one database that have these slots now, page by page. Each key that exists during the whole scan comes once, wherever
+   * it moves. A placement may move keys between two scans, so use `ALL_SLOTS` to get all keys.
+   */
+  keysOf(
+    slots: SlotRange,
     database: number,
     prefix: Uint8Array = EMPTY_BYTES,
   ): AsyncGenerator<readonly Uint8Array[]> {
-    for (let cursor = 0; ;) {
-      const page = await this.run(scanCall(firstSlot, prefix, cursor, PAGE_KEYS, database));
-      if (page.keys.length > 0) yield page.keys;
-      if (page.isLast) return;
-      cursor = page.cursor;
-    }
+    const query = { name: 'bulk', slots, database, prefix, count: PAGE_KEYS, pagesAtOnce: 1 };
+    return scanPages(this.deps, query, undefined);
   }
 
   /** What the keys hold now, in no particular order. `onChanging` is as for `readInShard`. */
@@ -235,13 +238,11 @@ export class BulkClient {
     });
   }
 
-  /** The shards that are read-only with this writer. A shard follows a change of the setting within a second. */
-  async shardsOfWriter(writer: number): Promise<ShardSlots[]> {
-    const { shards } = this;
-    const ask = ({ firstSlot }: ShardSlots): Promise<boolean> =>
-      this.transact(encodeUtf8(hashTagOf(firstSlot)), { writer }, EMPTY_BYTES, ({ applied }) => applied);
-    const answers = await Promise.all(shards.map(ask));
-    return shards.filter((_, i) => answers[i]);
+  /** For each shard, whether it is read-only with this writer. A shard follows a change of the setting within a second. */
+  hasWriter(writer: number): Promise<boolean[]> {
+    return inAllShards(this.deps, ({ firstSlot }) =>
+      this.transact(encodeUtf8(hashTagOf(firstSlot)), { writer }, EMPTY_BYTES, ({ applied }) => applied),
+    );
   }
 
   /** A stream of the changed keys of all databases, still to be opened. Shards without a position begin now. */
@@ -257,7 +258,7 @@ export class BulkClient {
   }
 
   /**
-   * What keys of one shard hold now, one answer after the other: so their values need not fit into memory together. A string that is
+   * What keys hold now, best those of one shard, one answer after the other: so their values need not fit into memory together. A string that is
    * too large for one answer and changes during every attempt to read it is left out and passed to `onChanging`. So is a collection
    * if its leader never keeps a version for long enough.
    */
@@ -377,8 +378,40 @@ export class BulkClient {
     }));
   }
 
-  /** Null if the results are too large for one answer. */
-  private readKeys<T>(
+  /** Null if the results are too large for one answer. Keys that were in one shard may be in several by now. */
+  private async readKeys<T>(
+    keys: readonly Uint8Array[],
+    fields: TransactionFields,
+    convert: (result: PipelineResponseReader, key: Uint8Array) => T,
+  ): Promise<T[] | null> {
+    const { changeCount } = this.deps.dispatcher.routes;
+    const results = new Array<T>(keys.length);
+    try {
+      for (const group of groupBy([...keys.entries()], ([, key]) =>
+        this.shardOf(key, fields.database ?? 0),
+      )) {
+        const some = await this.readTogether(
+          group.map(([, key]) => key),
+          fields,
+          convert,
+        );
+        if (some === null) return null;
+        for (const [i, [at]] of group.entries()) results[at] = some[i] as T;
+      }
+    } catch (error) {
+      if (this.mayBeDivided(error, changeCount)) return this.readKeys(keys, fields, convert);
+      throw error;
+    }
+    return results;
+  }
+
+  /** Whether a transaction may have failed because its keys have moved apart since the routes had this `changeCount`. */
+  private mayBeDivided(error: unknown, changeCount: number): boolean {
+    const hasChanged = this.deps.dispatcher.routes.changeCount !== changeCount;
+    return hasChanged && QuorateError.is(error) && error.code === 'INVALID_ARGUMENT';
+  }
+
+  private readTogether<T>(
     keys: readonly Uint8Array[],
     fields: TransactionFields,
     convert: (result: PipelineResponseReader, key: Uint8Array) => T,
@@ -408,11 +441,16 @@ export class BulkClient {
   /** A batch that is rejected as a whole is halved, until the keys that cause it are alone. */
   private async writeBatch(batch: readonly KeyState[], writer: number): Promise<RejectedKey[]> {
     const [first] = batch as [KeyState];
+    const { changeCount } = this.deps.dispatcher.routes;
+    const shard = this.shardOf(first.key, first.database);
+    if (batch.some(({ key, database }) => this.shardOf(key, database) !== shard))
+      return this.write(batch, writer);
     try {
       if (batch.length === 1) await this.writeOne(first, writer);
       else await this.writeWhole(batch, writer);
       return [];
     } catch (error) {
+      if (this.mayBeDivided(error, changeCount)) return this.writeBatch(batch, writer);
       if (!isRejection(error)) throw error;
       if (batch.length === 1) return [{ state: first, error }];
       const half = batch.length >> 1;
@@ -468,11 +506,13 @@ export class BulkClient {
         if (staged.version === STAGING_LOST) throw stagingLost();
       }
     } catch (error) {
-      if (isRejection(error)) staged.error = error;
+      // A new placement may have taken the key away from its pieces.
+      const isApart = this.shardOf(key, database) !== this.shardOf(staged.key, database);
+      if (isRejection(error) && !isApart) staged.error = error;
       else {
         // The rest would take memory from the next attempt. If this fails too, it expires.
         await this.dropStaged(state).catch(() => undefined);
-        throw error;
+        throw isApart ? stagingLost() : error;
       }
     }
     if (!isLast) return;
@@ -572,7 +612,10 @@ function isRejection(error: unknown): error is QuorateError {
 }
 
 function stagingLost(): QuorateError {
-  return new QuorateError('UNAVAILABLE', 'a large value was evicted or deleted while it was being written');
+  return new QuorateError(
+    'UNAVAILABLE',
+    'a large value was evicted, deleted or placed while it was being written',
+  );
 }
 
 /** Whether it is one of several pieces. */

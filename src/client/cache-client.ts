@@ -98,7 +98,7 @@ export interface CacheClient extends KeyClient {
    */
   wrap<Store extends object>(store: Store, methods: WrappedMethods<Store>, options?: WrapOptions): Store;
   /**
-   * Invalidates all values with this tag, in all namespaces and processes, by one write in each shard. Near caches of other
+   * Invalidates all values with this tag, in all namespaces and processes, by one write. Near caches of other
    * processes follow within their `maxStale`. If it rejects, some shards may have missed it: call it again.
    */
   invalidateTag(tag: string, options?: InvalidateOptions): Promise<void>;

@@ -20,7 +20,10 @@ export { limitErrorOf, type ValueLengths } from './commands/growth.js';
 export { checkDatabase, int32At } from './commands/keys.js';
 export {
   encodeRandomKey,
+  encodeFlushOf,
   encodeScan,
+  readPageHead,
+  type PageHead,
   KEYS_BYTES_MAX,
   KEYS_COUNT_MAX,
   SCAN_COUNT_MAX,
@@ -28,6 +31,7 @@ export {
   TOO_MANY_KEYS,
   type ScanOptions,
 } from './commands/keyspace.js';
+export * from './commands/scan-cursor.js';
 export { isRedisCommand, notServedText, REDIS_VERSION } from './commands/redis-names.js';
 export { commandNamed, COMMANDS, DATA_COMMAND_LIST, findRow, isRedisName } from './commands/registry.js';
 export { beginReadiness, encodeForKey, READINESS_STEP } from './commands/waiting.js';

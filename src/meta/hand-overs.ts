@@ -334,14 +334,19 @@ function commit(state: MetaState, plan: HandOverPlan, nowMs: WallMs): MetaState 
   };
   const committed =
     handOver.placements === null
-      ? { ...state, shards: state.shards.map(withNewSlots), routingVersion: epoch }
+      ? { ...withNewRouting(state), shards: state.shards.map(withNewSlots) }
       : withPlacements(state, handOver.placements);
   return withProgress(committed, plan, { phase: 'cleaning', epoch, isCommitted: true, note: '' }, nowMs);
 }
 
 /** The caller raises the map version. */
 function withPlacements(state: MetaState, placements: KeyPlacements): MetaState {
-  return { ...withNextEpoch(state, () => true), placements, routingVersion: state.mapVersion + 1 };
+  const placementChanges = (state.placementChanges ?? 0) + 1;
+  return { ...withNewRouting(withNextEpoch(state, () => true)), placements, placementChanges };
+}
+
+function withNewRouting(state: MetaState): MetaState {
+  return { ...state, routingVersion: state.mapVersion + 1, routingChanges: (state.routingChanges ?? 0) + 1 };
 }
 
 /** Before the commit. The new epoch unseals the shards. A new shard has never had a client, so it is retired at once. */

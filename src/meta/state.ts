@@ -5,6 +5,7 @@
  * Encoded: u8 layout | clusterId | u32 clusterVersion | u64 mapVersion | u32 nextNodeId | u32 replicas
  * | nodes | shards | meta group | settings and shares (settings-and-shares.ts) | profiles and plans
  * | u8 has users | [users] | skipped requests | u32 nextShardId | u64 routingVersion | placements (base/key-placements.ts)
+ * | [u32 routingChanges | u32 placementChanges], unless routingVersion is 0
  *
  *   shard: u32 id | slots | u32 initialClusterVersion | members | u64 epoch | u8 has founding slots | [slots] | u64 mergedAtMs
  *
@@ -100,6 +101,9 @@ export interface MetaState extends MemoryState, CoordinationState {
   readonly placements?: KeyPlacements;
   /** The map version at which a key last changed its shard or its slot. Absent if none ever did. */
   readonly routingVersion?: MapVersion;
+  /** How often that happened, and how often through placements. SCAN's cursors have no room for a version. */
+  readonly routingChanges?: number;
+  readonly placementChanges?: number;
   /** Absent until a shard is added or retired. */
   readonly nextShardId?: GroupId;
 }
@@ -162,6 +166,10 @@ export function encodeMetaState(state: MetaState): Uint8Array {
   w.u32(state.nextShardId ?? 0);
   w.u64(state.routingVersion ?? 0);
   putPlacements(w, state.placements ?? NO_PLACEMENTS);
+  if ((state.routingVersion ?? 0) > 0) {
+    w.u32(state.routingChanges ?? 0);
+    w.u32(state.placementChanges ?? 0);
+  }
   return w.take();
 }
 
@@ -202,6 +210,7 @@ export function decodeMetaState(bytes: Uint8Array): MetaState {
   const users = r.u8() !== 0 ? { users: decodeUsers(r) } : {};
   const skipped = list(r, () => decodeSkipped(r));
   const [nextShardId, routingVersion, placements] = [r.u32(), r.u64(), readPlacements(r)];
+  const [routingChanges, placementChanges] = routingVersion > 0 ? [r.u32(), r.u32()] : [0, 0];
   if (r.remaining > 0) throw new RangeError(`meta state with ${r.remaining} bytes left over`);
   return {
     clusterId,
@@ -219,6 +228,8 @@ export function decodeMetaState(bytes: Uint8Array): MetaState {
     ...(skipped.length > 0 && { skipped }),
     ...(nextShardId > 0 && { nextShardId }),
     ...(routingVersion > 0 && { routingVersion }),
+    ...(routingChanges > 0 && { routingChanges }),
+    ...(placementChanges > 0 && { placementChanges }),
     ...(!placements.isEmpty && { placements }),
   };
 }

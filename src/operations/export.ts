@@ -2,11 +2,10 @@
 import { QuorateError } from '../base/index.js';
 import { BulkClient } from '../client/index.js';
 import { withCache, type AdminClient } from './cluster.js';
-import { pagesOf } from './copies/cluster-source.js';
 import { ExportWriter } from './copies/json-lines.js';
 import { copiedUpToOf, readOnlyOf } from './copies/read-only.js';
 import { Tally } from './copies/tally.js';
-import { DATABASES } from './copies/target.js';
+import { ALL_SLOTS, DATABASES } from './copies/target.js';
 import { reporting, type OnProgress, type Status } from './progress.js';
 
 export interface ExportOptions {
@@ -54,14 +53,9 @@ async function* exportChunks(
 ): AsyncGenerator<Buffer> {
   const writer = new ExportWriter();
   const head = [writer.head(bulk.clusterId, bulk.wallMs)];
-  for (const shard of bulk.shards) {
-    for await (const page of pagesOf(
-      bulk,
-      shard,
-      database === undefined ? DATABASES : [database],
-      Buffer.from(prefix),
-    )) {
-      for await (const states of bulk.readInShard(page.database, page.keys)) {
+  for (const each of database === undefined ? DATABASES : [database]) {
+    for await (const keys of bulk.keysOf(ALL_SLOTS, each, Buffer.from(prefix))) {
+      for await (const states of bulk.readInShard(each, keys)) {
         for (const state of states) tally.add(state);
         yield* head.splice(0);
         yield writer.lines(states);

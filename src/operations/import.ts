@@ -202,7 +202,6 @@ const TOO_LARGE = new QuorateError('TOO_LARGE', 'the value is too large');
 function dryRunTarget(tally: Tally, choice: DatabaseChoice | null): Target {
   const isTooLarge = ({ value }: KeyState): boolean => (value?.length ?? 0) > COPIED_VALUE_BYTES_MAX;
   const store: KeyStore = {
-    shards: [],
     placements: NO_PLACEMENTS,
     get clusterMs() {
       return Date.now();

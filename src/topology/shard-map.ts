@@ -65,6 +65,9 @@ export class ShardMap {
     readonly placements: KeyPlacements = NO_PLACEMENTS,
     /** The version at which a key last changed its shard or its slot. */
     readonly routingVersion: MapVersion = 0,
+    /** How often that has happened, and how often through placements. */
+    readonly routingChanges = 0,
+    readonly placementChanges = 0,
   ) {
     for (const node of nodes) {
       refuseIf(this.nodesById.has(node.id), `node ${node.id} is listed twice`);

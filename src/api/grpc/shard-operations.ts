@@ -9,6 +9,7 @@ import {
   EMPTY_BYTES,
   PieceKind,
   PlacementHint,
+  SLOT_COUNT,
   slotOfKey,
   type Correlated,
   type MonoMs,
@@ -32,6 +33,7 @@ import {
   beginNestedCommands,
   beginTransaction,
   commandNamed,
+  encodeFlushOf,
   encodeLoadPiece,
   encodeReadRange,
   encodeScan,
@@ -44,6 +46,7 @@ import {
   putValue,
   putWatchedKey,
   putWriter,
+  readPageHead,
   SCAN_COUNT_MAX,
   skipResult,
   Tag,
@@ -80,6 +83,7 @@ const STAR = 0x2a;
 
 /** Rights and quotas are checked for each key, so a transaction without keys would pass them all. */
 const EMPTY_TRANSACTION = invalid('a transaction needs an operation or a comparison');
+const EMPTY_SCAN = invalid(`a scan needs first_slot < end_slot <= ${SLOT_COUNT}, and cursor < end_cursor`);
 const NO_READ = invalid('a transaction with is_read has only gets, and no writer');
 const NO_STAGING_KEY = invalid('a piece that is not the last needs a staging_key');
 const TOO_MANY_STEPS: Refusal = {
@@ -135,7 +139,7 @@ export class ShardOperation {
     this.slot = slotOfKey(op.bytes, op.keyStart, op.keyEnd);
     try {
       if (this.kind === OperationKind.scan) return this.encodeScan(w, body, nowMs);
-      if (this.kind === OperationKind.clear) return this.encodeClear(w, headerFlags, nowMs);
+      if (this.kind === OperationKind.clear) return this.encodeClear(w, op, headerFlags, nowMs);
       return this.encodeTransaction(w, body, op.bytes.subarray(op.keyStart, op.keyEnd), headerFlags, nowMs);
     } catch (error) {
       if (!(error instanceof MalformedMessage)) throw error;
@@ -167,7 +171,11 @@ export class ShardOperation {
   }
 
   private encodeScan(w: ByteWriter, body: Uint8Array, nowMs: MonoMs): Refusal | null {
-    const { prefix, cursor, count, database } = SCAN_OPERATION.decode(body);
+    const { prefix, cursor, count, database, firstSlot, endSlot, endCursor } = SCAN_OPERATION.decode(body);
+    const lastSlot = (endSlot || SLOT_COUNT) - 1;
+    const endHash = endCursor || END_OF_HASHES;
+    if (firstSlot > lastSlot || lastSlot >= SLOT_COUNT || cursor >= endHash) return EMPTY_SCAN;
+    this.slot = firstSlot;
     const refusal = this.guard.checkDatabase(this.request, database);
     if (refusal !== null) return refusal;
     if (prefix.length >= PATTERN_BYTES_MAX) return PREFIX_TOO_LARGE;
@@ -177,16 +185,30 @@ export class ShardOperation {
     if (escaped.length >= PATTERN_BYTES_MAX) return PREFIX_TOO_LARGE;
     const pattern = prefix.length === 0 ? null : Uint8Array.of(...escaped, STAR);
     const start = w.length;
-    encodeScan(w, cursor, Math.min(count || SCAN_COUNT_DEFAULT, SCAN_COUNT_MAX), pattern);
+    encodeScan(w, cursor, Math.min(count || SCAN_COUNT_DEFAULT, SCAN_COUNT_MAX), pattern, undefined, {
+      firstSlot,
+      lastSlot,
+      endHash,
+      hashStep: 1,
+    });
     putDatabase(w.buffer, start, database);
     this.audit(this.guard.samplePrefix(this.request, SCAN, prefix));
     return this.guard.admitPrefix(this.request, SCAN, KeyUse.read, prefix, nowMs);
   }
 
-  private encodeClear(w: ByteWriter, headerFlags: number, nowMs: MonoMs): Refusal | null {
+  private encodeClear(
+    w: ByteWriter,
+    op: PipelineRequestReader,
+    headerFlags: number,
+    nowMs: MonoMs,
+  ): Refusal | null {
     const allKeys = new Uint8Array(0);
     this.isOnAllKeys = true;
-    beginCall(w, FLUSHDB, headerFlags);
+    const map = this.deps.directory.map();
+    const named = map.shard(op.shard);
+    // The client and this node may both have missed a hand-over.
+    if (named !== null) encodeFlushOf(w, { ...named, placements: map.placements }, headerFlags);
+    else beginCall(w, FLUSHDB, headerFlags);
     this.audit(this.guard.eventOf(this.request, FLUSHDB, allKeys));
     return this.guard.admitPrefix(this.request, FLUSHDB, KeyUse.write, allKeys, nowMs);
   }
@@ -387,15 +409,21 @@ function readRange(reader: ByteReader, outcome: OperationOutcome): void {
 
 /** The reader is behind the first tag of a result of `scan`. Returns a `ScanPage`. */
 function pageOf(reader: ByteReader, nowMs: number): Uint8Array {
-  reader.skip(5); // the count of the array, and the tag of the number
-  const nextHash = reader.u64();
-  reader.skip(1);
-  const keys = Array.from({ length: reader.u32() }, () => {
+  reader.position--;
+  const { nextHash, lastSlot, placementsDigest, keyCount } = readPageHead(reader);
+  const keys = Array.from({ length: keyCount }, () => {
     reader.skip(1);
     const length = reader.u32();
     reader.skip(length);
     return reader.buffer.subarray(reader.position - length, reader.position);
   });
   const isLast = nextHash === END_OF_HASHES;
-  return SCAN_PAGE.encode({ keys, cursor: isLast ? 0 : nextHash, isLast, nowMs: Math.floor(nowMs) });
+  return SCAN_PAGE.encode({
+    keys,
+    cursor: isLast ? 0 : nextHash,
+    isLast,
+    nowMs: Math.floor(nowMs),
+    endSlot: lastSlot + 1,
+    placementsDigest,
+  });
 }

@@ -4,7 +4,7 @@
  * Shards keep their keys in the order of hashes. So a scan in the order of the keys reads all keys with the prefix, and keeps
  * the lowest ones. If more are wanted than it keeps, it reads them all again for the next ones.
  */
-import { EMPTY_BYTES, QuorateError, type SlotRange } from '../../base/index.js';
+import { ALL_SLOTS, EMPTY_BYTES, QuorateError, type SlotRange } from '../../base/index.js';
 import { BatchError } from '../calls/batch-call.js';
 import type { AnswerReader } from '../calls/call.js';
 import { sharedDeadline, sharedDeadlineIfGiven } from '../calls/multi-step.js';
@@ -14,7 +14,8 @@ import { clusterWasReplaced } from '../connections/operation.js';
 import { checkOptions, invalidArgument, readChoice, readFlag, readInteger } from '../arguments.js';
 import { CALL_OPTIONS } from './key-operations.js';
 import { decodeString, encodeKey, isLockValue, type Key } from '../keys-and-values.js';
-import { clearCall, deleteCall, readCall, scanCall } from './operations.js';
+import { clearCall, deleteCall, readCall } from './operations.js';
+import { scanPages } from './scan-pages.js';
 
 /** Keys that one page looks at. */
 const PAGE_KEYS = 5000;
@@ -160,19 +161,8 @@ async function* pagesOf(
   options: CallOptions | undefined,
 ): AsyncGenerator<readonly Uint8Array[]> {
   await untilMapIsKnown(deps, options);
-  const places = deps.dispatcher.routes.shards.map(({ firstSlot }) => ({ slot: firstSlot, cursor: 0 }));
-  const { routes } = deps.dispatcher;
-  const { clusterId } = routes;
-  while (places.length > 0) {
-    const pages = places.splice(0, SHARDS_AT_ONCE).map(async ({ slot, cursor }) => {
-      const page = await deps.runner.run('scan', options, () => scanCall(slot, prefix, cursor, PAGE_KEYS));
-      if (!page.isLast) places.push({ slot, cursor: page.cursor });
-      return page.keys;
-    });
-    const keys = (await Promise.all(pages)).flat();
-    if (keys.length > 0) yield keys;
-    if (routes.clusterId !== clusterId) throw clusterWasReplaced();
-  }
+  const query = { name: 'scan', slots: ALL_SLOTS, database: 0, prefix, count: PAGE_KEYS };
+  yield* scanPages(deps, { ...query, pagesAtOnce: SHARDS_AT_ONCE }, options);
 }
 
 async function* inOrder(

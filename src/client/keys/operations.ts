@@ -6,6 +6,7 @@ import {
   equalBytes,
   QuorateError,
   UNPLACED,
+  type ScanRange,
   type Slot,
 } from '../../base/index.js';
 import {
@@ -251,19 +252,24 @@ export function countCall(key: Key, delta: unknown, ttl: Duration, initial = '0'
   });
 }
 
-/** Reads a page of the keys of the shard that has this slot. */
+/** Reads a page of the range, as far as the shard of its first slot owns it. `endHash` 0: the page may go to the end. */
 export function scanCall(
-  slot: Slot,
-  prefix: Uint8Array,
-  cursor: number,
-  count: number,
-  database = 0,
+  { firstSlot, lastSlot, hash }: ScanRange,
+  { endHash = 0, ...fields }: { prefix?: Uint8Array; count: number; database?: number; endHash?: number },
 ): Call<ScanPage> {
-  const call = new Call(OperationKind.scan, encodeUtf8(hashTagOf(slot)), ({ bytes, valueStart, valueEnd }) =>
-    SCAN_PAGE.decode(copyBytes(bytes, valueStart, valueEnd)),
+  const call = new Call(
+    OperationKind.scan,
+    encodeUtf8(hashTagOf(firstSlot)),
+    ({ bytes, valueStart, valueEnd }) => SCAN_PAGE.decode(copyBytes(bytes, valueStart, valueEnd)),
   );
   call.database = UNPLACED;
-  call.value = SCAN_OPERATION.encode({ prefix, cursor, count, database });
+  call.value = SCAN_OPERATION.encode({
+    ...fields,
+    firstSlot,
+    endSlot: lastSlot + 1,
+    cursor: hash,
+    endCursor: endHash,
+  });
   return call;
 }
 

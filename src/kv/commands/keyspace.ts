@@ -5,7 +5,18 @@
  * replica and in every snapshot, however the table grows. So a scan returns every key that exists from its first page to its
  * last. The limits here decide results, so changing one needs a new cluster version.
  */
-import { ByteWriter, Glob, SLOT_COUNT } from '../../base/index.js';
+import {
+  ALL_SLOTS,
+  assert,
+  ByteWriter,
+  containsSlots,
+  Glob,
+  hasSlot,
+  type ByteReader,
+  type OwnedKeys,
+  type Slot,
+  type SlotRange,
+} from '../../base/index.js';
 import { KeyUse } from '../acl/index.js';
 import {
   integerAt,
@@ -20,13 +31,23 @@ import {
   type Arguments,
 } from '../encoding/arguments.js';
 import { beginCall, putNumber, putValue } from '../encoding/command-encoding.js';
-import { putArray, putBytes, putErrorText, putInt, putNil, putOk, putString } from '../encoding/result.js';
+import {
+  putArray,
+  putBytes,
+  putErrorText,
+  putInt,
+  putNil,
+  putOk,
+  putString,
+  Tag,
+} from '../encoding/result.js';
 import { END_OF_HASHES } from '../rules/rule-usage.js';
 import { typeCodeOf } from '../types/value-types.js';
 import type { Pausable } from '../work-budget.js';
-import type { CommandContext } from './command-context.js';
+import { WrongShardError, type CommandContext } from './command-context.js';
 import { allKeys, allowsNamesLike, Verdict, type AccessCheck, type CommandDefinition } from './command.js';
 import { checkDatabase, int32At } from './keys.js';
+import { CURSOR_HASH_STEP, cursorOfNumber } from './scan-cursor.js';
 
 /** The most keys that one page visits, except for those with the same hash as the last one. */
 export const SCAN_COUNT_MAX = 10_000;
@@ -54,10 +75,22 @@ const NO_TYPE = -2;
 
 const SCAN_PAGE = { id: 157, isWrite: false };
 const KEY_AFTER = { id: 158, isWrite: false };
+const FLUSH_SLOTS = { id: 480, isWrite: true };
+
+/** Narrows a page of keys. The shard must own the first slot, and leaves out the slots after its own. */
+export interface PageBounds extends SlotRange {
+  /** The page ends at this hash at the latest, … */
+  readonly endHash: number;
+  /** … and otherwise at a multiple of this. */
+  readonly hashStep: number;
+}
+
+const WHOLE_SHARD: PageBounds = { ...ALL_SLOTS, endHash: END_OF_HASHES, hashStep: 1 };
 
 /**
  * Encodes the read of one page of keys. `fromHash` is 0, or the next hash of the page before. `pattern` is a glob; null for
  * every key. `type` is the code of the only type to return. The result is `array(2) [int next hash, or 2^32 at the end; array of keys]`.
+ * With `bounds` it is `array(4) [int next hash; int last slot of the page; int digest of the placements; array of keys]`.
  */
 export function encodeScan(
   w: ByteWriter,
@@ -65,12 +98,43 @@ export function encodeScan(
   countMax: number,
   pattern: Uint8Array | null,
   type = ANY_TYPE,
+  bounds?: PageBounds,
 ): void {
   beginCall(w, SCAN_PAGE);
   putNumber(w, fromHash);
   putNumber(w, countMax);
-  if (pattern !== null || type !== ANY_TYPE) putValue(w, pattern ?? ANY_KEY);
-  if (type !== ANY_TYPE) putNumber(w, type);
+  const hasType = type !== ANY_TYPE || bounds !== undefined;
+  if (pattern !== null || hasType) putValue(w, pattern ?? ANY_KEY);
+  if (hasType) putNumber(w, type);
+  if (bounds === undefined) return;
+  for (const number of [bounds.firstSlot, bounds.lastSlot, bounds.endHash, bounds.hashStep])
+    putNumber(w, number);
+}
+
+export interface PageHead {
+  readonly nextHash: number;
+  readonly lastSlot: Slot;
+  readonly placementsDigest: number;
+  readonly keyCount: number;
+}
+
+/** Reads the result of `encodeScan` with bounds, up to its first key. */
+export function readPageHead(reader: ByteReader): PageHead {
+  assert(reader.u8() === Tag.array && reader.u32() === 4, 'a page of keys has four parts');
+  const next = (): number => (reader.skip(1), reader.u64());
+  const head = { nextHash: next(), lastSlot: next(), placementsDigest: next() };
+  reader.skip(1);
+  return { ...head, keyCount: reader.u32() };
+}
+
+/** Encodes a FLUSHDB that the shard refuses with STALE_MAP unless it owns exactly these keys. */
+export function encodeFlushOf(
+  w: ByteWriter,
+  { firstSlot, lastSlot, placements }: OwnedKeys,
+  headerFlags: number,
+): void {
+  beginCall(w, FLUSH_SLOTS, headerFlags);
+  for (const number of [firstSlot, lastSlot, placements.digest]) putNumber(w, number);
 }
 
 /** Encodes the read of the first key at or after a hash, which the caller draws at random. The result is the key, or nil. */
@@ -80,8 +144,8 @@ export function encodeRandomKey(w: ByteWriter, atHash: number): void {
 }
 
 /**
- * Visits keys from a hash on until it has seen `countMax` of them, including expired ones, and then the rest of those with
- * the same hash as the last. Appends the matching ones to `out`, and counts them in `c.tally`. Returns the next hash.
+ * Visits keys from a hash on until it has seen `countMax` of them, including expired ones, and then the rest of those in
+ * the same step of hashes as the last. Appends the matching ones to `out`, and counts them in `c.tally`. Returns the next hash.
  */
 function* scanPage(
   c: CommandContext,
@@ -90,10 +154,16 @@ function* scanPage(
   pattern: Uint8Array | null,
   out: ByteWriter,
   type = ANY_TYPE,
+  bounds = WHOLE_SHARD,
 ): Pausable<number> {
   const { state } = c;
   const { found, work, database } = state;
   c.checkWholeShard();
+  const { endHash, hashStep } = bounds;
+  const hasOtherSlots = !containsSlots(bounds, state.ownership);
+  const isInBounds = (): boolean =>
+    !hasOtherSlots ||
+    hasSlot(bounds, state.placements.slotOf(database, found.keyBytes, found.keyStart, found.keyEnd));
   const glob = pattern === null ? null : new Glob(pattern);
   const mark = out.length;
   let nextHash = END_OF_HASHES;
@@ -104,9 +174,11 @@ function* scanPage(
   const visit = (): boolean => {
     if (found.hash !== lastHash) {
       const steps = glob === null ? 0 : glob.steps;
-      isPageOver = visited >= countMax || out.length - mark > PAGE_BYTES_MAX || steps > PAGE_STEPS_MAX;
+      const isFull = visited >= countMax || out.length - mark > PAGE_BYTES_MAX || steps > PAGE_STEPS_MAX;
+      const pageEnd = found.hash >= endHash ? endHash : found.hash - (found.hash % hashStep);
+      isPageOver = pageEnd === endHash || (isFull && pageEnd > lastHash);
       if (isPageOver || work.stepsLeft < partEnd) {
-        nextHash = found.hash;
+        nextHash = isPageOver ? pageEnd : found.hash;
         return false;
       }
       lastHash = found.hash;
@@ -114,7 +186,7 @@ function* scanPage(
     visited++;
     const matches = glob === null || glob.matches(found.keyBytes, found.keyStart, found.keyEnd);
     const isWanted = matches && (type === ANY_TYPE || type === found.type);
-    if (isWanted && !state.isStray(database, found) && state.isLive(c.nowMs)) {
+    if (isWanted && !state.isStray(database, found) && isInBounds() && state.isLive(c.nowMs)) {
       putBytes(out, found.keyBytes, found.keyStart, found.keyEnd);
       c.tally++;
     }
@@ -149,19 +221,37 @@ function putKeys(c: CommandContext, keys: ByteWriter): void {
 
 function* runScanPage(c: CommandContext): Pausable<void> {
   const { args, out } = c;
-  if (args.count > 5) reject(SYNTAX_ERROR);
+  if (args.count > 5 && args.count !== 9) reject(SYNTAX_ERROR);
+  const fromHash = hashAt(args, 1);
   const pattern = args.count >= 4 ? patternAt(args, 3) : null;
-  const type = args.count === 5 ? integerAt(args, 4) : ANY_TYPE;
+  const type = args.count >= 5 ? integerAt(args, 4) : ANY_TYPE;
+  const bounds = args.count === 9 ? ownBoundsOf(c, fromHash) : null;
   const keys = new ByteWriter();
   c.tally = 0;
-  const nextHash = yield* scanPage(c, hashAt(args, 1), countAt(args, 2), pattern, keys, type);
-  putArray(out, 2);
+  const nextHash = yield* scanPage(c, fromHash, countAt(args, 2), pattern, keys, type, bounds ?? WHOLE_SHARD);
+  putArray(out, bounds === null ? 2 : 4);
   putInt(out, nextHash);
+  if (bounds !== null) {
+    putInt(out, bounds.lastSlot);
+    putInt(out, c.state.placements.digest);
+  }
   putKeys(c, keys);
 }
 
+function ownBoundsOf({ args, state }: CommandContext, fromHash: number): PageBounds {
+  const [firstSlot, lastSlot, endHash, hashStep] = [
+    integerAt(args, 5),
+    integerAt(args, 6),
+    integerAt(args, 7),
+    hashAt(args, 8),
+  ];
+  if (lastSlot < firstSlot || endHash <= fromHash || hashStep === 0) reject(SYNTAX_ERROR);
+  if (!hasSlot(state.ownership, firstSlot)) throw new WrongShardError();
+  return { firstSlot, lastSlot: Math.min(lastSlot, state.ownership.lastSlot), endHash, hashStep };
+}
+
 export interface ScanOptions {
-  /** The cursor is `slot * 2^32 + hash`: a position among the keys of the shard that owns the slot. 0 is the start. */
+  /** See scan-cursor.ts. 0 is the start. */
   readonly cursor: number;
   count: number;
   pattern: Uint8Array | null;
@@ -177,7 +267,7 @@ export function scanOptionsOf(args: Arguments): ScanOptions {
   const digits = lengthOf(args, 1);
   const cursor =
     digits > 0 && digits <= CURSOR_DIGITS_MAX ? parseDigits(args.bytes, args.start(1), args.end(1)) : -1;
-  if (cursor < 0 || cursor >= SLOT_COUNT * END_OF_HASHES) reject('ERR invalid cursor');
+  if (cursor < 0 || cursor > Number.MAX_SAFE_INTEGER) reject('ERR invalid cursor');
   const options: ScanOptions = { cursor, count: SCAN_COUNT_DEFAULT, pattern: null, type: ANY_TYPE };
   for (let at = 2; at < args.count; at += 2) {
     if (at + 1 === args.count) reject(SYNTAX_ERROR);
@@ -190,18 +280,15 @@ export function scanOptionsOf(args: Arguments): ScanOptions {
   return options;
 }
 
+/** For scripts, which see only their shard. So only the cursor's hash counts, whichever shard the script's keys have moved to. */
 function* runScan(c: CommandContext): Pausable<void> {
   const { cursor, count, pattern, type } = scanOptionsOf(c.args);
-  const { firstSlot, lastSlot } = c.state.ownership;
-  const slot = cursor === 0 ? firstSlot : Math.floor(cursor / END_OF_HASHES);
   const keys = new ByteWriter();
   c.tally = 0;
-  const hasKeys = slot >= firstSlot && slot <= lastSlot;
-  const nextHash = hasKeys
-    ? yield* scanPage(c, cursor % END_OF_HASHES, count, pattern, keys, type)
-    : END_OF_HASHES;
+  const bounds = { ...WHOLE_SHARD, hashStep: CURSOR_HASH_STEP };
+  const nextHash = yield* scanPage(c, cursorOfNumber(cursor).hash, count, pattern, keys, type, bounds);
   putArray(c.out, 2);
-  putString(c.out, String(nextHash === END_OF_HASHES ? 0 : slot * END_OF_HASHES + nextHash));
+  putString(c.out, String(nextHash === END_OF_HASHES ? 0 : nextHash / CURSOR_HASH_STEP));
   putKeys(c, keys);
 }
 
@@ -265,6 +352,17 @@ function runFlush(c: CommandContext, isAll: boolean): void {
   c.checkWholeShard();
   if (isAll) state.clearAll();
   else state.clear();
+  putOk(out);
+}
+
+function runFlushSlots(c: CommandContext): void {
+  const { args, state, out } = c;
+  const { firstSlot, lastSlot, placements } = state.ownership;
+  const wanted = [integerAt(args, 1), integerAt(args, 2), integerAt(args, 3)];
+  c.checkWholeShard();
+  if ([firstSlot, lastSlot, placements.digest].some((own, i) => own !== wanted[i]))
+    throw new WrongShardError();
+  state.clear();
   putOk(out);
 }
 
@@ -391,8 +489,17 @@ export const KEYSPACE_COMMANDS: readonly CommandDefinition[] = [
     name: 'scan-page',
     isInternal: true,
     arity: -3,
-    summary: 'HASH COUNT [PATTERN [TYPE]]: see encodeScan',
+    summary: 'HASH COUNT [PATTERN [TYPE [FIRST_SLOT LAST_SLOT END_HASH HASH_STEP]]]: see encodeScan',
     run: runScanPage,
+  },
+  {
+    ...FLUSH,
+    id: FLUSH_SLOTS.id,
+    name: 'flush-slots',
+    isInternal: true,
+    arity: 4,
+    summary: 'FIRST_SLOT LAST_SLOT PLACEMENTS_DIGEST: see encodeFlushOf',
+    run: runFlushSlots,
   },
   {
     ...READ,

@@ -146,6 +146,8 @@ export function toShardMap(state: MetaState): ShardMap {
     })),
     placementsOf(state),
     state.routingVersion,
+    state.routingChanges,
+    state.placementChanges,
   );
 }
 

@@ -16,7 +16,7 @@ import {
   setCopyNote,
 } from './read-only.js';
 import type { Tally } from './tally.js';
-import { DATABASES, KeySample, Target, type DatabaseChoice } from './target.js';
+import { ALL_SLOTS, DATABASES, KeySample, Target, type DatabaseChoice } from './target.js';
 
 /** How the reason of every follower begins. */
 export const FOLLOWING = 'it follows ';
@@ -217,11 +217,8 @@ export class Claim {
 }
 
 async function hasKeys(bulk: BulkClient): Promise<boolean> {
-  for (const shard of bulk.shards) {
-    const pages = await Promise.all(DATABASES.map((database) => bulk.keysOf(shard, database).next()));
-    if (pages.some(({ done }) => done !== true)) return true;
-  }
-  return false;
+  const pages = await Promise.all(DATABASES.map((database) => bulk.keysOf(ALL_SLOTS, database).next()));
+  return pages.some(({ done }) => done !== true);
 }
 
 export class Promoted extends QuorateError {

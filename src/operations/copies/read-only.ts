@@ -37,7 +37,7 @@ export async function becomeWriter(
   setting: ReadOnlySetting,
 ): Promise<void> {
   await replace(admin, seen, setting);
-  while ((await bulk.shardsOfWriter(setting.writer)).length < bulk.shards.length) {
+  while ((await bulk.hasWriter(setting.writer)).includes(false)) {
     if ((await readOnlyOf(admin))?.writer !== setting.writer) throw changedMeanwhile();
     await admin.ports.sleep(POLL_MS);
   }
@@ -50,7 +50,7 @@ export async function makeWritable(
   seen: ReadOnlySetting,
 ): Promise<void> {
   await replace(admin, seen, null);
-  while (seen.writer !== 0 && (await bulk.shardsOfWriter(seen.writer)).length > 0)
+  while (seen.writer !== 0 && (await bulk.hasWriter(seen.writer)).includes(true))
     await admin.ports.sleep(POLL_MS);
 }
 

@@ -30,7 +30,7 @@ export interface DatabaseChoice {
 /** A cluster, or what stands for one in a dry run. */
 export type KeyStore = Pick<
   BulkClient,
-  'shards' | 'placements' | 'keysOf' | 'write' | 'isStaging' | 'dropStaged' | 'clusterMs'
+  'placements' | 'keysOf' | 'write' | 'isStaging' | 'dropStaged' | 'clusterMs'
 >;
 
 export interface TargetOptions {
@@ -109,13 +109,11 @@ export class Target {
     const { choice, writer } = this.options;
     const isInside = (key: Uint8Array): boolean =>
       firstSlot <= slotOfKey(key) && slotOfKey(key) <= lastSlot && !this.store.isStaging(key, writer);
-    for (const shard of this.store.shards) {
-      const isApart = shard.lastSlot < firstSlot || lastSlot < shard.firstSlot;
-      if (isApart && this.store.placements.isEmpty) continue;
-      for (const database of choice === null ? DATABASES : [choice.to]) {
-        for await (const keys of this.store.keysOf(shard, database))
-          yield { database: choice?.from ?? database, keys: keys.filter(isInside) };
-      }
+    for (const database of choice === null ? DATABASES : [choice.to]) {
+      // A placed key is not in the shard of its hash slot.
+      const slots = this.store.placements.isEmpty ? { firstSlot, lastSlot } : ALL_SLOTS;
+      for await (const keys of this.store.keysOf(slots, database))
+        yield { database: choice?.from ?? database, keys: keys.filter(isInside) };
     }
   }
 

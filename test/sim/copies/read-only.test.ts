@@ -30,7 +30,7 @@ test(
   playing(async (cache, world) => {
     const bulk = new BulkClient(cache);
     await setReadOnly(world, 'a restore is in progress [writer 7]');
-    while ((await bulk.shardsOfWriter(7)).length < 4) await world.sleep(50);
+    while ((await bulk.hasWriter(7)).includes(false)) await world.sleep(50);
     await expect(cache.set('a', 'client')).rejects.toMatchObject({
       code: 'READ_ONLY',
       message: 'a restore is in progress',

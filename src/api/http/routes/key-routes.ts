@@ -1,7 +1,7 @@
 /** Routes for keys: one key as a resource, whose ETag is its version; scans; and batches. */
 import type * as z from 'zod';
 
-import { EMPTY_BYTES, encodeUtf8, slotOfKey } from '../../../base/index.js';
+import { EMPTY_BYTES, SLOT_COUNT } from '../../../base/index.js';
 import {
   CacheExpiryKind,
   CacheSetCondition,
@@ -9,13 +9,13 @@ import {
   PipelineRequestWriter,
   SCAN_OPERATION,
   SCAN_PAGE,
-  type MapShardMessage,
+  type ScanPage,
 } from '../../../codec/cache/index.js';
 import { SCAN_COUNT_MAX } from '../../../kv/index.js';
 import type { HttpRequest, HttpResponse } from '../../../ports/index.js';
 import { BATCH_OPERATIONS_MAX } from '../../grpc/call-deps.js';
 import { bytesField } from '../bytes-text.js';
-import { runOperations, shardMap, type Caller, type OperationResult } from '../node-calls.js';
+import { runOperations, type Caller, type OperationResult } from '../node-calls.js';
 import { invalidArgument } from '../request-values.js';
 import {
   errorOf,
@@ -38,7 +38,6 @@ import {
   type Route,
   type RouteCall,
 } from '../route.js';
-import { hasSlot } from './watch-route.js';
 
 export const keyEncodingField = () => ({
   keyEncoding: oneOf('`base64url` is for keys that clients would change in a path, such as `..`.', [
@@ -256,7 +255,7 @@ export const scanRoute = (): Route =>
     summary: 'List keys by their prefix',
     description:
       'Repeat the request with the cursor of each page, until that is null. Every key that exists from the first page to the last ' +
-      'is in one of them, in no useful order. A page may be empty although more follow.',
+      'is in one of them, in no useful order. A key may come again if it moves to another shard meanwhile. A page may be empty although more follow.',
     query: object(
       {},
       {
@@ -279,37 +278,53 @@ export const scanRoute = (): Route =>
       },
     },
     async serve(call) {
-      const { prefix = EMPTY_BYTES, cursor: from = '0.0', count = COUNT_DEFAULT } = call.query;
-      const { shards } = await shardMap(call);
-      let [place = NaN, cursor = NaN] = /^\d{1,5}\.\d{1,10}$/.test(from) ? from.split('.').map(Number) : [];
-      if (!(place < shards.length && cursor <= 0xffff_ffff))
-        throw invalidArgument('cursor: expected that of the page before');
+      const { prefix = EMPTY_BYTES, cursor: from, count = COUNT_DEFAULT } = call.query;
+      let position = from === undefined ? SCAN_START : positionOf(from);
       const keys: object[] = [];
       let keyBytes = 0;
       let lookedAt = count;
       for (let pages = 0; pages < PAGES_MAX && keys.length < count && keyBytes < KEY_BYTES_ENOUGH; pages++) {
-        const shard = shards[place];
-        if (shard === undefined) break;
-        const body = SCAN_OPERATION.encode({ prefix, cursor, count: lookedAt });
-        const { value } = await runOne(call, (w) => w.ofShard(0, keyIn(shard), OperationKind.scan, body));
+        if (position.firstSlot === SLOT_COUNT) break;
+        const body = SCAN_OPERATION.encode({ ...position, prefix, count: lookedAt });
+        const { value } = await runOne(call, (w) => w.ofShard(0, EMPTY_BYTES, OperationKind.scan, body));
         const page = SCAN_PAGE.decode(value);
         for (const key of page.keys) keys.push(bytesField('key', key));
         keyBytes += value.length;
         // A prefix that few keys have needs larger steps.
         if (!page.isLast && page.keys.length < count / 4) lookedAt = Math.min(lookedAt * 4, SCAN_COUNT_MAX);
-        cursor = page.cursor;
-        if (page.isLast) place++;
+        position = positionAfter(position, page);
       }
-      return jsonResponse({ keys, cursor: place < shards.length ? `${place}.${cursor}` : null });
+      const { firstSlot, endSlot, cursor, placementsDigest } = position;
+      const next = firstSlot === SLOT_COUNT ? null : [firstSlot, endSlot, cursor, placementsDigest].join('.');
+      return jsonResponse({ keys, cursor: next });
     },
   });
 
-/** An operation on a whole shard names any key of it. */
-function keyIn(shard: MapShardMessage): Uint8Array {
-  for (let number = 0; ; number++) {
-    const key = encodeUtf8(String(number));
-    if (hasSlot(shard, slotOfKey(key))) return key;
-  }
+/** The fields of the next `ScanOperation`. The slots below `firstSlot` are done, by the placements with this digest. */
+interface ScanPosition {
+  readonly firstSlot: number;
+  readonly endSlot: number;
+  readonly cursor: number;
+  readonly placementsDigest: number;
+}
+
+const SCAN_START: ScanPosition = { firstSlot: 0, endSlot: SLOT_COUNT, cursor: 0, placementsDigest: 0 };
+
+function positionOf(text: string): ScanPosition {
+  const numbers = /^\d{1,5}\.\d{1,5}\.\d{1,10}\.\d{1,10}$/.test(text) ? text.split('.').map(Number) : [];
+  const [firstSlot = NaN, endSlot = NaN, cursor = NaN, placementsDigest = NaN] = numbers;
+  if (firstSlot < endSlot && endSlot <= SLOT_COUNT && cursor <= 0xffff_ffff)
+    return { firstSlot, endSlot, cursor, placementsDigest };
+  throw invalidArgument('cursor: expected that of the page before');
+}
+
+function positionAfter(position: ScanPosition, page: ScanPage): ScanPosition {
+  const { endSlot, cursor, placementsDigest } = page;
+  const hasBegun = position.firstSlot > 0 || position.cursor > 0;
+  // A placement may have moved keys to slots that are done.
+  if (hasBegun && placementsDigest !== position.placementsDigest) return SCAN_START;
+  if (page.isLast) return { ...SCAN_START, firstSlot: endSlot, placementsDigest };
+  return { firstSlot: position.firstSlot, endSlot, cursor, placementsDigest };
 }
 
 /** The fields that each kind of operation takes, besides its key. */

@@ -17,7 +17,7 @@ import {
 import { slotAt } from '../../command-checks.js';
 import type { CommandContext, NodeCommand, Subcommand } from '../command-context.js';
 import { SLOT_DOWN_TEXT } from '../listener-routing.js';
-import { KeyScan } from '../multi-shard/multi-shard-scan.js';
+import { SlotsScan } from '../multi-shard/multi-shard-scan.js';
 import {
   clusterNodeId,
   clusterTopologyOf,
@@ -159,36 +159,24 @@ function runCountKeysInSlot(c: CommandContext): void {
   if (Number.isNaN(slot)) return c.replyError(NOT_AN_INTEGER);
   if (slot < 0 || slot >= SLOT_COUNT) return c.replyError('ERR Invalid slot');
   if (server.gateway.shardOf(slot) < 0) return c.replyError(SLOT_DOWN_TEXT);
-  c.startScan(new SlotCountScan(slot, server.gateway.placements));
+  c.startScan(new SlotCountScan(slot));
 }
 
-/** Reads the keys of the shard that owns the slot, and counts those of the slot. */
-class SlotCountScan extends KeyScan {
+/** The shard goes through all its keys, and returns those of the slot. */
+class SlotCountScan extends SlotsScan {
   private count = 0;
 
-  constructor(
-    private readonly slot: Slot,
-    private readonly placements: KeyPlacements,
-  ) {
-    super(1, null);
-    this.moveTo(0, slot, 0);
+  constructor(slot: Slot) {
+    super([{ firstSlot: slot, lastSlot: slot }], 1, null);
   }
 
   get keptBytes(): number {
     return 0;
   }
 
-  protected takeKey(bytes: Uint8Array, start: number, end: number): boolean {
-    if (this.placements.slotOf(this.database, bytes, start, end) === this.slot) this.count++;
+  protected takeKey(): boolean {
+    this.count++;
     return true;
-  }
-
-  protected onPage(): boolean {
-    return true;
-  }
-
-  protected onShardEnd(): boolean {
-    return false;
   }
 
   protected writeReply(w: ByteWriter): void {

@@ -1,7 +1,21 @@
 /** SCAN, KEYS and RANDOMKEY over all shards. */
-import { assert, ByteWriter, copyBytes, type ByteReader, type Slot } from '../../../base/index.js';
+import {
+  ALL_SLOTS,
+  assert,
+  ByteWriter,
+  copyBytes,
+  hasSlot,
+  SLOT_COUNT,
+  type ByteReader,
+  type Slot,
+  type SlotRange,
+} from '../../../base/index.js';
 import type { ShardRange } from '../../../gateway/index.js';
 import {
+  CURSOR_CHANGE_COUNTS,
+  CURSOR_HASH_STEP,
+  cursorOfNumber,
+  cursorToNumber,
   encodeRandomKey,
   KEYS_BYTES_MAX,
   KEYS_COUNT_MAX,
@@ -14,45 +28,61 @@ import {
   writeBulk,
   writeBulkText,
   writeNull,
+  type PageHead,
   type RespVersion,
+  type ScanCursor,
   type ScanOptions,
 } from '../../../kv/index.js';
 import type { CommandContext, NodeCommand } from '../command-context.js';
 import { KEYS_CURSORS_MAX, PAGE_KEYS_MAX, SCAN_BYTES_ENOUGH } from '../limits.js';
-import { HASH_END, KeyScan, MultiShardScan } from '../multi-shard/multi-shard-scan.js';
+import { KeyScan, MultiShardScan, SlotsScan } from '../multi-shard/multi-shard-scan.js';
 
 // SCAN: each call returns some keys and a cursor for the next call, until the cursor is 0.
 //
-// The cursor is `slot * 2^32 + hash`: a position among the keys of the shard that owns the slot (multi-shard-scan.ts). It means the
-// same at every node, and no node remembers it. One call reads one shard only.
+// One call reads one shard only. After a split the cursor goes on in the first part of its range, and reads the rest from its
+// beginning. After a change of placements the scan begins again.
+//
+// A `moved` listener scans the shards that its node leads. A hand-over may take keys to a node whose scan has passed them, so
+// after one the scan begins again, and covers all shards.
 
 function runScan(c: CommandContext): void {
   const options = scanOptionsOf(c.args);
-  const { cursor } = options;
-  const shards = c.server.gateway.shards();
-  if (shards.length === 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');
-  const keyspace = c.routing.keyspaceShards();
-  const cursorSlot = Math.floor(cursor / HASH_END);
-  // A scan finishes the shard that it is in, even when another node leads it by now: otherwise keys would be left out.
-  const shard =
-    cursor === 0 ? firstShardAfter(keyspace, -1) : shards.find((range) => hasSlot(range, cursorSlot));
-  if (shard === undefined) return replyNothing(c);
-  const next = firstShardAfter(keyspace, shard.lastSlot);
-  const slot = cursor === 0 ? shard.firstSlot : cursorSlot;
-  c.startScan(new ScanCall(slot, cursor % HASH_END, next?.firstSlot ?? null, options));
-}
-
-function hasSlot(shard: ShardRange, slot: Slot): boolean {
-  return shard.firstSlot <= slot && slot <= shard.lastSlot;
-}
-
-/** The first shard, in the order of slots, that begins after `slot`. */
-function firstShardAfter(shards: readonly ShardRange[], slot: Slot): ShardRange | undefined {
-  let first: ShardRange | undefined;
-  for (const shard of shards) {
-    if (shard.firstSlot > slot && (!first || shard.firstSlot < first.firstSlot)) first = shard;
+  const { gateway, directory } = c.server;
+  if (gateway.shards().length === 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');
+  const { routingChanges, placementChanges } = directory.map();
+  const isOfNode = c.routing.scope === 'node';
+  const restart: ScanCursor = {
+    ...ALL_SLOTS,
+    hash: 0,
+    changeCount: placementChanges % CURSOR_CHANGE_COUNTS,
+    isWidened: isOfNode,
+  };
+  const given = cursorOfNumber(options.cursor);
+  const { digest } = gateway.placements;
+  const changeCount = routingChanges % CURSOR_CHANGE_COUNTS;
+  if (isOfNode && (options.cursor === 0 || (!given.isWidened && given.changeCount === changeCount))) {
+    const ledShards = c.routing.keyspaceShards();
+    // A scan finishes the shard that it is in, even when another node leads it by now: otherwise keys would be left out.
+    const shard =
+      options.cursor === 0 ? ledShards[0] : gateway.shards().find((each) => hasSlot(each, given.firstSlot));
+    if (shard === undefined) return replyNothing(c);
+    const { firstSlot, lastSlot } = shard;
+    const from = { firstSlot, lastSlot, hash: given.hash, changeCount, isWidened: false };
+    return c.startScan(new ScanCall(options, { from, restart, digest, ledShards }));
   }
-  return first;
+  const isValid = given.isWidened === isOfNode && given.changeCount === restart.changeCount;
+  const from = !isValid ? restart : given.hash === 0 ? { ...given, lastSlot: SLOT_COUNT - 1 } : given;
+  c.startScan(new ScanCall(options, { from, restart, digest, ledShards: null }));
+}
+
+interface ScanPlan {
+  readonly from: ScanCursor;
+  /** The start of a scan of all shards. */
+  readonly restart: ScanCursor;
+  /** That of the node's placements, to which the cursor refers. */
+  readonly digest: number;
+  /** The only shards to scan, in the order of their slots; null: all. */
+  readonly ledShards: readonly SlotRange[] | null;
 }
 
 function replyNothing(c: CommandContext): void {
@@ -74,16 +104,22 @@ class ScanCall extends KeyScan {
   /** What the reply gives the client for its next call. */
   private nextCursor = 0;
 
-  /** `nextSlot`: the first slot of the next shard; null after the last shard. */
+  /** The shard and the node disagree about the keys of the cursor. */
+  private mustRestart = false;
+
   constructor(
-    slot: Slot,
-    hash: number,
-    private readonly nextSlot: Slot | null,
     private readonly options: ScanOptions,
+    private readonly plan: ScanPlan,
   ) {
-    super(1, options.pattern, options.type);
-    this.moveTo(0, slot, hash);
+    super(1, options.pattern, options.type, CURSOR_HASH_STEP);
+    this.moveTo(0, plan.from);
     this.limitPage(0, Math.min(options.count, PAGE_KEYS_MAX));
+  }
+
+  protected acceptPage(_cursor: number, { lastSlot, placementsDigest }: PageHead): boolean {
+    const { from, digest, ledShards } = this.plan;
+    this.mustRestart = placementsDigest !== digest || (ledShards !== null && lastSlot < from.lastSlot);
+    return !this.mustRestart;
   }
 
   get keptBytes(): number {
@@ -99,15 +135,24 @@ class ScanCall extends KeyScan {
 
   protected onPage(cursor: number): boolean {
     this.readCount += this.pageKeysAt(cursor);
-    this.nextCursor = this.slotAt(cursor) * HASH_END + this.hashAt(cursor);
+    this.nextCursor = cursorToNumber({ ...this.plan.from, ...this.rangeAt(cursor) });
     const left = this.options.count - this.readCount;
     if (left <= 0 || this.found.length >= this.bytesEnough) return false;
     this.limitPage(cursor, left);
     return true;
   }
 
-  protected onShardEnd(): boolean {
-    this.nextCursor = (this.nextSlot ?? 0) * HASH_END;
+  protected onRangeEnd(cursor: number): boolean {
+    const { from, restart, ledShards } = this.plan;
+    const { lastSlot } = this.rangeAt(cursor);
+    const firstSlot =
+      ledShards === null
+        ? lastSlot + 1
+        : (ledShards.find((shard) => shard.firstSlot > lastSlot)?.firstSlot ?? SLOT_COUNT);
+    // The last slot means nothing without a hash. This one keeps the cursor from being 0.
+    if (this.mustRestart) this.nextCursor = cursorToNumber({ ...restart, lastSlot: 0 });
+    else if (firstSlot === SLOT_COUNT) this.nextCursor = 0;
+    else this.nextCursor = cursorToNumber({ ...from, ...ALL_SLOTS, firstSlot, hash: 0 });
     return false;
   }
 
@@ -138,20 +183,17 @@ function runKeys(c: CommandContext): void {
  * KEYS reads a few shards at a time. Unlike in Redis it does not hold up the commands of other clients. Its reply has to fit
  * into memory, so it is bounded.
  */
-class AllKeysScan extends KeyScan {
+class AllKeysScan extends SlotsScan {
   /** The keys found, encoded for the reply. */
   private found = new ByteWriter(1024);
   private foundCount = 0;
-  /** Shards whose scan has begun. */
-  private begunShards = 0;
 
   constructor(
-    private readonly shards: readonly ShardRange[],
+    slots: readonly SlotRange[],
     private readonly keyPattern: Uint8Array | null,
     cursorsMax = KEYS_CURSORS_MAX,
   ) {
-    super(Math.min(shards.length, cursorsMax), keyPattern);
-    for (let cursor = 0; cursor < this.cursorCount; cursor++) this.beginShard(cursor);
+    super(slots, cursorsMax, keyPattern);
   }
 
   get keptBytes(): number {
@@ -159,7 +201,7 @@ class AllKeysScan extends KeyScan {
   }
 
   override inOneStep(): AllKeysScan {
-    return new AllKeysScan(this.shards, this.keyPattern, this.shards.length);
+    return new AllKeysScan(this.slots, this.keyPattern, this.slots.length);
   }
 
   protected takeKey(bytes: Uint8Array, start: number, end: number, bytesMax: number): boolean {
@@ -169,23 +211,6 @@ class AllKeysScan extends KeyScan {
     return fits || this.refuse(TOO_MANY_KEYS);
   }
 
-  protected onPage(): boolean {
-    return true;
-  }
-
-  protected onShardEnd(cursor: number): boolean {
-    return this.beginShard(cursor);
-  }
-
-  /** Moves a cursor to the next shard; false when every shard has begun. */
-  private beginShard(cursor: number): boolean {
-    const shard = this.shards[this.begunShards];
-    if (shard === undefined) return false;
-    this.begunShards++;
-    this.moveTo(cursor, shard.firstSlot, 0);
-    return true;
-  }
-
   protected writeReply(w: ByteWriter): void {
     writeArray(w, this.foundCount);
     w.bytes(this.found.buffer, 0, this.found.length);
@@ -193,6 +218,7 @@ class AllKeysScan extends KeyScan {
 
   protected drop(): void {
     this.found = new ByteWriter(16);
+    this.foundCount = 0;
   }
 }
 

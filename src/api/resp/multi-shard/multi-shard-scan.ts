@@ -11,7 +11,9 @@ import {
   type ByteReader,
   type ByteWriter,
   type ErrorReason,
+  type ScanRange,
   type Slot,
+  type SlotRange,
 } from '../../../base/index.js';
 import {
   encodeScan,
@@ -20,8 +22,10 @@ import {
   kvErrorText,
   Outcome,
   outcomeOf,
+  readPageHead,
   Tag,
   writeError,
+  type PageHead,
   type RespVersion,
   type ResultEncoder,
 } from '../../../kv/index.js';
@@ -128,45 +132,41 @@ export const HASH_END = 2 ** 32;
 /** A page that is too large is read again with this fraction of its keys. */
 const SMALLER_PAGE_DIVISOR = 8;
 
+/** A command fails if it has to begin again more often than this. */
+const RESTARTS_MAX = 100;
+
 /**
- * The base of scans that read the keys of shards in the order of their hashes, a page per query: SCAN, KEYS, and
- * CLUSTER COUNTKEYSINSLOT.
+ * The base of scans that read keys in the order of their hashes, a page per query: SCAN, KEYS, and CLUSTER COUNTKEYSINSLOT.
  *
- * A cursor stands at a slot, which names the shard that owns it now, and at a hash; it reads the keys from there on.
- * The hash of a key never changes while its shard lives. So a position stays valid when the leader changes, nodes
- * restart or the table grows, and a key that exists during the whole scan is found at least once.
+ * A cursor has a range of slots and a hash, and reads from the shard that owns the first slot. All shards give a key the same
+ * hash. So a position stays valid when the leader changes, nodes restart, the table grows or the slots move. Each page says how
+ * much of the range its shard owns, and by which placements.
  *
  * When the result of a query is too large, the query is sent again for fewer keys.
  */
 export abstract class KeyScan extends MultiShardScan {
-  private readonly slots: Slot[] = [];
-  private readonly hashes: number[] = [];
+  private readonly ranges: ScanRange[] = [];
   /** How many keys the next query of a cursor reads. */
   private readonly pageKeys: number[] = [];
 
-  /** `pattern` is null for every key. Its bytes must not change. */
+  /** `pattern` is null for every key. Its bytes must not change. Pages end at multiples of `hashStep`. */
   constructor(
     cursorCount: number,
     private readonly pattern: Uint8Array | null,
     private readonly type?: number,
+    private readonly hashStep = 1,
   ) {
     super(cursorCount);
     for (let cursor = 0; cursor < cursorCount; cursor++) this.pageKeys.push(PAGE_KEYS_MAX);
   }
 
-  /** Moves a cursor to a position. */
-  protected moveTo(cursor: number, slot: Slot, hash: number): void {
-    assert(hash >= 0 && hash < HASH_END, `hash ${hash} of a position among keys`);
-    this.slots[cursor] = slot;
-    this.hashes[cursor] = hash;
+  protected moveTo(cursor: number, range: ScanRange): void {
+    assert(range.hash >= 0 && range.hash < HASH_END, `hash ${range.hash} of a position among keys`);
+    this.ranges[cursor] = range;
   }
 
-  protected slotAt(cursor: number): Slot {
-    return this.slots[cursor] as Slot;
-  }
-
-  protected hashAt(cursor: number): number {
-    return this.hashes[cursor] as number;
+  protected rangeAt(cursor: number): ScanRange {
+    return this.ranges[cursor] as ScanRange;
   }
 
   protected pageKeysAt(cursor: number): number {
@@ -179,49 +179,98 @@ export abstract class KeyScan extends MultiShardScan {
   }
 
   encodeQuery(cursor: number, w: ByteWriter): Slot {
-    encodeScan(w, this.hashAt(cursor), this.pageKeysAt(cursor), this.pattern, this.type);
-    return this.slotAt(cursor);
+    const { firstSlot, lastSlot, hash } = this.rangeAt(cursor);
+    const bounds = { firstSlot, lastSlot, endHash: HASH_END, hashStep: this.hashStep };
+    encodeScan(w, hash, this.pageKeysAt(cursor), this.pattern, this.type, bounds);
+    return firstSlot;
   }
+
+  /** A page has come, and the cursor is still where it was. Returns false if the page is to be ignored; `onRangeEnd` follows then. */
+  protected abstract acceptPage(cursor: number, head: PageHead): boolean;
 
   /** Takes the key `bytes[start, end)`. Returns false when it ended the scan with an error. */
   protected abstract takeKey(bytes: Uint8Array, start: number, end: number, bytesMax: number): boolean;
 
-  /** The cursor has read a page, and stands behind it. Returns true when it goes on. */
+  /** The cursor has read a page, and is after it, in the slots that the shard owns. Returns true when it goes on. */
   protected abstract onPage(cursor: number): boolean;
 
-  /** The cursor has read the last key of its shard. Returns true when it was moved to another shard, and goes on. */
-  protected abstract onShardEnd(cursor: number): boolean;
+  /** The cursor has read the last key of those slots. Returns true when it was moved to others, and goes on. */
+  protected abstract onRangeEnd(cursor: number): boolean;
 
   protected takeAnswer(cursor: number, reader: ByteReader, bytesMax: number): boolean {
     if (reader.remaining > bytesMax) return this.takeRefusal(cursor, KvError.tooLarge);
-    const tag = reader.u8();
-    const parts = reader.u32();
-    assert(
-      tag === Tag.array && parts === 2 && reader.u8() === Tag.int,
-      `a page with tag ${tag}, ${parts} parts`,
-    );
-    const nextHash = Number(reader.safeI64());
-    assert(
-      nextHash > this.hashAt(cursor) && nextHash <= HASH_END,
-      `a page from ${this.hashAt(cursor)} to ${nextHash}`,
-    );
-    assert(reader.u8() === Tag.array, 'a page without keys');
-    for (let left = reader.u32(); left > 0; left--) {
+    const head = readPageHead(reader);
+    const { nextHash, lastSlot } = head;
+    const { firstSlot, hash } = this.rangeAt(cursor);
+    assert(nextHash > hash && nextHash <= HASH_END, `a page from ${hash} to ${nextHash}`);
+    if (!this.acceptPage(cursor, head)) return this.onRangeEnd(cursor);
+    for (let left = head.keyCount; left > 0; left--) {
       assert(reader.u8() === Tag.bytes, 'a key that is no bytes');
       const length = reader.u32();
       const start = reader.position;
       reader.skip(length);
       if (!this.takeKey(reader.buffer, start, start + length, bytesMax)) return false;
     }
-    if (nextHash === HASH_END) return this.onShardEnd(cursor);
-    this.moveTo(cursor, this.slotAt(cursor), nextHash);
-    return this.onPage(cursor);
+    const isLast = nextHash === HASH_END;
+    this.moveTo(cursor, { firstSlot, lastSlot, hash: isLast ? 0 : nextHash });
+    return isLast ? this.onRangeEnd(cursor) : this.onPage(cursor);
   }
 
   protected takeRefusal(cursor: number, error: number): boolean {
     const pageKeys = this.pageKeysAt(cursor);
     if (error !== KvError.tooLarge || pageKeys === 1) return this.refuseAs(error);
     this.limitPage(cursor, Math.ceil(pageKeys / SMALLER_PAGE_DIVISOR));
+    return true;
+  }
+}
+
+/** Reads each key of some slots once, within one command. If the placements change meanwhile, it begins again. */
+export abstract class SlotsScan extends KeyScan {
+  /** What no cursor has begun yet, the next range last. */
+  private open: ScanRange[];
+  /** Null before the first page. */
+  private placementsDigest: number | null = null;
+  private restarts = 0;
+  /** For each cursor, `restarts` when it got its range. */
+  private readonly restartsAt: number[] = [];
+
+  constructor(
+    protected readonly slots: readonly SlotRange[],
+    cursorsMax: number,
+    pattern: Uint8Array | null,
+  ) {
+    super(Math.min(slots.length, cursorsMax), pattern);
+    this.open = this.allRanges();
+    for (let cursor = 0; cursor < this.cursorCount; cursor++) this.onRangeEnd(cursor);
+  }
+
+  private allRanges(): ScanRange[] {
+    return this.slots.map(({ firstSlot, lastSlot }) => ({ firstSlot, lastSlot, hash: 0 })).reverse();
+  }
+
+  protected acceptPage(cursor: number, { lastSlot, placementsDigest }: PageHead): boolean {
+    if (this.restartsAt[cursor] !== this.restarts) return false;
+    if (placementsDigest !== (this.placementsDigest ??= placementsDigest)) {
+      this.placementsDigest = null;
+      this.drop();
+      if (++this.restarts > RESTARTS_MAX) this.refuse('TRYAGAIN the key placements are changing');
+      this.open = this.restarts > RESTARTS_MAX ? [] : this.allRanges();
+      return false;
+    }
+    const range = this.rangeAt(cursor);
+    if (lastSlot < range.lastSlot) this.open.push({ ...range, firstSlot: lastSlot + 1 });
+    return true;
+  }
+
+  protected onPage(): boolean {
+    return true;
+  }
+
+  protected onRangeEnd(cursor: number): boolean {
+    const range = this.open.pop();
+    if (range === undefined) return false;
+    this.moveTo(cursor, range);
+    this.restartsAt[cursor] = this.restarts;
     return true;
   }
 }

@@ -287,24 +287,32 @@ export const COMPARISON: pb.MessageType<Comparison> = /* @__PURE__ */ pb.message
 
 export const TransactionResultTag = { results: 10, fieldMax: 1 } as const;
 
-/** A page of the shard's keys, in no useful order. Every key that exists from the first page to the last is in one of them. */
+/** A page of the keys in a range of slots, in no useful order. It is read from the shard that owns `first_slot`, whatever the operation's key is. docs/grpc.md shows how to go through all keys. */
 export interface ScanOperation {
   readonly prefix: Uint8Array;
-  /** 0, or that of the page before. */
+  /** 0, or that of the page before. It stays valid for the slots of that page, whichever shards own them. */
   readonly cursor: number;
   /** Keys to look at, up to 10,000; fewer may have the prefix. 0: 1,000. */
   readonly count: number;
   /** 0 to 15. */
   readonly database: number;
+  readonly firstSlot: number;
+  /** Not included. 0: 16,384. */
+  readonly endSlot: number;
+  /** The page ends at this cursor at the latest. 0: no such limit. */
+  readonly endCursor: number;
 }
 export const SCAN_OPERATION: pb.MessageType<ScanOperation> = /* @__PURE__ */ pb.messageType({
-  create: (): ScanOperation => ({ prefix: pb.EMPTY_BYTES, cursor: 0, count: 0, database: 0 }),
+  create: (): ScanOperation => ({ prefix: pb.EMPTY_BYTES, cursor: 0, count: 0, database: 0, firstSlot: 0, endSlot: 0, endCursor: 0 }),
   readField(m: pb.Draft<ScanOperation>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.prefix = r.expect(tag, 2).view(); return;
       case 2: m.cursor = r.expect(tag, 0).uint32(); return;
       case 3: m.count = r.expect(tag, 0).uint32(); return;
       case 4: m.database = r.expect(tag, 0).uint32(); return;
+      case 5: m.firstSlot = r.expect(tag, 0).uint32(); return;
+      case 6: m.endSlot = r.expect(tag, 0).uint32(); return;
+      case 7: m.endCursor = r.expect(tag, 0).uint32(); return;
       default: r.skip(tag);
     }
   },
@@ -313,24 +321,34 @@ export const SCAN_OPERATION: pb.MessageType<ScanOperation> = /* @__PURE__ */ pb.
     pb.writeUint32(w, 2, m.cursor);
     pb.writeUint32(w, 3, m.count);
     pb.writeUint32(w, 4, m.database);
+    pb.writeUint32(w, 5, m.firstSlot);
+    pb.writeUint32(w, 6, m.endSlot);
+    pb.writeUint32(w, 7, m.endCursor);
   },
 });
 
 export interface ScanPage {
   readonly keys: readonly Uint8Array[];
   readonly cursor: number;
+  /** The slots from `first_slot` to `end_slot` have no more keys. */
   readonly isLast: boolean;
   /** The node's clock, in milliseconds since the Unix epoch. */
   readonly nowMs: number;
+  /** Where the slots of this page end: before those that were asked for, if another shard owns the rest. */
+  readonly endSlot: number;
+  /** Identifies the placements by which the keys have these slots; 0: there are none. */
+  readonly placementsDigest: number;
 }
 export const SCAN_PAGE: pb.MessageType<ScanPage> = /* @__PURE__ */ pb.messageType({
-  create: (): ScanPage => ({ keys: [], cursor: 0, isLast: false, nowMs: 0 }),
+  create: (): ScanPage => ({ keys: [], cursor: 0, isLast: false, nowMs: 0, endSlot: 0, placementsDigest: 0 }),
   readField(m: pb.Draft<ScanPage>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.keys = pb.append(m.keys, r.expect(tag, 2).view()); return;
       case 2: m.cursor = r.expect(tag, 0).uint32(); return;
       case 3: m.isLast = r.expect(tag, 0).bool(); return;
       case 4: m.nowMs = r.expect(tag, 0).uint64(); return;
+      case 5: m.endSlot = r.expect(tag, 0).uint32(); return;
+      case 6: m.placementsDigest = r.expect(tag, 0).uint32(); return;
       default: r.skip(tag);
     }
   },
@@ -339,6 +357,8 @@ export const SCAN_PAGE: pb.MessageType<ScanPage> = /* @__PURE__ */ pb.messageTyp
     pb.writeUint32(w, 2, m.cursor);
     pb.writeBool(w, 3, m.isLast);
     pb.writeUint64(w, 4, m.nowMs);
+    pb.writeUint32(w, 5, m.endSlot);
+    pb.writeUint32(w, 6, m.placementsDigest);
   },
 });
 

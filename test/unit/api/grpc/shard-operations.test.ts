@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { VALUE_RANGE } from '../../../../src/codec/cache/index.js';
 
 import { OPEN_DEFAULT_USER } from '../../../../src/access/user-table.js';
-import { reasonFromNumber } from '../../../../src/base/index.js';
+import { reasonFromNumber, slotOfKey } from '../../../../src/base/index.js';
 import { theirs } from '../../../property/codec/cache-wire-support.js';
 import { GrpcHarness, utf8 } from './grpc-harness.js';
 
@@ -153,7 +153,9 @@ describe('a scan and a clear', () => {
     for (const key of ['{t}a', '{t}b', '{t}c', 'x{t}', 'b']) run(harness, set(utf8(key)));
     const keys: string[] = [];
     for (let page: Result['page'] = {}; page?.isLast !== true;) {
-      ({ page } = run(harness, { key: A, scan: { prefix: utf8('{t}'), count: 1, cursor: page?.cursor } }));
+      ({ page } = run(harness, {
+        scan: { prefix: utf8('{t}'), count: 1, firstSlot: slotOfKey(A), cursor: page?.cursor },
+      }));
       keys.push(...(page?.keys ?? []).map(String));
     }
     expect(keys.sort()).toEqual(['{t}a', '{t}b', '{t}c']);

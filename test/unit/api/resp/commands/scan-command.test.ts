@@ -211,7 +211,7 @@ describe('SCAN', () => {
     expect(walk(harness, client, ['COUNT', '40']).sort()).toEqual([...keys].sort());
   });
 
-  it.each(['-1', '+1', '1.0', '', 'x', '9007199254740993', `${16384 * 2 ** 32}`, '0x10', '1 '])(
+  it.each(['-1', '+1', '1.0', '', 'x', '9007199254740993', `${2 ** 53}`, '0x10', '1 '])(
     'the cursor %j is invalid',
     (cursor) => {
       const harness = new RespHarness();
@@ -220,11 +220,11 @@ describe('SCAN', () => {
     },
   );
 
-  it('every cursor below 16,384 * 2^32 is valid, even one that no call returned', () => {
+  it('every cursor below 2^53 is valid, even one that no call returned', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     put(harness, client, names('k', 100));
-    for (const cursor of ['1', '007', '4294967295', String(16383 * 2 ** 32 + 5)]) {
+    for (const cursor of ['1', '007', '4294967295', String(2 ** 46 + 5), String(2 ** 53 - 1)]) {
       expect(scan(harness, client, cursor).keys.length).toBeLessThan(100);
     }
   });
