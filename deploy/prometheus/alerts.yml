@@ -146,6 +146,14 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: `log.sync` is false: a power loss loses acknowledged writes"
           description: "Next: start the node with `--log-sync true`."
+      - alert: QuorateHandOverStuck
+        expr: quorate_hand_over_stalled_seconds > 300
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.node }}: a split, merge or other hand-over of keys has made no progress for five minutes"
+          description: "Next: `quorate doctor` names the plan, and `quorate plan show` says what it waits for."
       - alert: QuorateReplicasSuspect
         expr: quorate_suspect_replicas > 0
         for: 10m

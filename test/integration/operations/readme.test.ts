@@ -6,7 +6,6 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { Running, Sandbox, until } from '../../../chaos/processes/process-cluster.js';
-import type { NodeInfo } from '../../../src/ports/index.js';
 
 const NODES = 3;
 /** The first port of each kind that README.md names, and the flag that moves it. */
@@ -100,8 +99,10 @@ async function type(shell: Running, commands: string): Promise<void> {
 
 async function showsFourNodes(): Promise<boolean> {
   const { code, out } = await sandbox.run('status', '--json');
-  const { nodes } = (code === 0 ? JSON.parse(out) : { nodes: [] }) as { nodes: NodeInfo[] };
-  return nodes.filter(({ state, isAlive }) => state === 'up' && isAlive).length === 4;
+  const { nodes } = (code === 0 ? JSON.parse(out) : { nodes: [] }) as {
+    nodes: { state: string; alive: boolean }[];
+  };
+  return nodes.filter(({ state, alive }) => state === 'up' && alive).length === 4;
 }
 
 it('README.md works from top to bottom, and the cluster starts again after Ctrl-C', async () => {
