@@ -12,6 +12,7 @@ import {
   PendingState,
   type CommandAnswers,
   type CommandSpans,
+  type PendingCounts,
   type PendingTable,
   type ResultSink,
 } from './pending-commands.js';
@@ -35,6 +36,8 @@ export interface CommandRouterDeps {
   readonly sessionWrites: SessionWrites;
   /** Gets the results of the replicas here. */
   readonly sink: CommandSink;
+  /** Whether the shard has been retired. */
+  readonly isGone: (shard: GroupId) => boolean;
 }
 
 export class CommandRouter {
@@ -222,6 +225,11 @@ export class CommandRouter {
     }
   }
 
+  /** Begins to empty the routes of retired shards. */
+  followMap(): void {
+    for (const route of this.routes.values()) if (this.deps.isGone(route.shard)) this.reroute(route);
+  }
+
   stop(): void {
     this.isStopped = true;
   }
@@ -242,6 +250,7 @@ export class CommandRouter {
       this.giveUp(route);
       next = this.nextStep(route, nowMs);
     }
+    if (route.unanswered === 0 && this.deps.isGone(route.shard)) return this.close(route, nowMs);
     if (next === 'wait' || this.sendResolves(route, nowMs)) return;
     const waiting = route.resume((command) => this.isStillWanted(route, command, nowMs));
     this.rerouting.delete(route);
@@ -251,6 +260,18 @@ export class CommandRouter {
       this.reroute(route);
       return;
     }
+  }
+
+  /** The shard has been retired, with its sessions. So nobody can resolve a write in doubt. */
+  private close(route: ShardRoute, nowMs: MonoMs): void {
+    const { answers, sink } = this.deps;
+    for (const handle of route.takeInDoubt(0, 0, nowMs))
+      answers.fail(handle, 'OUTCOME_UNKNOWN', 'its answer was lost, and its shard has been merged');
+    const waiting = route.resume((command) => this.isStillWanted(route, command, nowMs));
+    this.rerouting.delete(route);
+    this.routes.delete(route.shard);
+    this.lastRoute = null;
+    for (const { handle, bytes } of waiting) sink.onRefused(handle, 'STALE_MAP', 0, bytes, 0, bytes.length);
   }
 
   private nextStep(route: ShardRoute, nowMs: MonoMs): RouteStep {
@@ -375,7 +396,6 @@ export class ShardRoute {
   unanswered = 0;
   /** The target was asked for the outcomes of writes in doubt, during the present reroute. */
   private isResolving = false;
-  private lastSequence = 0;
   private reroutingSinceMs: MonoMs = 0;
   /** Reroutes since a command ran. */
   private reroutesInRow = 0;
@@ -392,7 +412,7 @@ export class ShardRoute {
    * The last command that ran, or may have run, of each connection that has other commands pending. Weak, because connections
    * end.
    */
-  private lastRun = new WeakMap<ResultSink, number>();
+  private lastRun = new WeakMap<PendingCounts, number>();
   /** Whether `lastRun` has any elements. */
   private hasLastRun = false;
 
@@ -405,11 +425,6 @@ export class ShardRoute {
 
   get hasWritesInDoubt(): boolean {
     return this.inDoubt.length > 0;
-  }
-
-  /** The number of a new command. */
-  nextSequence(): number {
-    return ++this.lastSequence;
   }
 
   /** Whether `targetFor` depends on the time. */
@@ -463,14 +478,14 @@ export class ShardRoute {
     // The connection has no other command on this shard, so this one can't supersede any.
     const { unanswered } = sink;
     if (!this.isRerouting && unanswered.readsOf(this.shard) + unanswered.orderedOf(this.shard) < 2) return;
-    if (sequence <= (this.lastRun.get(sink) ?? 0)) return;
-    this.lastRun.set(sink, sequence);
+    if (sequence <= (this.lastRun.get(unanswered) ?? 0)) return;
+    this.lastRun.set(unanswered, sequence);
     this.hasLastRun = true;
   }
 
   /** Whether a later command of the same connection ran, or may have run. */
   isSuperseded(sink: ResultSink, sequence: number): boolean {
-    return sequence < (this.lastRun.get(sink) ?? 0);
+    return sequence < (this.lastRun.get(sink.unanswered) ?? 0);
   }
 
   private forgetLastRun(): void {

@@ -7,6 +7,7 @@ export interface GatewayMetrics {
   readonly forwardFailures: (reason: string) => Counter;
   readonly forwardTimeouts: Counter;
   readonly forwardsRepeated: Counter;
+  readonly rerouted: Counter;
   readonly popsPutBack: Counter;
   readonly forwardsPassedOn: Counter;
   readonly forwardLatency: Histogram;
@@ -27,6 +28,10 @@ export function createGatewayMetrics(registry: MetricsRegistry): GatewayMetrics 
     forwardsRepeated: registry.counter(
       'forward_repeated_total',
       'Writes whose answer was lost, and whose outcome this node looked up in its session',
+    ),
+    rerouted: registry.counter(
+      'commands_rerouted_total',
+      'Commands that a shard refused during a hand-over of keys, and that this node routed again',
     ),
     popsPutBack: registry.counter(
       'pops_put_back_total',

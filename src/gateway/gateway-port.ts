@@ -26,6 +26,9 @@ export interface CommandGateway {
    * latest. Commands of one sink on one shard take effect in the order of the calls. `flags` of a write may be `AWAITS_OUTCOME`. Those of a read are those of
    * `readFlags`; a read that any replica may answer sees the writes called before it, and may see some that were called
    * after it. `span` is that of the client's request, if it is traced.
+   *
+   * During a hand-over the command waits, and follows its keys, or without keys its slot. The exception is a command on all keys of
+   * a shard, such as DBSIZE. It runs on exactly the keys that the map gives the shard now, or gets `STALE_MAP` once the map has changed.
    */
   submit(
     slot: Slot,

@@ -7,6 +7,7 @@
  * Invariants: each command gets exactly one answer, by its deadline unless it awaits its outcome, and never from inside `submit`.
  * A command is sent again only when its last attempt can never be applied. A write whose result is lost is looked up in the
  * node's session (session-writes.ts), or else is OUTCOME_UNKNOWN. Order within a shard: command-router.ts.
+ * Commands whose keys move to another shard: rerouting/rerouter.ts.
  */
 import {
   ANY_STALENESS_MS,
@@ -19,6 +20,7 @@ import {
   type KeyPlacements,
   type MonoMs,
   type NodeId,
+  type Ownership,
   type Slot,
 } from '../base/index.js';
 import {
@@ -27,21 +29,37 @@ import {
   hasFlag,
   isInLog,
   maxStalenessMsOf,
+  readFlags,
   type CommandSink,
 } from '../group/index.js';
 import type { Host } from '../host/index.js';
-import { completesWrites, isClientWrite, isWriteOp, Tag, Taking, takingOf } from '../kv/index.js';
+import {
+  COMMAND_HEADER_BYTES,
+  completesWrites,
+  hasSession,
+  isCall,
+  isClientWrite,
+  isScript,
+  isTransaction,
+  isWriteOp,
+  putRouteTag,
+  Tag,
+  Taking,
+  takingOf,
+} from '../kv/index.js';
 import type { Clock, Timers, Span } from '../ports/index.js';
 import type { LeaderHints, ShardMap } from '../topology/index.js';
 import {
   CommandAnswers,
   CommandSpans,
   Mark,
+  NEVER,
   PendingCounts,
   PendingState,
   PendingTable,
   shardAttributes,
   type ResultSink,
+  type ShardView,
 } from './pending-commands.js';
 import { CommandRouter } from './command-router.js';
 import { ShardForwarder } from './forwarding/shard-forwarder.js';
@@ -50,6 +68,7 @@ import type { Relays } from './forwarding/relays.js';
 import type { GatewayMetrics } from './gateway-metrics.js';
 import { AWAITS_OUTCOME, type CommandGateway, type ShardRange } from './gateway-port.js';
 import { Pops } from './pops.js';
+import { Rerouter, type Replacement } from './rerouting/rerouter.js';
 import { mayGetSession, SessionWrites } from './session-writes.js';
 
 /** How often routes are checked; only while commands wait for an answer. */
@@ -67,6 +86,8 @@ export interface GatewayDeps {
   readonly relays: Relays;
   readonly hints: LeaderHints;
   readonly map: () => ShardMap;
+  /** What a shard of that map has to own. */
+  readonly ownershipOf: (shard: GroupId) => Ownership;
   readonly metrics: GatewayMetrics;
   /** Drawn at random at every start, so that no answer to an earlier process of this node is taken for one to this process. */
   readonly firstBatch: number;
@@ -82,7 +103,14 @@ export interface GatewayDeps {
   readonly sessions: SessionGrants;
 }
 
+/** What a command keeps when the rerouter sends it. */
+interface Rerouted {
+  readonly sequence: number;
+  readonly marks: number;
+}
+
 export class Gateway implements CommandGateway, CommandSink {
+  readonly reroutes = true;
   private readonly table = new PendingTable();
   private readonly answers: CommandAnswers;
   private readonly forwarder: ShardForwarder;
@@ -90,10 +118,14 @@ export class Gateway implements CommandGateway, CommandSink {
   private readonly sessionWrites: SessionWrites;
   private readonly pops: Pops;
   private readonly router: CommandRouter;
+  private readonly rerouter: Rerouter;
   private readonly spans: CommandSpans | null;
+  /** Numbers the commands in the order in which they came. */
+  private lastSequence = 0;
   private lastSweepMs: MonoMs = 0;
   private isPolling = false;
   private isStopped = false;
+  private readonly isGone = (shard: GroupId): boolean => this.deps.map().shard(shard) === null;
 
   constructor(private readonly deps: GatewayDeps) {
     const { table } = this;
@@ -127,7 +159,20 @@ export class Gateway implements CommandGateway, CommandSink {
     const now = (): MonoMs => clock.monoMs();
     const isStopped = (): boolean => this.isStopped;
     const submit: SubmitOwnWrite = (shard, { buffer, length }, sink) =>
-      this.submitTo(shard, buffer, 0, length, now() + OWN_WRITE_MS, sink, 0, AWAITS_OUTCOME, null);
+      this.submitTo(
+        shard,
+        null,
+        0,
+        buffer,
+        0,
+        length,
+        now() + OWN_WRITE_MS,
+        sink,
+        0,
+        AWAITS_OUTCOME,
+        null,
+        null,
+      );
     this.sessions = new NodeSessions({ grants: deps.sessions, clock, timers, submit, isStopped });
     this.pops = new Pops({ table, timers, now, submit, isStopped, putBack: metrics.popsPutBack });
     this.sessionWrites = new SessionWrites({
@@ -149,6 +194,19 @@ export class Gateway implements CommandGateway, CommandSink {
       forwarder: this.forwarder,
       sessionWrites: this.sessionWrites,
       sink: this,
+      isGone: this.isGone,
+    });
+    this.rerouter = new Rerouter({
+      table,
+      timers,
+      now,
+      isStopped,
+      answers: this.answers,
+      ownershipOf: deps.ownershipOf,
+      submit: (shard, { buffer, length }, sink) =>
+        this.submitToShard(shard, buffer, 0, length, now() + OWN_WRITE_MS, sink, 0),
+      replace: (row, replacements) => this.replace(row, replacements),
+      refusals: metrics.rerouted,
     });
     metrics.registerForwardPending(() => this.forwarder.pending);
   }
@@ -188,10 +246,15 @@ export class Gateway implements CommandGateway, CommandSink {
     deadline: MonoMs,
     sink: ResultSink,
     token: number,
-    readFlags = 0,
+    flags = 0,
     span: Span | null = null,
   ): void {
-    this.submitToShard(this.shardOf(slot), bytes, start, end, deadline, sink, token, readFlags, span);
+    const map = this.deps.map();
+    const shard = map.shardIdOfSlot(slot);
+    this.rerouter.follow(map);
+    const view = shard >= 0 && isReroutable(bytes, start, end) ? this.rerouter.viewOf(shard) : null;
+    if (isWriteOp(bytes[start] as number)) this.sessions.beforeWrite(shard);
+    this.submitTo(shard, view, slot, bytes, start, end, deadline, sink, token, flags, span, null);
   }
 
   submitToShard(
@@ -202,11 +265,11 @@ export class Gateway implements CommandGateway, CommandSink {
     deadline: MonoMs,
     sink: ResultSink,
     token: number,
-    readFlags = 0,
+    flags = 0,
     span: Span | null = null,
   ): void {
     if (isWriteOp(bytes[start] as number)) this.sessions.beforeWrite(shard);
-    this.submitTo(shard, bytes, start, end, deadline, sink, token, readFlags, span);
+    this.submitTo(shard, null, 0, bytes, start, end, deadline, sink, token, flags, span, null);
   }
 
   /** Runs a command of the coordinator in a shard, whatever slots it has. `done` gets a copy of the result. */
@@ -215,29 +278,23 @@ export class Gateway implements CommandGateway, CommandSink {
       unanswered: new PendingCounts(),
       onResult: (_token, bytes, start, end) => done(copyBytes(bytes, start, end)),
     };
-    this.submitTo(
-      shard,
-      command,
-      0,
-      command.length,
-      this.deps.clock.monoMs() + OWN_WRITE_MS,
-      sink,
-      0,
-      0,
-      null,
-    );
+    this.submitToShard(shard, command, 0, command.length, this.deps.clock.monoMs() + OWN_WRITE_MS, sink, 0);
   }
 
+  /** Without a `view` the command is never rerouted. */
   private submitTo(
     shard: GroupId,
+    view: ShardView | null,
+    slot: Slot,
     bytes: Uint8Array,
     start: number,
     end: number,
     deadline: MonoMs,
     sink: ResultSink,
     token: number,
-    readFlags: number,
+    givenFlags: number,
     span: Span | null,
+    rerouted: Rerouted | null,
   ): void {
     const { table, answers, router } = this;
     if (table.full) {
@@ -245,13 +302,17 @@ export class Gateway implements CommandGateway, CommandSink {
       return;
     }
     const isWrite = isWriteOp(bytes[start] as number);
-    const asked = isWrite ? CommandFlag.write : readFlags;
+    const asked = isWrite ? CommandFlag.write : givenFlags;
     // A read that takes any age doesn't wait behind writes: they may be waiting for a leader.
     const isOfAnyAge = maxStalenessMsOf(asked) >= ANY_STALENESS_MS;
     const flags = isOfAnyAge ? asked : sink.unanswered.withOrder(asked, shard);
-    const sequence = router.routeOf(shard).nextSequence();
+    const sequence = rerouted === null ? ++this.lastSequence : rerouted.sequence;
     const handle = table.add(sink, token, shard, asked, deadline, sequence, end - start);
-    if (span !== null) this.spans?.add(handle, span.child('route', shardAttributes(shard)));
+    const row = table.rowOf(handle);
+    if (rerouted !== null) {
+      table.mark(row, rerouted.marks);
+      this.spans?.add(handle, span);
+    } else if (span !== null) this.spans?.add(handle, span.child('route', shardAttributes(shard)));
     if (!this.isPolling) this.startPolling();
     if (shard < 0) {
       answers.failSoon(handle, 'NOT_INITIALISED', 'this node does not know the shard map yet');
@@ -280,11 +341,61 @@ export class Gateway implements CommandGateway, CommandSink {
       return;
     }
     if (isWrite && mayGetSession(bytes, start, end))
-      table.mark(table.rowOf(handle), marksOf(takingOf(bytes, start, end), readFlags));
+      table.mark(row, marksOf(takingOf(bytes, start, end), givenFlags));
     // A read behind writes of its own connection goes through the log, whatever it asks for: so it sees them.
     const mayBeHere = !isInLog(flags) && isForAnyReplica(consistencyOf(flags));
+    if (view !== null) {
+      const { heldFrom } = sink.unanswered;
+      table.setRouting(row, view, slot);
+      // A read for any replica needs no tag, and so no leader. It only waits behind commands of its connection.
+      const mayPass = mayBeHere && (isOfAnyAge || heldFrom === NEVER);
+      if (view.openedAt >= heldFrom && rerouted === null && !mayPass)
+        return this.rerouter.hold(row, bytes, start, end);
+    }
     if (mayBeHere && router.readHere(handle, bytes, start, end, flags)) return;
+    if (view === null || mayBeHere) return router.submit(handle, bytes, start, end, flags);
+    // The router copies the bytes, so the caller's can carry the tag for a moment.
+    putRouteTag(bytes, start, view.tag);
     router.submit(handle, bytes, start, end, flags);
+    putRouteTag(bytes, start, 0);
+  }
+
+  /** See `RerouterDeps.replace`. */
+  private replace(row: number, replacements: readonly Replacement[]): void {
+    const { table } = this;
+    const deadline = table.deadlineOf(row);
+    const sequence = table.sequenceOf(row);
+    const asked = table.flagsOf(row);
+    const writeFlags = table.has(row, Mark.awaitsOutcome) ? AWAITS_OUTCOME : 0;
+    const flags = table.isWrite(row) ? writeFlags : readFlags(consistencyOf(asked), maxStalenessMsOf(asked));
+    let span = this.spans?.take(table.handleOf(row)) ?? null;
+    this.release(row);
+    for (const { view, slot, request, sink, token, marks } of replacements) {
+      const rerouted = { sequence, marks };
+      this.submitTo(
+        view.shard,
+        view,
+        slot,
+        request,
+        0,
+        request.length,
+        deadline,
+        sink,
+        token,
+        flags,
+        span,
+        rerouted,
+      );
+      span = null;
+    }
+  }
+
+  /** The node has a new map: commands that wait for it go on at once. */
+  onMap(): void {
+    this.rerouter.follow(this.deps.map());
+    this.router.followMap();
+    this.sessions.dropWhere(this.isGone);
+    this.router.poll();
   }
 
   forget(sink: ResultSink): void {
@@ -301,7 +412,9 @@ export class Gateway implements CommandGateway, CommandSink {
     if (this.table.stateOf(row) === PendingState.sent) this.router.onSettled(row);
     this.sessionWrites.leaveSession(row);
     this.spans?.end(this.table.handleOf(row), 'CANCELLED');
+    const { unanswered } = this.table.sinkOf(row);
     this.table.free(row);
+    if (unanswered.heldFrom !== NEVER) this.rerouter.onReleased(unanswered);
   }
 
   // ---- CommandSink: answers of replicas and peers --------------------------------------------------------------
@@ -333,7 +446,9 @@ export class Gateway implements CommandGateway, CommandSink {
     if (row < 0) return;
     this.spans?.onAttemptFailed(handle, reason);
     if (table.targetOf(row) !== this.deps.nodeId) this.deps.metrics.forwardFailures(reason).inc();
-    // Only the front end can repeat after STALE_MAP: it chose the shard, by the map that is out of date.
+    if (reason === 'STALE_MAP' && table.viewOf(row) !== null && !table.has(row, Mark.inDoubt))
+      return this.reroute(row, command, start, end);
+    // Whoever has chosen the shard of a command handles its STALE_MAP.
     const mayRepeat =
       reason !== 'STALE_MAP' && (ERROR_REASONS[reason].retry === 'redirect' || reason === 'UNAVAILABLE');
     if (table.has(row, Mark.inDoubt)) {
@@ -351,6 +466,18 @@ export class Gateway implements CommandGateway, CommandSink {
       const plain = table.commandOf(row) as Uint8Array;
       this.router.sendAgain(row, leaderNode, plain, 0, plain.length);
     }
+  }
+
+  /** The command's shard doesn't serve its keys, or has changed since the command was routed. */
+  private reroute(row: number, command: Uint8Array, start: number, end: number): void {
+    const { table, sessionWrites, rerouter } = this;
+    if (!sessionWrites.mayRepeat(row)) return rerouter.failOverdue(row);
+    if (table.stateOf(row) === PendingState.sent) this.router.onSettled(row);
+    if (table.sessionOf(row) === null) return rerouter.onRefused(row, command, start, end);
+    sessionWrites.keep(row, command, start, end);
+    sessionWrites.leaveSession(row);
+    const plain = table.commandOf(row) as Uint8Array;
+    rerouter.onRefused(row, plain, 0, plain.length);
   }
 
   /** The link broke with the command on it. */
@@ -405,6 +532,7 @@ export class Gateway implements CommandGateway, CommandSink {
   poll(): void {
     const nowMs = this.deps.clock.monoMs();
     this.router.poll();
+    this.rerouter.poll();
     if (nowMs - this.lastSweepMs < SWEEP_MS) return;
     this.lastSweepMs = nowMs;
     this.router.followLeaders();
@@ -420,6 +548,10 @@ export class Gateway implements CommandGateway, CommandSink {
       if (state === PendingState.free || table.deadlineOf(row) > nowMs) continue;
       if (this.sessionWrites.onOverdue(row)) continue;
       const handle = table.handleOf(row);
+      if (state === PendingState.rerouted) {
+        this.rerouter.failOverdue(row);
+        continue;
+      }
       if (state === PendingState.held) {
         answers.failUnsent(row);
         continue;
@@ -444,6 +576,13 @@ export class Gateway implements CommandGateway, CommandSink {
     }
     this.forwarder.stopped = true;
   }
+}
+
+/** A write in a client's session must stay with the shard that knows the session. */
+function isReroutable(bytes: Uint8Array, start: number, end: number): boolean {
+  const op = bytes[start] as number;
+  const isOfClient = isCall(op) || isScript(op) || isTransaction(op);
+  return isOfClient && end - start >= COMMAND_HEADER_BYTES && !hasSession(bytes, start);
 }
 
 function marksOf(taking: Taking, flags: number): number {

@@ -12,7 +12,10 @@ import {
   type ErrorReason,
   type GroupId,
   type MonoMs,
+  type MapVersion,
   type NodeId,
+  type OwnedKeys,
+  type Slot,
 } from '../base/index.js';
 import {
   CommandFlag,
@@ -24,15 +27,18 @@ import {
   type FollowedCommand,
   type Replica,
 } from '../group/index.js';
-import { putFailed, Tag } from '../kv/index.js';
+import { putFailed, Tag, type Script } from '../kv/index.js';
 import type { Span, Timers } from '../ports/index.js';
 
 const ROW_BITS = 20;
 const ROWS_MAX = 1 << ROW_BITS;
 const ROWS_RESERVED = 1 << 16;
 
-/** `local`: the read was handed to the replica here, which does not lead; the shard's route does not count it. */
-export const PendingState = { free: 0, held: 1, sent: 2, local: 3 } as const;
+/**
+ * `local`: the read was handed to the replica here, which does not lead; the shard's route does not count it. `rerouted`: the
+ * command waits in rerouting/rerouter.ts, and is in no route.
+ */
+export const PendingState = { free: 0, held: 1, sent: 2, local: 3, rerouted: 4 } as const;
 export type PendingState = (typeof PendingState)[keyof typeof PendingState];
 
 /** What is known of a write, as bits. */
@@ -49,7 +55,34 @@ export const Mark = {
   late: 16,
   /** Its last attempt was refused because the shard had no room for its session or its reply. */
   waitsForRoom: 32,
+  /** It was sent to a sealed shard, and may use a key that is moving. Reads get this mark too. */
+  mayMeetSeal: 64,
 } as const;
+
+/** For `ShardView.openedAt` and `PendingCounts.heldFrom`. A small integer, which V8 compares fastest. */
+export const NEVER = 2 ** 30 - 1;
+
+/** What the gateway knows of a shard for as long as the shard serves the same keys (rerouting/rerouter.ts). */
+export class ShardView {
+  /** The shard's route tag; 0 until the shard has reported one that goes with `keys`. */
+  tag = 0;
+  /** Numbers the views in the order in which they were found to be neither sealed nor at odds with the map. */
+  openedAt = NEVER;
+  /** What the shard is about to own, if it is sealed. */
+  next: OwnedKeys | null = null;
+  /** The epoch that the shard has reported. */
+  epoch: MapVersion = 0;
+  /** False once another view has replaced it. */
+  isCurrent = true;
+  isAsking = false;
+  askAtMs: MonoMs = -Infinity;
+
+  constructor(
+    readonly shard: GroupId,
+    /** By this node's map. */
+    readonly keys: OwnedKeys,
+  ) {}
+}
 
 /** A session of the node (forwarding/sessions.ts), as far as the table is concerned. */
 interface WriteSession {
@@ -82,6 +115,9 @@ export class PendingTable {
   /** Copies of writes in the node's session that may have to be sent again or undone, without the session's fields. */
   private commands: (Uint8Array | null)[] = [];
   private marks = new Uint8Array(this.capacity);
+  /** What the command was routed by. Without a view it is never rerouted. */
+  private views: (ShardView | null)[] = [];
+  private slots = new Int32Array(this.capacity);
   /** The rows of each sink are a list, whose first row the sink knows: so a closed connection's commands are found at once. */
   private nextOfSink = new Int32Array(this.capacity);
   private previousOfSink = new Int32Array(this.capacity);
@@ -127,7 +163,7 @@ export class PendingTable {
     this.sizes[row] = bytes;
     this.targets[row] = 0;
     this.sessionSequences[row] = 0;
-    this.sessions[row] = this.commands[row] = null;
+    this.sessions[row] = this.commands[row] = this.views[row] = null;
     this.marks[row] = 0;
     this.count++;
     this.bytes += bytes;
@@ -153,7 +189,7 @@ export class PendingTable {
     this.count--;
     this.bytes -= this.sizes[row] as number;
     this.unlink(row, sink);
-    this.sinks[row] = this.commands[row] = null;
+    this.sinks[row] = this.commands[row] = this.views[row] = null;
     this.states[row] = PendingState.free;
     this.renewHandle(row);
     this.freeRows.push(row);
@@ -207,6 +243,23 @@ export class PendingTable {
     this.states[row] = PendingState.held;
   }
 
+  setRerouted(row: number): void {
+    this.states[row] = PendingState.rerouted;
+  }
+
+  setRouting(row: number, view: ShardView, slot: Slot): void {
+    this.views[row] = view;
+    this.slots[row] = slot;
+  }
+
+  viewOf(row: number): ShardView | null {
+    return this.views[row] as ShardView | null;
+  }
+
+  slotOf(row: number): Slot {
+    return this.slots[row] as number;
+  }
+
   /** The write's sequence in the node's own session; 0: it has none. */
   sessionSequenceOf(row: number): number {
     return this.sessionSequences[row] as number;
@@ -245,6 +298,11 @@ export class PendingTable {
   /** Whether no earlier command of the same sink is unanswered. */
   isOldestOfSink(row: number): boolean {
     return (this.nextOfSink[row] as number) < 0;
+  }
+
+  /** The row that the same sink got before this one; -1: none. */
+  olderOfSink(row: number): number {
+    return this.nextOfSink[row] as number;
   }
 
   /** All commands are in rows below this one. */
@@ -331,6 +389,7 @@ export class PendingTable {
     this.sizes = f64(this.sizes);
     this.shards = i32(this.shards);
     this.targets = i32(this.targets);
+    this.slots = i32(this.slots);
     this.flags = f64(this.flags);
     this.nextOfSink = i32(this.nextOfSink);
     this.previousOfSink = i32(this.previousOfSink);
@@ -466,6 +525,13 @@ export interface ResultSink {
   readonly unanswered: PendingCounts;
   /** The sink gets a `Pop` with each result of a plain pop that took something. For other sinks a result counts as delivered. */
   readonly settlesPops?: true;
+  /**
+   * What may be divided if a hand-over puts its keys into several shards: commands such as MSET, or also transactions without
+   * watched keys. Anything else then gets `KvError.severalShards`.
+   */
+  readonly divides?: 'commands' | 'transactions' | undefined;
+  /** For a script that was submitted without its text, and is rerouted to another shard. */
+  scriptOf?(digest: string): Script | undefined;
   onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void;
 }
 
@@ -496,6 +562,8 @@ export class PendingCounts {
   ordered = 0;
   /** Row of the newest one in the gateway's table, which keeps it; -1: none. */
   firstRow = -1;
+  /** New commands are held unless their shard's `openedAt` is below this. */
+  heldFrom = NEVER;
   /** For each bucket the reads and the ordered commands. Made with the first command, so that idle connections are cheap. */
   private counters: Uint32Array | null = null;
 
@@ -598,6 +666,13 @@ export class CommandSpans {
     if (command === undefined) return;
     this.commands.delete(token);
     this.commands.set(newToken, command);
+  }
+
+  /** Stops following the command, and returns its span, which is still open. */
+  take(token: number): Span | null {
+    const span = this.beginAttempt(token)?.span ?? null;
+    this.commands.delete(token);
+    return span;
   }
 
   /** The command has its answer, which begins at `bytes[start]`. */

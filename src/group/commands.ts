@@ -1,6 +1,6 @@
 /** How commands are passed to a replica: the flags that go with a command, and the sink that gets its outcome. */
-import { ByteWriter, type Consistency, type ErrorReason, type NodeId } from '../base/index.js';
-import { putFailed } from '../kv/index.js';
+import { ByteWriter, ERROR_REASONS, type Consistency, type ErrorReason, type NodeId } from '../base/index.js';
+import { putFailed, Tag } from '../kv/index.js';
 
 // ---- command flags ----------------------------------------------------------------------------------------------
 //
@@ -96,6 +96,17 @@ export interface CommandSink {
     start: number,
     end: number,
   ): void;
+  /** The result STALE_MAP comes as a refusal, with the command's bytes. */
+  readonly reroutes?: true;
+}
+
+/** Whether this result, which begins at `start`, goes to `onRefused` of the sink. */
+export function isRefusalFor(sink: CommandSink, result: Uint8Array, start: number): boolean {
+  return (
+    result[start] === Tag.failed &&
+    result[start + 1] === ERROR_REASONS.STALE_MAP.number &&
+    sink.reroutes === true
+  );
 }
 
 /** The sink for commands whose outcome nobody waits for. */

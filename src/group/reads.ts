@@ -19,6 +19,7 @@ import type { ReadStatus } from '../kv/index.js';
 import type { Entry, ReadOutcome } from '../raft/index.js';
 import {
   answerInternalError,
+  isRefusalFor,
   consistencyOf,
   maxStalenessMsOf,
   ReadIndexSource,
@@ -692,7 +693,8 @@ export class ReadExecutor {
         isLeaseLost = true;
         batch.answered = i;
       } else if (status === 'done') {
-        sink.onResult(token, out.buffer, 0, out.length);
+        if (!isRefusalFor(sink, out.buffer, 0)) sink.onResult(token, out.buffer, 0, out.length);
+        else sink.onRefused(token, 'STALE_MAP', 0, batch.commands.buffer, start, end);
       } else if (leads) {
         timeReads ??= new ReadBatch(batch.id);
         timeReads.isTimeRead = true;

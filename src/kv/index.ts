@@ -33,7 +33,14 @@ export {
 } from './commands/keyspace.js';
 export * from './commands/scan-cursor.js';
 export { isRedisCommand, notServedText, REDIS_VERSION } from './commands/redis-names.js';
-export { commandNamed, COMMANDS, DATA_COMMAND_LIST, findRow, isRedisName } from './commands/registry.js';
+export {
+  commandNamed,
+  COMMANDS,
+  DATA_COMMAND_LIST,
+  findRow,
+  isRedisName,
+  readCall,
+} from './commands/registry.js';
 export { beginReadiness, encodeForKey, READINESS_STEP } from './commands/waiting.js';
 export * from './encoding/arguments.js';
 export * from './encoding/command-encoding.js';
@@ -61,6 +68,7 @@ export {
   type FeedLimits,
   type FeedPosition,
 } from './feed/feed.js';
+export { encodeRouteStatus, readRouteStatus, type RouteStatus } from './requests/route-status.js';
 export { encodeSetRules, needsCommand } from './requests/rule-commands.js';
 export type { RuleOptions } from './rules/rule-encoding.js';
 export type { Rule } from './rules/rule.js';

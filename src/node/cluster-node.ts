@@ -32,7 +32,13 @@ import { LeaderBalance, SuspectRepair } from '../coordinator/index.js';
 import { Host } from '../host/index.js';
 import type { CompiledScripts, ScriptRunner } from '../kv/index.js';
 import { type ColdTierDeps, type createKv } from '../kv/index.js';
-import type { GroupMembers, MetaState } from '../meta/index.js';
+import {
+  ownershipOf,
+  shardWithId,
+  type GroupMembers,
+  type MetaShard,
+  type MetaState,
+} from '../meta/index.js';
 import type { ByteStream, Instance } from '../ports/index.js';
 import type { createRaft } from '../raft/index.js';
 import { clusterSettingsOf, memoryPlan, type NodeSettings } from '../settings/index.js';
@@ -345,6 +351,7 @@ export class ClusterNode {
       isRestoring,
       hints: view.hints,
       map: () => view.map,
+      ownershipOf: (shard) => ownershipOf(view.state, shardWithId(view.state, shard) as MetaShard),
       metrics: gatewayMetrics,
       firstBatch: entropy.u32(),
       inflightBytesMax: Math.min(
@@ -553,6 +560,7 @@ export class ClusterNode {
       new ShardVersions(host, options.state.clusterVersion),
       this.rules,
       new ShardOwnership({ host, view, clock, timers }),
+      { onMap: () => gateway.onMap() },
       this.placements,
       new ReadOnlySwitch({ host, view, clock, metrics }),
       new MetaBootstrap(host, options.state),

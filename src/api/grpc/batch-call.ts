@@ -76,6 +76,7 @@ function newItem(id: number, kind: OperationKind, flags: number, refusal: Refusa
 
 export class BatchCall implements ResultSink {
   readonly unanswered = new PendingCounts();
+  readonly divides = 'commands';
   private items: Item[] = [];
   /** Commands without a result: by token the items that the result is for, in its order. */
   private commands = new Map<number, readonly Item[]>();

@@ -89,6 +89,10 @@ export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
     message: 'the shard has no room to keep the reply; try again',
   },
   [KvError.notApplied]: { reason: 'NOT_APPLIED', message: 'the write was not applied' },
+  [KvError.severalShards]: {
+    reason: 'INVALID_ARGUMENT',
+    message: 'CROSSSLOT the keys have just moved to different shards; nothing was applied',
+  },
   [KvError.sequenceAnswered]: {
     reason: 'OUTCOME_UNKNOWN',
     message: 'the session has said that it needs no answer to this write',

@@ -21,7 +21,6 @@ import {
   SMALL_INPUT_BYTES,
   type GroupId,
   type InputBudget,
-  type KeyPlacements,
   type MonoMs,
   type Slot,
 } from '../../base/index.js';
@@ -100,13 +99,17 @@ export class BlockedClients {
   /** How many of them have a timeout. */
   timedCount = 0;
 
-  constructor(directory: ClusterDirectory) {
-    let { placements } = directory.map();
+  constructor(private readonly directory: ClusterDirectory) {
+    let { version } = directory.map();
     directory.onChange(() => {
-      const former = placements;
-      ({ placements } = directory.map());
-      if (!placements.hasSlotsOf(former)) for (const waiter of [...this.waiters]) waiter.onTicketLost(true);
+      if (version === directory.map().version) return;
+      ({ version } = directory.map());
+      for (const waiter of [...this.waiters]) waiter.onMap();
     });
+  }
+
+  get routingVersion(): number {
+    return this.directory.map().routingVersion;
   }
 }
 
@@ -177,8 +180,10 @@ export class Waiter implements ResultSink, TicketHolder {
   /** For streams, the ids that `$` stood for, by the index of the key's argument. */
   private resolvedIds: Map<number, Uint8Array> | null = null;
   private parts: Part[] = [];
-  /** What `parts` were computed from. */
-  private placements: KeyPlacements | null = null;
+  /** The routing version for which `parts` are right; -1 for none. */
+  private routingVersion = -1;
+  /** The look under way only waits until the shards serve the keys again. Their leaders then wake the clients in order. */
+  private isFollowingKeys = false;
   private round: Round | null = null;
   private nextToken = 0;
 
@@ -278,7 +283,7 @@ export class Waiter implements ResultSink, TicketHolder {
 
   // Keys and shards.
 
-  /** Groups the keys by shard, unless the placements are unchanged. Returns false if the command has ended, or has to wait. */
+  /** Groups the keys by shard, unless none of them has moved. Returns false if the command has ended, or has to wait. */
   private plan(): boolean {
     const { gateway, tickets } = this.deps;
     const { args, command, database, wait } = this;
@@ -300,7 +305,7 @@ export class Waiter implements ResultSink, TicketHolder {
     for (const { ticket } of this.parts) tickets.leave(ticket);
     this.parts = [...byShard.values()];
     // Without a shard map every request fails, and the keys are grouped again.
-    this.placements = byShard.has(-1) ? null : gateway.placements;
+    this.routingVersion = byShard.has(-1) ? -1 : this.deps.blocked.routingVersion;
 
     // A move has a second key, and a group read takes from all its streams at once.
     const needsOneShard = command.keys.length > 1 || wait.condition === 'group';
@@ -311,8 +316,21 @@ export class Waiter implements ResultSink, TicketHolder {
   }
 
   private get isPlanCurrent(): boolean {
-    const { placements } = this.deps.gateway;
-    return this.placements === placements || this.placements?.hasSlotsOf(placements) === true;
+    const { gateway, blocked } = this.deps;
+    if (this.routingVersion === blocked.routingVersion) return true;
+    const isInPlace = ({ keys, slot, ticket: { shard } }: Part): boolean =>
+      gateway.shardOf(slot) === shard &&
+      keys.every((at) => gateway.shardOf(slotAt(gateway, this.database, this.args, at)) === shard);
+    if (this.routingVersion < 0 || !this.parts.every(isInPlace)) return false;
+    // The second key of a move is in no part.
+    const { slot } = this.parts[0] as Part;
+    if (
+      this.command.keys.length > 1 &&
+      countKeysInShard(gateway, this.database, slot, this.command, this.args) < 0
+    )
+      return false;
+    this.routingVersion = blocked.routingVersion;
+    return true;
   }
 
   private argument(at: number): Uint8Array {
@@ -424,9 +442,23 @@ export class Waiter implements ResultSink, TicketHolder {
     if (!hasNewLeader || this.park(false)) this.setTimer();
   }
 
+  /** The keys may have moved, or a seal may have ended during which a leader refused the ticket. */
+  onMap(): void {
+    if (this.isOver || this.ending !== undefined || this.round?.kind === 'try') return;
+    if (!this.isPlanCurrent || (this.round === null && !this.isParked)) this.followKeys();
+  }
+
+  private followKeys(): void {
+    this.round = null;
+    this.deps.gateway.forget(this);
+    this.look(this.hasSeenNothing);
+  }
+
   // Looks and tries.
 
-  private look(): void {
+  private look(isFollowingKeys = false): void {
+    if (!this.plan()) return;
+    this.isFollowingKeys = isFollowingKeys;
     const round = this.beginRound('look', this.parts.length, false);
     this.parts.forEach((part, index) => this.submit(round, part.slot, this.lookOf(part), index));
     this.setTimer();
@@ -478,6 +510,8 @@ export class Waiter implements ResultSink, TicketHolder {
   onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
     const { round } = this;
     if (round === null || token < round.firstToken) return pop?.putBack();
+    if (bytes[start] === Tag.error && bytes[start + 1] === KvError.severalShards)
+      return this.ending === undefined ? this.followKeys() : this.finish(this.ending);
     const isError = bytes[start] === Tag.failed || bytes[start] === Tag.error;
     const isOnlyTry = round.kind === 'try' && round.missing === 1 && round.results.length === 0;
     const mayGoOn = isError && round.kind === 'look' && this.mayBlock && isPassing(bytes, start);
@@ -526,7 +560,11 @@ export class Waiter implements ResultSink, TicketHolder {
           part.look = EMPTY_BYTES;
         } else if (tag === Tag.int) {
           // The leader serves a parked ticket in its turn.
-          if (new ByteReader(result, start + 1, r.position).u64() > 0 && !part.ticket.isParked)
+          if (
+            new ByteReader(result, start + 1, r.position).u64() > 0 &&
+            !part.ticket.isParked &&
+            !this.isFollowingKeys
+          )
             ready.push(keyAt);
         } else if (!this.hasSeenNothing && !part.hasSeenNothing) ready.push(keyAt);
         else if (tag === Tag.error) return this.finish(result.subarray(start, r.position));

@@ -25,7 +25,7 @@ import type { Clock, Entropy } from '../../ports/index.js';
 import type { ClusterDirectory, CommandGateway } from '../../gateway/index.js';
 import type { CacheUse } from '../front-end-metrics.js';
 import type { KeySplitter } from './multi-shard/scatter-gather.js';
-import type { MultiShardScan } from './multi-shard/multi-shard-scan.js';
+import type { QueryingCommand } from './multi-shard/multi-shard-command.js';
 import type { ScriptStore, ShardScripts } from './script-store.js';
 import type { ClientConnection, ClientState } from './client-state.js';
 import type { BlockedClients } from './blocking.js';
@@ -112,7 +112,7 @@ export interface CommandContext {
   /** Sends the command in `scratch` as the next part. */
   submitPart(slot: Slot): void;
   /** Runs a command that sends one query after another until its reply is complete. */
-  startScan(scan: MultiShardScan): void;
+  startScan(scan: QueryingCommand): void;
   /**
    * Only in a transaction: notes that its part for the shard of `slot` needs the script. Returns whether an earlier command
    * of that part has the text.

@@ -17,7 +17,7 @@ import {
   type Slot,
 } from '../../base/index.js';
 import { readFlags } from '../../group/index.js';
-import type { Command } from '../../kv/index.js';
+import type { Command, Script } from '../../kv/index.js';
 import {
   ArgumentError,
   findRow,
@@ -40,7 +40,7 @@ import { CommandObserver, RequestSpans } from './command-observer.js';
 import { ClientState } from './client-state.js';
 import { dispatch, encodePart, refusalOf, scriptRefusalOf } from './dispatch.js';
 import type { ListenerRouting } from './listener-routing.js';
-import type { MultiShardScan } from './multi-shard/multi-shard-scan.js';
+import type { QueryingCommand } from './multi-shard/multi-shard-command.js';
 import type { PagedMget } from './multi-shard/paged-mget.js';
 import type { PushReceiver } from './pubsub/subscriptions.js';
 import type { ScanQuerySender } from './pending-replies.js';
@@ -161,6 +161,14 @@ export class CommandRunner
 
   get id(): number {
     return this.source.id;
+  }
+
+  get divides(): ResultSink['divides'] {
+    return this.routing.isStrict ? 'commands' : 'transactions';
+  }
+
+  scriptOf(digest: string): Script | undefined {
+    return this.server.scripts.findByDigest(digest);
   }
 
   get lastCommand(): string {
@@ -539,7 +547,7 @@ export class CommandRunner
     }
   }
 
-  startScan(scan: MultiShardScan): void {
+  startScan(scan: QueryingCommand): void {
     const { replies, args } = this;
     const sequence = this.addCommand(0, args.argumentBytes);
     scan.database = this.client.database;
@@ -548,7 +556,7 @@ export class CommandRunner
   }
 
   /** Each query has the whole time-out, as a scan of many keys has no limit of its own. */
-  sendScanQuery(scan: MultiShardScan, cursor: number, token: number): void {
+  sendScanQuery(scan: QueryingCommand, cursor: number, token: number): void {
     const { gateway, scratch, clock, limits } = this.server;
     scratch.reset();
     const slot = scan.encodeQuery(cursor, scratch);

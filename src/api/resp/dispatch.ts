@@ -2,7 +2,7 @@
  * Checks a command, and runs it. A data command is sent to the shards that it concerns, as its definition says: the shard of
  * its keys, one part for each shard of its keys, or every shard.
  */
-import type { ByteWriter } from '../../base/index.js';
+import { copyBytes, type ByteWriter } from '../../base/index.js';
 import type { Command } from '../../kv/index.js';
 import {
   ArgumentError,
@@ -30,6 +30,7 @@ import {
 import type { ClientState } from './client-state.js';
 import type { CommandSpec } from './command-context.js';
 import { ShardAccess, type CommandContext } from './command-context.js';
+import { AllShardsCommand } from './multi-shard/all-shards-command.js';
 import type { KeySplitter } from './multi-shard/scatter-gather.js';
 
 // Checks. A command that fails one was not sent to any shard. Most clients send the commands after MULTI without waiting for
@@ -104,7 +105,7 @@ function sendToShards(c: CommandContext, command: Command): void {
   if (command.onlyKeyAt !== 0)
     c.submit(slotAt(server.gateway, c.client.database, args, command.onlyKeyAt), 1);
   else if (acrossShards === undefined) sendToOneShard(c, command);
-  else sendToAllShards(c, acrossShards);
+  else sendToAllShards(c, command, acrossShards);
 }
 
 /** Replies with an error, and sends nothing, if the keys are in several shards. Without keys it runs in the shard of slot 0. */
@@ -155,10 +156,13 @@ export function encodePart(
   }
 }
 
-function sendToAllShards(c: CommandContext, join: Join): void {
+function sendToAllShards(c: CommandContext, command: Command, join: Join): void {
   const shards = c.routing.keyspaceShards();
   const [first] = shards;
   if (first === undefined) return replyForNoShard(c, join);
+  const { gateway, scratch } = c.server;
+  if (!c.client.transaction.isOpen)
+    return c.startScan(new AllShardsCommand(gateway, c.routing, command, copyBytes(scratch.view()), shards));
   if (shards.length === 1) return c.submit(first.firstSlot, 0);
   c.beginScatterGather(join, shards.length, 0, null);
   for (const shard of shards) c.submitPart(shard.firstSlot);

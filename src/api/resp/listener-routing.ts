@@ -8,11 +8,13 @@
  * While a shard changes its leader, no node can be named. Redis refuses commands then, and many clients pass the error on
  * to their caller. Here the command is taken, and waits for the leader as it would on a `forward` listener.
  */
-import { slotOfKey, UNPLACED, type NodeId } from '../../base/index.js';
+import { slotOfKey, UNPLACED, type GroupId, type MonoMs, type NodeId, type Slot } from '../../base/index.js';
 import type { Command } from '../../kv/index.js';
 import { firstKeyAt, lastKeyAt, type Arguments } from '../../kv/index.js';
 import { splitAddress, type HostPort, type RespRouting } from '../../settings/index.js';
 import type { ClusterDirectory, CommandGateway, ShardRange } from '../../gateway/index.js';
+import type { Clock } from '../../ports/index.js';
+import type { ShardMap } from '../../topology/index.js';
 import { SEVERAL_SLOTS, withPlacementHint } from '../command-checks.js';
 
 export const SLOT_DOWN_TEXT = 'CLUSTERDOWN Hash slot not served';
@@ -20,14 +22,42 @@ export const SLOT_DOWN_TEXT = 'CLUSTERDOWN Hash slot not served';
 /** Whose clients a command covers. */
 export type Scope = 'cluster' | 'node';
 
+/** After a slot has changed its shard, every node knows of that well within this time. */
+const MAP_SPREAD_MS = 1000;
+
 export class ListenerRouting {
+  /** The slots that have moved lately are those with another shard in one of these maps. */
+  private formerMaps: { readonly map: ShardMap; readonly untilMs: MonoMs }[] = [];
+  private map: ShardMap;
+
   constructor(
     readonly mode: RespRouting,
     private readonly gateway: CommandGateway,
     private readonly directory: ClusterDirectory,
+    private readonly clock: Pick<Clock, 'monoMs'>,
     /** Transactions with keys of several shards are refused, since each shard would run its part by itself. */
     readonly isStrict = false,
-  ) {}
+  ) {
+    this.map = directory.map();
+    if (mode === 'moved') directory.onChange(() => this.followMap());
+  }
+
+  private followMap(): void {
+    const { map: former } = this;
+    const nowMs = this.clock.monoMs();
+    this.map = this.directory.map();
+    if (this.formerMaps.length > 0)
+      this.formerMaps = this.formerMaps.filter(({ untilMs }) => nowMs < untilMs);
+    if (this.map.routingVersion !== former.routingVersion)
+      this.formerMaps.push({ map: former, untilMs: nowMs + MAP_SPREAD_MS });
+  }
+
+  private hasJustMoved(slot: Slot, shard: GroupId): boolean {
+    this.followMap();
+    return this.formerMaps.some(
+      ({ map }) => map.shardIdOfSlot(slot) >= 0 && map.shardIdOfSlot(slot) !== shard,
+    );
+  }
 
   /** A `forward` listener acts as one server. Cluster clients ask each node, and add up the answers. */
   get scope(): Scope {
@@ -76,6 +106,8 @@ export class ListenerRouting {
     const leader = directory.leaderOf(shard);
     if (leader === 0 || leader === directory.nodeId) return '';
     if (anyReplica && directory.servesAnyReads(shard)) return '';
+    // The new leader may not have the new map yet, and would send the client back.
+    if (this.hasJustMoved(slot, shard)) return '';
     const address = respAddressOf(directory, leader, 'moved');
     return address === null ? SLOT_DOWN_TEXT : `MOVED ${slot} ${address.host}:${address.port}`;
   }

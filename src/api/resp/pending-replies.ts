@@ -22,8 +22,7 @@ import { assert, ByteWriter, type ByteReader, type Slot } from '../../base/index
 import type { RespVersion } from '../../kv/index.js';
 import { isMuted, versionIn, type ReplyForm } from './client-state.js';
 import { IDLE_BUFFER_BYTES_MAX } from './limits.js';
-import type { MultiShardCommand, PartedCommand } from './multi-shard/multi-shard-command.js';
-import type { MultiShardScan } from './multi-shard/multi-shard-scan.js';
+import type { MultiShardCommand, PartedCommand, QueryingCommand } from './multi-shard/multi-shard-command.js';
 
 /** Tokens from here on stand for parts; those below are the sequences of commands with one result. */
 export const FIRST_PART_TOKEN = 2 ** 29;
@@ -482,7 +481,7 @@ class ResendBuffer {
 
 /** Sends the next query of a scan's cursor; the result comes with `token`. */
 export interface ScanQuerySender {
-  sendScanQuery(scan: MultiShardScan, cursor: number, token: number): void;
+  sendScanQuery(scan: QueryingCommand, cursor: number, token: number): void;
 }
 
 /**
@@ -499,7 +498,7 @@ export class PendingParts {
   private readonly free: number[] = [];
   /** The command whose parts are being submitted. */
   private parted: PartedCommand | null = null;
-  private scan: MultiShardScan | null = null;
+  private scan: QueryingCommand | null = null;
   /** The command behind which all others have to wait. */
   private blocking: MultiShardCommand | null = null;
   /** Cursors of the scan whose next query is to be sent. */
@@ -513,7 +512,7 @@ export class PendingParts {
     return this.blocking !== null;
   }
 
-  beginScan(scan: MultiShardScan): void {
+  beginScan(scan: QueryingCommand): void {
     assert(this.scan === null, 'a scan began before the last one was complete');
     this.scan = this.blocking = scan;
     for (let cursor = 0; cursor < scan.cursorCount; cursor++) this.cursorsToQuery.push(cursor);

@@ -43,8 +43,7 @@ import {
   SINGLE_REPLY_SHARE,
 } from './limits.js';
 import type { RespMetrics } from './metrics.js';
-import type { MultiShardCommand } from './multi-shard/multi-shard-command.js';
-import type { MultiShardScan } from './multi-shard/multi-shard-scan.js';
+import type { MultiShardCommand, QueryingCommand } from './multi-shard/multi-shard-command.js';
 import { PagedMget, PageResult } from './multi-shard/paged-mget.js';
 import { ScatterGather } from './multi-shard/scatter-gather.js';
 import type { RuntimeSettings } from './node-operations.js';
@@ -278,7 +277,7 @@ export class ReplyQueue {
     this.parts.beginParts(reply, isBlocking);
   }
 
-  beginScan(sequence: number, scan: MultiShardScan): void {
+  beginScan(sequence: number, scan: QueryingCommand): void {
     scan.sequence = sequence;
     this.pending.markNotResendable(sequence);
     this.parts.beginScan(scan);

@@ -100,6 +100,11 @@ export class ScriptStore implements BusListener {
     return script && this.markUsed(script);
   }
 
+  /** As `find`, for `Script.digest`. */
+  findByDigest(digest: string): StoredScript | undefined {
+    return this.find(Array.from(digest, (byte) => byte.charCodeAt(0).toString(16).padStart(2, '0')).join(''));
+  }
+
   /** The script `bytes[start, end)`, which is stored if it is new. Undefined if it can't be compiled; see `error`. */
   learn(bytes: Uint8Array, start: number, end: number): StoredScript | undefined {
     if (end - start > SCRIPT_BYTES_MAX) {

@@ -224,7 +224,7 @@ class Server implements RespServer, ConnectionDeps {
     });
     this.redirects = new Redirects({ bus, timers, connections });
     this.routings = RESP_ROUTINGS.flatMap((mode) =>
-      [false, true].map((isStrict) => new ListenerRouting(mode, gateway, directory, isStrict)),
+      [false, true].map((isStrict) => new ListenerRouting(mode, gateway, directory, clock, isStrict)),
     );
     this.sample();
   }

@@ -104,6 +104,12 @@ export class NodeSessions {
     if (this.current.get(session.shard) === session) this.renew(session.shard, shardMs);
   }
 
+  /** Drops the sessions of retired shards. */
+  dropWhere(isGone: (shard: GroupId) => boolean): void {
+    for (const shard of this.current.keys()) if (isGone(shard)) this.current.delete(shard);
+    for (const session of this.unsettled) if (isGone(session.shard)) this.unsettled.delete(session);
+  }
+
   /** A write is about to be sent to the shard: settling its pops now costs no entry of its own. */
   beforeWrite(shard: GroupId): void {
     if (this.unsettled.size > 0) this.current.get(shard)?.settlePops();

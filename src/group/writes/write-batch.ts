@@ -218,10 +218,22 @@ export function withLeadingCommand(
   };
 }
 
-export function isReadAt({ data }: WriteBatch, position: number): boolean {
+function startOf({ data }: WriteBatch, position: number): number {
   let at = ENTRY_HEADER_BYTES;
   for (let i = 0; i < position; i++) at += 4 + readU32(data, at);
-  return !isWriteOp(data[at + 4] as number);
+  return at + 4;
+}
+
+export function isReadAt(batch: WriteBatch, position: number): boolean {
+  return !isWriteOp(batch.data[startOf(batch, position)] as number);
+}
+
+/** Refuses one command, which has had no effect. */
+export function refuseAt(batch: WriteBatch, position: number, reason: ErrorReason): void {
+  const { data, sinks, tokens } = batch;
+  const start = startOf(batch, position);
+  const end = start + readU32(data, start - 4);
+  (sinks[position] as CommandSink).onRefused(tokens[position] as number, reason, 0, data, start, end);
 }
 
 /** Answers the commands that are newer than the cluster version with an error, and returns the batch without them. */

@@ -13,12 +13,18 @@ import {
   type Term,
 } from '../../base/index.js';
 import { putFailed } from '../../kv/index.js';
-import { answerInternalError, type CommandSink } from '../commands.js';
+import { answerInternalError, isRefusalFor, type CommandSink } from '../commands.js';
 import type { HostServices } from '../host-services.js';
 import type { ReadBatch, ReadQueue } from '../reads.js';
 import type { ReplicaContext } from '../replica-context.js';
 import type { WriteAdmission } from './write-admission.js';
-import { refuseBatch, withoutNewerCommands, WriteBatchBuilder, type WriteBatch } from './write-batch.js';
+import {
+  refuseAt,
+  refuseBatch,
+  withoutNewerCommands,
+  WriteBatchBuilder,
+  type WriteBatch,
+} from './write-batch.js';
 
 /** Commit may run this many entries ahead of apply before new writes are refused (as in etcd). */
 const APPLY_BACKLOG_MAX = 5000;
@@ -289,7 +295,9 @@ export class Proposals {
     if (first === undefined || position >= first.batch.count) return;
     const { sinks, tokens } = first.batch;
     first.answered = position + 1;
-    (sinks[position] as CommandSink).onResult(tokens[position] as number, bytes, start, end);
+    const sink = sinks[position] as CommandSink;
+    if (isRefusalFor(sink, bytes, start)) refuseAt(first.batch, position, 'STALE_MAP');
+    else sink.onResult(tokens[position] as number, bytes, start, end);
   }
 
   /** Applying the command at this position threw, in the batch that `peek` returned. -1: it was no command. */

@@ -1,9 +1,10 @@
 /**
  * The bytes of a shard's requests, in the log and between nodes (docs/formats.md).
  *
- *   u8 op | u8 flags | u8 database | u8 0 | [session fields] | operands
+ *   u8 op | u8 flags | u8 database | u8 route tag | [session fields] | operands
  *
- * Encoders write database 0; `putDatabase` changes it. Numbers are big-endian, `key` is u16 length + bytes, and `value` is
+ * Encoders write database 0 and no route tag; see `putDatabase` and `putRouteTag`.
+ * Numbers are big-endian, `key` is u16 length + bytes, and `value` is
  * u32 length + bytes. Operands by op:
  *
  *   call, callRead:     u16 id of the command (commands/registry.ts) | value argument…
@@ -13,6 +14,7 @@
  *   storeScript:        script
  *     script:           20 bytes SHA-1 digest | u8 hasText | [value text]
  *   changes:            feed/changes-encoding.ts
+ *   routeStatus:        nothing
  *
  * Internal commands, which only a leader proposes (requests/internal-commands.ts):
  *
@@ -44,6 +46,8 @@ export const Op = {
   changes: 27,
   /** bytes: the next keys of a hand-over. Only outside the log. */
   readBatch: 28,
+  /** bytes: see requests/route-status.ts. */
+  routeStatus: 29,
   /** A command of the registry that may write. */
   call: 64,
   /** nil if a watched key has changed, else an array with the result of each command. */
@@ -133,6 +137,9 @@ const HEADER_FLAGS = HeaderFlag.withVersion | HeaderFlag.session | HeaderFlag.no
 /** The length of a header without session fields. */
 export const COMMAND_HEADER_BYTES = 4;
 const DATABASE_AT = 2;
+const ROUTE_TAG_AT = 3;
+/** The route tag of a new shard. It never comes back. */
+export const FIRST_ROUTE_TAG = 1;
 
 /** With `HeaderFlag.session` the session fields are left blank, and the caller fills them in with `putSessionFields`. */
 export function beginCommand(w: ByteWriter, op: Op, headerFlags = 0): void {
@@ -153,6 +160,15 @@ export function databaseOf(bytes: Uint8Array, commandStart: number): number {
   return bytes[commandStart + DATABASE_AT] as number;
 }
 
+/** A request with a tag other than 0 gets STALE_MAP unless its shard has that tag (docs/decisions/0111-rerouting.md). */
+export function putRouteTag(bytes: Uint8Array, commandStart: number, tag: number): void {
+  bytes[commandStart + ROUTE_TAG_AT] = tag;
+}
+
+export function routeTagOf(bytes: Uint8Array, commandStart: number): number {
+  return bytes[commandStart + ROUTE_TAG_AT] as number;
+}
+
 /** The position of the operands of the request that starts at `start`. */
 export function operandsAt(bytes: Uint8Array, start: number): number {
   return start + COMMAND_HEADER_BYTES + (hasSession(bytes, start) ? SESSION_FIELDS_BYTES : 0);
@@ -166,7 +182,7 @@ export function readOp(reader: ByteReader): number {
   if ((flags & (HeaderFlag.session | HeaderFlag.nodeSession)) === HeaderFlag.nodeSession)
     throw malformed('no session');
   if (reader.u8() >= DATABASE_COUNT) throw malformed('database');
-  if (reader.u8() !== 0) throw malformed('reserved byte');
+  reader.u8(); // any route tag is valid
   if ((flags & HeaderFlag.session) !== 0) reader.skip(SESSION_FIELDS_BYTES);
   return op;
 }

@@ -104,6 +104,8 @@ export const KvError = {
   repliesFull: 65,
   /** No write with this sequence has taken effect, and none ever will. */
   notApplied: 66,
+  /** From the gateway: a hand-over has put the keys of a request that needs one shard into several. Not applied. */
+  severalShards: 80,
 } as const;
 export type KvError = (typeof KvError)[keyof typeof KvError];
 

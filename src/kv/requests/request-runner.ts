@@ -21,6 +21,7 @@ import {
   malformed,
   Op,
   readOp,
+  routeTagOf,
 } from '../encoding/command-encoding.js';
 import {
   KvError,
@@ -55,6 +56,7 @@ import {
 } from './internal-commands.js';
 import { recordPop, runPutBack, runRedeliver, runSettle, Taking, takingOf } from './pops.js';
 import { runScanForRules, runSetRules } from './rule-commands.js';
+import { runRouteStatus } from './route-status.js';
 import { runTransaction } from './transaction.js';
 
 const ARRAY_HEAD_BYTES = 5;
@@ -169,6 +171,8 @@ export class RequestRunner {
     state.select(database, !context.isWrite);
     if (context.isWrite && hasSession(bytes, start) && !this.admit(bytes, start, end)) return;
     if (isSkipped) return putError(out, KvError.skipped);
+    const tag = routeTagOf(bytes, start);
+    if (tag !== state.handOver.routeTag && tag !== 0) return this.refuseStale();
     if (state.readOnly.isOn && isClientWrite(bytes, start, end)) return putError(out, KvError.readOnly);
     const wantsVersion = ((bytes[start + 1] as number) & HeaderFlag.withVersion) !== 0;
     if (isCall(op)) return this.call(op, wantsVersion);
@@ -185,6 +189,8 @@ export class RequestRunner {
       case Op.changes:
         if (context.local === null || this.debt !== null) throw malformed('changes in the log');
         return runChanges(context, context.local);
+      case Op.routeStatus:
+        return runRouteStatus(context, state);
       case Op.reap:
         return runRemoveItems(context, 'reap');
       case Op.evict:
@@ -233,6 +239,13 @@ export class RequestRunner {
       default:
         throw malformed(`op ${op} is unknown`);
     }
+  }
+
+  /** No exception, since a whole pipeline may get this at once. */
+  private refuseStale(): void {
+    this.isInSession = false;
+    this.pop = null;
+    putFailed(this.out, 'STALE_MAP', '', 0);
   }
 
   private call(op: number, wantsVersion: boolean): RestOfWork {

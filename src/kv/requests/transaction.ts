@@ -22,6 +22,7 @@ import {
   Op,
   readKey,
   readOp,
+  routeTagOf,
   WRITER_DATABASE,
 } from '../encoding/command-encoding.js';
 import { KvError, putArray, putError, putNil, RESULT_BYTES_MAX } from '../encoding/result.js';
@@ -73,7 +74,8 @@ export function* runTransaction(
   const runNext = (): RestOfWork => {
     const start = reader.position;
     const op = readOp(reader);
-    if (buffer[start + 1] !== 0) throw malformed('flags of a nested command');
+    if (buffer[start + 1] !== 0 || routeTagOf(buffer, start) !== 0)
+      throw malformed('flags of a nested command');
     if (isRead && isWriteOp(op)) throw malformed('a write in a transaction of reads');
     beginNested(c, databaseOf(buffer, start), isWriteOp(op));
     if (isScript(op)) return runEval(c, op === Op.evalRead, runner, scripts);

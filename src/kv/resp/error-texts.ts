@@ -44,7 +44,7 @@ export const FAILURE_TEXTS: Readonly<Record<ErrorReason, string>> = {
   BAD_BACKUP: 'ERR the backup is damaged; nothing was applied',
   UNAUTHENTICATED: 'NOAUTH the client has not logged in; nothing was applied',
   PERMISSION_DENIED: 'NOPERM the user may not do that; nothing was applied',
-  NOT_APPLIED: 'TRYAGAIN the write was not applied',
+  NOT_APPLIED: 'TRYAGAIN the write did not run; nothing was applied',
   SESSIONS_FULL: 'TRYAGAIN the shard has no room for more writes in sessions; nothing was applied',
   QUOTA_EXCEEDED: 'TRYAGAIN a quota of the user is used up; nothing was applied',
   READ_ONLY: 'READONLY the cluster is read-only; nothing was applied',
@@ -73,6 +73,8 @@ const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
   [KvError.replyNotKept]: 'OUTCOMEUNKNOWN the command was applied, its reply was lost',
   [KvError.repliesFull]: FAILURE_TEXTS.SESSIONS_FULL,
   [KvError.notApplied]: FAILURE_TEXTS.UNAVAILABLE,
+  [KvError.severalShards]:
+    'CROSSSLOT the keys have just moved to different shards; nothing was applied. Give them a common hash tag, or see: quorate place --help',
   [KvError.notServedYet]:
     'TRYAGAIN the cluster is being upgraded, and does not serve this command yet; nothing was applied',
   [KvError.noSuchKey]: 'ERR no such key',

@@ -2,10 +2,10 @@
  * A shard's replicated part of a hand-over (docs/decisions/0110-hand-over.md): whether it is sealed, what it has received, and its
  * strays, which are the keys that it has but doesn't own.
  *
- *   u8 flags | u64 receivedCount | u64 versionFloor | tally strays | tally outgoing | u8 dropDatabase | [u8 stripeBits | u64 position]
+ *   u8 flags | u8 routeTag | u64 receivedCount | u64 versionFloor | tally strays | tally outgoing | u8 dropDatabase | [u8 stripeBits | u64 position]
  */
 import type { ByteReader, ByteWriter } from '../../base/index.js';
-import { DATABASE_COUNT, malformed } from '../encoding/command-encoding.js';
+import { DATABASE_COUNT, FIRST_ROUTE_TAG, malformed } from '../encoding/command-encoding.js';
 import { Tally } from '../encoding/hand-over-encoding.js';
 import { HashWalk, STRIPE_BITS_MAX } from '../table/hash-walk.js';
 
@@ -13,6 +13,8 @@ const FLAGS = ['isSealed', 'isPrepared', 'isBroken', 'isDropping', 'areStraysUnc
 const HAS_WALK = 1 << FLAGS.length;
 
 export class HandOverState {
+  /** Changes whenever the shard begins or ceases to serve some keys. It outlasts the hand-over. */
+  routeTag = FIRST_ROUTE_TAG;
   /** The shard serves no key that changes its owner, and no command on all its keys. */
   isSealed = false;
   /** It has received everything, so the attempt may commit. It is sealed too. */
@@ -42,6 +44,10 @@ export class HandOverState {
 
   get mayHaveStrays(): boolean {
     return this.isDropping || this.receivedCount > 0;
+  }
+
+  advanceRouteTag(): void {
+    this.routeTag = this.routeTag === 0xff ? FIRST_ROUTE_TAG + 1 : this.routeTag + 1;
   }
 
   /** The attempt is over. Whatever strays there are will be dropped. */
@@ -79,6 +85,7 @@ export class HandOverState {
   encode(w: ByteWriter): void {
     const { dropWalk } = this;
     w.u8(FLAGS.reduce((bits, name, i) => bits | (this[name] ? 1 << i : 0), dropWalk === null ? 0 : HAS_WALK));
+    w.u8(this.routeTag);
     w.u64(this.receivedCount);
     w.u64(this.versionFloor);
     this.strays.encode(w);
@@ -93,13 +100,18 @@ export class HandOverState {
   load(r: ByteReader): void {
     const bits = r.u8();
     FLAGS.forEach((name, i) => (this[name] = (bits & (1 << i)) !== 0));
+    this.routeTag = r.u8();
     this.receivedCount = r.u64();
     this.versionFloor = r.u64();
     this.strays = Tally.read(r);
     this.outgoing = Tally.read(r);
     this.dropDatabase = r.u8();
     this.dropWalk = (bits & HAS_WALK) === 0 ? null : new HashWalk(r.u8(), r.u64());
-    if (this.dropDatabase >= DATABASE_COUNT || (this.dropWalk?.stripeBits ?? 0) > STRIPE_BITS_MAX)
+    if (
+      this.routeTag === 0 ||
+      this.dropDatabase >= DATABASE_COUNT ||
+      (this.dropWalk?.stripeBits ?? 0) > STRIPE_BITS_MAX
+    )
       throw malformed('state of a hand-over');
   }
 }

@@ -273,6 +273,7 @@ export class ShardState {
   }
 
   seal(): void {
+    if (!this.handOver.isSealed) this.handOver.advanceRouteTag();
     this.handOver.isSealed = true;
   }
 
@@ -292,6 +293,7 @@ export class ShardState {
       return;
     } else if (losesKeys) handOver.areStraysUncounted = true;
 
+    if (handOver.isSealed || !areSameOwnedKeys(former, ownership)) handOver.advanceRouteTag();
     this.ownership = ownership;
     handOver.endAttempt();
     this.dropSender();

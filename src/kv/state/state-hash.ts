@@ -49,6 +49,7 @@ function mixOwnership({ ownership, handOver }: ShardState, digest: Digest): void
   }
   digest.word(own.a);
   digest.word(own.b);
+  digest.word(handOver.routeTag);
   if (!handOver.isActive) return;
   encoded.reset();
   handOver.encode(encoded);

@@ -26,7 +26,7 @@ import {
 } from '../../../src/group/index.js';
 import type { Host } from '../../../src/host/index.js';
 import { KvError, putFailed, Tag } from '../../../src/kv/index.js';
-import { LeaderHints, ShardMap } from '../../../src/topology/index.js';
+import { LeaderHints, ShardMap, type ShardEntry } from '../../../src/topology/index.js';
 import type { MetaState } from '../../../src/meta/index.js';
 import { ForwardFrames, type ForwardFramesDeps } from '../../../src/node/listeners/peer-events.js';
 import { describeCommand, type RecordingSink } from './commands.js';
@@ -204,6 +204,10 @@ export class GatewayNode {
       relays,
       hints: this.hints,
       map: () => this.map,
+      ownershipOf: (shard) => {
+        const { epoch = 0, firstSlot, lastSlot } = this.map.shard(shard) as ShardEntry;
+        return { epoch, firstSlot, lastSlot, placements: this.map.placements, next: null };
+      },
       metrics,
       firstBatch: 0,
       inflightBytesMax,

@@ -148,7 +148,7 @@ test('refusals that no other node could mend go to the caller at once', () => {
   const w = new GatewayWorld(2);
   const node = w.node(1);
   w.lead(1, 1, 1);
-  for (const reason of ['OVERLOADED', 'INVALID_ARGUMENT', 'DISK_FULL', 'TOO_LARGE', 'STALE_MAP'] as const) {
+  for (const reason of ['OVERLOADED', 'INVALID_ARGUMENT', 'DISK_FULL', 'TOO_LARGE'] as const) {
     const sink = new RecordingSink();
     node.submit(sink, 1, setCommand('a', '1'));
     node.replica(1).refuse(reason);

@@ -119,6 +119,8 @@ interface Sent {
 }
 
 /** Three nodes, of which one leads; the route learns of that late. */
+let lastSequence = 0;
+
 class RandomRun {
   private readonly route = new ShardRoute(1);
   private readonly sinks = Array.from({ length: 3 }, () => new RecordingSink());
@@ -149,7 +151,7 @@ class RandomRun {
   }
 
   private submit(sink: RecordingSink): void {
-    const sequence = this.route.nextSequence();
+    const sequence = ++lastSequence;
     const command = { handle: sequence, sequence, sink };
     sink.unanswered.add(1, true);
     this.commands.set(command.handle, command);

@@ -226,7 +226,7 @@ function runRandomKey(c: CommandContext): void {
   const shards = c.routing.keyspaceShards();
   const { entropy, gateway } = c.server;
   if (shards.length > 0) {
-    return c.startScan(new RandomKeyScan(shards, entropy.below(shards.length), entropy.u32()));
+    return c.startScan(new RandomKeyScan(c, shards, entropy.below(shards.length), entropy.u32()));
   }
   if (gateway.shards().length === 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');
   writeNull(c.beginReply(), c.client.version);
@@ -241,14 +241,18 @@ function runRandomKey(c: CommandContext): void {
 class RandomKeyScan extends MultiShardScan {
   private key: Uint8Array | null = null;
   private askedShards = 0;
+  private routingVersion: number;
 
+  /** `c` is null in a transaction, which can't ask again. */
   constructor(
-    private readonly shards: readonly ShardRange[],
+    private readonly c: CommandContext | null,
+    private shards: readonly ShardRange[],
     private readonly firstShard: number,
     private readonly hash: number,
     cursors = 1,
   ) {
     super(cursors);
+    this.routingVersion = c?.server.directory.map().routingVersion ?? 0;
   }
 
   get keptBytes(): number {
@@ -256,7 +260,7 @@ class RandomKeyScan extends MultiShardScan {
   }
 
   override inOneStep(): RandomKeyScan {
-    return new RandomKeyScan(this.shards, this.firstShard, this.hash, this.shards.length);
+    return new RandomKeyScan(null, this.shards, this.firstShard, this.hash, this.shards.length);
   }
 
   encodeQuery(_cursor: number, w: ByteWriter): Slot {
@@ -268,13 +272,23 @@ class RandomKeyScan extends MultiShardScan {
 
   protected takeAnswer(_cursor: number, reader: ByteReader): boolean {
     const tag = reader.u8();
-    if (tag === Tag.nil) return this.askedShards < this.shards.length;
+    if (tag === Tag.nil) return this.askedShards < this.shards.length || this.restartIfKeysMoved();
     assert(tag === Tag.bytes, `a random key with tag ${tag}`);
     const length = reader.u32();
     const start = reader.position;
     reader.skip(length);
     this.key ??= copyBytes(reader.buffer, start, start + length);
     return false;
+  }
+
+  /** All shards were empty, but a hand-over may have taken the keys to one that wasn't asked afterwards. */
+  private restartIfKeysMoved(): boolean {
+    const { c } = this;
+    if (c === null || c.server.directory.map().routingVersion === this.routingVersion) return false;
+    this.routingVersion = c.server.directory.map().routingVersion;
+    this.shards = c.routing.keyspaceShards();
+    this.askedShards = 0;
+    return this.shards.length > 0;
   }
 
   protected takeRefusal(_cursor: number, error: number): boolean {

@@ -2,13 +2,8 @@
  * MULTI, EXEC, DISCARD, WATCH and UNWATCH. Between MULTI and EXEC the connection queues all commands but these
  * (command-runner.ts); transactions/ has what becomes of them.
  */
-import {
-  copyBytes,
-  type ByteReader,
-  type ByteWriter,
-  type KeyPlacements,
-  type Slot,
-} from '../../../base/index.js';
+import { copyBytes, type ByteReader, type ByteWriter, type Slot } from '../../../base/index.js';
+import type { CommandGateway } from '../../../gateway/index.js';
 import {
   beginCall,
   commandNamed,
@@ -42,7 +37,7 @@ class WatchScan extends MultiShardScan {
   constructor(
     args: Arguments,
     private readonly watched: WatchedKeys,
-    private readonly placements: KeyPlacements,
+    private readonly gateway: Pick<CommandGateway, 'placements'>,
   ) {
     super(Math.min(args.count - 1, CURSORS_MAX));
     const keys: Uint8Array[] = [];
@@ -55,13 +50,13 @@ class WatchScan extends MultiShardScan {
     const key = this.keyAt(cursor);
     beginCall(w, KEY_VERSION);
     putValue(w, key);
-    return this.placements.slotOf(this.database, key);
+    return this.gateway.placements.slotOf(this.database, key);
   }
 
   protected takeAnswer(cursor: number, reader: ByteReader): boolean {
     const version = reader.u8() === Tag.nil ? 0 : reader.u64();
     const key = this.keyAt(cursor);
-    this.watched.add(this.placements.slotOf(this.database, key), this.database, version, key);
+    this.watched.add(this.database, version, key);
     const next = (this.keyOfCursor[cursor] as number) + this.cursorCount;
     this.keyOfCursor[cursor] = next;
     return next < this.keys.length;
@@ -126,8 +121,7 @@ function runWatch(c: CommandContext): void {
     }
     bytes += args.end(i) - args.start(i);
   }
-  if (bytes <= WATCHED_BYTES_MAX)
-    return c.startScan(new WatchScan(args, watched, c.server.gateway.placements));
+  if (bytes <= WATCHED_BYTES_MAX) return c.startScan(new WatchScan(args, watched, c.server.gateway));
   watched.break();
   c.replyError(`ERR a connection may watch at most ${WATCHED_BYTES_MAX} bytes of keys`);
 }

@@ -5,15 +5,7 @@
  *   none --WATCH--> watching --MULTI--> open --EXEC, DISCARD, RESET--> none
  *                                        \--a command is refused--> failed --EXEC (aborted), DISCARD, RESET--> none
  */
-import {
-  ByteReader,
-  ByteWriter,
-  readU32,
-  SMALL_INPUT_BYTES,
-  type InputBudget,
-  type PlacementHint,
-  type Slot,
-} from '../../../base/index.js';
+import { ByteReader, ByteWriter, readU32, SMALL_INPUT_BYTES, type InputBudget } from '../../../base/index.js';
 import { putWatchedKey, readKey, type Arguments } from '../../../kv/index.js';
 import { IDLE_BUFFER_BYTES_MAX, QUEUED_COMMANDS_MAX } from '../limits.js';
 
@@ -190,8 +182,7 @@ const WATCHED_BYTES_INITIAL = 64;
 
 /** The keys that a connection watches, with the versions that they had, as a transaction names them. */
 export class WatchedKeys {
-  /** A slot for each key. */
-  readonly slots: Slot[] = [];
+  count = 0;
   /** A WATCH failed, so the versions of its keys are not known. Then the next EXEC runs nothing. */
   isBroken = false;
   private readonly encoded = new ByteWriter(WATCHED_BYTES_INITIAL);
@@ -207,17 +198,17 @@ export class WatchedKeys {
   }
 
   /** `version` is 0 for an absent key. */
-  add(slot: Slot, database: number, version: number, key: Uint8Array): void {
-    this.slots.push(slot);
+  add(database: number, version: number, key: Uint8Array): void {
+    this.count++;
     putWatchedKey(this.encoded, database, version, key);
   }
 
-  addTo(hint: PlacementHint): void {
+  forEach(visit: (database: number, key: Uint8Array) => void): void {
     const reader = new ByteReader(this.encoded.buffer, 0, this.encoded.length);
     while (reader.remaining > 0) {
-      reader.u8();
+      const database = reader.u8();
       reader.u64();
-      hint.add(reader.buffer, readKey(reader), reader.position);
+      visit(database, reader.buffer.subarray(readKey(reader), reader.position));
     }
   }
 

@@ -23,7 +23,7 @@ import { addKeys, SEVERAL_SLOTS } from '../../command-checks.js';
 import type { CommandSpec } from '../command-context.js';
 import { ShardAccess, type CommandContext } from '../command-context.js';
 import { dispatch, scriptRefusalOf } from '../dispatch.js';
-import type { MultiShardScan } from '../multi-shard/multi-shard-scan.js';
+import type { QueryingCommand } from '../multi-shard/multi-shard-command.js';
 import { ScatterGather } from '../multi-shard/scatter-gather.js';
 import type { WatchedKeys } from './client-transaction.js';
 import { LateCommands } from './late-commands.js';
@@ -64,6 +64,8 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   private encodedBytes = 0;
   private replyElements = 0;
   private commandsLeft = 0;
+  /** That of the map by which the parts are made. */
+  private routingVersion = 0;
   private late: LateCommands | null = null;
   /** The command whose parts are being submitted. */
   private joined: JoinedReply | null = null;
@@ -81,7 +83,8 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.partCount = this.encodedBytes = this.replyElements = 0;
     this.commandsLeft = commands.length;
     this.late = null;
-    for (const slot of watched?.slots ?? []) this.partAt(slot);
+    this.routingVersion = this.server.directory.map().routingVersion;
+    watched?.forEach((database, key) => this.partAt(this.server.gateway.placements.slotOf(database, key)));
     commands.rewind();
   }
 
@@ -91,7 +94,12 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
    */
   build(): boolean {
     const { args } = this;
-    const { turns } = this.server;
+    const { turns, directory } = this.server;
+    // Keys have moved since the last turn. Parts from two maps could run the commands on one key in the wrong order.
+    if (directory.map().routingVersion !== this.routingVersion) {
+      this.client.database = this.database;
+      this.begin(this.caller);
+    }
     if (this.client.user === null || this.client.transaction.isFailed) this.refusal = RIGHTS_CHANGED;
     for (; this.commandsLeft > 0 && this.refusal === ''; this.commandsLeft--) {
       if (turns.isWorkDone) return false;
@@ -112,7 +120,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   private placementHint(): string {
     const { args, server, client } = this;
     const hint = new PlacementHint();
-    this.watched?.addTo(hint);
+    this.watched?.forEach((_database, key) => hint.add(key));
     args.rewind();
     for (
       let left = args.length, budget = HINT_ARGUMENTS_MAX;
@@ -205,7 +213,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   }
 
   /** Each cursor of the scan gets one query. If that isn't enough, the reply is an error. */
-  startScan(command: MultiShardScan): void {
+  startScan(command: QueryingCommand): void {
     const { scratch } = this.server;
     const scan = command.inOneStep();
     const joined = new JoinedReply(scan, this.spec);
@@ -276,8 +284,9 @@ export class TransactionPart {
     this.slot = slot;
     this.isWrite = false;
     this.count = 0;
+    if (this.scripts.size > 0) this.scripts.clear();
     this.encoded.reset();
-    beginTransaction(this.encoded, watched === null ? 0 : watched.slots.length);
+    beginTransaction(this.encoded, watched === null ? 0 : watched.count);
     watched?.writeTo(this.encoded);
     this.commandsAt = beginNestedCommands(this.encoded);
   }

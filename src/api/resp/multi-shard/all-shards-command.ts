@@ -1,0 +1,148 @@
+/**
+ * DBSIZE, FLUSHALL, FLUSHDB and SWAPDB outside a transaction: each shard runs the command on all its keys.
+ *
+ * The gateway runs such a part on exactly the keys that this node's map gives its shard, or else answers STALE_MAP and has a newer
+ * map (docs/decisions/0111-rerouting.md). The slots that are left then go to their new shards. If one of these also has keys that are
+ * done, a count begins again and a flush is repeated there. A swap can't be repeated, so it is reported as partly applied.
+ */
+import {
+  areSameSlots,
+  ByteReader,
+  ByteWriter,
+  copyBytes,
+  ERROR_REASONS,
+  slotCountOf,
+  type KeyPlacements,
+  type Slot,
+  type SlotRange,
+} from '../../../base/index.js';
+import type { CommandGateway } from '../../../gateway/index.js';
+import {
+  beginCall,
+  commandNamed,
+  putFailed,
+  putInt,
+  Tag,
+  type Command,
+  type Join,
+  type Outcome,
+  type RespVersion,
+  type ResultEncoder,
+} from '../../../kv/index.js';
+import type { ListenerRouting } from '../listener-routing.js';
+import type { QueryingCommand } from './multi-shard-command.js';
+import { ScatterGather } from './scatter-gather.js';
+
+/** Each further round follows a hand-over. */
+const ROUNDS_MAX = 16;
+const DBSIZE = commandNamed('dbsize');
+
+export class AllShardsCommand implements QueryingCommand {
+  sequence = -1;
+  database = 0;
+  readonly keptBytes = 0;
+  readonly cursorCount: number;
+  private activeCursors: number;
+  private rounds = 1;
+  /** The ranges of this round's shards that haven't been asked, the last one first, and the placements that go with them. */
+  private unasked: SlotRange[];
+  private placements: KeyPlacements;
+  /** By cursor; null if the answer doesn't count. */
+  private readonly asked: (SlotRange | null)[] = [];
+  /** For the next round. */
+  private left: SlotRange[] = [];
+  private results: Uint8Array[] = [];
+
+  constructor(
+    private readonly gateway: CommandGateway,
+    private readonly routing: ListenerRouting,
+    private readonly command: Command,
+    private readonly request: Uint8Array,
+    shards: readonly SlotRange[],
+  ) {
+    this.cursorCount = this.activeCursors = shards.length;
+    this.unasked = [...shards].reverse();
+    this.placements = gateway.placements;
+  }
+
+  get isComplete(): boolean {
+    return this.activeCursors === 0;
+  }
+
+  inOneStep(): this {
+    return this;
+  }
+
+  encodeQuery(cursor: number, w: ByteWriter): Slot {
+    const range = this.unasked.pop() as SlotRange;
+    // A later round is planned one turn before its first query.
+    const isCurrent =
+      this.rounds === 1 ||
+      (this.hasSamePlacements && this.gateway.shards().some((shard) => areSameSlots(shard, range)));
+    this.asked[cursor] = isCurrent ? range : null;
+    if (isCurrent) w.bytes(this.request);
+    else {
+      this.left.push(range);
+      beginCall(w, DBSIZE);
+    }
+    return range.firstSlot;
+  }
+
+  /** The last cursor to get its answer does all further rounds, one shard after the other. */
+  takeResult(cursor: number, { buffer, position, end }: ByteReader): boolean {
+    const range = this.asked[cursor] ?? null;
+    const isStale =
+      buffer[position] === Tag.failed && buffer[position + 1] === ERROR_REASONS.STALE_MAP.number;
+    if (range !== null && isStale) this.left.push(range);
+    else if (range !== null) this.results.push(copyBytes(buffer, position, end));
+    const hasFailed =
+      this.activeCursors === 1 && this.results.some(([tag]) => tag === Tag.failed || tag === Tag.error);
+    if (this.activeCursors === 1 && !hasFailed) {
+      if (this.unasked.length === 0 && this.left.length > 0) this.planRound();
+      if (this.unasked.length > 0) return true;
+    }
+    this.activeCursors--;
+    return false;
+  }
+
+  private get hasSamePlacements(): boolean {
+    return this.placements.hasSlotsOf(this.gateway.placements);
+  }
+
+  private planRound(): void {
+    const { left, gateway, command, hasSamePlacements } = this;
+    const leftIn = (shard: SlotRange): number =>
+      left.reduce((sum, range) => sum + commonSlots(shard, range), 0);
+    let shards = gateway.shards().filter((shard) => leftIn(shard) > 0);
+    const isExact = hasSamePlacements && shards.every((shard) => leftIn(shard) === slotCountOf(shard));
+    if (!isExact && !command.isWrite) this.results = [];
+    const wouldRepeat = !isExact && this.results.length > 0;
+    if ((wouldRepeat && !command.isDeleting) || ++this.rounds > ROUNDS_MAX) {
+      const w = new ByteWriter(64);
+      putFailed(w, 'STALE_MAP', 'keys moved between shards meanwhile', 0);
+      return void this.results.push(w.view());
+    }
+    if (!isExact && (!hasSamePlacements || !command.isWrite)) shards = [...this.routing.keyspaceShards()];
+    this.unasked = shards.reverse();
+    this.placements = gateway.placements;
+    this.left = [];
+  }
+
+  encode(w: ByteWriter, version: RespVersion, name: string, encoder: ResultEncoder): Outcome {
+    const { command, results } = this;
+    // The node of a `moved` listener may lead no shard any more.
+    if (results.length === 0) {
+      const zero = new ByteWriter(16);
+      putInt(zero, 0);
+      results.push(zero.view());
+    }
+    const join = command.definition?.acrossShards as Join;
+    const joined = new ScatterGather(this.sequence, join, command.isWrite, results.length, null);
+    results.forEach((result, part) => joined.takeResult(part, new ByteReader(result), Infinity));
+    return joined.encode(w, version, name, encoder);
+  }
+}
+
+function commonSlots(a: SlotRange, b: SlotRange): number {
+  return Math.max(0, Math.min(a.lastSlot, b.lastSlot) - Math.max(a.firstSlot, b.firstSlot) + 1);
+}

@@ -1,0 +1,372 @@
+/**
+ * Routes an encoded request again, by its own keys and a newer shard map. If the keys are in several shards by now, the request is
+ * divided into pieces as its front end would have divided it, and their results are joined into the one that the front end expects.
+ */
+import {
+  areSameSlots,
+  ByteReader,
+  ByteWriter,
+  containsSlots,
+  EMPTY_BYTES,
+  hasKey,
+  ShortBytesError,
+  SLOT_COUNT,
+  slotCountOf,
+  type GroupId,
+  type OwnedKeys,
+  type Slot,
+} from '../../base/index.js';
+import {
+  appendCommand,
+  beginNestedCommands,
+  beginTransaction,
+  CALL_HEAD_BYTES,
+  COMMAND_HEADER_BYTES,
+  databaseOf,
+  EncodedArguments,
+  finishTransaction,
+  firstKeyAt,
+  isScript,
+  isTransaction,
+  isWriteOp,
+  keyCountOfScriptAt,
+  lastKeyAt,
+  nestedCommandsOf,
+  putArray,
+  putInt,
+  putValue,
+  readCall,
+  readDigest,
+  readKey,
+  readOp,
+  readValue,
+  skipResult,
+  Tag,
+  WRITER_DATABASE,
+  type Command,
+  type Join,
+} from '../../kv/index.js';
+import type { ShardMap } from '../../topology/index.js';
+import type { ResultSink } from '../pending-commands.js';
+
+/** Tag and count of an array. */
+const ARRAY_HEAD_BYTES = 5;
+
+/** How a request was routed before. */
+export interface Origin {
+  readonly shard: GroupId;
+  /** What that shard owned. */
+  readonly keys: OwnedKeys;
+  readonly slot: Slot;
+  readonly sink: Pick<ResultSink, 'divides' | 'scriptOf'>;
+}
+
+export interface Piece {
+  readonly slot: Slot;
+  readonly request: Uint8Array;
+}
+
+export interface Division {
+  readonly pieces: readonly Piece[];
+  /** Gets a result for each piece, none of them an error. Null if the only piece is the whole request. */
+  readonly join: ((results: readonly Uint8Array[]) => Uint8Array) | null;
+}
+
+/**
+ * `severalShards`: the request must run in one shard, and its keys no longer are in one. `otherKeys`: it concerns all keys of its
+ * shard, and no shards have exactly these now.
+ */
+export type Indivisible = 'severalShards' | 'otherKeys';
+
+interface Key {
+  readonly database: number;
+  readonly bytes: Uint8Array;
+}
+
+/** A call, a script or a transaction without a session. */
+interface Parsed {
+  readonly request: Uint8Array;
+  /** The declared keys; for a transaction the watched ones. */
+  readonly keys: readonly Key[];
+  readonly command?: Command | undefined;
+  /** The arguments of a call, or those of a script after its keys. */
+  readonly args: readonly Uint8Array[];
+  readonly nested?: readonly Parsed[];
+  /** A transaction that runs only if nothing has changed. */
+  readonly isConditional?: boolean;
+}
+
+export function divide(request: Uint8Array, origin: Origin, map: ShardMap): Division | Indivisible {
+  const parsed = parse(request);
+  if (parsed.nested !== undefined) return divideTransaction(parsed, parsed.nested, origin, map);
+  // The front end has asked other shards too, so only it can tell what is left to do.
+  if (isOnAllKeys(parsed)) return hasSameKeys(origin, map) ? whole(origin.slot, request) : 'otherKeys';
+  const division = divideCommand(parsed, origin, map);
+  if (typeof division === 'string' || !isScript(request[0] as number)) return division;
+  const { slot } = division.pieces[0] as Piece;
+  return map.shardIdOfSlot(slot) === origin.shard ? division : whole(slot, withText(request, origin));
+}
+
+/**
+ * What a sealed shard, which owns `keys` and is about to own `next`, does with the request. `unknown`: that depends on keys which
+ * the request doesn't declare.
+ */
+export function sealVerdictOf(
+  request: Uint8Array,
+  keys: OwnedKeys,
+  next: OwnedKeys,
+): 'served' | 'refused' | 'unknown' {
+  const parsed = parse(request);
+  const all = [parsed, ...(parsed.nested ?? [])];
+  const stays = ({ database, bytes }: Key): boolean => hasKey(next, database, bytes, 0, bytes.length);
+  if (all.some((each) => each.command?.keys.length === 0 || !each.keys.every(stays))) return 'refused';
+  const mayUseOtherKeys = ({ request: [op = 0], command }: Parsed): boolean =>
+    isScript(op) || command?.definition?.checkAccess !== undefined;
+  // With placements, MOVE and COPY may find their key sealed in the other database.
+  const isPlaced = !keys.placements.isEmpty || !next.placements.isEmpty;
+  return isPlaced || all.some(mayUseOtherKeys) ? 'unknown' : 'served';
+}
+
+function whole(slot: Slot, request: Uint8Array): Division {
+  return { pieces: [{ slot, request }], join: null };
+}
+
+function isOnAllKeys({ command }: Parsed): boolean {
+  return command?.keys.length === 0 && command.definition?.acrossShards !== undefined;
+}
+
+function hasSameKeys({ shard, keys }: Origin, map: ShardMap): boolean {
+  const entry = map.shard(shard);
+  return entry !== null && areSameSlots(entry, keys) && hasSamePlacements(keys, map);
+}
+
+function hasSamePlacements(keys: OwnedKeys, map: ShardMap): boolean {
+  return slotCountOf(keys) === SLOT_COUNT || keys.placements.hasSlotsOf(map.placements);
+}
+
+function slotsOf(keys: readonly Key[], { placements }: ShardMap): Slot[] {
+  return keys.map(({ database, bytes }) => placements.slotOf(database, bytes));
+}
+
+function areInOneShard(slots: readonly Slot[], map: ShardMap): boolean {
+  return slots.every((slot) => map.shardIdOfSlot(slot) === map.shardIdOfSlot(slots[0] as Slot));
+}
+
+/** Numbers the shards of the slots in the order in which they first occur. */
+function groupByShard(slots: readonly Slot[], map: ShardMap): { groupOf: number[]; groupSlots: Slot[] } {
+  const groups = new Map<GroupId, number>();
+  const groupSlots: Slot[] = [];
+  const groupOf = slots.map((slot) => {
+    const shard = map.shardIdOfSlot(slot);
+    if (!groups.has(shard)) groups.set(shard, groupSlots.push(slot) - 1);
+    return groups.get(shard) as number;
+  });
+  return { groupOf, groupSlots };
+}
+
+function divideCommand(parsed: Parsed, origin: Origin, map: ShardMap): Division | Indivisible {
+  const { request, command, args } = parsed;
+  const slots = slotsOf(parsed.keys, map);
+  if (areInOneShard(slots, map)) return whole(slots[0] ?? slotWithoutKeys(parsed, origin, map), request);
+  const join = command?.definition?.acrossShards;
+  if (join === undefined || origin.sink.divides === undefined) return 'severalShards';
+  // All arguments of such a command are keys, each with the same number of arguments after it.
+  const step = args.length / slots.length;
+  const { groupOf, groupSlots } = groupByShard(slots, map);
+  const writers = groupSlots.map(() => new ByteWriter(256));
+  for (const w of writers) w.bytes(request, 0, CALL_HEAD_BYTES);
+  args.forEach((arg, at) => putValue(writers[groupOf[Math.floor(at / step)] as number] as ByteWriter, arg));
+  return {
+    pieces: writers.map((w, group) => ({ slot: groupSlots[group] as Slot, request: w.view() })),
+    join: (results) => joinResults(join, results, groupOf),
+  };
+}
+
+/** A script without keys runs where its database, or the first argument with a placed prefix, is placed. */
+function slotWithoutKeys({ request, args }: Parsed, { slot }: Origin, { placements }: ShardMap): Slot {
+  if (!isScript(request[0] as number)) return slot;
+  for (const arg of [EMPTY_BYTES, ...args]) {
+    const placement = placements.match(databaseOf(request, 0), arg);
+    if (placement !== undefined) return placement.slot;
+  }
+  return 0;
+}
+
+/** Sends a command on all keys of a shard to the shards that have these keys now, if they have no others. */
+function cover({ request, command }: Parsed, { keys }: Origin, map: ShardMap): Division | Indivisible {
+  const shards = map.shards.filter(
+    (each) => each.firstSlot <= keys.lastSlot && each.lastSlot >= keys.firstSlot,
+  );
+  if (!hasSamePlacements(keys, map) || !shards.every((each) => containsSlots(keys, each))) return 'otherKeys';
+  return {
+    pieces: shards.map(({ firstSlot }) => ({ slot: firstSlot, request })),
+    join: (results) => joinResults(command?.definition?.acrossShards as Join, results, []),
+  };
+}
+
+function divideTransaction(
+  { request, keys, isConditional }: Parsed,
+  nested: readonly Parsed[],
+  origin: Origin,
+  map: ShardMap,
+): Division | Indivisible {
+  const divisions: Division[] = [];
+  // A command without keys was meant for the whole shard, whichever slot the transaction was sent by.
+  const nestedOrigin = { ...origin, slot: origin.keys.firstSlot };
+  for (const each of nested) {
+    const division = isOnAllKeys(each) ? cover(each, origin, map) : divideCommand(each, nestedOrigin, map);
+    if (typeof division === 'string') return division;
+    divisions.push(division);
+  }
+  const pieces = divisions.flatMap((division) => division.pieces);
+  const slots = [...slotsOf(keys, map), ...pieces.map(({ slot }) => slot)];
+  if (areInOneShard(slots, map)) {
+    const slot = slots[0] ?? origin.slot;
+    if (map.shardIdOfSlot(slot) === origin.shard) return whole(slot, request);
+    const w = new ByteWriter(request.length);
+    w.bytes(request, 0, nestedCommandsOf(request, 0, request.length));
+    appendNested(w, pieces, origin);
+    return whole(slot, w.view());
+  }
+  if (isConditional === true || origin.sink.divides !== 'transactions') return 'severalShards';
+
+  const { groupOf, groupSlots } = groupByShard(slots, map);
+  const groups = groupSlots.map((): Piece[] => []);
+  pieces.forEach((piece, at) => groups[groupOf[at] as number]?.push(piece));
+  const join = (results: readonly Uint8Array[]): Uint8Array => {
+    const elements = elementsInOrder(results, groupOf);
+    const w = new ByteWriter(256);
+    putArray(w, divisions.length);
+    let at = 0;
+    for (const division of divisions) {
+      const own = elements.slice(at, (at += division.pieces.length));
+      w.bytes(own.find(([tag]) => tag === Tag.error) ?? division.join?.(own) ?? (own[0] as Uint8Array));
+    }
+    return w.view();
+  };
+  return { pieces: groups.map((group) => transactionOf(group, origin)), join };
+}
+
+function transactionOf(pieces: readonly Piece[], origin: Origin): Piece {
+  const w = new ByteWriter(256);
+  beginTransaction(w, 0);
+  const commandsAt = beginNestedCommands(w);
+  appendNested(w, pieces, origin);
+  const isRead = !pieces.some(({ request }) => isWriteOp(request[0] as number));
+  finishTransaction(w, 0, commandsAt, pieces.length, isRead);
+  return { slot: (pieces[0] as Piece).slot, request: w.view() };
+}
+
+/** The first use of each script gets its text, which then serves the whole transaction. */
+function appendNested(w: ByteWriter, pieces: readonly Piece[], origin: Origin): void {
+  const digests = new Set<string>();
+  for (let { request } of pieces) {
+    if (isScript(request[0] as number) && !digests.has(digestOf(request))) {
+      digests.add(digestOf(request));
+      request = withText(request, origin);
+    }
+    appendCommand(w, request, 0, request.length);
+  }
+}
+
+function digestOf(script: Uint8Array): string {
+  return readDigest(new ByteReader(script, COMMAND_HEADER_BYTES));
+}
+
+/** Another shard may not have stored the script. If this node has lost it too, the client gets NOSCRIPT and sends it again. */
+function withText(request: Uint8Array, { sink }: Origin): Uint8Array {
+  const reader = new ByteReader(request, COMMAND_HEADER_BYTES);
+  const script = sink.scriptOf?.(readDigest(reader));
+  const hasTextAt = reader.position;
+  if (script === undefined || request[hasTextAt] === 1) return request;
+  const w = new ByteWriter(request.length + 4 + script.text.length);
+  w.bytes(request, 0, hasTextAt);
+  w.u8(1);
+  putValue(w, script.text);
+  w.bytes(request, hasTextAt + 1, request.length);
+  return w.view();
+}
+
+/** `resultOfElement`: for an array, which result has each of its elements. */
+function joinResults(
+  join: Join,
+  results: readonly Uint8Array[],
+  resultOfElement: readonly number[],
+): Uint8Array {
+  if (join === 'ok') return results[0] as Uint8Array;
+  const w = new ByteWriter(64);
+  if (join === 'sum') {
+    const counts = results.map((result) => new ByteReader(result, 1).u64());
+    putInt(
+      w,
+      counts.reduce((a, b) => a + b),
+    );
+  } else {
+    putArray(w, resultOfElement.length);
+    for (const element of elementsInOrder(results, resultOfElement)) w.bytes(element);
+  }
+  return w.view();
+}
+
+function elementsInOrder(arrays: readonly Uint8Array[], arrayOfElement: readonly number[]): Uint8Array[] {
+  const readers = arrays.map((array) => new ByteReader(array, ARRAY_HEAD_BYTES));
+  return arrayOfElement.map((index) => {
+    const reader = readers[index] as ByteReader;
+    const start = reader.position;
+    skipResult(reader);
+    return reader.buffer.subarray(start, reader.position);
+  });
+}
+
+/** A malformed request has no keys. Its shard will say what is wrong with it. */
+function parse(request: Uint8Array): Parsed {
+  try {
+    const reader = new ByteReader(request);
+    const op = readOp(reader);
+    if (isTransaction(op)) return parseTransaction(request, reader);
+    return isScript(op) ? parseScript(request, reader) : parseCall(request, reader, op);
+  } catch (error) {
+    if (!(error instanceof ShortBytesError)) throw error;
+    return { request, keys: [], args: [] };
+  }
+}
+
+function parseCall(request: Uint8Array, reader: ByteReader, op: number): Parsed {
+  const encoded = new EncodedArguments();
+  const command = readCall(reader, op, encoded);
+  const args: Uint8Array[] = [];
+  for (let at = 1; at < encoded.count; at++) args.push(request.subarray(encoded.start(at), encoded.end(at)));
+  const database = databaseOf(request, 0);
+  const keys: Key[] = [];
+  for (const spec of command?.keys ?? []) {
+    for (let at = firstKeyAt(spec, encoded), last = lastKeyAt(spec, encoded); at <= last; at += spec.step)
+      keys.push({ database, bytes: args[at - 1] as Uint8Array });
+  }
+  return { request, keys, command, args };
+}
+
+/** Empty keys don't count, unless there is no other: BullMQ passes them for unused ones. */
+function parseScript(request: Uint8Array, reader: ByteReader): Parsed {
+  reader.skip(keyCountOfScriptAt(request, reader.position, request.length) - reader.position);
+  const [keyCount, argumentCount] = [reader.u32(), reader.u32()];
+  const values: Uint8Array[] = [];
+  while (values.length < keyCount + argumentCount)
+    values.push(request.subarray(readValue(reader), reader.position));
+  const declared = values.slice(0, keyCount).map((bytes) => ({ database: databaseOf(request, 0), bytes }));
+  const used = declared.filter(({ bytes }) => bytes.length > 0);
+  return { request, keys: used.length > 0 ? used : declared, args: values.slice(keyCount) };
+}
+
+function parseTransaction(request: Uint8Array, reader: ByteReader): Parsed {
+  const keys: Key[] = [];
+  const watchCount = reader.u32();
+  for (let left = watchCount; left > 0; left--) {
+    const database = reader.u8();
+    reader.u64();
+    const bytes = request.subarray(readKey(reader), reader.position);
+    if (database !== WRITER_DATABASE) keys.push({ database, bytes });
+  }
+  const nested: Parsed[] = [];
+  for (let left = reader.u32(); left > 0; left--) nested.push(parse(reader.view(reader.u32())));
+  return { request, keys, args: [], nested, isConditional: watchCount > 0 };
+}

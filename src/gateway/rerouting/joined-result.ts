@@ -1,0 +1,63 @@
+/** Waits for the pieces of a divided request (division.ts), and gives its sink one result. */
+import { ByteWriter, copyBytes, reasonFromNumber, type ErrorReason } from '../../base/index.js';
+import { isWriteOp, KvError, putFailed, Tag, worseFailure, type Script } from '../../kv/index.js';
+import type { PendingCounts, ResultSink } from '../pending-commands.js';
+import type { Division } from './division.js';
+
+/** The token of a piece is its index. */
+export class JoinedResult implements ResultSink {
+  /** The pieces count as commands of the request's connection, which keeps them in its order. */
+  readonly unanswered: PendingCounts;
+  readonly divides: ResultSink['divides'];
+  private readonly results: Uint8Array[] = [];
+  private missing: number;
+
+  constructor(
+    private readonly sink: ResultSink,
+    private readonly token: number,
+    private readonly division: Division,
+  ) {
+    this.unanswered = sink.unanswered;
+    this.divides = sink.divides;
+    this.missing = division.pieces.length;
+  }
+
+  scriptOf(digest: string): Script | undefined {
+    return this.sink.scriptOf?.(digest);
+  }
+
+  onResult(index: number, bytes: Uint8Array, start: number, end: number): void {
+    this.results[index] = copyBytes(bytes, start, end);
+    if (--this.missing > 0) return;
+    const result = this.join();
+    this.sink.onResult(this.token, result, 0, result.length);
+  }
+
+  private join(): Uint8Array {
+    const { results, division } = this;
+    const problems = results.filter((result) => !hasRun(result));
+    if (problems.length === 0)
+      return (
+        results.find(([tag]) => tag === Tag.error) ?? division.join?.(results) ?? (results[0] as Uint8Array)
+      );
+    const hasWritten = division.pieces.some(
+      ({ request }, index) => isWriteOp(request[0] as number) && hasRun(results[index] as Uint8Array),
+    );
+    if (hasWritten) {
+      const w = new ByteWriter(128);
+      putFailed(w, 'OUTCOME_UNKNOWN', 'a part of the command was applied, another was not', 0);
+      return w.view();
+    }
+    return problems.reduce((a, b) => (worseFailure(reasonOf(a), reasonOf(b)) === reasonOf(a) ? a : b));
+  }
+}
+
+/** Two errors only say that the reply is missing. */
+function hasRun([tag, error]: Uint8Array): boolean {
+  if (tag !== Tag.error) return tag !== Tag.failed;
+  return error === KvError.replyNotKept || error === KvError.transactionTooLarge;
+}
+
+function reasonOf([tag, number = 0]: Uint8Array): ErrorReason {
+  return tag === Tag.failed ? reasonFromNumber(number) : 'REFUSED';
+}

@@ -1,0 +1,42 @@
+/**
+ * The read with which a node learns a shard's route tag, and the keys that go with it (docs/decisions/0111-rerouting.md).
+ *
+ *   result:  bytes, which are  u8 tag | u8 isSealed | ownership (base/ownership.ts)
+ */
+import {
+  ByteWriter,
+  putOwnership,
+  readOwnership,
+  type ByteReader,
+  type Ownership,
+} from '../../base/index.js';
+import type { CommandContext } from '../commands/command-context.js';
+import { beginCommand, expectEnd, Op } from '../encoding/command-encoding.js';
+import { putBytes, Tag } from '../encoding/result.js';
+import type { ShardState } from '../state/shard-state.js';
+
+export interface RouteStatus {
+  readonly tag: number;
+  readonly isSealed: boolean;
+  readonly ownership: Ownership;
+}
+
+export function encodeRouteStatus(w: ByteWriter): void {
+  beginCommand(w, Op.routeStatus);
+}
+
+export function runRouteStatus({ reader, out }: CommandContext, state: ShardState): void {
+  expectEnd(reader);
+  const w = new ByteWriter(64);
+  w.u8(state.handOver.routeTag);
+  w.u8(state.handOver.isSealed ? 1 : 0);
+  putOwnership(w, state.ownership);
+  putBytes(out, w.buffer, 0, w.length);
+}
+
+/** Null if the read has failed. */
+export function readRouteStatus(result: ByteReader): RouteStatus | null {
+  if (result.u8() !== Tag.bytes) return null;
+  result.u32();
+  return { tag: result.u8(), isSealed: result.u8() === 1, ownership: readOwnership(result) };
+}
