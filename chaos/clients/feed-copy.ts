@@ -3,7 +3,7 @@
  * value that is there when the event is read, and refuses what no feed may tell: a gap, a repetition, a change of what is
  * not there.
  */
-import { ByteReader } from '../../src/base/index.js';
+import { ByteReader, hasKey, readOwnership, type Ownership } from '../../src/base/index.js';
 import {
   EventKind,
   FEED_START,
@@ -26,6 +26,7 @@ export type Items = Map<string, string>;
 const CHUNK_ITEMS = 2;
 const CHUNK_DATABASE_ITEMS = 4;
 const CHUNK_COLD_ITEMS = 5;
+const CHUNK_OWNERSHIP = 20;
 /** In the length of a value. */
 const HAS_TYPE = 2 ** 31;
 const LONG_RECORD = 255;
@@ -157,14 +158,16 @@ function databaseIn(name: string): number {
   return end < 0 ? 0 : Number(name.slice(0, end));
 }
 
-/** The items in the chunks of a shard's snapshot. */
+/** The items in the chunks of a shard's snapshot, without strays. */
 export function itemsIn(chunks: Iterable<Uint8Array>): Items {
   const items: Items = new Map();
   const item = new Item();
   let recordsLeft = 0;
+  let ownership: Ownership | null = null;
   for (const chunk of chunks) {
     const reader = new ByteReader(chunk);
     const kind = reader.u8();
+    if (kind === CHUNK_OWNERSHIP) ownership = readOwnership(reader);
     if (kind !== CHUNK_ITEMS && kind !== CHUNK_DATABASE_ITEMS && kind !== CHUNK_COLD_ITEMS) continue;
     const database = kind === CHUNK_ITEMS ? 0 : reader.u8();
     if (kind === CHUNK_DATABASE_ITEMS) reader.skip(8);
@@ -189,6 +192,7 @@ export function itemsIn(chunks: Iterable<Uint8Array>): Items {
         return reader.u32();
       });
       for (const count of recordCounts) recordsLeft += count;
+      if (ownership !== null && !hasKey(ownership, database, chunk, at, at + keyLength)) continue;
       items.set(nameOf(database, latin1(chunk, at, at + keyLength)), showItem(item, recordCounts));
     }
   }

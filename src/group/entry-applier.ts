@@ -257,7 +257,8 @@ export class EntryApplier implements EntryResults {
     admission.onApplied(index);
     if (replica.halt !== null) return;
     checkpoints.onApplied(entry.data.length, this.entryMs);
-    host.observer?.onApply(host.nodeId, replica.group, replica.id, entry, () => replica.machine.stateHash());
+    const { machine } = replica;
+    host.observer?.onApply(host.nodeId, replica.group, replica.id, entry, () => machine.stateHash(), machine);
     this.callWaiting();
   }
 

@@ -39,7 +39,7 @@ export interface ReplicaObserver {
   onCommit(node: NodeId, group: GroupId, replica: ReplicaId, commit: LogIndex, term: Term): void;
   /**
    * An entry was applied; `hash()` returns the hash of the state after it. Entries of kind 0 went to the state
-   * machine.
+   * machine, which is passed for checks that look into it.
    */
   onApply(
     node: NodeId,
@@ -52,6 +52,7 @@ export interface ReplicaObserver {
       readonly data: Uint8Array;
     },
     hash: () => string,
+    machine?: object,
   ): void;
   /** A snapshot at this index has replaced state and log. */
   onSnapshot(

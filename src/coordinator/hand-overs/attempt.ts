@@ -39,6 +39,8 @@ import type { CoordinatorPorts } from '../ports.js';
 
 /** New keys in one batch. A small entry keeps the target's clients from waiting behind it. */
 const COPY_BYTES = 128 * 1024;
+/** At a low speed the batches are smaller, so that the copy is steady, and the source's sender doesn't time out between two. */
+const ROUNDS_PER_SECOND = 50;
 /** Sources that are read in one round while none is sealed. */
 const SOURCES_AT_ONCE = 8;
 /** A round is followed by a rest of this many times its duration, so a busy cluster copies more slowly. */
@@ -159,7 +161,11 @@ export class Attempt {
       { length: Math.min(SOURCES_AT_ONCE, sources.length) },
       () => sources[this.nextSource++ % sources.length] as Participant,
     );
-    this.readAll(round, isPaused ? 0 : COPY_BYTES, () =>
+    const copyBytes = Math.min(
+      COPY_BYTES,
+      Math.ceil(ports.settings().copyBytesPerSecondMax / ROUNDS_PER_SECOND),
+    );
+    this.readAll(round, isPaused ? 0 : copyBytes, () =>
       this.writeAll(() => {
         const nowMs = ports.monoMs();
         const least = Math.min(...sources.map(({ last }) => last?.state ?? BatchState.copying));

@@ -10,6 +10,7 @@
  *  S5 replicas at one applied index have one state hash; entries are applied in order, once
  *  S6 a write that a client was told of is in a committed entry
  *  S7 every slot has one owner in a version of the shard map, whoever goes by it (map-agreement.ts)
+ *  S9 no two shards serve a key, by their own states (key-owners.ts)
  *
  * An exception in a state machine is a violation too (S5), although the node survives it.
  *
@@ -31,6 +32,7 @@ import { REPLICA_ID_GAP } from '../../../src/meta/index.js';
 import { toShardMap } from '../../../src/node/cluster/cluster-view.js';
 import type { ReplicaObserver, RoutingMap } from '../../../src/ports/index.js';
 import { ClusterTruth } from './cluster-truth.js';
+import { factsOf, KeyOwners } from './key-owners.js';
 import { MapAgreement } from './map-agreement.js';
 import type { SimLoop } from '../world/loop.js';
 
@@ -93,6 +95,7 @@ export class SafetyCheckers implements ReplicaObserver {
   private readonly committedValues = new Set<string>();
   private readonly maps = new MapAgreement();
   readonly truth = new ClusterTruth();
+  readonly owners = new KeyOwners();
 
   constructor(private readonly loop: SimLoop) {}
 
@@ -181,6 +184,7 @@ export class SafetyCheckers implements ReplicaObserver {
     id: ReplicaId,
     entry: Parameters<ReplicaObserver['onApply']>[3],
     hash: () => string,
+    machine?: object,
   ): void {
     const { index, term, data } = entry;
     if (group === META_GROUP && this.truth.onApply(id, entry) && this.truth.state !== null)
@@ -199,6 +203,10 @@ export class SafetyCheckers implements ReplicaObserver {
       this.noteValues(data);
     }
     this.matchHash(facts, replica, index, state);
+    this.owners.isLost ||= id >= REPLICA_ID_GAP;
+    const shard = machine === undefined ? null : factsOf(machine);
+    const wrong = shard === null ? null : this.owners.take(group, index, shard);
+    if (wrong !== null) this.report('S9', wrong);
   }
 
   onSnapshot(node: NodeId, group: GroupId, id: ReplicaId, index: LogIndex, term: Term, hash: string): void {

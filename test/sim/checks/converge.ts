@@ -29,7 +29,7 @@ export function whatIsMissing(cluster: SimCluster): string | null {
       else groups.set(replica.group, [{ machine, replica }]);
     }
   }
-  for (let group = 0; group <= cluster.options.shards; group++) {
+  for (let group = 0; group <= cluster.highestGroup; group++) {
     const orphan = cluster.machines.find(
       (machine) =>
         !machine.isLeftOut &&
@@ -37,6 +37,11 @@ export function whatIsMissing(cluster: SimCluster): string | null {
         !groups.get(group)?.some((found) => found.machine === machine),
     );
     if (orphan !== undefined) return `${orphan.name} keeps checkpoints of group ${group}, which it hasn't`;
+    if (group > 0 && !cluster.shardIds.includes(group)) {
+      const [left] = groups.get(group) ?? [];
+      if (left !== undefined) return `${left.machine.name} keeps a replica of the retired shard ${group}`;
+      continue;
+    }
     const missing = missingInGroup(cluster, groups.get(group) ?? [], group === 0);
     if (missing !== null) return `group ${group}: ${missing}`;
   }

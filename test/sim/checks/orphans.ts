@@ -26,7 +26,7 @@ const LOOK_MS = 250;
 export interface OrphanWorld {
   readonly loop: Pick<SimLoop, 'now' | 'isPaused'>;
   readonly network: Pick<SimNetwork, 'isCut'>;
-  readonly cluster: Pick<SimCluster, 'machines' | 'status' | 'options'>;
+  readonly cluster: Pick<SimCluster, 'machines' | 'status' | 'highestGroup'>;
   readonly truth: Pick<ClusterTruth, 'state'>;
 }
 
@@ -80,7 +80,7 @@ export class Orphans {
     if (state === null || coordinator === undefined || coordinators.length > 1) return [];
     const near = running.filter((one) => this.hear(one.machine, coordinator.machine));
     const orphans: Orphan[] = [];
-    for (let group = 0; group <= this.world.cluster.options.shards; group++) {
+    for (let group = 0; group <= this.world.cluster.highestGroup; group++) {
       const leader = near.find(({ status }) => leads(status, group));
       if (leader === undefined) continue;
       const lives = [coordinator, leader].map(({ machine }) => `${machine.name}/${machine.lives}`).join(' ');

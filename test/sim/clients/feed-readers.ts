@@ -64,17 +64,13 @@ class ShardReader {
 
 export class FeedReaders {
   private readonly readers: ShardReader[] = [];
+  private highestGroup = 0;
 
   constructor(
     private readonly cluster: SimCluster,
     private readonly marks: Marks,
     private readonly prng: Prng,
-  ) {
-    for (let group = 1; group <= cluster.options.shards; group++) {
-      const told = new ToldEvents(group);
-      for (let i = 0; i < READERS_OF_A_SHARD; i++) this.readers.push(new ShardReader(group, told));
-    }
-  }
+  ) {}
 
   get events(): number {
     return this.readers.reduce((sum, { follower }) => sum + follower.copy.events, 0);
@@ -86,6 +82,11 @@ export class FeedReaders {
 
   poll(): void {
     const { prng } = this;
+    while (this.highestGroup < this.cluster.highestGroup) {
+      const group = ++this.highestGroup;
+      const told = new ToldEvents(group);
+      for (let i = 0; i < READERS_OF_A_SHARD; i++) this.readers.push(new ShardReader(group, told));
+    }
     for (const reader of this.readers) {
       if (!this.isThere(reader) || prng.chance(MOVE_CHANCE)) this.move(reader);
       if (reader.desk !== null && prng.chance(READ_CHANCE)) this.read(reader);

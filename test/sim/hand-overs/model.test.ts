@@ -3,9 +3,8 @@ import { expect, test } from 'vitest';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { checkModel, RULES, type Bounds, type Rule } from './model.js';
 
-const THERE_AND_BACK: Bounds = { handOvers: 2, attempts: 2, batches: 1, writes: 2, leaderChanges: 1 };
 const BOUNDS: readonly Bounds[] = [
-  THERE_AND_BACK,
+  { handOvers: 2, attempts: 2, batches: 1, writes: 2, leaderChanges: 1 },
   { handOvers: 2, attempts: 3, batches: 2, writes: 2, leaderChanges: 1 },
   { handOvers: 1, attempts: 1, batches: 3, writes: 3, leaderChanges: 2 },
 ];

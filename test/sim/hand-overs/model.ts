@@ -19,7 +19,7 @@ export const RULES = {
   batchNumbers: 'the target applies a batch once',
   noteChanges: 'the source notes changes behind its cursor',
   repeatBatch: 'a batch that is read again is the same',
-  oneCursor: 'all batches of an attempt come from one cursor',
+  readNamesToken: 'a cursor answers only if it has produced all batches so far',
   lastBatchAfterSeal: 'the last batch comes from a replica that has applied the seal',
   dropOldCopy: 'the target drops its strays before it takes a new copy',
   raiseVersion: "the target continues above the source's versions",
@@ -54,9 +54,12 @@ const NAMES = ['A', 'B'] as const;
 /** A value is represented by its version. */
 const ABSENT = 0;
 const UNCHANGED = -1;
+/** A token has one digit for each batch. */
+const TOKEN_BASE = 8;
 
 interface Batch {
-  readonly cursor: number;
+  /** A digest of all batches so far, which the next read names. */
+  readonly token: number;
   readonly item: number;
   /** 0 except in the last batch. */
   readonly lastVersion: number;
@@ -64,7 +67,6 @@ interface Batch {
 
 /** In a leader's memory. */
 interface Cursor {
-  readonly id: number;
   readonly number: number;
   readonly batch: Batch;
   readonly isChanged: boolean;
@@ -80,8 +82,6 @@ interface Shard {
   readonly received: number;
   readonly isSpoiled: boolean;
   readonly cursor: Cursor | null;
-  /** How often a cursor was lost in this epoch. */
-  readonly cursorsLost: number;
 }
 
 /** Everything that a coordinator has sent follows from this. */
@@ -111,7 +111,7 @@ interface State {
 
 type Emit = (step: string, next: State) => void;
 
-const IDLE = { isSealed: false, received: 0, isSpoiled: false, cursor: null, cursorsLost: 0 };
+const IDLE = { isSealed: false, received: 0, isSpoiled: false, cursor: null };
 const EMPTY: Shard = { epoch: 0, item: ABSENT, lastVersion: 0, isDropping: false, ...IDLE };
 const INITIAL: State = {
   epochs: [{ owner: 0, isAttempt: false }],
@@ -134,7 +134,7 @@ export function checkModel(bounds: Bounds, without: Rule | null = null): Verdict
   }
   const seen = new Set([keyOf(INITIAL)]);
   let commits = 0;
-  for (let level: [State, Path | null][] = [[INITIAL, null]]; level.length > 0; ) {
+  for (let level: [State, Path | null][] = [[INITIAL, null]]; level.length > 0;) {
     const nextLevel: typeof level = [];
     for (const [state, path] of level) {
       const what = model.violationIn(state);
@@ -158,15 +158,15 @@ export function checkModel(bounds: Bounds, without: Rule | null = null): Verdict
 /** All numbers are small, so each takes one character. */
 function keyOf(state: State): string {
   const codes = [state.handOvers, state.writes, state.leaderChanges, state.item, state.highestVersion];
-  const putBatch = (batch: Batch): number => codes.push(batch.cursor, batch.item + 1, batch.lastVersion);
+  const putBatch = (batch: Batch): number => codes.push(batch.token, batch.item + 1, batch.lastVersion);
   codes.push(state.epochs.length);
   for (const { owner, isAttempt } of state.epochs) codes.push(owner, +isAttempt);
   for (const shard of [...state.shards, state.deposed ?? EMPTY]) {
     const { cursor } = shard;
-    codes.push(shard.epoch, shard.item, shard.lastVersion, shard.received, shard.cursorsLost);
+    codes.push(shard.epoch, shard.item, shard.lastVersion, shard.received);
     codes.push(+shard.isSealed, +shard.isDropping, +shard.isSpoiled, cursor?.number ?? 0);
     if (cursor === null) continue;
-    codes.push(cursor.id, +cursor.isChanged);
+    codes.push(+cursor.isChanged);
     putBatch(cursor.batch);
   }
   for (const { epoch, acknowledged, lastNumber, hasSentSeal, batches } of state.attempts) {
@@ -265,7 +265,7 @@ class Model {
     // Nothing but the cursor is lost with a leader.
     if (shard.cursor !== null && state.leaderChanges < this.bounds.leaderChanges)
       emit(`${name} gets a new leader`, {
-        ...withShard(state, side, { cursor: null, cursorsLost: shard.cursorsLost + 1 }),
+        ...withShard(state, side, { cursor: null }),
         deposed: shard,
         leaderChanges: state.leaderChanges + 1,
       });
@@ -305,8 +305,7 @@ class Model {
       if (shard.item === ABSENT) return;
       emit(`DEL at ${name}`, write(ABSENT, { cursor }));
       if (cursor === null) return;
-      const ended = { cursor: null, cursorsLost: shard.cursorsLost + 1 };
-      emit(`FLUSHDB at ${name}`, write(ABSENT, this.has('flushEndsCursor') ? ended : {}));
+      emit(`FLUSHDB at ${name}`, write(ABSENT, this.has('flushEndsCursor') ? { cursor: null } : {}));
     } else if (shard.received > 0 && (!shard.isSealed || !this.has('sealTarget'))) {
       // The target flushes its own keys, which the model doesn't have, and the copy with them.
       const isSpoiled = this.has('flushSpoilsCopy');
@@ -362,15 +361,17 @@ class Model {
     if (isLast && !replica.isSealed && this.has('lastBatchAfterSeal')) return null;
     if (cursor === null && number > 1) return null;
     if (cursor !== null) {
-      if (number > 1 && cursor.id !== attempt.batches[0]?.cursor && this.has('oneCursor')) return null;
+      const { token } = cursor.batch;
+      const expected = number === cursor.number ? Math.floor(token / TOKEN_BASE) : token;
+      if (expected !== (attempt.batches[number - 2]?.token ?? 0) && this.has('readNamesToken')) return null;
       if (number === cursor.number && this.has('repeatBatch')) return cursor;
       if (number !== cursor.number && number !== cursor.number + 1) return null;
     }
-    const id = cursor?.id ?? replica.cursorsLost;
     const isSent = cursor === null ? replica.item !== ABSENT : cursor.isChanged;
     const item = isSent ? replica.item : UNCHANGED;
-    const batch = { cursor: id, item, lastVersion: isLast ? replica.lastVersion : 0 };
-    return { id, number, batch, isChanged: false };
+    const token = (attempt.batches[number - 2]?.token ?? 0) * TOKEN_BASE + item + 2;
+    const batch = { token, item, lastVersion: isLast ? replica.lastVersion : 0 };
+    return { number, batch, isChanged: false };
   }
 
   private receive(state: State, attempt: Attempt, number: number, batch: Batch, emit: Emit): void {

@@ -17,6 +17,7 @@ const SAFETY_RULES: Readonly<Record<string, string>> = {
   S6: 'acknowledged is committed',
   S7: 'one owner of a slot in a map',
   S8: 'no orphan outlives the janitor',
+  S9: 'one shard serves a key',
 };
 const WHAT_SHOWN_MAX = 160;
 
@@ -37,6 +38,10 @@ export function judgeNodeRun(failure: string): Catch | null {
       return { checker: 'walks of SCAN', what };
     case 'TransactionViolation':
       return { checker: 'clients of transactions', what };
+    case 'CollectionViolation':
+      return { checker: 'clients of collections', what };
+    case 'KeyspaceViolation':
+      return { checker: 'commands on a whole database', what };
     case 'FeedViolation':
       return { checker: 'readers of change feeds', what };
     case 'RuleViolation':

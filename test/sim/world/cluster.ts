@@ -30,6 +30,7 @@ import type {
 } from '../../../src/ports/index.js';
 import type { Raft } from '../../../src/raft/index.js';
 import { nodeSettingsSchema, type NodeSettings } from '../../../src/settings/index.js';
+import type { ClusterTruth } from '../checks/cluster-truth.js';
 import { SimColdDisk } from './cold-disk.js';
 import { SIM_LOG_SIZES, SimDisk } from './disk.js';
 import { WORLD, type Owner, type SimLoop } from './loop.js';
@@ -164,6 +165,8 @@ export class SimCluster {
   wasRemoved: ((node: NodeId) => boolean) | null = null;
   /** Hears what is worth a mark. */
   marks: ClusterMarks | null = null;
+  /** What the meta group has decided. Without it, the shards are assumed to be the founding ones. */
+  truth: Pick<ClusterTruth, 'state' | 'highestGroup'> | null = null;
   private wasReaddressed = false;
   /** Ids of nodes whose disks forgot them: their machines joined again as others. */
   private readonly forgotten = new Set<NodeId>();
@@ -185,6 +188,18 @@ export class SimCluster {
   usualWallMs(): number {
     const all = this.machines.map(({ clock }) => clock.wallMs()).sort((a, b) => a - b);
     return all[all.length >> 1] as number;
+  }
+
+  /** In ascending order, including shards without slots. */
+  get shardIds(): GroupId[] {
+    const shards = this.truth?.state?.shards ?? [];
+    if (shards.length > 0) return shards.map(({ id }) => id);
+    return Array.from({ length: this.options.shards }, (_, i) => i + 1);
+  }
+
+  /** Including retired shards. */
+  get highestGroup(): GroupId {
+    return Math.max(this.options.shards, this.truth?.highestGroup ?? 0);
   }
 
   /** RESP addresses of all machines, up or down. */
@@ -367,18 +382,19 @@ export class SimCluster {
     this.control.call(address, 'init', request, 10_000, (failure) => {
       if (failure !== null && failure.code !== 'ALREADY_INITIALISED')
         this.loop.schedule(WORLD, 100, () => this.init(done));
-      else if (this.options.memory) this.evictByUse(done);
+      // Under a budget of a few items writes would soon be refused.
+      else if (this.options.memory) this.set('eviction.policy', 'lfu', done);
       else done();
     });
   }
 
-  /** Under a budget of a few items writes would soon be refused. */
-  private evictByUse(done: () => void): void {
+  /** Changes a setting of the cluster, asking again until it is done. */
+  set(name: string, value: string, done: () => void): void {
     const address = must(this.machines[0], 'first machine').settings.grpc;
-    const request = { action: 'set', name: 'eviction.policy', value: 'lfu' } as const;
+    const request = { action: 'set', name, value } as const;
     this.control.call(address, 'config', request, ADMIN_MS, (failure) => {
       if (failure === null) done();
-      else this.loop.schedule(WORLD, 100, () => this.evictByUse(done));
+      else this.loop.schedule(WORLD, 100, () => this.set(name, value, done));
     });
   }
 

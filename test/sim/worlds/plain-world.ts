@@ -4,12 +4,14 @@
  */
 import assert from 'node:assert/strict';
 
-import { Prng } from '../../../src/base/index.js';
-import type { Plan } from '../../../src/meta/index.js';
+import { must, Prng } from '../../../src/base/index.js';
+import { isPlanOver, type Plan } from '../../../src/meta/index.js';
 import type { AdminRequest, ClusterResponse, ManageResponse, ShardInfo } from '../../../src/ports/index.js';
 import { IncrementingWriter } from '../clients/incrementing-writer.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
 import { SafetyCheckers } from '../checks/checkers.js';
+import { currentStep, type Step } from '../hand-overs/steps.js';
+import { merging, movingSlots, splitting } from '../hand-overs/requests.js';
 import { nodeUnderTest } from './node-under-test.js';
 import { Orphans } from '../checks/orphans.js';
 import { SimCluster, type ClusterOptions, type CreateSimNode, type Machine } from '../world/cluster.js';
@@ -64,6 +66,7 @@ export class PlainWorld {
         ...(options.reads === undefined ? null : { reads: options.reads }),
       },
     );
+    this.cluster.truth = this.checkers.truth;
     this.cluster.onRestart = (node) => this.checkers.onRestart(node);
     const { loop, cluster, network, checkers } = this;
     const orphans = new Orphans({ loop, cluster, network, truth: checkers.truth });
@@ -136,6 +139,50 @@ export class PlainWorld {
   /** As group 0 has decided it by now, whether or not anybody was told; null: it has no such plan. */
   plan(id: number): Plan | null {
     return this.checkers.truth.state?.plans.find((plan) => plan.id === id) ?? null;
+  }
+
+  /** Starts a hand-over, and returns its plan's id as soon as the meta group has it. Throws if it is refused. */
+  beginHandOver(wish: AdminRequest): number {
+    const newest = (): number => this.checkers.truth.state?.plans.findLast((plan) => plan.handOver)?.id ?? 0;
+    const before = newest();
+    const request = { ...wish, dryRun: false, forwarded: false };
+    let problem: string | null = null;
+    this.cluster.call(this.leaderOf(0), 'manage', request, (failure) => (problem = failure?.message ?? null));
+    this.stepUntil(wish.action, SETTLED_MS, () => newest() !== before || problem !== null);
+    if (problem !== null) throw new Error(`${JSON.stringify(wish)}: ${String(problem)}`);
+    return newest();
+  }
+
+  /** Runs until the plan is done or aborted, and returns it. */
+  finish(id: number): Plan {
+    const plan = (): Plan => must(this.plan(id), 'plan');
+    this.until(`plan ${id}`, SETTLED_MS, () => (isPlanOver(plan()) ? null : JSON.stringify(plan())));
+    return plan();
+  }
+
+  /** Runs until the hand-over has just reached this step. */
+  stepTo(step: Step): void {
+    this.stepUntil(`the step ${step}`, SETTLED_MS, () => currentStep(this.checkers) === step);
+  }
+
+  /** Gives the slots from `at` on to a new shard, and returns its id. By default the cluster chooses the slot. */
+  split(group: number, at = 0): number {
+    return this.handOver(splitting(group, at));
+  }
+
+  /** Hands all slots of `source` to its neighbor `group`. */
+  merge(group: number, source: number): void {
+    this.handOver(merging(group, source));
+  }
+
+  moveSlots(firstSlot: number, lastSlot: number, to: number): void {
+    this.handOver(movingSlots(firstSlot, lastSlot, to));
+  }
+
+  private handOver(wish: AdminRequest): number {
+    const { state, handOver } = this.finish(this.beginHandOver(wish));
+    assert.equal(state, 'done');
+    return must(handOver, 'hand-over').target;
   }
 
   /** Event by event, so that what a test does next comes right after the one that brought this about. */

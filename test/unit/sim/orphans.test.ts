@@ -73,7 +73,7 @@ class Story {
     this.orphans = new Orphans({
       loop: { now: () => this.nowMs, isPaused: () => false },
       network: { isCut: (from: number, to: number) => this.isCut && from !== to },
-      cluster: { machines, status, options: { shards: 1 } },
+      cluster: { machines, status, highestGroup: 1 },
       truth,
       // Of machines and their status only what is looked at.
     } as unknown as OrphanWorld);

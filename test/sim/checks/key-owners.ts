@@ -1,0 +1,91 @@
+/**
+ * No key has two owners, judged by the shards' own states and not by any map.
+ *
+ * A shard's state is that after the newest entry that any of its replicas has applied. A replica that lags may still think that
+ * it owns a key, but can't commit a write or confirm a read before it has caught up.
+ */
+import {
+  encodeUtf8,
+  hasKey,
+  hasSlots,
+  type GroupId,
+  type LogIndex,
+  type OwnedKeys,
+  type Ownership,
+} from '../../../src/base/index.js';
+import type { ShardState } from '../../../src/kv/state/shard-state.js';
+
+/** Keys that are tried for each placement. They hash to slots all over the range. */
+const PROBES = Array.from({ length: 32 }, (_, i) => `~${i}`);
+/** For the probes of a prefix. */
+const ANY_DATABASE = 7;
+
+export interface ShardFacts {
+  readonly ownership: Ownership;
+  readonly isSealed: boolean;
+  readonly isPrepared: boolean;
+  readonly hasReceived: boolean;
+  readonly hasStrays: boolean;
+}
+
+export function factsOf(machine: object): ShardFacts | null {
+  const { state } = machine as { readonly state?: ShardState };
+  if (state?.ownership === undefined) return null;
+  const { isSealed, isPrepared, receivedCount, strays } = state.handOver;
+  return {
+    ownership: state.ownership,
+    isSealed,
+    isPrepared,
+    hasReceived: receivedCount > 0,
+    hasStrays: strays.keyCount > 0,
+  };
+}
+
+export class KeyOwners {
+  /** A group went on after it had lost its majority, and maybe entries, so its newest state is unknown. */
+  isLost = false;
+  private readonly shards = new Map<GroupId, ShardFacts>();
+  private readonly applied = new Map<GroupId, LogIndex>();
+
+  of(group: GroupId): ShardFacts | undefined {
+    return this.shards.get(group);
+  }
+
+  /** Takes a shard's state after an entry. Returns the violation, or null. */
+  take(group: GroupId, index: LogIndex, facts: ShardFacts): string | null {
+    if (this.isLost || index <= (this.applied.get(group) ?? 0)) return null;
+    const before = this.shards.get(group);
+    this.applied.set(group, index);
+    this.shards.set(group, facts);
+    if (before?.ownership === facts.ownership && before.isSealed === facts.isSealed) return null;
+    const { epoch } = facts.ownership;
+    if (before !== undefined && epoch < before.ownership.epoch)
+      return `shard ${group} went back from epoch ${before.ownership.epoch} to ${epoch}`;
+    for (const [other, others] of this.shards) {
+      const shared = other === group ? null : sharedKey(facts, others);
+      if (shared !== null)
+        return `shard ${group} in epoch ${epoch} and shard ${other} in epoch ${others.ownership.epoch} both serve ${shared}`;
+    }
+    return null;
+  }
+}
+
+/** A shard serves the keys that are in each of these. */
+function servedBy({ ownership, isSealed }: ShardFacts): OwnedKeys[] {
+  return isSealed && ownership.next !== null ? [ownership, ownership.next] : [ownership];
+}
+
+function sharedKey(a: ShardFacts, b: ShardFacts): string | null {
+  const all = [...servedBy(a), ...servedBy(b)];
+  const firstSlot = Math.max(...all.map((keys) => keys.firstSlot));
+  if (hasSlots({ firstSlot, lastSlot: Math.min(...all.map((keys) => keys.lastSlot)) }))
+    return `slot ${firstSlot}`;
+  for (const { database = ANY_DATABASE, prefix } of all.flatMap(({ placements }) => placements.list)) {
+    for (const probe of PROBES) {
+      const key = encodeUtf8(prefix + probe);
+      if (all.every((keys) => hasKey(keys, database, key, 0, key.length)))
+        return `the key ${prefix + probe} of database ${database}`;
+    }
+  }
+  return null;
+}
