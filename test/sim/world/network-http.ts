@@ -46,7 +46,8 @@ export class SimHttp implements HttpListeners {
     this.wire.loop.schedule(this.owner, 0, () => done(null));
   }
 
-  get(address: string, path: string, done: (response: HttpResponse | null) => void): void {
+  get(address: string, target: string, done: (response: HttpResponse | null) => void): void {
+    const [path = '', query = ''] = target.split('?');
     const { loop } = this.wire;
     let answered = false;
     const answer = (response: HttpResponse | null): void => {
@@ -57,7 +58,7 @@ export class SimHttp implements HttpListeners {
     loop.schedule(WORLD, this.wire.drawDelay(this.prng), () => {
       const listener = this.wire.listenerAt(address);
       if (!(listener instanceof HttpListener) || loop.isDead(listener.owner)) answer(null);
-      else listener.handle(fakeHttpRequest({ path, caller: new FakeCaller('sim:1') }), answer);
+      else listener.handle(fakeHttpRequest({ path, query, caller: new FakeCaller('127.0.0.1:1') }), answer);
     });
   }
 }

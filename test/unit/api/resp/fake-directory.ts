@@ -6,6 +6,8 @@ import { EMPTY_SHARD_MAP, ShardMap, slotRanges } from '../../../../src/topology/
 /** Nodes 1 to 3, shards 1 to `shardCount`; shard n is led by node ((n - 1) mod 3) + 1 in term 10 + n. */
 export class FakeDirectory implements ClusterDirectory {
   mapKnown = true;
+  routingVersion = 0;
+  routingChanges = 0;
   readonly leaders = new Map<number, number>();
   readonly addresses = new Map<number, NodeAddresses>();
   /** Of shards 1, 2, …: a test may give other ones. */
@@ -49,6 +51,9 @@ export class FakeDirectory implements ClusterDirectory {
         ...range,
         replicas: [...this.addresses.keys()].map((node) => ({ id: node, node })),
       })),
+      undefined,
+      this.routingVersion,
+      this.routingChanges,
     );
   }
 

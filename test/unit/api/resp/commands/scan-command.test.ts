@@ -4,6 +4,7 @@
  */
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
+import { NO_PLACEMENTS } from '../../../../../src/base/index.js';
 import { KvGateway } from '../kv-gateway.js';
 import { multibulk, RespHarness, type FakeStream } from '../resp-harness.js';
 
@@ -144,6 +145,19 @@ describe('SCAN', () => {
     expect(found.sort()).toEqual([...keys].sort());
   });
 
+  it('E224 begins again while the shards have other placements than the node', () => {
+    const harness = new RespHarness({}, new KvGateway(2));
+    const client = harness.connect();
+    const keys = names('k', 50);
+    put(harness, client, keys);
+    const placements = NO_PLACEMENTS.with({ prefix: 'other:', slot: 0, isQueue: false });
+    harness.gateway.placeInShards(placements);
+    const page = scan(harness, client, '0');
+    expect([page.keys, page.cursor === '0']).toEqual([[], false]);
+    const found = walk(harness, client, [], () => (harness.gateway.placements = placements));
+    expect(found.sort()).toEqual(keys.sort());
+  });
+
   it('MATCH filters the keys that are read, and pages may be empty', () => {
     const harness = new RespHarness({}, new KvGateway(4));
     const client = harness.connect();
@@ -277,6 +291,18 @@ describe('SCAN through a listener that redirects', () => {
       cursor = page.cursor;
     }
     expect([...first.keys, ...rest].sort()).toEqual([...whole].sort());
+  });
+
+  it('E224 covers all shards after a hand-over, which may have taken keys to a node that was scanned already', () => {
+    const harness = new RespHarness({}, new KvGateway(6));
+    const [plain, cluster] = [harness.connect(), harness.connect(true, 'moved')];
+    const keys = names('k', 600);
+    put(harness, plain, keys);
+    const found = walk(harness, cluster, ['COUNT', '50'], (call) => {
+      if (call === 2 || call === 5) harness.directory.routingChanges++;
+    });
+    expect(new Set(found)).toEqual(new Set(keys));
+    expect(found.length).toBeLessThanOrEqual(700);
   });
 
   it('is empty, and so are KEYS, RANDOMKEY and DBSIZE, where this node leads nothing', () => {
