@@ -15,15 +15,7 @@ import {
   UNARY_REQUESTS,
   type RequestHeader,
 } from '../../codec/cache/index.js';
-import {
-  beginCall,
-  commandNamed,
-  hasSession,
-  KEY_BYTES_MAX,
-  putValue,
-  skipResult,
-  Tag,
-} from '../../kv/index.js';
+import { beginCall, commandNamed, KEY_BYTES_MAX, putValue, skipResult, Tag } from '../../kv/index.js';
 import { PendingCounts, type ResultSink } from '../../gateway/index.js';
 import { BATCH_OPERATIONS_MAX, deadlineOf, MESSAGE_MARGIN_BYTES, type CallDeps } from './call-deps.js';
 import {
@@ -205,9 +197,8 @@ export class BatchCall implements ResultSink {
     const { gateway, scratch } = this.deps;
     const token = this.commands.size;
     this.commands.set(token, items);
-    const isInSession = hasSession(scratch.buffer, 0);
-    gateway[isInSession ? 'submitToShard' : 'submit'](
-      isInSession ? gateway.shardOf(slot) : slot,
+    gateway.submit(
+      slot,
       scratch.buffer,
       0,
       scratch.length,

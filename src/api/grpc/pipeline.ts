@@ -312,8 +312,6 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     if (call !== null) span?.setKey(call.key);
     if (reader.isResolve) this.encodeResolve();
     let { shard } = reader;
-    // Another shard would not recognize the repetition of a write.
-    const mayReroute = shard === 0 && reader.sequence === 0;
     let slot = 0;
     if (shard === 0) {
       slot = ofShard?.slot ?? gateway.placements.slotOf(0, reader.bytes, reader.keyStart, reader.keyEnd);
@@ -337,7 +335,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const parent = span ?? this.requestSpan;
     const { buffer, length } = scratch;
     const { deadline, readFlags } = this;
-    if (mayReroute) gateway.submit(slot, buffer, 0, length, deadline, this, token, readFlags, parent);
+    if (reader.shard === 0) gateway.submit(slot, buffer, 0, length, deadline, this, token, readFlags, parent);
     else gateway.submitToShard(shard, buffer, 0, length, deadline, this, token, readFlags, parent);
   }
 

@@ -218,8 +218,7 @@ export class SingleCall implements ResultSink {
     const refusal =
       command === undefined ? this.encodeOperation(request) : this.encodeCommand(header, command);
     if (refusal !== null) return this.fail(refusal.reason, refusal.message);
-    const isInSession = hasSession(scratch.buffer, 0);
-    if (isInSession) {
+    if (hasSession(scratch.buffer, 0)) {
       const ended = refusalOfRouting(header, deps.directory);
       if (ended !== null) return this.fail(ended.reason, ended.message);
       const { session, sequence, lowestUnanswered } = header;
@@ -229,8 +228,8 @@ export class SingleCall implements ResultSink {
     const slot = this.call?.slot ?? deps.gateway.placements.slotOf(0, this.key);
     this.shard = deps.gateway.shardOf(slot);
     const deadline = deadlineOf(deps, header, this.startedMs, callMs);
-    deps.gateway[isInSession ? 'submitToShard' : 'submit'](
-      isInSession ? this.shard : slot,
+    deps.gateway.submit(
+      slot,
       scratch.buffer,
       0,
       scratch.length,

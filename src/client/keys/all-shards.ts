@@ -10,7 +10,6 @@ import type { AnswerReader } from '../calls/call.js';
 import { sharedDeadline, sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
 import { readSignal, type CallOptions } from '../client-options.js';
-import { clusterWasReplaced } from '../connections/operation.js';
 import { checkOptions, invalidArgument, readChoice, readFlag, readInteger } from '../arguments.js';
 import { CALL_OPTIONS } from './key-operations.js';
 import { decodeString, encodeKey, isLockValue, type Key } from '../keys-and-values.js';

@@ -8,9 +8,10 @@ import { scanPages } from '../../../src/client/keys/scan-pages.js';
 import type { AdminRequest, PlaceRequest } from '../../../src/ports/index.js';
 import { stateOf } from '../../support/clients/cluster-keys.js';
 import { encodeRequest, RespReplies, type RespReply } from '../clients/resp-replies.js';
+import { merging, movingSlots, splitting } from '../hand-overs/requests.js';
 import { all, playing, type CacheWorld } from '../worlds/cache-world.js';
 
-/** Resolves when the plan is done. */
+/** Resolves when the plan is done. Unlike with `world.split`, the clients' promises settle meanwhile. */
 async function manage(world: CacheWorld, wish: AdminRequest): Promise<void> {
   const request = { ...wish, dryRun: false, forwarded: false };
   await new Promise<void>((resolve, reject) =>
@@ -45,13 +46,13 @@ function split(world: CacheWorld, at: number): Promise<void> {
   const shard = world.checkers.truth.state?.shards.find(
     ({ firstSlot, lastSlot }) => firstSlot < at && at <= lastSlot,
   );
-  return manage(world, { action: 'split', group: shard?.id ?? 0, at, parts: 0, nodes: [], force: true });
+  return manage(world, splitting(shard?.id ?? 0, at));
 }
 
 /** Merges the shard at this position into the one at that position. */
 function merge(world: CacheWorld, from: number, into: number): Promise<void> {
   const [source = 0, group = 0] = [from, into].map((position) => shardsOf(world)[position]);
-  return manage(world, { action: 'merge', group, source, force: true });
+  return manage(world, merging(group, source));
 }
 
 /** Every kind of change, for a cluster that has one shard. Keys move to lower and to higher slots. */
@@ -60,14 +61,7 @@ function changesOf(world: CacheWorld): (() => Promise<void>)[] {
     () => split(world, 8000),
     () => split(world, 3000),
     () => merge(world, 0, 1),
-    () =>
-      manage(world, {
-        action: 'moveSlots',
-        firstSlot: 8000,
-        lastSlot: 11_999,
-        to: shardsOf(world)[0] ?? 0,
-        force: true,
-      }),
+    () => manage(world, movingSlots(8000, 11_999, shardsOf(world)[0] ?? 0)),
     () => place(world, { action: 'add', prefix: 'k:1', shard: shardsOf(world)[0] ?? 0 }),
     () => split(world, 14_000),
     () => place(world, { action: 'remove', prefix: 'k:1' }),
@@ -289,7 +283,7 @@ describe('E224 scans return every key, those of the SDK and KEYS once,', () => {
     playing(async (cache, world) => {
       await fill(cache);
       const scans: { pages: AsyncGenerator<string[]>; found: string[]; mayRepeat: boolean }[] = [];
-      // Each change meets scans that have read a tenth, two tenths, and so on.
+      // Each change meets scans at many positions, since two of each kind begin before every change.
       for (const change of changesOf(world)) {
         for (const count of [25, 70]) {
           scans.push({ pages: sdkPages(cache, count), found: [], mayRepeat: false });

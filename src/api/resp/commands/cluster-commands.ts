@@ -2,7 +2,7 @@
  * CLUSTER, and the other commands that clients of Redis Cluster send: READONLY, READWRITE, ASKING. Replies have the form of
  * Redis 7.0. They list the nodes that have a listener of the same kind as the client's (cluster-topology.ts).
  */
-import { SLOT_COUNT, type ByteWriter, type KeyPlacements, type Slot } from '../../../base/index.js';
+import { SLOT_COUNT, type ByteWriter, type Slot } from '../../../base/index.js';
 import {
   NOT_AN_INTEGER,
   Outcome,
