@@ -79,7 +79,9 @@ export class HandOverMetrics {
   }
 
   private ended(kind: string, outcome: string): Counter {
-    const help = 'Splits, merges, slot moves and placements that ended';
-    return this.registry.counter('hand_overs_total', help, { kind, outcome });
+    return this.registry.counter('hand_overs_total', 'Splits, merges, slot moves and placements that ended', {
+      kind,
+      outcome,
+    });
   }
 }

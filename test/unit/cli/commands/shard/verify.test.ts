@@ -132,7 +132,7 @@ describe('shard verify', () => {
     });
   });
 
-  it.each(['0', '-1', 'x', '1.5', '16385'])('of shard %s is a mistake of usage', async (which) => {
+  it.each(['0', '-1', 'x', '1.5', '4294967296'])('of shard %s is a mistake of usage', async (which) => {
     const { code, asked } = await run(['shard', 'verify', '--', which], ['equal']);
     expect([code, asked]).toEqual([2, []]);
   });
