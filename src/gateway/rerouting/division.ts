@@ -51,6 +51,8 @@ import type { ResultSink } from '../pending-commands.js';
 
 /** Tag and count of an array. */
 const ARRAY_HEAD_BYTES = 5;
+/** With placements, the same key may have another slot there. */
+const USE_OTHER_DATABASE = ['move', 'copy'];
 
 /** How a request was routed before. */
 export interface Origin {
@@ -108,23 +110,19 @@ export function divide(request: Uint8Array, origin: Origin, map: ShardMap): Divi
 }
 
 /**
- * What a sealed shard, which owns `keys` and is about to own `next`, does with the request. `unknown`: that depends on keys which
+ * What a sealed shard that is about to own `next` does with the request. `unknown`: that depends on keys which
  * the request doesn't declare.
  */
-export function sealVerdictOf(
-  request: Uint8Array,
-  keys: OwnedKeys,
-  next: OwnedKeys,
-): 'served' | 'refused' | 'unknown' {
+export function sealVerdictOf(request: Uint8Array, next: OwnedKeys): 'served' | 'refused' | 'unknown' {
   const parsed = parse(request);
   const all = [parsed, ...(parsed.nested ?? [])];
   const stays = ({ database, bytes }: Key): boolean => hasKey(next, database, bytes, 0, bytes.length);
   if (all.some((each) => each.command?.keys.length === 0 || !each.keys.every(stays))) return 'refused';
   const mayUseOtherKeys = ({ request: [op = 0], command }: Parsed): boolean =>
-    isScript(op) || command?.definition?.checkAccess !== undefined;
-  // With placements, MOVE and COPY may find their key sealed in the other database.
-  const isPlaced = !keys.placements.isEmpty || !next.placements.isEmpty;
-  return isPlaced || all.some(mayUseOtherKeys) ? 'unknown' : 'served';
+    isScript(op) ||
+    command?.definition?.checkAccess !== undefined ||
+    USE_OTHER_DATABASE.includes(command?.name ?? '');
+  return all.some(mayUseOtherKeys) ? 'unknown' : 'served';
 }
 
 function whole(slot: Slot, request: Uint8Array): Division {

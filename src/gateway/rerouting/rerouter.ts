@@ -88,6 +88,8 @@ interface HeldRequest {
   /** The map by which `division` was made. */
   map: ShardMap | null;
   division: Division | Indivisible;
+  /** The sealed shard that it waits for. This saves parsing it at every poll. */
+  sealedBy: ShardView | undefined;
 }
 
 /** The commands of one connection that wait. */
@@ -219,7 +221,15 @@ export class Rerouter {
     const sequence = table.sequenceOf(row);
     detour.isSorted &&= sequence >= (detour.held.at(-1)?.sequence ?? 0);
     const handle = table.handleOf(row);
-    detour.held.push({ handle, sequence, request, refusedTag, map: null, division: 'otherKeys' });
+    detour.held.push({
+      handle,
+      sequence,
+      request,
+      refusedTag,
+      map: null,
+      division: 'otherKeys',
+      sealedBy: undefined,
+    });
     table.setRerouted(row);
     this.stepSoon(detour);
   }
@@ -307,6 +317,10 @@ export class Rerouter {
     const { map } = this;
     const row = table.rowOf(held.handle);
     if (row < 0) return 'done';
+    if (held.sealedBy?.isCurrent === true) {
+      this.ask(held.sealedBy);
+      return 'blocked';
+    }
     const { shard, keys } = table.viewOf(row) as ShardView;
     const sink = table.sinkOf(row);
     if (held.map !== map)
@@ -326,12 +340,13 @@ export class Rerouter {
     const verdicts = pieces.map(({ request }, index) => {
       const view = views[index] as ShardView;
       if (view.tag === 0 || hasRefused(view)) return 'refused';
-      return view.next === null ? 'served' : sealVerdictOf(request, view.keys, view.next);
+      return view.next === null ? 'served' : sealVerdictOf(request, view.next);
     });
     const refusing = views.filter((_, index) => verdicts[index] === 'refused');
     // The shard and the map agree, so no later map would help.
     if (refusing.some(({ openedAt }) => openedAt !== NEVER)) return this.failStale(held);
     for (const view of refusing) this.ask(view);
+    held.sealedBy = refusing.find(({ next }) => next !== null);
     if (refusing.length > 0) return 'blocked';
 
     const token = table.tokenOf(row);

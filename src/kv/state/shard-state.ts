@@ -551,6 +551,8 @@ export class ShardState {
   /** Exchanges the items of two databases. They keep their versions. */
   swap(a: number, b: number): void {
     if (a === b) return;
+    // The other shards may get their part of the SWAPDB too late, and a shard can't swap only the keys that it has taken over.
+    this.handOver.isBroken ||= this.ownership.next !== null;
     const exchange = (): void => {
       this.databases.swap(a, b);
       this.rules.onSwapped(a, b);

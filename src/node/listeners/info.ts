@@ -8,9 +8,12 @@ import {
   type OperationDone,
 } from '../../api/index.js';
 import {
+  areSameSlots,
   ByteReader,
   ByteWriter,
   EMPTY_BYTES,
+  hasSlots,
+  NO_SLOTS,
   META_GROUP,
   VERSION,
   type MetricsRegistry,
@@ -77,6 +80,7 @@ export class RedisOperations implements NodeOperations, NodeService {
   constructor(private readonly deps: RedisOperationsDeps) {
     this.survey = new DatabaseSurvey({
       ...deps,
+      routingOfLed: () => this.routingOf(this.shards().filter(isLeader)),
       ledHere: () => databasesOf(this.shards().filter(isLeader), deps.clock.wallMs()),
     });
     this.startedAtMs = deps.clock.monoMs();
@@ -154,7 +158,20 @@ export class RedisOperations implements NodeOperations, NodeService {
   countKeys(done: (databases: readonly DatabaseFacts[]) => void): readonly DatabaseFacts[] | null {
     const { host, view, clock } = this.deps;
     const isAllHere = view.map.shards.every(({ id }) => host.replica(id) !== null);
-    return isAllHere ? databasesOf(this.shards(), clock.wallMs()) : this.survey.ask(done);
+    const isKnown = isAllHere && this.routingOf(this.shards()) !== IN_FLUX;
+    return isKnown ? databasesOf(this.shards(), clock.wallMs()) : this.survey.ask(done);
+  }
+
+  /** Counts of keys may be added up if this is the same for all of them, and not `IN_FLUX`. */
+  private routingOf(replicas: readonly Replica[]): number {
+    const { map } = this.deps.view;
+    const followsMap = ({ group, machine }: Replica): boolean => {
+      const ownership = machine.memory?.ownership;
+      const slots = map.shard(group) ?? NO_SLOTS;
+      if (ownership === undefined || !areSameSlots(ownership, slots)) return false;
+      return !hasSlots(slots) || ownership.placements.hasSlotsOf(map.placements);
+    };
+    return replicas.every(followsMap) ? map.routingVersion + 1 : IN_FLUX;
   }
 
   readonly changeUsers: NodeOperations['changeUsers'] = (change, done) =>
@@ -252,6 +269,11 @@ function outputLimits({ limits }: NodeSettings): string {
 }
 
 const ANSWER_MS_MAX = 200;
+/** A shard has applied a hand-over that the node's map doesn't have, or the other way around. */
+const IN_FLUX = 0;
+/** A survey that meets the commit of a hand-over is repeated. */
+const REPEAT_MS = 20;
+const REPEATS_MAX = 10;
 
 type Done = (databases: readonly DatabaseFacts[]) => void;
 
@@ -260,6 +282,8 @@ export interface DatabaseSurveyDeps {
   readonly timers: Timers;
   /** The databases of the shards that this node leads. */
   readonly ledHere: () => readonly DatabaseFacts[];
+  /** The routing version plus one that these shards are at; or `IN_FLUX`. */
+  readonly routingOfLed: () => number;
 }
 
 /** The question that waits for answers. Everybody who asks meanwhile gets the same ones. */
@@ -268,7 +292,11 @@ interface Question {
   readonly waitsFor: Set<NodeId>;
   readonly found: DatabaseFacts[];
   readonly askers: Done[];
-  readonly cancel: CancelTimer;
+  readonly routing: number;
+  readonly repeats: number;
+  /** Some keys may be missing from `found`, or be in it twice. */
+  isMixed: boolean;
+  cancel: CancelTimer;
 }
 
 /**
@@ -292,20 +320,29 @@ export class DatabaseSurvey implements BusListener {
       this.question.askers.push(done);
       return null;
     }
-    const { bus, timers, ledHere } = this.deps;
+    const { bus, ledHere, routingOfLed } = this.deps;
+    if (bus.linked().length === 0 && routingOfLed() !== IN_FLUX) return sumOf(ledHere());
+    this.begin([done], 0);
+    return null;
+  }
+
+  private begin(askers: Done[], repeats: number): void {
+    const { bus, timers, ledHere, routingOfLed } = this.deps;
     const nodes = bus.linked();
-    if (nodes.length === 0) return sumOf(ledHere());
+    const routing = routingOfLed();
     this.question = {
       number: ++this.lastNumber,
       waitsFor: new Set(nodes),
       found: [...ledHere()],
-      askers: [done],
-      cancel: timers.after(ANSWER_MS_MAX, () => this.finish()),
+      askers,
+      routing,
+      repeats,
+      isMixed: routing === IN_FLUX,
+      cancel: timers.after(nodes.length === 0 ? 0 : ANSWER_MS_MAX, () => this.finish()),
     };
     this.w.reset();
     this.w.u32(this.question.number);
     for (const node of nodes) bus.send(node, BusTopic.databasesQuery, this.w.buffer, 0, this.w.length);
-    return null;
   }
 
   onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
@@ -313,6 +350,7 @@ export class DatabaseSurvey implements BusListener {
     const number = r.u32();
     if (topic === BusTopic.databasesQuery) this.answer(from, number);
     else if (this.question?.number === number && this.question.waitsFor.delete(from)) {
+      if (r.u64() !== this.question.routing) this.question.isMixed = true;
       while (r.remaining > 0) this.question.found.push(readDatabase(r));
       if (this.question.waitsFor.size === 0) this.finish();
     }
@@ -327,6 +365,7 @@ export class DatabaseSurvey implements BusListener {
     const { w } = this;
     w.reset();
     w.u32(number);
+    w.u64(this.deps.routingOfLed());
     for (const { database, keys, expires, averageTtlMs } of this.deps.ledHere()) {
       w.u8(database);
       w.u64(keys);
@@ -339,8 +378,15 @@ export class DatabaseSurvey implements BusListener {
   private finish(): void {
     const { question } = this;
     if (question === null) return;
-    this.question = null;
     question.cancel();
+    if (question.isMixed && question.repeats < REPEATS_MAX) {
+      question.waitsFor.clear();
+      question.cancel = this.deps.timers.after(REPEAT_MS, () =>
+        this.begin(question.askers, question.repeats + 1),
+      );
+      return;
+    }
+    this.question = null;
     const databases = sumOf(question.found);
     for (const done of question.askers) done(databases);
   }

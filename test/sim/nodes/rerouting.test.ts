@@ -1,12 +1,15 @@
 /** Redis clients while shards split and merge: no errors, no change of order, and nothing applied twice. */
 import { expect, test } from 'vitest';
 
-import { Prng } from '../../../src/base/index.js';
-import type { ByteStream } from '../../../src/ports/index.js';
-import { show } from '../clients/resp-call.js';
+import { ByteReader, ByteWriter, META_GROUP, Prng } from '../../../src/base/index.js';
+import { encodeRouteStatus, readRouteStatus, type Kv } from '../../../src/kv/index.js';
+import { EMPTY_META, openHandOver } from '../../../src/meta/index.js';
+import type { AdminRequest, ByteStream } from '../../../src/ports/index.js';
+import { askRedis, show } from '../clients/resp-call.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
-import type { Machine } from '../world/cluster.js';
+import type { CreateSimNode, Machine } from '../world/cluster.js';
 import { BackupWorld } from '../worlds/backup-world.js';
+import { nodeUnderTest } from '../worlds/node-under-test.js';
 
 /** Their slots are 3300, 7365, 11298 and 15495: one in each quarter. */
 const TAGS = ['{b}', '{c}', '{d}', '{a}'];
@@ -36,21 +39,18 @@ class Client {
   }
 }
 
-/** Keeps a pipeline full. It has two databases to itself, so it knows every reply. */
+/** Keeps a pipeline full. It has a database to itself, so it knows every reply. */
 class ModelClient {
   readonly expected: string[] = [];
   isStopped = false;
   private readonly client: Client;
-  private values = new Map<string, number>();
-  private swapped = new Map<string, number>();
+  private readonly values = new Map<string, number>();
 
   constructor(
     world: BackupWorld,
     via: Machine,
-    private readonly database: number,
+    database: number,
     private readonly prng: Prng,
-    /** Sends commands on all keys too. */
-    private readonly isOnAllKeys: boolean,
   ) {
     this.client = new Client(world, via, () => this.fill());
     this.send(['SELECT', String(database)], 'OK');
@@ -71,7 +71,7 @@ class ModelClient {
 
   private sendNext(): void {
     const { prng, values } = this;
-    const kind = prng.below(this.isOnAllKeys ? 14 : 10);
+    const kind = prng.below(11);
     if (kind < 7) return this.send(...this.draw());
     if (kind < 9) {
       const queued = [this.draw(), this.draw(), this.draw()];
@@ -86,13 +86,7 @@ class ModelClient {
       this.send(['INCR', key], 'QUEUED');
       return this.send(['EXEC'], `[${this.increment(key)}]`);
     }
-    if (kind < 13) return this.send(['DBSIZE'], values.size);
-    if (prng.chance(0.5)) {
-      values.clear();
-      return this.send(['FLUSHDB'], 'OK');
-    }
-    [this.values, this.swapped] = [this.swapped, values];
-    this.send(['SWAPDB', String(this.database), String(this.database + 1)], 'OK');
+    this.send(['DBSIZE'], values.size);
   }
 
   private draw(): [words: string[], reply: string | number] {
@@ -126,10 +120,8 @@ class ModelClient {
   }
 }
 
-function startClients(world: BackupWorld, seed: number, isOnAllKeys: boolean): () => void {
-  const clients = world.three.map(
-    (via, i) => new ModelClient(world, via, 2 * i, new Prng(3 * seed + i), isOnAllKeys),
-  );
+function startClients(world: BackupWorld, seed: number): () => void {
+  const clients = world.three.map((via, i) => new ModelClient(world, via, 2 * i, new Prng(3 * seed + i)));
   return () => {
     for (const client of clients) client.isStopped = true;
     for (const { replies, expected } of clients) {
@@ -143,10 +135,10 @@ function startClients(world: BackupWorld, seed: number, isOnAllKeys: boolean): (
 }
 
 test.each([1, 2, 3])(
-  'pipelines keep their order through splits, merges and placements (seed %i)',
+  'E224 pipelines keep their order, and DBSIZE is exact, through splits, merges and placements (seed %i)',
   async (seed) => {
     const world = new BackupWorld(1, seed);
-    const check = startClients(world, seed, false);
+    const check = startClients(world, seed);
     await world.json('shard split 1 --at 8192');
     await world.json('shard split 2 --at 12288');
     await world.json('shard move-slots 4096-8191 --to 2');
@@ -157,3 +149,172 @@ test.each([1, 2, 3])(
     check();
   },
 );
+
+function isSealed(kv: Kv): boolean {
+  if (kv.ownership.next === null || kv.isApplying) return false;
+  const [request, result] = [new ByteWriter(), new ByteWriter()];
+  encodeRouteStatus(request);
+  kv.read(request.buffer, 0, request.length, 0, result);
+  return readRouteStatus(new ByteReader(result.view()))?.isSealed === true;
+}
+
+/** A cluster with two shards, in which a test can act at a chosen moment of a hand-over. */
+class HandOverWorld extends BackupWorld {
+  constructor(
+    seed: number,
+    private readonly kvs: Kv[] = [],
+  ) {
+    const createNode: CreateSimNode = (ports, settings, onRaft, onKv) =>
+      nodeUnderTest(null)(ports, settings, onRaft, (...told) => {
+        kvs.push(told[0]);
+        onKv?.(...told);
+      });
+    super(2, seed, undefined, { createNode });
+  }
+
+  /** Returns right after the first replica has applied the seal, or has begun to copy. */
+  begin(request: AdminRequest, until: 'copying' | 'sealed' = 'sealed'): void {
+    this.cluster.call(
+      this.leaderOf(META_GROUP),
+      'manage',
+      { ...request, dryRun: false, forwarded: false },
+      () => undefined,
+    );
+    const isThere = (kv: Kv): boolean => (until === 'sealed' ? isSealed(kv) : kv.ownership.next !== null);
+    this.stepUntil(until, 10_000, () => this.kvs.some(isThere));
+  }
+
+  finish(): void {
+    this.until('the end of the hand-over', 30_000, () =>
+      openHandOver(this.checkers.truth.state ?? EMPTY_META) === undefined ? null : 'it is open',
+    );
+  }
+
+  reply(client: Client, msMax: number): string | undefined {
+    this.stepUntil('a reply', msMax, () => client.replies.length > 0);
+    return client.replies.shift();
+  }
+}
+
+const REQUESTS = {
+  merge: { action: 'merge', group: 1, source: 2, force: true },
+  split: { action: 'split', group: 2, at: 12288, parts: 0, nodes: [], force: true },
+} satisfies Record<string, AdminRequest>;
+const MOMENTS = (['merge', 'split'] as const).flatMap((kind) =>
+  (['copying', 'sealed'] as const).flatMap((until) =>
+    [0, 2, 6].map((delayMs) => [kind, until, delayMs] as const),
+  ),
+);
+
+test.each(MOMENTS)(
+  'E225 SWAPDB and FLUSHALL reach every key of a %s, when it is %s, after %i ms',
+  (kind, until, delayMs) => {
+    for (const command of [['SWAPDB', '0', '1'], ['FLUSHALL']]) {
+      const world = new HandOverWorld(delayMs + 1);
+      world.ask(['MSET', ...KEYS.flatMap((key) => [key, 'old'])], ['SELECT', '1'], ['SET', '{a}3', 'other']);
+      const client = new Client(world, world.three[delayMs % 3] as Machine);
+      world.run(20);
+      world.begin(REQUESTS[kind], until);
+      world.run(delayMs);
+      client.send(command, ['MSET', '{b}4', 'new', '{a}4', 'new']);
+      world.finish();
+      client.send(['DBSIZE'], ['SELECT', '1'], ['DBSIZE']);
+      world.stepUntil('the replies', 1000, () => client.replies.length === 5);
+      expect(client.replies.join(' ')).toBe(command[0] === 'SWAPDB' ? 'OK OK 3 OK 8' : 'OK OK 2 OK 0');
+    }
+  },
+);
+
+test.each(['merge', 'split'] as const)('E224 INFO counts every key once during a %s', (kind) => {
+  const world = new HandOverWorld(7);
+  world.fill('key:', 100);
+  // INFO counts in the node's own replicas, which have to catch up.
+  world.run(200);
+  const clients = world.three.map((via) => {
+    const client: Client = new Client(world, via, () => client.send(['INFO', 'keyspace']));
+    return client.send(['INFO', 'keyspace']);
+  });
+  world.begin(REQUESTS[kind]);
+  world.finish();
+  const counts = clients.flatMap(({ replies }) => replies.map((reply) => /keys=(\d+)/.exec(reply)?.[1]));
+  expect([...new Set(counts)]).toEqual(['100']);
+});
+
+test.each([1, 2, 3])(
+  'E222 writes in doubt are applied once if the old leader dies during the seal (seed %i)',
+  (seed) => {
+    const world = new HandOverWorld(seed);
+    const leader = world.leaderOf(2);
+    const via = world.three.find((machine) => machine !== leader) as Machine;
+    let sent = 0;
+    let isSending = true;
+    const client: Client = new Client(world, via, () => {
+      for (; isSending && sent < client.replies.length + 8; sent++) client.send(['INCR', '{a}1']);
+    });
+    client.send(['INCR', '{a}1']);
+    sent++;
+    world.begin(REQUESTS.merge);
+    world.run(seed - 1);
+    world.cluster.crash(leader, 'kill');
+    world.cluster.start(leader);
+    world.finish();
+    isSending = false;
+    world.stepUntil('the replies', 1000, () => client.replies.length === sent);
+    expect(client.replies).toEqual(Array.from({ length: sent }, (_, i) => String(i + 1)));
+  },
+);
+
+test.each(['merge', 'split'] as const)(
+  'E228 blocked clients follow their keys through a %s, in order',
+  (kind) => {
+    const world = new HandOverWorld(5);
+    const block = (via: Machine, ...words: string[]): Client => {
+      const client = new Client(world, via).send(words);
+      world.run(60);
+      return client;
+    };
+    const waiters = world.three.map((via) => block(via, 'BLPOP', '{d}q', '{a}q', '0'));
+    const [first] = world.three as [Machine];
+    const mover = block(first, 'BLMOVE', '{d}from', '{a}to', 'LEFT', 'LEFT', '0');
+    const reader = block(first, 'XREAD', 'BLOCK', '0', 'STREAMS', '{a}s', '$');
+    const producer = new Client(world, first);
+    world.begin(REQUESTS[kind]);
+    // Far less than the interval at which a client without a ticket polls.
+    const promptMs = 150;
+    producer.send(['XADD', '{a}s', '1-1', 'f', 'v']);
+    expect(world.reply(reader, promptMs)).toContain('1-1');
+    world.run(50);
+    for (const [i, waiter] of waiters.entries()) {
+      producer.send(['RPUSH', '{a}q', `job${i}`]);
+      expect(world.reply(waiter, promptMs)).toBe(`[{a}q job${i}]`);
+    }
+    producer.send(['RPUSH', '{d}from', 'job']);
+    expect(world.reply(mover, promptMs)).toMatch(kind === 'merge' ? /^job$/ : /^CROSSSLOT/);
+    expect(askRedis(world, first, ['LLEN', '{a}q'])).toBe('0');
+  },
+);
+
+test('WATCH outlasts a placement, and subscribers of a shard channel a merge', async () => {
+  const world = new HandOverWorld(6);
+  world.ask(['MSET', 'app:1', 'a', 'app:2', 'b']);
+  const [quiet, disturbed, subscriber] = world.three.map((via) => new Client(world, via)) as [
+    Client,
+    Client,
+    Client,
+  ];
+  quiet.send(['WATCH', 'app:1', 'app:3']);
+  disturbed.send(['WATCH', 'app:2']);
+  subscriber.send(['SSUBSCRIBE', '{a}news']);
+  world.run(50);
+  await world.json('place prefix app: --shard 2');
+  world.ask(['SET', 'app:2', 'b']);
+  await world.json('shard merge 1 2');
+  world.ask(['SPUBLISH', '{a}news', 'hello']);
+  for (const client of [quiet, disturbed]) client.send(['MULTI'], ['APPEND', 'app:1', '!'], ['EXEC']);
+  world.run(100);
+  expect([quiet, disturbed, subscriber].map(({ replies }) => replies.at(-1))).toEqual([
+    '[2]',
+    '[]',
+    '[smessage {a}news hello]',
+  ]);
+});

@@ -71,7 +71,6 @@ describe('malformed bytes', () => {
         [1, 4],
         [1, 0x80],
         [2, 16],
-        [3, 1],
       ] as const) {
         // prettier-ignore
         const changed = command.slice();

@@ -10,14 +10,19 @@ const golden = JSON.parse(
 ) as Record<string, string>;
 
 /** Node N leads shards with N keys in database 0; node 3 has keys in database 5, too. */
-function threeNodes(): { buses: FakeBuses; time: ManualTime; surveys: DatabaseSurvey[] } {
+function threeNodes(routings = [1, 1, 1]): { buses: FakeBuses; time: ManualTime; surveys: DatabaseSurvey[] } {
   const buses = new FakeBuses();
   const time = new ManualTime();
   const surveys = [1, 2, 3].map((node) => {
     const first = { database: 0, keys: node, expires: 1, averageTtlMs: 1000 * node };
     const other = { database: 5, keys: 7, expires: 0, averageTtlMs: 0 };
     const ledHere = (): DatabaseFacts[] => (node === 3 ? [first, other] : [first]);
-    return new DatabaseSurvey({ bus: buses.bus(node), timers: time, ledHere });
+    return new DatabaseSurvey({
+      bus: buses.bus(node),
+      timers: time,
+      ledHere,
+      routingOfLed: () => routings[node - 1] ?? 0,
+    });
   });
   return { buses, time, surveys };
 }
@@ -35,6 +40,19 @@ it('adds up what each node leads, and answers everybody who asked meanwhile', ()
   while (buses.deliver());
   expect(answers).toEqual([ALL, ALL]);
   expect(buses.sent).toHaveLength(4);
+});
+
+it('asks again if a node has counted on the other side of a hand-over', () => {
+  const routings = [1, 1, 9];
+  const { buses, time, surveys } = threeNodes(routings);
+  const answers: (readonly DatabaseFacts[])[] = [];
+  surveys[0]?.ask((found) => answers.push(found));
+  while (buses.deliver());
+  expect(answers).toEqual([]);
+  routings.fill(9);
+  time.advance(20);
+  while (buses.deliver());
+  expect(answers).toEqual([ALL]);
 });
 
 it('does not wait long for a node that is silent', () => {

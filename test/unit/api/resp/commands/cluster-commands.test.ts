@@ -5,7 +5,7 @@
  */
 import { beforeEach, describe, expect, it, test } from 'vitest';
 import { clusterNodeId } from '../../../../../src/api/resp/commands/cluster-topology.js';
-import { Consistency, slotOfKey } from '../../../../../src/base/index.js';
+import { Consistency, NO_SLOTS, slotOfKey, type SlotRange } from '../../../../../src/base/index.js';
 import { multibulk, RespHarness, type FakeStream } from '../resp-harness.js';
 
 const SLOT_DOWN = '-CLUSTERDOWN Hash slot not served\r\n';
@@ -55,6 +55,24 @@ describe('a moved listener', () => {
     }
     expect(ask(moved, 'SET', keyOf(1))).toBe("-ERR wrong number of arguments for 'set' command\r\n");
     expect(harness.gateway.submitted).toBe(0);
+  });
+
+  it('forwards a slot that has just moved, since its new leader might send the client back', () => {
+    const { directory } = harness;
+    const [first, second, third] = directory.ranges as [SlotRange, SlotRange, SlotRange];
+    // Shard 4 is merged into shard 2, and shard 3 takes the place of that.
+    directory.ranges = [first, { firstSlot: third.firstSlot, lastSlot: 16383 }, second, NO_SLOTS];
+    directory.routingVersion++;
+    expect(ask(moved, 'GET', keyOf(4))).toBe('$-1\r\n');
+    expect(ask(moved, 'GET', keyOf(1))).toContain('-MOVED');
+    harness.time.advance(1000);
+    expect(ask(moved, 'GET', keyOf(4))).toBe(`-MOVED ${slot(keyOf(4))} 10.0.0.2:7479\r\n`);
+    expect(ask(moved, 'CLUSTER', 'NODES').match(/connected.*/g)).toEqual([
+      'connected 0-4095',
+      'connected 8192-16383',
+      'connected 4096-8191',
+    ]);
+    expect(ask(moved, 'CLUSTER', 'INFO')).toContain('cluster_slots_ok:16384');
   });
 
   it('refuses keys of several slots, whether it leads them or not', () => {

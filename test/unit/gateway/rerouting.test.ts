@@ -1,0 +1,288 @@
+/** A gateway in front of real state machines, whose commands, seals and new maps come in the order that the test chooses. */
+import { expect, test } from 'vitest';
+
+import {
+  ByteReader,
+  ByteWriter,
+  NO_PLACEMENTS,
+  NO_SLOTS,
+  slotOfKey,
+  type Ownership,
+  type SlotRange,
+} from '../../../src/base/index.js';
+import { isRefusalFor } from '../../../src/group/commands.js';
+import {
+  appendCommand,
+  beginNestedCommands,
+  beginScript,
+  beginTransaction,
+  createKv,
+  encodeSeal,
+  encodeSetOwnership,
+  finishTransaction,
+  putValue,
+  putWatchedKey,
+  type Kv,
+  type Script,
+} from '../../../src/kv/index.js';
+import { ShardMap } from '../../../src/topology/index.js';
+import { call, RecordingSink } from '../../support/loop/commands.js';
+import { GatewayWorld } from '../../support/loop/gateway.js';
+import { scriptRunner } from '../../support/script-engine.js';
+import { encodeEntry, showResult, toBytes } from '../kv/kv-driver.js';
+
+const ALL = { firstSlot: 0, lastSlot: 16383 };
+const LOW = { firstSlot: 0, lastSlot: 8191 };
+const HIGH = { firstSlot: 8192, lastSlot: 16383 };
+/** A split of the only shard leaves the key b in it, and moves the key a. */
+const [STAYS, MOVES] = ['b', 'a'];
+const SCRIPT: Script = {
+  digest: 'x'.repeat(20),
+  text: toBytes("redis.call('INCR', KEYS[1]) redis.pcall('INCR', ARGV[1]) return 7"),
+};
+
+class Connection extends RecordingSink {
+  readonly results: unknown[] = [];
+
+  constructor(readonly divides?: 'commands' | 'transactions') {
+    super();
+  }
+
+  scriptOf(): Script {
+    return SCRIPT;
+  }
+
+  override onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
+    this.results[token] = showResult(new ByteReader(bytes, start, end));
+  }
+}
+
+/** Shard 1 has all slots, and shard 2 none. Nothing is copied between them, so moved keys start anew. */
+class World extends GatewayWorld {
+  private readonly kvs = [ALL, NO_SLOTS].map((slots) =>
+    createKv({ hashSeed: 1, valueBytesMax: 1024, scripts: scriptRunner, ...slots }),
+  );
+  private index = 0;
+  private readonly sent = new Map<Connection, number>();
+
+  constructor() {
+    super(1);
+    this.lead(1, 1, 1);
+    this.lead(2, 1, 1);
+    this.setMap(0, ALL, NO_SLOTS);
+  }
+
+  /** Without a range, the shard has been retired. */
+  setMap(epoch: number, ...ranges: (SlotRange | null)[]): void {
+    const node = this.node(1);
+    const shards = ranges.flatMap((slots, i) =>
+      slots === null ? [] : [{ id: i + 1, epoch, replicas: [], ...slots }],
+    );
+    node.map = new ShardMap(node.map.version + 1, node.map.nodes, shards);
+    node.gateway.onMap();
+  }
+
+  setOwnership(shard: number, epoch: number, slots: SlotRange, next: SlotRange | null = null): void {
+    const keysOf = (range: SlotRange) => ({ ...range, placements: NO_PLACEMENTS });
+    const ownership: Ownership = { epoch, ...keysOf(slots), next: next && keysOf(next) };
+    this.apply(
+      shard,
+      encoded((w) => encodeSetOwnership(w, ownership)),
+    );
+  }
+
+  /** For a split at the middle. */
+  seal(): void {
+    this.setMap(1, ALL, NO_SLOTS);
+    this.setOwnership(1, 1, ALL, LOW);
+    this.apply(
+      1,
+      encoded((w) => encodeSeal(w, 1)),
+    );
+  }
+
+  send(connection: Connection, key: string, request: Uint8Array, withinMs = 5000): void {
+    const token = this.sent.get(connection) ?? 0;
+    this.sent.set(connection, token + 1);
+    this.node(1).submit(connection, token, request, withinMs, slotOfKey(toBytes(key)));
+  }
+
+  /** The shard runs the oldest command that it was handed. */
+  runNext(shard: number): void {
+    const { bytes, sink, token } = this.node(1).replica(shard).handed.shift() ?? expect.unreachable();
+    const result = this.apply(shard, bytes);
+    if (isRefusalFor(sink, result, 0)) sink.onRefused(token, 'STALE_MAP', 0, bytes, 0, bytes.length);
+    else sink.onResult(token, result, 0, result.length);
+  }
+
+  /** Lets the shards answer, within less time than the gateway's timer takes. */
+  serve(): void {
+    for (let round = 0; round < 12; round++) {
+      this.run(0.01);
+      for (const shard of [1, 2]) while (this.node(1).replica(shard).handed.length > 0) this.runNext(shard);
+    }
+  }
+
+  private apply(shard: number, request: Uint8Array): Uint8Array {
+    const out = new ByteWriter();
+    (this.kvs[shard - 1] as Kv).apply(
+      ++this.index,
+      1,
+      encodeEntry(Math.floor(this.world.nodeClock().wallMs()), [request]),
+      {
+        onResult: (_position, bytes, start, end) => out.bytes(bytes, start, end),
+      },
+    );
+    return out.view();
+  }
+}
+
+function encoded(encode: (w: ByteWriter) => void): Uint8Array {
+  const w = new ByteWriter();
+  encode(w);
+  return w.view();
+}
+
+function script(key: string, undeclared: string, withText = true): Uint8Array {
+  return encoded((w) => {
+    beginScript(w, false, 1, 1, SCRIPT, withText);
+    for (const word of [key, undeclared]) putValue(w, toBytes(word));
+  });
+}
+
+function transaction(watched: string[], ...requests: Uint8Array[]): Uint8Array {
+  return encoded((w) => {
+    beginTransaction(w, watched.length);
+    for (const key of watched) putWatchedKey(w, 0, 0, toBytes(key));
+    const commandsAt = beginNestedCommands(w);
+    for (const request of requests) appendCommand(w, request, 0, request.length);
+    finishTransaction(w, 0, commandsAt, requests.length, false);
+  });
+}
+
+test('a seal that ends between two writes of a key does not swap them', () => {
+  const [w, c] = [new World(), new Connection()];
+  for (let i = 0; i < 3; i++) w.send(c, MOVES, call('incr', MOVES));
+  w.runNext(1);
+  w.seal();
+  w.runNext(1);
+  w.setOwnership(1, 2, ALL);
+  w.serve();
+  expect(c.results).toEqual([1n, 2n, 3n]);
+});
+
+test('a write of a key that stays does not overtake a refused command with that key', () => {
+  const [w, c] = [new World(), new Connection('commands')];
+  w.send(c, STAYS, call('mset', STAYS, 'first', MOVES, 'first'));
+  w.send(c, STAYS, call('getset', STAYS, 'second'));
+  w.seal();
+  w.serve();
+  expect(c.results).toEqual([]);
+  // Neither shard has applied the commit yet.
+  w.setMap(2, LOW, HIGH);
+  w.send(c, MOVES, call('getset', MOVES, 'second'));
+  w.serve();
+  expect(c.results).toEqual(['OK', '$first', '$first']);
+});
+
+test('while a seal lasts, other connections are served, and held commands fail at their deadlines without effect', () => {
+  const w = new World();
+  const [held, undeclared, served] = [new Connection(), new Connection(), new Connection()];
+  w.seal();
+  w.send(held, MOVES, call('incr', MOVES), 100);
+  w.send(undeclared, STAYS, script(STAYS, MOVES));
+  w.send(undeclared, STAYS, call('incr', STAYS));
+  w.serve();
+  w.send(served, STAYS, call('incr', STAYS));
+  w.send(served, STAYS, script(STAYS, STAYS));
+  w.send(served, STAYS, call('incr', STAYS));
+  w.serve();
+  w.run(150);
+  expect([held.results, undeclared.results]).toEqual([['!DEADLINE_EXCEEDED 0'], []]);
+  expect(served.results).toEqual([1n, '=:7\r\n', 4n]);
+
+  w.setMap(2, ALL, NO_SLOTS);
+  w.send(held, MOVES, call('incr', MOVES));
+  w.serve();
+  expect(undeclared.results).toEqual(['=:7\r\n', 6n]);
+  w.send(held, MOVES, call('get', MOVES));
+  w.serve();
+  expect(held.results.at(-1)).toBe('$2');
+});
+
+test('commands wait for the map when the shard is ahead of it', () => {
+  const [w, c] = [new World(), new Connection()];
+  w.setOwnership(1, 2, LOW);
+  w.send(c, MOVES, call('incr', MOVES));
+  w.serve();
+  expect(c.results).toEqual([]);
+  w.setMap(2, LOW, HIGH);
+  w.serve();
+  expect(c.results).toEqual([1n]);
+});
+
+test('requests are divided as their front end allows, and a script gets its text for the new shard', () => {
+  const w = new World();
+  const [free, strict, generic] = [
+    new Connection('transactions'),
+    new Connection('commands'),
+    new Connection(),
+  ];
+  const both = [
+    call('mset', MOVES, 1, STAYS, 2),
+    script(MOVES, MOVES, false),
+    call('mget', STAYS, MOVES),
+    call('dbsize'),
+  ];
+  w.seal();
+  w.send(free, MOVES, transaction([], ...both));
+  w.send(free, MOVES, transaction([MOVES], call('get', STAYS)));
+  w.send(free, MOVES, transaction(['{a}absent'], script(MOVES, MOVES, false)));
+  w.send(free, MOVES, script(MOVES, MOVES, false));
+  w.send(free, MOVES, call('rename', MOVES, STAYS));
+  w.send(free, MOVES, call('exists', MOVES, STAYS, MOVES));
+  w.send(free, STAYS, call('dbsize'));
+  w.send(strict, MOVES, transaction([], ...both));
+  w.send(generic, MOVES, call('del', MOVES, STAYS));
+  w.serve();
+  w.setMap(2, LOW, HIGH);
+  w.serve();
+  expect(free.results).toEqual([
+    ['OK', '=:7\r\n', ['$2', '$3'], 2n],
+    '-severalShards',
+    ['=:7\r\n'],
+    '=:7\r\n',
+    '-severalShards',
+    3n,
+    '!STALE_MAP 0',
+  ]);
+  expect([strict.results, generic.results]).toEqual([['-severalShards'], ['-severalShards']]);
+});
+
+test('a write of which only a part was applied has an unknown outcome', () => {
+  const [w, c] = [new World(), new Connection('commands')];
+  for (const key of [STAYS, MOVES]) w.send(c, STAYS, call('mset', key, 1, MOVES, 1));
+  w.seal();
+  w.setMap(2, LOW, HIGH);
+  while (!w.node(1).replica(2).texts().includes(`mset ${MOVES}`)) {
+    for (const shard of [1, 2]) while (w.node(1).replica(shard).handed.length > 0) w.runNext(shard);
+    w.run(0.01);
+  }
+  w.node(1).replica(2).refuse('OUT_OF_MEMORY');
+  w.serve();
+  expect(c.results).toEqual(['!OUTCOME_UNKNOWN 0', 'OK']);
+});
+
+test('when a shard is retired, its unsent commands go to the new owner, and a write in doubt is given up', () => {
+  const [w, c, popper] = [new World(), new Connection(), new Connection()];
+  const source = w.node(1).replica(1);
+  w.send(popper, MOVES, call('lpop', MOVES));
+  source.serves = false;
+  source.fail('OUTCOME_UNKNOWN');
+  w.send(c, MOVES, call('incr', MOVES));
+  w.node(1).replicas.delete(1);
+  w.setMap(2, null, ALL);
+  w.send(c, MOVES, call('incr', MOVES));
+  w.serve();
+  expect([c.results, popper.results]).toEqual([[1n, 2n], ['!OUTCOME_UNKNOWN 0']]);
+});
