@@ -448,7 +448,7 @@ export class Gateway implements CommandGateway, CommandSink {
     if (table.targetOf(row) !== this.deps.nodeId) this.deps.metrics.forwardFailures(reason).inc();
     if (reason === 'STALE_MAP' && table.viewOf(row) !== null && !table.has(row, Mark.inDoubt))
       return this.reroute(row, command, start, end);
-    // Whoever has chosen the shard of a command handles its STALE_MAP.
+    // A caller that has named the shard handles STALE_MAP itself.
     const mayRepeat =
       reason !== 'STALE_MAP' && (ERROR_REASONS[reason].retry === 'redirect' || reason === 'UNAVAILABLE');
     if (table.has(row, Mark.inDoubt)) {

@@ -119,12 +119,13 @@ export class Attempt {
     this.placements = must(this.shards[0], 'a shard in an attempt').next.placements;
   }
 
-  start(delayMs: number): void {
+  /** @param restMs The time between telling the shards, which unseals them, and the first round. */
+  start(delayMs: number, restMs: number): void {
     this.after(delayMs, () =>
       forAll(
         this.shards,
         (shard, done) => this.tell(shard, done),
-        () => this.copyRound(),
+        () => (restMs === 0 ? this.copyRound() : this.after(restMs, () => this.copyRound())),
       ),
     );
   }

@@ -28,6 +28,8 @@ const SEALED_MS_MAX = 32_000;
 /** The wait before the third attempt of a plan, which doubles with each further one. */
 const BACKOFF_MS = 100;
 const BACKOFF_MS_MAX = 5000;
+/** Commands that waited for a failed attempt get this long before the next seal. The rest of a SWAPDB depends on it (decision 0111). */
+const UNSEALED_MS_MIN = 500;
 /** How often a shard is asked whether it has a leader yet, or has finished cleaning. */
 const ASK_MS = 50;
 const RETIRE_RETRY_MS = 5000;
@@ -102,7 +104,8 @@ export class HandOverDriver {
     });
     this.attempt = attempt;
     this.progress = attempt.progress;
-    attempt.start(attempts < 3 ? 0 : Math.min(BACKOFF_MS_MAX, BACKOFF_MS * 2 ** (attempts - 3)));
+    const delayMs = attempts < 3 ? 0 : Math.min(BACKOFF_MS_MAX, BACKOFF_MS * 2 ** (attempts - 3));
+    attempt.start(delayMs, attempts > 1 ? UNSEALED_MS_MIN : 0);
   }
 
   /** The targets' leaders would learn of the commit from the map, but clients are waiting. */

@@ -184,7 +184,7 @@ class HandOverWorld extends BackupWorld {
     this.stepUntil(until, 10_000, () => this.kvs.some(isThere));
   }
 
-  finish(): void {
+  finishHandOver(): void {
     this.until('the end of the hand-over', 30_000, () =>
       openHandOver(this.checkers.truth.state ?? EMPTY_META) === undefined ? null : 'it is open',
     );
@@ -202,7 +202,7 @@ const REQUESTS = {
 } satisfies Record<string, AdminRequest>;
 const MOMENTS = (['merge', 'split'] as const).flatMap((kind) =>
   (['copying', 'sealed'] as const).flatMap((until) =>
-    [0, 2, 6].map((delayMs) => [kind, until, delayMs] as const),
+    [0, 3, 8].map((delayMs) => [kind, until, delayMs] as const),
   ),
 );
 
@@ -217,7 +217,7 @@ test.each(MOMENTS)(
       world.begin(REQUESTS[kind], until);
       world.run(delayMs);
       client.send(command, ['MSET', '{b}4', 'new', '{a}4', 'new']);
-      world.finish();
+      world.finishHandOver();
       client.send(['DBSIZE'], ['SELECT', '1'], ['DBSIZE']);
       world.stepUntil('the replies', 1000, () => client.replies.length === 5);
       expect(client.replies.join(' ')).toBe(command[0] === 'SWAPDB' ? 'OK OK 3 OK 8' : 'OK OK 2 OK 0');
@@ -235,7 +235,7 @@ test.each(['merge', 'split'] as const)('E224 INFO counts every key once during a
     return client.send(['INFO', 'keyspace']);
   });
   world.begin(REQUESTS[kind]);
-  world.finish();
+  world.finishHandOver();
   const counts = clients.flatMap(({ replies }) => replies.map((reply) => /keys=(\d+)/.exec(reply)?.[1]));
   expect([...new Set(counts)]).toEqual(['100']);
 });
@@ -257,7 +257,7 @@ test.each([1, 2, 3])(
     world.run(seed - 1);
     world.cluster.crash(leader, 'kill');
     world.cluster.start(leader);
-    world.finish();
+    world.finishHandOver();
     isSending = false;
     world.stepUntil('the replies', 1000, () => client.replies.length === sent);
     expect(client.replies).toEqual(Array.from({ length: sent }, (_, i) => String(i + 1)));
@@ -274,7 +274,7 @@ test.each(['merge', 'split'] as const)(
       return client;
     };
     const waiters = world.three.map((via) => block(via, 'BLPOP', '{d}q', '{a}q', '0'));
-    const [first] = world.three as [Machine];
+    const [first] = world.three;
     const mover = block(first, 'BLMOVE', '{d}from', '{a}to', 'LEFT', 'LEFT', '0');
     const reader = block(first, 'XREAD', 'BLOCK', '0', 'STREAMS', '{a}s', '$');
     const producer = new Client(world, first);
