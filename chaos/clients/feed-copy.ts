@@ -148,6 +148,13 @@ export class FeedCopy {
   }
 }
 
+/** A copy can't follow such events, since keys come and go without any. Its reader has to take a state. */
+export function hasHandOver(events: Uint8Array): boolean {
+  for (const event = new FeedEvents().reset(events); event.next();)
+    if (event.kind === EventKind.handOver) return true;
+  return false;
+}
+
 /** The name of a key in a copy: the key itself if it is in database 0. */
 function nameOf(database: number, key: string): string {
   return database === 0 ? key : database + DATABASE_END + key;

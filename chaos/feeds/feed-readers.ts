@@ -7,7 +7,7 @@ import net from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { Prng } from '../../src/base/index.js';
-import { FeedCopy, FeedViolation, itemsIn } from '../clients/feed-copy.js';
+import { FeedCopy, FeedViolation, hasHandOver, itemsIn } from '../clients/feed-copy.js';
 import { doorOf, onLine, type FeedRequest, type FeedResponse } from './feed-calls.js';
 
 const EVERY_MS = 100;
@@ -104,6 +104,7 @@ export class FeedReaderOfShard {
       if (reply.kind === 'too_old') return await this.resync();
       const items = new Map(response.items.map((item) => [item.version, item]));
       const events = bytesOf(response.events);
+      if (hasHandOver(events)) return await this.resync();
       copy.take(reply, events, 0, events.length, (_, version, into) => {
         const item = items.get(version);
         if (item === undefined) return false;

@@ -133,6 +133,10 @@ export class BulkClient {
     return this.deps.dispatcher.routes.shards;
   }
 
+  get mapVersion(): number {
+    return this.deps.dispatcher.routes.version;
+  }
+
   get placements(): KeyPlacements {
     return this.deps.dispatcher.routes.placements;
   }

@@ -70,6 +70,7 @@ import { AWAITS_OUTCOME, type CommandGateway, type ShardRange } from './gateway-
 import { Pops } from './pops.js';
 import { Rerouter, type Replacement } from './rerouting/rerouter.js';
 import { mayGetSession, SessionWrites } from './session-writes.js';
+import { StrandedPops } from './stranded-pops.js';
 
 /** How often routes are checked; only while commands wait for an answer. */
 const POLL_MS = 10;
@@ -111,6 +112,8 @@ interface Rerouted {
 
 export class Gateway implements CommandGateway, CommandSink {
   readonly reroutes = true;
+  /** To be polled by the node. */
+  readonly strandedPops: StrandedPops;
   private readonly table = new PendingTable();
   private readonly answers: CommandAnswers;
   private readonly forwarder: ShardForwarder;
@@ -174,7 +177,16 @@ export class Gateway implements CommandGateway, CommandSink {
         null,
       );
     this.sessions = new NodeSessions({ grants: deps.sessions, clock, timers, submit, isStopped });
-    this.pops = new Pops({ table, timers, now, submit, isStopped, putBack: metrics.popsPutBack });
+    this.pops = new Pops({
+      table,
+      timers,
+      now,
+      submit,
+      isStopped,
+      map: deps.map,
+      putBack: metrics.popsPutBack,
+    });
+    this.strandedPops = new StrandedPops({ replicas: () => deps.host.all(), map: deps.map, submit });
     this.sessionWrites = new SessionWrites({
       table,
       spans,

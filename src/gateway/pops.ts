@@ -2,17 +2,19 @@
  * Popped elements between their shard and their client's socket (docs/decisions/0106-kept-replies.md). A pop ends in one of two
  * ways: it is settled once its reply has been written, or its elements are put back.
  */
+import { ByteWriter, EMPTY_BYTES, Slab, type Counter, type GroupId, type MonoMs } from '../base/index.js';
 import {
-  ByteReader,
-  ByteWriter,
-  EMPTY_BYTES,
-  Slab,
-  type Counter,
-  type GroupId,
-  type MonoMs,
-} from '../base/index.js';
-import { appendPutBack, beginCommand, hasElements, Op, Tag, undoOf } from '../kv/index.js';
+  appendPutBack,
+  beginCommand,
+  hasElements,
+  keyOfUndo,
+  Op,
+  readPutBackResult,
+  Tag,
+  undoOf,
+} from '../kv/index.js';
 import type { Timers } from '../ports/index.js';
+import type { ShardMap } from '../topology/index.js';
 import type { NodeSession, SubmitOwnWrite } from './forwarding/sessions.js';
 import {
   isDefiniteFailure,
@@ -26,15 +28,22 @@ import {
 const ORDER_WAIT_MS_MAX = 1000;
 const RETRY_MS = 20;
 /** A `putBack` with several pops is at most about this long. */
-const PUT_BACK_BYTES = 1024 * 1024;
+export const PUT_BACK_BYTES = 1024 * 1024;
 
 export interface PopsDeps {
   readonly table: PendingTable;
   readonly timers: Timers;
   readonly now: () => MonoMs;
+  readonly map: () => ShardMap;
   readonly submit: SubmitOwnWrite;
   readonly putBack: Counter;
   readonly isStopped: () => boolean;
+}
+
+/** The shard to which a pop's elements return. */
+export function ownerOfUndo(map: ShardMap, undo: Uint8Array): GroupId {
+  const { database, key } = keyOfUndo(undo);
+  return map.shardIdOfSlot(map.placements.slotOf(database, key));
 }
 
 class TakenPop implements Pop {
@@ -111,12 +120,16 @@ export class Pops {
   }
 }
 
-/** The pops of one shard that are to be undone. One command is in flight at a time, and is repeated until the shard has applied it. */
+/**
+ * The pops of one shard that are to be undone. One command is in flight at a time, and is repeated until a shard has applied it.
+ * A pop that the shard has recorded returns to that shard, and any other to the present owner of its key.
+ */
 class PutBackQueue implements ResultSink {
   readonly unanswered = new PendingCounts();
   private waiting: TakenPop[] = [];
   private waitingSinceMs: MonoMs = 0;
   private sent: TakenPop[] = [];
+  private sentTo: GroupId = 0;
   private isScheduled = false;
 
   constructor(
@@ -159,23 +172,30 @@ class PutBackQueue implements ResultSink {
     for (let pop = waiting.at(-1); pop !== undefined; pop = waiting.at(-1)) {
       if (this.sent.length > 0 && w.length + (pop.result?.length ?? 0) > PUT_BACK_BYTES) break;
       const undo = pop.result === null ? EMPTY_BYTES : undoOf(pop.command, pop.result);
+      const to = pop.result === null ? shard : ownerOfUndo(deps.map(), undo);
+      if (this.sent.length > 0 && to !== this.sentTo) break;
+      this.sentTo = to;
       appendPutBack(w, pop.session.number, pop.sequence, undo);
       this.sent.push(pop);
       waiting.pop();
     }
-    deps.submit(shard, w, this);
+    deps.submit(this.sentTo, w, this);
   }
 
   onResult(_token: number, bytes: Uint8Array, start: number, end: number): void {
-    const { sent } = this;
+    const { sent, deps } = this;
     this.sent = [];
-    if (isDefiniteFailure(bytes, start)) {
-      this.waiting = this.waiting.concat(sent);
-      return this.schedule(RETRY_MS);
-    }
+    const counts = readPutBackResult(bytes, start, end, sent.length);
+    if (counts !== null) deps.putBack.inc(counts.undoneCount);
     // The outcome is unknown only after the session has ended. The shard then redelivers what it has recorded.
-    for (const { result, session } of sent) if (result === null) session.onPopEnded(0);
-    if (bytes[start] === Tag.int) this.deps.putBack.inc(new ByteReader(bytes, start + 1, end).u64());
-    this.schedule(0);
+    const doneCount = counts?.doneCount ?? (isDefiniteFailure(bytes, start) ? 0 : sent.length);
+    // A shard is retired only when it has no recorded pop left.
+    const isRetired = deps.map().shard(this.shard) === null;
+    for (const [i, pop] of sent.entries()) {
+      const isRecorded = pop.result === null;
+      if (i >= doneCount && !(isRecorded && isRetired)) this.waiting.push(pop);
+      else if (isRecorded) pop.session.onPopEnded(0);
+    }
+    this.schedule(doneCount < sent.length ? RETRY_MS : 0);
   }
 }

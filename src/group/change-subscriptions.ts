@@ -108,12 +108,11 @@ export class ChangeSubscriptions {
     private readonly resyncs: (reason: 'too_old' | 'other_history') => Counter,
   ) {}
 
-  /** The number of changes that the feed keeps, and whether it has dropped none. Null if the group has no feed. */
+  /** The number of changes that the feed keeps, and whether these are all that its keys ever had. Null if the group has no feed. */
   get kept(): { readonly count: number; readonly isAll: boolean } | null {
     const { feed } = this;
     if (feed === undefined) return null;
-    const droppedCount = feed.oldest.version;
-    return { count: feed.version - droppedCount, isAll: droppedCount === 0 };
+    return { count: feed.eventCount, isAll: feed.oldest.version === 0 && feed.handOvers.length === 0 };
   }
 
   get readerCount(): number {

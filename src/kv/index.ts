@@ -50,14 +50,17 @@ export type * from './scripts/lua/host.js';
 export { SCRIPT_KEPT_MS } from './state/script-table.js';
 export { chargeOf, ITEM_CHARGE_BYTES, NO_BUDGET, type Budget } from './eviction/budget.js';
 export type { EvictionPolicy, Evictor } from './eviction/evictor.js';
+export { isStranded, withStranded } from './state/unsettled-pops.js';
 export { CHANGES_FILTERS_MAX } from './requests/changes-command.js';
 export {
   ChangesStatus,
   decodeChanges,
   encodeChanges,
+  watchedShare,
   type Change,
   type Changes,
   type ChangesFilter,
+  type WatchedHandOver,
 } from './feed/changes-encoding.js';
 export { EVENT_CLASSES, EventKind, EventName, FeedEvents } from './feed/feed-events.js';
 export {
@@ -75,6 +78,8 @@ export type { Rule } from './rules/rule.js';
 export type { ShardRules } from './rules/shard-rules.js';
 export {
   appendPutBack,
+  keyOfUndo,
+  readPutBackResult,
   completesWrites,
   encodeRedeliver,
   encodeSettle,

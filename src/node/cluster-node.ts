@@ -589,6 +589,7 @@ export class ClusterNode {
       this.monitor,
       this.loader,
       this.peerEvents,
+      this.gateway.strandedPops,
       waitQueues,
       bus,
       streams,

@@ -3,20 +3,16 @@ import { KeyUse } from '../../access/index.js';
 import {
   ByteWriter,
   copyBytes,
-  NO_PLACEMENTS,
   ShortBytesError,
+  SLOT_COUNT,
   type GroupId,
   type MetricsRegistry,
-  type Slot,
   type Term,
 } from '../../base/index.js';
 import {
-  EventType,
   MalformedMessage,
   WATCH_REQUEST,
   WATCH_RESPONSE,
-  type EventMessage,
-  type ShardChangesMessage,
   type WatchRequest,
 } from '../../codec/cache/index.js';
 import {
@@ -27,22 +23,19 @@ import {
 } from '../../gateway/index.js';
 import {
   CHANGES_FILTERS_MAX,
-  ChangesStatus,
   commandNamed,
   decodeChanges,
   encodeChanges,
   EventKind,
-  EventName,
   Tag,
-  type Change,
   type Changes,
   type ChangesFilter,
-  type FeedPosition,
 } from '../../kv/index.js';
 import type { CancelTimer, MessageStream, MessageStreamHandler, Timers } from '../../ports/index.js';
 import type { CallDeps } from './call-deps.js';
 import type { OperationGuard } from './operation-guard.js';
 import { invalid, readOf, refusalOfCluster, type Refusal } from './operation.js';
+import { WatchedShards, type WatchedShard } from './watched-shards.js';
 
 const WATCHES_MAX = 4096;
 /** After so many changes of a shard all watches read it, so that their positions stay inside the feed's window. */
@@ -203,7 +196,10 @@ const RESPONSE_BYTES_FLUSH = 64 * 1024;
 
 /** For the audit trail. The right that a watch needs is that to `get` its keys. */
 const WATCH = { name: 'watch', categories: [] };
-const KEY_MOVED: Refusal = { reason: 'UNAVAILABLE', message: 'a watched key has another placement now' };
+const MAP_TOO_OLD: Refusal = {
+  reason: 'UNAVAILABLE',
+  message: "the node's shard map is older than the position",
+};
 const NO_FILTER = invalid('a watch needs a prefix or a key; the empty prefix stands for all keys');
 const FILTER_TOO_LARGE: Refusal = {
   reason: 'TOO_LARGE',
@@ -216,23 +212,9 @@ interface WatchCallOwner {
   onEnded(call: WatchCall): void;
 }
 
-interface WatchedShard {
-  readonly id: GroupId;
-  readonly slot: Slot;
-  position: FeedPosition | 'newest' | 'oldest';
-  /** The client may have missed changes before the first position. */
-  readonly hasGap: boolean;
-  /** The client has a position of this shard from this call. */
-  isAnnounced: boolean;
-  /** The probe to return with the next read that reaches the end; 0: none. */
-  probe: number;
-  /** The probe that the read under way may return; null without such a read. */
-  probeOfRead: number | null;
-}
-
 /**
- * One call of `Watch`: keeps a position in each shard's change feed, reads what has come behind it, and sends that to the
- * client. `Watches` says when a shard is worth reading.
+ * One call of `Watch`: reads the change feeds of its shards, and sends the changes to the client. `Watches` says when a shard is
+ * worth reading, and `WatchedShards` which shards there are and what their results mean.
  *
  * Invariants. A shard has one read under way at most, so its events leave in their order. A probe is returned only with a
  * read that was submitted after the probe came. Nothing is read while the client leaves responses unread.
@@ -242,13 +224,12 @@ class WatchCall implements MessageStreamHandler, ResultSink {
   /** Null until the first message has come. */
   filter: ChangesFilter | null = null;
 
-  private readonly shards = new Map<GroupId, WatchedShard>();
+  private shards: WatchedShards | null = null;
   /** Shards that are to be read, in the order in which they became due. */
   private readonly due = new Set<WatchedShard>();
-  /** Those by which the shards were chosen. */
-  private placements = NO_PLACEMENTS;
-  private readCount = 0;
-  private response: ShardChangesMessage[] = [];
+  /** The reads under way, by their tokens. A shard may leave the watch and join it again meanwhile. */
+  private readonly reads = new Map<number, WatchedShard>();
+  private lastToken = 0;
   private responseBytes = 0;
   private isFull = false;
   private isOver = false;
@@ -270,24 +251,18 @@ class WatchCall implements MessageStreamHandler, ResultSink {
 
   /** The shard may have changes behind the position. */
   wake(id: GroupId): void {
-    const shard = this.shards.get(id);
+    const shard = this.shards?.byId.get(id);
     if (shard === undefined) return;
     this.due.add(shard);
     this.scheduleTurn();
   }
 
   wakeAll(): void {
-    for (const id of this.shards.keys()) this.wake(id);
+    for (const id of this.shards?.byId.keys() ?? []) this.wake(id);
   }
 
-  /** Ends the call if a watched key has another slot now. The client opens it again. */
   onMap(): void {
-    const { placements } = this.deps.gateway;
-    const former = this.placements;
-    if (placements === former || this.filter === null || this.filter.prefixes.length > 0) return;
-    this.placements = placements;
-    if (this.filter.keys.some((key) => placements.slotOf(0, key) !== former.slotOf(0, key)))
-      this.end(KEY_MOVED);
+    if (this.shards?.isBehindMap === true) this.wakeAll();
   }
 
   /** Ends the call with this status. */
@@ -314,12 +289,7 @@ class WatchCall implements MessageStreamHandler, ResultSink {
         ? (refusalOfCluster(request.clusterId, this.deps.directory) ?? this.start(request))
         : null;
     if (refusal !== null) return this.end(refusal);
-    if (request.probe === 0) return;
-    for (const id of request.probeShards.length > 0 ? request.probeShards : this.shards.keys()) {
-      const shard = this.shards.get(id);
-      if (shard !== undefined) shard.probe = request.probe;
-      this.wake(id);
-    }
+    if (request.probe !== 0) this.shards?.probe(request.probe, request.probeShards);
   }
 
   onDrain(): void {
@@ -337,7 +307,7 @@ class WatchCall implements MessageStreamHandler, ResultSink {
     this.cancelRetry?.();
     this.guard.streams.delete(this.end);
     this.deps.gateway.forget(this);
-    this.response = [];
+    this.shards = null;
     this.owner.onEnded(this);
   }
 
@@ -349,12 +319,14 @@ class WatchCall implements MessageStreamHandler, ResultSink {
     from,
     fromOldest,
   }: WatchRequest): Refusal | null {
-    const { gateway } = this.deps;
+    const { gateway, directory } = this.deps;
     const all = [...prefixes, ...keys];
     if (all.length === 0) return NO_FILTER;
     const filterBytes = all.reduce((sum, { length }) => sum + length, 0);
     if (all.length > CHANGES_FILTERS_MAX || filterBytes > FILTER_BYTES_MAX) return FILTER_TOO_LARGE;
     if (gateway.shards().length === 0) return { reason: 'UNAVAILABLE', message: 'the node is starting' };
+    if (from.length > SLOT_COUNT) return invalid('a watch has one position for each shard');
+    if (from.some(({ position }) => position.epoch > directory.map().routingVersion)) return MAP_TOO_OLD;
 
     // Copies, because views would keep the whole request in memory.
     const copies = (list: readonly Uint8Array[]): Uint8Array[] => list.map((bytes) => copyBytes(bytes));
@@ -364,18 +336,11 @@ class WatchCall implements MessageStreamHandler, ResultSink {
     for (const prefix of prefixes) this.guard.record(this.guard.samplePrefix(this, WATCH, prefix), null);
     for (const key of keys) this.guard.record(this.guard.sampleKey(this, WATCH, key), null);
 
-    const positions = new Map(from.map(({ shard, position }) => [shard, position]));
-    const ofKeys = new Set(keys.map((key) => gateway.shardOf(gateway.placements.slotOf(0, key))));
-    // A placement may have given a key a shard of which the client has no position.
-    const mayHaveMoved =
-      prefixes.length === 0 && from.length > 0 && this.deps.directory.map().routingVersion > 0;
-    this.placements = gateway.placements;
-    for (const { shard: id, firstSlot: slot } of gateway.shards()) {
-      if (prefixes.length === 0 && !ofKeys.has(id)) continue;
-      const position = positions.get(id) ?? (fromOldest ? 'oldest' : 'newest');
-      const hasGap = mayHaveMoved && !positions.has(id);
-      this.shards.set(id, { id, slot, position, hasGap, isAnnounced: false, probe: 0, probeOfRead: null });
-    }
+    this.shards = new WatchedShards(filter, from, fromOldest, {
+      map: () => directory.map(),
+      readSoon: (id) => this.wake(id),
+      readLater: (shard) => this.retryLater(shard),
+    });
     this.filter = filter;
     this.owner.onStarted(this);
     this.wakeAll();
@@ -399,63 +364,58 @@ class WatchCall implements MessageStreamHandler, ResultSink {
     this.isTurnScheduled = true;
     this.timers.soon(() => {
       this.isTurnScheduled = false;
+      this.shards?.followHandOvers();
       this.flush();
       this.readDue();
     });
   }
 
   private readDue(): void {
-    const { filter, deps } = this;
-    if (this.isOver || this.isFull || filter === null || this.due.size === 0) return;
+    const { filter, shards, deps } = this;
+    if (shards === null || this.isFull || filter === null || this.due.size === 0) return;
     const refusal = this.refusalOf(filter);
     if (refusal !== null) return this.end(refusal);
     const nowMs = deps.clock.monoMs();
     const mayRead = deps.gateway.hasRoom && this.guard.charge(0, nowMs) === null;
     const command = new ByteWriter(256);
     for (const shard of this.due) {
-      if (this.readCount === READS_MAX) return;
+      if (this.reads.size === READS_MAX) return;
       if (shard.probeOfRead !== null) continue;
       this.due.delete(shard);
+      if (!shards.isReadable(shard)) continue;
       if (!mayRead) {
         this.retryLater(shard);
         continue;
       }
       shard.probeOfRead = shard.probe;
-      this.readCount++;
+      const token = (this.lastToken = (this.lastToken + 1) % 2 ** 30);
+      this.reads.set(token, shard);
       command.reset();
-      encodeChanges(command, shard.position, filter);
-      deps.gateway.submit(shard.slot, command.buffer, 0, command.length, nowMs + READ_MS_MAX, this, shard.id);
+      encodeChanges(command, shard.position, filter, shards.epochOf(shard));
+      deps.gateway.submitToShard(
+        shard.id,
+        command.buffer,
+        0,
+        command.length,
+        nowMs + READ_MS_MAX,
+        this,
+        token,
+      );
     }
   }
 
-  onResult(id: GroupId, bytes: Uint8Array, start: number, end: number): void {
-    const shard = this.shards.get(id);
-    if (this.isOver || shard === undefined) return;
+  onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
+    const shard = this.reads.get(token);
+    this.reads.delete(token);
+    if (this.shards === null || shard === undefined) return;
     const probe = shard.probeOfRead ?? 0;
     shard.probeOfRead = null;
-    this.readCount--;
     this.scheduleTurn();
+    if (!this.shards.isReadable(shard)) return;
     const result = changesIn(bytes, start, end, this.filter?.allDatabases === true);
     if (result === null) return this.retryLater(shard);
     this.guard.chargeReply(end - start);
-
-    const { status, position, changes } = result;
-    const isAtEnd = status === ChangesStatus.end;
-    const resync = status === ChangesStatus.resync || (shard.hasGap && !shard.isAnnounced);
-    const hasMoved = typeof shard.position === 'string' || shard.position.index !== position.index;
-    const isNews = !shard.isAnnounced || hasMoved || resync || changes.length > 0 || (isAtEnd && probe !== 0);
-    shard.position = position;
-    shard.isAnnounced = true;
-    if (!isAtEnd) this.due.add(shard);
-    else if (shard.probe === probe) shard.probe = 0;
-    if (!isNews) return;
-    this.response.push({
-      shard: id,
-      events: changes.map(eventOf),
-      position,
-      resync,
-      probe: isAtEnd ? probe : 0,
-    });
+    this.shards.onResult(shard, result, probe);
     this.responseBytes += end - start;
     if (this.responseBytes > RESPONSE_BYTES_FLUSH) this.flush();
   }
@@ -470,10 +430,10 @@ class WatchCall implements MessageStreamHandler, ResultSink {
   }
 
   private flush(): void {
-    if (this.response.length === 0) return;
-    const bytes = WATCH_RESPONSE.encode({ shards: this.response });
-    this.response = [];
+    const response = this.shards?.takeResponse() ?? null;
     this.responseBytes = 0;
+    if (response === null) return;
+    const bytes = WATCH_RESPONSE.encode(response);
     this.deps.metrics.bytesOut.inc(bytes.length);
     this.isFull = !this.stream.write(bytes);
   }
@@ -488,25 +448,4 @@ function changesIn(bytes: Uint8Array, start: number, end: number, allDatabases: 
     if (error instanceof ShortBytesError) return null;
     throw error;
   }
-}
-
-/** Of a command with two notifications, the first one. Changes of consumer groups for which Redis has none still get a name. */
-const EVENT_NAMES = new Map<number, string>([
-  ...Object.entries(EventName).map(([names, number]) => [number, names.split(' ')[0] as string] as const),
-  [EventName.ofKind, ''],
-  [EventName.silent, 'xgroup-update'],
-]);
-
-/** The protocol has the numbers of the feed, except that clients of one database need only one kind of clearing. */
-function eventOf({ kind, name, database, key, position, value }: Change): EventMessage {
-  const type = kind === EventKind.allFlushed ? EventType.cleared : kind;
-  return {
-    type,
-    name: EVENT_NAMES.get(name) ?? '',
-    database,
-    key,
-    position,
-    hasValue: value !== null,
-    value: value ?? key.subarray(0, 0),
-  };
 }

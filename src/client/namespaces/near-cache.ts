@@ -5,9 +5,18 @@
  * at which its read was sent. It is also known of the moment at which a probe of the watch was sent, if the watch ran without a gap
  * from before that read until the probe's answer, and told of no later change of the key or of its tags' markers.
  *
+ * Probes are per shard. When a shard's keys change in a hand-over, its copies are removed, and no new copy relies on probes until
+ * the client's shard map has caught up with the watch.
+ *
  * So nothing has to notice that a stream is lost or a node stands still: without answers to probes the copies grow too old.
  */
-import { encodeUtf8, type GroupId, type MonoMs, type QuorateError } from '../../base/index.js';
+import {
+  encodeUtf8,
+  type GroupId,
+  type MapVersion,
+  type MonoMs,
+  type QuorateError,
+} from '../../base/index.js';
 import { EventType, type ShardChangesMessage } from '../../codec/cache/index.js';
 import type { CancelTimer } from '../../ports/index.js';
 import type { ClientDeps } from '../client-deps.js';
@@ -55,14 +64,12 @@ export class Copy {
     readonly key: string,
     readonly shard: WatchedShard,
     readonly readAt: MonoMs,
-  ) {
-    this.dependOn(shard);
-  }
+  ) {}
 
-  dependOn(shard: WatchedShard): void {
+  dependOn(shard: WatchedShard, run: number): void {
     if (shard.copies.has(this)) return;
     shard.copies.add(this);
-    this.sources.push({ shard, run: shard.run });
+    this.sources.push({ shard, run });
   }
 
   /** The latest time at which this is known to have been the key's value. */
@@ -92,6 +99,8 @@ export class NearCache implements WatchStreamOwner {
   private readonly byMarker = new Map<string, Set<Copy>>();
   private readonly shards = new Map<GroupId, WatchedShard>();
   private runs = 0;
+  /** The watch has followed the hand-overs up to this map version. */
+  private epoch: MapVersion = 0;
   private stream: WatchStream | null = null;
   /** The prefixes of the markers that are watched. */
   private markerScopes: string[] = [];
@@ -128,6 +137,7 @@ export class NearCache implements WatchStreamOwner {
     if (this.cancelProbe === null) this.probeLater();
     const copy = new Copy(key, this.shardOf(dispatcher.routes.shardOfKey(fullKey)), this.usedAt);
     this.reads.set(key, copy);
+    this.addSource(copy, copy.shard);
     return copy;
   }
 
@@ -135,7 +145,7 @@ export class NearCache implements WatchStreamOwner {
   addMarker(copy: Copy, marker: string): void {
     if (this.reads.get(copy.key) !== copy) return;
     copy.markers.push(marker);
-    copy.dependOn(this.shardOf(this.deps.dispatcher.routes.shardOfKey(encodeUtf8(marker))));
+    this.addSource(copy, this.shardOf(this.deps.dispatcher.routes.shardOfKey(encodeUtf8(marker))));
     this.byMarker.set(marker, (this.byMarker.get(marker) ?? new Set<Copy>()).add(copy));
     // Only now, and only this scope: a user needs no right to read other markers.
     if (this.markerScopes.some((scope) => marker.startsWith(scope))) return;
@@ -185,6 +195,7 @@ export class NearCache implements WatchStreamOwner {
     this.endWatch();
     this.dropAll();
     this.shards.clear();
+    this.epoch = 0;
   }
 
   close(): void {
@@ -193,10 +204,12 @@ export class NearCache implements WatchStreamOwner {
     this.reset();
   }
 
-  onChanges({ shard: id, events, resync }: ShardChangesMessage, completeAt: MonoMs | null): void {
+  onChanges(changes: ShardChangesMessage, completeAt: MonoMs | null): void {
+    const { shard: id, events, resync, handedOver, ended } = changes;
+    this.epoch = Math.max(this.epoch, changes.position.epoch);
     const shard = this.shardOf(id);
     const { prefix } = this.options;
-    let isInDoubt = resync;
+    let isInDoubt = resync || handedOver || ended;
     for (const { type, key: bytes, position } of events) {
       if (type === EventType.cleared) isInDoubt = true;
       const key = decodeString(bytes, 0, bytes.length);
@@ -209,7 +222,8 @@ export class NearCache implements WatchStreamOwner {
       this.dropByMarker(key);
     }
     if (isInDoubt) for (const copy of shard.copies) this.remove(copy);
-    if (shard.run === 0) shard.run = ++this.runs;
+    if (ended) this.shards.delete(id);
+    else if (shard.run === 0) shard.run = ++this.runs;
     if (completeAt !== null) shard.completeAt = Math.max(shard.completeAt, completeAt);
   }
 
@@ -217,6 +231,11 @@ export class NearCache implements WatchStreamOwner {
     this.endWatch();
     this.mayWatchAt = this.deps.clock.monoMs() + REWATCH_MS;
     this.deps.events.emit('notWatched', { namespace: this.options.namespace, error });
+  }
+
+  private addSource(copy: Copy, shard: WatchedShard): void {
+    // An older map may name a shard that has handed the key over.
+    copy.dependOn(shard, this.deps.dispatcher.routes.version >= this.epoch ? shard.run : 0);
   }
 
   /** A value shows all changes of its key up to its own version. */

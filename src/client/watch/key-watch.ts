@@ -25,7 +25,7 @@ export interface WatchOptions {
   /** Keys with this prefix, or with any of these. Without `prefix` and `key`: all keys. At most 64 of both together. */
   readonly prefix?: Key | readonly Key[];
   readonly key?: Key | readonly Key[];
-  /** The `position` of an event or of a watch, `'oldest'` for the oldest changes that are kept, or `'now'` (default). */
+  /** The `position` of an event or of a watch, `'oldest'` for the oldest changes that are kept since the keys last moved, or `'now'` (default). */
   readonly from?: string | undefined;
   /** Events of written keys have their `value` in this form. Without it they have none. */
   readonly as?: 'bytes' | 'string' | 'json';
@@ -35,7 +35,7 @@ export interface WatchOptions {
 
 interface EventOfShard {
   readonly shard: number;
-  /** Grows with each change of the shard. After `set` and `touched` it is the key's version. */
+  /** Grows with each change of the shard, and of a key that moves between shards. After `set` and `touched` it is the key's version. */
   readonly version: number;
   /** A watch with this as its `from` goes on behind this event. It is computed when it is read. */
   readonly position: string;
@@ -53,7 +53,7 @@ export interface KeyEvent<T> extends EventOfShard {
   readonly keyBytes: Uint8Array;
   /**
    * With the option `as`. It is undefined if the key has changed again, which a later event tells; if the value has more than
-   * 64 KiB or is a collection; and if it is not JSON although that was asked for.
+   * 64 KiB or is a collection; if the key has moved to another shard since; and if it is not JSON although that was asked for.
    */
   readonly value: T | undefined;
 }
@@ -95,6 +95,8 @@ interface Item {
   readonly shard: GroupId;
   readonly position: PositionMessage;
   readonly event: EventMessage | 'resync' | null;
+  /** The shard has left the watch. */
+  readonly hasEnded: boolean;
   next: Item | null;
 }
 
@@ -112,7 +114,8 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
   private clusterId = '';
   /** If the program gave a position: the shards that it has, and those that were told `resync` because it lacks them. */
   private resumed: Set<GroupId> | null = null;
-  private readonly completeAt = new Map<GroupId, MonoMs>();
+  private readonly announced = new Set<GroupId>();
+  private completeAt: MonoMs = -Infinity;
 
   /** Null while the watch lasts. */
   private end: { readonly error?: unknown } | null = null;
@@ -195,19 +198,28 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     }
   }
 
-  onChanges({ shard, events, position, resync }: ShardChangesMessage, completeAt: MonoMs | null): void {
-    const isUnknownStart = this.resumed !== null && !this.resumed.has(shard);
+  onChanges({ shard, events, position, resync, handedOver, ended }: ShardChangesMessage): void {
+    if (this.end !== null) return;
+    const hasMoved = handedOver || ended;
+    const isUnknownStart = this.resumed !== null && !this.resumed.has(shard) && !hasMoved;
     this.resumed?.add(shard);
     for (const event of events) if (TYPE_NAMES.has(event.type)) this.add(shard, event.position, event);
-    const isFirst = !this.completeAt.has(shard) && events.length === 0;
+    // A shard's first position overtakes the queue, so that each event's position has it. Its epoch must not overtake.
+    const isFirst = !this.announced.has(shard) && events.length === 0 && !hasMoved;
+    this.announced.add(shard);
     if (resync || isUnknownStart) this.add(shard, position, 'resync');
-    else if (this.first === null || isFirst) this.taken = this.taken.with(shard, position);
-    else this.add(shard, position, null);
-    this.completeAt.set(shard, completeAt ?? this.completeAt.get(shard) ?? -Infinity);
+    else if (this.first === null) this.taken = this.taken.with(shard, ended ? null : position);
+    else if (isFirst) this.taken = this.taken.with(shard, { ...position, epoch: 0 });
+    else this.add(shard, position, null, ended);
     if (this.queuedBytes > QUEUE_BYTES_MAX) {
       this.isSuspended = true;
       this.stream?.close();
     }
+    this.wake();
+  }
+
+  onComplete(completeAt: MonoMs): void {
+    this.completeAt = Math.max(this.completeAt, completeAt);
     this.wake();
   }
 
@@ -218,15 +230,15 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
   }
 
   private async completeUpTo(time: MonoMs): Promise<void> {
-    const isComplete = (shard: GroupId): boolean => (this.completeAt.get(shard) ?? -Infinity) >= time;
-    while (this.stream?.shards.every(isComplete) !== true) {
+    while (this.completeAt < time) {
       if (this.end !== null) throw this.end.error ?? new QuorateError('UNAVAILABLE', 'the watch is closed');
       await this.nextChange();
     }
   }
 
-  private add(shard: GroupId, position: PositionMessage, event: Item['event']): void {
-    const item = { clusterId: this.deps.dispatcher.routes.clusterId, shard, position, event, next: null };
+  private add(shard: GroupId, position: PositionMessage, event: Item['event'], hasEnded = false): void {
+    const { clusterId } = this.deps.dispatcher.routes;
+    const item = { clusterId, shard, position, event, hasEnded, next: null };
     if (this.last === null) this.first = item;
     else this.last.next = item;
     this.last = item;
@@ -240,7 +252,7 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
       if (this.first === null) this.last = null;
       this.queuedBytes -= bytesOf(item);
       this.enterCluster(item.clusterId);
-      this.taken = this.taken.with(item.shard, item.position);
+      this.taken = this.taken.with(item.shard, item.hasEnded ? null : item.position);
       if (this.isSuspended && this.queuedBytes <= QUEUE_BYTES_MAX / 2) {
         this.isSuspended = false;
         this.stream?.open();
@@ -316,7 +328,8 @@ const CHANGES_MIN = 64;
 
 interface Change {
   readonly shard: GroupId;
-  readonly position: PositionMessage;
+  /** Null: the shard has left the watch. */
+  readonly position: PositionMessage | null;
   readonly before: Change | null;
   readonly count: number;
 }
@@ -331,17 +344,21 @@ class WatchPosition {
     private readonly last: Change | null = null,
   ) {}
 
-  with(shard: GroupId, position: PositionMessage): WatchPosition {
+  with(shard: GroupId, position: PositionMessage | null): WatchPosition {
     const count = (this.last?.count ?? 0) + 1;
-    if (count > CHANGES_MIN + this.base.size) return new WatchPosition(this.toMap().set(shard, position));
-    return new WatchPosition(this.base, { shard, position, before: this.last, count });
+    const next = new WatchPosition(this.base, { shard, position, before: this.last, count });
+    return count > CHANGES_MIN + this.base.size ? new WatchPosition(next.toMap()) : next;
   }
 
   toMap(): Map<GroupId, PositionMessage> {
-    const changes: [GroupId, PositionMessage][] = [];
-    for (let change = this.last; change !== null; change = change.before)
-      changes.push([change.shard, change.position]);
-    return new Map([...this.base, ...changes.reverse()]);
+    const changes: Change[] = [];
+    for (let change = this.last; change !== null; change = change.before) changes.push(change);
+    const positions = new Map(this.base);
+    for (const { shard, position } of changes.reverse()) {
+      if (position === null) positions.delete(shard);
+      else positions.set(shard, position);
+    }
+    return positions;
   }
 
   toText(clusterId: string): string {

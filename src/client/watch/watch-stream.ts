@@ -12,6 +12,7 @@ import {
   WATCH_RESPONSE,
   type PositionMessage,
   type ShardChangesMessage,
+  type WatchResponse,
 } from '../../codec/cache/index.js';
 import type { CancelTimer, ClientStream, TransportFailure } from '../../ports/index.js';
 import type { ClientDeps } from '../client-deps.js';
@@ -39,6 +40,8 @@ export interface WatchStreamOwner {
    * acknowledged before it. Null if the node didn't say.
    */
   onChanges(changes: ShardChangesMessage, completeAt: MonoMs | null): void;
+  /** The same for all watched keys, in whichever shard they are. */
+  onComplete?(completeAt: MonoMs): void;
   /** The stream has ended for good. */
   onFailure(error: QuorateError): void;
 }
@@ -70,7 +73,7 @@ export class WatchStream {
   }
 
   /** The shards that have watched keys; none while the shard map is unknown. */
-  get shards(): GroupId[] {
+  private get shards(): GroupId[] {
     const { routes } = this.deps.dispatcher;
     if (this.watched.prefixes.length > 0 || !routes.isKnown) return routes.shards.map(({ id }) => id);
     return this.watched.keys.map((key) => routes.shardOfKey(key));
@@ -107,14 +110,15 @@ export class WatchStream {
     this.probeRegularly();
   }
 
-  /** Asks for a `completeAt` of these shards; of all if the list is empty. */
-  probe(shards: readonly GroupId[]): void {
+  /** Asks for a `completeAt` of these shards; of all if the list is empty. Returns that time. */
+  probe(shards: readonly GroupId[]): MonoMs {
     // The number is the time, so nothing has to be remembered. It must not be 0.
     const probe = Math.floor(this.deps.clock.monoMs()) + 1;
     this.stream?.write(WATCH_REQUEST.encode({ probe, probeShards: shards }));
+    return probe - 1;
   }
 
-  /** The owner is not called any more. */
+  /** The owner is not called any more, except for the other shards of a hand-over that it is being told of. */
   close(): void {
     this.cancelTimer?.();
     this.cancelTimer = null;
@@ -134,21 +138,28 @@ export class WatchStream {
 
   private onResponse(bytes: Uint8Array, stream: ClientStream): void {
     if (this.isClusterNew) return this.onLost({ code: 'UNAVAILABLE', message: 'the cluster was replaced' });
-    let shards: readonly ShardChangesMessage[];
+    let response: WatchResponse;
     try {
-      ({ shards } = WATCH_RESPONSE.decode(bytes));
+      response = WATCH_RESPONSE.decode(bytes);
     } catch (error) {
       if (!(error instanceof MalformedMessage)) throw error;
       return this.onLost({ code: 'UNAVAILABLE', message: `malformed response: ${error.message}` });
     }
     this.failures = this.refusals = 0;
-    for (const changes of shards) {
-      if (stream !== this.stream) return;
+    let isInHandOver = false;
+    for (const changes of response.shards) {
+      if (stream !== this.stream && !(isInHandOver && changes.handedOver)) return;
+      isInHandOver = changes.handedOver;
       this.silent.delete(changes.shard);
-      this.positions.set(changes.shard, changes.position);
+      if (changes.ended) this.positions.delete(changes.shard);
+      else this.positions.set(changes.shard, changes.position);
       const told = this.lost.delete(changes.shard) ? { ...changes, events: [], resync: true } : changes;
       this.owner.onChanges(told, changes.probe === 0 ? null : changes.probe - 1);
     }
+    if (response.probe === 0 || stream !== this.stream) return;
+    // The node may know of other shards than this client does.
+    this.silent.clear();
+    this.owner.onComplete?.(response.probe - 1);
   }
 
   private onLost({ code, message }: TransportFailure): void {

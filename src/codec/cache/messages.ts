@@ -68,28 +68,30 @@ export function isShardKind(kind: number): boolean {
 }
 
 /** `1`, the cluster's id, and for each shard four numbers in base 36: shard, index, term and version. */
-const POSITION_FORM = /^1_([^_]*)((?:_[0-9a-z]{1,10}(?:\.[0-9a-z]{1,10}){3})*)$/;
+const POSITION_FORM = /^1_([^_]*)((?:_[0-9a-z]{1,10}(?:\.[0-9a-z]{1,10}){3})*)(?:-([0-9a-z]{1,10}))?$/;
 
 /** A watch's position in all shards, as the text that the SDK and the HTTP API hand out and accept. */
 export function positionsToText(clusterId: string, positions: ReadonlyMap<number, PositionMessage>): string {
   const shards = [...positions].map(([shard, { index, term, version }]) =>
     [shard, index, term, version].map((number) => number.toString(36)).join('.'),
   );
-  return ['1', clusterId, ...shards].join('_');
+  // Only the highest epoch counts.
+  const epoch = Math.max(0, ...[...positions.values()].map((position) => position.epoch));
+  return ['1', clusterId, ...shards].join('_') + (epoch === 0 ? '' : `-${epoch.toString(36)}`);
 }
 
 /** Null if the text has another form. */
 export function positionsFromText(
   text: string,
 ): { clusterId: string; positions: Map<number, PositionMessage> } | null {
-  const [, clusterId, shards = ''] = POSITION_FORM.exec(text) ?? [];
+  const [, clusterId, shards = '', epoch = '0'] = POSITION_FORM.exec(text) ?? [];
   const positions = new Map<number, PositionMessage>();
   for (const part of shards.split('_').slice(1)) {
     const [shard = 0, index = 0, term = 0, version = 0] = part
       .split('.')
       .map((digits) => parseInt(digits, 36));
     if (shard > 0xffff_ffff) return null;
-    positions.set(shard, { index, term, version });
+    positions.set(shard, { index, term, version, epoch: parseInt(epoch, 36) });
   }
   return clusterId === undefined ? null : { clusterId, positions };
 }

@@ -2,9 +2,16 @@
  * Key changes on the cluster bus. `KeyChangeStreams` sends those of the shards that this node leads, and
  * `KeyChanges` receives those of all shards.
  */
-import { ByteReader, ByteWriter, EMPTY_BYTES, type GroupId, type NodeId } from '../../base/index.js';
+import {
+  ByteReader,
+  ByteWriter,
+  EMPTY_BYTES,
+  hasSlots,
+  type GroupId,
+  type NodeId,
+} from '../../base/index.js';
 import type { FeedReader, Replica } from '../../group/index.js';
-import { FeedEvents, type EventKind, type EventName, type FeedPosition } from '../../kv/index.js';
+import { EventKind, FeedEvents, type EventName, type FeedPosition } from '../../kv/index.js';
 import type { CancelTimer, Timers } from '../../ports/index.js';
 import type { ClusterDirectory } from '../gateway-port.js';
 import { BusTopic, Interest, type BusListener, type Interests, type MessageBus } from './cluster-bus.js';
@@ -45,7 +52,8 @@ export interface KeyChangesDeps {
  *   keyChangesFrom   u32 shard | u64 from | u64 newest    a leader begins: the changes after version `from` follow
  *   keyChanges       u32 shard | u64 from | (u8 kind | u8 name | u8 database | u16 length | key)…
  *
- * The changes of a shard have versions without gaps, the same on every replica. So a change that comes from two leaders is told
+ * The key of a hand-over is its u64 version, which may jump; listeners aren't told of it. Otherwise the changes of a shard have
+ * versions without gaps, the same on every replica. So a change that comes from two leaders is told
  * once, and one that is missing is noticed. Then `onChangesLost` is called: any key may have changed.
  */
 export class KeyChanges implements BusListener {
@@ -53,6 +61,8 @@ export class KeyChanges implements BusListener {
   private readonly users = new Set<KeyChangeListener>();
   /** By shard, the version of the last change that was told. */
   private readonly versions = new Map<GroupId, number>();
+  /** The highest id of a shard with slots when this node began to listen. Later shards are followed from their first change. */
+  private lastOldShard = Infinity;
   private readonly reader = new ByteReader(EMPTY_BYTES);
   private cancelCheck: CancelTimer | null = null;
   private idleChecks = 0;
@@ -71,6 +81,9 @@ export class KeyChanges implements BusListener {
    * once they do.
    */
   want(user: KeyChangeListener, done: () => void): boolean {
+    const { shards } = this.deps.directory.map();
+    if (this.cancelCheck === null)
+      this.lastOldShard = shards.length === 0 ? Infinity : Math.max(...shards.map(({ id }) => id));
     this.users.add(user);
     this.idleChecks = 0;
     this.cancelCheck ??= this.deps.timers.after(CHECK_MS, () => this.check());
@@ -100,8 +113,12 @@ export class KeyChanges implements BusListener {
     this.lose();
   }
 
+  private lastVersionOf(shard: GroupId): number | undefined {
+    return this.versions.get(shard) ?? (shard > this.lastOldShard ? 0 : undefined);
+  }
+
   private onStart(shard: GroupId, from: number, newest: number): void {
-    const last = this.versions.get(shard);
+    const last = this.lastVersionOf(shard);
     if (last !== undefined && from <= last && last <= newest) return;
     // Changes before `newest` are none of this node's business if it has just begun to listen. A shard that has fewer changes
     // than were told before was recovered without its last ones.
@@ -110,7 +127,7 @@ export class KeyChanges implements BusListener {
   }
 
   private onChanges(shard: GroupId, from: number, r: ByteReader, isLedHere: boolean): void {
-    const last = this.versions.get(shard) ?? -1;
+    const last = this.lastVersionOf(shard) ?? -1;
     if (last < from) this.lose();
     let version = from;
     while (r.remaining > 0) {
@@ -120,7 +137,9 @@ export class KeyChanges implements BusListener {
       const length = r.u16();
       const start = r.position;
       r.skip(length);
-      if (++version <= last) continue;
+      const isHandOver = kind === EventKind.handOver;
+      version = isHandOver ? new ByteReader(r.buffer, start, start + length).u64() : version + 1;
+      if (isHandOver || version <= last) continue;
       for (const listener of this.listeners) {
         listener.onKeyChange(kind, database, r.buffer, start, start + length, name);
       }
@@ -151,13 +170,17 @@ export class KeyChanges implements BusListener {
   /** Whether some shard has no leader that is known here, or one that can't send its changes: it may have lost its last ones. */
   private get isBlind(): boolean {
     const { bus, directory, isHeard } = this.deps;
-    return directory.map().shards.some(({ id }) => {
+    return directory.map().allShards.some((shard) => {
+      const { id } = shard;
+      // A new shard has had no changes, but a merged one may not have sent its last ones.
+      if (!hasSlots(shard) && (this.versions.get(id) ?? 0) === 0) return false;
       const leader = directory.leaderOf(id);
       return leader === 0 || (leader !== directory.nodeId && !(bus.isUp(leader) && isHeard(leader)));
     });
   }
 }
 
+const VERSION_BYTES = 8;
 /** Changes with which a new leader begins. */
 const REPEATED_MAX = 1_000;
 /** What is read of one shard before it is the turn of others. */
@@ -322,6 +345,11 @@ export class KeyChangeStreams {
       w.u8(events.kind);
       w.u8(events.name);
       w.u8(events.database);
+      if (events.kind === EventKind.handOver) {
+        w.u16(VERSION_BYTES);
+        w.u64(events.version);
+        continue;
+      }
       w.u16(events.keyEnd - events.keyStart);
       w.bytes(events.keyBytes, events.keyStart, events.keyEnd);
     }

@@ -2,18 +2,28 @@
  * Encoding of the command `changes`, which reads a shard's change feed for a watch, and of its result
  * (docs/decisions/0048-watch.md).
  *
- *   operands:  u8 start | position | u8 flags | u16 count | (u8 isPrefix | key)…
- *   result:    bytes: u8 status | position | (u8 kind | u8 name | [u8 database] | position | key | u8 hasValue | [value])…
+ *   operands:  u8 start | position | u64 epoch | u8 flags | u16 count | (u8 isPrefix | key)…
+ *   result:    bytes: u8 status | position | u64 epoch | [handOver]
+ *                     | (u8 kind | u8 name | [u8 database] | position | key | u8 hasValue | [value])…
+ *   handOver:  u64 attempt | u64 epoch | u16 shareBefore | u16 shareAfter | position
  *   position:  u64 index | u64 term | u64 version
  *
- * Events have their database only if the changes of all databases are wanted.
+ * Events have their database only if the changes of all databases are wanted. The operands' epoch is the watch's: it has passed the
+ * hand-overs with lower attempts, and no others. The result's epoch is the shard's.
  */
-import { ByteReader, type ByteWriter } from '../../base/index.js';
+import {
+  ByteReader,
+  hasKey,
+  slotCountOf,
+  type ByteWriter,
+  type MapVersion,
+  type OwnedKeys,
+} from '../../base/index.js';
 import { beginCommand, Op, putKey } from '../encoding/command-encoding.js';
 import type { EventKind, EventName } from './feed-events.js';
 import { FEED_START, type FeedPosition } from './feed.js';
 
-/** Where the read begins. Only `position` uses the position in the operands. */
+/** Where the read begins. `newest` and `oldest` stay between the hand-overs that the watch has passed and those that it hasn't. */
 export const ChangesStart = { position: 0, newest: 1, oldest: 2 } as const;
 
 export const ChangesFlag = { withValues: 1, allDatabases: 2 } as const;
@@ -25,6 +35,12 @@ export const ChangesStatus = {
   end: 1,
   /** Events between those of the result and its position are missing. */
   resync: 2,
+  /** The next event is a hand-over of watched keys. */
+  handOver: 3,
+  /** As `end`, but watched keys may be changing in another shard already. */
+  sealed: 4,
+  /** The events after the given position aren't kept, or the position isn't one of this history. */
+  gone: 5,
 } as const;
 export type ChangesStatus = (typeof ChangesStatus)[keyof typeof ChangesStatus];
 
@@ -37,6 +53,28 @@ export interface ChangesFilter {
   readonly allDatabases?: boolean;
 }
 
+/** Whether any shard may have keys that the filter matches. */
+export function spansAllShards({ prefixes, allDatabases }: ChangesFilter): boolean {
+  return prefixes.length > 0 || allDatabases === true;
+}
+
+/** How much of what is watched these keys include: a number of slots, or of watched keys. All shards' shares add up to a constant. */
+export function watchedShare(filter: ChangesFilter, owned: OwnedKeys): number {
+  if (spansAllShards(filter)) return slotCountOf(owned);
+  return filter.keys.filter((key) => hasKey(owned, 0, key, 0, key.length)).length;
+}
+
+export interface WatchedHandOver {
+  /** See `KeysChange`. */
+  readonly attempt: MapVersion;
+  readonly epoch: MapVersion;
+  /** The shard's `watchedShare`. */
+  readonly shareBefore: number;
+  readonly shareAfter: number;
+  /** The position after the hand-over. */
+  readonly position: FeedPosition;
+}
+
 export interface Change {
   readonly kind: EventKind;
   readonly name: EventName;
@@ -44,13 +82,16 @@ export interface Change {
   /** The position behind this change. */
   readonly position: FeedPosition;
   readonly key: Uint8Array;
-  /** Null if it was not asked for, is large, isn't a string, or was replaced since. */
+  /** Null if it was not asked for, is large, isn't a string, or was replaced or handed over since. */
   readonly value: Uint8Array | null;
 }
 
 export interface Changes {
   readonly status: ChangesStatus;
   readonly position: FeedPosition;
+  readonly epoch: MapVersion;
+  /** Null unless the status is `handOver`. */
+  readonly handOver: WatchedHandOver | null;
   readonly changes: readonly Change[];
 }
 
@@ -58,10 +99,12 @@ export function encodeChanges(
   w: ByteWriter,
   from: FeedPosition | 'newest' | 'oldest',
   { prefixes, keys, withValues, allDatabases = false }: ChangesFilter,
+  epoch: MapVersion = 0,
 ): void {
   beginCommand(w, Op.changes);
   w.u8(typeof from === 'string' ? ChangesStart[from] : ChangesStart.position);
   putPosition(w, typeof from === 'string' ? FEED_START : from);
+  w.u64(epoch);
   w.u8((withValues ? ChangesFlag.withValues : 0) | (allDatabases ? ChangesFlag.allDatabases : 0));
   w.u16(prefixes.length + keys.length);
   for (const [i, bytes] of [...prefixes, ...keys].entries()) {
@@ -76,6 +119,8 @@ export function decodeChanges(bytes: Uint8Array, start: number, end: number, all
   reader.skip(5); // tag and length
   const status = reader.u8() as ChangesStatus;
   const position = readPosition(reader);
+  const epoch = reader.u64();
+  const handOver = status === ChangesStatus.handOver ? readHandOver(reader) : null;
   const changes: Change[] = [];
   while (reader.remaining > 0) {
     changes.push({
@@ -87,7 +132,25 @@ export function decodeChanges(bytes: Uint8Array, start: number, end: number, all
       value: reader.u8() === 0 ? null : readView(reader, reader.u32()),
     });
   }
-  return { status, position, changes };
+  return { status, position, epoch, handOver, changes };
+}
+
+export function putHandOver(w: ByteWriter, handOver: WatchedHandOver): void {
+  w.u64(handOver.attempt);
+  w.u64(handOver.epoch);
+  w.u16(handOver.shareBefore);
+  w.u16(handOver.shareAfter);
+  putPosition(w, handOver.position);
+}
+
+function readHandOver(r: ByteReader): WatchedHandOver {
+  return {
+    attempt: r.u64(),
+    epoch: r.u64(),
+    shareBefore: r.u16(),
+    shareAfter: r.u16(),
+    position: readPosition(r),
+  };
 }
 
 export function putPosition(w: ByteWriter, { index, term, version }: FeedPosition): void {

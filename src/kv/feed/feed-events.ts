@@ -3,7 +3,7 @@
  *
  *   u8 kind | u8 name | u8 database | u64 version | u32 hash | u16 length | key
  *
- * `version` is the number of the event, one more than that of the event before. For `set` and `expiry` it is also the
+ * `version` is the number of the event, one more than that of the event before, except for `handOver`. For `set` and `expiry` it is also the
  * version of the new item, which can be found by hash and version (`Kv.itemOf`). This encoding is only used in
  * memory, for readers in the same process. But other nodes are told the kinds (docs/formats-wire.md), whose numbers must never be
  * reused.
@@ -26,6 +26,8 @@ export const EventKind = {
   allFlushed: 7,
   /** The items of two databases were exchanged. The key is one byte, the number of the other database. */
   swapped: 8,
+  /** The shard gained or lost keys, which have no events of their own. The version may jump; hash and key are empty. */
+  handOver: 9,
 } as const;
 export type EventKind = (typeof EventKind)[keyof typeof EventKind];
 

@@ -3,13 +3,20 @@
  * is not part of the state, but it is the same on every replica, as far back as each keeps it.
  * docs/decisions/0014-change-feed.md has the reasons.
  *
- * Invariants: events are numbered without gaps up to `version`. A reader gets all events after its position in order,
+ * Invariants: events are numbered up to `version`, without gaps except before a hand-over. A reader gets all events after its position in order,
  * or an answer that says why it can't. The terms of all indexes from the beginning of the window to `index` are
  * known.
  */
-import { assert, type ByteWriter, type LogIndex, type Term } from '../../base/index.js';
-import type { Item } from '../table/item.js';
-import { EVENT_HEAD_BYTES, EventName, type EventKind } from './feed-events.js';
+import {
+  assert,
+  type ByteWriter,
+  type LogIndex,
+  type MapVersion,
+  type OwnedKeys,
+  type Term,
+} from '../../base/index.js';
+import { Item } from '../table/item.js';
+import { EVENT_HEAD_BYTES, EventKind, EventName } from './feed-events.js';
 
 /**
  * A position in the feed: the reader has seen all events up to `version`, and all entries before `index`. `term` is
@@ -47,10 +54,30 @@ export type FeedAnswer =
    */
   | { readonly kind: 'other_history'; readonly newest: FeedPosition };
 
+/** A change of the keys that the shard owns (docs/decisions/0113-feeds-and-pops-across-hand-overs.md). */
+export interface KeysChange {
+  /** The epoch of the attempt that committed. All participants have the same, and later hand-overs have higher ones. */
+  readonly attempt: MapVersion;
+  /** The shard's epoch afterwards. */
+  readonly epoch: MapVersion;
+  readonly before: OwnedKeys;
+  readonly after: OwnedKeys;
+}
+
+export interface FeedHandOver extends KeysChange {
+  /** That of its event. */
+  readonly version: number;
+  /** The number of versions that were skipped before its event. */
+  readonly skipped: number;
+}
+
 export const NO_FEED: FeedLimits = { bytesMax: 0, eventsMax: 0 };
 
 /** The most changes of term that are remembered. With more of them the window gets shorter. */
 const TERMS_MAX = 64;
+/** The same for hand-overs. */
+const HAND_OVERS_MAX = 64;
+const NO_ITEM = new Item();
 const INDEX_SPAN_MAX = 2 ** 32 - 1;
 
 export class ChangeFeed {
@@ -64,6 +91,8 @@ export class ChangeFeed {
   /** `terms[i]` is the term from index `termFrom[i]` on. The first is at or before the beginning of the window. */
   private readonly termFrom: LogIndex[] = [0];
   private readonly terms: Term[] = [0];
+  /** The oldest first. The events of the first ones may have left the window. */
+  private readonly recordedHandOvers: FeedHandOver[] = [];
 
   constructor(limits: FeedLimits) {
     this.window = new FeedWindow(limits);
@@ -78,6 +107,7 @@ export class ChangeFeed {
     this.termFrom.length = this.terms.length = 0;
     this.termFrom.push(index);
     this.terms.push(term);
+    this.recordedHandOvers.length = 0;
   }
 
   /** Must be called for every entry, before it is applied. */
@@ -101,6 +131,26 @@ export class ChangeFeed {
     this.window.push((name << 8) | (database << KIND_BITS) | kind, this.index, item);
   }
 
+  /** Records that the present entry changes which keys the shard owns. `version` may be any higher one. */
+  recordHandOver(version: number, change: KeysChange): void {
+    const { recordedHandOvers, window } = this;
+    if (recordedHandOvers.length === HAND_OVERS_MAX) {
+      const eventsAfter = this.countAfter((recordedHandOvers[0] as FeedHandOver).version);
+      while (window.count > eventsAfter) window.dropOldest();
+      recordedHandOvers.shift();
+    }
+    assert(version > this.version, `hand-over ${version} after ${this.version}`);
+    recordedHandOvers.push({ ...change, version, skipped: version - this.version - 1 });
+    this.version = version;
+    window.push(EventKind.handOver, this.index, NO_ITEM);
+  }
+
+  /** The hand-overs whose events are kept, the oldest first. */
+  get handOvers(): readonly FeedHandOver[] {
+    const { baseVersion } = this;
+    return this.recordedHandOvers.filter(({ version }) => version > baseVersion);
+  }
+
   /** Events after this position are kept. */
   get oldest(): FeedPosition {
     const { baseIndex } = this.window;
@@ -113,7 +163,17 @@ export class ChangeFeed {
     const n = window.count - count;
     if (n <= 0) return this.oldest;
     const index = window.indexAt(n - 1);
-    return { index, term: this.termAt(index), version: this.baseVersion + n };
+    return { index, term: this.termAt(index), version: this.versionBefore(count) };
+  }
+
+  /** The position after the kept event with this version. */
+  after(version: number): FeedPosition {
+    return this.recent(this.countAfter(version));
+  }
+
+  /** The position before it. */
+  before(version: number): FeedPosition {
+    return this.recent(this.countAfter(version) + 1);
   }
 
   get newest(): FeedPosition {
@@ -137,14 +197,16 @@ export class ChangeFeed {
     if (from.version === this.version) return { kind: 'end', next: newest };
 
     const endOfOut = out.length + bytesMax;
-    let n = from.version - this.baseVersion;
+    let n = window.count - this.countAfter(from.version);
+    let { version } = from;
     do {
-      window.write(n, this.baseVersion + n + 1, out);
+      version = window.isHandOverAt(n) ? this.versionBefore(window.count - n - 1) : version + 1;
+      window.write(n, version, out);
       n++;
     } while (n < window.count && out.length + window.sizeAt(n) <= endOfOut);
     if (n === window.count) return { kind: 'changes', next: newest, isWhole: true, newest };
     const index = window.indexAt(n - 1);
-    const next = { index, term: this.termAt(index), version: this.baseVersion + n };
+    const next = { index, term: this.termAt(index), version };
     return { kind: 'changes', next, isWhole: window.indexAt(n) > index, newest };
   }
 
@@ -163,14 +225,35 @@ export class ChangeFeed {
 
   /** Number of the last event before the window. */
   private get baseVersion(): number {
-    return this.version - this.window.count;
+    return this.versionBefore(this.window.count);
+  }
+
+  /** The shard's version before its last `count` events. */
+  private versionBefore(count: number): number {
+    let version = this.version - count;
+    for (let i = this.recordedHandOvers.length - 1; i >= 0; i--) {
+      const handOver = this.recordedHandOvers[i] as FeedHandOver;
+      if (handOver.version <= version) break;
+      version -= handOver.skipped;
+    }
+    return version;
+  }
+
+  /** The inverse of `versionBefore`. */
+  private countAfter(version: number): number {
+    let count = this.version - version;
+    for (const handOver of this.recordedHandOvers) if (handOver.version > version) count -= handOver.skipped;
+    return count;
   }
 
   /** Whether this shard can have had a position that is between the beginning of the window and the end. */
   private isInHistory({ index, term, version }: FeedPosition): boolean {
     if (this.termAt(index) !== term || version > this.version) return false;
     const { window } = this;
-    const n = version - this.baseVersion;
+    const count = this.countAfter(version);
+    // A version that a hand-over skipped.
+    if (count < 0 || this.versionBefore(count) !== version) return false;
+    const n = window.count - count;
     const indexOfLast = n === 0 ? window.baseIndex : window.indexAt(n - 1);
     if (indexOfLast > index) return false;
     if (n === window.count) return true;
@@ -299,6 +382,10 @@ class FeedWindow {
     }
   }
 
+  isHandOverAt(n: number): boolean {
+    return (((this.slots[this.slotAt(n) + 2] as number) >>> KEY_LENGTH_BITS) & 0xf) === EventKind.handOver;
+  }
+
   /** Number of bytes that `write` appends for the n-th event. */
   sizeAt(n: number): number {
     return EVENT_HEAD_BYTES + this.keyLengthAt(this.slotAt(n));
@@ -355,7 +442,7 @@ class FeedWindow {
     return (this.slots[slot + 2] as number) & 0xffff;
   }
 
-  private dropOldest(): void {
+  dropOldest(): void {
     const length = this.keyLengthAt(this.slotAt(0));
     this.baseIndex = this.indexAt(0);
     this.count--;

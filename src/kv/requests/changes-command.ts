@@ -2,18 +2,29 @@
  * The read `changes`: the events of the shard's change feed behind a position, as far as a watch wants them
  * (changes-encoding.ts). Replicas keep feeds of different lengths, so this command never runs in the log.
  */
-import { ByteWriter, type ByteReader } from '../../base/index.js';
+import {
+  ByteWriter,
+  equalBytes,
+  hasKey,
+  type ByteReader,
+  type MapVersion,
+  type OwnedKeys,
+} from '../../base/index.js';
 import { expectEnd, malformed, putKey, putValue, readFlag, readKey } from '../encoding/command-encoding.js';
 import { Tag } from '../encoding/result.js';
 import {
   ChangesFlag,
   ChangesStart,
   ChangesStatus,
+  putHandOver,
   putPosition,
   readPosition,
+  spansAllShards,
+  watchedShare,
+  type ChangesFilter,
 } from '../feed/changes-encoding.js';
 import { EventKind, FeedEvents } from '../feed/feed-events.js';
-import type { ChangeFeed, FeedPosition } from '../feed/feed.js';
+import type { ChangeFeed, FeedHandOver, FeedPosition } from '../feed/feed.js';
 import type { ShardState } from '../state/shard-state.js';
 import { STRING_TYPE } from '../table/item.js';
 import type { CommandContext, LocalState } from '../commands/command-context.js';
@@ -27,98 +38,136 @@ const VALUE_BYTES_MAX = 64 * 1024;
 /** Prefixes and keys of one command. */
 export const CHANGES_FILTERS_MAX = 64;
 
-interface KeyFilter {
-  readonly isPrefix: boolean;
-  readonly bytes: Uint8Array;
+interface Selection {
+  readonly status: ChangesStatus;
+  readonly position: FeedPosition;
 }
 
 export function runChanges({ reader, out }: CommandContext, { state }: LocalState): void {
-  const from = readStart(reader, state.feed);
-  const flags = reader.u8();
-  if (flags > (ChangesFlag.withValues | ChangesFlag.allDatabases))
-    throw malformed(`flags ${flags} of changes`);
-  const filters = readFilters(reader);
+  const { feed } = state;
+  const start = reader.u8();
+  const given = readPosition(reader);
+  const epoch = reader.u64();
+  const filter = readFilter(reader);
   expectEnd(reader);
 
+  const handOvers = feed.handOvers.filter(({ before, after }) => movesWatchedKeys(filter, before, after));
+  const from = startOf(feed, start, given, epoch, handOvers);
+  const next = handOvers.find(({ version }) => version > from.version);
   const selected = new ByteWriter(256);
-  const { status, position } = select(state, from, filters, flags, selected);
+  // If the watch has passed the next hand-over in other shards, the events before it would come out of order.
+  const { status, position } =
+    next !== undefined && next.attempt < epoch
+      ? { status: ChangesStatus.gone, position: from }
+      : select(state, from, next, filter, selected);
   out.u8(Tag.bytes);
   out.u32(0);
   const bodyAt = out.length;
   out.u8(status);
   putPosition(out, position);
+  out.u64(state.ownership.epoch);
+  if (next !== undefined && status === ChangesStatus.handOver) {
+    const shares = {
+      shareBefore: watchedShare(filter, next.before),
+      shareAfter: watchedShare(filter, next.after),
+    };
+    putHandOver(out, { ...next, ...shares, position: feed.after(next.version) });
+  }
   out.bytes(selected.buffer, 0, selected.length);
   out.putU32(bodyAt - 4, out.length - bodyAt);
 }
 
-function readStart(reader: ByteReader, feed: ChangeFeed): FeedPosition {
-  const start = reader.u8();
-  const position = readPosition(reader);
-  if (start === ChangesStart.newest) return feed.newest;
-  if (start === ChangesStart.oldest) return feed.oldest;
+function readFilter(reader: ByteReader): ChangesFilter {
+  const flags = reader.u8();
+  if (flags > (ChangesFlag.withValues | ChangesFlag.allDatabases))
+    throw malformed(`flags ${flags} of changes`);
+  const count = reader.u16();
+  if (count > CHANGES_FILTERS_MAX) throw malformed(`${count} filters of changes`);
+  const prefixes: Uint8Array[] = [];
+  const keys: Uint8Array[] = [];
+  for (let i = 0; i < count; i++)
+    (readFlag(reader) ? prefixes : keys).push(reader.buffer.subarray(readKey(reader), reader.position));
+  const withValues = (flags & ChangesFlag.withValues) !== 0;
+  return { prefixes, keys, withValues, allDatabases: (flags & ChangesFlag.allDatabases) !== 0 };
+}
+
+function movesWatchedKeys(filter: ChangesFilter, before: OwnedKeys, after: OwnedKeys): boolean {
+  const moves = (key: Uint8Array): boolean =>
+    hasKey(before, 0, key, 0, key.length) !== hasKey(after, 0, key, 0, key.length);
+  return spansAllShards(filter) || filter.keys.some(moves);
+}
+
+function startOf(
+  feed: ChangeFeed,
+  start: number,
+  position: FeedPosition,
+  epoch: MapVersion,
+  handOvers: readonly FeedHandOver[],
+): FeedPosition {
+  const { oldest } = feed;
+  if (start === ChangesStart.newest) {
+    const next = handOvers.find(({ attempt }) => attempt >= epoch);
+    return next === undefined ? feed.newest : feed.before(next.version);
+  }
+  if (start === ChangesStart.oldest) {
+    const last = handOvers.filter(({ attempt }) => attempt < epoch).at(-1);
+    return last === undefined ? oldest : feed.after(last.version);
+  }
   if (start !== ChangesStart.position) throw malformed(`start ${start} of changes`);
   // The window may begin behind the position although nothing has changed. One term is one leader's log.
-  const { oldest } = feed;
   const isAsOldest = position.version === oldest.version && position.term === oldest.term;
   return isAsOldest && position.index < oldest.index ? oldest : position;
 }
 
-function readFilters(reader: ByteReader): KeyFilter[] {
-  const count = reader.u16();
-  if (count > CHANGES_FILTERS_MAX) throw malformed(`${count} filters of changes`);
-  return Array.from({ length: count }, () => ({
-    isPrefix: readFlag(reader),
-    bytes: reader.buffer.subarray(readKey(reader), reader.position),
-  }));
-}
-
-/** Writes the wanted events to `out`, and returns where the watch goes on. */
+/** Writes the wanted events before the hand-over `next` to `out`, and returns where the watch goes on. */
 function select(
   state: ShardState,
   from: FeedPosition,
-  filters: readonly KeyFilter[],
-  flags: number,
+  next: FeedHandOver | undefined,
+  filter: ChangesFilter,
   out: ByteWriter,
-): { status: ChangesStatus; position: FeedPosition } {
-  const { feed } = state;
-  const withValues = (flags & ChangesFlag.withValues) !== 0;
-  const allDatabases = (flags & ChangesFlag.allDatabases) !== 0;
+): Selection {
+  const { feed, ownership } = state;
   const read = new ByteWriter(256);
   const answer = feed.read(from, READ_BYTES_MAX, read);
   // The read is linearizable: a position that is ahead of this replica is one of another history.
-  if (answer.kind !== 'changes' && answer.kind !== 'end') {
-    return { status: ChangesStatus.resync, position: feed.newest };
-  }
+  if (answer.kind !== 'changes' && answer.kind !== 'end')
+    return { status: ChangesStatus.gone, position: from };
   const event = new FeedEvents().reset(read.buffer, 0, read.length);
   while (event.next()) {
-    if (!isWanted(event, filters, allDatabases)) continue;
-    const position = feed.recent(feed.version - event.version);
+    if (event.version === next?.version) {
+      const before = feed.before(event.version);
+      return { status: ChangesStatus.handOver, position: before.version === from.version ? from : before };
+    }
+    if (!isWanted(event, filter)) continue;
+    const position = feed.after(event.version);
     if (event.kind === EventKind.swapped) return { status: ChangesStatus.resync, position };
     out.u8(event.kind);
     out.u8(event.name);
-    if (allDatabases) out.u8(event.database);
+    if (filter.allDatabases === true) out.u8(event.database);
     putPosition(out, position);
     putKey(out, event.keyBytes, event.keyStart, event.keyEnd);
-    putValueOf(state, withValues ? event : null, out);
+    putValueOf(state, filter.withValues ? event : null, out);
     if (out.length > RESULT_BYTES_MAX) return { status: ChangesStatus.more, position };
   }
-  const isAtEnd = answer.next.version === feed.version;
-  return { status: isAtEnd ? ChangesStatus.end : ChangesStatus.more, position: answer.next };
+  if (answer.next.version !== feed.version) return { status: ChangesStatus.more, position: answer.next };
+  const isSealed =
+    state.handOver.isSealed && ownership.next !== null && movesWatchedKeys(filter, ownership, ownership.next);
+  return { status: isSealed ? ChangesStatus.sealed : ChangesStatus.end, position: answer.next };
 }
 
-function isWanted(event: FeedEvents, filters: readonly KeyFilter[], allDatabases: boolean): boolean {
+function isWanted(event: FeedEvents, { prefixes, keys, allDatabases = false }: ChangesFilter): boolean {
   const { kind, database, keyBytes, keyStart, keyEnd } = event;
+  if (kind === EventKind.handOver) return false;
   if (kind === EventKind.allFlushed) return true;
   if (kind === EventKind.swapped) return allDatabases || database === 0 || keyBytes[keyStart] === 0;
   if (database !== 0 && !allDatabases) return false;
   if (kind === EventKind.flushed) return true;
-  const length = keyEnd - keyStart;
-  for (const { isPrefix, bytes } of filters) {
-    if (isPrefix ? length < bytes.length : length !== bytes.length) continue;
-    let same = 0;
-    while (same < bytes.length && bytes[same] === keyBytes[keyStart + same]) same++;
-    if (same === bytes.length) return true;
+  for (const prefix of prefixes) {
+    const prefixEnd = keyStart + prefix.length;
+    if (prefixEnd <= keyEnd && equalBytes(keyBytes, prefix, keyStart, prefixEnd)) return true;
   }
+  for (const key of keys) if (equalBytes(keyBytes, key, keyStart, keyEnd)) return true;
   return false;
 }
 
@@ -127,6 +176,8 @@ function putValueOf(state: ShardState, event: FeedEvents | null, out: ByteWriter
   const hasValue =
     event !== null &&
     databases.findVersion(event.hash, event.version, found) >= 0 &&
+    // A key from another shard may have the same hash and version.
+    equalBytes(found.keyBytes, event.keyBytes, found.keyStart, found.keyEnd, event.keyStart, event.keyEnd) &&
     found.type === STRING_TYPE &&
     found.valueEnd - found.valueStart <= VALUE_BYTES_MAX;
   out.u8(hasValue ? 1 : 0);

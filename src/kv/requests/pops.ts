@@ -26,8 +26,9 @@ import {
   readOp,
   readValue,
 } from '../encoding/command-encoding.js';
-import { putInt, Tag } from '../encoding/result.js';
+import { putArray, putInt, Tag } from '../encoding/result.js';
 import type { ShardState } from '../state/shard-state.js';
+import { isStranded, withStranded } from '../state/unsettled-pops.js';
 import { REQUEST_STEPS_MAX, type Pausable } from '../work-budget.js';
 import { commandOfCall } from './admission.js';
 
@@ -96,6 +97,11 @@ export function undoOf(call: Uint8Array, result: Uint8Array): Uint8Array {
   popReader.reset(EMPTY_BYTES);
   popArgs.read(EMPTY_BYTES, 0, 0);
   return w.take();
+}
+
+export function keyOfUndo(undo: Uint8Array): { database: number; key: Uint8Array } {
+  const keyEnd = UNDO_KEY_AT + (((undo[2] as number) << 8) | (undo[3] as number));
+  return { database: undo[0] as number, key: undo.subarray(UNDO_KEY_AT, keyEnd) };
 }
 
 /** The start and end of each string and number in a result, however they are nested. */
@@ -176,6 +182,29 @@ function* undoPop(c: CommandContext, state: ShardState, undo: Uint8Array): Pausa
   }
 }
 
+function servesKeyOf(state: ShardState, undo: Uint8Array): boolean {
+  const { database, key } = keyOfUndo(undo);
+  state.select(database);
+  return state.ownsKey(key, 0, key.length);
+}
+
+/** Undoes an unsettled pop, or strands it if the shard doesn't serve its key. Returns false if it is gone, or stranded already. */
+function* undoUnsettled(
+  c: CommandContext,
+  state: ShardState,
+  session: number,
+  sequence: number,
+): Pausable<boolean> {
+  const { pops } = state.sessions;
+  const { heardAt = 0, undos } = pops.bySession.get(session) ?? {};
+  const undo = undos?.get(sequence);
+  if (undo === undefined || isStranded(undo)) return false;
+  pops.remove(session, sequence);
+  if (servesKeyOf(state, undo)) yield* undoPop(c, state, undo);
+  else pops.add(session, sequence, withStranded(undo, true), heardAt);
+  return true;
+}
+
 // The ops.
 
 /** Releases the session's replies below `lowestUnanswered`, and settles the pops with these sequences. */
@@ -210,6 +239,25 @@ export function appendPutBack(w: ByteWriter, session: number, sequence: number, 
   putValue(w, undo);
 }
 
+/**
+ * Of a `putBack` with `count` pops: how many of the first ones the shard has dealt with, and how many of these it has undone. Null
+ * if the command failed.
+ */
+export function readPutBackResult(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  count: number,
+): { doneCount: number; undoneCount: number } | null {
+  // Where the two numbers are in an array.
+  const [undoneAt, doneAt, arrayBytes] = [6, 15, 23];
+  const intAt = (at: number): number => readU32(bytes, start + at + 4);
+  if (bytes[start] === Tag.int) return { undoneCount: intAt(1), doneCount: count };
+  if (bytes[start] !== Tag.array || end - start !== arrayBytes) return null;
+  return { undoneCount: intAt(undoneAt), doneCount: intAt(doneAt) };
+}
+
+/** Stops before a given undo whose key the shard doesn't serve. */
 export function* runPutBack(c: CommandContext, state: ShardState): Pausable<void> {
   const { reader } = c;
   const pops: { session: number; sequence: number; undo: Uint8Array }[] = [];
@@ -219,12 +267,18 @@ export function* runPutBack(c: CommandContext, state: ShardState): Pausable<void
     pops.push(pop);
   }
   let undone = 0;
-  for (const { session, sequence, undo: given } of pops) {
-    // An unsettled pop that is gone has been redelivered.
-    const undo = given.length > 0 ? given : state.sessions.pops.remove(session, sequence);
-    if (undo === undefined) continue;
-    yield* undoPop(c, state, undo);
-    undone++;
+  for (const [doneCount, { session, sequence, undo }] of pops.entries()) {
+    if (undo.length === 0) {
+      // An unsettled pop that is gone has been redelivered.
+      if (yield* undoUnsettled(c, state, session, sequence)) undone++;
+    } else if (servesKeyOf(state, undo)) {
+      yield* undoPop(c, state, undo);
+      undone++;
+    } else {
+      putArray(c.out, 2);
+      putInt(c.out, undone);
+      return putInt(c.out, doneCount);
+    }
   }
   putInt(c.out, undone);
 }
@@ -244,9 +298,10 @@ export function* runRedeliver(c: CommandContext, state: ShardState): Pausable<vo
   expectEnd(reader);
   const pops = sessions.pops.bySession.get(session);
   const sequences = pops?.heardAt === heardAt ? [...pops.undos.keys()].reverse() : [];
+  let undone = 0;
   for (const sequence of sequences) {
     sessions.revoke(session, sequence);
-    yield* undoPop(c, state, sessions.pops.remove(session, sequence) as Uint8Array);
+    if (yield* undoUnsettled(c, state, session, sequence)) undone++;
   }
-  putInt(c.out, sequences.length);
+  putInt(c.out, undone);
 }

@@ -284,7 +284,7 @@ export class ShardState {
     const losesKeys = !containsKeys(ownership, former);
     if (handOver.isPrepared && former.next !== null && areSameOwnedKeys(former.next, ownership)) {
       handOver.strays = handOver.outgoing;
-      this.lastVersion = Math.max(this.lastVersion, handOver.versionFloor);
+      if (gainsKeys) this.lastVersion = Math.max(this.lastVersion, handOver.versionFloor);
     } else if (gainsKeys && (handOver.isDropping || handOver.strays.keyCount > 0)) {
       // The shard was recovered from a replica that had only a part of the copy, in which collections may be half built.
       handOver.isBroken = true;
@@ -299,7 +299,10 @@ export class ShardState {
     this.dropSender();
     if (former.next !== null)
       for (const { ttlMs, usage } of this.rules.list) if (ttlMs !== Infinity) usage.scanAgain();
-    if (gainsKeys || losesKeys) this.feed.restartAt(this.feed.index, this.feed.term, this.lastVersion);
+    if (!gainsKeys && !losesKeys) return;
+    const { epoch } = ownership;
+    const attempt = former.next === null ? epoch - 1 : former.epoch;
+    this.feed.recordHandOver(++this.lastVersion, { attempt, epoch, before: former, after: ownership });
   }
 
   dropSender(): void {

@@ -1,8 +1,14 @@
-/** A Quorate cluster as the source of a mirror: its change feed names the keys, and a shard whose changes are missing is copied anew. */
-import { clockOffsetOf, type BulkClient, type ShardSlots } from '../../client/index.js';
+/**
+ * A Quorate cluster as the source of a mirror: its change feed names the keys, and a shard whose changes are missing is copied anew.
+ *
+ * A copy goes by slots, so it may miss keys that a hand-over moves meanwhile. It counts only once a later probe has shown that there
+ * was no such hand-over; otherwise all slots are copied.
+ */
+import type { KeyPlacements } from '../../base/index.js';
+import { clockOffsetOf, type BulkClient } from '../../client/index.js';
 import { lineOf } from '../bytes-text.js';
 import type { SourceEntry } from './tally.js';
-import { ALL_SLOTS, DATABASES, onTargetClock, type KeyPage } from './target.js';
+import { ALL_SLOTS, DATABASES, onTargetClock, type KeyPage, type SlotRange } from './target.js';
 import type { Mirror, SourceProgress, Source } from './mirror.js';
 
 const PROBE_MS = 250;
@@ -17,6 +23,16 @@ export interface ClusterSourceDeps {
   note(line: string): void;
 }
 
+/** The copies that aren't known to be complete yet. */
+interface OpenCopies {
+  /** The last one is of all slots, and so doesn't depend on the shards' ranges. */
+  hasAllSlots: boolean;
+  /** Those in force when they began. */
+  readonly placements: KeyPlacements;
+  /** The time of the first probe after they ended. */
+  probedAt: number;
+}
+
 export class ClusterSource implements Source {
   readonly name: string;
   private mirror: Mirror | null = null;
@@ -24,8 +40,9 @@ export class ClusterSource implements Source {
   private aheadMs = 0;
   private hasNotedChanging = false;
   private positions: Positions = new Map();
-  /** By shard, in milliseconds since the epoch. */
-  private completeAtMs = new Map<number, number>();
+  /** In milliseconds since the epoch; null until the first probe has returned. */
+  private completeAtMs: number | null = null;
+  private copies: OpenCopies | null = null;
 
   constructor(private readonly deps: ClusterSourceDeps) {
     this.name = `cluster ${deps.bulk.clusterId}`;
@@ -34,16 +51,17 @@ export class ClusterSource implements Source {
   async feed(mirror: Mirror, position: unknown, signal: AbortSignal): Promise<never> {
     const { bulk } = this.deps;
     const positions: Positions = new Map(position as Positions | null);
-    const completeAtMs = new Map<number, number>();
-    Object.assign(this, { positions, completeAtMs, mirror });
+    Object.assign(this, { positions, completeAtMs: null, copies: null, mirror });
     await bulk.syncClock();
     signal.throwIfAborted();
     this.aheadMs = clockOffsetOf(bulk.clusterMs, mirror.target.nowMs, mirror.target.nowMs);
-    const copied = new Set(positions.keys());
+    let needsFirstCopy = positions.size === 0;
+    let epoch = 0;
     let failure: Error | null = null;
     let isPaused = false;
     const stream = bulk.changes(positions, {
-      onChanges: ({ shard: id, events, resync }, completeAt) => {
+      onChanges: ({ shard: id, events, resync, handedOver, position: reached }) => {
+        epoch = Math.max(epoch, reached.epoch);
         for (const { type, database, key } of events) if (type !== CLEARED) mirror.onChanged(database, key);
         // A flush concerns the slots of this shard, and the target's shards may have other ones.
         const isFlushed = events.some(({ type }) => type === CLEARED);
@@ -51,16 +69,20 @@ export class ClusterSource implements Source {
           this.deps.note(
             `shard ${id} of the source no longer has all changes since the last one here: copying it anew`,
           );
-        const shard = bulk.shards.find((known) => known.id === id);
-        if (shard !== undefined && (resync || isFlushed || !copied.has(id))) {
-          copied.add(id);
-          // A placed key is not in the shard of its hash slot.
-          mirror.prune(bulk.placements.isEmpty ? shard : ALL_SLOTS);
-          mirror.copy(`shard ${id}`, pagesOf(bulk, shard));
-        }
-        if (completeAt !== null) completeAtMs.set(id, bulk.wallMsOf(completeAt));
+        const shard = bulk.mapVersion < epoch ? undefined : bulk.shards.find((known) => known.id === id);
+        if (handedOver && this.copies?.hasAllSlots === false) this.copy(mirror, ALL_SLOTS);
+        else if ((resync || isFlushed) && !needsFirstCopy) this.copy(mirror, shard ?? ALL_SLOTS);
         isPaused = mirror.isFull;
         if (isPaused) stream.close();
+      },
+      onComplete: (completeAt) => {
+        this.completeAtMs = bulk.wallMsOf(completeAt);
+        const { copies } = this;
+        if (needsFirstCopy) this.copy(mirror, ALL_SLOTS);
+        needsFirstCopy = false;
+        if (copies === null || completeAt < copies.probedAt || bulk.mapVersion < epoch) return;
+        this.copies = null;
+        if (!bulk.placements.hasSlotsOf(copies.placements)) this.copy(mirror, ALL_SLOTS);
       },
       onFailure: (error) => (failure = error),
     });
@@ -70,12 +92,25 @@ export class ClusterSource implements Source {
       await this.deps.sleep(PROBE_MS);
       signal.throwIfAborted();
       if (failure !== null) throw failure as Error;
-      if (!isPaused) stream.probe([]);
-      else if (!mirror.isFull) {
+      if (!isPaused) {
+        const probedAt = stream.probe([]);
+        if (this.copies?.probedAt === Infinity && !mirror.isScanning) this.copies.probedAt = probedAt;
+      } else if (!mirror.isFull) {
         isPaused = false;
         stream.open();
       }
     }
+  }
+
+  /** Makes the target's keys in these slots equal to the source's. */
+  private copy(mirror: Mirror, slots: SlotRange): void {
+    const { bulk } = this.deps;
+    this.copies ??= { hasAllSlots: false, placements: bulk.placements, probedAt: Infinity };
+    this.copies.hasAllSlots = slots === ALL_SLOTS;
+    this.copies.probedAt = Infinity;
+    // A placed key is not in the shard of its hash slot.
+    mirror.prune(bulk.placements.isEmpty ? slots : ALL_SLOTS);
+    mirror.copy(`slots ${slots.firstSlot} to ${slots.lastSlot}`, pagesOf(bulk, slots));
   }
 
   async read(database: number, keys: readonly Uint8Array[]): Promise<SourceEntry[]> {
@@ -92,17 +127,17 @@ export class ClusterSource implements Source {
   }
 
   progress(): SourceProgress | null {
-    if (this.completeAtMs.size < this.deps.bulk.shards.length) return null;
-    return { position: [...this.positions], completeAtMs: Math.min(...this.completeAtMs.values()) };
+    const { completeAtMs, copies, positions } = this;
+    return completeAtMs === null || copies !== null ? null : { position: [...positions], completeAtMs };
   }
 }
 
 export async function* pagesOf(
   bulk: BulkClient,
-  shard: ShardSlots,
+  slots: SlotRange,
   databases = DATABASES,
   prefix?: Uint8Array,
 ): AsyncGenerator<KeyPage> {
   for (const database of databases)
-    for await (const keys of bulk.keysOf(shard, database, prefix)) yield { database, keys };
+    for await (const keys of bulk.keysOf(slots, database, prefix)) yield { database, keys };
 }

@@ -150,7 +150,7 @@ const KEY = { header, key: bytes };
 const APPLIED = { applied: flag, version: uint64 };
 
 const FEW = { maxLength: 3 };
-const position = fc.record({ index: uint64, term: uint64, version: uint64 });
+const position = fc.record({ index: uint64, term: uint64, version: uint64, epoch: uint64 });
 const event = fc.record({
   type: fc.nat(6),
   key: bytes,
@@ -165,6 +165,8 @@ const shardChanges = fc.record({
   events: fc.array(event, FEW),
   position,
   resync: flag,
+  handedOver: flag,
+  ended: flag,
   probe: uint64,
 });
 
@@ -245,7 +247,7 @@ const MESSAGES: readonly [
     }),
     {},
   ),
-  response_('Watch', WATCH_RESPONSE, fc.record({ shards: fc.array(shardChanges, FEW) })),
+  response_('Watch', WATCH_RESPONSE, fc.record({ shards: fc.array(shardChanges, FEW), probe: uint64 })),
 ];
 
 function request_<T extends object>(

@@ -34,7 +34,7 @@ test(
 );
 
 test(
-  'a key that changes its shard gets higher versions, and its watcher is told to resync',
+  'a key that changes its shard gets higher versions, and its watcher follows it',
   playing(async (cache, world) => {
     const key = 'lock:{a}';
     let version = 0;
@@ -44,11 +44,8 @@ test(
     await watch.ready();
     const events = watch[Symbol.asyncIterator]();
     await place(world, { action: 'add', prefix: 'lock:', shard: 1 });
-    expect((await events.next()).value).toMatchObject({ type: 'resync' });
     expect((await cache.set(key, 'again')).version).toBeGreaterThan(version);
-    let event = await events.next();
-    while (event.value?.type === 'resync') event = await events.next();
-    expect(event.value).toMatchObject({ type: 'set', key });
+    expect((await events.next()).value).toMatchObject({ type: 'set', key, shard: 1 });
     watch.close();
   }),
 );

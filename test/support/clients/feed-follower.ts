@@ -6,7 +6,13 @@ import { ByteWriter } from '../../../src/base/index.js';
 import type { ChangeSubscriptions, FeedReader, FeedReply } from '../../../src/group/index.js';
 import type { FeedPosition } from '../../../src/kv/index.js';
 import type { SnapshotSource } from '../../../src/ports/index.js';
-import { FeedCopy, FeedViolation, itemsIn, type Items } from '../../../chaos/clients/feed-copy.js';
+import {
+  FeedCopy,
+  FeedViolation,
+  hasHandOver,
+  itemsIn,
+  type Items,
+} from '../../../chaos/clients/feed-copy.js';
 
 const CHUNK_BYTES = 65_536;
 
@@ -51,9 +57,11 @@ export class FeedFollower {
     switch (reply.kind) {
       case 'changes':
       case 'end':
-        copy.take(reply, out.buffer, 0, out.length, (hash, version, into) =>
-          reader.itemOf(hash, version, into),
-        );
+        if (hasHandOver(out.view())) this.resync(reader);
+        else
+          copy.take(reply, out.buffer, 0, out.length, (hash, version, into) =>
+            reader.itemOf(hash, version, into),
+          );
         break;
       case 'too_old':
         if (copy.position.version >= reply.oldest.version && copy.position.index >= reply.oldest.index)

@@ -5,7 +5,8 @@ import { KvError, NODE_SESSION_WINDOW, Op, Tag } from '../../../src/kv/index.js'
 import { call, RecordingSink, sessionOf, setCommand } from '../../support/loop/commands.js';
 import { GatewayWorld } from '../../support/loop/gateway.js';
 
-const POP = call('lpop', 'q');
+/** Of a key in shard 1. */
+const POP = call('lpop', 'b');
 const ELEMENT = [Tag.bytes, 0, 0, 0, 1, 97];
 
 /** Commands are submitted at node 1. */
@@ -63,7 +64,7 @@ test('a write that awaits its outcome is resolved if its answer never comes, and
   const { w, node, leader, sink } = setUp(2);
   node.submit(sink, 1, POP, 1000, 0, AWAITS_OUTCOME);
   w.run(7000);
-  expect(leader.texts()).toEqual(['lpop q', 'resolve']);
+  expect(leader.texts()).toEqual(['lpop b', 'resolve']);
   w.lead(1, 0, 2);
   node.submit(sink, 2, POP, 1000, 0, AWAITS_OUTCOME);
   w.run(1100);
@@ -97,7 +98,7 @@ test('E206 a pop waits while the session has too many unanswered writes', () => 
   expect(leader.handed).toHaveLength(NODE_SESSION_WINDOW);
   while (leader.handed.length > 0) leader.answer(Tag.nil);
   w.run(10);
-  expect(leader.texts()).toEqual(['lpop q']);
+  expect(leader.texts()).toEqual(['lpop b']);
 });
 
 test('E204 what a forgotten pop took is put back, until the shard has applied that', () => {

@@ -20,7 +20,7 @@ import { binary, flag, list, object, text, type Route, type RouteCall } from '..
 
 const EVENT_NAMES = new Map<number, string>(Object.entries(EventType).map(([name, type]) => [type, name]));
 
-/** Each shard returns it once the client has all changes from before the request. */
+/** It is returned once the client has all changes from before the request. */
 const PROBE = 1;
 
 export const watchRoute = (): Route => ({
@@ -34,7 +34,7 @@ export const watchRoute = (): Route => ({
     '`key` or `keyBase64`, and with `values` also `value` or `valueBase64`, for strings up to 64 KiB. ' +
     'A change of a collection has a `name`, such as lpush, and no value. `ready` comes once: no later change is missed. ' +
     '`resync` names a `shard` of which changes are missing. `position` follows each group of changes; its id says where to go on, at ' +
-    'any node. `failure` has an `error`, and ends the stream. The changes of a shard come in their order.',
+    'any node. `failure` has an `error`, and ends the stream. The changes of a key come in their order, also when it moves to another shard.',
   query: object(
     {},
     {
@@ -67,12 +67,11 @@ async function watch(call: RouteCall): Promise<null> {
   if (start?.clusterId !== clusterId)
     throw invalidArgument('from: expected now, oldest, or the id of an event of this cluster');
   const { positions } = start;
-  const awaited = new Set(
-    shards
-      .filter((shard) => prefixes.length > 0 || keys.some((key) => hasSlot(shard, placements.slotOf(0, key))))
-      .map(({ id }) => id),
-  );
-  const watchedCount = awaited.size;
+  const watchedCount = shards.filter(
+    (shard) => prefixes.length > 0 || keys.some((key) => hasSlot(shard, placements.slotOf(0, key))),
+  ).length;
+  let hasAllShards = positions.size > 0;
+  let isReady = false;
   const message = WATCH_REQUEST.encode({
     prefixes,
     keys,
@@ -92,16 +91,17 @@ async function watch(call: RouteCall): Promise<null> {
           onClose: () => changes.close(),
         });
         resolve(null);
-        const wasReady = awaited.size === 0;
-        for (const ofShard of WATCH_RESPONSE.decode(bytes).shards) {
+        const response = WATCH_RESPONSE.decode(bytes);
+        for (const ofShard of response.shards) {
           sendChanges(events, ofShard);
-          positions.set(ofShard.shard, ofShard.position);
-          if (ofShard.probe === PROBE) awaited.delete(ofShard.shard);
+          if (ofShard.ended) positions.delete(ofShard.shard);
+          else positions.set(ofShard.shard, ofShard.position);
         }
         // A position that lacks a shard would begin anew there, and miss changes.
-        if (positions.size >= watchedCount)
-          events.send('position', '{}', positionsToText(clusterId, positions));
-        if (!wasReady && awaited.size === 0) events.send('ready', '{}');
+        hasAllShards ||= response.probe === PROBE || positions.size >= watchedCount;
+        if (hasAllShards) events.send('position', '{}', positionsToText(clusterId, positions));
+        if (!isReady && response.probe === PROBE) events.send('ready', '{}');
+        isReady ||= response.probe === PROBE;
         return !events.isFull;
       },
       onEnd(failure) {

@@ -410,9 +410,9 @@ export interface WatchRequest {
   readonly prefixes: readonly Uint8Array[];
   readonly keys: readonly Uint8Array[];
   readonly withValues: boolean;
-  /** Where to go on: the last position that the client had of each shard, from any node. */
+  /** Where to go on: the last position that the client had of each shard that has not `ended`, from any node. */
   readonly from: readonly ShardPosition[];
-  /** Shards without a position begin at the oldest change that is kept, and not now. */
+  /** Shards without a position begin at the oldest change that is kept since their watched keys last moved, and not now. */
   readonly fromOldest: boolean;
   /** A number that grows from probe to probe. Each shard returns it, or a later one, once the client has all its changes that were acknowledged before this request was sent. */
   readonly probe: number;
@@ -457,14 +457,17 @@ export interface PositionMessage {
   readonly index: number;
   readonly term: number;
   readonly version: number;
+  /** The watch has followed the keys that moved between shards up to this version of the shard map. */
+  readonly epoch: number;
 }
 export const POSITION_MESSAGE: pb.MessageType<PositionMessage> = /* @__PURE__ */ pb.messageType({
-  create: (): PositionMessage => ({ index: 0, term: 0, version: 0 }),
+  create: (): PositionMessage => ({ index: 0, term: 0, version: 0, epoch: 0 }),
   readField(m: pb.Draft<PositionMessage>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.index = r.expect(tag, 0).uint64(); return;
       case 2: m.term = r.expect(tag, 0).uint64(); return;
       case 3: m.version = r.expect(tag, 0).uint64(); return;
+      case 4: m.epoch = r.expect(tag, 0).uint64(); return;
       default: r.skip(tag);
     }
   },
@@ -472,6 +475,7 @@ export const POSITION_MESSAGE: pb.MessageType<PositionMessage> = /* @__PURE__ */
     pb.writeUint64(w, 1, m.index);
     pb.writeUint64(w, 2, m.term);
     pb.writeUint64(w, 3, m.version);
+    pb.writeUint64(w, 4, m.epoch);
   },
 });
 
@@ -496,17 +500,21 @@ export const SHARD_POSITION: pb.MessageType<ShardPosition> = /* @__PURE__ */ pb.
 
 export interface WatchResponse {
   readonly shards: readonly ShardChangesMessage[];
+  /** With these changes the client has all that were acknowledged before it sent this probe, in whichever shard. */
+  readonly probe: number;
 }
 export const WATCH_RESPONSE: pb.MessageType<WatchResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): WatchResponse => ({ shards: [] }),
+  create: (): WatchResponse => ({ shards: [], probe: 0 }),
   readField(m: pb.Draft<WatchResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.shards = pb.append(m.shards, pb.readMessage(r, tag, SHARD_CHANGES_MESSAGE)); return;
+      case 2: m.probe = r.expect(tag, 0).uint64(); return;
       default: r.skip(tag);
     }
   },
   writeFields(w: pb.WireWriter, m: Partial<WatchResponse>) {
     pb.writeMessages(w, 1, SHARD_CHANGES_MESSAGE, m.shards);
+    pb.writeUint64(w, 2, m.probe);
   },
 });
 
@@ -519,9 +527,13 @@ export interface ShardChangesMessage {
   /** Changes between these events and `position` are missing: read the shard's keys again. The watch goes on. */
   readonly resync: boolean;
   readonly probe: number;
+  /** Watched keys moved to or from this shard just before `position`. No change is missing. The shards of one hand-over follow each other in one response; store their positions together. */
+  readonly handedOver: boolean;
+  /** The shard has no watched keys any more. Drop its position. */
+  readonly ended: boolean;
 }
 export const SHARD_CHANGES_MESSAGE: pb.MessageType<ShardChangesMessage> = /* @__PURE__ */ pb.messageType({
-  create: (): ShardChangesMessage => ({ shard: 0, events: [], position: POSITION_MESSAGE.create(), resync: false, probe: 0 }),
+  create: (): ShardChangesMessage => ({ shard: 0, events: [], position: POSITION_MESSAGE.create(), resync: false, probe: 0, handedOver: false, ended: false }),
   readField(m: pb.Draft<ShardChangesMessage>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.shard = r.expect(tag, 0).uint32(); return;
@@ -529,6 +541,8 @@ export const SHARD_CHANGES_MESSAGE: pb.MessageType<ShardChangesMessage> = /* @__
       case 3: m.position = pb.readMessage(r, tag, POSITION_MESSAGE, m.position); return;
       case 4: m.resync = r.expect(tag, 0).bool(); return;
       case 5: m.probe = r.expect(tag, 0).uint64(); return;
+      case 6: m.handedOver = r.expect(tag, 0).bool(); return;
+      case 7: m.ended = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
@@ -538,6 +552,8 @@ export const SHARD_CHANGES_MESSAGE: pb.MessageType<ShardChangesMessage> = /* @__
     pb.writeMessage(w, 3, POSITION_MESSAGE, m.position, false);
     pb.writeBool(w, 4, m.resync);
     pb.writeUint64(w, 5, m.probe);
+    pb.writeBool(w, 6, m.handedOver);
+    pb.writeBool(w, 7, m.ended);
   },
 });
 
@@ -546,7 +562,7 @@ export interface EventMessage {
   readonly key: Uint8Array;
   /** Where to go on behind this event. */
   readonly position: PositionMessage;
-  /** With `with_values`, for a string of up to 64 KiB, unless it was changed again: then a later event follows. */
+  /** With `with_values`, for a string of up to 64 KiB, unless it was changed again (then a later event follows), or the key has moved to another shard since. */
   readonly hasValue: boolean;
   readonly value: Uint8Array;
   /** With `all_databases`: that of the key. */

@@ -77,8 +77,9 @@ test('E218 a cluster client is not redirected for a placed key, and its write la
   for (let shard = 1; shard <= 16; shard++) harness.directory.leaders.set(shard, 2);
   expect(ask('SET a 1')).toMatch(/^-MOVED/);
   expect(ask('SPUBLISH bull:channel 1')).toMatch(/^-MOVED/);
+  const version = gateway.lastVersion(gateway.shardOf(5000));
   expect(ask('MSET bull:a 1 bull:b 2')).toBe('+OK|');
-  expect(gateway.lastVersion(gateway.shardOf(5000))).toBe(2);
+  expect(gateway.lastVersion(gateway.shardOf(5000))).toBe(version + 2);
   expect(ask('MGET bull:{a} {a}')).toMatch(/^-CROSSSLOT/);
 });
 
@@ -93,7 +94,7 @@ test('E218 a node with an old map writes no placed key into another shard', () =
 });
 
 test('E219 SWAPDB, MOVE and COPY strand no key between databases with different placements', () => {
-  const { ask, gateway } = placed([BULL, database(1, 0), database(2, 0), database(3, 9000)]);
+  const { ask } = placed([BULL, database(1, 0), database(2, 0), database(3, 9000)]);
   ask('MSET a 0 b 0 bull:a 0; SELECT 1; MSET a 1 b 1');
   for (const command of ['SWAPDB 0 1', 'SWAPDB 3 1', 'MOVE a 0', 'MOVE a 3', 'COPY a b DB 3'])
     expect(ask(command)).toMatch(/^-CROSSSLOT .*quorate place database N --shard ID\|$/);

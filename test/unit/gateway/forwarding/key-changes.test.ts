@@ -93,6 +93,20 @@ test('a missing change is noticed, whether a leader begins too late or a message
   expect(news()).toEqual(['0:13', 'lost', '0:15']);
 });
 
+test('a hand-over is no change and no gap, although versions jump', () => {
+  start(10, 10);
+  news();
+  const w = new ByteWriter();
+  w.u32(SHARD);
+  w.u64(10);
+  for (const byte of [EventKind.handOver, EventName.ofKind, 0]) w.u8(byte);
+  w.u16(8);
+  w.u64(500);
+  changes.take(BusTopic.keyChanges, w.buffer, 0, w.length);
+  send(500, 501);
+  expect(news()).toEqual(['0:501']);
+});
+
 test('a shard that was recovered without its last changes begins anew', () => {
   start(10, 10);
   send(10, 20);

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 
-import { ByteWriter, encodeUtf8, toHex } from '../../../../src/base/index.js';
+import { ByteWriter, encodeUtf8, NO_PLACEMENTS, toHex } from '../../../../src/base/index.js';
 import {
   appendCommand,
   beginEntry,
@@ -72,11 +72,36 @@ it('goes on from before the window only if no change and no election lies betwee
     const { result } = read(kv, from);
     return decodeChanges(result, 0, result.length).status;
   });
-  expect(statuses).toEqual([
+  expect(statuses).toEqual([ChangesStatus.end, ChangesStatus.gone, ChangesStatus.gone, ChangesStatus.gone]);
+});
+
+it('has no position among the versions that a hand-over skipped, and keeps the events since the last 64 hand-overs', () => {
+  const kv = shardWith('a');
+  const { feed } = kv;
+  const keys = { firstSlot: 0, lastSlot: 1, placements: NO_PLACEMENTS };
+  const handOver = (i: number): void =>
+    feed.recordHandOver(100 * i, { attempt: i, epoch: i + 1, before: keys, after: keys });
+  const statusAt = (version: number): number => {
+    const { result } = read(kv, { index: 1, term: 2, version });
+    return decodeChanges(result, 0, result.length).status;
+  };
+  for (let i = 1; i <= 64; i++) handOver(i);
+  const [gone, stopped] = [ChangesStatus.gone, ChangesStatus.handOver];
+  expect([1, 2, 99, 100, 101, 6399, 6400].map(statusAt)).toEqual([
+    stopped,
+    gone,
+    gone,
+    stopped,
+    gone,
+    gone,
     ChangesStatus.end,
-    ChangesStatus.resync,
-    ChangesStatus.resync,
-    ChangesStatus.resync,
+  ]);
+  handOver(65);
+  expect([feed.oldest.version, feed.eventCount, statusAt(1), statusAt(100)]).toEqual([
+    100,
+    64,
+    gone,
+    stopped,
   ]);
 });
 

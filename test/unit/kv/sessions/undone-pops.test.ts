@@ -1,6 +1,6 @@
 /** How a shard undoes pops: for a node that puts them back, and for one that has gone silent. */
 import { expect, test } from 'vitest';
-import { EMPTY_BYTES } from '../../../../src/base/index.js';
+import { EMPTY_BYTES, encodeUtf8, must, NO_PLACEMENTS, slotOfKey } from '../../../../src/base/index.js';
 import {
   appendPutBack,
   beginCommand,
@@ -10,12 +10,17 @@ import {
   encodeSettle,
   Op,
   Tag,
+  readPutBackResult,
   undoOf,
+  type Kv,
 } from '../../../../src/kv/index.js';
 import { evalCommand } from '../../../support/script-engine.js';
 import { call, chunksOf, cmd, loadedFrom } from '../kv-driver.js';
 import { encoded, RuleDriver } from '../rules/rule-driver.js';
 import { ofNode, RESOLVE, resultOf } from './node-requests.js';
+
+import type { LocalState } from '../../../../src/kv/commands/command-context.js';
+import { putBytes } from '../../../../src/kv/encoding/result.js';
 
 const REDELIVERS = { q: { redeliver: true } };
 
@@ -147,6 +152,39 @@ test('E205 only a plain pop of a node that took something from a key with the ru
   resultOf(d, ofNode(request('lpop q:inherits'), 99));
   expect(d.kv.unsettledPops.size).toBe(1);
 });
+
+test.each(['sealed', 'handed over'])(
+  'a shard leaves a key alone that is %s, and keeps its unsettled pops',
+  (how) => {
+    const d = new RuleDriver(REDELIVERS);
+    d.apply(request(LIST[0]), request('rpush stays a b'));
+    for (const sequence of [1, 2, 3]) resultOf(d, ofNode(request('lpop q'), sequence));
+    const { state } = d.kv as Kv & LocalState;
+    const slot = slotOfKey(encodeUtf8('stays'));
+    const next = { firstSlot: slot, lastSlot: slot, placements: NO_PLACEMENTS };
+    state.setOwnership({ ...state.ownership, epoch: 1, next });
+    state.seal();
+    if (how !== 'sealed') state.setOwnership({ ...next, epoch: 2, next: null });
+    const { lastVersion } = state;
+
+    const plain = encoded((w) => {
+      beginCommand(w, Op.putBack);
+      const element = encoded((result) => putBytes(result, encodeUtf8('x'), 0, 1));
+      for (const key of ['stays', 'q', 'stays'])
+        appendPutBack(w, 77, 9, undoOf(request(`lpop ${key}`), element));
+    });
+    const result = resultOf(d, plain);
+    expect(readPutBackResult(result, 0, result.length, 3)).toEqual({ doneCount: 1, undoneCount: 1 });
+    expect([d.run(putBack(3)), d.run(putBack(3)), redeliver(d), redeliver(d)]).toEqual([1n, 0n, 2n, 0n]);
+    expect(state.lastVersion).toBe(lastVersion + 1);
+
+    const hash = d.kv.stateHash();
+    d.kv = loadedFrom(chunksOf(d.kv));
+    const { undos, strandedCount } = must(d.kv.unsettledPops.get(77), 'pops');
+    expect([d.kv.stateHash(), [...undos.keys()], strandedCount]).toEqual([hash, [3, 2, 1], 3]);
+    expect([d.run(settle(1, 2, 3)), d.kv.unsettledPops.size]).toEqual([3n, 0]);
+  },
+);
 
 test.each([[[16, 0, 0, 0]], [[0, 4, 0, 0]], [[0, 0, 0, 1, 113, 0, 0, 0, 9]]])(
   'the undo %j is malformed',

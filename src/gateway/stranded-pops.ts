@@ -1,0 +1,105 @@
+/**
+ * Takes the stranded pops of the shards that this node leads to their keys' owners
+ * (docs/decisions/0113-feeds-and-pops-across-hand-overs.md).
+ *
+ * Invariant: a pop is settled in its old shard only after the owner has committed its elements. So they arrive at least once.
+ */
+import { ByteWriter, type GroupId } from '../base/index.js';
+import type { Replica } from '../group/index.js';
+import {
+  appendPutBack,
+  beginCommand,
+  encodeSettle,
+  isStranded,
+  Op,
+  readPutBackResult,
+  Tag,
+  withStranded,
+} from '../kv/index.js';
+import type { ShardMap } from '../topology/index.js';
+import type { SubmitOwnWrite } from './forwarding/sessions.js';
+import { PendingCounts } from './pending-commands.js';
+import { ownerOfUndo, PUT_BACK_BYTES } from './pops.js';
+
+type Leader = Pick<Replica, 'group' | 'serves' | 'machine'>;
+type OnResult = (bytes: Uint8Array, start: number, end: number) => void;
+
+export interface StrandedPopsDeps {
+  readonly replicas: () => Iterable<Leader>;
+  readonly map: () => ShardMap;
+  readonly submit: SubmitOwnWrite;
+}
+
+/** Pops of one session whose elements have arrived. */
+interface Arrived {
+  readonly session: number;
+  readonly sequences: readonly number[];
+}
+
+export class StrandedPops {
+  /** The shards for which a command is in flight. */
+  private readonly busy = new Set<GroupId>();
+  /** By shard, what is still to be settled. */
+  private readonly arrived = new Map<GroupId, Arrived>();
+
+  constructor(private readonly deps: StrandedPopsDeps) {}
+
+  /** Also repeats what has failed. */
+  poll(): void {
+    for (const shard of this.arrived.keys()) this.settle(shard, null);
+    for (const replica of this.deps.replicas()) this.sendNext(replica);
+  }
+
+  private sendNext(replica: Leader): void {
+    const { group: shard, machine } = replica;
+    if (!replica.serves || this.busy.has(shard) || this.arrived.has(shard)) return;
+    for (const [session, { undos, strandedCount }] of machine.unsettledPops ?? []) {
+      if (strandedCount > 0) return this.send(replica, session, undos);
+    }
+  }
+
+  private send(replica: Leader, session: number, undos: ReadonlyMap<number, Uint8Array>): void {
+    const map = this.deps.map();
+    const sequences: number[] = [];
+    let owner: GroupId = 0;
+    const w = new ByteWriter(256);
+    beginCommand(w, Op.putBack);
+    for (const [sequence, undo] of undos) {
+      if (!isStranded(undo)) continue;
+      if (sequences.length === 0) owner = ownerOfUndo(map, undo);
+      else if (w.length + undo.length > PUT_BACK_BYTES || ownerOfUndo(map, undo) !== owner) break;
+      appendPutBack(w, session, sequence, withStranded(undo, false));
+      sequences.push(sequence);
+    }
+    this.submit(replica.group, owner, w, (bytes, start, end) => {
+      const doneCount = readPutBackResult(bytes, start, end, sequences.length)?.doneCount ?? 0;
+      if (doneCount === 0) return;
+      this.arrived.set(replica.group, { session, sequences: sequences.slice(0, doneCount) });
+      this.settle(replica.group, replica);
+    });
+  }
+
+  /** `replica`: where to look for more pops afterwards. */
+  private settle(shard: GroupId, replica: Leader | null): void {
+    if (this.busy.has(shard)) return;
+    const { session, sequences } = this.arrived.get(shard) as Arrived;
+    const w = new ByteWriter(256);
+    encodeSettle(w, session, 0, sequences);
+    this.submit(shard, shard, w, (bytes, start) => {
+      if (bytes[start] !== Tag.int && this.deps.map().shard(shard) !== null) return;
+      this.arrived.delete(shard);
+      if (replica !== null) this.sendNext(replica);
+    });
+  }
+
+  private submit(shard: GroupId, to: GroupId, command: ByteWriter, onResult: OnResult): void {
+    this.busy.add(shard);
+    this.deps.submit(to, command, {
+      unanswered: new PendingCounts(),
+      onResult: (_token, bytes, start, end) => {
+        this.busy.delete(shard);
+        onResult(bytes, start, end);
+      },
+    });
+  }
+}
