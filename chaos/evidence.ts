@@ -1,5 +1,6 @@
 /** What a chaos run is asked to do, and all that is known of it afterwards. */
 import type { Watch } from './watch.js';
+import type { SlotRange } from '../src/base/index.js';
 import type { ClusterResponse } from '../src/ports/index.js';
 import type { History, RecordedOperation } from './history/history-record.js';
 import type { BackupFindings } from './backups.js';
@@ -7,7 +8,6 @@ import type { BugName } from './bugs/planted-bugs.js';
 import type { WatchFindings } from './clients/key-watcher.js';
 import type { LastReads } from './clients/last-reads.js';
 import type { NearFindings } from './clients/near-clients.js';
-import type { ShardSlots } from './clients/pulse.js';
 import type { WorkloadName } from './clients/workloads.js';
 import type { FaultName } from './faults.js';
 import type { FeedFindings } from './feeds/feed-readers.js';
@@ -43,7 +43,7 @@ export interface Evidence {
   readonly history: History;
   /** What nodes evicted of that, as operations of the history (chaos/history/evictions.ts). */
   readonly evictions: readonly RecordedOperation[];
-  readonly shards: readonly ShardSlots[];
+  readonly ranges: readonly SlotRange[];
   readonly faults: readonly ReportedFault[];
   readonly watch: Pick<Watch, 'looks' | 'usage' | 'places'>;
   /** From the first request until everything was healed. */

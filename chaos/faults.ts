@@ -5,9 +5,10 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import type { Prng } from '../src/base/index.js';
+import { META_GROUP, type Prng, type SlotRange } from '../src/base/index.js';
 import type { Ailments } from './cluster/ailments.js';
 import type { ChaosCluster } from './cluster/cluster.js';
+import { chooseHandOver, followPlan, HAND_OVER_FAULTS, type HandOverFault } from './cluster/hand-overs.js';
 import { losePackets } from './cluster/packet-loss.js';
 
 export const FAULTS = [
@@ -31,6 +32,7 @@ export const FAULTS = [
   'migrate',
   'membership',
   'exchange',
+  ...HAND_OVER_FAULTS,
 ] as const;
 export type FaultName = (typeof FAULTS)[number];
 
@@ -62,6 +64,13 @@ const JUMPS_MS = [1_000, 60_000, 3_600_000, 86_400_000] as const;
 const CLOCK_RATES = [0.5, 0.95, 1.05, 2] as const;
 /** Between two clock faults: what the one did to keys' times is over before the next (expiry-bounds.ts). */
 const CLOCK_REST_MS = 3_000;
+/** A hand-over is short, so other faults would seldom hit one by chance. These are aimed at it, if the run has them. */
+const AIMED_FAULTS: readonly FaultName[] = ['kill', 'power', 'partition', 'one-way', 'pause'];
+const AIM_CHANCE = 0.7;
+const ABORT_CHANCE = 0.1;
+const AIMED_PHASES = ['creating', 'copying', 'cleaning'];
+/** From the start of the phase that is aimed at. */
+const AIM_DELAY_MS: Range = [0, 200];
 
 export class Nemesis {
   readonly played: PlayedFault[] = [];
@@ -74,6 +83,7 @@ export class Nemesis {
   private readonly weak: number;
   private clockFreeAtMs = 0;
   private isRolling = false;
+  private isHandingOver = false;
   /** The place whose node is removed for another; 0: none. */
   private exchanged = 0;
   /** Places whose nodes are emptied, and come back. */
@@ -83,6 +93,7 @@ export class Nemesis {
 
   constructor(
     private readonly cluster: ChaosCluster,
+    private readonly ranges: readonly SlotRange[],
     private readonly prng: Prng,
     private readonly kinds: readonly FaultName[],
     private readonly nowMs: () => number,
@@ -93,7 +104,11 @@ export class Nemesis {
   /** Begins one fault, or none when enough is hurt already. */
   strike(): void {
     const kind = this.draw();
-    const run = this.play(kind).catch((error: unknown) => {
+    this.track(kind, this.play(kind));
+  }
+
+  private track(kind: FaultName, playing: Promise<void>): void {
+    const run = playing.catch((error: unknown) => {
       this.failures.push(`fault ${kind}: ${String(error)}`);
       this.cluster.note(`fault ${kind} failed: ${String(error)}`);
     });
@@ -112,7 +127,7 @@ export class Nemesis {
 
   /** All faults are over. */
   async heal(): Promise<void> {
-    await Promise.all(this.underWay);
+    while (this.underWay.size > 0) await Promise.all(this.underWay);
   }
 
   private async play(kind: FaultName): Promise<void> {
@@ -124,6 +139,10 @@ export class Nemesis {
         return this.drainAndReturn(prng.between(1, cluster.size));
       case 'exchange':
         return this.exchange();
+      case 'split':
+      case 'merge':
+      case 'move-slots':
+        return this.handOver(kind);
       case 'rolling':
         return this.rollingRestart();
       case 'clock':
@@ -177,7 +196,7 @@ export class Nemesis {
         cluster.signal(place, 'SIGCONT');
         return;
       case 'partition':
-        return this.split(place);
+        return this.partition(place);
       case 'one-way':
       case 'partial':
       case 'flap':
@@ -223,7 +242,7 @@ export class Nemesis {
   }
 
   /** Alone, or together with another node where that leaves a majority: then a shard may have its own on the smaller side. */
-  private async split(place: number): Promise<void> {
+  private async partition(place: number): Promise<void> {
     const { prng, hurt } = this;
     const companions = this.places().filter((other) => this.mayHurt(other));
     if (companions.length === 0 || prng.chance(0.5)) return this.cutOff('partition', [place]);
@@ -291,6 +310,37 @@ export class Nemesis {
     await this.during('membership', place, () => this.cluster.drainAndReturn(place)).finally(() =>
       this.drained.delete(place),
     );
+  }
+
+  /** The cluster runs one at a time. */
+  private async handOver(kind: HandOverFault): Promise<void> {
+    if (this.isHandingOver) return;
+    this.isHandingOver = true;
+    const { cluster, ranges, prng } = this;
+    await this.during(kind, 0, async () => {
+      const request = chooseHandOver(kind, (await cluster.look())?.shards ?? [], ranges, prng);
+      const plan = request && (await cluster.wish(request))?.plan;
+      if (!plan) return false;
+      await this.disturb(plan.id);
+      await followPlan(cluster, plan.id);
+      return true;
+    }).finally(() => (this.isHandingOver = false));
+  }
+
+  /** In a random phase of a hand-over, it may abort the plan, and hurt the coordinator or the leader of the source or the target. */
+  private async disturb(plan: number): Promise<void> {
+    const { cluster, prng } = this;
+    const phases = AIMED_PHASES.slice(prng.below(AIMED_PHASES.length));
+    const handOver = (await followPlan(cluster, plan, phases))?.handOver;
+    if (!handOver) return;
+    const place = await cluster.leaderOf(prng.pick([META_GROUP, handOver.source, handOver.target]));
+    await sleep(prng.between(...AIM_DELAY_MS));
+    const kinds = AIMED_FAULTS.filter((kind) => this.kinds.includes(kind));
+    if (kinds.length > 0 && prng.chance(AIM_CHANCE)) {
+      const kind = prng.pick(kinds);
+      this.track(kind, this.hurtNode(kind, place));
+    }
+    if (prng.chance(ABORT_CHANCE)) await cluster.wish({ action: 'abort', plan });
   }
 
   /** All nodes, one after the other, whatever else goes on: each as soon as it may be hurt. Counted for each node. */

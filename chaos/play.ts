@@ -45,7 +45,7 @@ export async function play({ options, folder }: CommandLine, caller: Caller = {}
     const run = await runChaos(sandbox, { ...options, note });
     note(`checking ${run.history.operations.length} operations`);
     const story = reportOf(run, judge(run));
-    const checks = [...story.checks, checkAvailability(story.shards)];
+    const checks = [...story.checks, checkAvailability(story.ranges)];
     const report = { ...story, checks, repeat: repeatLine(options, command) };
     publish(folder, run, report, print);
     return report;

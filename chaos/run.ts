@@ -17,7 +17,7 @@ import { readLastly } from './clients/last-reads.js';
 import { ImpatientReader } from './clients/impatient-reader.js';
 import { beginWatch, KeyWatcher } from './clients/key-watcher.js';
 import { NearClients } from './clients/near-clients.js';
-import { pulse, tagsOf, warmUp } from './clients/pulse.js';
+import { pulse, warmUp } from './clients/pulse.js';
 import { QUEUE_RULES, QueueClients } from './clients/queues.js';
 import {
   LARGE_DUTY,
@@ -36,6 +36,8 @@ import { readEvictions } from './cluster/evictions.js';
 import { FeedReaders } from './feeds/feed-readers.js';
 import { Nemesis } from './faults.js';
 import { isEnded } from './report/story.js';
+import { isHandOverFault } from './cluster/hand-overs.js';
+import { rangesOf, shardsWithSlots, tagsOf } from './slot-ranges.js';
 import { serversFor } from './cluster/servers.js';
 import type { DiskContents } from './verdict/check-disks.js';
 import { TIER_RULE } from './verdict/check-tier.js';
@@ -49,6 +51,10 @@ const SDK_WORKERS = 24;
 const NEAR_READERS = 2;
 /** After the healing, nobody may believe for longer what is no longer true. */
 const ZOMBIE_MS = 10_000;
+/** A merged shard answers for writes in doubt until it is retired. That is longer than any fault keeps a client away. */
+const RETIRE_AFTER_MS = 40_000;
+/** Once the clients are done, nothing is in doubt. */
+const RETIRE_SOON_MS = 1_000;
 /** Between two faults, at most. */
 const FAULT_MS_MAX = 3_000;
 const OVERTIME_MS_MAX = 120_000;
@@ -76,7 +82,10 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   if (options.hasTier === true) await cluster.configure('rule:*', TIER_RULE);
   const hasQueues = options.workloads.includes('queue');
   if (hasQueues) for (const [name, rule] of Object.entries(QUEUE_RULES)) await cluster.configure(name, rule);
-  const shards = (await clusterOf(cluster)).shards.filter(({ id }) => id > 0);
+  const hasHandOvers = options.faults.some(isHandOverFault);
+  if (hasHandOvers) await cluster.configure('shards.retireAfterMs', String(RETIRE_AFTER_MS));
+  const { shards } = await clusterOf(cluster);
+  const ranges = rangesOf(shards, hasHandOvers);
   const socketsBefore = cluster.pids().map(socketsOf);
   // Without breakers every call is really tried: what fails then says something of the cluster, and not of the client.
   const sdk = await connected({ endpoints: cluster.grpcAddresses, ...access.sdkOptions, breaker: false });
@@ -87,7 +96,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
         .slice(-NEAR_READERS)
         .map((address) => connected({ endpoints: [address], ...access.sdkOptions })),
     ),
-    warmUp(sdk, shards),
+    warmUp(sdk, ranges),
   ]);
 
   const beganNs = process.hrtime.bigint();
@@ -103,15 +112,15 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   };
   const attempts = new Attempts();
   const prng = new Prng(options.seed);
-  const ids = shards.map(({ id }) => id);
-  const feeds = readsFeeds ? new FeedReaders(ids, () => cluster.dataFolders(), prng) : null;
   const watch = new Watch(
     { addresses: () => cluster.grpcAddresses, pids: () => cluster.pids(), nowMs },
     access.createControl(),
   );
+  const shardIds = (): number[] => shardsWithSlots(watch.latest?.shards ?? shards).map(({ id }) => id);
+  const feeds = readsFeeds ? new FeedReaders(shardIds, () => cluster.dataFolders(), prng) : null;
   const watching = attempts.run('watching', watch.run());
   const near = new NearClients(floor, nearReaders, prng.stream('near'));
-  const watcher = new KeyWatcher(floor, watched, shards, prng.stream('watcher'));
+  const watcher = new KeyWatcher(floor, watched, prng.stream('watcher'));
   const backupFlags = (): string[] => ['--endpoint', cluster.grpcAddresses.join(','), ...access.commandFlags];
   const backups = options.workloads.includes('backup')
     ? new Backups(sandbox, floor, backupFlags, prng.stream('backups'))
@@ -123,14 +132,14 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
     near.run(),
     watcher.run(),
     ...workersOf(floor, prng, options).map((worker) => worker.run()),
-    pulse(floor, shards),
+    pulse(floor, ranges),
     ...cluster.respAddresses.map((_, node) =>
-      new ImpatientReader(floor, tagsOf(shards), prng.stream(`reader ${node}`), node).run(),
+      new ImpatientReader(floor, tagsOf(ranges), prng.stream(`reader ${node}`), node).run(),
     ),
     ...(feeds === null ? [] : [feeds.run(() => floor.isOver)]),
   ].map((client) => attempts.run('a client', client));
 
-  const nemesis = new Nemesis(cluster, prng.stream('faults'), options.faults, nowMs);
+  const nemesis = new Nemesis(cluster, ranges, prng.stream('faults'), options.faults, nowMs);
   await hurt(nemesis, floor.history, options, prng.stream('times'), nowMs);
   note('healing');
   await nemesis.heal();
@@ -157,11 +166,15 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const metrics =
     options.hasTier === true ? await look('reading metrics', cluster.metrics(access.httpHeaders)) : null;
   await look('closing the client', sdk.close());
+  if (hasHandOvers && isHealed !== null) await look('retiring merged shards', retireMergedShards(cluster));
   const differences = await look('comparing replicas', cluster.verify());
   note('waiting until the cluster is at rest');
   const restMsMax = options.bug === null ? REST_MS_MAX : BROKEN_REST_MS_MAX;
   const last = await look('coming to rest', atRest(cluster, nowMs, isHealed === null ? 0 : restMsMax));
-  const found = feeds === null ? null : await look('comparing feeds', feeds.compare());
+  const found =
+    feeds === null
+      ? null
+      : await look('comparing feeds', feeds.compare(shardsWithSlots(last?.shards ?? []).map(({ id }) => id)));
   const sockets = cluster.pids().map((pid, i) => {
     return { node: i + 1, before: socketsBefore[i] ?? 0, after: socketsOf(pid) };
   });
@@ -174,7 +187,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const mishaps = [...cluster.mishaps, ...cluster.machineFailures(), ...attempts.mishaps];
   return {
     evictions: evictions.map((eviction) => toOperation(eviction, floor.history)),
-    ...{ options, history: floor.history, shards, faults: nemesis.played, watch, durationMs, lastReads },
+    ...{ options, history: floor.history, ranges, faults: nemesis.played, watch, durationMs, lastReads },
     ...{
       near,
       keyWatch,
@@ -241,6 +254,15 @@ async function hurt(
     await sleep(times.between(200, FAULT_MS_MAX));
     if (faults.length > 0 && needsFaults()) nemesis.strike();
   }
+}
+
+async function retireMergedShards(cluster: ChaosCluster): Promise<void> {
+  await cluster.configure('shards.retireAfterMs', String(RETIRE_SOON_MS));
+  const isDone = async (): Promise<boolean> => {
+    const { shards } = await clusterOf(cluster);
+    return shardsWithSlots(shards).length === shards.length - 1;
+  };
+  await until(isDone, 'every shard without slots is retired');
 }
 
 /** All together: stopped one after the other, the node with the last quorum would wait for the others. */

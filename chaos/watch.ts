@@ -60,6 +60,11 @@ export class Watch {
     }
   }
 
+  /** The last answer; null before the first one. */
+  get latest(): Look['cluster'] {
+    return this.looks.filter(({ cluster }) => cluster !== null).at(-1)?.cluster ?? null;
+  }
+
   end(): void {
     this.isOver = true;
   }

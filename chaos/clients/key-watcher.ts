@@ -7,7 +7,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Prng } from '../../src/base/index.js';
 import type { Watch } from '../../src/client/index.js';
 import { until } from '../processes/process-cluster.js';
-import { shardOfKey, type ShardSlots } from './pulse.js';
+import type { Span } from '../report/outages.js';
 import { askSdk } from './sdk-calls.js';
 import { record, rest, type Floor } from './workers.js';
 
@@ -24,17 +24,25 @@ export interface WatchedChange {
   readonly version: number;
   /** Null for `resync`. */
   readonly key: string | null;
+  /** When it arrived. */
+  readonly atMs: number;
+}
+
+/** Its span is from the call to the reply. */
+export interface WatchedWrite extends Span {
+  readonly key: string;
+  readonly version: number;
 }
 
 export interface WatchFindings {
   /** Writes that were acknowledged after the watch had begun. */
-  readonly writes: readonly WatchedChange[];
+  readonly writes: readonly WatchedWrite[];
   /** In the order in which they came. */
   readonly events: readonly WatchedChange[];
 }
 
 export class KeyWatcher {
-  private readonly writes: WatchedChange[] = [];
+  private readonly writes: WatchedWrite[] = [];
   private readonly events: WatchedChange[] = [];
   private isEnding = false;
   private following = Promise.resolve();
@@ -43,7 +51,6 @@ export class KeyWatcher {
   constructor(
     private readonly floor: Floor,
     private watch: Watch,
-    private readonly shards: readonly ShardSlots[],
     private readonly prng: Prng,
   ) {}
 
@@ -80,6 +87,7 @@ export class KeyWatcher {
           shard: event.shard,
           version: event.version,
           key: 'key' in event ? event.key : null,
+          atMs: this.floor.nowNs() / 1e6,
         });
       clearTimeout(timer);
       if (this.isEnding) return;
@@ -91,11 +99,12 @@ export class KeyWatcher {
     const { floor } = this;
     while (!floor.isOver) {
       const key = `${PREFIX}${Math.floor(floor.nowNs() / 1e6 / EPOCH_MS)}:${prng.below(KEYS)}`;
+      const fromMs = floor.nowNs() / 1e6;
       const client = floor.history.freshClient();
       const { version } = await record(floor, client, { op: 'put', key, value: String(client) }, (asked) =>
         askSdk(floor.sdk, asked),
       );
-      if (version !== undefined) this.writes.push({ shard: shardOfKey(this.shards, key), version, key });
+      if (version !== undefined) this.writes.push({ key, version, fromMs, untilMs: floor.nowNs() / 1e6 });
       await rest(floor, prng.below(WRITE_PAUSE_MS_MAX));
     }
   }

@@ -1,13 +1,14 @@
 /**
- * Asks every shard for a write five times a second, whether or not it answered the last one: so a shard that stands still is
- * seen as long as it does, and holds up nobody who asks another. (Clients that wait for their answers would all end up
- * waiting for the one shard that gives none.)
+ * Sends a write to every slot range five times a second, whether or not the last one was answered. So an outage is measured for as long as
+ * it lasts, and doesn't hold up the writes to other ranges. (Clients that wait for their replies would all end up waiting for the one shard
+ * that gives none.)
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { CacheClient } from '../../src/client/index.js';
-import { slotOfKey } from '../../src/base/index.js';
+import type { SlotRange } from '../../src/base/index.js';
 import { until } from '../processes/process-cluster.js';
+import { tagsOf } from '../slot-ranges.js';
 import { askSdk } from './sdk-calls.js';
 import { record, type Floor } from './workers.js';
 
@@ -16,48 +17,26 @@ export const PULSE_MS = 200;
 const DEADLINE_MS = 3_000;
 const EPOCH_MS = 1_000;
 
-export interface ShardSlots {
-  readonly id: number;
-  readonly firstSlot: number;
-  readonly lastSlot: number;
-}
-
-const utf8 = new TextEncoder();
-
-export function shardOfKey(shards: readonly ShardSlots[], key: string): number {
-  const slot = slotOfKey(utf8.encode(key));
-  const shard = shards.find(({ firstSlot, lastSlot }) => slot >= firstSlot && slot <= lastSlot);
-  if (shard === undefined) throw new Error(`no shard has slot ${slot}`);
-  return shard.id;
-}
-
-/** For each shard a tag whose keys are all there. */
-export function tagsOf(shards: readonly ShardSlots[]): string[] {
-  return shards.map(({ id }) => {
-    for (let i = 0; ; i++) if (shardOfKey(shards, `{${i}}`) === id) return `{${i}}`;
-  });
-}
-
-/** A new one each second for each shard. */
+/** A new one each second for each range. */
 export function pulseKey(tag: string, nowNs: number): string {
   return `pulse:${tag}:${Math.floor(nowNs / 1e6 / EPOCH_MS)}`;
 }
 
 /**
- * One write to each shard, so that a run begins neither with a client's first steps nor before each shard is led: a busy machine
+ * One write to each range, so that a run begins neither with a client's first steps nor before each shard is led: a busy machine
  * may take a while for that.
  */
-export async function warmUp(sdk: CacheClient, shards: readonly ShardSlots[]): Promise<void> {
+export async function warmUp(sdk: CacheClient, ranges: readonly SlotRange[]): Promise<void> {
   const write = async (tag: string): Promise<boolean> =>
     (await askSdk(sdk, { op: 'put', key: `warm:${tag}`, value: '' })).status === 'ok';
   await Promise.all(
-    tagsOf(shards).map((tag) => until(() => write(tag), `the shard of ${tag} takes a write`)),
+    tagsOf(ranges).map((tag) => until(() => write(tag), `the shard of ${tag} takes a write`)),
   );
 }
 
 /** Ends when the run is over and every write has its outcome. */
-export async function pulse(floor: Floor, shards: readonly ShardSlots[]): Promise<void> {
-  const tags = tagsOf(shards);
+export async function pulse(floor: Floor, ranges: readonly SlotRange[]): Promise<void> {
+  const tags = tagsOf(ranges);
   const open = new Set<Promise<void>>();
   const failures: unknown[] = [];
   while (!floor.isOver && failures.length === 0) {

@@ -8,6 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { Prng } from '../../src/base/index.js';
 import type { HistoryStatus } from '../history/history-record.js';
+import { slotOf } from '../slot-ranges.js';
 import { missingJobs, QUEUE_KINDS, type QueueFindings, type QueueKind } from '../verdict/check-queues.js';
 import { ReplyError, type Reply } from './resp-client.js';
 import { AFTER_FAILURE_MS, REFUSALS, rest, type Floor, type RespConnection } from './workers.js';
@@ -15,8 +16,9 @@ import { AFTER_FAILURE_MS, REFUSALS, rest, type Floor, type RespConnection } fro
 /** The prefix rules that the workload needs, by setting. */
 export const QUEUE_RULES = { 'rule:queue:*': 'evict=never', 'rule:queue:redelivered:*': 'redeliver=true' };
 
-/** For each kind. The two lists are in different shards. */
+/** For each kind. The two lists start in different shards. */
 const LISTS = ['a', 'b'] as const;
+export const QUEUE_SLOTS = LISTS.map(slotOf);
 const PRODUCERS = 2;
 const CONSUMERS = 3;
 const PUSH_PAUSE_MS_MAX = 100;

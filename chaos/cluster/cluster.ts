@@ -3,7 +3,7 @@ import { copyFileSync, existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import type { Prng } from '../../src/base/index.js';
+import { META_GROUP, type Prng } from '../../src/base/index.js';
 import type { NodeStatus, ReplicaStatus } from '../../src/node/api.js';
 import type { ClusterResponse, ControlMethod, ControlMethods, AdminRequest } from '../../src/ports/index.js';
 import {
@@ -20,8 +20,10 @@ import { flipBit, oldEnoughLogs } from './bit-flips.js';
 import { ChaosNode } from './chaos-node.js';
 import { cutPower } from './durable-notes.js';
 import { Links, PROXY_HOST } from './links.js';
+import { shardsWithSlots } from '../slot-ranges.js';
 import { findZombies } from '../verdict/check-zombies.js';
 
+/** At the start of a run. */
 const SHARDS = 16;
 const CALL_MS = 5_000;
 const READY_MS = 60_000;
@@ -131,11 +133,11 @@ export class ChaosCluster {
     return this.nodes.map(({ logFile }) => logFile);
   }
 
-  /** A node survives an exception in a state machine, so only its log shows it. */
+  /** A node survives an exception in a state machine, and a hand-over repeats a wrong copy, so only the logs show these. */
   machineFailures(): string[] {
     return this.logFiles()
       .filter((file) => existsSync(file))
-      .flatMap((file) => /^.*(apply|a read) threw; .*$/m.exec(readFileSync(file, 'utf8'))?.[0] ?? []);
+      .flatMap((file) => /^.*((apply|a read) threw; |the copy of a hand-over differs).*$/m.exec(readFileSync(file, 'utf8'))?.[0] ?? []);
   }
 
   dataFolders(): string[] {
@@ -254,7 +256,15 @@ export class ChaosCluster {
 
   /** 0: nobody says so. */
   async coordinator(): Promise<number> {
-    return this.ids.indexOf((await this.look())?.coordinator ?? 0) + 1;
+    return this.leaderOf(META_GROUP);
+  }
+
+  /** The place of the node that leads a group; 0 if none is known. */
+  async leaderOf(group: number): Promise<number> {
+    const cluster = await this.look();
+    const node =
+      group === META_GROUP ? cluster?.coordinator : cluster?.shards.find(({ id }) => id === group)?.leader;
+    return this.ids.indexOf(node ?? 0) + 1;
   }
 
   /** As whoever coordinates tells it; null when nobody answers. */
@@ -266,7 +276,7 @@ export class ChaosCluster {
   async moveAnything(prng: Prng): Promise<boolean> {
     const cluster = await this.look();
     if (cluster === null) return false;
-    const shard = prng.pick(cluster.shards.filter(({ id }) => id > 0));
+    const shard = prng.pick(shardsWithSlots(cluster.shards));
     const holders = shard.replicas.map(({ node }) => node);
     const spare = cluster.nodes.filter(({ id, state }) => state === 'up' && !holders.includes(id));
     if (spare.length === 0) return false;
@@ -353,8 +363,7 @@ export class ChaosCluster {
     const cluster = await this.look();
     if (cluster === null) return ['nobody tells which shards there are'];
     const problems: string[] = [];
-    for (const { id } of cluster.shards) {
-      if (id === 0) continue;
+    for (const { id } of shardsWithSlots(cluster.shards)) {
       const answer = await this.ask('verify', { group: id, timeoutMs: 20_000 }, 25_000);
       const wrong = answer?.replicas.filter(({ verdict }) => verdict !== 'equal') ?? [];
       if (answer === null) problems.push(`shard ${id}: not verified`);
@@ -460,7 +469,8 @@ export class ChaosCluster {
     );
   }
 
-  private wish(what: AdminRequest): Promise<ControlMethods['manage']['response'] | null> {
+  /** Null if it was refused, or nobody answered. */
+  wish(what: AdminRequest): Promise<ControlMethods['manage']['response'] | null> {
     return this.ask('manage', { ...what, dryRun: false, forwarded: false });
   }
 

@@ -133,32 +133,51 @@ export class FeedReaderOfShard {
 }
 
 export class FeedReaders {
-  private readonly readers: readonly FeedReaderOfShard[];
-  private readonly groups: readonly number[];
+  private readonly readers = new Map<number, FeedReaderOfShard>();
 
-  constructor(groups: readonly number[], folders: () => readonly string[], prng: Prng) {
-    this.groups = groups;
-    this.readers = groups.map((group) => new FeedReaderOfShard(group, folders, prng.stream(`feed ${group}`)));
-  }
+  constructor(
+    /** The shards that have slots at the moment. */
+    private readonly groups: () => readonly number[],
+    private readonly folders: () => readonly string[],
+    private readonly prng: Prng,
+  ) {}
 
+  /** A shard that a split creates gets a reader, and the reader of a merged shard stops. */
   async run(isOver: () => boolean): Promise<void> {
-    await Promise.all(this.readers.map((reader) => reader.run(isOver)));
+    const running = new Map<number, Promise<void>>();
+    for (; !isOver(); await sleep(EVERY_MS)) {
+      for (const group of this.groups().filter((id) => !running.has(id))) {
+        const reading = this.readerOf(group).run(() => isOver() || !this.groups().includes(group));
+        reading.catch(() => undefined); // awaited below
+        running.set(group, reading);
+      }
+    }
+    await Promise.all(running.values());
   }
 
-  async compare(): Promise<FeedFindings> {
-    for (const reader of this.readers) await reader.compare();
+  /** Compares the copies of these shards. Violations count for all shards that were ever read. */
+  async compare(groups: readonly number[]): Promise<FeedFindings> {
+    for (const group of groups) await this.readerOf(group).compare();
     const sum = (figure: (reader: FeedReaderOfShard) => number): number =>
-      this.readers.reduce((total, reader) => total + figure(reader), 0);
+      [...this.readers.values()].reduce((total, reader) => total + figure(reader), 0);
     return {
       events: sum(({ copy }) => copy.events),
       moves: sum(({ moves }) => moves),
       resyncs: sum(({ resyncs }) => resyncs),
       compared: sum(({ compared }) => compared),
-      uncompared: this.groups.filter((_, i) => this.readers[i]?.compared === 0),
-      violations: this.readers.flatMap(({ violation }, i) =>
-        violation === null ? [] : [`shard ${this.groups[i]}: ${violation}`],
+      uncompared: groups.filter((group) => this.readerOf(group).compared === 0),
+      violations: [...this.readers].flatMap(([group, { violation }]) =>
+        violation === null ? [] : [`shard ${group}: ${violation}`],
       ),
     };
+  }
+
+  private readerOf(group: number): FeedReaderOfShard {
+    const reader =
+      this.readers.get(group) ??
+      new FeedReaderOfShard(group, this.folders, this.prng.stream(`feed ${group}`));
+    this.readers.set(group, reader);
+    return reader;
   }
 }
 

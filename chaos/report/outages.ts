@@ -1,4 +1,4 @@
-/** For each shard the times without an acknowledged write, and which faults were on meanwhile. */
+/** For each slot range, the times without an acknowledged write, and which faults were on meanwhile. */
 import type { RecordedOperation } from '../history/history-record.js';
 
 export interface Span {
@@ -6,8 +6,7 @@ export interface Span {
   readonly untilMs: number;
 }
 
-export interface ShardAvailability {
-  readonly shard: number;
+export interface Availability {
   readonly longest: Span;
   /** Those that are long enough to be told. */
   readonly outages: readonly Span[];
@@ -16,23 +15,23 @@ export interface ShardAvailability {
 /** A shard is to be back within this time. Shorter pauses are elections, and what else the machine has to do. */
 export const OUTAGE_MS_MIN = 1_000;
 
+/** One for each range. `rangeOf` returns the index of a key's range. */
 export function availabilityOf(
   operations: readonly RecordedOperation[],
-  shards: readonly number[],
-  shardOf: (key: string) => number,
+  rangeCount: number,
+  rangeOf: (key: string) => number,
   durationMs: number,
-): ShardAvailability[] {
-  const writes = new Map(shards.map((shard): [number, number[]] => [shard, [0]]));
+): Availability[] {
+  const writes = Array.from({ length: rangeCount }, () => [0]);
   for (const { asked, status, returnNs } of operations) {
     const atMs = (returnNs ?? Infinity) / 1e6;
-    if (status === 'ok' && asked.op !== 'get' && atMs <= durationMs)
-      writes.get(shardOf(asked.key))?.push(atMs);
+    if (status === 'ok' && asked.op !== 'get' && atMs <= durationMs) writes[rangeOf(asked.key)]?.push(atMs);
   }
-  return shards.map((shard) => {
-    const times = [...(writes.get(shard) as number[]), durationMs].sort((a, b) => a - b);
+  return writes.map((acknowledged) => {
+    const times = [...acknowledged, durationMs].sort((a, b) => a - b);
     const pauses = times.slice(1).map((untilMs, i): Span => ({ fromMs: times[i] as number, untilMs }));
     const longest = pauses.reduce((most, pause) => (lengthOf(pause) > lengthOf(most) ? pause : most));
-    return { shard, longest, outages: pauses.filter((pause) => lengthOf(pause) >= OUTAGE_MS_MIN) };
+    return { longest, outages: pauses.filter((pause) => lengthOf(pause) >= OUTAGE_MS_MIN) };
   });
 }
 

@@ -1,23 +1,20 @@
 /** What a report says of a run: plain data, made once, for the summary and the timeline alike. */
-import { shardOfKey } from '../clients/pulse.js';
+import { hasSlot } from '../../src/base/index.js';
+import { slotOf } from '../slot-ranges.js';
 import { repeatLine } from '../options.js';
 import type { Evidence } from '../evidence.js';
 import { longestOfOneFault } from '../verdict/check-availability.js';
 import type { Check } from '../verdict/check.js';
-import { availabilityOf, hurtAtOnce, type Span } from './outages.js';
-import type { OneFaultOutage, Outage, ReportedFault, ShardReport } from './reported-outages.js';
+import { availabilityOf, hurtAtOnce, type Availability, type Span } from './outages.js';
+import {
+  hurtsNode,
+  type OneFaultOutage,
+  type Outage,
+  type RangeReport,
+  type ReportedFault,
+} from './reported-outages.js';
 import { secondsOf, type Second } from './seconds.js';
-import { homesOf, plansOf, reignsOf, type PlanSpan } from './story.js';
-
-/** Faults that leave every node at work: they move replicas, or slow all of them alike. Any other one hurts its node. */
-const HURTS_NO_NODE: readonly string[] = [
-  'migrate',
-  'membership',
-  'slow-net',
-  'transfer',
-  'checkpoint',
-  'disconnect',
-];
+import { groupsServing, homesOf, plansOf, reignsOf, type PlanSpan } from './story.js';
 
 /** Nodes go by their places, from 1 on: one that was replaced has the place of the one before. */
 export interface Report {
@@ -32,7 +29,7 @@ export interface Report {
   readonly unchecked?: readonly string[];
   readonly seconds: readonly Second[];
   readonly faults: readonly ReportedFault[];
-  readonly shards: readonly ShardReport[];
+  readonly ranges: readonly RangeReport[];
   /** The longest of its kind; null: none was long enough to be told. */
   readonly oneFault: OneFaultOutage | null;
   readonly plans: readonly PlanSpan[];
@@ -42,7 +39,7 @@ export function reportOf(run: Evidence, checks: readonly Check[]): Report {
   const { options, durationMs, watch } = run;
   // One that never ended was still on.
   const faults = run.faults.map((fault) => ({ ...fault, untilMs: fault.untilMs || durationMs }));
-  const shards = shardReports(run, faults);
+  const ranges = rangeReports(run, faults);
   return {
     seed: options.seed,
     nodes: options.nodes,
@@ -52,30 +49,41 @@ export function reportOf(run: Evidence, checks: readonly Check[]): Report {
     checks,
     seconds: secondsOf(run.history.operations, Math.ceil(durationMs / 1000)),
     faults,
-    shards,
-    oneFault: longestOfOneFault(shards, faults),
+    ranges,
+    oneFault: longestOfOneFault(ranges, faults),
     plans: plansOf(watch.looks).map((plan) => ({ ...plan, node: watch.places.get(plan.node) ?? 0 })),
   };
 }
 
-function shardReports(
-  { history, shards, durationMs, watch: { looks, places } }: Evidence,
+function rangeReports(
+  { history, ranges, durationMs, watch: { looks, places } }: Evidence,
   faults: readonly ReportedFault[],
-): ShardReport[] {
-  const harmful = faults.filter(({ kind }) => !HURTS_NO_NODE.includes(kind));
-  const ids = shards.map(({ id }) => id);
+): RangeReport[] {
+  const harmful = faults.filter(hurtsNode);
   const placeOf = (node: number): number => places.get(node) ?? 0;
-  const shardOf = (key: string): number => shardOfKey(shards, key);
-  return availabilityOf(history.operations, ids, shardOf, durationMs).map(({ shard, longest, outages }) => {
+  const rangeOf = (key: string): number => {
+    const slot = slotOf(key);
+    return ranges.findIndex((range) => hasSlot(range, slot));
+  };
+  const availability = availabilityOf(history.operations, ranges.length, rangeOf, durationMs);
+  return ranges.map((range, i) => {
+    const { longest, outages } = availability[i] as Availability;
     const described = (span: Span): Outage => {
-      const homes = homesOf(shard, looks, span.fromMs).map(placeOf);
-      return { ...span, replicas: homes.length, hurt: hurtAtOnce(homes, harmful, span) };
+      const groups = groupsServing(range.firstSlot, looks, span).map((shard) => {
+        const homes = homesOf(shard, looks, span.fromMs).map(placeOf);
+        return { shard, replicas: homes.length, hurt: hurtAtOnce(homes, harmful, span) };
+      });
+      const [worst] = groups.sort((a, b) => b.hurt * a.replicas - a.hurt * b.replicas);
+      return { ...span, ...(worst ?? { shard: 0, replicas: 0, hurt: 0 }) };
     };
     return {
-      shard,
+      ...range,
       longest: described(longest),
       outages: outages.map(described),
-      leaders: reignsOf(shard, looks, durationMs).map((reign) => ({ ...reign, node: placeOf(reign.node) })),
+      leaders: reignsOf(range.firstSlot, looks, durationMs).map((reign) => ({
+        ...reign,
+        node: placeOf(reign.node),
+      })),
     };
   });
 }

@@ -1,4 +1,6 @@
-/** From what was seen once a second: who led each shard from when to when, and which plans were under way. */
+/** From what was seen once a second: which shard had each slot, who led it from when to when, and which plans were under way. */
+import { hasSlot, META_GROUP } from '../../src/base/index.js';
+import { ownerOf } from '../slot-ranges.js';
 import type { Look } from '../watch.js';
 import type { Span } from './outages.js';
 
@@ -13,16 +15,16 @@ export interface PlanSpan extends Span {
   /** The node that it is about; 0: none. */
   readonly node: number;
   readonly state: string;
-  /** The shards that it moves. */
+  /** The shards that it moves, or the source and the target of its slots. */
   readonly shards: readonly number[];
 }
 
-/** What was seen of a shard's leader holds until the next look. */
-export function reignsOf(shard: number, looks: readonly Look[], durationMs: number): Reign[] {
+/** The leaders of the shards that had a slot. What was seen holds until the next look. */
+export function reignsOf(slot: number, looks: readonly Look[], durationMs: number): Reign[] {
   const reigns: Reign[] = [];
   for (const [i, { atMs, cluster }] of looks.entries()) {
     const untilMs = looks[i + 1]?.atMs ?? durationMs;
-    const node = cluster?.shards.find(({ id }) => id === shard)?.leader ?? 0;
+    const node = ownerOf(cluster?.shards ?? [], slot)?.leader ?? 0;
     const last = reigns[reigns.length - 1];
     if (last?.node === node) reigns[reigns.length - 1] = { ...last, untilMs };
     else reigns.push({ node, fromMs: atMs, untilMs });
@@ -32,10 +34,28 @@ export function reignsOf(shard: number, looks: readonly Look[], durationMs: numb
 
 /** The nodes that had replicas of the shard, as last seen before that moment; at first sight when it was earlier. */
 export function homesOf(shard: number, looks: readonly Look[], atMs: number): number[] {
-  const seen = looks.filter(({ cluster }) => cluster !== null);
+  const seen = looks.filter(({ cluster }) => cluster?.shards.some(({ id }) => id === shard));
   const look = seen.filter((candidate) => candidate.atMs <= atMs).pop() ?? seen[0];
   const replicas = look?.cluster?.shards.find(({ id }) => id === shard)?.replicas ?? [];
   return replicas.map(({ node }) => node);
+}
+
+/**
+ * The groups that a write to a slot may have needed during the span, from the last look before it to the first one after it: the slot's
+ * shards, and both shards and the meta group of a hand-over of the slot.
+ */
+export function groupsServing(slot: number, looks: readonly Look[], { fromMs, untilMs }: Span): number[] {
+  const seen = looks.filter(({ cluster }) => cluster !== null);
+  const countBefore = (ms: number): number => seen.filter(({ atMs }) => atMs <= ms).length;
+  // A look is answered at some time before the next one starts.
+  const around = seen.slice(Math.max(0, countBefore(fromMs) - 2), countBefore(untilMs) + 1);
+  const groups = new Set(around.flatMap(({ cluster }) => ownerOf(cluster?.shards ?? [], slot)?.id ?? []));
+  for (const plan of around.flatMap(({ cluster }) => cluster?.plans ?? [])) {
+    const { handOver } = plan;
+    if (isEnded(plan) || !handOver || !hasSlot(handOver, slot) || handOver.phase === 'waiting') continue;
+    groups.add(handOver.source).add(handOver.target);
+  }
+  return groups.size > 1 ? [...groups.add(META_GROUP)] : [...groups];
 }
 
 const ENDED: readonly string[] = ['done', 'aborted'];
@@ -61,7 +81,9 @@ export function plansOf(looks: readonly Look[]): PlanSpan[] {
         kind: plan.kind,
         node: plan.node,
         state: plan.state,
-        shards: plan.moves.map(({ group }) => group),
+        shards: plan.handOver
+          ? [plan.handOver.source, plan.handOver.target]
+          : plan.moves.map(({ group }) => group),
         fromMs,
         untilMs: atMs,
       });

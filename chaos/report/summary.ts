@@ -1,17 +1,22 @@
 /** The report as text that a person reads in ten seconds. */
+import { describeSlots } from '../slot-ranges.js';
 import { owedOutages } from '../verdict/check-availability.js';
 import { during, lengthOf } from './outages.js';
-import type { ReportedFault, ShardReport } from './reported-outages.js';
+import type { Outage, ReportedFault } from './reported-outages.js';
 import { hasPassed, type Report } from './report.js';
 
-const SHARDS_TOLD = 3;
+const SHARDS_SHOWN = 3;
 
 export function summaryOf(report: Report): string[] {
-  const { seconds, faults, shards, checks } = report;
+  const { seconds, faults, ranges, checks } = report;
   const sum = (name: 'acknowledged' | 'refused' | 'unknown'): string =>
     seconds.reduce((total, second) => total + second[name], 0).toLocaleString('en');
   const silent = seconds.filter(({ acknowledged }) => acknowledged === 0).length;
-  const worst = [...shards].sort((a, b) => lengthOf(b.longest) - lengthOf(a.longest)).slice(0, SHARDS_TOLD);
+  const worst = ranges
+    .map(({ longest }) => longest)
+    .sort((a, b) => lengthOf(b) - lengthOf(a))
+    .filter(({ shard }, i, all) => all.findIndex((other) => other.shard === shard) === i)
+    .slice(0, SHARDS_SHOWN);
   const failed = checks.filter(({ problems }) => problems.length > 0);
   return [
     hasPassed(report)
@@ -22,7 +27,7 @@ export function summaryOf(report: Report): string[] {
     `operations  ${sum('acknowledged')} acknowledged, ${sum('refused')} refused, ${sum('unknown')} of unknown outcome`,
     `available   something was acknowledged in ${seconds.length - silent} of ${seconds.length} seconds; ` +
       `shards took writes ${shareOf(report)} % of the time`,
-    ...worst.map((shard, i) => `${i === 0 ? 'no writes  ' : '           '} ${pauseOf(shard, faults)}`),
+    ...worst.map((longest, i) => `${i === 0 ? 'no writes  ' : '           '} ${pauseOf(longest, faults)}`),
     `minority    ${minorityLine(report)}`,
     `one fault   ${oneFaultLine(report)}`,
     `faults      ${countsOf(faults)}`,
@@ -38,38 +43,34 @@ export function summaryOf(report: Report): string[] {
   ];
 }
 
-function minorityLine({ shards, faults }: Report): string {
-  const owed = shards.flatMap((shard) => owedOutages(shard).map((longest) => ({ ...shard, longest })));
-  const [worst] = owed.sort((a, b) => lengthOf(b.longest) - lengthOf(a.longest));
+function minorityLine({ ranges, faults }: Report): string {
+  const [worst] = ranges.flatMap(owedOutages).sort((a, b) => lengthOf(b) - lengthOf(a));
   if (worst === undefined) return 'no shard was away for a second while most of its replicas were well';
   return `away the longest while most replicas were well: ${pauseOf(worst, faults)}`;
 }
 
 function oneFaultLine({ oneFault }: Report): string {
   if (oneFault === null) return 'no shard was away for a second while just one fault was on';
-  return `away the longest while just one fault was on: ${pauseOf(oneFault, [oneFault.fault])}`;
+  return `away the longest while just one fault was on: ${pauseOf(oneFault.longest, [oneFault.fault])}`;
 }
 
 /** Without the outages that are long enough to be told. */
-function shareOf({ shards, durationMs }: Report): string {
-  const lostMs = shards.flatMap(({ outages }) => outages).reduce((sum, outage) => sum + lengthOf(outage), 0);
-  return (100 * (1 - lostMs / (durationMs * shards.length))).toFixed(1);
+function shareOf({ ranges, durationMs }: Report): string {
+  const lostMs = ranges.flatMap(({ outages }) => outages).reduce((sum, outage) => sum + lengthOf(outage), 0);
+  return (100 * (1 - lostMs / (durationMs * ranges.length))).toFixed(1);
 }
 
-/** For every shard. */
-export function pausesOf({ shards, faults }: Report): string[] {
+/** For every slot range. */
+export function pausesOf({ ranges, faults }: Report): string[] {
   return [
     'longest time without an acknowledged write, and the faults that were on:',
-    ...shards.map((shard) => `  ${pauseOf(shard, faults)}`),
+    ...ranges.map((range) => `  ${describeSlots(range)}, ${pauseOf(range.longest, faults)}`),
   ];
 }
 
-function pauseOf(
-  { shard, longest }: Pick<ShardReport, 'shard' | 'longest'>,
-  faults: readonly ReportedFault[],
-): string {
+function pauseOf(longest: Outage, faults: readonly ReportedFault[]): string {
   const on = during(faults, longest).map(nameOf);
-  const { hurt, replicas } = longest;
+  const { shard, hurt, replicas } = longest;
   const words = [
     `shard ${shard}: ${(lengthOf(longest) / 1000).toFixed(1)} s from ${clockOf(longest.fromMs)} on`,
     hurt > 0 ? `${hurt} of its ${replicas} replicas hurt` : 'none of its replicas hurt',

@@ -1,16 +1,17 @@
-/** The faults that can be caused through a cluster's API. One that moves replicas undoes itself, also when the run ends early. */
+/** The faults that can be caused through a cluster's API. One that moves replicas or slots undoes itself, also when the run ends early. */
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import type { Prng } from '../../src/base/index.js';
+import { containsSlots, type Prng, type SlotRange } from '../../src/base/index.js';
 import type { AdminRequest, ClusterResponse, ManageResponse } from '../../src/ports/index.js';
 import type { ReportedFault } from '../report/reported-outages.js';
 import { isEnded } from '../report/story.js';
+import { ownerOf, shardsWithSlots, type ShardSlots } from '../slot-ranges.js';
 import type { RunningCluster } from './running-cluster.js';
 
 /** Faults of one group are played one after the other, and the two groups at the same time. */
 const GROUPS = [
   ['transfer', 'checkpoint', 'disconnect'],
-  ['migrate', 'membership'],
+  ['migrate', 'membership', 'split'],
 ] as const;
 export const OUTSIDE_FAULTS = GROUPS.flat();
 export type OutsideFault = (typeof OUTSIDE_FAULTS)[number];
@@ -24,6 +25,7 @@ const UNDO_MS = 120_000;
 
 export interface Stage {
   readonly cluster: Pick<RunningCluster, 'ask' | 'look' | 'disconnect' | 'lastFailure' | 'endpoints'>;
+  readonly ranges: () => readonly SlotRange[];
   readonly nowMs: () => number;
   readonly isOver: () => boolean;
   readonly note: (line: string) => void;
@@ -66,7 +68,7 @@ export class OutsideFaults {
   /** Returns the id of the node that it was about (0: none), or why it was not played. */
   async play(kind: OutsideFault, seen: ClusterResponse, prng: Prng): Promise<number | string> {
     const { cluster } = this.stage;
-    const shard = prng.pick(seen.shards.filter(({ id }) => id > 0));
+    const shard = prng.pick(shardsWithSlots(seen.shards));
     const [group, holders] = [shard.id, shard.replicas.map(({ node }) => node)];
     if (kind === 'disconnect') return cluster.disconnect() > 0 ? 0 : "no client uses Redis' protocol";
     if (kind === 'transfer') {
@@ -81,6 +83,7 @@ export class OutsideFaults {
     const members = seen.nodes.filter(({ state }) => state !== 'removed');
     if (!seen.plans.every(isEnded) || members.some(({ isAlive }) => !isAlive))
       return 'a plan was under way, or a node was down';
+    if (kind === 'split') return this.splitAndMerge(shard);
     const well = members.filter(({ state }) => state === 'up').map(({ id }) => id);
     const spare = well.filter((id) => !holders.includes(id));
     if (spare.length === 0) return 'there are no more nodes than replicas of a shard';
@@ -122,6 +125,36 @@ export class OutsideFaults {
       const holders = seen.shards.find(({ id }) => id === group)?.replicas.map(({ node }) => node) ?? [];
       if (holders.includes(from) || !holders.includes(to)) return true;
       await this.manage({ action: 'migrate', group, from: to, to: from });
+      return false;
+    }, UNDO_MS);
+    if (isUndone) this.owed.delete(undo);
+    return outcome;
+  }
+
+  /** The split is not forced, so the cluster refuses to separate keys that its users' transactions need in one shard. */
+  private async splitAndMerge(shard: ShardSlots): Promise<number | string> {
+    const { cluster, ranges, isOver } = this.stage;
+    const group = shard.id;
+    const at = ranges().find(
+      (range) => containsSlots(shard, range) && range.firstSlot > shard.firstSlot,
+    )?.firstSlot;
+    if (at === undefined) return 'the shard is too small to split';
+    const isAtRest = ({ plans }: ClusterResponse): boolean =>
+      plans.every((plan) => isEnded(plan) || !plan.handOver);
+    const plan =
+      (await this.manage({ action: 'split', group, at, parts: 0, nodes: [], force: false }))?.plan ?? null;
+    const outcome = plan === null ? cluster.lastFailure : 0;
+    const undo = `quorate shard merge ${group} ${plan?.handOver?.target ?? `<the shard with slot ${at}>`}`;
+    this.owed.add(undo);
+    if (plan !== null) {
+      await this.until((seen) => isOver() || isAtRest(seen), MOVE_MS);
+      await this.manage({ action: 'abort', plan: plan.id }); // refused if it has committed
+    }
+    const isUndone = await this.until(async (seen) => {
+      if (!isAtRest(seen)) return false;
+      const source = ownerOf(seen.shards, at)?.id ?? group;
+      if (source === group) return true;
+      await this.manage({ action: 'merge', group, source, force: false });
       return false;
     }, UNDO_MS);
     if (isUndone) this.owed.delete(undo);

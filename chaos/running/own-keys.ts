@@ -1,6 +1,6 @@
 /**
  * Keeps the clients of a run below one key prefix. The history has the keys without it. A stored key has the slot of the history's
- * key, so that the report's shards are right.
+ * key, so that the report's slot ranges are right.
  */
 import type { CacheClient } from '../../src/client/index.js';
 import type { RespConnection } from '../clients/workers.js';

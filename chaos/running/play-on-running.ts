@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { Prng } from '../../src/base/index.js';
+import { Prng, type SlotRange } from '../../src/base/index.js';
 import type { ChaosFlags } from '../../src/cli/runtime/cli-deps.js';
 import type { CacheClient } from '../../src/client/index.js';
 import type { ClusterResponse } from '../../src/ports/index.js';
@@ -14,7 +14,7 @@ import { Attempts } from '../attempts.js';
 import { ImpatientReader } from '../clients/impatient-reader.js';
 import { beginWatch, KeyWatcher } from '../clients/key-watcher.js';
 import { readLastly } from '../clients/last-reads.js';
-import { pulse, tagsOf, warmUp } from '../clients/pulse.js';
+import { pulse, warmUp } from '../clients/pulse.js';
 import { SdkWorker, type Floor } from '../clients/workers.js';
 import { CLIENT_WORKLOADS, MEMBERS, type ClientWorkload } from '../clients/workloads.js';
 import type { Evidence } from '../evidence.js';
@@ -23,6 +23,7 @@ import { note, publish } from '../play.js';
 import { reportOf, type Report } from '../report/report.js';
 import { isEnded } from '../report/story.js';
 import { OPERATIONS_MAX, workersOf } from '../run.js';
+import { rangesOf, shardsWithSlots, tagsOf } from '../slot-ranges.js';
 import { checkAvailability } from '../verdict/check-availability.js';
 import { judgeFromOutside, UNCHECKED_FROM_OUTSIDE } from '../verdict/judge.js';
 import { Watch } from '../watch.js';
@@ -91,7 +92,7 @@ export async function playOnRunning(options: RunningOptions, target: Target): Pr
   const mishaps = [...evidence.mishaps, ...run.leftOver.map((command) => `not undone: ${command}`)];
   const story = reportOf(evidence, judgeFromOutside({ ...evidence, mishaps }));
   const { seconds, seed, faults, workloads, folder } = options;
-  const availability = faults.length === 0 ? [] : [checkAvailability(story.shards)];
+  const availability = faults.length === 0 ? [] : [checkAvailability(story.ranges)];
   const report = {
     ...story,
     checks: [...story.checks, ...availability],
@@ -112,6 +113,7 @@ class RunOnRunning {
   private readonly nowMs = (): number => performance.now() - this.beganMs;
   private isOver = false;
   private hasKeys = true;
+  private ranges: readonly SlotRange[] = [];
   private watcher: KeyWatcher | null = null;
 
   constructor(
@@ -120,7 +122,7 @@ class RunOnRunning {
     private readonly sdk: CacheClient,
   ) {
     const isOver = (): boolean => this.isOver || this.isInterrupted;
-    this.faults = new OutsideFaults({ cluster, nowMs: this.nowMs, isOver, note });
+    this.faults = new OutsideFaults({ cluster, ranges: () => this.ranges, nowMs: this.nowMs, isOver, note });
   }
 
   /** The commands that would undo what is not undone yet. */
@@ -138,14 +140,15 @@ class RunOnRunning {
     const first = await cluster.look();
     if (first === null) throw new Error(`no node tells of the cluster: ${cluster.lastFailure}`);
     note(`cluster ${first.clusterId}; all keys of this run begin with ${keys.prefix}`);
-    const shards = first.shards.filter(({ id }) => id > 0);
     const addresses = await this.respAddresses(first);
     const workloads = this.options.workloads.filter((name) => name !== 'transaction' || addresses.length > 0);
     const kinds = await this.possibleFaults();
+    const ranges = rangesOf(first.shards, kinds.includes('split'));
+    this.ranges = ranges;
     const sdk = keys.confineSdk(this.sdk);
     // Says at once why this user may not write, where warming up would try for long.
     await sdk.set('warm', '');
-    const [watched] = await Promise.all([beginWatch(sdk), warmUp(sdk, shards)]);
+    const [watched] = await Promise.all([beginWatch(sdk), warmUp(sdk, ranges)]);
 
     this.beganMs = performance.now();
     const floor: Floor = {
@@ -161,17 +164,17 @@ class RunOnRunning {
     const options = { nodes, seconds, seed, faults: [], workloads, evicts: false, bug: null, note };
     const prng = new Prng(seed);
     const watch = new Watch({ addresses: () => cluster.endpoints, pids: () => [], nowMs }, cluster.control);
-    const watcher = new KeyWatcher(floor, watched, shards, prng.stream('watcher'));
+    const watcher = new KeyWatcher(floor, watched, prng.stream('watcher'));
     this.watcher = watcher;
     const clients = [
       watch.run(),
       watcher.run(),
-      pulse(floor, shards),
+      pulse(floor, ranges),
       ...workersOf(floor, prng, options)
         .filter((worker) => addresses.length > 0 || worker instanceof SdkWorker)
         .map((worker) => worker.run()),
       ...addresses.map((_, i) =>
-        new ImpatientReader(floor, tagsOf(shards), prng.stream(`reader ${i}`), i).run(),
+        new ImpatientReader(floor, tagsOf(ranges), prng.stream(`reader ${i}`), i).run(),
       ),
     ].map((client) => attempts.run('a client', client));
     const playing = attempts.run('playing faults', this.faults.run(kinds, prng.stream('faults')));
@@ -201,7 +204,7 @@ class RunOnRunning {
       ...{
         options,
         history: floor.history,
-        shards,
+        ranges,
         faults: this.faults.played,
         watch,
         durationMs,
@@ -210,7 +213,9 @@ class RunOnRunning {
       keyWatch: told && { writes: told.writes, events },
       cluster: last,
       zombies: await this.look('looking for zombies', () => this.zombies()),
-      differences: await this.look('comparing replicas', () => cluster.verify(shards.map(({ id }) => id))),
+      differences: await this.look('comparing replicas', () =>
+        cluster.verify(shardsWithSlots((last ?? first).shards).map(({ id }) => id)),
+      ),
       mishaps: attempts.mishaps,
       ...{ evictions: [], near: { writes: [], reads: [] }, feeds: null, queues: null, backups: null },
       ...{ sockets: [], disks: null, logFiles: [] },

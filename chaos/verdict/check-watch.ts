@@ -1,25 +1,46 @@
-/** A watch tells each acknowledged write once, and those of a shard in their order. Only `resync` excuses a gap, and only its own. */
-import type { WatchedChange, WatchFindings } from '../clients/key-watcher.js';
+/**
+ * A watch reports each acknowledged write once. The writes of a shard come in order, and so do those of a key that moves from shard to
+ * shard. Only `resync` excuses a gap: that of the write's shard, or of one that took over its key before the watch reported it again.
+ */
+import type { WatchedChange, WatchedWrite, WatchFindings } from '../clients/key-watcher.js';
+import type { Span } from '../report/outages.js';
 import { firstFew, type Check } from './check.js';
 
-export function checkWatch({ writes, events }: WatchFindings): Check {
+/** `shardsOf` returns the shards that had a key at about that time. */
+export function checkWatch(
+  { writes, events }: WatchFindings,
+  shardsOf: (key: string, span: Span) => readonly number[],
+): Check {
   const problems: string[] = [];
-  const lastVersions = new Map<number, number>();
-  const gaps: { shard: number; after: number; upTo: number }[] = [];
-  for (const { shard, version, key } of events) {
-    const last = lastVersions.get(shard) ?? 0;
-    if (key === null) gaps.push({ shard, after: last, upTo: version });
+  const lastOfShard = new Map<number, number>();
+  const lastOfKey = new Map<string | null, number>();
+  const gaps: (WatchedChange & { after: number })[] = [];
+  for (const { shard, version, key, atMs } of events) {
+    const last = lastOfShard.get(shard) ?? 0;
+    if (key === null) gaps.push({ shard, version, key, atMs, after: last });
     else if (version <= last) problems.push(`shard ${shard} told version ${version} (${key}) after ${last}`);
-    lastVersions.set(shard, version);
+    else if (version <= (lastOfKey.get(key) ?? 0))
+      problems.push(`version ${version} of ${key} came after ${lastOfKey.get(key)}`);
+    lastOfShard.set(shard, version);
+    lastOfKey.set(key, version);
   }
   const told = new Set(events.map(nameOf));
-  for (const write of writes) {
-    const { shard, version } = write;
-    const isExcused = (): boolean =>
-      gaps.some((gap) => gap.shard === shard && gap.after < version && version <= gap.upTo);
-    if (!told.has(nameOf(write)) && !isExcused())
-      problems.push(`${nameOf(write)} was acknowledged, and never told`);
-  }
+  const isExcused = (write: WatchedWrite): boolean => {
+    const { key, version, fromMs } = write;
+    const next = events.find((event) => event.key === key && event.version > version);
+    return gaps.some((gap) => {
+      if (gap.version < version) return false;
+      if (gap.after < version && shardsOf(key, write).includes(gap.shard)) return true;
+      if (gap.atMs < fromMs || gap.atMs > (next?.atMs ?? Infinity)) return false;
+      const owners = shardsOf(key, { fromMs, untilMs: gap.atMs });
+      return owners.length > 1 && owners.includes(gap.shard);
+    });
+  };
+  for (const write of writes)
+    if (!told.has(nameOf(write)) && !isExcused(write))
+      problems.push(
+        `${nameOf(write)} (shard ${shardsOf(write.key, write).join(' or ')}) was acknowledged, and never told`,
+      );
   return {
     name: 'watch',
     holds: `${events.length - gaps.length} events came in order, without a repeat, and without a gap but for ${gaps.length} times resync`,
@@ -27,6 +48,6 @@ export function checkWatch({ writes, events }: WatchFindings): Check {
   };
 }
 
-function nameOf({ shard, version, key }: WatchedChange): string {
-  return `version ${version} of shard ${shard} (${key})`;
+function nameOf({ version, key }: { readonly version: number; readonly key: string | null }): string {
+  return `version ${version} of ${key}`;
 }

@@ -1,6 +1,6 @@
 /**
  * What no node may still believe a while after everything was healed: that it leads a shard which another leads, or that it has
- * a replica which is no member any more. And the coordinator's own group, which holds no items that `shard verify` could
+ * a replica which is no member any more, or whose shard was retired. And the coordinator's own group, which holds no items that `shard verify` could
  * compare: its replicas must be alike as well.
  */
 import { META_GROUP } from '../../src/base/index.js';
@@ -14,7 +14,12 @@ export function findZombies(
   nodes: readonly Seen[],
   shards: readonly Pick<ClusterResponse['shards'][number], 'id' | 'replicas'>[],
 ): string[] {
-  return shards.flatMap(({ id, replicas: members }) => {
+  const retired = nodes.flatMap(({ nodeId, replicas }) =>
+    replicas
+      .filter(({ group }) => !shards.some(({ id }) => id === group))
+      .map(({ group }) => `node ${nodeId} runs a replica of shard ${group}, which was retired`),
+  );
+  const others = shards.flatMap(({ id, replicas: members }) => {
     const here = nodes.flatMap(({ nodeId, replicas }) =>
       replicas.filter(({ group }) => group === id).map((replica) => ({ nodeId, ...replica })),
     );
@@ -31,4 +36,5 @@ export function findZombies(
     }
     return problems;
   });
+  return [...retired, ...others];
 }

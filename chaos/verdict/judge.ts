@@ -2,7 +2,10 @@
 import type { PlanInfo } from '../../src/ports/index.js';
 import type { Evidence } from '../evidence.js';
 import { expiryBounds } from '../expiry-bounds.js';
-import { isEnded } from '../report/story.js';
+import { groupsServing, isEnded, plansOf } from '../report/story.js';
+import { slotOf } from '../slot-ranges.js';
+import type { WatchFindings } from '../clients/key-watcher.js';
+import { isHandOverFault } from '../cluster/hand-overs.js';
 import { memoryMaxBytes } from '../cluster/servers.js';
 import { firstFew, type Check } from './check.js';
 import { clientWorkloads } from '../clients/workloads.js';
@@ -10,6 +13,7 @@ import { checkBackups } from './check-backups.js';
 import { checkDisks } from './check-disks.js';
 import { checkEnough, watchedCounts } from './check-enough.js';
 import { checkFeeds } from './check-feeds.js';
+import { checkHandOvers } from './check-hand-overs.js';
 import { checkKeys } from './check-keys.js';
 import { checkNear } from './check-near.js';
 import { checkQueues } from './check-queues.js';
@@ -26,7 +30,7 @@ export function judge(run: Evidence): Check[] {
     checkKeys(withEvictions(run), expiryBounds(run.faults)),
     checkNear(run.near),
   ];
-  if (run.keyWatch !== null) checks.push(checkWatch(run.keyWatch));
+  if (run.keyWatch !== null) checks.push(checkWatchOf(run.keyWatch, run));
   if (lastReads !== null && options.workloads.includes('set'))
     checks.push(checkSets(lastReads.added, lastReads.found, evictedKeys(run)));
   if (run.queues !== null) checks.push(checkQueues(run.queues));
@@ -37,6 +41,7 @@ export function judge(run: Evidence): Check[] {
   if (zombies !== null) checks.push(checkZombies(zombies));
   if (differences !== null) checks.push(checkReplicas(differences));
   if (cluster !== null) checks.push(checkPlans(cluster.plans));
+  if (options.faults.some(isHandOverFault)) checks.push(checkHandOvers(plansOf(watch.looks), run.faults));
   if (cluster !== null && disks !== null) checks.push(checkDisks(cluster.shards, disks));
   checks.push(
     checkMemory(watch.usage, memoryMaxBytes(options)),
@@ -63,7 +68,7 @@ export function judgeFromOutside(run: Evidence): Check[] {
     checkEnough(history.operations, clientWorkloads(options.workloads), durationMs, counts),
     checkKeys(history, OUTSIDE_EXPIRY),
   ];
-  if (run.keyWatch !== null) checks.push(checkWatch(run.keyWatch));
+  if (run.keyWatch !== null) checks.push(checkWatchOf(run.keyWatch, run));
   if (lastReads !== null && options.workloads.includes('set'))
     checks.push(checkSets(lastReads.added, lastReads.found));
   if (zombies !== null) checks.push(checkZombies(zombies));
@@ -71,6 +76,12 @@ export function judgeFromOutside(run: Evidence): Check[] {
   if (cluster !== null) checks.push(checkPlans(cluster.plans));
   const holds = `all ${run.faults.length} faults ended, and the run's keys are deleted`;
   return [...checks, { ...checkCourse(run), holds }];
+}
+
+function checkWatchOf(findings: WatchFindings, { watch }: Pick<Evidence, 'watch'>): Check {
+  return checkWatch(findings, (key, span) =>
+    groupsServing(slotOf(key), watch.looks, span).filter((id) => id > 0),
+  );
 }
 
 /** An eviction is checked as an acknowledged deletion is. */

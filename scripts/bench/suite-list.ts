@@ -70,6 +70,11 @@ export const SUITES: readonly { name: string; summary: string; load(): Promise<S
     load: () => import('./suites/moves.js'),
   },
   {
+    name: 'split',
+    summary: 'the pause and the latency of writes while a large shard splits, or a long list moves',
+    load: () => import('./suites/split.js'),
+  },
+  {
     name: 'backup',
     summary: 'p99 latency during a backup, and the time to restore a million keys',
     load: () => import('./suites/backup.js'),

@@ -9,6 +9,7 @@ import type {
   ControlMethod,
   ControlMethods,
   AdminRequest,
+  ManageResponse,
 } from '../../../src/ports/index.js';
 import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { inFolder, type BenchContext } from '../bench-context.js';
@@ -31,6 +32,7 @@ export interface Node {
   /** In the order of their first start. The cluster gives ids of its own: `idOf`. */
   readonly number: number;
   readonly grpc: string;
+  readonly resp: string;
   readonly http: string;
   readonly words: readonly string[];
   readonly log: string;
@@ -46,14 +48,19 @@ export class ChangingCluster {
   private constructor(
     private readonly children: Children,
     private readonly scratch: string,
+    private readonly flags: readonly string[],
   ) {}
 
   /** Calls `use` with a new cluster of three nodes, which is stopped and deleted afterwards. */
-  static run<T>(context: BenchContext, use: (cluster: ChangingCluster) => Promise<T>): Promise<T> {
+  static run<T>(
+    context: BenchContext,
+    use: (cluster: ChangingCluster) => Promise<T>,
+    { shards = SHARDS, flags = [] }: { shards?: number; flags?: readonly string[] } = {},
+  ): Promise<T> {
     return inFolder(context, async (folder) => {
-      const cluster = new ChangingCluster(context.children, folder);
+      const cluster = new ChangingCluster(context.children, folder, flags);
       try {
-        await cluster.create();
+        await cluster.create(shards);
         return await use(cluster);
       } finally {
         cluster.control.close();
@@ -63,9 +70,9 @@ export class ChangingCluster {
   }
 
   /** Three nodes that serve, each shard on all of them. */
-  private async create(): Promise<void> {
+  private async create(shards: number): Promise<void> {
     for (let i = 0; i < 3; i++) await this.start();
-    await this.ask('init', { shards: SHARDS, replicas: 3, waitMs: 30_000, allowFewer: false });
+    await this.ask('init', { shards, replicas: 3, waitMs: 30_000, allowFewer: false });
     await this.settled((cluster) => cluster.shards.every(({ leader }) => leader > 0));
   }
 
@@ -86,9 +93,9 @@ export class ChangingCluster {
     const join = this.nodes.length === 0 ? [] : ['--join', this.nodes.map((node) => node.grpc).join(',')];
     const listen = ['--grpc', grpc, '--peer', peer, '--resp', resp, '--http', http];
     const own = ['--watch-parent', '--data', path.join(this.scratch, `n${number}`), '--log-level', 'warn'];
-    const words = [PROGRAM, 'server', ...own, ...listen, ...join];
+    const words = [PROGRAM, 'server', ...own, ...listen, ...join, ...this.flags];
     const log = path.join(this.scratch, `n${number}.log`);
-    const node = { number, grpc, http, words, log, child: this.spawn(words, log) };
+    const node = { number, grpc, resp, http, words, log, child: this.spawn(words, log) };
     this.nodes.push(node);
     return node;
   }
@@ -164,7 +171,7 @@ export class ChangingCluster {
     return id;
   }
 
-  wish(what: AdminRequest): Promise<unknown> {
+  wish(what: AdminRequest): Promise<ManageResponse> {
     return this.ask('manage', { ...what, dryRun: false, forwarded: false });
   }
 

@@ -15,12 +15,12 @@ Clients write and read while faults are played. Then their history is checked, a
 
 By default the command starts a cluster of its own in a temporary folder (Linux only). Its faults are kill, power,
 blackout, pause, partition, one-way, partial, flap, slow-net, slow-disk, disk-full, clock, corrupt, restart, rolling,
-coordinator, migrate, membership and exchange; and on request loss, which needs root and nft.
+coordinator, migrate, membership, exchange, split, merge and move-slots; and on request loss, which needs root and nft.
 
 With --running, --endpoint or --context it uses a running cluster, which an administrator must have marked:
   quorate config set ${MARK} on
 There it writes only keys that begin with quorate-chaos:, and deletes them in the end. Its faults are transfer,
-checkpoint, disconnect, migrate and membership (a drain). Ctrl-C undoes what was begun.
+checkpoint, disconnect, migrate, membership (a drain) and split (with a merge back). Ctrl-C undoes what was begun.
 
 The workloads are register, counter, transaction, cas, set, ttl, steady and large; in a cluster of its own also queue and backup.
 Exit codes: 0 every check held; 1 one did not; 3 the cluster is not marked; ${INTERRUPTED} interrupted.`;

@@ -27,7 +27,11 @@ it('follow a node through a kill, and end with what it holds', async () => {
   node.program = makeFeedBuild(sandbox.path('feed-build'));
   node.start();
   await untilReady(node, 'the node is ready');
-  const readers = new FeedReaders([1, 2], () => [node.folder], new Prng(1));
+  const readers = new FeedReaders(
+    () => [1, 2],
+    () => [node.folder],
+    new Prng(1),
+  );
   let isOver = false;
   const reading = readers.run(() => isOver);
   for (let life = 0; life < 2; life++) {
@@ -41,7 +45,7 @@ it('follow a node through a kill, and end with what it holds', async () => {
   }
   isOver = true;
   await reading;
-  const found = await readers.compare();
+  const found = await readers.compare([1, 2]);
   expect(found).toMatchObject({ violations: [], compared: 2 });
   expect(found.events).toBeGreaterThan(WRITES);
 });

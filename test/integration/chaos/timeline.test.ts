@@ -49,7 +49,15 @@ it('shows what happened, by itself', async (context) => {
   expect(page).toContain('while just one fault was on, kill of node 2: shard 2, at 0:08');
   for (const lane of ['Operations', 'Latency', 'Faults', 'Plans', 'Shards'])
     expect(page).toContain(`class="lane">${lane}</text>`);
-  for (const label of ['kill', 'partition', 'migrate', 'migrate shard 4', 'shard 1', 'shard 4', '0:30'])
+  for (const label of [
+    'kill',
+    'partition',
+    'migrate',
+    'migrate shard 4',
+    'slots 0-4095',
+    'slots 12288-16383',
+    '0:30',
+  ])
     expect(page).toContain(`>${label}</text>`);
   expect(page.match(/class="outage"/g)).toHaveLength(1);
   expect(page).toContain('npm run chaos -- --seed 7</code>');

@@ -29,20 +29,20 @@ export function madeUpReport(more: Partial<Report> = {}): Report {
       { kind: 'migrate', node: 0, fromMs: 14_000, untilMs: 14_100 },
     ],
     oneFault: {
-      shard: 2,
-      longest: { fromMs: 8_000, untilMs: 9_600, replicas: 3, hurt: 1 },
+      longest: { shard: 2, fromMs: 8_000, untilMs: 9_600, replicas: 3, hurt: 1 },
       fault: { kind: 'kill', node: 2, fromMs: 8_000, untilMs: 12_500 },
     },
     plans: [{ id: 1, kind: 'migrate', node: 0, state: 'done', shards: [4], fromMs: 14_000, untilMs: 19_000 }],
-    shards: Array.from({ length: SHARDS }, (_, i) => {
+    ranges: Array.from({ length: SHARDS }, (_, i) => {
       const isHit = i === 1;
       const longest = {
         ...(isHit ? { fromMs: 8_000, untilMs: 9_600 } : { fromMs: 3_000, untilMs: 3_150 }),
-        ...{ replicas: 3, hurt: isHit ? 1 : 0 },
+        ...{ shard: i + 1, replicas: 3, hurt: isHit ? 1 : 0 },
       };
       const first = (i % 3) + 1;
       return {
-        shard: i + 1,
+        firstSlot: i * 4096,
+        lastSlot: i * 4096 + 4095,
         longest,
         outages: isHit ? [longest] : [],
         leaders: [

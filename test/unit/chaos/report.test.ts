@@ -1,12 +1,12 @@
 /** What a report makes of histories and looks, and the summary that a person reads. */
 import { expect, test } from 'vitest';
 
-import { shardOfKey, tagsOf } from '../../../chaos/clients/pulse.js';
 import { availabilityOf, during, hurtAtOnce, lengthOf } from '../../../chaos/report/outages.js';
 import { hasPassed } from '../../../chaos/report/report.js';
 import { secondsOf } from '../../../chaos/report/seconds.js';
-import { homesOf, plansOf, reignsOf } from '../../../chaos/report/story.js';
+import { groupsServing, homesOf, plansOf, reignsOf } from '../../../chaos/report/story.js';
 import { pausesOf, summaryOf } from '../../../chaos/report/summary.js';
+import { ownerOf, rangesOf, shardsWithSlots, slotOf, tagsOf } from '../../../chaos/slot-ranges.js';
 import { makeCluster, makeMove, makePlan } from '../../support/clients/cluster-answers.js';
 import type { HistoryOp, HistoryStatus, RecordedOperation } from '../../../chaos/history/history-record.js';
 import { madeUpReport } from './made-up-report.js';
@@ -46,7 +46,7 @@ test('a shard is away from one acknowledged write to the next; reads and refusal
     told('put', 'a', [2_900, 3_000]),
     told('put', 'b', [3_900, 4_000]),
   ];
-  const [a, b, c] = availabilityOf(operations, [1, 2, 3], (key) => (key === 'a' ? 1 : 2), 4_000);
+  const [a, b, c] = availabilityOf(operations, 3, (key) => (key === 'a' ? 0 : 1), 4_000);
   expect(a?.longest).toEqual({ fromMs: 500, untilMs: 3_000 });
   expect(a?.outages).toEqual([a?.longest, { fromMs: 3_000, untilMs: 4_000 }]);
   expect(b?.longest).toEqual({ fromMs: 0, untilMs: 4_000 });
@@ -123,10 +123,28 @@ test('plans from first sight to their end, also when they came and went between 
   ]);
 });
 
-test('every shard has a tag of its own', () => {
-  const shards = makeCluster().shards.filter(({ id }) => id > 0);
-  const tags = tagsOf(shards);
-  expect(tags.map((tag) => shardOfKey(shards, `pulse:${tag}:9`))).toEqual(shards.map(({ id }) => id));
+test('every shard has a tag of its own, or one for each half if it may split', () => {
+  const { shards } = makeCluster();
+  const ids = shardsWithSlots(shards).map(({ id }) => id);
+  const owners = (maySplit: boolean) =>
+    tagsOf(rangesOf(shards, maySplit)).map((tag) => ownerOf(shards, slotOf(`pulse:${tag}:9`))?.id);
+  expect(owners(false)).toEqual(ids);
+  expect(owners(true)).toEqual(ids.flatMap((id) => [id, id]));
+});
+
+test('a slot depends on both shards and the meta group only around its hand-over', () => {
+  const cluster = makeCluster();
+  const moved = {
+    ...cluster,
+    shards: cluster.shards.map((shard) => (shard.id === 1 ? { ...shard, id: 9 } : shard)),
+  };
+  const looks = [cluster, cluster, cluster, null, moved, moved, moved].map((seen, i) => ({
+    atMs: i * 1000,
+    cluster: seen,
+  }));
+  const at = (slot: number, fromMs: number) => groupsServing(slot, looks, { fromMs, untilMs: fromMs + 10 });
+  expect([at(0, 500), at(0, 3_500), at(0, 5_500)]).toEqual([[1], [1, 9, 0], [9]]);
+  expect(at(16_383, 3_500)).toHaveLength(1);
 });
 
 test('the summary of a run that passed', () => {
@@ -155,10 +173,10 @@ test('the summary of a run in which no single fault kept a shard away', () => {
   );
 });
 
-test('every shard has its longest pause beside the faults that were on', () => {
+test('every range has its longest pause beside the faults that were on', () => {
   expect(pausesOf(madeUpReport())).toHaveLength(5);
   expect(pausesOf(madeUpReport())[2]).toBe(
-    '  shard 2: 1.6 s from 0:08 on, 1 of its 3 replicas hurt (kill of node 2)',
+    '  slots 4096-8191, shard 2: 1.6 s from 0:08 on, 1 of its 3 replicas hurt (kill of node 2)',
   );
 });
 

@@ -6,6 +6,7 @@ import type { ClusterResponse, ManageRequest } from '../../../src/ports/index.js
 import { twinOf } from '../../../chaos/clients/workloads.js';
 import { OutsideFaults, type Stage } from '../../../chaos/running/outside-faults.js';
 import { OwnKeys } from '../../../chaos/running/own-keys.js';
+import { rangesOf } from '../../../chaos/slot-ranges.js';
 import { asScript } from '../../../chaos/clients/scripted-requests.js';
 
 const keys = new OwnKeys('run:');
@@ -33,11 +34,19 @@ test('a script gets the stored key in both places, and an unknown command is not
 function silentCluster(): { stage: Stage; seen: () => ClusterResponse; actions: string[] } {
   const nodes = [1, 2, 3, 4].map((id) => ({ id, state: 'up', isAlive: true }));
   const replicas = [1, 2, 3].map((node) => ({ node }));
+  const whole = { id: 1, replicas, firstSlot: 0, lastSlot: 16_383 };
+  let shards = [whole];
   const actions: string[] = [];
   const seen = (): ClusterResponse =>
-    structuredClone({ nodes, shards: [{ id: 1, replicas }], plans: [] }) as unknown as ClusterResponse;
+    structuredClone({ nodes, shards, plans: [] }) as unknown as ClusterResponse;
   const ask = (_: string, request: ManageRequest): Promise<null> => {
     actions.push(request.action);
+    if (request.action === 'split')
+      shards = [
+        { ...whole, lastSlot: request.at - 1 },
+        { ...whole, id: 2, firstSlot: request.at },
+      ];
+    if (request.action === 'merge' && request.group === 1 && request.source === 2) shards = [whole];
     for (const replica of replicas)
       if (request.action === 'migrate' && replica.node === request.from) replica.node = request.to;
     for (const node of nodes)
@@ -50,11 +59,22 @@ function silentCluster(): { stage: Stage; seen: () => ClusterResponse; actions: 
     look: () => Promise.resolve(seen()),
     lastFailure: 'no answer',
   } as unknown as Stage['cluster'];
-  return { stage: { cluster, nowMs: () => 0, isOver: () => true, note: () => undefined }, seen, actions };
+  return {
+    stage: {
+      cluster,
+      ranges: () => rangesOf([whole], true),
+      nowMs: () => 0,
+      isOver: () => true,
+      note: () => undefined,
+    },
+    seen,
+    actions,
+  };
 }
 
 test.each([
   ['migrate', ['migrate', 'migrate']],
+  ['split', ['split', 'merge']],
   ['membership', ['drain', 'undrain']],
 ] as const)('%s is undone although its answer was lost', async (kind, expected) => {
   const { stage, seen, actions } = silentCluster();

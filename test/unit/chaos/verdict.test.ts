@@ -3,6 +3,7 @@ import { expect, test } from 'vitest';
 
 import { checkDisks, type DiskContents } from '../../../chaos/verdict/check-disks.js';
 import { checkFeeds } from '../../../chaos/verdict/check-feeds.js';
+import { checkHandOvers } from '../../../chaos/verdict/check-hand-overs.js';
 import { checkKeys } from '../../../chaos/verdict/check-keys.js';
 import { checkNear } from '../../../chaos/verdict/check-near.js';
 import { checkWatch } from '../../../chaos/verdict/check-watch.js';
@@ -282,27 +283,41 @@ test('a near read may show what was replaced within its bound, and nothing older
 });
 
 test('a watch that repeats a change, or leaves one out without a resync that covers it, is refused', () => {
-  const change = (version: number, key: string | null = 'k', shard = 1) => ({ shard, version, key });
+  const change = (version: number, key: string | null = 'k', shard = 1) => ({
+    shard,
+    version,
+    key,
+    atMs: version,
+  });
   const [first, second, third] = [change(2), change(5), change(9)];
+  const writes = [2, 5, 9].map((version) => ({ key: 'k', version, fromMs: 0, untilMs: 1 }));
   const problems = (...events: ReturnType<typeof change>[]): readonly string[] =>
-    checkWatch({ writes: [first, second, third], events }).problems;
-  expect(problems(first, change(3), second, change(1, 'k', 2), third)).toEqual([]);
+    checkWatch({ writes, events }, () => [1]).problems;
+  expect(problems(first, change(3), second, change(1, 'other', 2), third)).toEqual([]);
+  expect(problems(first, change(5, 'k', 2), third)).toEqual([]);
+  expect(problems(first, third, change(5, 'k', 2))).toEqual(['version 5 of k came after 9']);
   expect(problems(first, change(5, null), third)).toEqual([]);
-  expect(problems(first, third)).toEqual(['version 5 of shard 1 (k) was acknowledged, and never told']);
+  expect(problems(first, third)).toEqual(['version 5 of k (shard 1) was acknowledged, and never told']);
   expect(problems(first, second, second, third)).toEqual(['shard 1 told version 5 (k) after 5']);
   expect(problems(second, first, third)).toHaveLength(1);
   expect(problems(first, second)).toHaveLength(1);
   for (const resync of [change(4, null), change(5, null, 2)])
     expect(problems(first, resync, third)).toHaveLength(1);
+  // The key moves to shard 2, whose resync must come before the key's next event.
+  const afterMove = (...events: ReturnType<typeof change>[]): readonly string[] =>
+    checkWatch({ writes, events }, (_, { untilMs }) => (untilMs > 5 ? [1, 2] : [1])).problems;
+  expect(afterMove(first, change(7, null, 2), change(9, 'k', 2))).toEqual([]);
+  expect(afterMove(first, change(9, 'k', 2), change(10, null, 2))).toHaveLength(1);
+  expect(afterMove(first, change(7, null, 3), change(9, 'k', 2))).toHaveLength(1);
 });
 
 test('a shard that stands still for long is refused where most of its replicas were well', () => {
-  const outage = { fromMs: 5_000, untilMs: 15_001, replicas: 3, hurt: 1 };
+  const outage = { shard: 4, fromMs: 5_000, untilMs: 15_001, replicas: 3, hurt: 1 };
   const problems = (...outages: (typeof outage)[]): readonly string[] =>
-    checkAvailability([{ shard: 4, outages }]).problems;
+    checkAvailability([{ firstSlot: 0, lastSlot: 99, outages }]).problems;
   expect(problems({ ...outage, untilMs: 15_000 }, { ...outage, hurt: 2 })).toEqual([]);
   expect(problems(outage)).toEqual([
-    'shard 4 took no write for 10 s from 5 s on, with 1 of its 3 replicas hurt',
+    'shard 4 took no write to slots 0-99 for 10 s from 5 s on, with 1 of its 3 replicas hurt',
   ]);
 });
 
@@ -310,15 +325,28 @@ test('the longest outage of one fault is one during which no other was on, with 
   const kill = { kind: 'kill', node: 1, fromMs: 1_000, untilMs: 4_000 };
   const pause = { kind: 'pause', node: 2, fromMs: 10_000, untilMs: 20_000 };
   const faults = [kill, pause, { kind: 'slow-net', node: 0, fromMs: 14_000, untilMs: 15_000 }];
-  const outage = (fromMs: number, untilMs: number, hurt = 1) => ({ fromMs, untilMs, replicas: 3, hurt });
+  const outage = (fromMs: number, untilMs: number, hurt = 1) => ({
+    shard: 4,
+    fromMs,
+    untilMs,
+    replicas: 3,
+    hurt,
+  });
   const shards = [
-    { shard: 4, outages: [outage(1_500, 3_000), outage(10_000, 14_500), outage(30_000, 39_000, 0)] },
-    { shard: 5, outages: [outage(11_000, 13_000), outage(15_000, 19_000, 2)] },
+    { outages: [outage(1_500, 3_000), outage(10_000, 14_500), outage(30_000, 39_000, 0)] },
+    { outages: [outage(11_000, 13_000), outage(15_000, 19_000, 2)] },
   ];
-  const found = { shard: 5, longest: outage(11_000, 13_000), fault: pause };
+  const found = { longest: outage(11_000, 13_000), fault: pause };
   expect(longestOfOneFault(shards, faults)).toEqual(found);
   expect(longestOfOneFault(shards.slice(0, 1), faults)?.fault).toEqual(kill);
   expect(longestOfOneFault(shards, [])).toBe(null);
+});
+
+test('a run in which every hand-over was aborted is refused', () => {
+  const plan = { id: 1, kind: 'split', node: 0, state: 'aborted', shards: [1, 2], fromMs: 0, untilMs: 1 };
+  const plans = Array.from({ length: 6 }, () => plan);
+  expect(checkHandOvers(plans, []).problems).toEqual(['all 6 hand-overs were aborted']);
+  expect(checkHandOvers([...plans, { ...plan, state: 'done' }], []).problems).toEqual([]);
 });
 
 test('a fault that never ended, and whatever else went wrong on the way, are problems', () => {
@@ -356,6 +384,9 @@ test('one leader for each shard, members only and one state of the meta group pa
   expect(find(nodeWith(2))).toContain('shard 1 has 0 leaders: nodes none');
   expect(find(nodeWith(1), nodeWith(2, { replica: 3 }))).toContain(
     'node 2 runs replica 3 of shard 1, which is no member',
+  );
+  expect(find(nodeWith(1), nodeWith(2, { group: 7 }))).toContain(
+    'node 2 runs a replica of shard 7, which was retired',
   );
   expect(find(nodeWith(1), nodeWith(2, { hash: 'b' }))).toEqual([
     'replicas of the meta group differ: 7/a, 7/b',

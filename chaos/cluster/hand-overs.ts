@@ -1,0 +1,77 @@
+/** Chooses the splits, merges and moved boundaries of a chaos run, and follows their plans. */
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import { containsSlots, type Prng, type SlotRange } from '../../src/base/index.js';
+import type { AdminRequest, PlanInfo } from '../../src/ports/index.js';
+import { QUEUE_SLOTS } from '../clients/queues.js';
+import { isEnded } from '../report/story.js';
+import { ownerOf, shardsWithSlots, type ShardSlots } from '../slot-ranges.js';
+import type { ChaosCluster } from './cluster.js';
+
+export const HAND_OVER_FAULTS = ['split', 'merge', 'move-slots'] as const;
+export type HandOverFault = (typeof HAND_OVER_FAULTS)[number];
+
+/** How often the shard of a queue is chosen. Its lists are the only collections, and the only keys with blocked clients. */
+const QUEUE_CHANCE = 0.4;
+const LOOK_AGAIN_MS = 50;
+/** It may have to wait for a backup, and start over after each fault. */
+const HAND_OVER_MS_MAX = 300_000;
+
+export function isHandOverFault(kind: string): kind is HandOverFault {
+  return HAND_OVER_FAULTS.some((name) => name === kind);
+}
+
+/** A request that moves whole ranges. Null if the shards allow none of this kind. */
+export function chooseHandOver(
+  kind: HandOverFault,
+  allShards: readonly ShardSlots[],
+  ranges: readonly SlotRange[],
+  prng: Prng,
+): AdminRequest | null {
+  const shards = shardsWithSlots(allShards);
+  const cutsOf = (shard: ShardSlots): number[] =>
+    ranges
+      .filter((range) => containsSlots(shard, range) && range.firstSlot > shard.firstSlot)
+      .map((range) => range.firstSlot);
+  const candidates = shards.filter((shard) => kind === 'merge' || cutsOf(shard).length > 0);
+  if (candidates.length === 0 || (kind !== 'split' && shards.length === 1)) return null;
+  const withQueue = candidates.filter((shard) => QUEUE_SLOTS.some((slot) => ownerOf(shards, slot) === shard));
+  const source = prng.pick(withQueue.length > 0 && prng.chance(QUEUE_CHANCE) ? withQueue : candidates);
+  if (kind === 'split')
+    return {
+      action: 'split',
+      group: source.id,
+      at: prng.pick(cutsOf(source)),
+      parts: 0,
+      nodes: [],
+      force: true,
+    };
+  const target = prng.pick(
+    shards.filter(
+      ({ firstSlot, lastSlot }) => lastSlot + 1 === source.firstSlot || firstSlot - 1 === source.lastSlot,
+    ),
+  );
+  if (kind === 'merge') return { action: 'merge', group: target.id, source: source.id, force: true };
+  const cut = prng.pick(cutsOf(source));
+  const [firstSlot, lastSlot] =
+    target.firstSlot < source.firstSlot ? [source.firstSlot, cut - 1] : [cut, source.lastSlot];
+  return { action: 'moveSlots', firstSlot, lastSlot, to: target.id, force: true };
+}
+
+/** Returns the plan once it has reached one of these phases, or has ended. Null if the cluster no longer lists it. */
+export async function followPlan(
+  cluster: Pick<ChaosCluster, 'look'>,
+  id: number,
+  phases: readonly string[] = [],
+): Promise<PlanInfo | null> {
+  let last: PlanInfo | undefined;
+  for (const endMs = performance.now() + HAND_OVER_MS_MAX; performance.now() < endMs;) {
+    const plans = (await cluster.look())?.plans ?? [];
+    const plan = plans.find((known) => known.id === id);
+    if (plan === undefined && plans.some((known) => known.id > id)) return null;
+    if (plan !== undefined && (isEnded(plan) || phases.includes(plan.handOver?.phase ?? ''))) return plan;
+    last = plan ?? last;
+    await sleep(phases.length > 0 ? LOOK_AGAIN_MS : 5 * LOOK_AGAIN_MS);
+  }
+  throw new Error(`plan ${id} is stuck: ${JSON.stringify(last)}`);
+}

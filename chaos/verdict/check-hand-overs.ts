@@ -1,0 +1,21 @@
+/** Splits, merges and moved boundaries may be aborted, but a run in which they all are says nothing about them. */
+import { isHandOverFault } from '../cluster/hand-overs.js';
+import { during } from '../report/outages.js';
+import { hurtsNode, type ReportedFault } from '../report/reported-outages.js';
+import type { PlanSpan } from '../report/story.js';
+import type { Check } from './check.js';
+
+/** The harness aborts some plans itself, so fewer than this may all be aborted by chance. */
+const ABORTED_MAX = 5;
+
+export function checkHandOvers(plans: readonly PlanSpan[], faults: readonly ReportedFault[]): Check {
+  const handOvers = plans.filter(({ kind }) => isHandOverFault(kind));
+  const aborted = handOvers.filter(({ state }) => state === 'aborted').length;
+  const overlapped = handOvers.filter((plan) => during(faults, plan).some(hurtsNode)).length;
+  return {
+    name: 'hand-overs',
+    holds: `${handOvers.length} splits, merges and slot moves ran, ${overlapped} of them while a node was hurt, and ${aborted} were aborted`,
+    problems:
+      aborted > ABORTED_MAX && aborted === handOvers.length ? [`all ${aborted} hand-overs were aborted`] : [],
+  };
+}

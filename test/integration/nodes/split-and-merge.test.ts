@@ -1,0 +1,229 @@
+/**
+ * Three real nodes go from 1 shard to 16 and back, while the SDK, a plain Redis client and two Redis Cluster clients work. Each client
+ * knows the exact reply to every request, so any error, lost write, repeated write or stale read fails the test.
+ */
+import { existsSync } from 'node:fs';
+import path from 'node:path';
+import { Cluster, Redis } from 'ioredis';
+import { createCluster } from 'redis';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+
+import { followPlan } from '../../../chaos/cluster/hand-overs.js';
+import {
+  createNodes,
+  Sandbox,
+  startCluster,
+  until,
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
+import { RunningCluster } from '../../../chaos/running/running-cluster.js';
+import { shardsWithSlots } from '../../../chaos/slot-ranges.js';
+import { checkDisks } from '../../../chaos/verdict/check-disks.js';
+import { readDisk } from '../../../chaos/verdict/read-disks.js';
+import { slotCountOf } from '../../../src/base/index.js';
+import type { AdminRequest, ClusterResponse } from '../../../src/ports/index.js';
+import { connect } from '../../../src/sdk.js';
+
+const SHARDS = 16;
+/** Each client has this many, so that it has some in nearly every shard. */
+const KEYS = 32;
+
+let sandbox: Sandbox;
+let closers: (() => unknown)[];
+beforeEach(() => {
+  sandbox = new Sandbox();
+  closers = [];
+});
+afterEach(async () => {
+  await Promise.all(closers.map(async (close) => close()));
+  await sandbox.close();
+});
+
+/** Sends some requests and checks their replies. Rounds count from 1. */
+type Round = (round: number) => Promise<void>;
+
+const keysOf = (name: string): string[] => Array.from({ length: KEYS }, (_, i) => `${name}:${i}`);
+
+function expectAll(replies: readonly unknown[], round: number): void {
+  expect(replies.map(Number)).toEqual(Array.from({ length: KEYS }, () => round));
+}
+
+function counting(
+  name: string,
+  increment: (key: string) => Promise<unknown>,
+  get: (key: string) => Promise<unknown>,
+): Round {
+  return async (round) => {
+    expectAll(await Promise.all(keysOf(name).map(increment)), round);
+    expectAll(await Promise.all(keysOf(name).map(get)), round);
+  };
+}
+
+async function connectClients(nodes: readonly ServerNode[], errors: unknown[]): Promise<Round[]> {
+  const onError = (error: unknown): void => void errors.push(error);
+  const sdk = await connect({ endpoints: nodes.map(({ grpc }) => grpc) });
+  const [plain, producer, worker] = nodes.map(({ ports }) =>
+    new Redis(ports.resp, '127.0.0.1').on('error', onError),
+  ) as [Redis, Redis, Redis];
+  const ioCluster = new Cluster(nodes.map(({ ports }) => ({ host: '127.0.0.1', port: ports.moved })));
+  const nodeCluster = createCluster({ rootNodes: nodes.map(({ moved }) => ({ url: `redis://${moved}` })) });
+  ioCluster.on('error', onError);
+  nodeCluster.on('error', onError);
+  await nodeCluster.connect();
+  closers.push(
+    () => sdk.close(),
+    () => nodeCluster.destroy(),
+    ...[plain, producer, worker, ioCluster].map((client) => () => client.disconnect()),
+  );
+  const queues = keysOf('queue');
+  return [
+    counting(
+      'sdk',
+      (key) => sdk.increment(key),
+      (key) => sdk.get(key, { as: 'string' }),
+    ),
+    counting(
+      'ioredis-cluster',
+      (key) => ioCluster.incr(key),
+      (key) => ioCluster.get(key),
+    ),
+    counting(
+      'node-redis-cluster',
+      (key) => nodeCluster.incr(key),
+      (key) => nodeCluster.get(key),
+    ),
+    // A pipeline in which each read must see the write before it.
+    async (round) => {
+      const pipeline = plain.pipeline();
+      for (const key of keysOf('pipelined')) pipeline.incr(key).get(key);
+      expect(await pipeline.exec()).toEqual(
+        keysOf('').flatMap(() => [
+          [null, round],
+          [null, String(round)],
+        ]),
+      );
+    },
+    // Commands with keys in many shards, and a transaction.
+    async (round) => {
+      const keys = keysOf('many');
+      const [deleted, , values, transaction] = await Promise.all([
+        plain.del(keys),
+        plain.mset(keys.flatMap((key) => [key, round])),
+        plain.mget(keys),
+        plain.multi().incr('{pair}:1').incr('{pair}:2').exec(),
+      ]);
+      expect(deleted).toBe(round === 1 ? 0 : KEYS);
+      expectAll(values, round);
+      expect(transaction).toEqual([
+        [null, round],
+        [null, round],
+      ]);
+    },
+    // The worker blocks on lists in all shards before the job is pushed.
+    async (round) => {
+      const queue = queues[round % KEYS] as string;
+      const [job] = await Promise.all([
+        worker.blpop(queues, 0),
+        producer.incr('jobs').then(() => producer.rpush(queue, round)),
+      ]);
+      expect(job).toEqual([queue, String(round)]);
+    },
+  ];
+}
+
+it('a cluster goes from 1 shard to 16 and back under load, without an error or a lost write', async () => {
+  const nodes = await createNodes(sandbox, 3);
+  await startCluster(sandbox, nodes, 1);
+  const admin = new RunningCluster(
+    nodes.map(({ grpc }) => grpc),
+    {},
+  );
+  closers.push(() => admin.close());
+  const answered = <T>(answer: T | null): T => {
+    if (answer === null) throw new Error(admin.lastFailure);
+    return answer;
+  };
+  const look = async (): Promise<ClusterResponse> => answered(await admin.look());
+  const errors: unknown[] = [];
+  const clients = await connectClients(nodes, errors);
+  const sleeper = new Redis(nodes[0]?.ports.resp ?? 0, '127.0.0.1');
+  closers.push(() => sleeper.disconnect());
+  const woken = sleeper.blpop('wake', 0).catch(String);
+
+  const rounds = clients.map(() => 0);
+  let isOver = false;
+  const load = clients.map(async (play, i) => {
+    for (let round = 1; !isOver; round++) {
+      await play(round);
+      rounds[i] = round;
+    }
+  });
+  const finished = Promise.all(load.map((client) => client.catch((error: unknown) => errors.push(error))));
+  /** Each client finishes a round after each change. */
+  const change = async (request: AdminRequest): Promise<void> => {
+    const { plan } = answered(
+      await admin.ask('manage', { ...request, dryRun: false, forwarded: false }, 60_000),
+    );
+    expect(await followPlan(admin, plan?.id ?? 0)).toMatchObject({ state: 'done' });
+    const before = [...rounds];
+    await until(
+      () => errors.length > 0 || rounds.every((round, i) => round > (before[i] ?? 0)),
+      'every client continues',
+    );
+    if (errors.length > 0) throw errors[0];
+  };
+
+  for (let count = 1; count < SHARDS; count *= 2)
+    for (const shard of shardsWithSlots((await look()).shards)) {
+      const at = shard.firstSlot + slotCountOf(shard) / 2;
+      await change({ action: 'split', group: shard.id, at, parts: 0, nodes: [], force: false });
+    }
+  const ids = shardsWithSlots((await look()).shards).map(({ id }) => id);
+  expect(ids).toHaveLength(SHARDS);
+  // Now each group has files that must be deleted with it.
+  for (const group of ids) answered(await admin.ask('checkpoint', { group, timeoutMs: 60_000 }, 90_000));
+  const foldersOf = (group: number): string[] =>
+    nodes
+      .map(({ folder }) => path.join(folder, 'checkpoints', `g${group}`))
+      .filter((folder) => existsSync(folder));
+  expect(ids.flatMap(foldersOf)).toHaveLength(SHARDS * nodes.length);
+
+  // Slots move in both directions, and the first shard is among those that are merged away.
+  for (let left = ids, toRight = true; left.length > 1; toRight = !toRight) {
+    const kept = left.filter((_, i) => i % 2 === Number(toRight));
+    const merged = left.filter((id) => !kept.includes(id));
+    for (const [i, group] of kept.entries())
+      await change({ action: 'merge', group, source: merged[i] ?? 0, force: false });
+    left = kept;
+  }
+  answered(await admin.ask('config', { action: 'set', name: 'shards.retireAfterMs', value: '1000' }));
+  await until(async () => (await look()).shards.length === 2, 'the merged shards are retired');
+  isOver = true;
+  await finished;
+
+  // One more round finds every key as the last one left it.
+  await Promise.all(clients.map((play, i) => play((rounds[i] ?? 0) + 1)));
+  const checker = sleeper.duplicate();
+  closers.push(() => checker.disconnect());
+  await checker.rpush('wake', 'up');
+  expect(await woken).toEqual(['wake', 'up']);
+  expect(await checker.dbsize()).toBe(5 * KEYS + 3);
+  expect(errors).toEqual([]);
+
+  const { shards, nodes: members } = await look();
+  const last = shardsWithSlots(shards).map(({ id }) => id);
+  expect(await admin.verify(last)).toEqual([]);
+  await until(async () => (await admin.zombies()).length === 0, 'no node runs a retired replica');
+  await until(
+    () => ids.flatMap(foldersOf).length === nodes.length,
+    'the checkpoints of the retired groups are deleted',
+  );
+  await Promise.all(closers.splice(0).map(async (close) => close()));
+  await Promise.all(nodes.map((node) => node.kill('SIGTERM')));
+  const disks = await Promise.all(
+    nodes.map(({ grpc, folder }) =>
+      readDisk(members.find(({ addresses }) => addresses.grpc === grpc)?.id ?? 0, folder),
+    ),
+  );
+  expect(checkDisks(shards, disks).problems).toEqual([]);
+});
