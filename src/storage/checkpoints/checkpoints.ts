@@ -256,9 +256,14 @@ class FileCheckpoints implements CheckpointStore {
     this.removals.set(group, () => {
       this.inUse.forget(group);
       const folder = this.inUse.folder(group);
-      this.deps.files.list(folder, (error, names) => {
+      const { files } = this.deps;
+      files.list(folder, (error, names) => {
         if (error) return done(error);
-        this.remove(folder, names, done);
+        // The id of a retired shard is never used again, so its empty folder would stay forever.
+        runSteps(
+          [(next) => this.remove(folder, names, next), (next) => files.removeFolder(folder, next)],
+          done,
+        );
       });
     });
     this.removeIfIdle(group);
