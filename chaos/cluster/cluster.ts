@@ -137,7 +137,12 @@ export class ChaosCluster {
   machineFailures(): string[] {
     return this.logFiles()
       .filter((file) => existsSync(file))
-      .flatMap((file) => /^.*((apply|a read) threw; |the copy of a hand-over differs).*$/m.exec(readFileSync(file, 'utf8'))?.[0] ?? []);
+      .flatMap(
+        (file) =>
+          /^.*((apply|a read) threw; |the copy of a hand-over differs).*$/m.exec(
+            readFileSync(file, 'utf8'),
+          )?.[0] ?? [],
+      );
   }
 
   dataFolders(): string[] {

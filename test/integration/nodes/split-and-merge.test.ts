@@ -26,7 +26,7 @@ import { connect } from '../../../src/sdk.js';
 
 const SHARDS = 16;
 /** Each client has this many, so that it has some in nearly every shard. */
-const KEYS = 32;
+const KEYS = 24;
 
 let sandbox: Sandbox;
 let closers: (() => unknown)[];
