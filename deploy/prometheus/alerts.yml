@@ -42,6 +42,14 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: writes to a key prefix are refused, because it has reached the memory limit of its rule"
           description: "Next: `quorate rules list` shows the usage; delete keys with that prefix, or raise its limit."
+      - alert: QuorateShardTooLarge
+        expr: quorate_shards_too_large > 0
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.node }}: a shard has not been split, and refuses writes once it holds 3.5 GiB"
+          description: "Next: `quorate doctor` names the shard, and what keeps it from splitting."
       - alert: QuorateFollowerBehind
         expr: quorate_follow_lag_seconds > 60
         for: 2m

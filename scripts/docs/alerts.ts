@@ -59,6 +59,14 @@ export const ALERTS: readonly Alert[] = [
     todo: '`quorate rules list` shows the usage; delete keys with that prefix, or raise its limit',
   },
   {
+    name: 'QuorateShardTooLarge',
+    expr: 'quorate_shards_too_large > 0',
+    holds: '5m',
+    severity: 'ticket',
+    means: 'a shard has not been split, and refuses writes once it holds 3.5 GiB',
+    todo: '`quorate doctor` names the shard, and what keeps it from splitting',
+  },
+  {
     name: 'QuorateFollowerBehind',
     expr: 'quorate_follow_lag_seconds > 60',
     holds: '2m',

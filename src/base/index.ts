@@ -13,6 +13,7 @@ export * from './ids.js';
 export * from './correlation-ids.js';
 export * from './input-budget.js';
 export * from './key-placements.js';
+export * from './linked-keys.js';
 export * from './metrics.js';
 export * from './node-info.js';
 export * from './ownership.js';

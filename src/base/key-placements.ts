@@ -239,10 +239,14 @@ export class PlacementHint {
 
   /** The end of an error message. */
   text(database: number): string {
-    const prefix = this.common ?? '';
-    const preset = Object.keys(PLACEMENT_PRESETS).find((name) => PLACEMENT_PRESETS[name]?.prefix === prefix);
-    const words =
-      placementProblem({ prefix }) === null ? (preset ?? `prefix ${prefix}`) : `database ${database}`;
-    return `Give the keys a common hash tag, as in {user1}:a and {user1}:b, or keep them in one shard with: quorate place ${words}`;
+    const command = placeCommandOf(this.common ?? '', database);
+    return `Give the keys a common hash tag, as in {user1}:a and {user1}:b, or keep them in one shard with: ${command}`;
   }
+}
+
+/** The command that places the prefix if that is possible, and otherwise the database. */
+export function placeCommandOf(prefix: string, database: number): string {
+  if (placementProblem({ prefix }) !== null) return `quorate place database ${database}`;
+  const preset = Object.keys(PLACEMENT_PRESETS).find((name) => PLACEMENT_PRESETS[name]?.prefix === prefix);
+  return `quorate place ${preset ?? `prefix ${prefix}`}`;
 }

@@ -592,7 +592,7 @@ export class BulkClient {
     call.database = steps.length === 0 ? UNPLACED : (fields.database ?? 0);
     call.value = concatBytes([
       steps,
-      TRANSACTION_COMPARISONS.encode({ ...fields, clusterId: this.clusterId }),
+      TRANSACTION_COMPARISONS.encode({ ...fields, clusterId: this.clusterId, isBatch: true }),
     ]);
     return this.run(call);
   }

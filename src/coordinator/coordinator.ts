@@ -5,12 +5,11 @@
  */
 import type { MetricsRegistry, MonoMs } from '../base/index.js';
 import { encodeBeginPlan, encodePrefer, isPlanOver, type MetaState, type NewPlan } from '../meta/index.js';
-import { planLeaders } from '../topology/index.js';
 import { DeadNodes, flappingNodes, Forgetting } from './planning/absent-nodes.js';
-import { PAUSE_MS_MAX, neededPlans } from './planning/planner.js';
+import { neededLeaders, neededPlans, PAUSE_MS_MAX, type PlanningFacts } from './planning/planner.js';
 import { Janitor } from './planning/janitor.js';
 import { createMigrationMetrics, type MigrationMetrics } from './moves/migration-metrics.js';
-import { openMoves, placedShards, placementNodes, type NodeFacts } from './planning/placement-view.js';
+import { openMoves, type NodeFacts } from './planning/placement-view.js';
 import { HandOverDriver } from './hand-overs/hand-over-driver.js';
 import { HandOverMetrics } from './hand-overs/hand-over-metrics.js';
 import { PlanDriver } from './moves/plan-driver.js';
@@ -75,6 +74,15 @@ export class Coordinator {
     };
   }
 
+  planningFactsAt(nowMs: MonoMs): PlanningFacts {
+    return {
+      ...this.factsAt(nowMs),
+      isRebalancing: this.ports.settings().isRebalancing,
+      areNodesStable: nowMs - this.unchangedSinceMs >= CALM_MS,
+      nowMs: this.ports.wallMs(),
+    };
+  }
+
   poll(nowMs: MonoMs, readClock: () => MonoMs): void {
     const state = this.ports.state();
     if (state === null) {
@@ -126,8 +134,7 @@ export class Coordinator {
   }
 
   private sweep(state: MetaState, nowMs: MonoMs): void {
-    const facts = this.factsAt(nowMs);
-    const areNodesStable = nowMs - this.unchangedSinceMs >= CALM_MS;
+    const facts = this.planningFactsAt(nowMs);
     const open = state.plans.filter((plan) => !isPlanOver(plan)).length;
     const seen = [
       state.mapVersion,
@@ -136,7 +143,7 @@ export class Coordinator {
       openMoves(state).size,
       state.nextPlanId,
       this.nodeStates,
-      areNodesStable,
+      facts.areNodesStable,
       this.deadNodes.describe(nowMs),
       this.driver.snapshotRefusals.describe(nowMs),
       flappingNodes(state.plans, this.ports.wallMs()),
@@ -148,13 +155,7 @@ export class Coordinator {
     this.lastSweep = seen;
     this.janitor.sweep(state, nowMs);
     this.preferLeaders(state, facts);
-    const { isRebalancing } = this.ports.settings();
-    const wanted = neededPlans(state, {
-      ...facts,
-      isRebalancing,
-      areNodesStable,
-      nowMs: this.ports.wallMs(),
-    });
+    const wanted = neededPlans(state, facts);
     let left = wanted.length;
     this.isPlanning = left > 0;
     for (const plan of wanted) {
@@ -176,7 +177,7 @@ export class Coordinator {
    * (leaders.ts).
    */
   private preferLeaders(state: MetaState, facts: NodeFacts): void {
-    const changes = planLeaders(placementNodes(state, facts), placedShards(state));
+    const changes = neededLeaders(state, facts);
     if (changes.length > 0) this.ports.propose(encodePrefer(changes), () => undefined);
   }
 }

@@ -33,3 +33,11 @@ export {
   type SlotWeights,
 } from './planning/hand-over-requests.js';
 export type { CoordinatorSettings, CoordinatorPorts, Refusal } from './ports.js';
+export { Balancer } from './balancing/balancer.js';
+export { SMALLER_PERCENT_MIN } from './balancing/policy.js';
+export {
+  splitPointOf,
+  SPREAD_BYTES_RATIO,
+  SPREAD_LOAD_RATIO,
+  STEPS_PER_WINDOW,
+} from './balancing/shard-history.js';

@@ -2,7 +2,7 @@
  * The state machine of a replica. Besides `apply` a replica uses it for reads, expired items, state hashes
  * and memory.
  */
-import type { ByteWriter, LogIndex, Ownership, Term } from '../base/index.js';
+import type { ByteWriter, LinkedKeys, LogIndex, Ownership, Term } from '../base/index.js';
 import type {
   Budget,
   ChangeFeed,
@@ -121,6 +121,10 @@ export interface Machine extends StateMachine {
 export interface MachineMemory extends ValueLengths {
   readonly readOnly: ReadOnlyMode;
   readonly ownership: Ownership;
+  /** The record of keys that were used together across slots, including expired entries. */
+  readonly links: readonly LinkedKeys[];
+  /** Removes and returns the links that reads have shown, for an `addLinks` command; null if there are none. */
+  takeReadLinks(): readonly LinkedKeys[] | null;
   /** Whether the leader has to propose `dropStrays`. */
   readonly isDroppingStrays: boolean;
   /** Whether a placement has its slot in this shard. */

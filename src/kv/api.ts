@@ -1,5 +1,5 @@
 /** The interface of a shard's state machine, and its options. kv.ts implements it. */
-import type { ByteWriter, LogIndex, Ownership, Term, VersionRange } from '../base/index.js';
+import type { ByteWriter, LinkedKeys, LogIndex, Ownership, Term, VersionRange } from '../base/index.js';
 import type { StateMachine, StateRehash } from '../ports/index.js';
 import type { ColdTier, ColdTierDeps } from './cold/cold-tier.js';
 import type { Budget } from './eviction/budget.js';
@@ -124,6 +124,10 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly rules: ShardRules;
   readonly readOnly: ReadOnlyMode;
   readonly ownership: Ownership;
+  /** The record of keys that were used together across slots, including expired entries. */
+  readonly links: readonly LinkedKeys[];
+  /** Removes and returns the links that reads have shown, for an `addLinks` command; null if there are none. */
+  takeReadLinks(): readonly LinkedKeys[] | null;
   /** Whether the leader has to propose `dropStrays`. */
   readonly isDroppingStrays: boolean;
   /** Whether a placement has its slot in this shard. */

@@ -4,6 +4,7 @@ export { createKv, DEFAULT_FEED } from './kv.js';
 export { SHARED_ARENAS } from './table/arenas.js';
 export type { ColdTier, ColdTierDeps } from './cold/cold-tier.js';
 export {
+  encodeAddLinks,
   encodeEvict,
   encodeMark,
   encodePromote,
@@ -122,3 +123,4 @@ export type { ScriptObserver } from './scripts/script-host.js';
 export { ScriptRunner } from './scripts/script-runner.js';
 export { BudgetExceededError, SLICE_STEPS, type Pausable } from './work-budget.js';
 export { encodeCountKeys, KEY_COUNT_END, readKeyCount, type KeyCount } from './commands/placed-keys.js';
+export { NO_LINKS } from './state/key-links.js';

@@ -95,6 +95,8 @@ export class KeySampler {
   readonly hotKeys = new HotKeys();
   readonly slotLoad = new SlotLoad();
   readonly prefixes = new PrefixUsage();
+  /** The uses of each slot since the last `takeSlotUses`. */
+  private slotUses = new Map<Slot, number>();
   /** Takes memory only once a key expires or is evicted. */
   private fates: KeyFates | null = null;
   /** One use in `oneIn` is drawn: the one at which `countdown` gets to 0. */
@@ -117,6 +119,12 @@ export class KeySampler {
     this.roundSamples = this.roundUses = 0;
     if (this.countdown >= 2 * this.oneIn) this.drawNext();
     this.fitFollowedKeys(items);
+  }
+
+  takeSlotUses(): ReadonlyMap<Slot, number> {
+    const uses = this.slotUses;
+    this.slotUses = new Map();
+    return uses;
   }
 
   /** Forgets what was measured of misses and evictions: it no longer holds once limits or rules have changed. */
@@ -156,6 +164,7 @@ export class KeySampler {
     };
     this.hotKeys.add(use);
     this.slotLoad.add(use);
+    this.slotUses.set(use.slot, (this.slotUses.get(use.slot) ?? 0) + weight);
     if (use.kind !== 'write') {
       const counts = this.prefixes.of(use.key);
       counts.reads += weight;

@@ -19,6 +19,7 @@ import {
   KNOWN_VERSIONS,
   readU32,
   ShortBytesError,
+  type LinkedKeys,
   type LogIndex,
   type Ownership,
   type Term,
@@ -51,6 +52,7 @@ import type { Rule } from './rules/rule.js';
 import type { ShardRules } from './rules/shard-rules.js';
 import type { KeySampler } from './key-sampler.js';
 import { SLICE_STEPS, WorkDebt } from './work-budget.js';
+import { NO_LINKS } from './state/key-links.js';
 
 export const DEFAULT_FEED: FeedLimits = { bytesMax: 1024 * 1024, eventsMax: 32_768 };
 
@@ -393,6 +395,16 @@ class ShardKv implements Kv, LocalState {
 
   get ownership(): Ownership {
     return this.state.ownership;
+  }
+
+  get links(): readonly LinkedKeys[] {
+    return this.state.links.list;
+  }
+
+  takeReadLinks(): readonly LinkedKeys[] | null {
+    const { list } = this.reads.readLinks;
+    this.reads.readLinks = NO_LINKS;
+    return list.length === 0 ? null : list;
   }
 
   get isDroppingStrays(): boolean {

@@ -22,6 +22,7 @@ import { isRetired, placementsOf } from './ownership.js';
 import { isMoveOver, type Move, type Plan, type ReplicaPlacement } from './plans.js';
 import { historyOf } from './recoveries.js';
 import type { MetaState } from './state.js';
+import { LEADERS_BY_LOAD_ENTRY } from './settings-and-shares.js';
 
 export const EVENTS_MAX = 2000;
 const LAYOUT = 1;
@@ -258,7 +259,7 @@ function addOfSettings(before: MetaState, after: MetaState, add: AddEvent): void
   for (const name of new Set([...before.settings, ...after.settings].map(({ name }) => name))) {
     const [was, is] = [valueOf(before, name), valueOf(after, name)];
     // The program that follows another cluster stores its progress in a setting, again and again.
-    if (was === is || name.startsWith(`${READ_ONLY}.`)) continue;
+    if (was === is || name === LEADERS_BY_LOAD_ENTRY || name.startsWith(`${READ_ONLY}.`)) continue;
     if (name === LAST_BACKUP) add('backup', 'a backup was finished');
     else if (name === RESTORE) addOfRestore(was, is, add);
     else if (name !== READ_ONLY) add('setting', `${name} is ${is} now, and was ${was}`);

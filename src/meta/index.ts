@@ -76,3 +76,4 @@ export {
   type HandOverStep,
   type NewHandOver,
 } from './hand-overs.js';
+export { LEADERS_BY_LOAD_ENTRY } from './settings-and-shares.js';

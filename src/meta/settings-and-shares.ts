@@ -27,6 +27,9 @@ export interface MemoryShare {
 
 export type NewShare = Omit<MemoryShare, 'version'>;
 
+/** An entry among the settings. While it is set, the preferred leaders are chosen by load, and not by count. */
+export const LEADERS_BY_LOAD_ENTRY = 'balance:leaders';
+
 /** Limits how far commands can make the state grow. */
 export const SETTINGS_MAX = 256;
 export const SETTING_NAME_MAX = 64;

@@ -469,6 +469,7 @@ export class ClusterNode {
 
     // ---- monitoring and administration
     this.monitor = new Monitor({
+      gateway,
       nodeId,
       bootNumber,
       host,
@@ -506,6 +507,8 @@ export class ClusterNode {
       leaderOf,
       isStopping,
       gateway,
+      events,
+      shardUsage: () => this.monitor.shards.usage(),
       succeed: (replica, successor, done) => lifecycle.succeed(replica, successor, done),
     }));
     const administration = (this.administration = new Administration({
@@ -543,7 +546,9 @@ export class ClusterNode {
       access,
       new LeaderBalance({
         host,
-        preferredLeader: (group) => view.preferredLeader(group),
+        // A new leader would make a hand-over start its copy again.
+        preferredLeader: (group) =>
+          host.replica(group)?.machine.memory?.ownership.next ? 0 : view.preferredLeader(group),
         pauseMsMax: () => clusterSettingsOf(view.state).movesPauseMsMax,
         onPause: (pausedMs) => this.coordination.coordinator.countPause(pausedMs),
         isPaused: () => shutdown.isUnderWay,

@@ -19,6 +19,7 @@ export const EVENT_SEVERITIES = {
   plan_begun: 'info',
   plan_state: 'info',
   move: 'info',
+  balance: 'info',
   hand_over: 'info',
   hand_over_aborted: 'warning',
   shard_retired: 'info',

@@ -27,6 +27,7 @@ type Automation = (typeof AUTOMATIONS)[number];
 
 export const MEMORY_BYTES_MIN = 1024 * 1024;
 const MOVE_BYTES_PER_SECOND_MIN = 64 * 1024;
+const SPLIT_BYTES_MAX = 2 * 1024 ** 3;
 const NODE = 'node';
 const OFF = 'off';
 const ALL = 'all';
@@ -46,6 +47,15 @@ export interface ClusterSettings {
   readonly replicas: number;
   /** Whether replicas move by themselves to even out the nodes. */
   readonly rebalance: Automation;
+  /** Whether leaders and replicas move by load, and the key operations per second on the busiest node from which they do. */
+  readonly balancesLoad: boolean;
+  readonly loadMin: number;
+  /** How long load is measured before it counts. The other times of balancing are multiples of it. */
+  readonly loadWindowMs: number;
+  readonly splitsAutomatically: boolean;
+  /** The size at which a shard should split, and the key operations per second at which it may. */
+  readonly splitBytes: number;
+  readonly splitLoad: number;
   /** Moves of replicas in which a node takes part at the same time. */
   readonly movesPerNodeMax: number;
   /** Upper bound of every node's `snapshot.bytesPerSecondMax`; 0: none. */
@@ -130,6 +140,11 @@ const ONE_LINE: Pick<Row, 'accepts' | 'read'> = {
   accepts: `one line of text, or ${OFF}`,
   read: (text) => (text !== '' && text.length <= VALUE_LENGTH_MAX && !/\p{Cc}/u.test(text) ? text : null),
 };
+const OPERATIONS_PER_SECOND: Pick<Row, 'accepts' | 'read'> = {
+  accepts: 'a number from 1 to 100000000',
+  read: wholeNumber(1, 100_000_000),
+};
+
 const backupAgeMs = timeBetween(1000, 31_536_000_000);
 
 export const CLUSTER_SETTINGS = {
@@ -172,6 +187,41 @@ export const CLUSTER_SETTINGS = {
     help: 'whether replicas move by themselves to even out the nodes',
     fallback: 'auto',
     ...oneOf(AUTOMATIONS),
+  },
+  'balance.load': {
+    help: 'whether leaders and replicas move by themselves to even out the load',
+    fallback: 'on',
+    ...oneOf(['on', OFF]),
+  },
+  'balance.loadMin': {
+    help: 'key operations per second on the busiest node below which load is not balanced',
+    fallback: '5000',
+    ...OPERATIONS_PER_SECOND,
+  },
+  'balance.windowMs': {
+    help: 'how long load is measured before it counts; the other times of balancing are multiples of it',
+    fallback: '60000',
+    accepts: 'milliseconds from 3000 to 3600000, or a time such as 1m',
+    read: timeBetween(3000, 3_600_000),
+  },
+  'shards.autoSplit': {
+    help: 'whether shards split and merge by themselves, by size and load',
+    fallback: OFF,
+    ...oneOf(['on', OFF]),
+  },
+  'shards.splitBytes': {
+    help: 'the size at which a shard should split; an alert fires at twice that, or at 2.5 GiB',
+    fallback: '1gb',
+    accepts: 'a size from 1mb to 2gb',
+    read: (text) => {
+      const bytes = parseByteSize(text) ?? 0;
+      return bytes < MEMORY_BYTES_MIN || bytes > SPLIT_BYTES_MAX ? null : describeByteSize(bytes);
+    },
+  },
+  'shards.splitLoad': {
+    help: 'key operations per second at which a shard on an overloaded node may split',
+    fallback: '20000',
+    ...OPERATIONS_PER_SECOND,
   },
   'moves.perNodeMax': {
     help: 'moves of replicas in which a node takes part at the same time',
@@ -345,6 +395,12 @@ function readSettings({ settings }: SettingsState): ClusterSettings {
     admission: textOf('admission') === 'manual' ? 'manual' : 'auto',
     replicas: Number(textOf('replicas')),
     rebalance: textOf('rebalance') === 'manual' ? 'manual' : 'auto',
+    balancesLoad: textOf('balance.load') !== OFF,
+    loadMin: Number(textOf('balance.loadMin')),
+    loadWindowMs: Number(textOf('balance.windowMs')),
+    splitsAutomatically: textOf('shards.autoSplit') !== OFF,
+    splitBytes: parseByteSize(textOf('shards.splitBytes')) ?? SPLIT_BYTES_MAX,
+    splitLoad: Number(textOf('shards.splitLoad')),
     movesPerNodeMax: Number(textOf('moves.perNodeMax')),
     movesBytesPerSecondMax: parseByteSize(textOf('moves.bytesPerSecondMax')) ?? 0,
     movesPauseMsMax: Number(textOf('moves.pauseMsMax')),

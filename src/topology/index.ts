@@ -21,3 +21,4 @@ export {
   type NodeState,
   type ShardEntry,
 } from './shard-map.js';
+export { EVEN_RATIO, LoadSpread, UNEVEN_RATIO, type LeaderMove, type LoadedShard } from './load-spread.js';

@@ -25,6 +25,7 @@ import {
   encodeSeal,
   encodeSetOwnership,
   forEachRecord,
+  NO_LINKS,
   readBatch,
   readOwnershipStatus,
   readReceipt,
@@ -93,6 +94,8 @@ export class Attempt {
   private readonly sources: readonly Participant[];
   readonly targets: readonly Participant[];
   private readonly placements: KeyPlacements;
+  /** A placement is how an operator says which keys belong together. */
+  private readonly maySeparate: boolean;
   private nextSource = 0;
   private copiedAtMs: MonoMs | null = null;
 
@@ -100,11 +103,12 @@ export class Attempt {
   constructor(
     private readonly ports: CoordinatorPorts,
     state: MetaState,
-    { id, handOver }: HandOverPlan,
+    { id, kind, handOver }: HandOverPlan,
     private readonly sealedMsMax: number,
     private readonly onEnd: AttemptEnd,
   ) {
     this.epoch = handOver.epoch;
+    this.maySeparate = handOver.isForced || kind === 'place';
     this.progress = { plan: id, keys: 0, bytes: 0, ratio: 0, pausedMs: 0 };
     this.shards = state.shards
       .filter((shard) => takesPart(handOver, shard))
@@ -194,7 +198,7 @@ export class Attempt {
     this.sealedAtMs = this.ports.monoMs();
     this.after(this.sealedMsMax, () => this.end('attempt', `the last step took over ${this.sealedMsMax} ms`));
     const w = new ByteWriter(16);
-    encodeSeal(w, this.epoch);
+    encodeSeal(w, this.epoch, this.maySeparate);
     forAll(
       this.sources,
       (source, done) => this.write(source, w, done),
@@ -220,9 +224,15 @@ export class Attempt {
       lastVersion: Math.max(0, ...summaries.map(({ lastVersion }) => lastVersion)),
       timestampMs: Math.max(0, ...summaries.map(({ timestampMs }) => timestampMs)),
     };
+    const { list: links } = NO_LINKS.with(
+      summaries.flatMap((summary) => summary.links),
+      floor.timestampMs,
+    );
     const prepareShard = (shard: Participant, done: () => void): void => {
       const tally = shard.last?.summary?.tally ?? new Tally();
-      const last = shard.isTarget ? { ...floor, tally } : { lastVersion: 0, timestampMs: 0, tally };
+      const last = shard.isTarget
+        ? { ...floor, tally, links }
+        : { lastVersion: 0, timestampMs: 0, tally, links: [] };
       this.receive(shard, shard.records.splice(0), last, (strays) => {
         received.add(strays);
         done();
@@ -310,6 +320,7 @@ export class Attempt {
       if (receipt === Receipt.done || receipt instanceof Tally)
         done(receipt === Receipt.done ? new Tally() : receipt);
       else if (receipt === Receipt.broken) this.end('attempt', `shard ${id} lost a part of the copy`);
+      else if (receipt === Receipt.linked) this.end('abort', linkedNote(id));
       else if (receipt !== Receipt.full) return false;
       else if (this.ports.monoMs() - (fullSinceMs ??= this.ports.monoMs()) < FULL_MS_MAX) return false;
       else this.end('abort', `shard ${id} has no memory for the keys`);
@@ -335,6 +346,14 @@ export class Attempt {
       if (!this.isOver) run();
     });
   }
+}
+
+/** It names no prefix, because it also goes into the event log. */
+function linkedNote(shard: GroupId): string {
+  return (
+    `transactions or scripts have begun to use keys of shard ${shard} together; ` +
+    `quorate shard split ${shard} --dry-run shows how to place them, and --force separates them`
+  );
 }
 
 function bytesOf(records: readonly Uint8Array[]): number {

@@ -29,7 +29,7 @@ import {
 import { SPLIT_PARTS_MAX, type AdminRequest } from '../../ports/index.js';
 import { planRelocations, type PlacedShard } from '../../topology/index.js';
 import type { Refusal } from '../ports.js';
-import { placedShards, placementNodes, type NodeFacts } from './placement-view.js';
+import { placementNodes, shardsWithSlots, type NodeFacts } from './placement-view.js';
 
 export type HandOverRequest = Extract<AdminRequest, { action: 'split' | 'merge' | 'moveSlots' }>;
 type RequestOf<Action> = Extract<HandOverRequest, { action: Action }>;
@@ -159,8 +159,7 @@ export function nodesForNewShard(
   planned: readonly PlacedShard[] = [],
 ): NodeId[] {
   const nodes = placementNodes(state, facts);
-  const lasting = new Set(state.shards.filter(hasSlots).map(({ id }) => id));
-  const others = [...placedShards(state).filter(({ id }) => lasting.has(id)), ...planned];
+  const others = [...shardsWithSlots(state), ...planned];
   const id = nextShardIdOf(state) + planned.length;
   const { relocations } = planRelocations(
     nodes,

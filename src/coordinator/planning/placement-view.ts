@@ -2,7 +2,7 @@
  * Translates between the state of the meta group and the placement planner (topology/placement.ts): nodes and shards as
  * its input, its relocations as moves of a plan. Also chooses the meta group's voters. Pure.
  */
-import { META_GROUP, must, type GroupId, type NodeId } from '../../base/index.js';
+import { hasSlots, META_GROUP, must, type GroupId, type NodeId } from '../../base/index.js';
 import {
   isMoveOver,
   isPlanOver,
@@ -67,6 +67,11 @@ export function placedShards(state: MetaState): PlacedShard[] {
     const move = open.get(id);
     return { id, nodes: move === undefined ? nodes : afterMove(nodes, move) };
   });
+}
+
+/** As `placedShards`, without those that a split is still filling or that were merged: they have nothing to spread. */
+export function shardsWithSlots(state: MetaState): PlacedShard[] {
+  return placedShards({ ...state, shards: state.shards.filter(hasSlots) });
 }
 
 function afterMove(nodes: readonly NodeId[], { add, drop, staysLearner, phase }: Move): NodeId[] {

@@ -6,6 +6,8 @@
 import { countMachines, META_GROUP, type NodeId, type WallMs } from '../../base/index.js';
 import {
   isPlanOver,
+  LEADERS_BY_LOAD_ENTRY,
+  openHandOver,
   wantedReplicas,
   type MetaState,
   type NewMove,
@@ -13,13 +15,20 @@ import {
   type Plan,
   type PlanKind,
 } from '../../meta/index.js';
-import { planRelocations, type PlacementNode, type Relocation } from '../../topology/index.js';
+import {
+  planLeaders,
+  planRelocations,
+  type PlacementNode,
+  type PreferredLeader,
+  type Relocation,
+} from '../../topology/index.js';
 import {
   moveOf,
   openMoves,
   placedShards,
   placementNodes,
   planMetaVoters,
+  shardsWithSlots,
   votersMaxOf,
   votersOf,
   type NodeFacts,
@@ -59,12 +68,33 @@ export function neededPlans(state: MetaState, facts: PlanningFacts): NewPlan[] {
   return plan === null || isPausing(state, 'rebalance', facts.nowMs) ? [] : [plan];
 }
 
+/**
+ * The preferred leaders that should change: off nodes that leave, and otherwise so that all nodes lead equally many shards. The
+ * second part is left out while the balancer chooses leaders by load, and during a hand-over, whose copy would start again.
+ */
+export function neededLeaders(state: MetaState, facts: NodeFacts): PreferredLeader[] {
+  const nodes = placementNodes(state, facts);
+  const all = placedShards(state);
+  const staying = new Set(nodes.filter(({ role }) => role !== 'leaves').map(({ id }) => id));
+  const leaving = new Set(all.filter((shard) => !staying.has(shard.nodes[0] ?? 0)).map(({ id }) => id));
+  const isByCount = !areLeadersByLoad(state) && openHandOver(state) === undefined;
+  const even = isByCount ? planLeaders(nodes, shardsWithSlots(state)) : [];
+  for (const { group } of even) leaving.delete(group);
+  return leaving.size === 0
+    ? even
+    : [...even, ...planLeaders(nodes, all).filter(({ group }) => leaving.has(group))];
+}
+
+export function areLeadersByLoad({ settings }: MetaState): boolean {
+  return settings.some(({ name }) => name === LEADERS_BY_LOAD_ENTRY);
+}
+
 /** `plan`: null when the nodes are balanced as well as possible. `problems`: sentences about what is not possible. */
 export function rebalancePlan(
   state: MetaState,
   nodes: readonly PlacementNode[],
 ): { readonly plan: NewPlan | null; readonly problems: readonly string[] } {
-  const placed = placedShards(state);
+  const placed = shardsWithSlots(state);
   const { relocations, problems } = planRelocations(nodes, placed, wantedReplicas(state), 'balance');
   const moves = relocations.map((relocation) => moveOf(state, relocation)).filter((move) => move !== null);
   if (moves.length === 0) return { plan: null, problems };
@@ -209,7 +239,7 @@ export function leavingPlan(state: MetaState, node: NodeId): Plan | undefined {
   );
 }
 
-function isPausing(state: MetaState, kind: PlanKind, nowMs: WallMs): boolean {
+export function isPausing(state: MetaState, kind: PlanKind, nowMs: WallMs): boolean {
   const pauseMs = PAUSE_MS[kind] ?? PAUSE_MS_DEFAULT;
   return state.plans.some(
     (plan) => plan.kind === kind && plan.state === 'aborted' && nowMs - plan.endedMs < pauseMs,

@@ -27,6 +27,7 @@ import {
   type RestOfWork,
   type WorkBudget,
 } from '../work-budget.js';
+import { UsedKeys } from '../state/key-links.js';
 
 /** A larger scratch buffer isn't kept between commands, since there may be thousands of shards. */
 const SCRATCH_KEPT_MAX = 16 * 1024;
@@ -116,6 +117,7 @@ export class CommandContext implements CollectionHost {
   /** The running command has `growth: null`. */
   needsNoMemory = false;
 
+  readonly usedKeys = new UsedKeys();
   private prng: Prng | null = null;
   private readonly opened: Collection[] = [];
   /** The collection whose key was looked up last, if the table hasn't been used since. */
@@ -196,7 +198,11 @@ export class CommandContext implements CollectionHost {
   checkKey(bytes: Uint8Array, start: number, end: number): void {
     if (end - start > KEY_BYTES_MAX) reject(KEY_TOO_LONG);
     this.state.work.spend(stepsForKey(end - start));
-    if (this.state.ownsKey(bytes, start, end)) return;
+    if (this.state.ownsKey(bytes, start, end)) {
+      const { usedKeys, state } = this;
+      if (usedKeys.isTracking) usedKeys.add(state.placements, state.database, bytes, start, end);
+      return;
+    }
     const isSealed = this.state.isSealedKey(this.state.database, bytes, start, end);
     throw new WrongShardError(isSealed ? null : new PlacementHint().add(bytes, start, end));
   }

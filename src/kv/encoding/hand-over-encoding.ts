@@ -3,18 +3,27 @@
  *
  *   setOwnership:  ownership (base/ownership.ts)             result: array [int epoch, int isDropping, int unsettled pops]
  *   readBatch:     u64 epoch | u64 token | u32 copyBytesMax   result: bytes batch, or nil if this replica can't continue the copy
- *   seal:          u64 epoch                                  result: int `Receipt`
+ *   seal:          u64 epoch | u8 maySeparate                  result: int `Receipt`
  *   receive:       u64 epoch | u64 number | u8 isLast | [summary] | record…
  *                                                             result: int `Receipt`, or after the last one bytes tally
  *   dropStrays:    nothing                                    result: int 1 if more are left
  *
  *   batch:    u64 token | u8 `BatchState` | u32 copied bytes | u32 copied keys | u16 ratio | [summary] | record…
- *   summary:  u64 lastVersion | u64 timestampMs | tally
+ *   summary:  u64 lastVersion | u64 timestampMs | tally | links (base/linked-keys.ts)
  *   tally:    u64 keys for each database | u32 sum of their versions
  *   record:   u32 length | u8 `RecordKind` | u8 database | key | [u64 version | u64 expiryMs | u8 type | value, or edit…]
  *   edit:     u8 length below `Edit.insert` | the tree's record; or u8 `Edit` | its operands
  */
-import { ByteReader, ByteWriter, putOwnership, type MapVersion, type Ownership } from '../../base/index.js';
+import {
+  ByteReader,
+  type ByteWriter,
+  putLinks,
+  putOwnership,
+  readLinks,
+  type LinkedKeys,
+  type MapVersion,
+  type Ownership,
+} from '../../base/index.js';
 import { beginCommand, DATABASE_COUNT, malformed, Op, readKey } from './command-encoding.js';
 import { Tag } from './result.js';
 
@@ -66,12 +75,15 @@ export interface Summary {
   readonly lastVersion: number;
   readonly timestampMs: number;
   readonly tally: Tally;
+  /** A target adds them to its own. */
+  readonly links: readonly LinkedKeys[];
 }
 
-export function putSummary(w: ByteWriter, { lastVersion, timestampMs, tally }: Summary): void {
+export function putSummary(w: ByteWriter, { lastVersion, timestampMs, tally, links }: Summary): void {
   w.u64(lastVersion);
   w.u64(timestampMs);
   tally.encode(w);
+  putLinks(w, links);
 }
 
 /** @throws ShortBytesError */
@@ -79,7 +91,7 @@ export function readSummary(r: ByteReader): Summary {
   const [lastVersion, timestampMs] = [r.u64(), r.u64()];
   // Half of the safe integers are left for what follows.
   if (Math.max(lastVersion, timestampMs) > 2 ** 52) throw malformed('summary of a hand-over');
-  return { lastVersion, timestampMs, tally: Tally.read(r) };
+  return { lastVersion, timestampMs, tally: Tally.read(r), links: readLinks(r) };
 }
 
 // Records.
@@ -176,9 +188,11 @@ export function readBatch(result: Uint8Array): Batch | null {
   return { ...head, ratio, summary, records: r.view(r.remaining) };
 }
 
-export function encodeSeal(w: ByteWriter, epoch: MapVersion): void {
+/** @param maySeparate The shard is sealed even if that separates linked keys. */
+export function encodeSeal(w: ByteWriter, epoch: MapVersion, maySeparate = false): void {
   beginCommand(w, Op.seal);
   w.u64(epoch);
+  w.u8(maySeparate ? 1 : 0);
 }
 
 /**
@@ -195,8 +209,11 @@ export function beginReceive(w: ByteWriter, epoch: MapVersion, number: number, l
   if (last !== null) putSummary(w, last);
 }
 
-/** `dropping` and `full`: nothing was done, and the command may be repeated. `broken`: this attempt can't succeed. */
-export const Receipt = { done: 0, dropping: 1, full: 2, broken: 3 } as const;
+/**
+ * `dropping` and `full`: nothing was done, and the command may be repeated. `broken`: this attempt can't succeed. `linked`: the shard
+ * wasn't sealed, because the hand-over would separate linked keys.
+ */
+export const Receipt = { done: 0, dropping: 1, full: 2, broken: 3, linked: 4 } as const;
 
 /** Reads the result of `seal` or `receive`: a `Receipt`, the shard's strays after the last `receive`, or null for a failure. */
 export function readReceipt(result: Uint8Array): number | Tally | null {

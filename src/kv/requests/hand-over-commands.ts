@@ -2,7 +2,15 @@
  * A shard's commands in a hand-over (docs/decisions/0110-hand-over.md); encoding/hand-over-encoding.ts has their bytes. Each names the
  * epoch of its attempt, and does nothing in any other. All of them may be repeated.
  */
-import { ByteReader, ByteWriter, readOwnership, ShortBytesError } from '../../base/index.js';
+import {
+  activeLinks,
+  ByteReader,
+  ByteWriter,
+  NO_SLOTS,
+  readOwnership,
+  separatedLinks,
+  ShortBytesError,
+} from '../../base/index.js';
 import type { CommandContext, LocalState } from '../commands/command-context.js';
 import {
   DATABASE_COUNT,
@@ -59,9 +67,17 @@ function isInAttempt({ ownership, handOver }: ShardState, epoch: number): boolea
 }
 
 export function runSeal({ reader, out }: CommandContext, state: ShardState): void {
-  const epoch = reader.u64();
+  const [epoch, maySeparate] = [reader.u64(), readFlag(reader)];
   expectEnd(reader);
   if (!isInAttempt(state, epoch)) return putInt(out, Receipt.broken);
+  const { placements, ownership, handOver } = state;
+  const links = activeLinks(state.links.list, placements, state.timestampMs);
+  if (
+    !maySeparate &&
+    !handOver.isSealed &&
+    separatedLinks(links, placements, ownership.next ?? NO_SLOTS).length > 0
+  )
+    return putInt(out, Receipt.linked);
   state.seal();
   putInt(out, Receipt.done);
 }
@@ -111,10 +127,11 @@ function isFull({ budget, charge, databases }: ShardState): boolean {
 }
 
 /** A key that a source has reported as expired must not be alive here, so the shard's time follows the sources'. */
-function prepare(state: ShardState, { lastVersion, timestampMs, tally }: Summary): void {
+function prepare(state: ShardState, { lastVersion, timestampMs, tally, links }: Summary): void {
   const { handOver } = state;
   state.seal();
   state.advanceTime(timestampMs);
+  state.addLinks(links);
   handOver.isPrepared = true;
   handOver.versionFloor = lastVersion;
   handOver.outgoing = tally;

@@ -18,21 +18,25 @@
  */
 import {
   knowsVersion,
+  putLinks,
+  readLinks,
   UnknownVersionError,
   type ByteReader,
   type ByteWriter,
+  type LinkedKeys,
   type VersionRange,
 } from '../../base/index.js';
 import { PROMOTE_COUNT_MAX } from '../cold/cold-tier.js';
 import type { CommandContext } from '../commands/command-context.js';
 import { beginCommand, DATABASE_COUNT, expectEnd, malformed, Op } from '../encoding/command-encoding.js';
-import { putInt } from '../encoding/result.js';
+import { putInt, putOk } from '../encoding/result.js';
 import { chargeOfItem, type Budget } from '../eviction/budget.js';
 import { EventKind } from '../feed/feed-events.js';
 import { readReadOnlyMode } from '../state/read-only.js';
 import type { ReplicatedState } from '../state/replicated-state.js';
 import type { StoredItem } from '../table/item.js';
 import type { ItemRef } from '../table/table.js';
+import type { ShardState } from '../state/shard-state.js';
 
 /** u64 hash | u64 version */
 const ITEM_REF_BYTES = 16;
@@ -146,6 +150,19 @@ export function runRecovered(context: CommandContext): void {
   expectEnd(reader);
   state.beginNewHistory(state.timestampMs + CLOCK_SKEW_MS);
   putInt(context.out, context.index);
+}
+
+export function encodeAddLinks(w: ByteWriter, links: readonly LinkedKeys[]): void {
+  beginCommand(w, Op.addLinks);
+  putLinks(w, links);
+}
+
+/** The links count as used now, whatever the clock of the replica that found them said. */
+export function runAddLinks({ reader, out }: CommandContext, state: ShardState): void {
+  const links = readLinks(reader).map((link) => ({ ...link, usedMs: state.timestampMs }));
+  expectEnd(reader);
+  state.addLinks(links);
+  putOk(out);
 }
 
 function encodeItemRefs(w: ByteWriter, op: Op, items: readonly ItemRef[]): void {

@@ -46,6 +46,7 @@ import {
 import { runChanges } from './changes-command.js';
 import { runDropStrays, runReadBatch, runReceive, runSeal, runSetOwnership } from './hand-over-commands.js';
 import {
+  runAddLinks,
   runMark,
   runPromote,
   runRaiseVersion,
@@ -58,6 +59,7 @@ import { recordPop, runPutBack, runRedeliver, runSettle, Taking, takingOf } from
 import { runScanForRules, runSetRules } from './rule-commands.js';
 import { runRouteStatus } from './route-status.js';
 import { runTransaction } from './transaction.js';
+import { NO_LINKS } from '../state/key-links.js';
 
 const ARRAY_HEAD_BYTES = 5;
 /** Each slice frees this many blocks of deleted trees, and one more for each 2 KiB that its steps could have stored. */
@@ -68,6 +70,8 @@ const RECLAIMED_BLOCKS_MAX = 8192;
 export class RequestRunner {
   /** Steps until the next pause. The caller sets it; all requests until then share it. */
   sliceSteps = 0;
+  /** Links that reads have shown, and that the state lacks. Not part of the state: the node proposes them. */
+  readLinks = NO_LINKS;
   /** The rest of the request; null unless it is paused. */
   private rest: Pausable<void> | null = null;
   private out: ByteWriter;
@@ -137,6 +141,7 @@ export class RequestRunner {
     this.pop = null;
     this.versionedKeyAt = 0;
     context.beginRequest(out, nowMs);
+    context.usedKeys.isTracking = false;
     this.allowedSteps = debt?.allowance ?? state.limits.requestStepsMax;
     state.work.reset(this.allowedSteps, state.limits.requestMemoryBytesMax);
     state.work.beginSlice(this.sliceSteps);
@@ -180,9 +185,11 @@ export class RequestRunner {
     switch (op) {
       case Op.transaction:
       case Op.readTransaction:
+        if (((bytes[start + 1] as number) & HeaderFlag.batch) === 0) context.usedKeys.begin();
         return runTransaction(context, op === Op.readTransaction, this.scripts);
       case Op.eval:
       case Op.evalRead:
+        context.usedKeys.begin();
         return runEval(context, op === Op.evalRead, this.scripts, null);
       case Op.storeScript:
         return runStoreScript(context);
@@ -226,6 +233,8 @@ export class RequestRunner {
         return runDropStrays(context, state);
       case Op.scanForRules:
         return runScanForRules(context);
+      case Op.addLinks:
+        return runAddLinks(context, state);
       case Op.resolve:
         // The session has no reply with this sequence. It keeps this one, so the write can't be applied later.
         expectEnd(context.reader);
@@ -258,6 +267,7 @@ export class RequestRunner {
       context.storedVersion = -1;
       putArray(this.out, 2);
     }
+    if (command?.needsOneShard === true) context.usedKeys.begin();
     return runCommand(context, command, args);
   }
 
@@ -318,6 +328,7 @@ export class RequestRunner {
     out.length = this.mark;
     this.versionedKeyAt = 0;
     this.state.draft.release();
+    this.context.usedKeys.isTracking = false;
     if (error instanceof Refusal) return putError(out, error.error);
     if (error instanceof BudgetExceededError) return putError(out, this.errorFor(error));
     if (error instanceof MissingScriptError) return putError(out, KvError.scriptMissing);
@@ -361,12 +372,22 @@ export class RequestRunner {
     if (this.pop !== null) recordPop(this.context, state, this.pop, mark);
     this.pop = null;
     if (this.isInSession) state.sessions.keep(out.buffer, mark, out.length);
+    if (this.context.usedKeys.isTracking) this.recordLink();
     work.spend(stepsForBytes(out.length - mark));
     this.debt?.onRequest(Math.min(this.allowedSteps, this.allowedSteps - work.stepsLeft));
     state.isReading = false;
     this.context.closeCollections();
     this.reclaim();
     this.sliceSteps = work.sliceStepsLeft;
+  }
+
+  private recordLink(): void {
+    const { state } = this;
+    const { usedKeys, local, nowMs } = this.context;
+    const link = usedKeys.end(state.links, nowMs);
+    if (link === null) return;
+    if (local === null) state.addLinks([link]);
+    else this.readLinks = this.readLinks.with([link], nowMs);
   }
 
   private reclaim(): void {

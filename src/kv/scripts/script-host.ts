@@ -40,6 +40,7 @@ import { ResultEncoder, writeError, writeVerbatim, type RespVersion } from '../r
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
 import { stepsForBytes, type Pausable, type RestOfWork } from '../work-budget.js';
 import type { ScriptHost } from './lua/host.js';
+import { ANY_SLOT } from '../state/key-links.js';
 
 /** The total size of the messages that a script publishes. They travel with its reply. */
 const MESSAGES_BYTES_MAX = 1024 * 1024;
@@ -172,13 +173,16 @@ export class ShardScriptHost implements ScriptHost {
    * look complete: a script that deletes all keys of a pattern would succeed, and leave most of them.
    */
   private needsOtherShards({ keys, flags, definition }: Command, args: Arguments): boolean {
-    const { state } = this.context;
-    if (keys.length > 0 || !flags.includes('readonly') || state.ownsAllSlots) return false;
+    const { state, usedKeys } = this.context;
+    if (keys.length > 0 || !flags.includes('readonly')) return false;
     const at = definition?.patternAt?.(args) ?? 0;
     // The command rejects such a pattern. Searching it here could block the node for a second.
     if (at !== 0 && lengthOf(args, at) > PATTERN_BYTES_MAX) return false;
     const pattern = at === 0 ? EVERY_KEY : args.bytes.subarray(args.start(at), args.end(at));
-    return !state.ownsSlot(slotOfPattern(state.placements, this.database, pattern));
+    const slot = slotOfPattern(state.placements, this.database, pattern);
+    if (!state.ownsAllSlots && !state.ownsSlot(slot)) return true;
+    usedKeys.addPattern(slot, this.database, pattern);
+    return false;
   }
 
   private otherShardsText({ name, definition }: Command, args: Arguments): string {
@@ -227,7 +231,6 @@ function unknownText(args: Arguments): string {
 const WILDCARDS: readonly number[] = [0x2a, 0x3f, 0x5b, 0x5c];
 const OPEN_BRACE = 0x7b;
 const CLOSE_BRACE = 0x7d;
-const ANY_SLOT = -1;
 const EVERY_KEY = Uint8Array.of(0x2a);
 
 /**

@@ -123,6 +123,7 @@ export function* runEval(
   const argumentsStart = reader.position;
   const keyCount = reader.u32();
   const count = keyCount + reader.u32();
+  c.usedKeys.needsPlacement = keyCount === 0;
   for (let i = 0; i < count; i++) {
     const start = readValue(reader);
     // BullMQ declares an empty key in place of one that it doesn't need.

@@ -23,6 +23,7 @@ import type { RecordView } from '../table/pages.js';
 import { diffTrees, type TreeEdits } from '../table/tree-diff.js';
 import { Tree, type Forest } from '../table/tree.js';
 import type { Databases } from './databases.js';
+import type { KeyLinks } from './key-links.js';
 
 /** The work of one batch, in items or records, for the walk and for changes: a millisecond or two, and a few. */
 const COPY_WORK_MAX = 2048;
@@ -46,6 +47,7 @@ interface SendingShard {
   readonly lastVersion: number;
   readonly timestampMs: number;
   readonly handOver: { readonly isSealed: boolean };
+  readonly links: KeyLinks;
 }
 
 interface KeyName {
@@ -205,7 +207,12 @@ export class KeySender {
     w.u32(this.copiedKeys);
     w.u16(Math.floor(this.ratio * BATCH_RATIO_MAX));
     if (state === BatchState.complete)
-      putSummary(w, { lastVersion: shard.lastVersion, timestampMs: shard.timestampMs, tally: this.tally });
+      putSummary(w, {
+        lastVersion: shard.lastVersion,
+        timestampMs: shard.timestampMs,
+        tally: this.tally,
+        links: shard.links.list,
+      });
     for (const { out } of [changes, copy]) w.bytes(out.buffer, 0, out.length);
     this.batch = w.view();
     this.previousToken = token;

@@ -17,6 +17,7 @@ import {
   SLOT_COUNT,
   slotCountOf,
   type KeyPlacements,
+  type LinkedKeys,
   type Ownership,
   type Slot,
   type SlotRange,
@@ -66,6 +67,7 @@ import { HandOverState } from './hand-over-state.js';
 import type { KeySender } from './key-sender.js';
 import { Databases, EMPTY_TABLE } from './databases.js';
 import { NEVER_READ_ONLY } from './read-only.js';
+import { NO_LINKS } from './key-links.js';
 
 /** What a shard's state begins with. */
 export interface StateSeed extends SlotRange {
@@ -106,6 +108,7 @@ export class ShardState {
   budget: Budget = NO_BUDGET;
   rules = NO_RULES;
   readOnly = NEVER_READ_ONLY;
+  links = NO_LINKS;
   readonly hashSeed: number;
   ownership: Ownership;
   readonly handOver = new HandOverState();
@@ -308,6 +311,10 @@ export class ShardState {
   dropSender(): void {
     this.sender?.close();
     this.sender = null;
+  }
+
+  addLinks(links: readonly LinkedKeys[]): void {
+    this.links = this.links.with(links, this.timestampMs);
   }
 
   /** From now on the shard may have cold items. */

@@ -8,6 +8,7 @@
  *                 | if the shard ever had rules: the rules (rule-encoding.ts) | the usage of each (rule-usage.ts)
  *   if it was ever read-only:  u8 9 | the mode (read-only.ts)
  *   from its first epoch on:  u8 20 | its ownership (base/ownership.ts) | its part of a hand-over (hand-over-state.ts)
+ *   if it has linked keys:  u8 23 | the links (base/linked-keys.ts)
  *   if it has work debt:  u8 10 | u64 steps (work-budget.ts)
  *   for each stored script:  u8 11 | the script (script-table.ts)
  *   if any are cold:  u8 6 | u64 cold items
@@ -31,12 +32,14 @@ import {
   ByteWriter,
   concatBytes,
   copyBytes,
+  isSlotRange,
   KNOWN_VERSIONS,
   knowsVersion,
+  putLinks,
   putOwnership,
   putSlots,
+  readLinks,
   readOwnership,
-  isSlotRange,
   UnknownSnapshotFormat,
   UnknownVersionError,
   type VersionRange,
@@ -55,6 +58,7 @@ import { valueTypeWithCode } from '../types/value-types.js';
 import type { FrozenDatabases, FrozenPart } from './databases.js';
 import { putReadOnlyMode, readReadOnlyMode } from './read-only.js';
 import { ShardState, type ShardLimits } from './shard-state.js';
+import { KeyLinks } from './key-links.js';
 
 const CHUNK_HEADER = 1;
 const CHUNK_ITEMS = 2;
@@ -63,6 +67,7 @@ const CHUNK_READ_ONLY = 9;
 const CHUNK_WORK_DEBT = 10;
 const CHUNK_SCRIPT = 11;
 const CHUNK_OWNERSHIP = 20;
+const CHUNK_LINKS = 23;
 const CHUNK_COLD_ITEMS = 5;
 const CHUNK_COLD_COUNT = 6;
 const LAYOUT = 4;
@@ -88,6 +93,7 @@ export class KvSnapshotSource implements SnapshotSource {
       ...encodeColdCount(state),
       ...encodeScripts(state).reverse(),
       ...encodeWorkDebt(state),
+      ...encodeLinks(state),
       ...encodeOwnership(state),
       ...encodeReadOnly(state),
       encodeHeader(state),
@@ -216,6 +222,9 @@ export class KvSnapshotLoader implements SnapshotLoader {
       this.state.ownership = readOwnership(reader);
       this.state.handOver.load(reader);
       refuseIf(reader.remaining !== 0, 'ownership of another length');
+    } else if (kind === CHUNK_LINKS) {
+      this.state.links = new KeyLinks(readLinks(reader));
+      refuseIf(reader.remaining !== 0, 'links of another length');
     } else if (kind === CHUNK_WORK_DEBT) {
       this.state.debt.steps = reader.u64();
       refuseIf(reader.remaining !== 0, 'work debt of another length');
@@ -443,6 +452,14 @@ function encodeOwnership({ ownership, handOver }: ShardState): Uint8Array[] {
   w.u8(CHUNK_OWNERSHIP);
   putOwnership(w, ownership);
   handOver.encode(w);
+  return [w.take()];
+}
+
+function encodeLinks({ links }: ShardState): Uint8Array[] {
+  if (links.list.length === 0) return [];
+  const w = new ByteWriter(256);
+  w.u8(CHUNK_LINKS);
+  putLinks(w, links.list);
   return [w.take()];
 }
 

@@ -27,6 +27,10 @@ export function hashState(state: ShardState, digest: Digest): void {
     digest.integer(state.readOnly.isOn ? state.readOnly.writer + 1 : 0);
   }
   mixOwnership(state, digest);
+  if (state.links.list.length > 0) {
+    digest.word(state.links.digest.a);
+    digest.word(state.links.digest.b);
+  }
   if (state.debt.steps !== 0) digest.integer(state.debt.steps);
   digest.end();
   digest.a = (digest.a + state.sessions.sumA + state.scripts.sumA) | 0;

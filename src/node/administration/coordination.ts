@@ -5,6 +5,7 @@
  */
 import { FENCED_HELP, META_GROUP, type GroupId, type NodeId, type Term } from '../../base/index.js';
 import {
+  Balancer,
   Coordinator,
   type CoordinatorPorts,
   type CoordinatorSettings,
@@ -13,7 +14,7 @@ import {
 import type { Gateway } from '../../gateway/index.js';
 import type { Host } from '../../host/index.js';
 import { isPlanOver, MetaMachine, type MetaState } from '../../meta/index.js';
-import type { OrderRequest, ReportedMembers } from '../../ports/index.js';
+import type { EventRecorder, OrderRequest, ReportedMembers, ShardUsage } from '../../ports/index.js';
 import { clusterSettingsOf } from '../../settings/index.js';
 import type { LogStore } from '../../storage/index.js';
 import type { NodePorts } from '../api.js';
@@ -27,6 +28,7 @@ const ORDER_MS = 5_000;
 /** How long a learner may take to apply what its leader has applied. The change that follows must still fit into `ORDER_MS`. */
 const APPLY_MS = 1_000;
 const APPLY_CALL_MS = 1_500;
+const USAGE_MS = 3_000;
 /** Answers that come within this time cause one poll together. */
 const WAKE_MS = 5;
 
@@ -43,6 +45,9 @@ export interface CoordinationDeps {
   readonly view: ClusterView;
   readonly ports: Pick<NodePorts, 'clock' | 'timers' | 'logger' | 'metrics'>;
   readonly calls: NodeCalls;
+  readonly events: EventRecorder;
+  /** The shards that this node leads. */
+  readonly shardUsage: () => readonly ShardUsage[];
   readonly gateway: Pick<Gateway, 'askShard'>;
   readonly liveness: Pick<MemberLiveness, 'isAlive'>;
   /** The node that leads a group, as far as this node knows; 0 when it doesn't. */
@@ -55,6 +60,7 @@ export class Coordination {
   /** Executes the orders that come to this node. */
   readonly orders: Orders;
   readonly coordinator: Coordinator;
+  private readonly balancer: Balancer;
   private isWoken = false;
   private isStopped = false;
 
@@ -70,7 +76,18 @@ export class Coordination {
       logger,
       fenced: (kind) => metrics.counter('fenced_total', FENCED_HELP, { kind }),
     });
-    this.coordinator = new Coordinator(this.createPorts(), metrics);
+    const coordinatorPorts = this.createPorts();
+    this.coordinator = new Coordinator(coordinatorPorts, metrics);
+    this.balancer = new Balancer({
+      ...coordinatorPorts,
+      metrics,
+      events: deps.events,
+      facts: (nowMs) => this.coordinator.planningFactsAt(nowMs),
+      askUsage: (node, done) => {
+        if (node === deps.nodeId) done({ node, shards: deps.shardUsage() });
+        else deps.calls.ask(node, 'usage', { shardsOnly: true }, USAGE_MS, (_, usage) => done(usage));
+      },
+    });
   }
 
   stop(): void {
@@ -80,6 +97,7 @@ export class Coordination {
   poll(): void {
     const { clock } = this.deps.ports;
     this.coordinator.poll(clock.monoMs(), () => clock.monoMs());
+    this.balancer.poll(clock.monoMs());
   }
 
   /**

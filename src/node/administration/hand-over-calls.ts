@@ -3,9 +3,14 @@
  * its keys are spread over its slots, which decides where to split and gives the estimates.
  */
 import {
+  containsSlots,
   correlationIdOf,
+  describeLink,
   hasSlot,
   must,
+  placeCommandsOf,
+  separatedLinks,
+  widestLink,
   type GroupId,
   type NodeId,
   type SlotRange,
@@ -24,6 +29,7 @@ import {
   encodeBeginHandOver,
   handOverProblem,
   isPlanOver,
+  placementsOf,
   shardWithId,
   whyHandOversWait,
   type HandOverPlan,
@@ -77,7 +83,7 @@ export function answerHandOver(
 
     const wanted = must(decision.handOvers[0], 'hand-over');
     const [first, ...later] = decision.handOvers.map((each) => previewOf(current, each, usage));
-    const refusals = refusalsOf(current, decision.handOvers);
+    const refusals = refusalsOf(current, decision.handOvers, usage);
     const { kind, note } = wanted;
     const draft: PlanInfo = {
       id: 0,
@@ -109,9 +115,31 @@ export function answerHandOver(
 }
 
 /** Everything that would prevent these hand-overs now. */
-function refusalsOf(state: MetaState, handOvers: readonly SlotHandOver[]): Refusal[] {
+function refusalsOf(
+  state: MetaState,
+  handOvers: readonly SlotHandOver[],
+  { links }: SlotUsageResponse,
+): Refusal[] {
   const problem = handOverProblem(state, must(handOvers[0], 'hand-over'));
-  return problem === null ? [] : [problem];
+  const separation = handOvers.map((each) => separationOf(state, each, links)).find((each) => each !== null);
+  return [problem, separation].flatMap((refusal) => refusal ?? []);
+}
+
+/** The refusal for a hand-over that would separate linked keys; null if it wouldn't, or is forced. */
+function separationOf(
+  state: MetaState,
+  { source, slots, isForced }: SlotHandOver,
+  links: SlotUsageResponse['links'],
+): Refusal | null {
+  const owned = must(shardWithId(state, source), 'the source');
+  if (isForced || containsSlots(slots, owned)) return null;
+  // The cut divides the shard in two, so it doesn't matter which side is tested.
+  const link = widestLink(separatedLinks(links, placementsOf(state), slots));
+  if (link === undefined) return null;
+  const message =
+    `transactions or scripts have been using ${describeLink(link)} together in shard ${source}, and this could separate them. ` +
+    `Keep them in one slot with: ${placeCommandsOf(link).join('; ')}. To separate them anyway, use --force`;
+  return { code: 'REFUSED', message };
 }
 
 function askSlotUsage(

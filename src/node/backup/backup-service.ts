@@ -20,7 +20,7 @@ import {
   STRING_TYPE,
   type FeedPosition,
 } from '../../kv/index.js';
-import { placementsOf, SETTING_VALUE_MAX, type MetaState } from '../../meta/index.js';
+import { LEADERS_BY_LOAD_ENTRY, placementsOf, SETTING_VALUE_MAX, type MetaState } from '../../meta/index.js';
 import type {
   BackupStatus,
   Clock,
@@ -72,7 +72,10 @@ export class BackupService {
       if (result === null || refusal !== null) return reply(refusal, null);
       const { clusterId, clusterVersion, settings, users } = result.state;
       const content = {
-        settings: settings.filter(({ name }) => name !== LAST_BACKUP_ENTRY && name !== RESTORE_ENTRY),
+        settings: settings.filter(
+          ({ name }) =>
+            name !== LEADERS_BY_LOAD_ENTRY && name !== LAST_BACKUP_ENTRY && name !== RESTORE_ENTRY,
+        ),
         users: users?.table ?? EMPTY_BYTES,
         placements: placementsOf(result.state).list,
       };

@@ -25,6 +25,7 @@ import {
   encodeStagePiece,
   EXPIRY_MS_MAX,
   finishTransaction,
+  HeaderFlag,
   KvError,
   putDatabase,
   putNumber,
@@ -265,7 +266,7 @@ function encodeBatch(
   staging: ShardRequest['staging'],
 ): ByteWriter | null {
   const w = new ByteWriter(bytes.length + 64 * 1024);
-  beginTransaction(w, 0);
+  beginTransaction(w, 0, HeaderFlag.batch);
   const commandsAt = beginNestedCommands(w);
   let count = 0;
   try {

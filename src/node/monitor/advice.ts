@@ -2,10 +2,18 @@
  * Turns what the nodes have measured into advice, for `quorate doctor` and the console. Pure. Nothing is said about fewer reads
  * than `READS_MIN`, or about a gain that nobody would notice.
  */
-import { decodeUtf8, EMPTY_BYTES } from '../../base/index.js';
+import {
+  decodeUtf8,
+  describeLink,
+  EMPTY_BYTES,
+  encodeUtf8,
+  placeCommandsOf,
+  segmentOf,
+  widestLink,
+} from '../../base/index.js';
 import { MEMORY_FACTORS, sumByPrefix, type PrefixCounts } from '../../kv/index.js';
 import type { MetaState } from '../../meta/index.js';
-import type { Advice, AdviceResponse, UsageResponse } from '../../ports/index.js';
+import type { Advice, AdviceResponse, ShardUsage, UsageResponse } from '../../ports/index.js';
 import {
   clusterSettingsOf,
   describeByteSize,
@@ -15,6 +23,8 @@ import {
   rulesOf,
   type PrefixRule,
 } from '../../settings/index.js';
+import { SMALLER_PERCENT_MIN, SPREAD_BYTES_RATIO, SPREAD_LOAD_RATIO } from '../../coordinator/index.js';
+import { tooLargeBytes } from './shard-usage.js';
 
 const READS_MIN = 1000;
 /** Shares of the reads: the least gain of more memory, and the fewest misses of a prefix that are worth a word. */
@@ -28,6 +38,7 @@ const TTL_FACTOR = 4;
 const TTL_SAVING_MIN = 0.5;
 const EVICTED_KEYS_MIN = 100;
 const PREFIXES_NAMED_MAX = 3;
+const SHARDS_NAMED_MAX = 5;
 const HOUR_MS = 3_600_000;
 const DISK_HORIZON_MS = 7 * 24 * HOUR_MS;
 
@@ -48,8 +59,41 @@ export function adviceFor(
   const prefixes = sumByPrefix(nodes.flatMap((node) => node.prefixes));
   const windowMs = Math.max(0, ...nodes.map((node) => node.windowMs));
   const facts = { nodes, state, prefixes, rules: rulesOf(state.settings), windowMs };
-  const advisers = [fillingDisks, moreMemory, mostMisses, shortTtls, mostEvicted];
+  const advisers = [unsplitShards, fillingDisks, moreMemory, mostMisses, shortTtls, mostEvicted];
   return { advice: advisers.flatMap((advise) => advise(facts)), windowMs };
+}
+
+/** Shards that should split and can't, or that have grown too large for any reason. */
+function unsplitShards({ nodes, state }: Facts): Advice[] {
+  const settings = clusterSettingsOf(state);
+  const { splitsAutomatically, splitBytes, splitLoad } = settings;
+  // The balancer also splits smaller shards, to fill empty nodes.
+  const bytesMin = splitBytes * (splitsAutomatically ? SPREAD_BYTES_RATIO : 1);
+  const loadMin = splitLoad * (splitsAutomatically ? SPREAD_LOAD_RATIO : 1);
+  const adviseOn = ({ shard, bytes, load, bySize, links }: ShardUsage): Advice[] => {
+    const isTooLarge = bytes >= tooLargeBytes(settings);
+    const kind = isTooLarge ? 'shard_too_large' : 'split_blocked';
+    const figures = isTooLarge
+      ? `it holds ${sizeText(bytes)}, and refuses writes at 3.5 GiB`
+      : `it holds ${sizeText(bytes)} and serves ${load} key operations per second`;
+    const link = widestLink(links);
+    if (bytes >= splitBytes && bySize !== undefined && bySize.smallerPercent < SMALLER_PERCENT_MIN) {
+      const what = `${figures}. A split can't help, because nearly all of its data is in one slot`;
+      const next = 'delete keys, or spread them over more hash tags or placements. To see what is there';
+      return [about(kind, `shard ${shard}`, what, next, ['quorate top --keys --once'])];
+    }
+    if (link !== undefined && (bytes >= bytesMin || load >= loadMin)) {
+      const what = `${figures}. It can't split, because transactions or scripts use these keys together`;
+      const next = 'give them hash tags, or keep them in one slot so that the rest can split';
+      const advice = about(kind, `shard ${shard}, ${describeLink(link)}`, what, next, placeCommandsOf(link));
+      return [{ ...advice, prefix: encodeUtf8(segmentOf(link.prefix)) }];
+    }
+    return isTooLarge
+      ? [about(kind, `shard ${shard}`, figures, 'split it', [`quorate shard split ${shard}`])]
+      : [];
+  };
+  const largestFirst = nodes.flatMap(({ shards }) => shards).sort((a, b) => b.bytes - a.bytes);
+  return largestFirst.flatMap(adviseOn).slice(0, SHARDS_NAMED_MAX);
 }
 
 function fillingDisks({ nodes }: Facts): Advice[] {

@@ -29,8 +29,12 @@ import { noLeaderOf, type Answered, type NodeCalls } from '../cluster/node-calls
 
 const REFILL_MS = 60_000;
 const BURST = 20;
-/** The kinds that clients or ordinary load can cause without end. */
-const SMALL_BURSTS: Partial<Record<ClusterEventKind, number>> = { checkpoint: 3, login_refused: 5 };
+/** Clients or ordinary load can cause some kinds without end. The balancer paces itself, and each of its decisions needs an event. */
+const OTHER_BURSTS: Partial<Record<ClusterEventKind, number>> = {
+  checkpoint: 3,
+  login_refused: 5,
+  balance: 1000,
+};
 const COUNT_MAX = 0xffff_ffff;
 
 interface Allowance {
@@ -75,7 +79,7 @@ export class EventQueue implements EventRecorder {
 
   private allowanceOf(kind: ClusterEventKind): Allowance {
     const nowMs = this.clock.monoMs();
-    const burst = SMALL_BURSTS[kind] ?? BURST;
+    const burst = OTHER_BURSTS[kind] ?? BURST;
     const allowance = this.allowances.get(kind) ?? { left: burst, refilledMs: nowMs, folded: null };
     allowance.left = Math.min(burst, allowance.left + (nowMs - allowance.refilledMs) / REFILL_MS);
     allowance.refilledMs = nowMs;

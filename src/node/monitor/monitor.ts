@@ -30,6 +30,7 @@ import {
   type NodeEventsDeps,
 } from './event-sources.js';
 import { answerEvents, EventSender, type EventReaderDeps, type EventSenderDeps } from './event-log.js';
+import { linksOf, ShardMeter, type ShardUsageDeps } from './shard-usage.js';
 
 const CALL_MS = 3000;
 
@@ -39,7 +40,8 @@ export type MonitorDeps = EventSenderDeps &
   MemberEventsDeps &
   AlertEventsDeps &
   BigKeysDeps &
-  Omit<NodeFiguresDeps, 'sampling' | 'bigKeys' | 'diskTrend'>;
+  ShardUsageDeps &
+  Omit<NodeFiguresDeps, 'sampling' | 'bigKeys' | 'diskTrend' | 'shards'>;
 
 type Surveyed = 'topKeys' | 'slowCommands' | 'clients' | 'slotLoad' | 'usage';
 type Request<M extends Surveyed> = ControlMethods[M]['request'];
@@ -48,6 +50,7 @@ type Response<M extends Surveyed> = ControlMethods[M]['response'];
 export class Monitor implements NodeService {
   readonly sender: EventSender;
   readonly figures: NodeFigures;
+  readonly shards: ShardMeter;
   private readonly nodeEvents: NodeEvents;
   private readonly sampling: KeySampling;
   private readonly bigKeys: BigKeys;
@@ -57,11 +60,12 @@ export class Monitor implements NodeService {
     const diskTrend = new DiskTrend(deps.metrics);
     const sampling = (this.sampling = new KeySampling(deps));
     const bigKeys = (this.bigKeys = new BigKeys(deps));
-    this.figures = new NodeFigures({ ...deps, sampling, bigKeys, diskTrend });
+    const shards = (this.shards = new ShardMeter(deps, sampling.sampler));
+    this.figures = new NodeFigures({ ...deps, sampling, bigKeys, diskTrend, shards });
     this.nodeEvents = new NodeEvents(deps);
     this.sender = new EventSender(deps);
     const watchers = [this.nodeEvents, new MemberEvents(deps), new AlertEvents(deps)];
-    this.polled = [sampling, diskTrend, ...watchers, this.sender];
+    this.polled = [sampling, shards, diskTrend, ...watchers, this.sender];
     deps.access.control.onLoginRefused = (user, { protocol, address }) => {
       const who = user === '' ? 'an unknown user' : `user ${user}`;
       deps.events.record('login_refused', `a login of ${who} from ${address} (${protocol}) was refused`);
@@ -138,13 +142,13 @@ export class Monitor implements NodeService {
     const replica = host.replica(group);
     if (replica?.serves !== true) return reply(noLeaderOf(group), null);
     const slots = estimateSlotSizes(replica.machine, view.map.placements);
-    reply(null, { slots, slotUses: this.figures.slotUses() });
+    reply(null, { slots, slotUses: this.figures.slotUses(), links: linksOf(replica, this.deps.clock) });
   }
 
   advice(reply: Answered<'advice'>): void {
     this.survey(
       'usage',
-      {},
+      { shardsOnly: false },
       (done) => done(this.figures.usage()),
       ({ answers, silentNodes }) => reply(null, { ...adviceFor(answers, this.deps.view.state), silentNodes }),
     );

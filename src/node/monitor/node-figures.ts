@@ -18,6 +18,7 @@ import type {
 import { clusterSettingsOf } from '../../settings/index.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
 import { TOP_KEYS_MAX, type BigKeys, type BigKeysResult } from './big-keys.js';
+import type { ShardMeter } from './shard-usage.js';
 
 const NO_BIG_KEYS: BigKeysResult = { big: [], searchedKeys: 0, totalKeys: 0 };
 /** A client chooses its name, and may make it very long. */
@@ -36,6 +37,7 @@ export interface NodeFiguresDeps {
   readonly sampling: KeySampling;
   readonly bigKeys: BigKeys;
   readonly diskTrend: DiskTrend;
+  readonly shards: ShardMeter;
 }
 
 export class NodeFigures {
@@ -98,13 +100,19 @@ export class NodeFigures {
     return { clients, total: clients.length, silentNodes: [] };
   }
 
-  usage(): UsageResponse {
-    const { nodeId: node, sampling, limits, diskTrend } = this.deps;
+  usage(shardsOnly = false): UsageResponse {
+    const { nodeId: node, sampling, limits, diskTrend, shards } = this.deps;
     const { prefixes } = sampling.sampler;
     const { bytesMax: memoryBytesMax, itemsMax: memoryItemsMax } = limits;
     const { spareBytes: diskSpareBytes, bytesPerHour: diskBytesPerHour } = diskTrend;
     const space = { memoryBytesMax, memoryItemsMax, diskSpareBytes, diskBytesPerHour };
-    return { node, windowMs: prefixes.windowMs, prefixes: prefixes.all(), ...space };
+    return {
+      node,
+      windowMs: prefixes.windowMs,
+      prefixes: shardsOnly ? [] : prefixes.all(),
+      shards: shards.usage(),
+      ...space,
+    };
   }
 
   /** The keys that this node has read or written in the last `SLOT_USES_MS`, for each range of slots. */

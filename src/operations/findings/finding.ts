@@ -63,6 +63,8 @@ export const FINDING_KINDS = [
   'ttl_short',
   'prefix_evicted',
   'disk_filling',
+  'split_blocked',
+  'shard_too_large',
   'transactions_cross_shard',
   'backup_old',
   'restore_unfinished',

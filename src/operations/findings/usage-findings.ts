@@ -136,10 +136,12 @@ export function findCrossShardTransactions({ nodes }: Facts): Finding[] {
   return [notice('transactions_cross_shard', what, next)];
 }
 
-/** The cluster's advice (node/monitor/advice/) as notices. Kinds that only a newer build knows are left out. */
+/** The cluster's advice (node/monitor/advice.ts) as findings. Kinds that only a newer build knows are left out. */
 export function findAdvice({ advice }: Facts): Finding[] {
   return advice.flatMap(({ kind, subject, what, next, commands }) => {
     const known = FINDING_KINDS.find((each) => each === kind);
-    return known === undefined ? [] : notice(known, `${subject}: ${what}`, next, ...commands);
+    return known === undefined
+      ? []
+      : (known === 'shard_too_large' ? wrong : notice)(known, `${subject}: ${what}`, next, ...commands);
   });
 }

@@ -3646,17 +3646,21 @@ export const RECORD_EVENTS_RESPONSE: pb.JsonMessageType<RecordEventsResponse> = 
 });
 
 export interface UsageRequest {
+  /** Leaves out the prefixes. */
+  readonly shardsOnly: boolean;
 }
 export const USAGE_REQUEST: pb.JsonMessageType<UsageRequest> = /* @__PURE__ */ pb.messageType({
-  create: (): UsageRequest => ({}),
-  readField(_m: pb.Draft<UsageRequest>, r: pb.WireReader, tag: number) {
+  create: (): UsageRequest => ({ shardsOnly: false }),
+  readField(m: pb.Draft<UsageRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
+      case 1: m.shardsOnly = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
-  writeFields() {
+  writeFields(w: pb.WireWriter, m: Partial<UsageRequest>) {
+    pb.writeBool(w, 1, m.shardsOnly);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, {}, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { shardsOnly: pb.SCALAR_SCHEMAS.bool }, [], []),
 });
 
 export interface UsageResponse {
@@ -3669,9 +3673,11 @@ export interface UsageResponse {
   /** Free bytes above the reserve, and by how much they have lately become fewer. */
   readonly diskSpareBytes: number;
   readonly diskBytesPerHour: number;
+  /** The shards with slots that the node leads. */
+  readonly shards: readonly ShardUsage[];
 }
 export const USAGE_RESPONSE: pb.JsonMessageType<UsageResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): UsageResponse => ({ node: 0, windowMs: 0, prefixes: [], memoryBytesMax: 0, memoryItemsMax: 0, diskSpareBytes: 0, diskBytesPerHour: 0 }),
+  create: (): UsageResponse => ({ node: 0, windowMs: 0, prefixes: [], memoryBytesMax: 0, memoryItemsMax: 0, diskSpareBytes: 0, diskBytesPerHour: 0, shards: [] }),
   readField(m: pb.Draft<UsageResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.node = r.expect(tag, 0).uint32(); return;
@@ -3681,6 +3687,7 @@ export const USAGE_RESPONSE: pb.JsonMessageType<UsageResponse> = /* @__PURE__ */
       case 5: m.memoryItemsMax = r.expect(tag, 0).uint64(); return;
       case 6: m.diskSpareBytes = r.expect(tag, 0).uint64(); return;
       case 7: m.diskBytesPerHour = r.expect(tag, 0).uint64(); return;
+      case 8: m.shards = pb.append(m.shards, pb.readMessage(r, tag, SHARD_USAGE)); return;
       default: r.skip(tag);
     }
   },
@@ -3692,8 +3699,101 @@ export const USAGE_RESPONSE: pb.JsonMessageType<UsageResponse> = /* @__PURE__ */
     pb.writeUint64(w, 5, pb.clamp64(m.memoryItemsMax));
     pb.writeUint64(w, 6, pb.clamp64(m.diskSpareBytes));
     pb.writeUint64(w, 7, pb.clamp64(m.diskBytesPerHour));
+    pb.writeMessages(w, 8, SHARD_USAGE, m.shards);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { node: pb.SCALAR_SCHEMAS.uint32, windowMs: pb.SCALAR_SCHEMAS.uint64, prefixes: pb.listSchema(PREFIX_USAGE_INFO.schema(use)), memoryBytesMax: pb.SCALAR_SCHEMAS.uint64, memoryItemsMax: pb.SCALAR_SCHEMAS.uint64, diskSpareBytes: pb.SCALAR_SCHEMAS.uint64, diskBytesPerHour: pb.SCALAR_SCHEMAS.uint64 }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { node: pb.SCALAR_SCHEMAS.uint32, windowMs: pb.SCALAR_SCHEMAS.uint64, prefixes: pb.listSchema(PREFIX_USAGE_INFO.schema(use)), memoryBytesMax: pb.SCALAR_SCHEMAS.uint64, memoryItemsMax: pb.SCALAR_SCHEMAS.uint64, diskSpareBytes: pb.SCALAR_SCHEMAS.uint64, diskBytesPerHour: pb.SCALAR_SCHEMAS.uint64, shards: pb.listSchema(SHARD_USAGE.schema(use)) }, [], []),
+});
+
+export interface ShardUsage {
+  readonly shard: number;
+  readonly firstSlot: number;
+  readonly lastSlot: number;
+  /** The memory that its items take. */
+  readonly bytes: number;
+  /** False while `keys.sampling` is off, and until the node has led the shard for a whole step. */
+  readonly isMeasured: boolean;
+  /** Key operations per second in the last step, which is a sixth of `balance.windowMs`. */
+  readonly load: number;
+  /** Where a split would halve the load, and the data. Absent if the shard has too little for a split. */
+  readonly byLoad?: SplitPoint | undefined;
+  readonly bySize?: SplitPoint | undefined;
+  readonly links: readonly KeyLink[];
+}
+export const SHARD_USAGE: pb.JsonMessageType<ShardUsage> = /* @__PURE__ */ pb.messageType({
+  create: (): ShardUsage => ({ shard: 0, firstSlot: 0, lastSlot: 0, bytes: 0, isMeasured: false, load: 0, byLoad: undefined, bySize: undefined, links: [] }),
+  readField(m: pb.Draft<ShardUsage>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.shard = r.expect(tag, 0).uint32(); return;
+      case 2: m.firstSlot = r.expect(tag, 0).uint32(); return;
+      case 3: m.lastSlot = r.expect(tag, 0).uint32(); return;
+      case 4: m.bytes = r.expect(tag, 0).uint64(); return;
+      case 5: m.isMeasured = r.expect(tag, 0).bool(); return;
+      case 6: m.load = r.expect(tag, 0).uint64(); return;
+      case 7: m.byLoad = pb.readMessage(r, tag, SPLIT_POINT, m.byLoad); return;
+      case 8: m.bySize = pb.readMessage(r, tag, SPLIT_POINT, m.bySize); return;
+      case 9: m.links = pb.append(m.links, pb.readMessage(r, tag, KEY_LINK)); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<ShardUsage>) {
+    pb.writeUint32(w, 1, pb.clamp32(m.shard));
+    pb.writeUint32(w, 2, pb.clamp32(m.firstSlot));
+    pb.writeUint32(w, 3, pb.clamp32(m.lastSlot));
+    pb.writeUint64(w, 4, pb.clamp64(m.bytes));
+    pb.writeBool(w, 5, m.isMeasured);
+    pb.writeUint64(w, 6, pb.clamp64(m.load));
+    pb.writeMessage(w, 7, SPLIT_POINT, m.byLoad, false);
+    pb.writeMessage(w, 8, SPLIT_POINT, m.bySize, false);
+    pb.writeMessages(w, 9, KEY_LINK, m.links);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { shard: pb.SCALAR_SCHEMAS.uint32, firstSlot: pb.SCALAR_SCHEMAS.uint32, lastSlot: pb.SCALAR_SCHEMAS.uint32, bytes: pb.SCALAR_SCHEMAS.uint64, isMeasured: pb.SCALAR_SCHEMAS.bool, load: pb.SCALAR_SCHEMAS.uint64, byLoad: SPLIT_POINT.schema(use), bySize: SPLIT_POINT.schema(use), links: pb.listSchema(KEY_LINK.schema(use)) }, [], ['byLoad', 'bySize']),
+});
+
+export interface SplitPoint {
+  /** The first slot of the upper part. */
+  readonly slot: number;
+  /** What the smaller part would get, from 0 to 50. */
+  readonly smallerPercent: number;
+}
+export const SPLIT_POINT: pb.JsonMessageType<SplitPoint> = /* @__PURE__ */ pb.messageType({
+  create: (): SplitPoint => ({ slot: 0, smallerPercent: 0 }),
+  readField(m: pb.Draft<SplitPoint>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.slot = r.expect(tag, 0).uint32(); return;
+      case 2: m.smallerPercent = r.expect(tag, 0).uint32(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<SplitPoint>) {
+    pb.writeUint32(w, 1, pb.clamp32(m.slot));
+    pb.writeUint32(w, 2, pb.clamp32(m.smallerPercent));
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { slot: pb.SCALAR_SCHEMAS.uint32, smallerPercent: pb.SCALAR_SCHEMAS.uint32 }, [], []),
+});
+
+/** Keys that transactions or scripts have been using together across slots. */
+export interface KeyLink {
+  /** One bit for each database. */
+  readonly databases: number;
+  readonly prefix: string;
+  readonly usedMs: number;
+}
+export const KEY_LINK: pb.JsonMessageType<KeyLink> = /* @__PURE__ */ pb.messageType({
+  create: (): KeyLink => ({ databases: 0, prefix: '', usedMs: 0 }),
+  readField(m: pb.Draft<KeyLink>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.databases = r.expect(tag, 0).uint32(); return;
+      case 2: m.prefix = r.expect(tag, 2).text(); return;
+      case 3: m.usedMs = r.expect(tag, 0).uint64(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<KeyLink>) {
+    pb.writeUint32(w, 1, pb.clamp32(m.databases));
+    pb.writeString(w, 2, m.prefix);
+    pb.writeUint64(w, 3, pb.clamp64(m.usedMs));
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { databases: pb.SCALAR_SCHEMAS.uint32, prefix: pb.SCALAR_SCHEMAS.string, usedMs: pb.SCALAR_SCHEMAS.uint64 }, [], []),
 });
 
 export interface SlotUsageRequest {
@@ -3719,21 +3819,24 @@ export interface SlotUsageResponse {
   readonly slots: readonly SlotSize[];
   /** The keys that the node has read or written in the last five minutes, for each range of slots as in SlotLoadResponse. */
   readonly slotUses: readonly number[];
+  readonly links: readonly KeyLink[];
 }
 export const SLOT_USAGE_RESPONSE: pb.JsonMessageType<SlotUsageResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): SlotUsageResponse => ({ slots: [], slotUses: [] }),
+  create: (): SlotUsageResponse => ({ slots: [], slotUses: [], links: [] }),
   readField(m: pb.Draft<SlotUsageResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.slots = pb.append(m.slots, pb.readMessage(r, tag, SLOT_SIZE)); return;
       case 2: m.slotUses = pb.readUint32List(r, tag, m.slotUses); return;
+      case 3: m.links = pb.append(m.links, pb.readMessage(r, tag, KEY_LINK)); return;
       default: r.skip(tag);
     }
   },
   writeFields(w: pb.WireWriter, m: Partial<SlotUsageResponse>) {
     pb.writeMessages(w, 1, SLOT_SIZE, m.slots);
     pb.writeUint32List(w, 2, m.slotUses);
+    pb.writeMessages(w, 3, KEY_LINK, m.links);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { slots: pb.listSchema(SLOT_SIZE.schema(use)), slotUses: pb.listSchema(pb.SCALAR_SCHEMAS.uint32) }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { slots: pb.listSchema(SLOT_SIZE.schema(use)), slotUses: pb.listSchema(pb.SCALAR_SCHEMAS.uint32), links: pb.listSchema(KEY_LINK.schema(use)) }, [], []),
 });
 
 export interface SlotSize {

@@ -89,6 +89,7 @@ const CASES: Readonly<Record<string, Case>> = {
   QuorateWritesRefused: gauge('quorate_shards_out_of_memory', 1, 0),
   QuorateFollowerBehind: gauge('quorate_follow_lag_seconds', 90, 2),
   QuoratePrefixFull: gauge('quorate_rule_full_shards', 1, 0),
+  QuorateShardTooLarge: gauge('quorate_shards_too_large', 1, 0),
   QuorateEvicting: {
     ill: { 'quorate_cache_evicted_total{reason="memory"}': '0+1x400' },
     well: { 'quorate_cache_evicted_total{reason="memory"}': flat(9) },

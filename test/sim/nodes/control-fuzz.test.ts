@@ -60,7 +60,7 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
     traceClient: [{ node: 2, address: '10.0.0.1' }],
     profile: [{ node: 2, isOfHeap: false, durationMs: 1000 }],
     nodeReport: [{ node: 2 }],
-    usage: [{}],
+    usage: [{ shardsOnly: false }],
     slotUsage: [{ group: 1 }],
     joinToken: [{ validMs: 60_000 }],
     init: [{ shards: 4, replicas: 3, waitMs: 100, allowFewer: false }],

@@ -72,6 +72,8 @@ describe('settings of the cluster', () => {
       admission: 'auto',
       replicas: 0,
       rebalance: 'auto',
+      ...{ balancesLoad: true, loadMin: 5000, loadWindowMs: 60_000 },
+      ...{ splitsAutomatically: false, splitBytes: 1024 ** 3, splitLoad: 20_000 },
       movesPerNodeMax: 2,
       movesBytesPerSecondMax: 0,
       movesPauseMsMax: 200,

@@ -194,9 +194,11 @@ export interface TransactionComparisons {
   /** The key that holds the earlier pieces, and its version: 0 for the first piece. */
   readonly stagingKey: Uint8Array;
   readonly stagingVersion: number;
+  /** The keys are in one transaction only to save round trips, so they don't keep the shard from splitting. */
+  readonly isBatch: boolean;
 }
 export const TRANSACTION_COMPARISONS: pb.MessageType<TransactionComparisons> = /* @__PURE__ */ pb.messageType({
-  create: (): TransactionComparisons => ({ comparisons: [], database: 0, writer: 0, isRead: false, withExpiryTimes: false, clusterId: '', rangeOffset: 0, rangeLength: 0, isAppend: false, renameFrom: pb.EMPTY_BYTES, elementIndex: 0, keepsVersion: false, keptVersion: 0, pieceKinds: pb.EMPTY_BYTES, stagingKey: pb.EMPTY_BYTES, stagingVersion: 0 }),
+  create: (): TransactionComparisons => ({ comparisons: [], database: 0, writer: 0, isRead: false, withExpiryTimes: false, clusterId: '', rangeOffset: 0, rangeLength: 0, isAppend: false, renameFrom: pb.EMPTY_BYTES, elementIndex: 0, keepsVersion: false, keptVersion: 0, pieceKinds: pb.EMPTY_BYTES, stagingKey: pb.EMPTY_BYTES, stagingVersion: 0, isBatch: false }),
   readField(m: pb.Draft<TransactionComparisons>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 3: m.comparisons = pb.append(m.comparisons, pb.readMessage(r, tag, COMPARISON)); return;
@@ -215,6 +217,7 @@ export const TRANSACTION_COMPARISONS: pb.MessageType<TransactionComparisons> = /
       case 16: m.pieceKinds = r.expect(tag, 2).view(); return;
       case 17: m.stagingKey = r.expect(tag, 2).view(); return;
       case 18: m.stagingVersion = r.expect(tag, 0).uint64(); return;
+      case 19: m.isBatch = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
@@ -235,6 +238,7 @@ export const TRANSACTION_COMPARISONS: pb.MessageType<TransactionComparisons> = /
     pb.writeBytes(w, 16, m.pieceKinds);
     pb.writeBytes(w, 17, m.stagingKey);
     pb.writeUint64(w, 18, m.stagingVersion);
+    pb.writeBool(w, 19, m.isBatch);
   },
 });
 

@@ -112,15 +112,22 @@ const SAMPLES: {
   nodeReport: { request: { node: 2 }, response: { facts: '{}', metricsPage: 'a 1', logLines: ['{}'] } },
   advice: { request: {}, response: { advice: [], windowMs: 1, silentNodes: [2] } },
   usage: {
-    request: {},
+    request: { shardsOnly: true },
     response: {
       ...{ node: 1, windowMs: 2, prefixes: [], memoryBytesMax: 3, memoryItemsMax: 4 },
       ...{ diskSpareBytes: 5, diskBytesPerHour: 6 },
+      shards: [
+        {
+          ...{ shard: 1, firstSlot: 2, lastSlot: 9, bytes: 2 ** 31, isMeasured: true, load: 7 },
+          byLoad: { slot: 5, smallerPercent: 49 },
+          links: [{ databases: 3, prefix: 'a:', usedMs: 2 ** 41 }],
+        },
+      ],
     },
   },
   slotUsage: {
     request: { group: 3 },
-    response: { slots: [{ slot: 7, keys: 2, memoryBytes: 2 ** 33 }], slotUses: [0, 5] },
+    response: { slots: [{ slot: 7, keys: 2, memoryBytes: 2 ** 33 }], slotUses: [0, 5], links: [] },
   },
   backupMeta: {
     request: {},

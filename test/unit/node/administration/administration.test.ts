@@ -89,7 +89,12 @@ class World {
     };
     this.administration = new Administration({
       ...common,
-      coordination: new Coordination({ ...common, gateway: { askShard: () => undefined } }),
+      coordination: new Coordination({
+        ...common,
+        gateway: { askShard: () => undefined },
+        events: { record: () => undefined },
+        shardUsage: () => [],
+      }),
       bytesOf: (group) => (group === 0 ? 0 : SHARD_BYTES),
       slotUsage: () => undefined,
       unserved: () => [],

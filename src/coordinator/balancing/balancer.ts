@@ -1,0 +1,130 @@
+/**
+ * Runs the balancing policy on the coordinator: asks all nodes for the usage of the shards that they lead, proposes the policy's
+ * decision to the meta group, and records it as an event. A new coordinator starts without history, so it measures before it acts.
+ */
+import type { MetricsRegistry, MonoMs, NodeId } from '../../base/index.js';
+import {
+  encodeBeginHandOver,
+  encodeBeginPlan,
+  encodePrefer,
+  encodeSetting,
+  LEADERS_BY_LOAD_ENTRY,
+  type MetaState,
+} from '../../meta/index.js';
+import type { EventRecorder } from '../../ports/index.js';
+import { clusterSettingsOf } from '../../settings/index.js';
+import { areLeadersByLoad, type PlanningFacts } from '../planning/planner.js';
+import type { CoordinatorPorts } from '../ports.js';
+import { BalancePolicy, type BalanceDecision } from './policy.js';
+import { STEPS_PER_WINDOW, type LeaderReport } from './shard-history.js';
+
+export interface BalancerDeps extends Pick<CoordinatorPorts, 'state' | 'propose' | 'isAlive' | 'logger'> {
+  readonly facts: (nowMs: MonoMs) => PlanningFacts;
+  /** `done` gets null if the node doesn't answer. */
+  readonly askUsage: (node: NodeId, done: (report: LeaderReport | null) => void) => void;
+  readonly events: EventRecorder;
+  readonly metrics: MetricsRegistry;
+}
+
+const DECISIONS_HELP = 'Changes that the coordinator on this node made because of load or size';
+const ACTIONS = ['leader', 'replica', 'split', 'merge'] as const;
+
+export class Balancer {
+  /** Null while this node doesn't balance. */
+  private policy: BalancePolicy | null = null;
+  private askedAtMs: MonoMs = 0;
+  /** The answers of the current round; null between rounds. */
+  private round: { readonly reports: LeaderReport[]; left: number } | null = null;
+  private isProposing = false;
+  private readonly decisions;
+
+  constructor(private readonly deps: BalancerDeps) {
+    this.decisions = new Map(
+      ACTIONS.map((action) => [
+        action,
+        deps.metrics.counter('balance_decisions_total', DECISIONS_HELP, { action }),
+      ]),
+    );
+  }
+
+  poll(nowMs: MonoMs): void {
+    const state = this.deps.state();
+    if (state === null) return this.forget();
+    if (this.isProposing) return;
+    const { balancesLoad, splitsAutomatically, loadWindowMs } = clusterSettingsOf(state);
+    if (!balancesLoad && areLeadersByLoad(state))
+      return this.carryOut(state, { kind: 'release', shard: 0, text: 'spreading leaders by count again' });
+    const hasChoices = balancesLoad && state.nodes.length > 1 && state.shards.length > 1;
+    if (!hasChoices && !splitsAutomatically) return this.forget();
+    if (this.policy === null) {
+      this.policy = new BalancePolicy();
+      this.askedAtMs = nowMs;
+    }
+    if (this.round?.left === 0) {
+      const decision = this.policy.decide(state, this.round.reports, this.deps.facts(nowMs), nowMs);
+      this.round = null;
+      if (decision !== null) this.carryOut(state, decision);
+    } else if (this.round === null && nowMs - this.askedAtMs >= loadWindowMs / STEPS_PER_WINDOW) {
+      this.askedAtMs = nowMs;
+      this.askAll(state);
+    }
+  }
+
+  private forget(): void {
+    this.policy = this.round = null;
+  }
+
+  private askAll({ nodes }: MetaState): void {
+    const asked = nodes.filter(({ id, state }) => state !== 'removed' && this.deps.isAlive(id));
+    const round = (this.round = { reports: [] as LeaderReport[], left: asked.length });
+    for (const { id } of asked) {
+      this.deps.askUsage(id, (report) => {
+        if (report !== null) round.reports.push(report);
+        round.left--;
+      });
+    }
+  }
+
+  private carryOut(state: MetaState, decision: BalanceDecision): void {
+    const { propose, events, logger } = this.deps;
+    const commands = commandsOf(state, decision);
+    const proposeNext = (): void => {
+      const command = commands.shift();
+      this.isProposing = command !== undefined;
+      if (command !== undefined) {
+        return propose(command, (refusal) => {
+          this.isProposing = false;
+          if (refusal === null) proposeNext();
+          else logger.warn('balancing refused', { decision: decision.text, reason: refusal.message });
+        });
+      }
+      const action = actionOf(decision);
+      if (action !== null) this.decisions.get(action)?.inc();
+      events.record('balance', decision.text, { node: 0, shard: decision.shard });
+    };
+    proposeNext();
+  }
+}
+
+/** The meta group's commands for a decision, in order. */
+function commandsOf(state: MetaState, decision: BalanceDecision): Uint8Array[] {
+  // This must come first, or the count-based planner would undo the change.
+  const claim = areLeadersByLoad(state) ? [] : [encodeSetting(LEADERS_BY_LOAD_ENTRY, 'on')];
+  switch (decision.kind) {
+    case 'leaders':
+      return [...claim, encodePrefer(decision.moves.map(({ group, to }) => ({ group, node: to })))];
+    case 'replicas':
+      return [...claim, encodeBeginPlan(decision.plan)];
+    case 'handOver':
+      return [encodeBeginHandOver(decision.handOver)];
+    case 'release':
+      return [encodeSetting(LEADERS_BY_LOAD_ENTRY, '')];
+    case 'blocked':
+      return [];
+  }
+}
+
+function actionOf(decision: BalanceDecision): (typeof ACTIONS)[number] | null {
+  if (decision.kind === 'handOver') return decision.handOver.kind === 'merge' ? 'merge' : 'split';
+  return decision.kind === 'leaders' ? 'leader' : decision.kind === 'replicas' ? 'replica' : null;
+}

@@ -1,0 +1,363 @@
+/**
+ * Decides the next change by load and size (docs/decisions/0114-balancing.md): move a leadership, else a replica, else split a
+ * shard, else merge two. Pure: it gets the meta group's state, the leaders' reports and the time, and returns at most one decision.
+ *
+ * All times are multiples of the setting `balance.windowMs`.
+ */
+import { must, separatedLinks, type GroupId, type MonoMs, type NodeId } from '../../base/index.js';
+import {
+  isPlanOver,
+  placementsOf,
+  SHARDS_MAX,
+  wantedReplicas,
+  whyHandOversWait,
+  type MetaState,
+  type NewHandOver,
+  type NewPlan,
+} from '../../meta/index.js';
+import type { SplitPoint } from '../../ports/index.js';
+import { clusterSettingsOf, type ClusterSettings } from '../../settings/index.js';
+import {
+  EVEN_RATIO,
+  LoadSpread,
+  UNEVEN_RATIO,
+  type LeaderMove,
+  type LoadedShard,
+  type PlacementNode,
+} from '../../topology/index.js';
+import { flappingNodes } from '../planning/absent-nodes.js';
+import { nodesForNewShard, planHandOvers } from '../planning/hand-over-requests.js';
+import { moveOf, placementNodes, votersOf } from '../planning/placement-view.js';
+import { areLeadersByLoad, isPausing, neededPlans, type PlanningFacts } from '../planning/planner.js';
+import {
+  LoadHistories,
+  SPREAD_BYTES_RATIO,
+  Streak,
+  type LeaderReport,
+  type ShardHistory,
+} from './shard-history.js';
+
+/** How long the load must be uneven before a leadership moves, and before a replica does. */
+const LEADER_WINDOWS = 1;
+const REPLICA_WINDOWS = 3;
+/** How long a shard must be hot before it splits. */
+const SPLIT_WINDOWS = 5;
+/** How long shards must be quiet before they merge, and the cluster before leaders are spread by count again. */
+const QUIET_WINDOWS = 60;
+/** How long a shard is left alone after its leadership moved, after a plan moved it, and after an operator did. */
+const LEADER_REST_WINDOWS = 3;
+const PLAN_REST_WINDOWS = 10;
+const OPERATOR_REST_WINDOWS = 60;
+/** A split is pointless if one side would get less, which happens when one slot has nearly everything. */
+export const SMALLER_PERCENT_MIN = 10;
+/** A shard with less than this part of its node's share is not the reason why the load can't be spread. */
+const SPLIT_LEVEL_MIN = 1 / 4;
+
+/** `text` explains the decision with its figures. It names no keys. */
+export type BalanceDecision = { readonly text: string; readonly shard: GroupId } & (
+  | { readonly kind: 'leaders'; readonly moves: readonly LeaderMove[] }
+  | { readonly kind: 'replicas'; readonly plan: NewPlan }
+  | { readonly kind: 'handOver'; readonly handOver: NewHandOver }
+  /** Leaders are spread by count again. */
+  | { readonly kind: 'release' }
+  /** Nothing changes: a shard should be split, but can't be. */
+  | { readonly kind: 'blocked' }
+);
+
+/** What one decision is based on. */
+interface Round {
+  readonly state: MetaState;
+  readonly settings: ClusterSettings;
+  readonly facts: PlanningFacts;
+  readonly nodes: readonly PlacementNode[];
+  /** By slot. */
+  readonly shards: readonly ShardHistory[];
+  readonly spread: LoadSpread;
+  readonly nowMs: MonoMs;
+}
+
+export class BalancePolicy {
+  private readonly histories = new LoadHistories();
+  /** From when a node leaves the outer band, until all are back in the inner one, or in the outer one if nothing helps. */
+  private readonly uneven = new Streak();
+  private readonly light = new Streak();
+  private changedAtMs: MonoMs = -Infinity;
+
+  /** To be called `STEPS_PER_WINDOW` times in each window, with a report from each node that answered. */
+  decide(
+    state: MetaState,
+    reports: readonly LeaderReport[],
+    given: PlanningFacts,
+    nowMs: MonoMs,
+  ): BalanceDecision | null {
+    const shards = this.histories.add(state, reports, nowMs);
+    if (shards === null) return null;
+    const settings = clusterSettingsOf(state);
+    const { loadMin, loadWindowMs } = settings;
+    // A preferred leader that doesn't lead has a problem, such as a full disk.
+    const avoided = new Set([
+      ...flappingNodes(state.plans, given.nowMs),
+      ...shards.flatMap(({ shard, displaced }) => (displaced.lengthMs < 0 ? [] : shard.replicas[0]?.node)),
+    ]);
+    const facts = { ...given, isAvoided: (node: NodeId) => given.isAvoided(node) || avoided.has(node) };
+    const nodes = placementNodes(state, facts);
+    const spread = new LoadSpread(nodes, shards.map(loadedShardOf));
+    const isMeasured = shards.every((shard) => shard.isMeasured);
+    const highest = Math.max(0, ...spread.ranked.map((node) => spread.loadOf(node)));
+    const isUnderWay =
+      this.uneven.lengthMs >= 0 && nowMs - this.changedAtMs < PLAN_REST_WINDOWS * loadWindowMs;
+    const band = isUnderWay ? EVEN_RATIO : UNEVEN_RATIO;
+    if (isMeasured) this.uneven.update(highest >= loadMin && spread.deviation > band, nowMs);
+    this.light.update(highest < loadMin / 2, nowMs);
+
+    const round = { state, settings, facts, nodes, shards, spread, nowMs };
+    if (!isSettled(round, reports)) return null;
+    const decision =
+      // Moves can go on for as long as the load shifts. They can't help these two, which shouldn't wait for that.
+      splitBySize(round, 2 * settings.splitBytes) ??
+      (isMeasured ? this.splitByLoad(round, 1 + UNEVEN_RATIO) : null) ??
+      (isMeasured ? this.move(round) : null) ??
+      splitBySize(round, settings.splitBytes) ??
+      (isMeasured ? this.splitByLoad(round, SPLIT_LEVEL_MIN) : null) ??
+      splitForEmptyNodes(round) ??
+      merge(round) ??
+      this.release(round);
+    if (decision === 'wait' || decision === null) return null;
+    // The count-based planner goes first. Asking it is expensive, so it comes last here.
+    if (decision.kind !== 'leaders' && neededPlans(state, given).length > 0) return null;
+    this.changedAtMs = nowMs;
+    return decision;
+  }
+
+  /** 'wait': a move will help once it is allowed, so nothing more expensive should be done. */
+  private move(round: Round): BalanceDecision | 'wait' | null {
+    const { settings, shards, spread, state, facts, nowMs } = round;
+    const { balancesLoad, loadWindowMs } = settings;
+    if (!balancesLoad || this.uneven.lengthMs < LEADER_WINDOWS * loadWindowMs) return null;
+    const histories = new Map(shards.map((history) => [history.shard.id, history]));
+    const historyOf = (group: GroupId): ShardHistory => must(histories.get(group), 'a shard');
+    const isInPlace = ({ id }: LoadedShard): boolean => historyOf(id).displaced.lengthMs < 0;
+    const isRested = ({ id }: LoadedShard): boolean =>
+      nowMs - historyOf(id).leaderMovedAtMs >= LEADER_REST_WINDOWS * loadWindowMs;
+
+    const moves = spread.leaderMoves((shard) => isInPlace(shard) && isRested(shard));
+    const [first, ...others] = moves;
+    if (first !== undefined) {
+      for (const { group } of moves) historyOf(group).leaderMovedAtMs = nowMs;
+      const onward = others.map((move) => `${describeShard(move)} to node ${move.to}`).join(', ');
+      const text =
+        `moving the leadership of ${describeShard(first)} from node ${first.from} to node ${first.to}: ` +
+        `${describeLevels(spread, first)}${onward && ` and passes on ${onward}`}`;
+      return { kind: 'leaders', moves, shard: first.group, text };
+    }
+    if (spread.leaderMoves(isInPlace).length > 0) return 'wait';
+
+    if (!facts.isRebalancing || isPausing(state, 'rebalance', facts.nowMs)) return null;
+    const resting = recentlyMoved(round);
+    const mayMove = (shard: LoadedShard): boolean => isInPlace(shard) && !resting.has(shard.id);
+    const change = spread.replicaChange(mayMove, wantedReplicas(state));
+    if (change === null) return null;
+    if (this.uneven.lengthMs < REPLICA_WINDOWS * loadWindowMs) return 'wait';
+    const { relocations, enables } = change;
+    const planned = relocations.map((relocation) => moveOf(state, relocation));
+    if (!planned.every((move) => move !== null)) return null;
+    const back = relocations[1] === undefined ? '' : `, in exchange for one of shard ${relocations[1].group}`;
+    const text =
+      `moving a replica of ${describeShard(enables)} to node ${enables.to} so that it can lead there${back}: ` +
+      describeLevels(spread, enables);
+    const plan: NewPlan = { id: 0, kind: 'rebalance', node: 0, note: text, moves: planned };
+    return { kind: 'replicas', plan, shard: enables.group, text };
+  }
+
+  /** Splits a hot shard on an overloaded node, so that a part of it can move. It must have `levelMin` times that node's share. */
+  private splitByLoad(round: Round, levelMin: number): BalanceDecision | null {
+    const { settings, shards, spread } = round;
+    const sustainedMs = SPLIT_WINDOWS * settings.loadWindowMs;
+    if (this.uneven.lengthMs < sustainedMs) return null;
+    const candidates = shards.filter(
+      ({ hot, load, leader }) =>
+        hot.lengthMs >= sustainedMs &&
+        spread.levelOf(leader) > 1 + UNEVEN_RATIO &&
+        load / spread.loadOf(leader) >= levelMin / spread.levelOf(leader),
+    );
+    return splitFirst(round, candidates.sort(busierFirst), ({ load, leader, usage }) => ({
+      point: usage.byLoad,
+      why: `it serves ${rate(load)}, and ${describeLevel(spread, leader)}`,
+    }));
+  }
+
+  private release({ state, settings }: Round): BalanceDecision | null {
+    if (!areLeadersByLoad(state) || this.light.lengthMs < QUIET_WINDOWS * settings.loadWindowMs) return null;
+    const text = `spreading leaders by count again: no node has served ${rate(settings.loadMin / 2)} for a long time`;
+    return { kind: 'release', shard: 0, text };
+  }
+}
+
+/** One change at a time, and none while nodes come and go, or a leadership is on its way back to its preferred node. */
+function isSettled({ state, settings, facts, shards }: Round, reports: readonly LeaderReport[]): boolean {
+  const answered = new Set(reports.map(({ node }) => node));
+  return (
+    facts.areNodesStable &&
+    state.plans.every(isPlanOver) &&
+    state.nodes.every(({ id }) => answered.has(id) || !facts.isAlive(id)) &&
+    shards.every(
+      ({ shard, displaced }) =>
+        shard.replicas.every(({ node }) => answered.has(node)) &&
+        (displaced.lengthMs < 0 || displaced.lengthMs >= LEADER_REST_WINDOWS * settings.loadWindowMs),
+    )
+  );
+}
+
+function loadedShardOf({ shard, leader, load, usage }: ShardHistory): LoadedShard {
+  return { id: shard.id, nodes: votersOf(shard.replicas), leader, load, bytes: usage.bytes };
+}
+
+function recentlyMoved({ state, settings, facts }: Round): Set<GroupId> {
+  const recent = state.plans.filter(({ kind, endedMs }) => {
+    const windows = kind === 'migrate' ? OPERATOR_REST_WINDOWS : PLAN_REST_WINDOWS;
+    return facts.nowMs - endedMs < windows * settings.loadWindowMs;
+  });
+  return new Set(recent.flatMap(({ moves }) => moves.map(({ group }) => group)));
+}
+
+// ---- splits and merges --------------------------------------------------------------------------------------------
+
+function mayHandOver({ state, settings, facts }: Round): boolean {
+  const restMs = PLAN_REST_WINDOWS * settings.loadWindowMs;
+  const wasAborted = state.plans.some(
+    (plan) => plan.handOver !== undefined && plan.state === 'aborted' && facts.nowMs - plan.endedMs < restMs,
+  );
+  return settings.splitsAutomatically && !wasAborted && whyHandOversWait(state) === null;
+}
+
+function splitBySize(round: Round, bytesMin: number): BalanceDecision | null {
+  const candidates = round.shards.filter(({ usage }) => usage.bytes >= bytesMin);
+  return splitFirst(round, candidates.sort(largerFirst), ({ usage }) => ({
+    point: usage.bySize,
+    why: `it holds ${size(usage.bytes)}, and shards.splitBytes is ${size(round.settings.splitBytes)}`,
+  }));
+}
+
+/** Spreads a cluster that has more nodes or processes than replicas. */
+function splitForEmptyNodes(round: Round): BalanceDecision | null {
+  const { state, settings, facts, shards } = round;
+  const empty = emptyNodes(round, shards);
+  if (empty.length === 0 || !mayHandOver(round)) return null;
+  const isBusy = ({ busy }: ShardHistory): boolean => busy.lengthMs >= SPLIT_WINDOWS * settings.loadWindowMs;
+  const isLarge = ({ usage }: ShardHistory): boolean =>
+    usage.bytes >= settings.splitBytes * SPREAD_BYTES_RATIO;
+  if (!shards.some((shard) => isBusy(shard) || isLarge(shard))) return null;
+  const node = nodesForNewShard(state, facts).find((id) => empty.includes(id));
+  if (node === undefined) return null;
+  const why = `node ${node} has no replica`;
+  return (
+    splitFirst(round, shards.filter(isBusy).sort(busierFirst), ({ load, usage }) => ({
+      point: usage.byLoad,
+      why: `it serves ${rate(load)}, and ${why}`,
+    })) ??
+    splitFirst(round, shards.filter(isLarge).sort(largerFirst), ({ usage }) => ({
+      point: usage.bySize,
+      why: `it holds ${size(usage.bytes)}, and ${why}`,
+    }))
+  );
+}
+
+/** Splits the first candidate that can be split. One that can't is reported instead, but only once in a while. */
+function splitFirst(
+  round: Round,
+  candidates: readonly ShardHistory[],
+  explain: (history: ShardHistory) => { readonly point: SplitPoint | undefined; readonly why: string },
+): BalanceDecision | null {
+  const { state, settings, facts, spread, nowMs } = round;
+  if (candidates.length === 0 || state.shards.length >= SHARDS_MAX || !mayHandOver(round)) return null;
+  for (const history of candidates) {
+    const { id: group, firstSlot } = history.shard;
+    const { point, why } = explain(history);
+    if (point === undefined || history.known.lengthMs < settings.loadWindowMs) continue;
+    const kept = { firstSlot, lastSlot: point.slot - 1 };
+    const isLinked = separatedLinks(history.usage.links, placementsOf(state), kept).length > 0;
+    if (isLinked || point.smallerPercent < SMALLER_PERCENT_MIN) {
+      if (nowMs - history.blockReportedAtMs < QUIET_WINDOWS * settings.loadWindowMs) continue;
+      history.blockReportedAtMs = nowMs;
+      const obstacle = isLinked
+        ? 'transactions or scripts use its keys together; quorate doctor shows how to place them'
+        : 'nearly all of that is in one slot';
+      return { kind: 'blocked', shard: group, text: `not splitting shard ${group}: ${why}, but ${obstacle}` };
+    }
+    const request = { action: 'split', group, at: point.slot, parts: 2, nodes: [], force: false } as const;
+    const planned = planHandOvers(state, facts, request, () => 0);
+    const handOver = 'handOvers' in planned ? planned.handOvers[0] : undefined;
+    if (handOver === undefined) continue;
+    const nodes = handOver.nodes.toSorted((a, b) => spread.levelOf(a) - spread.levelOf(b));
+    const text = `splitting shard ${group} at slot ${point.slot}: ${why}`;
+    return { kind: 'handOver', handOver: { ...handOver, nodes, note: text }, shard: group, text };
+  }
+  return null;
+}
+
+/** Merges the smallest pair of quiet neighbors. The smaller shard's keys move. */
+function merge(round: Round): BalanceDecision | null {
+  const { settings, shards } = round;
+  if (!mayHandOver(round)) return null;
+  const quietMs = QUIET_WINDOWS * settings.loadWindowMs;
+  const pairs = shards.slice(1).flatMap((right, at) => {
+    const left = shards[at] as ShardHistory;
+    if (left.smallWithNext.lengthMs < quietMs || right.known.lengthMs < quietMs) return [];
+    const [target, source] = largerFirst(left, right) <= 0 ? [left, right] : [right, left];
+    const sums = { bytes: left.usage.bytes + right.usage.bytes, load: left.load + right.load };
+    return { target, source, ...sums, isTiny: left.tinyWithNext.lengthMs >= quietMs };
+  });
+  for (const { target, source, bytes, load, isTiny } of pairs.sort((a, b) => a.bytes - b.bytes)) {
+    // The merged shard must also stay far from being split again for a node without replicas.
+    const others = shards.filter((shard) => shard !== source);
+    if (!isTiny && emptyNodes(round, others).length > 0) continue;
+    const { id, firstSlot, lastSlot } = source.shard;
+    const text = `merging shard ${id} into shard ${target.shard.id}: together they hold ${size(bytes)} and serve ${rate(load)}`;
+    const handOver: NewHandOver = {
+      kind: 'merge',
+      source: id,
+      target: target.shard.id,
+      slots: { firstSlot, lastSlot },
+      nodes: [],
+      isForced: false,
+      note: text,
+    };
+    return { kind: 'handOver', handOver, shard: id, text };
+  }
+  return null;
+}
+
+function emptyNodes({ nodes }: Round, shards: readonly ShardHistory[]): NodeId[] {
+  const used = new Set(shards.flatMap(({ shard }) => votersOf(shard.replicas)));
+  return nodes.filter(({ id, role }) => role === 'takes' && !used.has(id)).map(({ id }) => id);
+}
+
+function largerFirst(a: ShardHistory, b: ShardHistory): number {
+  return b.usage.bytes - a.usage.bytes;
+}
+
+function busierFirst(a: ShardHistory, b: ShardHistory): number {
+  return b.load - a.load;
+}
+
+// ---- explanations -------------------------------------------------------------------------------------------------
+
+function describeShard({ group, load }: LeaderMove): string {
+  return `shard ${group} (${rate(load)})`;
+}
+
+function describeLevels(spread: LoadSpread, { from, to }: LeaderMove): string {
+  return `${describeLevel(spread, from)}, ${describeLevel(spread, to)}`;
+}
+
+function describeLevel(spread: LoadSpread, node: NodeId): string {
+  return `node ${node} serves ${rate(spread.loadOf(node))} (${Math.round(100 * spread.levelOf(node))}% of its share)`;
+}
+
+function rate(load: number): string {
+  return `${Math.round(load)} ops/s`;
+}
+
+function size(bytes: number): string {
+  return bytes < 1024 ** 2 ? `${Math.round(bytes / 1024)} KiB` : `${Math.round(bytes / 1024 ** 2)} MiB`;
+}

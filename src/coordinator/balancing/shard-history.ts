@@ -1,0 +1,138 @@
+/** What the coordinator remembers of the leaders' reports: each shard's steady load, and how long it has been busy or quiet. Pure. */
+import {
+  areSameSlots,
+  hasSlot,
+  hasSlots,
+  slotCountOf,
+  type Slot,
+  type SlotRange,
+  type GroupId,
+  type MonoMs,
+  type NodeId,
+} from '../../base/index.js';
+import type { MetaShard, MetaState } from '../../meta/index.js';
+import type { ShardUsage, SplitPoint } from '../../ports/index.js';
+import { clusterSettingsOf } from '../../settings/index.js';
+import { splitPoints } from '../planning/hand-over-requests.js';
+
+/** Load is measured this many times in each `balance.windowMs`. */
+export const STEPS_PER_WINDOW = 6;
+/** Merged shards stay this far below the limits for a split. */
+const MERGE_RATIO = 1 / 4;
+/** A shard with this part of the limits for a split is split already if that gives an empty node a replica. */
+export const SPREAD_BYTES_RATIO = 1 / 16;
+export const SPREAD_LOAD_RATIO = 1 / 4;
+
+export interface LeaderReport {
+  readonly node: NodeId;
+  readonly shards: readonly ShardUsage[];
+}
+
+/** For a leader's report: the cut that comes closest to halving the weight. A slot that has most of it ends up at one end, and after a second split alone. */
+export function splitPointOf(range: SlotRange, weights: ReadonlyMap<Slot, number>): SplitPoint {
+  if (slotCountOf(range) < 2) return { slot: range.firstSlot, smallerPercent: 0 };
+  const [slot = 0] = splitPoints(range, (each) => weights.get(each) ?? 0, 2);
+  let [below, above] = [0, 0];
+  for (const [each, weight] of weights) {
+    if (!hasSlot(range, each)) continue;
+    if (each < slot) below += weight;
+    else above += weight;
+  }
+  return { slot, smallerPercent: Math.round((100 * Math.min(below, above)) / Math.max(1, below + above)) };
+}
+
+/** Tells for how long a condition has held. */
+export class Streak {
+  private sinceMs: MonoMs | null = null;
+  /** Negative while the condition doesn't hold. */
+  lengthMs = -1;
+
+  update(holds: boolean, nowMs: MonoMs): void {
+    this.sinceMs = holds ? (this.sinceMs ?? nowMs) : null;
+    this.lengthMs = this.sinceMs === null ? -1 : nowMs - this.sinceMs;
+  }
+}
+
+/** It starts over when the shard's slots change. */
+export class ShardHistory {
+  /** The median of the last window, in key operations per second, so that a short burst doesn't count. */
+  load = 0;
+  readonly known = new Streak();
+  /** Above the load for a split, and above the load at which it is split to fill empty nodes. */
+  readonly hot = new Streak();
+  readonly busy = new Streak();
+  /** Merged with the next shard, it would be far below the limits for a split, and far below those for filling empty nodes. */
+  readonly smallWithNext = new Streak();
+  readonly tinyWithNext = new Streak();
+  /** Another node than the preferred one leads. */
+  readonly displaced = new Streak();
+  leaderMovedAtMs: MonoMs = -Infinity;
+  blockReportedAtMs: MonoMs = -Infinity;
+  private samples: number[] = [];
+
+  constructor(
+    public shard: MetaShard,
+    public leader: NodeId,
+    public usage: ShardUsage,
+  ) {}
+
+  get isMeasured(): boolean {
+    return this.samples.length === STEPS_PER_WINDOW;
+  }
+
+  update(state: MetaState, nowMs: MonoMs): void {
+    const { samplesKeys, splitLoad } = clusterSettingsOf(state);
+    const { usage } = this;
+    if (!samplesKeys) this.samples = [];
+    else if (usage.isMeasured) this.samples = [...this.samples, usage.load].slice(-STEPS_PER_WINDOW);
+    const sorted = this.samples.toSorted((a, b) => a - b);
+    const middle = (sorted.length - 1) / 2;
+    const load = ((sorted[Math.floor(middle)] ?? 0) + (sorted[Math.ceil(middle)] ?? 0)) / 2;
+    this.load = load;
+    this.known.update(true, nowMs);
+    this.hot.update(load >= splitLoad, nowMs);
+    this.busy.update(load >= splitLoad * SPREAD_LOAD_RATIO, nowMs);
+    this.displaced.update(this.leader !== this.shard.replicas[0]?.node, nowMs);
+  }
+
+  compareWith(next: ShardHistory, state: MetaState, nowMs: MonoMs): void {
+    const { splitBytes, splitLoad } = clusterSettingsOf(state);
+    const isBelow = (bytes: number, load: number): boolean =>
+      this.isMeasured &&
+      next.isMeasured &&
+      this.usage.bytes + next.usage.bytes < bytes * MERGE_RATIO &&
+      this.load + next.load < load * MERGE_RATIO;
+    this.smallWithNext.update(isBelow(splitBytes, splitLoad), nowMs);
+    this.tinyWithNext.update(isBelow(splitBytes * SPREAD_BYTES_RATIO, splitLoad * SPREAD_LOAD_RATIO), nowMs);
+  }
+}
+
+export class LoadHistories {
+  private readonly histories = new Map<GroupId, ShardHistory>();
+
+  /** Adds a round of reports. Returns the shards that have slots, by slot; null if one of them has no single leader's report. */
+  add(state: MetaState, reports: readonly LeaderReport[], nowMs: MonoMs): ShardHistory[] | null {
+    const rows = new Map<GroupId, { readonly node: NodeId; readonly usage: ShardUsage } | null>();
+    for (const { node, shards } of reports)
+      for (const usage of shards) rows.set(usage.shard, rows.has(usage.shard) ? null : { node, usage });
+    const shards = state.shards.filter(hasSlots).sort((a, b) => a.firstSlot - b.firstSlot);
+    const ids = new Set(shards.map(({ id }) => id));
+    for (const id of this.histories.keys()) if (!ids.has(id)) this.histories.delete(id);
+    const updated: ShardHistory[] = [];
+    for (const shard of shards) {
+      const row = rows.get(shard.id) ?? null;
+      if (row === null || !areSameSlots(row.usage, shard)) continue;
+      let history = this.histories.get(shard.id);
+      if (history === undefined || !areSameSlots(history.shard, shard))
+        this.histories.set(shard.id, (history = new ShardHistory(shard, row.node, row.usage)));
+      history.shard = shard;
+      history.leader = row.node;
+      history.usage = row.usage;
+      history.update(state, nowMs);
+      updated.push(history);
+    }
+    if (updated.length < shards.length) return null;
+    for (const [at, next] of updated.slice(1).entries()) updated[at]?.compareWith(next, state, nowMs);
+    return updated;
+  }
+}

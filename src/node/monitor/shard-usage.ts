@@ -1,0 +1,175 @@
+/**
+ * Measures the shards that this node leads, for the coordinator's balancing and for advice (docs/decisions/0114-balancing.md): their
+ * load, their size, and where a split would halve them. Load comes from the key sampler, so commands do no extra work for it.
+ */
+import {
+  activeLinks,
+  ByteWriter,
+  hasSlots,
+  type MetricsRegistry,
+  type MonoMs,
+  type Slot,
+  type SlotRange,
+} from '../../base/index.js';
+import {
+  SPREAD_BYTES_RATIO,
+  SPREAD_LOAD_RATIO,
+  splitPointOf,
+  STEPS_PER_WINDOW,
+} from '../../coordinator/index.js';
+import type { Gateway } from '../../gateway/index.js';
+import type { Replica } from '../../group/index.js';
+import type { Host } from '../../host/index.js';
+import { encodeAddLinks, type KeySampler } from '../../kv/index.js';
+import type { Clock, ShardUsage, SplitPoint } from '../../ports/index.js';
+import { clusterSettingsOf, type ClusterSettings } from '../../settings/index.js';
+import type { ClusterView } from '../cluster/cluster-view.js';
+import { estimateSlotSizes } from './slot-sizes.js';
+
+/** A gibibyte below the most that a shard can hold. */
+const WARNING_BYTES_MAX = 2.5 * 1024 ** 3;
+
+/** A shard of this size should have been split long ago. */
+export function tooLargeBytes({ splitBytes }: ClusterSettings): number {
+  return Math.min(2 * splitBytes, WARNING_BYTES_MAX);
+}
+
+export interface ShardUsageDeps {
+  readonly host: Pick<Host, 'all'>;
+  readonly view: Pick<ClusterView, 'state' | 'map'>;
+  readonly gateway: Pick<Gateway, 'askShard'>;
+  readonly clock: Clock;
+  readonly metrics: MetricsRegistry;
+}
+
+type SlotWeights = ReadonlyMap<Slot, number>;
+
+/** What is known of a shard since this node began to lead it. */
+interface Tenure {
+  readonly sinceMs: MonoMs;
+  /** Null before the first whole step. */
+  load: number | null;
+  sizes: { readonly atMs: MonoMs; readonly range: SlotRange; readonly point: SplitPoint | undefined } | null;
+}
+
+export class ShardMeter {
+  private readonly tenures = new WeakMap<Replica, Tenure>();
+  /** The uses of each slot in the steps of the last window, oldest first. */
+  private readonly steps: SlotWeights[] = [];
+  private stepBeganMs: MonoMs | null = null;
+
+  constructor(
+    private readonly deps: ShardUsageDeps,
+    private readonly sampler: KeySampler,
+  ) {
+    deps.metrics.gaugeValue(
+      'shards_too_large',
+      'Shards led here that hold twice `shards.splitBytes` or 2.5 GiB, and so are on their way to the size limit',
+      () => {
+        const bytesMin = tooLargeBytes(this.settings);
+        return this.led().filter(({ machine }) => (machine.memory?.charge ?? 0) >= bytesMin).length;
+      },
+    );
+  }
+
+  poll(nowMs: MonoMs): void {
+    const { loadWindowMs, splitBytes, splitsAutomatically } = this.settings;
+    const sampledBytesMin = splitBytes * (splitsAutomatically ? SPREAD_BYTES_RATIO : 1);
+    let hasSampled = false;
+    for (const replica of this.deps.host.all()) {
+      const { memory } = replica.machine;
+      if (memory === undefined) continue;
+      this.sendReadLinks(replica);
+      let tenure = this.tenures.get(replica);
+      if (!replica.serves) {
+        if (tenure !== undefined) this.tenures.delete(replica);
+        continue;
+      }
+      if (tenure === undefined)
+        this.tenures.set(replica, (tenure = { sinceMs: nowMs, load: null, sizes: null }));
+      const { sizes } = tenure;
+      const isDue = sizes?.range !== memory.ownership || nowMs - sizes.atMs >= loadWindowMs;
+      if (memory.charge < sampledBytesMin) tenure.sizes = null;
+      // A sample takes a few milliseconds, so each poll takes only one.
+      else if (isDue && !hasSampled) {
+        hasSampled = true;
+        const range = memory.ownership;
+        const slots = estimateSlotSizes(replica.machine, range.placements);
+        const point = splitPointOf(range, new Map(slots.map(({ slot, memoryBytes }) => [slot, memoryBytes])));
+        tenure.sizes = { atMs: nowMs, range, point };
+      }
+    }
+    this.stepBeganMs ??= nowMs;
+    if (nowMs - this.stepBeganMs >= loadWindowMs / STEPS_PER_WINDOW) this.endStep(this.stepBeganMs, nowMs);
+  }
+
+  usage(): ShardUsage[] {
+    const { samplesKeys, splitLoad } = this.settings;
+    return this.led().flatMap((replica) => {
+      const { memory } = replica.machine;
+      if (memory === undefined || !hasSlots(memory.ownership)) return [];
+      const { ownership } = memory;
+      const tenure = this.tenures.get(replica);
+      const load = samplesKeys ? (tenure?.load ?? null) : null;
+      return {
+        shard: replica.group,
+        firstSlot: ownership.firstSlot,
+        lastSlot: ownership.lastSlot,
+        bytes: memory.charge,
+        isMeasured: load !== null,
+        load: load ?? 0,
+        byLoad:
+          (load ?? 0) < splitLoad * SPREAD_LOAD_RATIO ? undefined : splitPointOf(ownership, this.uses()),
+        bySize: tenure?.sizes?.range === ownership ? tenure.sizes.point : undefined,
+        links: linksOf(replica, this.deps.clock),
+      };
+    });
+  }
+
+  private endStep(beganMs: MonoMs, nowMs: MonoMs): void {
+    const uses = this.sampler.takeSlotUses();
+    this.stepBeganMs = nowMs;
+    if (this.steps.push(uses) > STEPS_PER_WINDOW) this.steps.shift();
+    const sums = new Map<number, number>();
+    for (const [slot, count] of uses) {
+      const shard = this.deps.view.map.shardIdOfSlot(slot);
+      sums.set(shard, (sums.get(shard) ?? 0) + count);
+    }
+    for (const replica of this.led()) {
+      const tenure = this.tenures.get(replica);
+      if (tenure !== undefined && tenure.sinceMs <= beganMs)
+        tenure.load = Math.round((1000 * (sums.get(replica.group) ?? 0)) / (nowMs - beganMs));
+    }
+  }
+
+  /** The uses of each slot in the last window. */
+  private uses(): SlotWeights {
+    const sums = new Map<Slot, number>();
+    for (const step of this.steps)
+      for (const [slot, count] of step) sums.set(slot, (sums.get(slot) ?? 0) + count);
+    return sums;
+  }
+
+  /** Reads don't go through the log, so the links that they show are proposed here. If that fails, the next such read shows them again. */
+  private sendReadLinks({ group, machine }: Replica): void {
+    const links = machine.memory?.takeReadLinks() ?? null;
+    if (links === null) return;
+    const w = new ByteWriter(256);
+    encodeAddLinks(w, links);
+    this.deps.gateway.askShard(group, w.view(), () => undefined);
+  }
+
+  private led(): Replica[] {
+    return [...this.deps.host.all()].filter((replica) => replica.serves);
+  }
+
+  private get settings(): ClusterSettings {
+    return clusterSettingsOf(this.deps.view.state);
+  }
+}
+
+/** A shard's active links. Its log's time stands still while it is idle, so the wall clock ages them too. */
+export function linksOf({ machine }: Replica, clock: Clock): ShardUsage['links'] {
+  const { memory } = machine;
+  return memory === undefined ? [] : activeLinks(memory.links, memory.ownership.placements, clock.wallMs());
+}

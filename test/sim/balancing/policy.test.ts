@@ -1,0 +1,182 @@
+/** What the balancing policy does and leaves undone, in small modeled clusters. */
+import { expect, test } from 'vitest';
+import { must, SLOT_COUNT } from '../../../src/base/index.js';
+import { planToMigrate } from '../../../src/coordinator/index.js';
+import { areLeadersByLoad } from '../../../src/coordinator/planning/planner.js';
+import { encodeBeginPlan, encodePlanAction, encodeSetting } from '../../../src/meta/index.js';
+import { LoadModel, type ModelOptions } from './load-model.js';
+
+const MIB = 1024 ** 2;
+const AUTO = { 'shards.autoSplit': 'on' };
+
+/** Node 1 leads all shards that have any load. */
+function hotNode(load: number, options: Partial<ModelOptions> = {}): LoadModel {
+  const model = new LoadModel({ nodes: 3, shards: 9, ...options });
+  model.setShardLoads((shard) => (model.leaderOf(shard) === 1 ? load : 0));
+  return model;
+}
+
+test('a node that leads all hot shards gives some away, one at a time, and the planner leaves that alone', () => {
+  const model = hotNode(10_000);
+  expect(model.run(1.5)).toEqual([]);
+  const decisions = model.run(60);
+  expect(decisions).toHaveLength(2);
+  expect(decisions[0]).toMatch(
+    /^moving the leadership of shard \d \(\d+ ops\/s\) from node 1 to node \d: node 1 serves \d+ ops\/s \(300% of its share\), node \d serves 0 /,
+  );
+  expect(model.deviation()).toBeLessThan(0.01);
+  expect(model.plannerChanges).toBe(0);
+});
+
+test('leaders are spread by count again after an hour of light load, or when balancing is turned off', () => {
+  for (const isTurnedOff of [false, true]) {
+    const model = hotNode(10_000);
+    model.run(10);
+    model.setLoad(() => 0);
+    expect(model.run(55)).toEqual([]);
+    if (isTurnedOff) model.apply(encodeSetting('balance.load', 'off'));
+    expect(model.run(isTurnedOff ? 1 : 10)).toEqual([expect.stringMatching(/^spreading leaders by count/)]);
+    expect(areLeadersByLoad(model.state)).toBe(false);
+    model.setShardLoads(() => 1);
+    expect(model.deviation()).toBeLessThan(0.01);
+  }
+});
+
+test('a light load, short bursts and a load that no move can even out cause no change', () => {
+  expect(hotNode(1500).run(60)).toEqual([]);
+  expect(hotNode(10_000, { settings: { 'balance.load': 'off' } }).run(60)).toEqual([]);
+
+  const bursty = hotNode(0);
+  for (let burst = 0; burst < 20; burst++) {
+    bursty.setShardLoads((shard) => (bursty.leaderOf(shard) === 1 ? 50_000 : 0));
+    bursty.run(0.5);
+    bursty.setLoad(() => 0);
+    bursty.run(1.5);
+  }
+  expect(bursty.decisions).toEqual([]);
+
+  const fourOnThree = new LoadModel({ nodes: 3, shards: 4 });
+  fourOnThree.setLoad(() => 10);
+  expect(fourOnThree.run(600).length).toBe(0);
+});
+
+test('nothing moves while a node is down, and nothing moves to a preferred leader that does not lead', () => {
+  const model = hotNode(10_000, { shards: 12 });
+  model.down.add(3);
+  expect(model.run(30)).toEqual([]);
+  model.down.clear();
+  model.displaced.set(
+    must(
+      model.shards.find((shard) => model.leaderOf(shard) === 3),
+      'a shard',
+    ).id,
+    2,
+  );
+  expect(model.run(2.5)).toEqual([]);
+  model.run(30);
+  expect(model.nodeLoads().map(Math.round)).toEqual([20_000, 20_000, 0]);
+});
+
+test('a node with twice the weight gets twice the load', () => {
+  const model = new LoadModel({ nodes: 3, shards: 24, weightOf: (node) => (node === 2 ? 2 : 1) });
+  model.setShardLoads(() => 2000);
+  model.run(60);
+  expect(must(model.nodeLoads()[1], 'a node') / 24_000).toBeCloseTo(1, 0.7);
+});
+
+test('replicas are exchanged where no leadership can move, unless rebalancing is manual', () => {
+  const options = { nodes: 4, shards: 16, replicas: 1 };
+  const model = hotNode(10_000, options);
+  expect(model.run(3.5)).toEqual([]);
+  expect(model.run(60)).toEqual(new Array(3).fill(expect.stringMatching(/^moving a replica .* in exchange/)));
+  expect(model.deviation()).toBeLessThan(0.01);
+  expect(model.plannerChanges).toBe(0);
+  expect(hotNode(10_000, { ...options, settings: { rebalance: 'manual' } }).run(60)).toEqual([]);
+});
+
+test('a replica that an operator has migrated stays for an hour', () => {
+  const model = new LoadModel({ nodes: 4, shards: 5, replicas: 1 });
+  const holding = (node: number) => model.shards.filter((shard) => model.leaderOf(shard) === node);
+  const from = must(
+    [1, 2, 3, 4].find((node) => holding(node).length === 2),
+    'a node',
+  );
+  const to = (from % 4) + 1;
+  const [moved, staying] = [must(holding(from)[0], 'a shard').id, must(holding(to)[0], 'a shard').id];
+  const facts = { isAlive: () => true, isGivenUp: () => false, isAvoided: () => false };
+  const decision = planToMigrate(model.state, facts, moved, from, to);
+  model.apply(encodeBeginPlan(must('plan' in decision ? decision.plan : null, 'a plan')));
+  model.setShardLoads(({ id }) => (id === moved ? 30_000 : id === staying ? 10_000 : 0));
+  model.run(55);
+  expect(holding(to).map(({ id }) => id)).toEqual([moved]);
+});
+
+test('a large shard splits at the median of its data, but only if automatic splits are on', () => {
+  for (const settings of [{}, AUTO]) {
+    const model = new LoadModel({ nodes: 3, shards: 1, settings });
+    model.setBytes((slot) => (slot < 2000 ? 0.75 * MIB : 0));
+    const split =
+      /^splitting shard 1 at slot (99\d|10\d\d): it holds 1500 MiB, and shards.splitBytes is 1024 MiB$/;
+    expect(model.run(180)).toEqual(settings === AUTO ? [expect.stringMatching(split)] : []);
+  }
+});
+
+test('a hot slot is isolated by two splits, and then left alone', () => {
+  const model = new LoadModel({ nodes: 3, shards: 1, settings: AUTO });
+  model.setLoad((slot) => (slot === 9000 ? 100_000 : 60_000 / SLOT_COUNT));
+  expect(model.run(5)).toEqual([]);
+  model.run(55);
+  expect(model.shards).toHaveLength(3);
+  expect(model.shards).toContainEqual(expect.objectContaining({ firstSlot: 9000, lastSlot: 9000 }));
+  expect(Math.max(...model.nodeLoads())).toBeCloseTo(100_000);
+  expect(model.decisions.at(-1)).toMatch(/^not splitting shard \d: .* nearly all of that is in one slot$/);
+});
+
+test('E229 a hot, large shard with linked keys is not split, and that is reported once an hour', () => {
+  const model = new LoadModel({ nodes: 6, shards: 1, settings: AUTO });
+  model.setLoad(() => 10);
+  model.setBytes(() => 0.1 * MIB);
+  model.links = [{ databases: 1, prefix: 'bull:', usedMs: 0 }];
+  expect(model.run(110)).toEqual(
+    new Array(2).fill(expect.stringMatching(/^not splitting shard 1: .*together/)),
+  );
+  expect(model.decisions.join()).not.toContain('bull');
+});
+
+test.each([
+  ['data', 1024 * MIB - 1, 0],
+  ['load', 0, 50_000],
+])(
+  'one shard spreads over nine nodes if it has %s, and merges back an hour after that is gone',
+  (_, bytes, load) => {
+    const model = new LoadModel({ nodes: 9, shards: 1, settings: AUTO });
+    expect(model.run(90)).toEqual([]);
+    model.setBytes(() => bytes / SLOT_COUNT);
+    model.setLoad(() => load / SLOT_COUNT);
+    model.run(60);
+    expect(new Set(model.shards.flatMap(({ replicas }) => replicas.map(({ node }) => node))).size).toBe(9);
+    expect(model.run(180)).toEqual([]);
+    model.setBytes(() => 1);
+    model.setLoad(() => 0);
+    expect(model.run(55)).toEqual([]);
+    model.run(240);
+    expect(model.shards).toMatchObject([{ firstSlot: 0, lastSlot: SLOT_COUNT - 1 }]);
+  },
+);
+
+test('small shards do not merge if that would leave nodes empty and the data is worth spreading', () => {
+  const model = new LoadModel({ nodes: 6, shards: 4, settings: AUTO });
+  model.setBytes(() => (100 * MIB) / SLOT_COUNT);
+  model.run(300);
+  expect(model.shards).toHaveLength(2);
+  expect(model.decisions.filter((text) => !text.startsWith('merging'))).toEqual([]);
+});
+
+test('after an operator aborts an automatic split, the next one waits ten minutes', () => {
+  const model = new LoadModel({ nodes: 3, shards: 1, settings: AUTO });
+  model.setBytes(() => 0.1 * MIB);
+  expect(model.run(1.5)).toHaveLength(1);
+  model.apply(encodePlanAction(1, 'abort'));
+  expect(model.run(10)).toEqual([]);
+  expect(model.run(2)).toHaveLength(1);
+});

@@ -1,0 +1,144 @@
+/** Each kind of automatic change with whole nodes in simulated time, under real commands. Windows are short, and limits low. */
+import { expect, test } from 'vitest';
+import { hasSlot, hasSlots, must, slotOfKey } from '../../../src/base/index.js';
+import type { MetaShard } from '../../../src/meta/index.js';
+import { PlainWorld } from '../worlds/plain-world.js';
+
+const WINDOW_MS = 3000;
+
+class BalancedWorld extends PlainWorld {
+  constructor(shards: number, seed: number, options: ConstructorParameters<typeof PlainWorld>[2] = {}) {
+    super(shards, seed, options);
+    this.until('coordinated', 10_000, () => (this.look() === null ? 'no coordinator' : null));
+    this.set('balance.windowMs', String(WINDOW_MS));
+    this.set('balance.loadMin', '100');
+  }
+
+  get shards(): MetaShard[] {
+    return (this.checkers.truth.state?.shards ?? []).filter(hasSlots);
+  }
+
+  get plans(): string[] {
+    return (this.checkers.truth.state?.plans ?? []).map(({ kind, state }) => `${kind} ${state}`);
+  }
+
+  decisions(): string[] {
+    let texts: string[] = [];
+    const request = { afterId: 0, sinceMs: 0, limit: 0, kinds: ['balance'], forwarded: false };
+    this.run(1500);
+    this.cluster.call(this.leaderOf(0), 'events', request, (_, response) => {
+      texts = response?.events.map(({ text }) => text) ?? [];
+    });
+    this.run(100);
+    return texts;
+  }
+
+  /** Reads the keys four times a second, until `isDone` or for `ms`. */
+  read(keys: readonly string[], ms: number, isDone?: () => boolean): void {
+    for (const endMs = this.loop.now() + ms; this.loop.now() < endMs && isDone?.() !== true; this.run(230))
+      expect(this.ask(['EXISTS', ...keys]).join()).not.toContain('error');
+    if (isDone !== undefined) expect(isDone()).toBe(true);
+  }
+
+  /** Forty keys in each shard that node 1 leads, and a test of whether those shards all have different leaders now. */
+  keysOfNodeOne(): [keys: string[], isSpread: () => boolean] {
+    const hot = this.shards.filter(({ replicas }) => replicas[0]?.node === 1);
+    const all = Array.from({ length: 1000 }, (_, i) => `k${i}`);
+    const keysIn = (shard: MetaShard): string[] =>
+      all.filter((key) => hasSlot(shard, slotOfKey(Buffer.from(key)))).slice(0, 40);
+    const leaders = () => hot.flatMap(({ id }) => this.cluster.leaders(id));
+    expect(hot.length).toBeGreaterThan(1);
+    return [hot.flatMap(keysIn), () => new Set(leaders()).size === hot.length];
+  }
+}
+
+test('the leaderships of hot shards move apart, and stay there under a new coordinator', () => {
+  const world = new BalancedWorld(9, 1);
+  const [keys, isSpread] = world.keysOfNodeOne();
+  world.read(keys, 90_000, isSpread);
+  const coordinator = world.leaderOf(0);
+  world.cluster.transfer(coordinator, 0, (coordinator.nodeId % 3) + 1);
+  world.read(keys, 30_000);
+  expect(isSpread()).toBe(true);
+  const move = /^moving the leadership of shard \d \(\d+ ops\/s\) from node 1 to node \d: node 1 serves \d+/;
+  expect(world.decisions()).toEqual([expect.stringMatching(move), expect.stringMatching(move)]);
+  expect(world.plans).toEqual([]);
+});
+
+test('a hot replica is exchanged for an idle one, and the planner does not undo that', () => {
+  const world = new BalancedWorld(6, 2, { replicas: 1 });
+  const [keys, isSpread] = world.keysOfNodeOne();
+  world.read(keys, 90_000, isSpread);
+  world.read(keys, 20_000);
+  expect(world.decisions()).toEqual([expect.stringMatching(/^moving a replica of shard \d .* in exchange/)]);
+  expect(world.plans).toEqual(['rebalance done']);
+});
+
+test('one shard spreads to added nodes by its data, and merges back once the data is gone', () => {
+  const world = new BalancedWorld(1, 3);
+  world.set('shards.splitBytes', '4mb');
+  world.set('shards.autoSplit', 'on');
+  const keys = world.fill('k', 400, 1000);
+  const contents = world.contents(keys);
+  world.run(15_000);
+  expect(world.plans).toEqual([]);
+  world.cluster.add();
+  world.until('split', 60_000, () => (world.plans.includes('split done') ? null : world.plans.join()));
+  expect(world.shards.flatMap(({ replicas }) => replicas.map(({ node }) => node))).toContain(4);
+  expect(world.contents(keys)).toBe(contents);
+
+  world.ask(['DEL', ...keys.slice(10)]);
+  const rest = world.contents(keys);
+  world.until('merged', 80 * WINDOW_MS, () =>
+    world.plans.includes('merge done') ? null : world.plans.join(),
+  );
+  expect(world.shards).toHaveLength(1);
+  expect(world.contents(keys)).toBe(rest);
+  expect(world.decisions()).toEqual([
+    expect.stringMatching(/^splitting shard 1 at slot \d+: it holds 39\d KiB, and node 4 has no replica$/),
+    expect.stringMatching(/^merging shard \d into shard \d: together they hold 10 KiB and serve 0 ops\/s$/),
+  ]);
+});
+
+test('a hot shard splits at the median of its load, and its halves get different leaders', () => {
+  const world = new BalancedWorld(1, 4);
+  world.set('shards.splitLoad', '300');
+  world.set('shards.autoSplit', 'on');
+  const slotOf = (key: string): number => slotOfKey(Buffer.from(key));
+  const keys = Array.from({ length: 400 }, (_, i) => `k${i}`).filter((key) => slotOf(key) < 4000);
+  const leaders = () => world.shards.flatMap(({ id }) => world.cluster.leaders(id));
+  world.read(keys, 90_000, () => new Set(leaders()).size === 2);
+  const kept = keys.filter((key) => hasSlot(must(world.shards[0], 'a shard'), slotOf(key)));
+  expect(Math.abs(kept.length / keys.length - 0.5)).toBeLessThan(0.1);
+  expect(world.decisions()[0]).toMatch(/^splitting shard 1 at slot \d+: it serves \d+ ops\/s, and node \d/);
+});
+
+const SPLIT = { action: 'split', group: 1, at: 0, parts: 0, nodes: [], force: false } as const;
+
+test('E229 keys that are linked during the copy abort the split at the seal; the record survives a restart, and moves along', () => {
+  const world = new BalancedWorld(1, 5);
+  world.set('shards.copyBytesPerSecondMax', '64kb');
+  world.fill('k', 400, 1000);
+  expect(world.manage(SPLIT)).toMatchObject({ plan: { id: 1 } });
+  world.until('copying', 10_000, () => (world.plan(1)?.handOver?.phase === 'copying' ? null : 'not yet'));
+  world.ask(['RPUSH', 'jobs:a', 'x'], ['LMOVE', 'jobs:a', 'jobs:b', 'LEFT', 'LEFT']);
+  world.until('aborted', 30_000, () => (world.plan(1)?.state === 'aborted' ? null : world.plans.join()));
+  expect(world.plan(1)?.handOver?.note).toMatch(/together.*--force/);
+
+  for (const machine of world.cluster.machines) world.cluster.crash(machine, 'kill');
+  for (const machine of world.cluster.machines) world.cluster.start(machine);
+  world.until('ready', 30_000, () => (world.cluster.ready && world.look() !== null ? null : 'not ready'));
+  const refusal = /^REFUSED: .*keys with the prefix jobs:.*quorate place prefix jobs:.*--force/;
+  expect(world.manage(SPLIT)).toMatch(refusal);
+
+  expect(world.manage({ ...SPLIT, force: true })).toMatchObject({ plan: { id: 2 } });
+  world.until('split', 30_000, () => (world.plan(2)?.state === 'done' ? null : world.plans.join()));
+  expect(world.manage({ ...SPLIT, group: must(world.shards[1], 'the new shard').id })).toMatch(refusal);
+});
+
+test('a read of several slots links its keys too', () => {
+  const world = new BalancedWorld(1, 6);
+  world.ask(['SUNION', 'tags:a', 'tags:b']);
+  world.run(500);
+  expect(world.manage(SPLIT)).toMatch(/^REFUSED: .*keys with the prefix tags:/);
+});
