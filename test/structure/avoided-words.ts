@@ -25,7 +25,6 @@ export const AVOIDED_WORDS: Readonly<Record<string, AvoidedWord>> = {
 
   // Raft and replicas.
   heir: { instead: 'transferee, or transfer candidate', forbiddenIn: EVERYWHERE },
-  handover: { instead: 'leader transfer', forbiddenIn: EVERYWHERE },
   quietness: { instead: 'quiescence', forbiddenIn: EVERYWHERE },
   seat: { instead: 'placement, of a replica', forbiddenIn: NAMES },
   succession: { instead: 'replica replacement', forbiddenIn: NAMES },

@@ -156,7 +156,7 @@ function change(move: Move, { members, isJoint, leader }: OrderResponse, facts: 
   const remove = leaving.map(({ replica }) => replica);
   if (leaving.some(({ node }) => node === leader) && staying.length > 0) {
     const hasChanged = leaving.length < move.drop.length || waiting.length < move.add.length;
-    return facts.isAborting && !hasChanged ? advance('aborting') : order('hand_over', { remove });
+    return facts.isAborting && !hasChanged ? advance('aborting') : order('transfer_leader', { remove });
   }
   return order('change', { promote: waiting.map(({ replica }) => replica), remove });
 }

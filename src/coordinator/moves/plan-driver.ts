@@ -197,7 +197,7 @@ export class PlanDriver {
         );
         return;
       case 'order':
-        if (step.action === 'hand_over' && plan.state === 'paused') {
+        if (step.action === 'transfer_leader' && plan.state === 'paused') {
           // The group may get another leader for other reasons.
           track.seen = null;
           track.notBeforeMs = nowMs + POLL_MS;
@@ -259,13 +259,13 @@ export class PlanDriver {
     };
     this.ports.order(node, request, (failure, response) => {
       track.isBusy = false;
-      if (action === 'hand_over') this.countPause(failure, response, pauseMsMax);
+      if (action === 'transfer_leader') this.countPause(failure, response, pauseMsMax);
       if (response === null) {
         // The order may have failed because the last answer is out of date: ask the group again first.
         track.seen = null;
         this.backOff(track);
         // Writes had to wait for nothing.
-        if (action === 'hand_over' && failure?.code === 'TARGET_TOO_SLOW')
+        if (action === 'transfer_leader' && failure?.code === 'TARGET_TOO_SLOW')
           track.notBeforeMs = this.polledAtMs + TRANSFER_RETRY_MS;
         this.ports.logger.debug('order not obeyed', { plan: plan.id, group: move.group, action, ...failure });
         return;

@@ -142,7 +142,7 @@ export class CompactTable implements Table {
       if (store.versionOf(position) !== version) continue;
       store.view(position, into);
       if (this.hashAt(position, into) !== hash) continue;
-      if (found < 0 || this.compareTwins(position, found) < 0) found = position;
+      if (found < 0 || this.breakTie(position, found) < 0) found = position;
     }
     if (found < 0) return false;
     store.view(found, into);
@@ -151,7 +151,7 @@ export class CompactTable implements Table {
   }
 
   /** Orders items from different shards that have the same hash and version, so that their positions don't decide. */
-  private compareTwins(a: number, b: number): number {
+  private breakTie(a: number, b: number): number {
     const [first, second] = [new Item(), new Item()];
     this.store.view(a, first);
     this.store.view(b, second);
@@ -648,7 +648,7 @@ export class CompactTable implements Table {
       if (own >= hash) list.push({ hash: own, version: scratch.version, position });
     }
     return list.sort(
-      (a, b) => a.hash - b.hash || a.version - b.version || this.compareTwins(a.position, b.position),
+      (a, b) => a.hash - b.hash || a.version - b.version || this.breakTie(a.position, b.position),
     );
   }
 

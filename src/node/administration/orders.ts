@@ -140,7 +140,7 @@ export class Orders {
         }
         return;
       }
-      case 'hand_over':
+      case 'transfer_leader':
         this.transferLeader(replica, order, reply);
     }
   }

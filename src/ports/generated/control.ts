@@ -1475,7 +1475,7 @@ export const WRITE_CHECKPOINT_RESPONSE: pb.JsonMessageType<WriteCheckpointRespon
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { outcome: { type: 'string', enum: Object.keys(CHECKPOINT_OUTCOME_NAME) }, index: pb.SCALAR_SCHEMAS.uint64, bytes: pb.SCALAR_SCHEMAS.uint64, tookMs: pb.SCALAR_SCHEMAS.uint32, detail: pb.SCALAR_SCHEMAS.string }, [], []),
 });
 
-const ORDER_ACTION = { observe: 1, add: 2, change: 3, hand_over: 4, gone: 5, succeed: 7 } as const;
+const ORDER_ACTION = { observe: 1, add: 2, change: 3, transfer_leader: 4, gone: 5, succeed: 7 } as const;
 export type OrderAction = keyof typeof ORDER_ACTION;
 
 export interface ReplicaPlacement {

@@ -127,9 +127,9 @@ const STATE_MUTANTS: readonly Mutant[] = [
       swarm: { nodes: 3, replicas: 3, memory: { bytesMax: 0, itemsMax: 8 } },
     },
     file: 'src/kv/requests/internal-commands.ts',
-    find: '    if (!state.findVersion(hash, version)) continue;\n',
-    replace: `    let isThere = state.findVersion(hash, version);
-    if (!isThere) state.table.scan(hash, found, () => {
+    find: "    if (!state.findVersion(hash, version, kind === 'reap' ? timestampMs : null)) continue;\n",
+    replace: `    let isThere = state.findVersion(hash, version, kind === 'reap' ? timestampMs : null);
+    if (!isThere && kind !== 'reap') state.table.scan(hash, found, () => {
       isThere = true;
       return false;
     });

@@ -131,7 +131,7 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
       { action: 'rebalance', ...asks },
       ...(['pause', 'resume', 'abort'] as const).map((action) => ({ action, plan: 1, ...asks })),
     ],
-    order: (['observe', 'add', 'hand_over', 'gone', 'succeed'] as const).map((action) => ({
+    order: (['observe', 'add', 'transfer_leader', 'gone', 'succeed'] as const).map((action) => ({
       ...order,
       ...seats,
       action,

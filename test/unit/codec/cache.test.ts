@@ -220,7 +220,7 @@ describe('unusual messages, according to proto3', () => {
 
   it('an operation without a kind, or with an unknown one, has none', () => {
     expect(first(operation()).kind).toBe(OperationKind.none);
-    expect(first(operation(bytes(0x8a, 0x01, 2, 8, 1))).kind).toBe(OperationKind.none);
+    expect(first(operation(bytes(0xfa, 0x01, 2, 8, 1))).kind).toBe(OperationKind.none);
   });
 
   it('unknown enum values are kept', () => {
@@ -262,7 +262,7 @@ describe('named constants', () => {
     const { none: _, ...kinds } = OperationKind;
     const fields = Object.fromEntries(
       (described('Operation').field ?? [])
-        .filter(({ number }) => number >= 3 && number !== 11 && number !== 12)
+        .filter(({ number }) => number >= 3 && ![11, 12, 17, 18].includes(number))
         .map((each) => [words(each.name).toUpperCase(), each.number]),
     );
     expect(named(kinds, '')).toEqual(fields);

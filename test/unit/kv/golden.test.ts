@@ -273,9 +273,18 @@ test('the golden files have a request of every op', () => {
     (file) => (readGolden(file) as { 'kv entries'?: string[] })['kv entries'] ?? [],
   );
   const own = Object.keys(LOGS).flatMap((name) => golden[name as keyof typeof LOGS].entries);
-  // `changes` is never in an entry.
+  // These reads are never in an entry.
+  const { readBatch, routeStatus } = readGolden('hand-over-v1.json') as Record<
+    'readBatch' | 'routeStatus',
+    string
+  >;
   const changes = fromHex((readGolden('kv-changes-v1.json') as { command: string }).command);
-  const ops = [...[...own, ...others].flatMap(requestsOf), changes].map(([op]) => op);
+  const ops = [
+    ...[...own, ...others].flatMap(requestsOf),
+    changes,
+    fromHex(readBatch),
+    fromHex(routeStatus),
+  ].map(([op]) => op);
   expect(new Set(ops)).toEqual(new Set(Object.values(Op)));
 });
 

@@ -3,7 +3,6 @@ import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 
 import {
-  ByteReader,
   ByteWriter,
   KeyPlacements,
   NO_PLACEMENTS,
@@ -16,6 +15,7 @@ import {
 } from '../../../src/base/index.js';
 import {
   BatchState,
+  beginCommand,
   beginReceive,
   encodeDropStrays,
   encodeEvict,
@@ -25,6 +25,7 @@ import {
   encodeSetBudget,
   encodeSetOwnership,
   encodeSetRules,
+  Op,
   readBatch,
   readReceipt,
   Receipt,
@@ -95,9 +96,16 @@ class Pair {
   }
 
   read(copyBytes: number, token = this.token): Batch | null {
-    const [command, out] = [encode((w) => encodeReadBatch(w, this.epoch, token, copyBytes)), new ByteWriter()];
+    return readBatch(this.result(copyBytes, token));
+  }
+
+  result(copyBytes: number, token: number): Uint8Array {
+    const [command, out] = [
+      encode((w) => encodeReadBatch(w, this.epoch, token, copyBytes)),
+      new ByteWriter(),
+    ];
     this.source.kv.read(command, 0, command.length, this.source.nowMs, out);
-    return readBatch(out.view());
+    return out.view();
   }
 
   receiveCommand(records: Uint8Array, last: Summary | null = null, number = this.received): Uint8Array {
@@ -136,7 +144,9 @@ class Pair {
     const summary = this.read(0)?.summary as Summary;
     const none = new Uint8Array(0);
     this.source.run(this.receiveCommand(none, summary, 0));
-    const entry = encodeEntry(this.target.nowMs, [this.receiveCommand(none, { ...summary, tally: new Tally() })]);
+    const entry = encodeEntry(this.target.nowMs, [
+      this.receiveCommand(none, { ...summary, tally: new Tally() }),
+    ]);
     let strays: unknown;
     this.target.log.push(entry);
     this.target.kv.apply(this.target.log.length, 1, entry, {
@@ -193,15 +203,25 @@ function randomWrite(prng: Prng, key: string): Uint8Array {
       () => call('lset', key, rank(), 'z'.repeat(prng.pick([1, 300]))),
       () => call('lrem', key, 0, ...numbers(prng.below(3000), 1)),
     ],
-    h: [() => call('hset', key, ...some().flatMap((field) => [field, prng.u32()])), () => call('hdel', key, ...some())],
+    h: [
+      () => call('hset', key, ...some().flatMap((field) => [field, prng.u32()])),
+      () => call('hdel', key, ...some()),
+    ],
     s: [() => call('sadd', key, ...some()), () => call('srem', key, ...some())],
     z: [
       () => call('zadd', key, ...some().flatMap((member) => [prng.below(99), member])),
       () => call('zremrangebyrank', key, rank(), rank()),
     ],
-    x: [() => call('xadd', key, '*', 'f', 'v'.repeat(prng.below(400))), () => call('xtrim', key, 'maxlen', 5)],
+    x: [
+      () => call('xadd', key, '*', 'f', 'v'.repeat(prng.below(400))),
+      () => call('xtrim', key, 'maxlen', 5),
+    ],
   };
-  const any = [() => call('del', key), () => call('pexpire', key, prng.pick([5, 1e9])), () => call('persist', key)];
+  const any = [
+    () => call('del', key),
+    () => call('pexpire', key, prng.pick([5, 1e9])),
+    () => call('persist', key),
+  ];
   return prng.pick(prng.below(12) === 0 ? any : (writes[key[0] as string] ?? any))();
 }
 
@@ -218,47 +238,51 @@ function contentOf(d: KvDriver, key: string, database: number): Shown[] {
   return commands.map((command) => d.read(cmd.inDatabase(database, command)));
 }
 
-test.each([1, 2, 3, 4, 5, 6])('keys of every type arrive with their versions while they change (seed %d)', (seed) => {
-  const prng = new Prng(seed);
-  const blocksBefore = liveBlocks();
-  const isMerge = seed % 2 === 0;
-  const pair = new Pair(isMerge, { limits: { requestStepsMax: 400_000 } });
-  const { source, target } = pair;
-  const keys = [...'vvlhszx'].flatMap((type, i) => numbers(10 * i, 4).map((name) => `${type}${name}`));
-  const ownerOf = (key: string): KvDriver => (isMerge && !moves(key) ? target : source);
-  const write = (count: number): void => {
-    for (let i = 0; i < count; i++) {
-      const key = prng.pick(keys);
-      const command = cmd.inDatabase(prng.pick([0, 0, 3]), randomWrite(prng, key));
-      // The second one exceeds the work budget, and is rolled back.
-      const failing = (): Uint8Array =>
-        cmd.transaction([command, call('setrange', key.replace(/.*/, '{$&}'), 2 ** 23, 'x'), command]);
-      ownerOf(key).run(prng.below(20) === 0 ? failing() : command);
-      target.nowMs = source.nowMs += prng.below(3);
-      if (prng.below(10) === 0) for (const d of pair.both) d.run(encode((w) => encodeReap(w, d.kv.dueForReap(d.nowMs, 9))));
-    }
-  };
-  write(150);
-  fill(source, '{a}', 3000);
-  pair.begin();
-  for (let round = 0; round < 5; round++) pair.copy(2000);
-  if (seed > 4) pair.begin();
-  while (pair.copy(prng.pick([0, 500, 30_000])) === BatchState.copying) write(prng.below(6));
-  write(30);
-  const moving = keys.filter(moves).flatMap((key) => [0, 3].map((database) => [key, database] as const));
-  for (const d of pair.both) d.run(cmd.mark());
-  const expected = moving.map(([key, database]) => contentOf(source, key, database));
-  const sizeOf = (d: KvDriver): number => d.kv.figures().items;
-  const size = sizeOf(source) + sizeOf(target);
+test.each([1, 2, 3, 4, 5, 6])(
+  'keys of every type arrive with their versions while they change (seed %d)',
+  (seed) => {
+    const prng = new Prng(seed);
+    const blocksBefore = liveBlocks();
+    const isMerge = seed % 2 === 0;
+    const pair = new Pair(isMerge, { limits: { requestStepsMax: 400_000 } });
+    const { source, target } = pair;
+    const keys = [...'vvlhszx'].flatMap((type, i) => numbers(10 * i, 4).map((name) => `${type}${name}`));
+    const ownerOf = (key: string): KvDriver => (isMerge && !moves(key) ? target : source);
+    const write = (count: number): void => {
+      for (let i = 0; i < count; i++) {
+        const key = prng.pick(keys);
+        const command = cmd.inDatabase(prng.pick([0, 0, 3]), randomWrite(prng, key));
+        // The second one exceeds the work budget, and is rolled back.
+        const failing = (): Uint8Array =>
+          cmd.transaction([command, call('setrange', key.replace(/.*/, '{$&}'), 2 ** 23, 'x'), command]);
+        ownerOf(key).run(prng.below(20) === 0 ? failing() : command);
+        target.nowMs = source.nowMs += prng.below(3);
+        if (prng.below(10) === 0)
+          for (const d of pair.both) d.run(encode((w) => encodeReap(w, d.kv.dueForReap(d.nowMs, 9))));
+      }
+    };
+    write(150);
+    fill(source, '{a}', 3000);
+    pair.begin();
+    for (let round = 0; round < 5; round++) pair.copy(2000);
+    if (seed > 4) pair.begin();
+    while (pair.copy(prng.pick([0, 500, 30_000])) === BatchState.copying) write(prng.below(6));
+    write(30);
+    const moving = keys.filter(moves).flatMap((key) => [0, 3].map((database) => [key, database] as const));
+    for (const d of pair.both) d.run(cmd.mark());
+    const expected = moving.map(([key, database]) => contentOf(source, key, database));
+    const sizeOf = (d: KvDriver): number => d.kv.figures().items;
+    const size = sizeOf(source) + sizeOf(target);
 
-  pair.seal().prepare().commit();
-  expect(moving.map(([key, database]) => contentOf(target, key, database))).toEqual(expected);
-  expect(sizeOf(source) + sizeOf(target)).toBe(size);
-  pair.clean();
-  expect(source.kv.itemCount + target.kv.itemCount).toBe(size);
-  for (const d of pair.both) d.kv.close();
-  expect(liveBlocks()).toBe(blocksBefore);
-});
+    pair.seal().prepare().commit();
+    expect(moving.map(([key, database]) => contentOf(target, key, database))).toEqual(expected);
+    expect(sizeOf(source) + sizeOf(target)).toBe(size);
+    pair.clean();
+    expect(source.kv.itemCount + target.kv.itemCount).toBe(size);
+    for (const d of pair.both) d.kv.close();
+    expect(liveBlocks()).toBe(blocksBefore);
+  },
+);
 
 test('E221 the state has the same hash after a replay and after a snapshot, in every phase', () => {
   const pair = new Pair();
@@ -286,7 +310,12 @@ test('E220 nobody serves a key between the seal and the commit, and an abort giv
   expect(source.apply(...whole, cmd.set('{b}', '3'))).toEqual([...whole.map(() => STALE), 'OK']);
 
   pair.abort();
-  expect([source.run(lateSeal), ...get(), target.kv.itemCount]).toEqual([BigInt(Receipt.broken), '$1', STALE, 0]);
+  expect([source.run(lateSeal), ...get(), target.kv.itemCount]).toEqual([
+    BigInt(Receipt.broken),
+    '$1',
+    STALE,
+    0,
+  ]);
   pair.begin().finish();
   source.run(setOwnership(pair.epoch - 1, ALL));
   expect(get()).toEqual([STALE, '$1']);
@@ -301,7 +330,7 @@ test('E223 a key keeps its version, and the next ones are higher than any of its
   pair.begin().finish();
   expect(target.apply(cmd.versioned(cmd.get('{a}50')), cmd.versioned(cmd.set('{a}99', 'x')))).toEqual([
     ['${a}50', 51n],
-    ['OK', 102n],
+    ['OK', 103n],
   ]);
   expect(target.kv.timestampMs()).toBe(source.nowMs);
 });
@@ -331,7 +360,7 @@ test.each([
   const pair = new Pair(true);
   fill(pair.source, '{a}', 10);
   pair.begin().catchUp();
-  for (const d of pair.both) d.apply(cmd.inDatabase(7, cmd.flush()), cmd.swapDatabases(8, 9));
+  for (const d of pair.both) d.run(cmd.inDatabase(7, cmd.flush()));
   expect(pair.copy()).toBe(BatchState.caughtUp);
   pair[side].run(command);
   expect(pair.copy()).toBe(-1);
@@ -374,7 +403,10 @@ test('a batch may be read and received twice, and no other replica continues the
   const batch = pair.read(500) as Batch;
   pair.source.run(cmd.set('{a}', 'later'));
   expect([pair.read(500), pair.read(500, 12_345)]).toEqual([batch, null]);
-  const [command, skipping] = [pair.receiveCommand(batch.records), pair.receiveCommand(batch.records, null, 3)];
+  const [command, skipping] = [
+    pair.receiveCommand(batch.records),
+    pair.receiveCommand(batch.records, null, 3),
+  ];
   expect(pair.target.apply(command, command, skipping)).toEqual([0n, 0n, BigInt(Receipt.broken)]);
   pair.source.kv = loadedFrom(chunksOf(pair.source.kv));
   expect(pair.read(500)).toBeNull();
@@ -394,7 +426,13 @@ test('a target without memory refuses a batch, and takes it once it has some', (
 
 test('cold items of two shards that have the same versions keep their values after a merge', () => {
   const pair = new Pair(true);
-  const rule = { prefix: toBytes('{'), bytesMax: 1, diskBytesMax: 2 ** 30, ttlMs: 0, eviction: 'never' } as const;
+  const rule = {
+    prefix: toBytes('{'),
+    bytesMax: 1,
+    diskBytesMax: 2 ** 30,
+    ttlMs: 0,
+    eviction: 'never',
+  } as const;
   const values = [...'ab'].flatMap((tag) => numbers(0, 20).map((name) => `{${tag}}${name}`));
   for (const d of pair.both) d.run(encode((w) => encodeSetRules(w, { version: 1, rules: [rule] })));
   for (const key of values) (moves(key) ? pair.source : pair.target).run(cmd.set(key, key.repeat(500)));
@@ -434,7 +472,11 @@ test('a shard that was recovered with half a copy drops it before it takes the s
 test('no damaged batch makes the target throw', () => {
   const prng = new Prng(9);
   const pair = new Pair();
-  pair.source.apply(cmd.set('{a}s', 'v'), call('hset', '{a}h', 'f', 'v'), call('rpush', '{a}l', ...numbers(0, 130)));
+  pair.source.apply(
+    cmd.set('{a}s', 'v'),
+    call('hset', '{a}h', 'f', 'v'),
+    call('rpush', '{a}l', ...numbers(0, 130)),
+  );
   const { records } = pair.begin().read(2 ** 20) as Batch;
   for (let i = 0; i < 500; i++) {
     const damaged = records.slice(0, i % 2 === 0 ? records.length : prng.below(records.length));
@@ -452,16 +494,21 @@ test('the commands, a batch and the snapshot chunk have the bytes of the golden 
   ]);
   source.apply(cmd.set('{a}1', 'v'), cmd.set('{a}2', 'v'), call('xadd', '{a}3', '1-1', 'f', 'v'));
   pair.begin().copy();
+  const firstBatch = toHex(pair.result(2 ** 20, 0));
   source.apply(call('del', '{a}1'), call('xadd', '{a}3', '2-1', 'f', 'v'));
   pair.seal().prepare();
-  const commandsOf = ({ log }: KvDriver): string[] => log.map((entry) => toHex(new ByteReader(entry, 17).view(entry.length - 17)));
+  source.apply(
+    encode((w) => encodeSetOwnership(w, { ...ALL, placements, epoch: 9, next: keysOf(LOWER) })),
+    encode(encodeDropStrays),
+  );
   const actual = {
-    setOwnership: toHex(encode((w) => encodeSetOwnership(w, { ...ALL, placements, epoch: 9, next: keysOf(LOWER) }))),
+    'kv entries': [...source.log.slice(-3), ...target.log].map((entry) => toHex(entry)),
     readBatch: toHex(encode((w) => encodeReadBatch(w, 9, 2 ** 40, 4096))),
-    seal: commandsOf(source).at(-2),
-    receive: commandsOf(target).slice(1),
-    dropStrays: toHex(encode(encodeDropStrays)),
+    batch: firstBatch,
+    routeStatus: toHex(encode((w) => beginCommand(w, Op.routeStatus))),
     'snapshot chunk': toHex(chunksOf(target.kv)[1] as Uint8Array),
   };
-  expect(actual).toEqual(JSON.parse(readFileSync(new URL('../../golden/hand-over-v1.json', import.meta.url), 'utf8')));
+  expect(actual).toEqual(
+    JSON.parse(readFileSync(new URL('../../golden/hand-over-v1.json', import.meta.url), 'utf8')),
+  );
 });

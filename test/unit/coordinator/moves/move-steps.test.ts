@@ -122,7 +122,7 @@ describe('a move', () => {
     const change = { action: 'change', promote: [4], remove: [1] };
     expect(nextStep(move('switching'), facts(seen(withLearner)))).toMatchObject(change);
     expect(nextStep(move('switching'), facts(seen(withLearner, { leader: 1 })))).toMatchObject({
-      action: 'hand_over',
+      action: 'transfer_leader',
       remove: [1],
     });
     expect(nextStep(move('switching'), facts(seen(withLearner, { isJoint: true })))).toMatchObject({

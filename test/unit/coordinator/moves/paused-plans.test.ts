@@ -56,8 +56,8 @@ beforeEach(() => {
     pausedMs: 0,
   };
   faked.answer = ({ action }) => {
-    if (action === 'hand_over') triedAtMs.push(nowMs);
-    return action === 'hand_over' ? refusal : seen;
+    if (action === 'transfer_leader') triedAtMs.push(nowMs);
+    return action === 'transfer_leader' ? refusal : seen;
   };
 });
 

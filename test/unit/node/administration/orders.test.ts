@@ -112,7 +112,7 @@ it('the first order of a term is executed once that term is durable', () => {
 it('for a group that another node leads it only answers whether a replica is gone', () => {
   const world = new World(7);
   expect(world.ask({ remove: [8] })).toMatchObject({ leader: 0 });
-  for (const action of ['observe', 'add', 'change', 'hand_over'] as const)
+  for (const action of ['observe', 'add', 'change', 'transfer_leader'] as const)
     expect(world.ask({ action }), action).toBe('NOT_LEADER');
   expect(world.ask({ clusterId: 'other' })).toBe('WRONG_CLUSTER');
   expect(world.fenced()).toEqual({ wrong_cluster: 1 });
@@ -152,17 +152,17 @@ it('a change that expects another configuration is counted as fenced, other refu
 it('a leader transfer that failed says whether writes paused for it', () => {
   const world = new World(7);
   world.replica.serves = true;
-  expect(world.ask({ action: 'hand_over' })).toBe('UNAVAILABLE');
+  expect(world.ask({ action: 'transfer_leader' })).toBe('UNAVAILABLE');
   world.transfer.hasPaused = true;
-  expect(world.ask({ action: 'hand_over' })).toBe('TARGET_TOO_SLOW');
+  expect(world.ask({ action: 'transfer_leader' })).toBe('TARGET_TOO_SLOW');
   world.transfer.to = 0;
-  expect(world.ask({ action: 'hand_over' })).toBe('UNAVAILABLE');
+  expect(world.ask({ action: 'transfer_leader' })).toBe('UNAVAILABLE');
 });
 
 it('a leader transfer of a move that is over costs no pause: it expects an earlier configuration', () => {
   const world = new World(7);
   world.replica.serves = true;
   world.transfer.hasPaused = true;
-  expect(world.ask({ action: 'hand_over', expectedVersion: 1 })).toBe('REFUSED');
+  expect(world.ask({ action: 'transfer_leader', expectedVersion: 1 })).toBe('REFUSED');
   expect(world.fenced()).toEqual({ wrong_configuration_version: 1 });
 });

@@ -1,6 +1,6 @@
 /**
  * Bytes of entries, commands, results, snapshots and node values, pinned: what this program writes must be what is in
- * test/golden/state-v1.json and meta-v9.json, and what is there must give the same state. A change of a layout
+ * test/golden/state-v1.json and meta-v10.json, and what is there must give the same state. A change of a layout
  * is a new version byte and a new golden file.
  */
 import { readFileSync } from 'node:fs';
@@ -43,7 +43,7 @@ function readGolden(name: string): Record<string, Sample> {
 }
 
 const golden = readGolden('state-v1.json');
-const goldenMeta = readGolden('meta-v9.json');
+const goldenMeta = readGolden('meta-v10.json');
 
 /** The parts of a sample. */
 function bytesOf(name: string, from = golden): Uint8Array[] {

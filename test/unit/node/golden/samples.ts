@@ -1,6 +1,6 @@
 /**
  * One sample of everything that state machines and nodes write: what test/golden/state-v1.json and
- * meta-v9.json were made from.
+ * meta-v10.json were made from.
  */
 import { ByteWriter, QuorateError } from '../../../../src/base/index.js';
 import {
