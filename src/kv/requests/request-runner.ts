@@ -372,7 +372,8 @@ export class RequestRunner {
     if (this.pop !== null) recordPop(this.context, state, this.pop, mark);
     this.pop = null;
     if (this.isInSession) state.sessions.keep(out.buffer, mark, out.length);
-    if (this.context.usedKeys.isTracking) this.recordLink();
+    // A request that fails changes nothing, not even the links.
+    if (this.context.usedKeys.isTracking && out.buffer[mark] !== Tag.error) this.recordLink();
     work.spend(stepsForBytes(out.length - mark));
     this.debt?.onRequest(Math.min(this.allowedSteps, this.allowedSteps - work.stepsLeft));
     state.isReading = false;

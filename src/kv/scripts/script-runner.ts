@@ -153,6 +153,7 @@ export function* runEval(
     out,
   );
   endReply(out, begunAt);
+  if (!succeeded && transaction === null) c.usedKeys.isTracking = false;
   if (!succeeded && savepoint !== null) yield* state.rollBack(savepoint);
   if (succeeded && host.messages !== null) putMessagesBefore(out, begunAt - REPLY_HEAD_BYTES, host.messages);
 }

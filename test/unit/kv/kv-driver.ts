@@ -21,6 +21,7 @@ import {
   finishTransaction,
   HeaderFlag,
   KvError,
+  NO_LINKS,
   Op,
   putDatabase,
   putWatchedKey,
@@ -31,6 +32,7 @@ import {
 } from '../../../src/kv/index.js';
 import type { SnapshotSource } from '../../../src/ports/index.js';
 import { call, callWith, type Argument } from '../../support/loop/commands.js';
+import type { ShardState } from '../../../src/kv/state/shard-state.js';
 
 export type Bytes = string | Uint8Array;
 
@@ -253,6 +255,16 @@ export function applyTo(kv: Kv, entry: Uint8Array, index: number): Shown[] {
     },
   });
   return results;
+}
+
+/** For comparing a command alone with the same in a transaction or a script, which also records its keys as linked. */
+export function hashWithoutLinks(kv: Kv): string {
+  const { state } = kv as unknown as { state: ShardState };
+  const { links } = state;
+  state.links = NO_LINKS;
+  const hash = kv.stateHash();
+  state.links = links;
+  return hash;
 }
 
 /** All chunks of a snapshot. */

@@ -119,6 +119,8 @@ describe('settings of the cluster', () => {
       scriptsEnabled: true,
       samplesKeys: true,
       rebalance: 'manual',
+      ...{ balancesLoad: true, loadMin: 5000, loadWindowMs: 60_000 },
+      ...{ splitsAutomatically: false, splitBytes: 1024 ** 3, splitLoad: 20_000 },
       movesPerNodeMax: 4,
       movesBytesPerSecondMax: 8 * 1024 ** 2,
       movesPauseMsMax: 50,

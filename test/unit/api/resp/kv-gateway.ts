@@ -30,6 +30,7 @@ import { slotRanges } from '../../../../src/topology/index.js';
 import { scriptRunner } from '../../../support/script-engine.js';
 import type { LeaderReplica } from '../../../../src/gateway/waiting/wait-queues.js';
 import type { Timers } from '../../../../src/ports/index.js';
+import { hashWithoutLinks } from '../../kv/kv-driver.js';
 
 interface Waiting {
   readonly shard: number;
@@ -190,8 +191,9 @@ export class KvGateway implements CommandGateway {
     }
   }
 
+  /** Leaves out the record of linked keys, so that a command in a transaction can be compared with the same one alone. */
   stateHash(shard: number): string {
-    return (this.machines[shard - 1] as Kv).stateHash();
+    return hashWithoutLinks(this.machines[shard - 1] as Kv);
   }
 
   lastVersion(shard: number): number {

@@ -23,7 +23,15 @@ import {
 } from '../../../../src/kv/index.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../../../../src/kv/rules/shard-rules.js';
 import { scriptOf, scriptRunner } from '../../../support/script-engine.js';
-import { chunksOf, cmd, KvDriver, loadedFrom, restOf, type Shown } from '../../kv/kv-driver.js';
+import {
+  chunksOf,
+  cmd,
+  hashWithoutLinks,
+  KvDriver,
+  loadedFrom,
+  restOf,
+  type Shown,
+} from '../../kv/kv-driver.js';
 import { encoded } from '../../kv/rules/rule-driver.js';
 import { KvGateway } from './kv-gateway.js';
 import {
@@ -75,7 +83,7 @@ function shardFor({ setup }: Example, options: Partial<KvOptions> = {}): KvDrive
 }
 
 function outcomeOf(shard: KvDriver, request: Uint8Array): { reply: Shown; hash: string } {
-  return { reply: shard.run(request), hash: shard.kv.stateHash() };
+  return { reply: shard.run(request), hash: hashWithoutLinks(shard.kv) };
 }
 
 function inScript(source: string, { database, words }: Call): Uint8Array {
@@ -265,7 +273,7 @@ describe.each(DATA_COMMAND_LIST.map((command) => [command.name, command] as cons
   test('with a key of another shard in any position, changes nothing', () => {
     for (const example of forms) {
       const shard = shardFor(example, PARTIAL);
-      const hash = shard.kv.stateHash();
+      const hash = hashWithoutLinks(shard.kv);
       for (const at of declaredKeys(example)) {
         const foreign = withWord(example, at, OTHER_KEY);
         const refused = { reply: '!STALE_MAP 0', hash };
@@ -339,7 +347,7 @@ describe.each(DATA_COMMAND_LIST.map((command) => [command.name, command] as cons
   test('inside a script, has the same effect as alone, and none if the script then fails', () => {
     for (const example of examples) {
       const shard = shardFor(example);
-      const before = shard.kv.stateHash();
+      const before = hashWithoutLinks(shard.kv);
       const failed = outcomeOf(shard, inScript(CALL_AND_FAIL, example));
       expect(failed, nameOf(example)).toEqual({
         reply: expect.stringMatching(/^=-.*undo/) as string,
@@ -365,7 +373,7 @@ describe.each(DATA_COMMAND_LIST.map((command) => [command.name, command] as cons
       checkpoint.release();
       expect(outcomeOf(restored, requestOf(example)), nameOf(example)).toEqual(outcome);
       const later = loadedFrom(chunksOf(shard.kv), OPTIONS);
-      expect(later.stateHash(), nameOf(example)).toBe(outcome.hash);
+      expect(later.stateHash(), nameOf(example)).toBe(shard.kv.stateHash());
       later.close();
     }
   });

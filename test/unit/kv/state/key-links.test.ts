@@ -31,7 +31,9 @@ test('transactions, scripts and atomic commands link their keys by database and 
   expect(after(multi('user:1:a', 'user:1:b'))).toEqual(['1 user:1:']);
   expect(after(multi('user:1:a', 'user:1:b'), multi('user:2:a', 'user:2:b'))).toEqual(['1 user:']);
   expect(after(cmd.inDatabase(2, call('lmove', 'q:a', 'q:b', 'left', 'left')))).toEqual(['4 q:']);
-  expect(after(call('rename', 'a:1', 'b:1'), call('sinterstore', 's:1', 's:2'))).toEqual(['1 ', '1 s:']);
+  expect(after(cmd.set('a:1', 'v'), call('rename', 'a:1', 'b:1'), call('sinterstore', 's:1', 's:2'))).toEqual(
+    ['1 ', '1 s:'],
+  );
   expect(after(cmd.transaction([cmd.set('w:1', 'v')], [['w:2', 0]]))).toEqual(['1 w:']);
   expect(after(evalCommand("return redis.call('GET', 'bull:q:2')", ['bull:q:1']))).toEqual(['1 bull:q:']);
   expect(after(cmd.transaction([cmd.set('k:1', 'v'), cmd.inDatabase(1, cmd.set('k:2', 'v'))]))).toEqual([
@@ -55,6 +57,13 @@ test('keys of one slot, commands that are divided by shard, and batches link not
   const divided = [call('mset', 'a', 1, 'b', 2), call('del', 'a', 'b'), call('mget', 'a', 'b')];
   expect(
     after(multi('{t}a', '{t}b'), multi('a', 'a'), batch, placed, multi('bull:1', 'bull:2'), ...divided),
+  ).toEqual([]);
+});
+
+test('a request that fails links nothing', () => {
+  const failing = evalCommand("redis.call('SET', 'a:2', 1) error('no')", ['a:1']);
+  expect(
+    after(failing, call('rename', 'b:1', 'b:2'), cmd.transaction([cmd.set('c:1', 'v')], [['c:2', 9]])),
   ).toEqual([]);
 });
 
