@@ -47,6 +47,8 @@ export class Backups {
     /** Where the cluster is now, and how to log in. */
     private readonly flags: () => readonly string[],
     private readonly prng: Prng,
+    /** No backup starts meanwhile: a killed one delays hand-overs for a minute, so a series of them would delay them forever. */
+    private readonly isHandOverWaiting: () => boolean,
   ) {}
 
   /** The last one begins when everything is healed, and has to succeed. */
@@ -55,7 +57,7 @@ export class Backups {
     while (!floor.isOver) {
       await this.create(prng.chance(KILLED_SHARE));
       const endMs = performance.now() + prng.between(...PAUSE_MS);
-      while (!this.floor.isOver && performance.now() < endMs) await sleep(100);
+      while (!this.floor.isOver && (performance.now() < endMs || this.isHandOverWaiting())) await sleep(100);
     }
     const failure = await this.create(false);
     if (failure !== '') throw new Error(`no backup of the healed cluster: ${failure}`);

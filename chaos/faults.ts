@@ -8,7 +8,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { META_GROUP, type Prng, type SlotRange } from '../src/base/index.js';
 import type { Ailments } from './cluster/ailments.js';
 import type { ChaosCluster } from './cluster/cluster.js';
-import { chooseHandOver, followPlan, HAND_OVER_FAULTS, type HandOverFault } from './cluster/hand-overs.js';
+import {
+  chooseHandOver,
+  followPlan,
+  HAND_OVER_FAULTS,
+  isWaitingHandOver,
+  type HandOverFault,
+} from './cluster/hand-overs.js';
 import { losePackets } from './cluster/packet-loss.js';
 
 export const FAULTS = [
@@ -84,6 +90,7 @@ export class Nemesis {
   private clockFreeAtMs = 0;
   private isRolling = false;
   private isHandingOver = false;
+  private isHealing = false;
   /** The place whose node is removed for another; 0: none. */
   private exchanged = 0;
   /** Places whose nodes are emptied, and come back. */
@@ -127,6 +134,7 @@ export class Nemesis {
 
   /** All faults are over. */
   async heal(): Promise<void> {
+    this.isHealing = true;
     while (this.underWay.size > 0) await Promise.all(this.underWay);
   }
 
@@ -331,8 +339,15 @@ export class Nemesis {
   private async disturb(plan: number): Promise<void> {
     const { cluster, prng } = this;
     const phases = AIMED_PHASES.slice(prng.below(AIMED_PHASES.length));
-    const handOver = (await followPlan(cluster, plan, phases))?.handOver;
-    if (!handOver) return;
+    const seen = await followPlan(
+      cluster,
+      plan,
+      ({ handOver }) => this.isHealing || phases.includes(handOver?.phase ?? ''),
+    );
+    // The end of the run doesn't wait for a killed backup's hold to expire.
+    if (seen !== null && isWaitingHandOver(seen)) return void (await cluster.wish({ action: 'abort', plan }));
+    const handOver = seen?.handOver;
+    if (!handOver || this.isHealing) return;
     const place = await cluster.leaderOf(prng.pick([META_GROUP, handOver.source, handOver.target]));
     await sleep(prng.between(...AIM_DELAY_MS));
     const kinds = AIMED_FAULTS.filter((kind) => this.kinds.includes(kind));

@@ -36,7 +36,7 @@ import { readEvictions } from './cluster/evictions.js';
 import { FeedReaders } from './feeds/feed-readers.js';
 import { Nemesis } from './faults.js';
 import { isEnded } from './report/story.js';
-import { isHandOverFault } from './cluster/hand-overs.js';
+import { isHandOverFault, isWaitingHandOver } from './cluster/hand-overs.js';
 import { rangesOf, shardsWithSlots, tagsOf } from './slot-ranges.js';
 import { serversFor } from './cluster/servers.js';
 import type { DiskContents } from './verdict/check-disks.js';
@@ -123,7 +123,13 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const watcher = new KeyWatcher(floor, watched, prng.stream('watcher'));
   const backupFlags = (): string[] => ['--endpoint', cluster.grpcAddresses.join(','), ...access.commandFlags];
   const backups = options.workloads.includes('backup')
-    ? new Backups(sandbox, floor, backupFlags, prng.stream('backups'))
+    ? new Backups(
+        sandbox,
+        floor,
+        backupFlags,
+        prng.stream('backups'),
+        () => watch.latest?.plans.some(isWaitingHandOver) === true,
+      )
     : null;
   const backingUp = backups && attempts.run('making backups', backups.run());
   const queueClients = hasQueues ? new QueueClients(floor, prng.stream('queues')) : null;

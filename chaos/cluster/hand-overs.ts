@@ -21,6 +21,10 @@ export function isHandOverFault(kind: string): kind is HandOverFault {
   return HAND_OVER_FAULTS.some((name) => name === kind);
 }
 
+export function isWaitingHandOver(plan: PlanInfo): boolean {
+  return !isEnded(plan) && plan.handOver?.phase === 'waiting';
+}
+
 /** A request that moves whole ranges. Null if the shards allow none of this kind. */
 export function chooseHandOver(
   kind: HandOverFault,
@@ -58,20 +62,22 @@ export function chooseHandOver(
   return { action: 'moveSlots', firstSlot, lastSlot, to: target.id, force: true };
 }
 
-/** Returns the plan once it has reached one of these phases, or has ended. Null if the cluster no longer lists it. */
+/** Returns the plan once it is as wanted, or has ended. Null if the cluster no longer lists it. */
 export async function followPlan(
   cluster: Pick<ChaosCluster, 'look'>,
   id: number,
-  phases: readonly string[] = [],
+  isWanted?: (plan: PlanInfo) => boolean,
 ): Promise<PlanInfo | null> {
   let last: PlanInfo | undefined;
   for (const endMs = performance.now() + HAND_OVER_MS_MAX; performance.now() < endMs;) {
     const plans = (await cluster.look())?.plans ?? [];
     const plan = plans.find((known) => known.id === id);
     if (plan === undefined && plans.some((known) => known.id > id)) return null;
-    if (plan !== undefined && (isEnded(plan) || phases.includes(plan.handOver?.phase ?? ''))) return plan;
+    if (plan !== undefined && (isEnded(plan) || isWanted?.(plan) === true)) return plan;
     last = plan ?? last;
-    await sleep(phases.length > 0 ? LOOK_AGAIN_MS : 5 * LOOK_AGAIN_MS);
+    await sleep(
+      isWanted && (last === undefined || !isWaitingHandOver(last)) ? LOOK_AGAIN_MS : 5 * LOOK_AGAIN_MS,
+    );
   }
   throw new Error(`plan ${id} is stuck: ${JSON.stringify(last)}`);
 }

@@ -23,6 +23,7 @@ split (goal: at most doubled), and how long the split took.
   --value-bytes N    the size of each value (default 1000)
   --elements N       the length of the list (default 10000000)
   --rate N           writes per second, half of them to the moving slots (default 2000)
+  --copy-rate SIZE   the setting shards.copyBytesPerSecondMax, such as 8mb (default: the cluster's default)
   --quiet-seconds N  how long the load warms up, and is then measured before the split (default 15)
 
 Exit codes: 0 no error, and nothing lost; 1 otherwise; 2 usage. A missed goal is printed, and doesn't change the exit code.`;
@@ -58,6 +59,7 @@ function readOptions(args: string[]) {
       'value-bytes': { type: 'string', default: '1000' },
       elements: { type: 'string', default: '10000000' },
       rate: { type: 'string', default: '2000' },
+      'copy-rate': { type: 'string' },
       'quiet-seconds': { type: 'string', default: '15' },
     },
   });
@@ -69,6 +71,7 @@ function readOptions(args: string[]) {
     valueBytes: numberOption('value-bytes', values['value-bytes'], 16, 10_000),
     elements: numberOption('elements', values.elements, 1, 30_000_000),
     rate: numberOption('rate', values.rate, 200, 100_000),
+    copyRate: values['copy-rate'],
     quietMs: 1000 * numberOption('quiet-seconds', values['quiet-seconds'], 1, 600),
   };
 }
@@ -78,6 +81,12 @@ export async function run(context: BenchContext, args: string[]): Promise<number
   const problems: string[] = [];
   for (const part of options.parts) {
     const play = async (cluster: ChangingCluster): Promise<string[]> => {
+      if (options.copyRate !== undefined)
+        await cluster.ask('config', {
+          action: 'set',
+          name: 'shards.copyBytesPerSecondMax',
+          value: options.copyRate,
+        });
       const scenario = await (part === 'shard' ? fillShard : fillList)(cluster, options);
       return measure(cluster, scenario, options);
     };
