@@ -12,7 +12,7 @@ import {
   widestLink,
 } from '../../base/index.js';
 import { MEMORY_FACTORS, sumByPrefix, type PrefixCounts } from '../../kv/index.js';
-import type { MetaState } from '../../meta/index.js';
+import { wantedReplicas, type MetaState } from '../../meta/index.js';
 import type { Advice, AdviceResponse, ShardUsage, UsageResponse } from '../../ports/index.js';
 import {
   clusterSettingsOf,
@@ -24,6 +24,7 @@ import {
   type PrefixRule,
 } from '../../settings/index.js';
 import { SMALLER_PERCENT_MIN, SPREAD_BYTES_RATIO, SPREAD_LOAD_RATIO } from '../../coordinator/index.js';
+import { shardAdvice } from './shard-advice.js';
 import { tooLargeBytes } from './shard-usage.js';
 
 const READS_MIN = 1000;
@@ -42,11 +43,9 @@ const SHARDS_NAMED_MAX = 5;
 const HOUR_MS = 3_600_000;
 const DISK_HORIZON_MS = 7 * 24 * HOUR_MS;
 
-type ClusterFacts = Pick<MetaState, 'clusterVersion' | 'settings'>;
-
 interface Facts {
   readonly nodes: readonly UsageResponse[];
-  readonly state: ClusterFacts;
+  readonly state: MetaState;
   readonly prefixes: readonly PrefixCounts[];
   readonly rules: readonly PrefixRule[];
   readonly windowMs: number;
@@ -54,12 +53,20 @@ interface Facts {
 
 export function adviceFor(
   nodes: readonly UsageResponse[],
-  state: ClusterFacts,
+  state: MetaState,
 ): Omit<AdviceResponse, 'silentNodes'> {
   const prefixes = sumByPrefix(nodes.flatMap((node) => node.prefixes));
   const windowMs = Math.max(0, ...nodes.map((node) => node.windowMs));
   const facts = { nodes, state, prefixes, rules: rulesOf(state.settings), windowMs };
-  const advisers = [unsplitShards, fillingDisks, moreMemory, mostMisses, shortTtls, mostEvicted];
+  const advisers = [
+    unsplitShards,
+    splitsAndMerges,
+    fillingDisks,
+    moreMemory,
+    mostMisses,
+    shortTtls,
+    mostEvicted,
+  ];
   return { advice: advisers.flatMap((advise) => advise(facts)), windowMs };
 }
 
@@ -94,6 +101,16 @@ function unsplitShards({ nodes, state }: Facts): Advice[] {
   };
   const largestFirst = nodes.flatMap(({ shards }) => shards).sort((a, b) => b.bytes - a.bytes);
   return largestFirst.flatMap(adviseOn).slice(0, SHARDS_NAMED_MAX);
+}
+
+function splitsAndMerges({ nodes, state, windowMs }: Facts): Advice[] {
+  return shardAdvice({
+    nodes,
+    settings: clusterSettingsOf(state),
+    replicas: wantedReplicas(state),
+    windowMs,
+    sizeText,
+  });
 }
 
 function fillingDisks({ nodes }: Facts): Advice[] {
