@@ -1,5 +1,15 @@
 /** Level 6: decides about the whole cluster. The first state, which nodes have which replicas, and which replicas lead. */
-export { nextShares, shardsByMachine, type NodeLimits, type ShardUse } from './memory-shares.js';
+export {
+  hasRoomForCopy,
+  isCopyGranted,
+  nextShares,
+  shardsByMachine,
+  whyCopyDoesNotFit,
+  type Copy,
+  type NodeLimits,
+  type ShardUse,
+  type ShareInputs,
+} from './memory-shares.js';
 export { compareAddresses, foundingVersion, planGenesis, type GenesisOptions } from './genesis.js';
 export { LeaderBalance, ShutdownTransfers } from './leaders.js';
 export {
@@ -32,7 +42,7 @@ export {
   type SlotHandOver,
   type SlotWeights,
 } from './planning/hand-over-requests.js';
-export type { CoordinatorSettings, CoordinatorPorts, Refusal } from './ports.js';
+export type { CoordinatorSettings, CoordinatorPorts, CopyMemory, Refusal, ShardSettings } from './ports.js';
 export { Balancer } from './balancing/balancer.js';
 export { SMALLER_PERCENT_MIN } from './balancing/policy.js';
 export {

@@ -40,7 +40,7 @@ export interface LeaderBalanceDeps {
  *   - a node that most other nodes can't reach: a quorum may hear it, and yet clients and the coordinator don't get to its groups
  */
 export class LeaderBalance {
-  private readonly leadingSinceMs = new Map<GroupId, MonoMs>();
+  private readonly leadingSinceMs = new WeakMap<Replica, MonoMs>();
   private lastTransferMs: MonoMs = 0;
   private transfersLeft = 0;
   private round: Iterator<Replica> | null = null;
@@ -64,14 +64,13 @@ export class LeaderBalance {
   }
 
   private look(replica: Replica, isDraining: boolean, nowMs: MonoMs): void {
-    const { group } = replica;
     if (!replica.serves) {
-      this.leadingSinceMs.delete(group);
+      this.leadingSinceMs.delete(replica);
       return;
     }
-    const sinceMs = this.leadingSinceMs.get(group);
+    const sinceMs = this.leadingSinceMs.get(replica);
     if (sinceMs === undefined) {
-      this.leadingSinceMs.set(group, nowMs);
+      this.leadingSinceMs.set(replica, nowMs);
       return;
     }
     const { host, pauseMsMax, onPause } = this.deps;
@@ -84,7 +83,7 @@ export class LeaderBalance {
     if (request === null || host.leaderTransfers.begin(replica, request) === 0) return;
     if (isOneOfSeveral) this.transfersLeft--;
     else this.lastTransferMs = nowMs;
-    this.leadingSinceMs.set(group, nowMs);
+    this.leadingSinceMs.set(replica, nowMs);
     host.leaderTransfers.watch(replica, pauseMsMax(), ({ hasPaused, pausedMs }) => {
       if (hasPaused) onPause(pausedMs);
     });

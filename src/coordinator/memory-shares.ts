@@ -7,8 +7,10 @@
  *     not rise above the limit.
  *   - Memory is given to a shard only when it is known to be free. After a limit fell, or a replica came, other shares shrink
  *     first.
+ *
+ * During a hand-over, the nodes of its targets also make room for the second copy (docs/decisions/0115-changing-shards.md).
  */
-import { machineOf, type GroupId, type NodeId } from '../base/index.js';
+import { machineOf, hasSlots, type GroupId, type NodeId } from '../base/index.js';
 import type { MemoryShare, MetaShard, MetaState, NewShare } from '../meta/index.js';
 
 /** The part of the limit that is kept for garbage and index, beyond the charges of the items. */
@@ -27,6 +29,15 @@ const QUEUE_RATIO = 1.5;
 const FULL_RATIO = 0.9;
 /** Smaller changes are not made, unless the node lacks the memory. */
 const MOVE_RATIO = 0.1;
+/** During a hand-over, keys that can't be evicted get this part of their size on top, and much smaller changes are made. */
+const HEADROOM_RATIO = 1 / 16;
+const HAND_OVER_MOVE_RATIO = 1 / 64;
+/** A copy leaves this part of its target's budget to the target's clients. */
+const UNCOPIED_RATIO = 1 / 32;
+/** A copy may begin when its target has this part of its final share. */
+const GRANTED_RATIO = 7 / 8;
+/** The share of a shard that has neither slots nor keys. 0 would mean no limit. */
+const SHARE_MIN = 1;
 
 /** 0 means no limit. */
 export interface NodeLimits {
@@ -43,7 +54,22 @@ export interface ShardUse {
   readonly budgetItems: number;
   /** See `MemoryRow`. */
   readonly queueBytes?: number;
+  readonly strayBytes?: number;
+  readonly evictableBytes?: number;
   readonly isPressed?: boolean;
+}
+
+/** A hand-over, as far as it concerns memory. */
+export interface Copy {
+  readonly sources: readonly GroupId[];
+  readonly targets: readonly GroupId[];
+  /** The part of the sources' keys that is expected to be copied; 0 if that is unknown, or the copy is over. */
+  readonly ratio: number;
+  /**
+   * The reports from when the copy began. A cache fills whatever it is given, including the room for the copy, so it is not taken
+   * to need more than it had then.
+   */
+  readonly firstUses?: ReadonlyMap<GroupId, ShardUse>;
 }
 
 export interface ShareInputs {
@@ -52,6 +78,7 @@ export interface ShareInputs {
   /** The limits of the nodes that reported them. */
   readonly limits: ReadonlyMap<NodeId, NodeLimits>;
   readonly uses: ReadonlyMap<GroupId, ShardUse>;
+  readonly copy?: Copy | null;
 }
 
 /**
@@ -96,6 +123,8 @@ interface Dimension {
   readonly useOf: (use: ShardUse) => number;
   readonly budgetOf: (use: ShardUse) => number;
   readonly queueOf: (use: ShardUse) => number;
+  readonly describe: (amount: number) => string;
+  readonly setting: string;
   readonly floor: number;
   readonly ceiling: number;
 }
@@ -106,6 +135,8 @@ const BYTES: Dimension = {
   useOf: ({ charge }) => charge,
   budgetOf: ({ budgetBytes }) => budgetBytes,
   queueOf: ({ queueBytes = 0 }) => queueBytes,
+  describe: (bytes) => `${(bytes / 1024 ** 2).toFixed(1)} MiB`,
+  setting: 'memory.max',
   floor: FLOOR_BYTES,
   ceiling: SHARD_BYTES_MAX,
 };
@@ -115,6 +146,8 @@ const ITEMS: Dimension = {
   useOf: ({ items }) => items,
   budgetOf: ({ budgetItems }) => budgetItems,
   queueOf: ({ queueBytes = 0, charge, items }) => (queueBytes === 0 ? 0 : (items * queueBytes) / charge),
+  describe: (items) => `${Math.round(items)} keys`,
+  setting: 'memory.maxItems',
   floor: FLOOR_ITEMS,
   ceiling: Number.MAX_SAFE_INTEGER,
 };
@@ -122,12 +155,11 @@ const ITEMS: Dimension = {
 function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
   const { shards, limits, uses } = inputs;
   const shares = new Map(inputs.shares.map((share) => [share.group, share]));
-  const present = (group: GroupId): number => {
-    const share = shares.get(group);
-    return share === undefined ? 0 : d.shareOf(share);
-  };
+  const present = presentShares(inputs, d);
   const onNode = groupsByNode(shards);
-  const targets = targetsOf(inputs, d, onNode, present);
+  const targets = targetsOf(inputs, d);
+  const isHandingOver = (inputs.copy ?? null) !== null;
+  const moveRatio = isHandingOver ? HAND_OVER_MOVE_RATIO : MOVE_RATIO;
 
   // The memory that is taken on each node. It is given to another shard only after the leader confirmed that it is free.
   const taken = new Map<NodeId, number>();
@@ -137,18 +169,21 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
     return share === undefined || (use !== undefined && use.budgetVersion >= share.version);
   };
   const next = new Map<GroupId, number>();
-  for (const { id: group, replicas } of shards) {
+  for (const shard of shards) {
+    const { id: group, replicas } = shard;
     const [target, now] = [targets.get(group), present(group)];
     if (target === undefined) continue;
     if (target === 0) {
       // None of the shard's nodes has a limit any more. A node that has not reported yet may have one.
       if (now !== 0 && replicas.every(({ node }) => limits.has(node))) next.set(group, 0);
-    } else if (now === 0 || target < now * (1 - MOVE_RATIO)) next.set(group, target);
+    } else if (now === 0 && !hasSlots(shard)) next.set(group, SHARE_MIN); // it grows as others shrink
+    else if (now === 0 || target < now * (1 - moveRatio)) next.set(group, target);
   }
   const written = (group: GroupId): number => next.get(group) ?? present(group);
   const needed = (group: GroupId): number => {
     const target = targets.get(group) ?? 0;
-    const isGrowing = uses.get(group)?.isPressed === true && target > present(group) * (1 + MOVE_RATIO);
+    const isUrgent = isHandingOver || uses.get(group)?.isPressed === true;
+    const isGrowing = isUrgent && target > present(group) * (1 + moveRatio);
     return isGrowing ? target : written(group);
   };
   for (const [node, groups] of onNode) {
@@ -169,7 +204,7 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
   }
   for (const { id: group, replicas } of shards) {
     const [target, now] = [targets.get(group) ?? 0, present(group)];
-    if (now === 0 || target <= now * (1 + MOVE_RATIO)) continue;
+    if (now === 0 || target <= now * (1 + moveRatio)) continue;
     let room = target - now;
     for (const { node } of replicas) {
       const limit = limitOn(limits, node, d);
@@ -177,7 +212,7 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
       const isKnown = limit !== null && (onNode.get(node) ?? []).every(isSettled);
       room = isKnown ? Math.min(room, limit - (taken.get(node) ?? 0)) : 0;
     }
-    if (room < now * MOVE_RATIO) continue;
+    if (room < now * moveRatio) continue;
     next.set(group, Math.floor(now + room));
     for (const { node } of replicas) taken.set(node, (taken.get(node) ?? 0) + room);
   }
@@ -188,12 +223,10 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
  * The final share of each shard: the least that any of its nodes gives it. 0 means no limit. Shards without any report are left
  * out.
  */
-function targetsOf(
-  { limits, uses }: ShareInputs,
-  d: Dimension,
-  onNode: ReadonlyMap<NodeId, readonly GroupId[]>,
-  present: (group: GroupId) => number,
-): Map<GroupId, number> {
+function targetsOf(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
+  const { shards, limits, uses, copy } = inputs;
+  const present = presentShares(inputs, d);
+  const withoutSlots = new Set(shards.filter((shard) => !hasSlots(shard)).map(({ id }) => id));
   const wanted = (group: GroupId): number => {
     const use = uses.get(group);
     if (use === undefined) return present(group);
@@ -205,29 +238,55 @@ function targetsOf(
     const use = uses.get(group);
     return use === undefined ? 0 : Math.min(d.ceiling, d.queueOf(use) * QUEUE_RATIO) / (1 - EVEN_RATIO);
   };
-  const targets = new Map<GroupId, number>();
-  for (const [node, groups] of onNode) {
-    const limit = limitOn(limits, node, d);
-    if (limit === null) continue;
+  const divideOnNode = (limit: number, groups: readonly GroupId[]): number[] => {
     const floor = Math.min(d.floor, Math.floor(limit / groups.length));
     const free = limit - floor * groups.length;
     const parts = divideByUse(free, groups.map(wanted), groups.map(claimed));
-    for (const [i, group] of groups.entries()) {
-      const even = free / groups.length;
-      const byUse = parts[i] as number;
-      const given = limit === 0 ? 0 : Math.floor(floor + even * EVEN_RATIO + byUse * (1 - EVEN_RATIO));
-      // 0 would mean no limit.
-      const capped = limit === 0 ? 0 : Math.max(1, Math.min(given, d.ceiling));
+    return parts.map((byUse) => floor + (free / groups.length) * EVEN_RATIO + byUse * (1 - EVEN_RATIO));
+  };
+  const targets = new Map<GroupId, number>();
+  for (const [node, groups] of groupsByNode(shards)) {
+    const limit = limitOn(limits, node, d);
+    if (limit === null) continue;
+    const give = (group: GroupId, amount: number): void => {
+      const capped = limit === 0 ? 0 : Math.max(SHARE_MIN, Math.min(Math.floor(amount), d.ceiling));
       const known = targets.get(group);
       if (known === undefined || known === 0 || (capped !== 0 && capped < known)) targets.set(group, capped);
+    };
+    const isTarget = (group: GroupId): boolean => copy?.targets.includes(group) === true;
+    const active = groups.filter((group) => isTarget(group) || !withoutSlots.has(group));
+    let left = limit;
+    // A shard without slots keeps only what it has not dropped yet.
+    for (const group of groups) {
+      if (active.includes(group)) continue;
+      const use = uses.get(group);
+      const held = Math.max(SHARE_MIN, Math.min(present(group), use === undefined ? 0 : d.useOf(use)));
+      give(group, held);
+      left = Math.max(0, left - held);
     }
+    const parts = active.some(isTarget)
+      ? divideByNeed(
+          left,
+          active.map((group) => needOf(inputs, d, group, groups)),
+          d,
+        )
+      : divideOnNode(left, active);
+    for (const [i, group] of active.entries()) give(group, parts[i] as number);
   }
   return targets;
 }
 
+function presentShares({ shares }: ShareInputs, d: Dimension): (group: GroupId) => number {
+  const byGroup = new Map(shares.map((share) => [share.group, d.shareOf(share)]));
+  return (group) => byGroup.get(group) ?? 0;
+}
+
+function sumOf(numbers: readonly number[]): number {
+  return numbers.reduce((sum, number) => sum + number, 0);
+}
+
 /** Divides `total` in proportion to `wants`. Where that is less than a claim, the claim is served first, as far as `total` goes. */
 function divideByUse(total: number, wants: readonly number[], claims: readonly number[]): number[] {
-  const sumOf = (numbers: readonly number[]): number => numbers.reduce((sum, number) => sum + number, 0);
   const wantedSum = sumOf(wants);
   if (wantedSum === 0) return wants.map(() => total / wants.length);
   const unmet = claims.map((claim, i) => (claim > (total * (wants[i] as number)) / wantedSum ? claim : 0));
@@ -255,4 +314,131 @@ function groupsByNode(shards: readonly MetaShard[]): Map<NodeId, GroupId[]> {
     }
   }
   return onNode;
+}
+
+// ---- hand-overs -------------------------------------------------------------------------------------------------
+
+/** What a shard needs on one node during a hand-over. */
+interface Need {
+  /** What it has and can't evict. That includes `strays`, unless they may go to disk. */
+  readonly kept: number;
+  readonly strays: number;
+  readonly evictable: number;
+  /** What is still to be copied to it. The evictable part gets smaller when this node makes the source evict. */
+  readonly comingKept: number;
+  readonly comingEvictable: number;
+  readonly isPressed: boolean;
+}
+
+function partsOf(use: ShardUse | undefined, d: Dimension): Pick<Need, 'kept' | 'strays' | 'evictable'> {
+  if (use === undefined || use.charge === 0) return { kept: 0, strays: 0, evictable: 0 };
+  const partOf = (bytes = 0): number => d.useOf(use) * Math.min(1, bytes / use.charge);
+  const evictable = partOf(use.evictableBytes);
+  return { kept: d.useOf(use) - evictable, strays: partOf(use.strayBytes), evictable };
+}
+
+/** `here`: the shards on the node. */
+function needOf(inputs: ShareInputs, d: Dimension, group: GroupId, here: readonly GroupId[]): Need {
+  const { uses } = inputs;
+  const { sources, targets, ratio, firstUses } = inputs.copy as Copy;
+  const partsNow = (id: GroupId): ReturnType<typeof partsOf> => {
+    const parts = partsOf(uses.get(id), d);
+    const first = firstUses?.get(id);
+    return first === undefined
+      ? parts
+      : { ...parts, evictable: Math.min(parts.evictable, partsOf(first, d).evictable) };
+  };
+  const own = { ...partsNow(group), isPressed: uses.get(group)?.isPressed === true };
+  // A shard that has not reported may be using all of its share.
+  if (!uses.has(group))
+    own.kept = inputs.shares.filter((share) => share.group === group).map(d.shareOf)[0] ?? 0;
+  if (!targets.includes(group)) return { ...own, comingKept: 0, comingEvictable: 0 };
+  const sourceParts = sources.map((id) => partsOf(uses.get(id), d));
+  const all = sumOf(sourceParts.map(({ kept, evictable }) => kept + evictable));
+  const shrinking = sumOf(
+    sourceParts.map(({ evictable }, i) => (here.includes(sources[i] as GroupId) ? evictable : 0)),
+  );
+  const coming = Math.max(0, (all * ratio) / targets.length - own.strays);
+  const comingEvictable = coming === 0 ? 0 : (coming * shrinking) / all;
+  return { ...own, comingKept: coming - comingEvictable, comingEvictable };
+}
+
+/** Serves first what can't be evicted, then the copy, then caches. What is left is divided as usual. */
+function divideByNeed(total: number, needs: readonly Need[], d: Dimension): number[] {
+  const floor = Math.min(d.floor, (total * HEADROOM_RATIO) / needs.length);
+  const tiers: ((need: Need) => number)[] = [
+    ({ kept }) => kept,
+    ({ kept }) => kept * HEADROOM_RATIO,
+    ({ comingKept }) => comingKept * (1 + HEADROOM_RATIO),
+    // More may be coming than was expected.
+    ({ isPressed, strays, comingKept, comingEvictable }) =>
+      floor + (isPressed && comingKept + comingEvictable === 0 ? strays * (WANT_RATIO - 1) : 0),
+    ({ evictable, comingEvictable }) => evictable + comingEvictable,
+  ];
+  let parts = needs.map(() => 0);
+  let left = total;
+  for (const wants of tiers.map((tier) => needs.map(tier))) {
+    const served = Math.min(left, sumOf(wants));
+    if (served === 0) continue;
+    const scale = served / sumOf(wants);
+    parts = parts.map((part, i) => part + (wants[i] as number) * scale);
+    left -= served;
+  }
+  if (left === total) return needs.map(() => total / needs.length);
+  return parts.map(
+    (part) => part + left * (EVEN_RATIO / needs.length + ((1 - EVEN_RATIO) * part) / (total - left)),
+  );
+}
+
+/** Why the copy can't fit, even if caches evict for it, and what to do; null if it can. */
+export function whyCopyDoesNotFit(inputs: ShareInputs & { readonly copy: Copy }): string | null {
+  const { shards, limits, copy } = inputs;
+  for (const target of copy.targets) {
+    const { kept, strays, evictable, comingKept } = needOf(inputs, BYTES, target, []);
+    const bytes = kept + evictable + comingKept;
+    if (strays + comingKept === 0 || bytes <= SHARD_BYTES_MAX) continue;
+    return `the target would have about ${BYTES.describe(bytes)}, and a shard can have at most 3.5 GiB: move fewer slots`;
+  }
+  for (const [node, groups] of groupsByNode(shards)) {
+    if (!groups.some((group) => copy.targets.includes(group))) continue;
+    for (const d of [BYTES, ITEMS]) {
+      const limit = limitOn(limits, node, d) ?? 0;
+      const needs = groups.map((group) => needOf(inputs, d, group, groups));
+      const strays = sumOf(needs.map((need) => Math.min(need.strays, need.kept)));
+      const copied = strays + sumOf(needs.map(({ comingKept }) => comingKept));
+      const others = sumOf(needs.map(({ kept }) => kept)) - strays;
+      const room = Math.max(0, limit / (1 + HEADROOM_RATIO) - others);
+      if (limit === 0 || copied <= room) continue;
+      return (
+        `node ${node} needs about ${d.describe(copied)} for a second copy of the keys that move, and has room for ` +
+        `${d.describe(room)}: raise ${d.setting}, move fewer slots, or put the target on other nodes`
+      );
+    }
+  }
+  return null;
+}
+
+/** Whether the leader of each target has reported a budget with room for what it is to receive. */
+export function isCopyGranted(inputs: ShareInputs & { readonly copy: Copy }): boolean {
+  const { shards, uses, copy } = inputs;
+  return [BYTES, ITEMS].every((d) => {
+    const goals = targetsOf(inputs, d);
+    return shards.every((shard) => {
+      if (!copy.targets.includes(shard.id)) return true;
+      const [goal, use] = [goals.get(shard.id), uses.get(shard.id)];
+      if (goal === 0) return true;
+      if (goal === undefined || use === undefined) return false;
+      const { kept, evictable, comingKept, comingEvictable } = needOf(inputs, d, shard.id, copy.sources);
+      if (comingKept + comingEvictable === 0 && hasSlots(shard)) return true;
+      const ample = kept + evictable + comingKept + comingEvictable + d.floor;
+      return d.budgetOf(use) >= Math.max(kept + comingKept, Math.min(ample, goal * GRANTED_RATIO));
+    });
+  });
+}
+
+/** Whether a target still has room when it gets this much on top of what its leader reported. */
+export function hasRoomForCopy(use: ShardUse, keys: number, bytes: number): boolean {
+  const fits = (d: Dimension, more: number): boolean =>
+    d.budgetOf(use) === 0 || partsOf(use, d).kept + more <= d.budgetOf(use) * (1 - UNCOPIED_RATIO);
+  return fits(BYTES, bytes) && fits(ITEMS, keys);
 }

@@ -1,6 +1,6 @@
 /** What the coordinator uses of its node: the meta group, orders to other nodes, and the health of nodes. */
 import { type ErrorReason, type GroupId, type MonoMs, type NodeId, type WallMs } from '../base/index.js';
-import type { MetaState } from '../meta/index.js';
+import type { MetaState, MetaShard } from '../meta/index.js';
 import type { ControlFailure, Logger, OrderRequest, OrderResponse } from '../ports/index.js';
 
 export interface Refusal {
@@ -22,6 +22,20 @@ export interface CoordinatorSettings {
   readonly copyBytesPerSecondMax: number;
   /** How long a merged shard is kept. */
   readonly retireAfterMs: number;
+}
+
+/** The memory for the open hand-over's copy (docs/decisions/0115-changing-shards.md). */
+export interface CopyMemory {
+  /** Why the copy can't fit; null if it can, or that isn't known yet. */
+  whyNoRoom(): string | null;
+  /** Whether the targets have memory for more, after this much was read in the present attempt. */
+  hasRoom(keys: number, bytes: number): boolean;
+}
+
+export interface ShardSettings {
+  /** Changes only when the settings do. */
+  readonly key: string;
+  readonly commands: readonly Uint8Array[];
 }
 
 export interface CoordinatorPorts {
@@ -46,6 +60,9 @@ export interface CoordinatorPorts {
   leaderOf(group: GroupId): NodeId;
   /** Runs a command at the leader of a shard. `done` gets its result, which may be a failure, within a few seconds. */
   askShard(shard: GroupId, command: Uint8Array, done: (result: Uint8Array) => void): void;
+  /** The cluster's settings that a shard's log must have. */
+  settingsOfShard(state: MetaState, shard: MetaShard): ShardSettings;
+  readonly copyMemory: CopyMemory;
   wallMs(): WallMs;
   monoMs(): MonoMs;
   /** `run` is not called if the node stops first. */

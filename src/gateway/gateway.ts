@@ -46,6 +46,7 @@ import {
   Tag,
   Taking,
   takingOf,
+  isCoordinatorOp,
 } from '../kv/index.js';
 import type { Clock, Timers, Span } from '../ports/index.js';
 import type { LeaderHints, ShardMap } from '../topology/index.js';
@@ -334,7 +335,7 @@ export class Gateway implements CommandGateway, CommandSink {
       answers.failSoon(handle, 'TOO_LARGE', `it is over ${ENCODED_COMMAND_BYTES_MAX} bytes when encoded`);
       return;
     }
-    if (this.deps.isRestoring()) {
+    if (this.deps.isRestoring() && !isCoordinatorOp(bytes[start] as number)) {
       answers.failSoon(handle, 'RESTORING', 'the cluster is being restored from a backup');
       return;
     }

@@ -260,6 +260,11 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     return this.admission.lackedAtMs;
   }
 
+  /** Until then, a write that finds no memory waits for a larger budget. */
+  expectBudgetUntil(untilMs: MonoMs): void {
+    this.admission.expectsBudgetUntilMs = untilMs;
+  }
+
   /** Whether the next turn has commands to propose or to refuse. */
   get hasClientWork(): boolean {
     return this.refusesClients ? this.writes.hasAny : this.writes.isDue;

@@ -539,7 +539,9 @@ class ShardKv implements Kv, LocalState {
   }
 
   sweep(cursor: number, into: Item, visit: () => void): number {
-    return this.state.databases.sweep(cursor, into, visit);
+    const { state } = this;
+    const visitOwn = (): void => (state.isStray(state.databases.sweptDatabase, into) ? undefined : visit());
+    return state.databases.sweep(cursor, into, state.handOver.mayHaveStrays ? visitOwn : visit);
   }
 
   setSampler(sampler: KeySampler | null): void {

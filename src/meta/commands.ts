@@ -30,7 +30,13 @@ import { raiseRefusal, readRaise, refusalOfReplicas } from './node-states.js';
 import { CommandKind, refused, type MetaOutcome } from './outcome.js';
 import { applyBeginHandOver, applyHandOverStep, applyPlace, applyRetire } from './hand-overs.js';
 import { applyAdvance, applyBeginPlan, applyPrefer, applyPlanAction } from './plan-commands.js';
-import { applyRecovered, REPLICA_ID_GAP, VERSION_GAP } from './recoveries.js';
+import {
+  applyRecovered,
+  REPLICA_ID_GAP,
+  VERSION_GAP,
+  applyAdoptShards,
+  applyConfirmOwnership,
+} from './recoveries.js';
 import {
   encodeSettingOperands,
   encodeSharesOperands,
@@ -165,6 +171,10 @@ export function applyMetaCommand(state: MetaState, bytes: Uint8Array, nowMs: Wal
       return applyPrefer(state, r);
     case CommandKind.recovered:
       return applyRecovered(state, r);
+    case CommandKind.adoptShards:
+      return applyAdoptShards(state, r, nowMs);
+    case CommandKind.confirmOwnership:
+      return applyConfirmOwnership(state, r);
     case CommandKind.storeUsers:
       return storeUsers(state, decodeUsers(r));
     case CommandKind.skipRequest:

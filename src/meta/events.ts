@@ -16,6 +16,7 @@ import {
   type WallMs,
 } from '../base/index.js';
 import type { ClusterEventKind } from '../ports/index.js';
+import { HOLD_PREFIX } from './holds.js';
 import { CommandKind } from './outcome.js';
 import { describeSlots } from './hand-overs.js';
 import { isRetired, placementsOf } from './ownership.js';
@@ -260,6 +261,7 @@ function addOfSettings(before: MetaState, after: MetaState, add: AddEvent): void
     const [was, is] = [valueOf(before, name), valueOf(after, name)];
     // The program that follows another cluster stores its progress in a setting, again and again.
     if (was === is || name === LEADERS_BY_LOAD_ENTRY || name.startsWith(`${READ_ONLY}.`)) continue;
+    if (name.startsWith(HOLD_PREFIX)) continue;
     if (name === LAST_BACKUP) add('backup', 'a backup was finished');
     else if (name === RESTORE) addOfRestore(was, is, add);
     else if (name !== READ_ONLY) add('setting', `${name} is ${is} now, and was ${was}`);

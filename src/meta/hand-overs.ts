@@ -28,6 +28,7 @@ import {
   type SlotRange,
   type WallMs,
 } from '../base/index.js';
+import { holdsOf, isOwnershipUnconfirmed, UNCONFIRMED } from './holds.js';
 import { CommandKind, refused, type MetaOutcome } from './outcome.js';
 import {
   keysAfter,
@@ -172,6 +173,7 @@ export function describeSlots({ firstSlot, lastSlot }: SlotRange): string {
 }
 
 function busyProblem(state: MetaState): string | null {
+  if (isOwnershipUnconfirmed(state)) return `${UNCONFIRMED}; see quorate doctor`;
   const open = openHandOver(state);
   if (open === undefined) return null;
   return `plan ${open.id} (${open.kind}) is handing over keys, and only one plan can do that at a time; wait for it, or abort it`;
@@ -195,9 +197,10 @@ function newShardProblem(state: MetaState, nodes: readonly NodeId[]): string | n
 }
 
 /** Why a hand-over stays in the phase `waiting`; null if it needn't. */
-export function whyHandOversWait({ settings }: MetaState): string | null {
-  const restore = settings.find(({ name }) => name === 'restore:state')?.value;
-  return restore === undefined || restore.startsWith('{"endedBy"') ? null : 'a restore is unfinished';
+export function whyHandOversWait(state: MetaState): string | null {
+  if (isOwnershipUnconfirmed(state)) return UNCONFIRMED;
+  const [hold] = holdsOf(state);
+  return hold === undefined ? null : `a ${hold.purpose} is running`;
 }
 
 export function applyBeginHandOver(state: MetaState, r: ByteReader, nowMs: WallMs): MetaOutcome {
@@ -255,6 +258,7 @@ function takeStep(
   nowMs: WallMs,
 ): MetaState | null {
   const { phase, nodes } = plan.handOver;
+  if (step !== 'commit' && isOwnershipUnconfirmed(state)) return null;
   switch (step) {
     case 'start': {
       if (phase !== 'waiting' || plan.state !== 'running' || whyHandOversWait(state) !== null) return null;
@@ -301,7 +305,7 @@ function createTarget(state: MetaState, plan: HandOverPlan, nowMs: WallMs): Meta
 }
 
 /** Gives the shards that pass the test the next map version as their epoch. */
-function withNextEpoch(state: MetaState, test: (shard: MetaShard) => boolean): MetaState {
+export function withNextEpoch(state: MetaState, test: (shard: MetaShard) => boolean): MetaState {
   const epoch = state.mapVersion + 1;
   return { ...state, shards: state.shards.map((shard) => (test(shard) ? { ...shard, epoch } : shard)) };
 }
@@ -385,7 +389,7 @@ export function applyRetire(state: MetaState, r: ByteReader, nowMs: WallMs): Met
 }
 
 /** Its unfinished moves end, since all of its replicas are deleted. */
-function withoutShard(state: MetaState, id: GroupId, nowMs: WallMs): MetaState {
+export function withoutShard(state: MetaState, id: GroupId, nowMs: WallMs): MetaState {
   const withoutMoves = (plan: Plan): Plan => {
     if (plan.moves.every((move) => move.group !== id || isMoveOver(move))) return plan;
     const ended = { phase: 'aborted', sinceMs: nowMs, note: 'the shard was retired' } as const;

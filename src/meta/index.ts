@@ -3,8 +3,11 @@ export * from './commands.js';
 export * from './state.js';
 export {
   differencesBetween,
+  encodeAdoptShards,
+  encodeConfirmOwnership,
   encodeMetaRecovered,
   historyOf,
+  lacksHandOversOf,
   openRecovery,
   recoveryFrom,
   REPLICA_ID_GAP,
@@ -20,6 +23,7 @@ export {
   eventText,
   type NewEvent,
 } from './events.js';
+export * from './holds.js';
 export * from './machine.js';
 export * from './settings-and-shares.js';
 export {
@@ -56,6 +60,7 @@ export {
   type PlanKind,
   type PlanState,
   type ReplicaPlacement,
+  type WantedHandOver,
 } from './plans.js';
 export { isSkipped, USER_TABLE_BYTES_MAX, type SkippedRequest, type StoredUsers } from './state.js';
 export { joinRefusal, upgradeTarget } from './node-states.js';

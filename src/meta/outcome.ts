@@ -24,6 +24,8 @@ export const CommandKind = {
   beginHandOver: 27,
   handOverStep: 28,
   retire: 29,
+  adoptShards: 34,
+  confirmOwnership: 35,
 } as const;
 
 export interface MetaOutcome {

@@ -14,6 +14,7 @@
 import type { ByteReader } from '../base/index.js';
 import { ByteWriter, META_GROUP, type GroupId, type NodeId, type WallMs } from '../base/index.js';
 import { abortHandOver, HAND_OVER_KINDS } from './hand-overs.js';
+import { isOwnershipUnconfirmed, UNCONFIRMED } from './holds.js';
 import { CommandKind, refused, type MetaOutcome } from './outcome.js';
 import { refusalToLeave, withNodeState } from './node-states.js';
 import {
@@ -258,6 +259,8 @@ export function applyPlanAction(state: MetaState, r: ByteReader, nowMs: WallMs):
           'REFUSED',
           `plan ${id} has handed over its keys already, and is only cleaning up`,
         );
+      if (plan.handOver !== undefined && isOwnershipUnconfirmed(state))
+        return refused(state, 'REFUSED', `plan ${id} may have handed over its keys already: ${UNCONFIRMED}`);
       return { state: abort(state, plan, nowMs), nodeId: 0, planId: id };
     case 'end':
       return end(state, plan, nowMs);

@@ -5,6 +5,8 @@
  *
  *   recovered: members | cluster state   (the meta group itself was recovered from one replica: its new members, and the
  *                                         newest state known there)
+ *   adoptShards: cluster state           (a map from before that recovery, with hand-overs that the recovered one lacks)
+ *   confirmOwnership: u64 highest epoch  (no shard with slots is ahead of the map that had this highest epoch)
  *
  * Each recovery of the meta group begins a new history of the cluster's state. Its number is in the upper part of the
  * version of the meta group's configuration. Two nodes may have been recovered without knowing of each other: the
@@ -17,8 +19,12 @@ import {
   type GroupId,
   type ReplicaId,
   type WallMs,
+  type MapVersion,
 } from '../base/index.js';
+import { withNextEpoch, withoutShard } from './hand-overs.js';
+import { HOLD_PREFIX, isOwnershipUnconfirmed, RECOVERY_HOLD } from './holds.js';
 import { CommandKind, refused, type MetaOutcome } from './outcome.js';
+import { nextShardIdOf, placementsOf, shardWithId } from './ownership.js';
 import { isMoveOver, isPlanOver, type Move, type NewMove, type Plan } from './plans.js';
 import {
   decodeMembers,
@@ -37,8 +43,9 @@ export const VERSION_GAP = 2 ** 20;
 /** A successor's id is also higher by this for each history before. */
 const REPLICA_IDS_PER_HISTORY = 100;
 
-/** The same for ids of nodes and plans, when the meta group itself is recovered. */
+/** The same for ids of nodes, shards and plans, when the meta group itself is recovered. */
 const NODE_ID_GAP = 100;
+const SHARD_ID_GAP = 100;
 const PLAN_ID_GAP = 1_000;
 
 /** The number of the history to which a configuration of the meta group belongs; 0 before its first recovery. */
@@ -74,8 +81,86 @@ export function applyRecovered(state: MetaState, r: ByteReader): MetaOutcome {
     mapVersion: newest.mapVersion + steps * VERSION_GAP,
     nextNodeId: newest.nextNodeId + NODE_ID_GAP,
     nextPlanId: newest.nextPlanId + PLAN_ID_GAP,
+    nextShardId: nextShardIdOf(newest) + SHARD_ID_GAP,
+    settings: withRecoveryHold(newest.settings),
   };
   return { state: after, nodeId: 0 };
+}
+
+// ---- hand-overs that the recovered state lacks (docs/decisions/0115-changing-shards.md) --------------------------------
+
+/** It takes the place of the other holds, whose backups and restores then fail. */
+function withRecoveryHold(settings: MetaState['settings']): MetaState['settings'] {
+  const others = settings.filter(({ name }) => !name.startsWith(HOLD_PREFIX));
+  return [...others, { name: RECOVERY_HOLD, value: 'on' }].sort((a, b) => (a.name < b.name ? -1 : 1));
+}
+
+/** Within one history this never goes back: a shard is retired only after another one got its epoch or a higher one. */
+function highestEpochOf({ shards }: MetaState): MapVersion {
+  return shards.reduce((highest, { epoch = 0 }) => Math.max(highest, epoch), 0);
+}
+
+/** Whether `recovered` came from a replica that missed a step of a hand-over which `older` has. */
+export function lacksHandOversOf(recovered: MetaState, older: MetaState): boolean {
+  if (!isOwnershipUnconfirmed(recovered) || older.clusterId !== recovered.clusterId) return false;
+  return older.mapVersion < recovered.mapVersion && highestEpochOf(older) > highestEpochOf(recovered);
+}
+
+export function encodeAdoptShards(older: MetaState): Uint8Array {
+  const w = new ByteWriter(1024);
+  w.u8(CommandKind.adoptShards);
+  w.bytes(encodeMetaState(older));
+  return w.take();
+}
+
+/** Takes everything that hand-overs change from the older map. Each shard keeps the newest members that either map has. */
+export function applyAdoptShards(state: MetaState, r: ByteReader, nowMs: WallMs): MetaOutcome {
+  const older = decodeMetaState(r.bytes(r.remaining));
+  if (!lacksHandOversOf(state, older)) return { state, nodeId: 0 };
+  const retired = state.shards.filter(({ id }) => shardWithId(older, id) === undefined);
+  const { plans } = retired.reduce((rest, { id }) => withoutShard(rest, id, nowMs), state);
+  const shards = older.shards.map((shard) => {
+    const own = shardWithId(state, shard.id);
+    const { configurationVersion, highestId, replicas } =
+      own !== undefined && own.configurationVersion >= shard.configurationVersion ? own : shard;
+    return { ...shard, configurationVersion, highestId, replicas };
+  });
+  const moves = plans.filter(({ handOver }) => handOver === undefined);
+  const handOvers = older.plans.filter(
+    ({ id, handOver }) => handOver !== undefined && !moves.some((plan) => plan.id === id),
+  );
+  const after: MetaState = {
+    ...state,
+    mapVersion: state.mapVersion + 1,
+    shards,
+    shares: older.shares,
+    placements: placementsOf(older),
+    routingVersion: older.routingVersion ?? 0,
+    nextShardId: Math.max(nextShardIdOf(state), nextShardIdOf(older)),
+    plans: [...moves, ...handOvers].sort((a, b) => a.id - b.id),
+    nextPlanId: Math.max(state.nextPlanId, older.nextPlanId),
+  };
+  return { state: after, nodeId: 0 };
+}
+
+/** `seen` is the state with which the shards were compared. */
+export function encodeConfirmOwnership(seen: MetaState): Uint8Array {
+  const w = new ByteWriter(16);
+  w.u8(CommandKind.confirmOwnership);
+  w.u64(highestEpochOf(seen));
+  return w.take();
+}
+
+/** Every shard gets an epoch of the new history. That ends attempts which the map doesn't know of, and makes older maps void. */
+export function applyConfirmOwnership(state: MetaState, r: ByteReader): MetaOutcome {
+  if (r.u64() !== highestEpochOf(state) || !isOwnershipUnconfirmed(state))
+    return refused(state, 'REFUSED', 'the shards have changed since they were asked');
+  const mapVersion = state.mapVersion + 1;
+  const settings = state.settings.filter(({ name }) => name !== RECOVERY_HOLD);
+  return {
+    state: { ...withNextEpoch(state, () => true), mapVersion, routingVersion: mapVersion, settings },
+    nodeId: 0,
+  };
 }
 
 /** The running recovery of this shard, or null. */

@@ -58,7 +58,8 @@ export function encodeMemory(w: ByteWriter, { settings, shares }: MemoryState): 
 
 export function decodeMemory(r: ByteReader): MemoryState {
   const settings: ClusterSetting[] = [];
-  for (let left = countOf(r, SETTINGS_MAX); left > 0; left--) {
+  // A recovery adds its hold even to a full list.
+  for (let left = countOf(r, SETTINGS_MAX + 1); left > 0; left--) {
     settings.push({ name: r.string16(), value: r.string16() });
   }
   const shares: MemoryShare[] = [];

@@ -8,6 +8,7 @@ import type {
   MonoMs,
   NodeId,
   VersionRange,
+  Ownership,
 } from '../base/index.js';
 import type { HaltReport } from '../coordinator/index.js';
 import type { ChangeSubscriptions, Replica, StreamStatus } from '../group/index.js';
@@ -114,6 +115,8 @@ export interface ReplicaStatus {
   readonly configuration: Configuration;
   /** Whether the group sleeps, since it has no work. */
   readonly quiesced: boolean;
+  /** The slots that the shard's log has given it, and since which epoch. Absent for the meta group. */
+  readonly ownership?: Pick<Ownership, 'epoch' | 'firstSlot' | 'lastSlot'> | undefined;
   /** The cluster version that the replica has applied from its log. */
   readonly clusterVersion: number;
 }

@@ -35,6 +35,7 @@ import { type ColdTierDeps, type createKv } from '../kv/index.js';
 import {
   ownershipOf,
   shardWithId,
+  encodeAdoptShards,
   type GroupMembers,
   type MetaShard,
   type MetaState,
@@ -46,9 +47,11 @@ import type { CheckpointStore, LogStore, RecoveredGroup } from '../storage/index
 import { UserAdministration } from './access/user-administration.js';
 import { Administration } from './administration/administration.js';
 import { Coordination } from './administration/coordination.js';
+import { askSlotUsage, ratioOf } from './administration/hand-over-calls.js';
 import { PlacementChanges } from './administration/placement-changes.js';
 import { SelfDrain, SelfRemoval } from './administration/self-removal.js';
 import { BackupService } from './backup/backup-service.js';
+import { HoldService } from './backup/hold-service.js';
 import { RestoreService } from './backup/restore-service.js';
 import type { NodeAccess } from './access/node-access.js';
 import type { AddressProblems } from './cluster/addresses.js';
@@ -158,6 +161,7 @@ export class ClusterNode {
   readonly checkpoints: ShardCheckpoints;
   readonly backups: BackupService;
   readonly restores: RestoreService;
+  readonly holds: HoldService;
   readonly coordination: Coordination;
   readonly administration: Administration;
   /** Replicas are being loaded from disk. */
@@ -209,6 +213,7 @@ export class ClusterNode {
       entropy,
       logger,
       onHints: () => this.onHints(),
+      onLostHandOvers: (older) => this.coordination.propose(encodeAdoptShards(older), () => undefined),
     });
     const directory = (this.directory = new Directory({ nodeId, host, view, timers }));
     const blocked = () => this.halted.blockedShards();
@@ -249,6 +254,7 @@ export class ClusterNode {
 
     // ---- replicas
     const limits = memoryLimits(settings);
+    const slotUsage: Monitor['slotUsage'] = (group, reply) => this.monitor.slotUsage(group, reply);
     const memory = new Memory({
       nodeId,
       host,
@@ -259,6 +265,8 @@ export class ClusterNode {
       leaderOf,
       limits,
       seed: entropy.u32(),
+      askRatio: (shard, slots, done) =>
+        askSlotUsage({ calls, slotUsage }, shard, (_, usage) => done(usage && ratioOf(usage, slots))),
       proposeShares: (seen, shares, done) => meta.proposeShares(seen, shares, done),
     });
     const { createRaft, createKv, cold, scripts, versions } = options;
@@ -324,6 +332,7 @@ export class ClusterNode {
       metrics,
       hasRoomFor: options.hasRoomFor,
     });
+    this.holds = new HoldService({ meta, clock, state: () => this.coordination.state() });
     this.restores = new RestoreService({ host, view, meta, clock, timers, metrics, writeRefusal });
 
     // ---- commands on their way to the leader of their shard
@@ -509,6 +518,7 @@ export class ClusterNode {
       gateway,
       events,
       shardUsage: () => this.monitor.shards.usage(),
+      copyMemory: memory.handOver,
       succeed: (replica, successor, done) => lifecycle.succeed(replica, successor, done),
     }));
     const administration = (this.administration = new Administration({
@@ -521,7 +531,8 @@ export class ClusterNode {
       coordination,
       leaderOf,
       bytesOf: (group) => memory.chargeOf(group),
-      slotUsage: (group, reply) => this.monitor.slotUsage(group, reply),
+      slotUsage,
+      whyCopyDoesNotFit: (state, wanted, ratio) => memory.handOver.whyDoesNotFit(state, wanted, ratio),
       unserved: () => this.readiness.unserved(),
     }));
 
@@ -560,6 +571,7 @@ export class ClusterNode {
       this.checkpoints,
       this.backups.cuts,
       this.restores,
+      this.holds,
       memory,
       redisOperations,
       new ShardVersions(host, options.state.clusterVersion),

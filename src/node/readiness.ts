@@ -11,6 +11,7 @@
 import {
   isInMemory,
   META_GROUP,
+  hasSlots,
   type GroupId,
   type LogIndex,
   type MetricsRegistry,
@@ -25,7 +26,7 @@ import { isVoter } from '../raft/index.js';
 import type { NodePorts } from './api.js';
 import type { ClusterView, MemberLiveness } from './cluster/cluster-view.js';
 import { askStatuses } from './cluster/node-calls.js';
-import type { ServedGroups } from './cluster/served-groups.js';
+import { servingGroups, type ServedGroups } from './cluster/served-groups.js';
 
 /**
  * After a start, links to other nodes come up one after the other. Until then no shard counts as one that has lost its
@@ -98,7 +99,8 @@ export class Readiness {
     }
     const unserved = served.unserved();
     const shards = unserved.filter((group) => group !== META_GROUP).length;
-    if (shards > 0 && 2 * shards >= view.state.shards.length) return [describeMissing(unserved)];
+    if (shards > 0 && 2 * shards >= view.state.shards.filter(hasSlots).length)
+      return [describeMissing(unserved)];
     return this.ports.isServerStarting?.() === true ? [OTHER_PROCESSES_START] : [];
   }
 
@@ -223,7 +225,7 @@ export class CatchUp {
   }
 
   private groups(): GroupId[] {
-    return [META_GROUP, ...this.deps.view.state.shards.map(({ id }) => id)];
+    return servingGroups(this.deps.view.state);
   }
 }
 

@@ -1,5 +1,6 @@
 /** The status of a node, for `quorate status`, `/readyz` and the simulator. */
 import { META_GROUP } from '../base/index.js';
+import type { Replica } from '../group/index.js';
 import type { ControlMethods } from '../ports/index.js';
 import type { NodeSettings } from '../settings/index.js';
 import type { NodeStatus, ReplicaStatus } from './api.js';
@@ -58,6 +59,7 @@ export function clusterNodeStatus(clusterNode: ClusterNode): NodeStatus {
       snapshotIn: clusterNode.host.receiving(replica.group),
       configuration: replica.configuration,
       quiesced: replica.raft.quiesced,
+      ownership: ownershipIn(replica),
       clusterVersion: replica.machine.clusterVersion ?? clusterNode.view.state.clusterVersion,
     })),
     openPlans: clusterNode.coordination.openPlans,
@@ -66,6 +68,12 @@ export function clusterNodeStatus(clusterNode: ClusterNode): NodeStatus {
     addressProblems: [],
     secretProblems: [],
   };
+}
+
+function ownershipIn({ machine: { memory }, halt }: Replica): ReplicaStatus['ownership'] {
+  if (memory === undefined || halt !== null) return undefined;
+  const { epoch, firstSlot, lastSlot } = memory.ownership;
+  return { epoch, firstSlot, lastSlot };
 }
 
 /** Adds problems with addresses and with the secret. If the node is not ready, they may be the reason. */

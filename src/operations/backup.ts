@@ -1,12 +1,13 @@
 /** Creates, lists and verifies backups (docs/decisions/0055-backups.md). */
 import { QuorateError } from '../base/errors/index.js';
-import { KeyPlacements, META_GROUP, VERSION, type KeyPlacement } from '../base/index.js';
+import { META_GROUP, VERSION } from '../base/index.js';
 import { META_BACKUP, type ShardInfo } from '../ports/index.js';
 import { asChunks } from './backups/chunk-reader.js';
 import { ClusterCalls } from './backups/cluster-calls.js';
 import { copyShard, type CopyDeps } from './backups/copy-shard.js';
 import { BackupKey } from './backups/encryption.js';
 import { TargetError } from './backups/errors.js';
+import { HandOverHold } from './backups/hold.js';
 import {
   backupIdAt,
   backupIdOf,
@@ -87,8 +88,10 @@ export async function createBackup(
 ): Promise<BackupResult> {
   const { target } = options;
   const calls = await ClusterCalls.connect(admin);
-  const pace = new Pace(admin.ports, onProgress, options.rate);
-  const manifest = await pace.during(() => writeBackup(calls, pace, options));
+  const { pace, manifest } = await HandOverHold.during(calls, 'backup', onProgress, async (hold) => {
+    const pace = new Pace(admin.ports, hold.onProgress, options.rate);
+    return { pace, manifest: await pace.during(() => writeBackup(calls, hold, pace, options)) };
+  });
   const { id, beganMs } = manifest;
   const { bytes: readBytes, elapsedMs } = pace;
 
@@ -120,6 +123,7 @@ export async function createBackup(
  */
 async function writeBackup(
   calls: ClusterCalls,
+  hold: HandOverHold,
   pace: Pace,
   { target, incremental, secret }: BackupOptions,
 ): Promise<Manifest> {
@@ -130,7 +134,8 @@ async function writeBackup(
   const id = backupIdAt(meta.nowMs);
   if ([...catalogue.sizes.keys()].some((name) => backupIdOf(name) === id))
     throw new TargetError('REFUSED', `there is a backup ${id} already`, 'repeat the command');
-  const base = incremental === true ? baseIn(catalogue, meta.clusterId, secret) : null;
+  const { routingVersion } = hold;
+  const base = incremental === true ? baseIn(catalogue, meta.clusterId, routingVersion, secret) : null;
   const key = base?.key ?? (secret === null ? null : new BackupKey(secret));
   try {
     const file = await target.write(`${id}/meta`, asChunks(META_BACKUP.encode(meta.content)), key);
@@ -146,7 +151,8 @@ async function writeBackup(
         await (target.isWriteOnly ? copyShard(deps, shard, from) : copyVerified(deps, shard, from)),
       );
     }
-    await requireSamePlacements(calls, meta.content.placements);
+    // Shards are copied one after the other, so a key that changed its shard meanwhile could be missing, or there twice.
+    await hold.confirm();
     const sharesFiles = shards.some(({ files }) => backupIdOf(files[0]?.name ?? '') !== id);
     const manifest: Manifest = {
       format: MANIFEST_FORMAT,
@@ -157,6 +163,7 @@ async function writeBackup(
       beganMs: meta.nowMs,
       endedMs: Math.round(meta.nowMs + ports.monoMs() - beganAtMs),
       base: sharesFiles ? (base?.manifest.id ?? null) : null,
+      ...(routingVersion > 0 && { routingVersion }),
       meta: { index: meta.index, file },
       shards,
     };
@@ -211,14 +218,16 @@ function lostFile(target: Target, { message }: QuorateError): TargetError {
   return new TargetError('BAD_BACKUP', `${target.name} has lost a file: ${message}`, next);
 }
 
-/** The newest backup of this cluster, if it has the same key, or none if there is no secret. */
+/** The newest backup of this cluster, if it has the same key, or none if there is no secret, and no hand-over came after it. */
 function baseIn(
   { manifests }: Catalogue,
   clusterId: string,
+  routingVersion: number,
   secret: string | null,
 ): { manifest: Manifest; key: BackupKey | null } | null {
   const manifest = manifests.findLast((each) => each.clusterId === clusterId);
   if (manifest === undefined || (manifest.encryption === undefined) !== (secret === null)) return null;
+  if ((manifest.routingVersion ?? 0) !== routingVersion) return null;
   const key = secret === null ? null : new BackupKey(secret, manifest.encryption?.salt);
   return key === null || isSignedBy(manifest, key) ? { manifest, key } : null;
 }
@@ -357,12 +366,4 @@ export async function verifyBackup(
   });
 
   return { ...summaryOf(manifest), good: problems.size === 0, keysRead: isReadable, troubles: [...problems] };
-}
-
-/** Shards are copied one after the other, so a key that changed its shard meanwhile could be in the backup twice. */
-async function requireSamePlacements(calls: ClusterCalls, before: readonly KeyPlacement[]): Promise<void> {
-  if ((await calls.placements()).hasSlotsOf(new KeyPlacements(before))) return;
-  throw new QuorateError('REFUSED', 'the key placements changed while the backup was made', {
-    next: 'repeat the command',
-  });
 }

@@ -8,6 +8,7 @@ import type { ControlMethods, MetaBackup, RestoreState } from '../ports/index.js
 import { RULE_SETTING } from '../settings/rules/index.js';
 import { ClusterCalls } from './backups/cluster-calls.js';
 import type { BackupKey } from './backups/encryption.js';
+import { HandOverHold } from './backups/hold.js';
 import { filesOf, keysOf, type Manifest, type ShardBackup } from './backups/manifest.js';
 import { BatchWriter, KeySelection, type SelectionOptions } from './backups/restore-keys.js';
 import { clearShards, clusterTimeMs, countKeys, RestoreRecord } from './backups/restore-record.js';
@@ -25,7 +26,7 @@ const CLOCK_MARGIN_MS = 60_000;
 
 /** What has to be done before the restore can go on. */
 const REMEDIES: Partial<Record<ErrorReason, string>> = {
-  OUT_OF_MEMORY: 'give the nodes more memory, or add nodes; then ',
+  OUT_OF_MEMORY: 'give the nodes more memory, add nodes, or split a shard that is at its size limit; then ',
   TOO_LARGE: 'give the nodes more memory; then ',
   PREFIX_FULL: 'raise the limit that `quorate rules list` shows; then ',
   DISK_FULL: 'free or add disk space; then ',
@@ -240,10 +241,15 @@ async function dryRun(job: Job): Promise<RestoreResult> {
 }
 
 async function restore(job: Job): Promise<RestoreResult> {
-  const { calls, manifest, options, nowMs } = job;
+  // A placement is a hand-over, so it would wait for the hold.
   if (job.former === null) await restorePlacements(job);
+  return HandOverHold.during(job.calls, 'restore', job.onProgress, (hold) => restoreHeld(job, hold));
+}
+
+async function restoreHeld(job: Job, hold: HandOverHold): Promise<RestoreResult> {
+  const { calls, manifest, options, nowMs } = job;
   const record = await begin(job);
-  const pace = new Pace(calls.admin.ports, job.onProgress, options.rate);
+  const pace = new Pace(calls.admin.ports, hold.onProgress, options.rate);
   const keepsExisting = options.into !== undefined && options.replace !== true;
   // No placement can be added or removed from now on.
   const placements = await calls.placements();
@@ -253,9 +259,12 @@ async function restore(job: Job): Promise<RestoreResult> {
     await writeSettings(calls, tierRules(job.settings.restored));
     await pace.during(() => writeKeys(job, record, selection, writer, pace));
     if (record.state.closesCluster && !record.state.isFinishing) {
+      await hold.confirm();
       await checkCount(job, record, selection);
       await record.update({ isFinishing: true });
     }
+    // This run may not be let in once the users are restored.
+    await hold.release();
     await writeSettings(calls, job.settings.restored);
     await record.remove(job.users);
   } catch (error) {
@@ -271,7 +280,7 @@ async function restore(job: Job): Promise<RestoreResult> {
   return resultOf(job, selection, writer.writtenKeys, pace);
 }
 
-/** Placements come before the keys, since keys aren't moved afterwards. Those that the new cluster has itself stay. */
+/** Placements come before the keys, so that no key has to be moved. Those that the new cluster has itself stay. */
 async function restorePlacements({ calls, placements }: Job): Promise<void> {
   if (placements.length === 0) return;
   const own = await calls.placements();
@@ -425,7 +434,17 @@ export async function abortRestore(
   if (isDry) return { aborted: null, effect: what };
   await admin.ports.confirm?.(what);
   const record = await RestoreRecord.take(calls, former, { ...former, shardsDone: 0, lastingKeys: 0 });
-  if (former.closesCluster) await clearShards(calls, record.state.id);
+  if (former.closesCluster) {
+    await HandOverHold.during(
+      calls,
+      'restore',
+      () => undefined,
+      async (hold) => {
+        await clearShards(calls, record.state.id);
+        await hold.confirm();
+      },
+    );
+  }
   await record.remove();
   return { aborted: former.backup, effect: what };
 }

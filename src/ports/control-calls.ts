@@ -53,6 +53,7 @@ export const BACKUP_METHODS: readonly ControlMethod[] = [
   'backupRead',
   'backupChanges',
   'backupDone',
+  'holdHandOvers',
   'restoreState',
   'restoreShard',
 ];

@@ -67,6 +67,8 @@ export interface Raft {
   isConfirmedBy(witness: ReplicaId, term: Term): boolean;
   /** Sets the host's monotonic time. Must be called before other inputs; only leases need it. */
   noteTime(nowMs: MonoMs): void;
+  /** Changes the option `tailBytesMax`. */
+  limitTail(bytesMax: number): void;
   /**
    * Transfers leadership to a voter. Returns false when this replica isn't the leader, or the target is no voter or
    * this replica itself. A transfer is given up after one election time-out.

@@ -60,7 +60,7 @@ export class RaftLog {
     initial: RaftInitial,
     commit: LogIndex,
     applied: LogIndex,
-    private readonly tailBytesMax: number,
+    private tailBytesMax: number,
   ) {
     this.runs = new TermRuns(
       initial.truncatedIndex,
@@ -201,6 +201,11 @@ export class RaftLog {
     const { tail } = this;
     const last = Math.min(replicated, this.applying, this.persisted);
     while (tail.bytes > SPARE_TAIL_BYTES_MAX && tail.first <= last) tail.evictFirst();
+    this.evict();
+  }
+
+  limitTail(bytesMax: number): void {
+    this.tailBytesMax = bytesMax;
     this.evict();
   }
 

@@ -166,6 +166,10 @@ class RaftReplica implements Raft {
     return isConfirmedBy(this.state, witness, term);
   }
 
+  limitTail(bytesMax: number): void {
+    this.state.log.limitTail(bytesMax);
+  }
+
   transferLeader(to: ReplicaId): boolean {
     return startTransfer(this.state, to);
   }

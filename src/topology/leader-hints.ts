@@ -140,6 +140,13 @@ export class LeaderHints {
     return changed;
   }
 
+  /** Drops the hints of the groups that `isGone` names. */
+  forget(isGone: (group: GroupId) => boolean): void {
+    const { size } = this.hints;
+    for (const group of this.hints.keys()) if (isGone(group)) this.hints.delete(group);
+    if (this.hints.size < size) this.compact();
+  }
+
   private firstChangeAfter(cursor: number): number {
     let low = 0;
     let high = this.changeSequences.length;

@@ -3,6 +3,7 @@ import type { Command } from 'commander';
 
 import { QuorateError } from '../../base/errors/index.js';
 import { orFailure } from '../../operations/cluster.js';
+import { shardsWithSlots } from '../../operations/health.js';
 import { ruleArguments, ruleReportsOf, usageOf } from '../../operations/node-status.js';
 import { bytesText, count } from '../../operations/text.js';
 import type { StatusResponse } from '../../ports/index.js';
@@ -140,8 +141,7 @@ async function remove(run: CommandRun, pattern: string): Promise<void> {
 async function list(run: CommandRun): Promise<void> {
   const stored = await readRules(run);
   const cluster = await run.call('cluster', { forwarded: false });
-  // The first of them is the meta group.
-  const shards = cluster.shards.length - 1;
+  const shards = shardsWithSlots(cluster).length;
   if (stored.length === 0)
     return run.print({ shards, rules: [] }, ['there are no rules: `quorate rules set` makes one']);
   const nodes = cluster.nodes.filter(({ state, isAlive }) => isAlive && state !== 'removed');

@@ -481,7 +481,7 @@ function readUndelivered(r: ByteReader, visitor: RelayVisitor): void {
 //                 | (u32 node | u64 boot number | string16 gRPC | string16 peer | string16 RESP | string16 RESP with redirects
 //                 | string16 HTTP)…
 
-const MEMORY_ROW_BYTES = 53;
+const MEMORY_ROW_BYTES = 69;
 const REACHABILITY_BYTES_MIN = 20;
 const ADDRESSES_BYTES_MIN = 22;
 
@@ -494,6 +494,9 @@ export interface MemoryRow {
   readonly budgetItems: number;
   /** The part of `charge` that is placed job queues, which can't be evicted. */
   readonly queueBytes: number;
+  /** Estimates of the part of `charge` that is strays, and of the part that may be evicted or go to disk. */
+  readonly strayBytes: number;
+  readonly evictableBytes: number;
   /** The shard is out of memory, or is about to be. */
   readonly isPressed: boolean;
 }
@@ -539,6 +542,8 @@ export function encodeMemoryReport(w: ByteWriter, report: MemoryReport): Uint8Ar
     putSafe(w, row.budgetBytes);
     putSafe(w, row.budgetItems);
     putSafe(w, row.queueBytes);
+    putSafe(w, row.strayBytes);
+    putSafe(w, row.evictableBytes);
     w.u8(row.isPressed ? 1 : 0);
   }
   return w.view();
@@ -595,6 +600,8 @@ function readMemoryReport(r: ByteReader): MemoryReport {
       budgetBytes: r.u64(),
       budgetItems: r.u64(),
       queueBytes: r.u64(),
+      strayBytes: r.u64(),
+      evictableBytes: r.u64(),
       isPressed: r.u8() !== 0,
     });
   }

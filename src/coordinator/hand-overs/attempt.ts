@@ -1,7 +1,8 @@
 /**
  * One attempt of a hand-over (docs/decisions/0110-hand-over.md), from the first batch until all shards are prepared for the commit.
  *
- *   tell the shards -> copy, in rounds -> seal the sources -> the last changes -> prepare all shards -> compare their tallies
+ *   tell the shards -> send the targets their settings -> copy, in rounds, as far as the targets have memory -> seal the sources
+ *   -> the last changes -> prepare all shards -> compare their tallies
  *
  * A round reads a batch from some sources, and writes its records to their targets. One command is in flight for each shard, and
  * is repeated until it has a result. An attempt is never resumed: whatever goes wrong, the next one starts from the beginning.
@@ -35,8 +36,15 @@ import {
   type Batch,
   type Summary,
 } from '../../kv/index.js';
-import { openHandOver, ownershipOf, takesPart, type HandOverPlan, type MetaState } from '../../meta/index.js';
-import type { CoordinatorPorts } from '../ports.js';
+import {
+  openHandOver,
+  ownershipOf,
+  takesPart,
+  shardWithId,
+  type HandOverPlan,
+  type MetaState,
+} from '../../meta/index.js';
+import type { CoordinatorPorts, ShardSettings } from '../ports.js';
 
 /** New keys in one batch. A small entry keeps the target's clients from waiting behind it. */
 const COPY_BYTES = 128 * 1024;
@@ -82,6 +90,8 @@ interface Participant {
   /** As a target: the records of this round, and the number of commands that it has got. */
   records: Uint8Array[];
   receivedCount: number;
+  /** As a target: the key of the settings that it has applied. */
+  settingsKey?: string;
 }
 
 export class Attempt {
@@ -98,6 +108,7 @@ export class Attempt {
   private readonly maySeparate: boolean;
   private nextSource = 0;
   private copiedAtMs: MonoMs | null = null;
+  private hadRoomAtMs: MonoMs | null = null;
 
   /** @param sealedMsMax The attempt is given up, which unseals the shards, if they aren't prepared after this time. */
   constructor(
@@ -129,7 +140,10 @@ export class Attempt {
       forAll(
         this.shards,
         (shard, done) => this.tell(shard, done),
-        () => (restMs === 0 ? this.copyRound() : this.after(restMs, () => this.copyRound())),
+        () =>
+          this.sendSettings(() =>
+            restMs === 0 ? this.copyRound() : this.after(restMs, () => this.copyRound()),
+          ),
       ),
     );
   }
@@ -157,11 +171,52 @@ export class Attempt {
     });
   }
 
+  /** The targets that lack some of the cluster's present settings. */
+  private missingSettings(): { readonly target: Participant; readonly settings: ShardSettings }[] {
+    const state = this.ports.state();
+    return this.targets.flatMap((target) => {
+      const shard = state === null ? undefined : shardWithId(state, target.id);
+      if (state === null || shard === undefined) return [];
+      const settings = this.ports.settingsOfShard(state, shard);
+      return settings.key === target.settingsKey ? [] : [{ target, settings }];
+    });
+  }
+
+  private sendSettings(done: () => void): void {
+    const sendOne = (id: GroupId, command: Uint8Array, next: () => void): void => {
+      const w = new ByteWriter(command.length);
+      w.bytes(command);
+      this.send(id, w, ([tag]) => {
+        if (tag === Tag.failed || tag === Tag.error) return false;
+        next();
+        return true;
+      });
+    };
+    forAll(
+      this.missingSettings(),
+      ({ target, settings }, next) => {
+        target.settingsKey = settings.key;
+        forAll(settings.commands, (command, sent) => sendOne(target.id, command, sent), next);
+      },
+      done,
+    );
+  }
+
   private copyRound(): void {
     const { ports, sources } = this;
     const beganAtMs = ports.monoMs();
     const state = ports.state();
-    const isPaused = state === null || openHandOver(state)?.state !== 'running';
+    const isRunning = state !== null && openHandOver(state)?.state === 'running';
+    // Changes of keys that were copied are never held back.
+    const lacksMemory =
+      this.copiedAtMs === null && !ports.copyMemory.hasRoom(this.progress.keys, this.progress.bytes);
+    if (this.hadRoomAtMs === null || !(isRunning && lacksMemory)) this.hadRoomAtMs = beganAtMs;
+    if (beganAtMs - this.hadRoomAtMs >= FULL_MS_MAX)
+      return this.end(
+        'abort',
+        'the target got no memory for the keys: its nodes must be up, and have memory to spare',
+      );
+    const isPaused = !isRunning || lacksMemory;
     const round = Array.from(
       { length: Math.min(SOURCES_AT_ONCE, sources.length) },
       () => sources[this.nextSource++ % sources.length] as Participant,
@@ -179,7 +234,7 @@ export class Attempt {
           this.copiedAtMs !== null &&
           (least > BatchState.behind || nowMs - this.copiedAtMs >= CATCH_UP_MS_MAX)
         )
-          return this.seal();
+          return this.sendSettings(() => this.seal());
         const tookMs = nowMs - beganAtMs;
         const copiedBytes = round.reduce((sum, { last }) => sum + (last?.copiedBytes ?? 0), 0);
         const throttledMs = (1000 * copiedBytes) / ports.settings().copyBytesPerSecondMax - tookMs;
@@ -239,6 +294,7 @@ export class Attempt {
       });
     };
     forAll(this.shards, prepareShard, () => {
+      if (this.missingSettings().length > 0) return this.end('attempt', "the cluster's settings changed");
       if (received.equals(sent)) return this.end('commit', '');
       const fields = { plan: this.progress.plan, sentKeys: sent.keyCount, receivedKeys: received.keyCount };
       this.ports.logger.error('the copy of a hand-over differs from its source', fields);

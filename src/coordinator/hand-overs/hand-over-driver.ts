@@ -2,7 +2,7 @@
  * Takes the open hand-over through its phases, and retires merged shards (docs/decisions/0110-hand-over.md). Each step is committed in
  * the meta group before anything is done about it. A coordinator continues only an attempt that it has begun itself.
  */
-import { ByteWriter, type GroupId, type MonoMs } from '../../base/index.js';
+import { ByteWriter, hasSlots, type GroupId, type MonoMs } from '../../base/index.js';
 import { encodeSetOwnership, readOwnershipStatus, type OwnershipStatus } from '../../kv/index.js';
 import {
   encodeHandOverStep,
@@ -12,6 +12,9 @@ import {
   ownershipOf,
   takesPart,
   whyHandOversWait,
+  encodeConfirmOwnership,
+  isOwnershipUnconfirmed,
+  keysAfter,
   type HandOverPlan,
   type HandOverStep,
   type MetaShard,
@@ -32,6 +35,7 @@ const BACKOFF_MS_MAX = 5000;
 const UNSEALED_MS_MIN = 500;
 /** How often a shard is asked whether it has a leader yet, or has finished cleaning. */
 const ASK_MS = 50;
+const CONFIRM_RETRY_MS = 1000;
 const RETIRE_RETRY_MS = 5000;
 
 export class HandOverDriver {
@@ -55,13 +59,23 @@ export class HandOverDriver {
 
   poll(state: MetaState, nowMs: MonoMs): void {
     const plan = openHandOver(state);
+    if (isOwnershipUnconfirmed(state)) return this.isBusy ? undefined : this.confirmOwnership(state, plan);
     this.retireMergedShards(state, plan, nowMs);
     if (this.attempt !== null && this.attempt.epoch !== plan?.handOver.epoch) {
       this.attempt.cancel();
       this.attempt = null;
     }
-    if (plan === undefined || this.isBusy || this.attempt !== null) return;
+    if (plan === undefined || this.isBusy) return;
     const { phase, target, sinceMs } = plan.handOver;
+    // Clients need the memory more than the copy does. Once the shards are sealed, finishing frees it as soon.
+    const mayAbort =
+      (phase === 'creating' || phase === 'copying') && (this.attempt?.sealedAtMs ?? null) === null;
+    const noRoom = mayAbort ? this.ports.copyMemory.whyNoRoom() : null;
+    if (noRoom !== null) {
+      this.attempt?.cancel();
+      return this.takeStep(plan, 'abort', noRoom);
+    }
+    if (this.attempt !== null) return;
     switch (phase) {
       case 'waiting':
         this.sealedMsMax = SEALED_MS;
@@ -134,6 +148,43 @@ export class HandOverDriver {
         this.isBusy = false;
         this.ports.wake();
       });
+    });
+  }
+
+  /**
+   * After the meta group was recovered, a shard may have applied a commit that the map lacks. That of the open plan is repeated. For
+   * any other, this waits until a node sends its older map (docs/decisions/0115-changing-shards.md).
+   */
+  private confirmOwnership(state: MetaState, plan: HandOverPlan | undefined): void {
+    const { ports } = this;
+    const copying = plan?.handOver.phase === 'copying' ? plan : undefined;
+    const takingPart = state.shards.filter(
+      (shard) => copying !== undefined && takesPart(copying.handOver, shard),
+    );
+    // The source still has all keys of a new shard whose nodes are all lost.
+    const mustAnswer = (shard: MetaShard): boolean =>
+      hasSlots(shard) ||
+      (takingPart.includes(shard) && shard.replicas.some(({ node }) => ports.isAlive(node)));
+    let isConfirmed = true;
+    let hasCommitted = false;
+    const ask = (shard: MetaShard, done: () => void): void =>
+      this.tell(state, shard, (status) => {
+        if (status !== null && (status.hasSameKeys || status.epoch <= (shard.epoch ?? 0))) return done();
+        isConfirmed = false;
+        if (status === null || copying === undefined || !takingPart.includes(shard)) return done();
+        // Epoch 0 changes nothing.
+        const w = new ByteWriter(256);
+        encodeSetOwnership(w, { ...keysAfter(state, copying.handOver, shard), epoch: 0, next: null });
+        ports.askShard(shard.id, w.view(), (result) => {
+          hasCommitted ||= readOwnershipStatus(result)?.hasSameKeys === true;
+          done();
+        });
+      });
+    this.isBusy = true;
+    forAll(state.shards.filter(mustAnswer), ask, () => {
+      if (isConfirmed) this.propose(encodeConfirmOwnership(state), () => undefined);
+      else if (copying !== undefined && hasCommitted) this.takeStep(copying, 'commit');
+      else ports.after(CONFIRM_RETRY_MS, () => (this.isBusy = false));
     });
   }
 

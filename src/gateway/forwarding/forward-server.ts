@@ -17,7 +17,7 @@ import {
 import { ForwardResponseWriter } from '../../codec/index.js';
 import { isInLog, type CommandSink, type CommandStages } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
-import { completesWrites, isWriteOp, putFailed } from '../../kv/index.js';
+import { completesWrites, isWriteOp, putFailed, isCoordinatorOp } from '../../kv/index.js';
 import type { Tracer } from '../../ports/index.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
 import { CommandSpans, shardAttributes } from '../pending-commands.js';
@@ -206,7 +206,7 @@ export class ForwardServer {
     const replica = this.deps.host.replica(shard);
     if (replica === null) return 'SHARD_NOT_LOCAL';
     if (!replica.accepts) return 'NOT_LEADER';
-    if (this.deps.isRestoring()) return 'RESTORING';
+    if (this.deps.isRestoring() && !isCoordinatorOp(bytes[start] as number)) return 'RESTORING';
     const isBehind = answers.heldBytes > HELD_BYTES_MAX / 2;
     // One command may be larger than the limit, when nothing else waits.
     const isFull =

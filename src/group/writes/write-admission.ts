@@ -14,7 +14,8 @@
  * - Entries of an earlier leader are not applied yet, so the size of the shard is not known.
  * - An entry is paused. Its writes count twice and may be rolled back, so nothing is evicted or refused because of them.
  * - A checkpoint is being written, and keeps overwritten items in memory.
- * - The shard has placed keys, and may be about to get a larger budget. That wait is `BUDGET_WAIT_MS`, once for each budget.
+ * - The shard may be about to get a larger budget: it has placed keys, or a hand-over has borrowed memory. That wait is
+ *   `BUDGET_WAIT_MS`, once for each budget.
  *
  * Invariants: commands of a connection keep their order, so a write that waits holds up the commands behind
  * it; commands that need no memory are never refused here; such a command is `urgent` if it is the only one of
@@ -110,6 +111,8 @@ export class WriteAdmission implements CommandSink {
   refusedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
   /** When a write last found no memory, whether it then waited for a larger budget or not. */
   lackedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
+  /** See `Replica.expectBudgetUntil`. */
+  expectsBudgetUntilMs: MonoMs = Number.NEGATIVE_INFINITY;
   /** The version of the budget that did not grow while a write waited. */
   private finalBudgetVersion = 0;
   /** The items that the next `evict` command will remove. */
@@ -356,7 +359,8 @@ export class WriteAdmission implements CommandSink {
 
   private get mayBudgetGrow(): boolean {
     const { budget, hasPlacedKeys } = this.memory as MachineMemory;
-    return hasPlacedKeys && budget.version > this.finalBudgetVersion;
+    const isExpected = hasPlacedKeys || this.host.clock.monoMs() < this.expectsBudgetUntilMs;
+    return isExpected && budget.version > this.finalBudgetVersion;
   }
 
   /**

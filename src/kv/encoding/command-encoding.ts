@@ -503,3 +503,18 @@ export {
   ENTRY_VERSION,
   finishEntry,
 } from '../../base/index.js';
+
+const COORDINATOR_OPS: readonly number[] = [
+  Op.setOwnership,
+  Op.readBatch,
+  Op.seal,
+  Op.receive,
+  Op.setRules,
+  Op.setReadOnly,
+  Op.raiseVersion,
+];
+
+/** Whether the coordinator sends this op for a hand-over. No client can, so it also runs while clients are refused. */
+export function isCoordinatorOp(op: number): boolean {
+  return COORDINATOR_OPS.includes(op);
+}

@@ -136,17 +136,19 @@ export interface OwnershipStatus {
   readonly isDropping: boolean;
   /** The number of sessions with unsettled pops. */
   readonly unsettledSessions: number;
+  /** Whether the shard owns the keys that the command named, whatever its epoch was. */
+  readonly hasSameKeys: boolean;
 }
 
 /** Reads the result of `setOwnership`; null if it is a failure. */
 export function readOwnershipStatus(result: Uint8Array): OwnershipStatus | null {
   const r = new ByteReader(result);
-  if (r.u8() !== Tag.array || r.u32() !== 3) return null;
+  if (r.u8() !== Tag.array || r.u32() !== 4) return null;
   const next = (): number => {
     r.skip(1);
     return r.u64();
   };
-  return { epoch: next(), isDropping: next() === 1, unsettledSessions: next() };
+  return { epoch: next(), isDropping: next() === 1, unsettledSessions: next(), hasSameKeys: next() === 1 };
 }
 
 /**

@@ -218,6 +218,11 @@ export class ChangeFeed {
     return this.window.memoryBytes;
   }
 
+  /** A smaller window drops its oldest events. */
+  resize(limits: FeedLimits): void {
+    this.window.resize(limits);
+  }
+
   /** The replica was removed. */
   close(): void {
     this.window.release();
@@ -311,6 +316,18 @@ function grown(bytes: number): number {
   return bytes * (bytes < DOUBLED_BYTES_MAX ? 2 : 32);
 }
 
+/** Copies `length` elements of a ring, from `start` on, to the beginning of `into`. */
+function unwrapRing<T extends Uint8Array | Uint32Array>(
+  ring: T,
+  start: number,
+  length: number,
+  into: T,
+): void {
+  const head = ring.subarray(start, start + length);
+  into.set(head);
+  into.set(ring.subarray(0, length - head.length), head.length);
+}
+
 /**
  * The last events of a shard, in ring buffers of numbers and bytes, which cost the garbage collector nothing. An
  * event takes 16 bytes and its key. The buffers grow up to their limits; then the oldest events are dropped.
@@ -332,12 +349,19 @@ class FeedWindow {
   /** Position of the oldest key, and number of bytes of all keys from there on. */
   private keysAt = 0;
   private keyBytes = 0;
-  private readonly slotsMax: number;
-  private readonly keyBytesMax: number;
+  private slotsMax = 0;
+  private keyBytesMax = 0;
 
-  constructor({ bytesMax, eventsMax }: FeedLimits) {
+  constructor(limits: FeedLimits) {
+    this.resize(limits);
+  }
+
+  resize({ bytesMax, eventsMax }: FeedLimits): void {
     this.slotsMax = Math.min(eventsMax, Math.floor(bytesMax / 2 / SLOT_BYTES));
     this.keyBytesMax = this.slotsMax === 0 ? 0 : bytesMax - this.slotsMax * SLOT_BYTES;
+    while (this.count > this.slotsMax || this.keyBytes > this.keyBytesMax) this.dropOldest();
+    if (this.slotCount > this.slotsMax) this.moveSlots(this.slotsMax);
+    if (this.keys.length > this.keyBytesMax) this.moveKeys(this.keyBytesMax);
   }
 
   get memoryBytes(): number {
@@ -453,15 +477,17 @@ class FeedWindow {
   }
 
   private makeSlot(): void {
-    const { slots, slotCount, first } = this;
-    if (slotCount === this.slotsMax) {
-      this.dropOldest();
-      return;
-    }
-    this.slotCount = Math.min(this.slotsMax, Math.max(SLOTS_MIN, grown(slots.byteLength) / SLOT_BYTES));
-    this.slots = new Uint32Array(this.slotCount * SLOT_WORDS);
-    this.slots.set(slots.subarray(first * SLOT_WORDS));
-    this.slots.set(slots.subarray(0, first * SLOT_WORDS), (slotCount - first) * SLOT_WORDS);
+    const { slots, slotCount, slotsMax } = this;
+    if (slotCount === slotsMax) this.dropOldest();
+    else this.moveSlots(Math.min(slotsMax, Math.max(SLOTS_MIN, grown(slots.byteLength) / SLOT_BYTES)));
+  }
+
+  /** Moves all events to the beginning of a new ring, which has room for them. */
+  private moveSlots(slotCount: number): void {
+    const { slots } = this;
+    this.slotCount = slotCount;
+    this.slots = new Uint32Array(slotCount * SLOT_WORDS);
+    unwrapRing(slots, this.first * SLOT_WORDS, this.count * SLOT_WORDS, this.slots);
     this.first = 0;
   }
 
@@ -471,17 +497,16 @@ class FeedWindow {
     if (this.keys.length < keyBytesMax) {
       let capacity = Math.max(KEY_BYTES_MIN, grown(this.keys.length));
       while (capacity < this.keyBytes + length) capacity *= 2;
-      this.growKeys(Math.min(keyBytesMax, capacity));
+      this.moveKeys(Math.min(keyBytesMax, capacity));
     }
     while (this.keyBytes + length > this.keys.length) this.dropOldest();
   }
 
-  /** Moves all keys to the beginning of a larger ring. */
-  private growKeys(capacity: number): void {
+  /** Moves all keys to the beginning of a new ring, which has room for them. */
+  private moveKeys(capacity: number): void {
     const { keys, keysAt } = this;
     this.keys = new Uint8Array(capacity);
-    this.keys.set(keys.subarray(keysAt));
-    this.keys.set(keys.subarray(0, keysAt), keys.length - keysAt);
+    unwrapRing(keys, keysAt, this.keyBytes, this.keys);
     for (let n = 0; n < this.count; n++) {
       const at = this.slotAt(n) + 1;
       const moved = (this.slots[at] as number) - keysAt;

@@ -4,6 +4,7 @@
  */
 import {
   activeLinks,
+  areSameOwnedKeys,
   ByteReader,
   ByteWriter,
   NO_SLOTS,
@@ -43,10 +44,11 @@ export function runSetOwnership({ reader, out }: CommandContext, state: ShardSta
   if (ownership.epoch > state.ownership.epoch) state.setOwnership(ownership);
   // This is all that a small shard needs.
   dropSomeStrays(state);
-  putArray(out, 3);
+  putArray(out, 4);
   putInt(out, state.ownership.epoch);
   putInt(out, state.handOver.isDropping ? 1 : 0);
   putInt(out, state.sessions.pops.bySession.size);
+  putInt(out, areSameOwnedKeys(state.ownership, ownership) ? 1 : 0);
 }
 
 /** The result depends on what this replica has sent before, so the command never runs in the log. */

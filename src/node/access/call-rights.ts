@@ -67,6 +67,7 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
     backupRead: () => onKeys(ACTS.backup),
     backupChanges: () => onKeys(ACTS.backup),
     backupDone: () => toChange(ACTS.backup),
+    holdHandOvers: ({ purpose }) => onKeys(purpose === 'backup' ? ACTS.backup : ACTS.restore),
     restoreState: ({ action, users }) => {
       if (action === 'get') return toRead(ACTS.restore);
       return toChange(users.length > 0 ? ACTS.changeAccess : ACTS.restore);

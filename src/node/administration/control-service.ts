@@ -82,6 +82,7 @@ const HANDLERS: { readonly [M in ControlMethod]: Handler<ControlledNode, M> } = 
   backupCut: byMember(({ backups }, request, reply) => backups.cut(request, reply)),
   backupRead: byMember(({ backups }, request, reply) => backups.cuts.read(request, reply)),
   backupChanges: byMember(({ backups }, request, reply) => backups.changes(request, reply)),
+  holdHandOvers: byMember(({ holds }, request, reply) => holds.answer(request, reply)),
   backupDone: byMember(({ backups }, request, reply) => backups.record(request, reply)),
   restoreState: byMember(({ restores }, request, reply) => restores.answer(request, reply)),
   restoreShard: byMember(({ restores }, request, reply) => restores.answerShard(request, reply)),

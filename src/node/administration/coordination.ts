@@ -10,6 +10,7 @@ import {
   type CoordinatorPorts,
   type CoordinatorSettings,
   type Refusal,
+  type CopyMemory,
 } from '../../coordinator/index.js';
 import type { Gateway } from '../../gateway/index.js';
 import type { Host } from '../../host/index.js';
@@ -21,6 +22,7 @@ import type { NodePorts } from '../api.js';
 import type { ClusterView, MemberLiveness } from '../cluster/cluster-view.js';
 import { leadingMetaReplica, proposeToMeta } from '../cluster/meta-client.js';
 import type { NodeCalls } from '../cluster/node-calls.js';
+import { settingsOfShard } from '../replicas/shard-settings.js';
 import { Orders, type OrdersDeps } from './orders.js';
 
 /** Longer than the leader of a group takes to execute an order. */
@@ -49,6 +51,7 @@ export interface CoordinationDeps {
   /** The shards that this node leads. */
   readonly shardUsage: () => readonly ShardUsage[];
   readonly gateway: Pick<Gateway, 'askShard'>;
+  readonly copyMemory: CopyMemory;
   readonly liveness: Pick<MemberLiveness, 'isAlive'>;
   /** The node that leads a group, as far as this node knows; 0 when it doesn't. */
   readonly leaderOf: (group: GroupId) => NodeId;
@@ -162,6 +165,8 @@ export class Coordination {
         else timers.after(Math.round(delayMs), runUnlessStopped);
       },
       askShard: (shard, command, done) => gateway.askShard(shard, command, done),
+      settingsOfShard,
+      copyMemory: this.deps.copyMemory,
       wake: () => this.wake(),
       logger,
     };

@@ -38,6 +38,7 @@ import {
 import type { HandOverInfo, PlanInfo, SlotUsageResponse } from '../../ports/index.js';
 import type { NodePorts } from '../api.js';
 import type { Answered, NodeCalls } from '../cluster/node-calls.js';
+import type { HandOverMemory } from '../replicas/copy-memory.js';
 import { NOT_COORDINATOR, type Coordination } from './coordination.js';
 
 const USAGE_MS = 3000;
@@ -53,6 +54,7 @@ export interface HandOverCallsDeps {
   readonly coordination: Coordination;
   /** Answers `slotUsage` on this node. */
   readonly slotUsage: (group: GroupId, reply: Answered<'slotUsage'>) => void;
+  readonly whyCopyDoesNotFit: HandOverMemory['whyDoesNotFit'];
 }
 
 export function answerHandOver(
@@ -84,6 +86,8 @@ export function answerHandOver(
     const wanted = must(decision.handOvers[0], 'hand-over');
     const [first, ...later] = decision.handOvers.map((each) => previewOf(current, each, usage));
     const refusals = refusalsOf(current, decision.handOvers, usage);
+    const noRoom = deps.whyCopyDoesNotFit(current, wanted, ratioOf(usage, wanted.slots));
+    if (noRoom !== null) refusals.push({ code: 'REFUSED', message: noRoom });
     const { kind, note } = wanted;
     const draft: PlanInfo = {
       id: 0,
@@ -142,8 +146,14 @@ function separationOf(
   return { code: 'REFUSED', message };
 }
 
-function askSlotUsage(
-  { calls, slotUsage }: HandOverCallsDeps,
+/** The part of a shard's data that is in these slots. */
+export function ratioOf({ slots }: SlotUsageResponse, range: SlotRange): number {
+  const allBytes = slots.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
+  return allBytes === 0 ? 0 : sizeOf(slots, range).totalBytes / allBytes;
+}
+
+export function askSlotUsage(
+  { calls, slotUsage }: Pick<HandOverCallsDeps, 'calls' | 'slotUsage'>,
   group: GroupId,
   done: Answered<'slotUsage'>,
 ): void {

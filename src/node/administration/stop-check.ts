@@ -2,12 +2,13 @@
  * Finds the groups that would be without a quorum if a node stopped (docs/decisions/0079-safe-rolling-restarts.md). It asks the
  * nodes themselves, so it needs no coordinator. `quorate node can-stop` and a graceful shutdown both use it.
  */
-import { machineOf, META_GROUP, type GroupId, type NodeId, type ReplicaId } from '../../base/index.js';
+import { machineOf, type GroupId, type NodeId, type ReplicaId } from '../../base/index.js';
 import type { ControlClient } from '../../ports/index.js';
 import type { Configuration } from '../../raft/index.js';
 import type { NodeStatus } from '../api.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
 import { askStatuses, type Answered } from '../cluster/node-calls.js';
+import { servingGroups } from '../cluster/served-groups.js';
 import { nameGroups } from '../readiness.js';
 
 export interface StopRisks {
@@ -50,9 +51,9 @@ export function findStopRisks(
   absent: readonly NodeId[],
   done: (risks: StopRisks) => void,
 ): void {
-  const { nodes, shards, clusterId } = view.state;
+  const { nodes, clusterId } = view.state;
   const homesOf = (group: GroupId): NodeId[] => view.replicasOf(group).map(({ node }) => node);
-  const groups = [META_GROUP, ...shards.map(({ id }) => id)].filter((group) =>
+  const groups = servingGroups(view.state).filter((group) =>
     homesOf(group).some((node) => stopping.includes(node)),
   );
   const homes = new Set(groups.flatMap(homesOf));

@@ -20,7 +20,14 @@ import {
   STRING_TYPE,
   type FeedPosition,
 } from '../../kv/index.js';
-import { LEADERS_BY_LOAD_ENTRY, placementsOf, SETTING_VALUE_MAX, type MetaState } from '../../meta/index.js';
+import {
+  HOLD_PREFIX,
+  LEADERS_BY_LOAD_ENTRY,
+  shardWithId,
+  placementsOf,
+  SETTING_VALUE_MAX,
+  type MetaState,
+} from '../../meta/index.js';
 import type {
   BackupStatus,
   Clock,
@@ -74,7 +81,10 @@ export class BackupService {
       const content = {
         settings: settings.filter(
           ({ name }) =>
-            name !== LEADERS_BY_LOAD_ENTRY && name !== LAST_BACKUP_ENTRY && name !== RESTORE_ENTRY,
+            name !== LEADERS_BY_LOAD_ENTRY &&
+            name !== LAST_BACKUP_ENTRY &&
+            name !== RESTORE_ENTRY &&
+            !name.startsWith(HOLD_PREFIX),
         ),
         users: users?.table ?? EMPTY_BYTES,
         placements: placementsOf(result.state).list,
@@ -119,7 +129,8 @@ export class BackupService {
     if (clusterId !== view.state.clusterId)
       return { code: 'WRONG_CLUSTER', message: `this node belongs to cluster ${view.state.clusterId}` };
     const replica = shard === META_GROUP ? null : host.replica(shard);
-    if (replica?.servesAnyReads === true) return refusalWhileIncomplete(view.state) ?? replica;
+    if (replica?.servesAnyReads === true)
+      return refusalWhileIncomplete(view.state) ?? refusalWhileUnsettled(view.state, replica) ?? replica;
     return { code: 'SHARD_NOT_LOCAL', message: `node ${host.nodeId} does not serve shard ${shard}` };
   }
 }
@@ -134,6 +145,16 @@ function refusalWhileIncomplete(state: MetaState): ControlFailure | null {
     code: 'REFUSED',
     message: `the cluster is being filled, and has only some of its keys: ${readOnly.reason}`,
   };
+}
+
+/** No hand-over runs during a backup, but a replica may be behind, or may have been recovered to a state within one. */
+function refusalWhileUnsettled(
+  state: MetaState,
+  { group, machine: { memory } }: Replica,
+): ControlFailure | null {
+  const isBehind = (memory?.ownership.epoch ?? 0) < (shardWithId(state, group)?.epoch ?? 0);
+  if (!isBehind && memory?.isDroppingStrays !== true) return null;
+  return { code: 'UNAVAILABLE', message: `shard ${group} has not finished its last hand-over on this node` };
 }
 
 const PAGE_BYTES = 256 * 1024;

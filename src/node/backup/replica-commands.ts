@@ -20,7 +20,11 @@ export function catchUp(
 ): void {
   const w = new ByteWriter(8);
   beginCall(w, commandNamed('dbsize'));
-  const sink = sinkFor(replica, (failure) => timers.soon(() => done(failure)));
+  const sink: CommandSink = {
+    ...sinkFor(replica, (failure) => timers.soon(() => done(failure))),
+    // Any result will do, also that of a shard that is sealed.
+    onResult: () => timers.soon(() => done(null)),
+  };
   const consistency = replica.accepts ? Consistency.quorum : Consistency.follower;
   replica.submitRead(w.buffer, 0, w.length, sink, 0, readFlags(consistency));
 }

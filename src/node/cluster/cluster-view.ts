@@ -15,7 +15,14 @@ import {
   type ReplicaId,
 } from '../../base/index.js';
 import type { Host } from '../../host/index.js';
-import { membersOf, placementsOf, type MetaReplica, type MetaState } from '../../meta/index.js';
+import {
+  membersOf,
+  placementsOf,
+  isRetired,
+  lacksHandOversOf,
+  type MetaReplica,
+  type MetaState,
+} from '../../meta/index.js';
 import type { Clock } from '../../ports/index.js';
 import type { Message } from '../../raft/index.js';
 import { Reachability, LeaderHints, ShardMap } from '../../topology/index.js';
@@ -25,6 +32,8 @@ const NONE_SKIPPED: readonly number[] = [];
 export class ClusterView {
   readonly hints = new LeaderHints();
   readonly reachability = new Reachability();
+  /** A recovered state that was not taken, because it lacks hand-overs that the known one has; null after the next update. */
+  incomplete: MetaState | null = null;
   private current: MetaState;
   private shardMap: ShardMap;
   private readonly nodesOf = new Map<GroupId, Map<ReplicaId, NodeId>>();
@@ -69,9 +78,12 @@ export class ClusterView {
   /** Returns false when the state was not newer than the known one. */
   update(state: MetaState): boolean {
     if (!this.isNewer(state.mapVersion) || state.clusterId !== this.current.clusterId) return false;
+    this.incomplete = lacksHandOversOf(state, this.current) ? state : null;
+    if (this.incomplete !== null) return false;
     this.shardMap = toShardMap(state); // throws if the state makes no valid map
     this.current = state;
     this.index(state);
+    this.hints.forget((group) => isRetired(state, group));
     this.onChange(state);
     return true;
   }

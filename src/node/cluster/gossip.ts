@@ -17,12 +17,12 @@ import {
 } from '../../codec/index.js';
 import type { Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
-import { decodeMetaState, encodeMetaState, type MetaState } from '../../meta/index.js';
+import { decodeMetaState, encodeMetaState, lacksHandOversOf, type MetaState } from '../../meta/index.js';
 import type { CancelTimer, Entropy, Logger, PeerNetwork, Timers } from '../../ports/index.js';
 import type { RoleChange } from '../../raft/index.js';
 import type { LeaderHints, ReachabilityReport } from '../../topology/index.js';
 import { encodeHints, mergeHints } from './node-identity.js';
-import type { ClusterView } from './cluster-view.js';
+import { toShardMap, type ClusterView } from './cluster-view.js';
 import type { PeerBook } from './peer-book.js';
 
 const PERIOD_MS = 250;
@@ -61,6 +61,8 @@ export interface GossipDeps {
   readonly logger: Logger;
   /** A leader hint changed: commands that wait for a leader may go on. */
   readonly onHints: () => void;
+  /** Another node has a map from before the meta group's recovery, with hand-overs that the present one lacks. */
+  readonly onLostHandOvers: (older: MetaState) => void;
 }
 
 export class Gossip {
@@ -86,6 +88,7 @@ export class Gossip {
         view.reachability.retain(new Set([nodeId, ...peers]));
       }
       if (this.periods >= PERIODS_UNTIL_SURE) view.reachability.report(nodeId, bootNumber, unheard());
+      for (const { node } of view.incomplete?.metaGroup.replicas ?? []) this.onMapRequest(node, -1);
       if (peers.length > 0) this.sendNews(peers[this.deps.entropy.below(peers.length)] as NodeId);
       this.start();
     });
@@ -157,7 +160,11 @@ export class Gossip {
 
   onMapFrame(from: NodeId, bytes: Uint8Array): void {
     try {
-      this.deps.view.update(decodeMetaState(bytes));
+      const { view, onLostHandOvers } = this.deps;
+      const state = decodeMetaState(bytes);
+      if (view.update(state) || !lacksHandOversOf(view.state, state)) return;
+      toShardMap(state); // throws if the state makes no valid map
+      onLostHandOvers(state);
     } catch (error) {
       this.deps.logger.warn('map of a peer dropped', { from, error: String(error) });
     }

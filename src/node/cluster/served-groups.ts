@@ -7,10 +7,10 @@
  *
  * The groups are checked a few times a second at most, and only after something changed or while a leader is missing.
  */
-import { META_GROUP, type GroupId, type MonoMs, type NodeId } from '../../base/index.js';
+import { META_GROUP, hasSlots, type GroupId, type MonoMs, type NodeId } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
-import { hasEnded } from '../../meta/index.js';
+import { hasEnded, type MetaState } from '../../meta/index.js';
 import type { Clock } from '../../ports/index.js';
 import { isVoter } from '../../raft/index.js';
 import type { NodeSettings } from '../../settings/index.js';
@@ -20,6 +20,11 @@ import type { ClusterView, MemberLiveness } from './cluster-view.js';
 const ELECTIONS_PATIENCE = 10;
 /** A link carries a frame about once a second: two are missing. */
 const SILENT_MS = 2000;
+
+/** The groups that availability depends on. No client needs a shard without slots. */
+export function servingGroups({ shards }: Pick<MetaState, 'shards'>): GroupId[] {
+  return [META_GROUP, ...shards.filter(hasSlots).map(({ id }) => id)];
+}
 
 export interface ServedGroupsDeps {
   readonly nodeId: NodeId;
@@ -117,8 +122,10 @@ export class ServedGroups {
     if (!this.isOutOfDate) return;
     this.isOutOfDate = false;
     const nowMs = this.deps.nowMs();
-    this.note(META_GROUP, nowMs);
-    for (const { id } of this.deps.view.state.shards) this.note(id, nowMs);
+    const groups = servingGroups(this.deps.view.state);
+    for (const group of this.leaderlessSince.keys())
+      if (!groups.includes(group)) this.leaderlessSince.delete(group);
+    for (const group of groups) this.note(group, nowMs);
   }
 
   private note(group: GroupId, nowMs: MonoMs): void {

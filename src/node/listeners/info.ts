@@ -128,7 +128,7 @@ export class RedisOperations implements NodeOperations, NodeService {
             ['storage', this.deps.settings.storage],
             ['map_version', state.mapVersion],
             ['nodes', view.map.nodes.length],
-            ['shards', state.shards.length],
+            ['shards', view.map.shards.length],
             ['replicas_here', replicas.length],
             ['leaders_here', replicas.filter(isLeader).length],
             ['suspect_replicas_here', replicas.filter((replica) => replica.suspect !== null).length],

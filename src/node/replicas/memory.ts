@@ -3,7 +3,7 @@
  * proposes the share of each shard that is led here as the budget of that shard. On the leader of the meta group: collects
  * limits and use of all nodes, and divides the memory anew.
  *
- * That is normally slow. When a shard is pressed for memory, each step follows the one before at the next poll.
+ * That is normally slow. When a shard is pressed for memory, and during a hand-over, each step follows the one before at the next poll.
  */
 import {
   ByteWriter,
@@ -19,14 +19,27 @@ import {
   type MemoryReport,
   type MemoryRow,
 } from '../../codec/index.js';
-import { nextShares, shardsByMachine, type NodeLimits, type ShardUse } from '../../coordinator/index.js';
-import { NO_ANSWER, CommandFlag, type Replica } from '../../group/index.js';
+import {
+  nextShares,
+  shardsByMachine,
+  type NodeLimits,
+  type ShardUse,
+  type ShareInputs,
+} from '../../coordinator/index.js';
+import { NO_ANSWER, CommandFlag, type Replica, type Machine, type MachineMemory } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
-import { encodeSetBudget } from '../../kv/index.js';
-import type { MemoryShare, MetaState, NewShare } from '../../meta/index.js';
+import { encodeSetBudget, type EvictionPolicy, type Rule } from '../../kv/index.js';
+import {
+  isRetired,
+  openHandOver,
+  type MemoryShare,
+  type MetaState,
+  type NewShare,
+} from '../../meta/index.js';
 import type { Logger, PeerNetwork } from '../../ports/index.js';
 import { clusterSettingsOf, type ClusterSettings } from '../../settings/index.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
+import { HandOverMemory, needsMemory, type HandOverMemoryDeps } from './copy-memory.js';
 
 const REPORT_MS = 5000;
 const ACCESS_STATS_MS = 1000;
@@ -56,10 +69,12 @@ export interface MemoryDeps {
   readonly limits: NodeLimits;
   /** Makes replicas on different nodes draw different random numbers. */
   readonly seed: number;
+  readonly askRatio: HandOverMemoryDeps['askRatio'];
   readonly proposeShares: (seen: number, shares: readonly NewShare[], done: () => void) => void;
 }
 
 export class Memory {
+  readonly handOver: HandOverMemory;
   private settings: ClusterSettings;
   private shares: readonly MemoryShare[] = [];
   private readonly shareOf = new Map<GroupId, MemoryShare>();
@@ -83,8 +98,17 @@ export class Memory {
   /** Until then, each report is followed by a division. */
   private hurriesUntilMs: MonoMs = 0;
   private isDivisionUrgent = false;
+  private isHandingOver = false;
+  /** Memory that a hand-over took returns in several steps, until this time. */
+  private handsOverUntilMs: MonoMs = 0;
 
   constructor(private readonly deps: MemoryDeps) {
+    this.handOver = new HandOverMemory({
+      state: () => deps.view.state,
+      inputsOf: (state) => this.inputsOf(state),
+      useOf: (group) => this.uses.get(group),
+      askRatio: deps.askRatio,
+    });
     this.settings = clusterSettingsOf(deps.view.state);
     this.onMap(deps.view.state);
     const { metrics, host } = deps;
@@ -156,6 +180,11 @@ export class Memory {
         this.pending.set(share.group, 0);
       }
     }
+    for (const byGroup of [this.shareOf, this.uses])
+      for (const group of byGroup.keys()) if (isRetired(state, group)) byGroup.delete(group);
+    const plan = openHandOver(state);
+    this.isHandingOver = plan !== undefined && needsMemory(plan);
+    if (this.isHandingOver) this.handsOverUntilMs = this.polledAtMs + PRESSED_MS;
     this.divideSoon();
   }
 
@@ -172,10 +201,17 @@ export class Memory {
 
   poll(nowMs: MonoMs): void {
     this.polledAtMs = nowMs;
+    if (this.isHandingOver) this.handsOverUntilMs = nowMs + PRESSED_MS;
+    const isHurried = nowMs < this.handsOverUntilMs;
+    if (isHurried) {
+      this.hurriesUntilMs = Math.max(this.hurriesUntilMs, this.handsOverUntilMs);
+      for (const replica of this.deps.host.all()) replica.expectBudgetUntil(nowMs + PRESSED_MS);
+    }
     for (const [group, dueMs] of this.pending) if (dueMs <= nowMs) this.applyShare(group, nowMs);
     // A new leader of the meta group has no reports yet.
     if (
       this.hasNews(nowMs) ||
+      isHurried ||
       nowMs - this.reportedAtMs >= REPORT_MS ||
       this.deps.leaderOf(META_GROUP) !== this.reportedTo
     )
@@ -260,7 +296,7 @@ export class Memory {
     const rows: MemoryRow[] = [];
     for (const replica of this.deps.host.all()) {
       const { memory } = replica.machine;
-      if (memory === undefined || !replica.serves || !this.shareOf.has(replica.group)) continue;
+      if (memory === undefined || !replica.serves) continue;
       rows.push({
         group: replica.group,
         charge: memory.charge,
@@ -269,6 +305,7 @@ export class Memory {
         budgetBytes: memory.budget.bytesMax,
         budgetItems: memory.budget.itemsMax,
         queueBytes: memory.queueBytes,
+        ...partsOfCharge(replica.machine, this.settings.evictionPolicy),
         isPressed:
           nowMs - Math.max(this.grewAtMs.get(replica) ?? -Infinity, replica.lackedMemoryAtMs) < PRESSED_MS,
       });
@@ -307,17 +344,11 @@ export class Memory {
     if (this.divideAtMs === 0) this.divideAtMs = nowMs + SOON_MS;
     if ((nowMs < this.divideAtMs && !this.isDivisionUrgent) || this.isDividing) return;
     const { state } = view;
-    const isComplete = view.map.nodes.every(({ id }) => this.limits.has(id));
-    if (!isComplete && nowMs - this.leadsMetaSinceMs < PATIENCE_MS) return;
+    const inputs = this.inputsOf(state);
+    if (inputs === null) return;
     this.divideAtMs = nowMs + DIVIDE_MS;
     this.isDivisionUrgent = false;
-    const limits = new Map([...this.limits].map(([node, own]) => [node, this.effective(own)]));
-    const shares = nextShares({
-      shards: shardsByMachine(state, limits),
-      shares: state.shares,
-      limits,
-      uses: this.uses,
-    });
+    const shares = nextShares(this.handOver.withCopy(inputs));
     if (shares.length === 0) return;
     this.isDividing = true;
     this.deps.proposeShares(state.mapVersion, shares, () => {
@@ -325,8 +356,18 @@ export class Memory {
     });
   }
 
+  /** Null until all nodes have reported, or have had the time for it. */
+  private inputsOf(state: MetaState): ShareInputs | null {
+    const isComplete = this.deps.view.map.nodes.every(({ id }) => this.limits.has(id));
+    const hasWaited = this.leadsMetaSinceMs >= 0 && this.polledAtMs - this.leadsMetaSinceMs >= PATIENCE_MS;
+    if (!isComplete && !hasWaited) return null;
+    const limits = new Map([...this.limits].map(([node, own]) => [node, this.effective(own)]));
+    return { shards: shardsByMachine(state, limits), shares: state.shares, limits, uses: this.uses };
+  }
+
   private forget(): void {
     this.leadsMetaSinceMs = -1;
+    this.handOver.forget();
     this.limits.clear();
     this.uses.clear();
   }
@@ -335,6 +376,36 @@ export class Memory {
     const { memoryBytesMax, memoryItemsMax } = this.settings;
     return { bytesMax: lower(bytesMax, memoryBytesMax), itemsMax: lower(itemsMax, memoryItemsMax) };
   }
+}
+
+/** Estimates, which take strays to be like the shard's own keys. A stray may go to disk, but is never evicted. */
+function partsOfCharge(
+  machine: Machine,
+  policy: EvictionPolicy,
+): Pick<MemoryRow, 'strayBytes' | 'evictableBytes'> {
+  const { charge, itemCount, rules, queueBytes } = machine.memory as MachineMemory;
+  const { items = 0, coldItems = 0 } = machine.figures?.() ?? {};
+  if (charge === 0 || itemCount + coldItems === 0) return { strayBytes: 0, evictableBytes: 0 };
+  const ownRatio = Math.min(1, items / (itemCount + coldItems));
+  const expiring = (machine.databaseFigures?.() ?? []).reduce((sum, each) => sum + each.expiringItems, 0);
+  const ratioOf = (eviction: EvictionPolicy | Rule['eviction']): number => {
+    if (eviction === 'inherited') return ratioOf(policy);
+    if (eviction === 'volatile') return (ownRatio * expiring) / Math.max(1, items);
+    return eviction === 'none' || eviction === 'never' ? 0 : ownRatio;
+  };
+  const bytesOf = (parent: Rule | null): number =>
+    rules.list.reduce(
+      (left, rule) => (rule.parent === parent ? left - rule.usage.bytesInMemory : left),
+      parent?.usage.bytesInMemory ?? charge,
+    );
+  const evictable = rules.list.reduce(
+    (sum, rule) => sum + bytesOf(rule) * (rule.hasDiskRoom ? 1 : ratioOf(rule.eviction)),
+    bytesOf(null) * ratioOf(policy),
+  );
+  return {
+    strayBytes: Math.round(charge * (1 - ownRatio)),
+    evictableBytes: Math.max(0, Math.floor(Math.min(evictable, charge - queueBytes))),
+  };
 }
 
 /** The lower of two limits, where 0 means no limit. */

@@ -20,6 +20,7 @@ import {
 } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
+import { isRetired } from '../../meta/index.js';
 import type { ControlClient, Logger } from '../../ports/index.js';
 import type { Configuration } from '../../raft/index.js';
 import { powerLossOf, type LogStore } from '../../storage/index.js';
@@ -76,8 +77,9 @@ export class PowerLoss {
    * replaced the replica, just when it resumed. A node has one replica of a group at most.
    */
   private yieldToSuccessors(): void {
-    const { host } = this.deps;
+    const { host, view } = this.deps;
     for (const group of this.resumed.keys()) {
+      if (isRetired(view.state, group)) this.resumed.delete(group);
       const replica = host.replica(group);
       if (replica === null || replica.suspect !== null) continue;
       const { homes } = replica.configuration;

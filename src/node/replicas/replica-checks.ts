@@ -17,6 +17,7 @@ import {
 } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
+import type { MetaState } from '../../meta/index.js';
 import type { AuditRequest, Clock, EventRecorder, FenceRequest, Logger } from '../../ports/index.js';
 import type { Configuration } from '../../raft/index.js';
 import { clusterSettingsOf } from '../../settings/index.js';
@@ -103,6 +104,13 @@ export class ReplicaChecks {
       const replica = this.running[kind] === null ? this.mostOverdue(kind, nowMs) : null;
       if (replica !== null) this.check(kind, replica, nowMs);
     }
+  }
+
+  /** Forgets retired shards. */
+  onMap(state: MetaState): void {
+    const known = new Set([META_GROUP, ...state.shards.map(({ id }) => id)]);
+    for (const byGroup of [...Object.values(this.checkedAtMs), this.incomplete, this.fencedAtMs])
+      for (const group of byGroup.keys()) if (!known.has(group)) byGroup.delete(group);
   }
 
   stop(): void {

@@ -7,7 +7,7 @@ import {
   type GroupId,
   type VersionRange,
 } from '../../base/index.js';
-import type { Halt, Machine } from '../../group/index.js';
+import type { Halt, Machine, Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import {
   APPLY_VALUE_BYTES_MAX,
@@ -17,9 +17,10 @@ import {
   type ColdTierDeps,
   type Kv,
   type KvOptions,
+  type FeedLimits,
 } from '../../kv/index.js';
 import { isRetired, MetaMachine, type MetaState } from '../../meta/index.js';
-import { feedBytesMax, memoryPlan, type NodeSettings } from '../../settings/index.js';
+import { feedBytesMax, memoryPlan, tailBytesMax, type NodeSettings } from '../../settings/index.js';
 import { BufferedColdStore, type RecoveredGroup, type CheckpointStore } from '../../storage/index.js';
 import type { Entropy, Logger } from '../../ports/index.js';
 import type { createRaft } from '../../raft/index.js';
@@ -50,6 +51,11 @@ export class ReplicaLoader {
 
   constructor(private readonly deps: ReplicaLoaderDeps) {}
 
+  /** Feeds and log tails share their memory among all shards, so each gets less when there are more. */
+  onMap(): void {
+    for (const replica of this.deps.host.all()) this.resize(replica);
+  }
+
   /** `done` is not called when the node stops meanwhile. */
   loadAll(groups: readonly RecoveredGroup[], done: () => void): void {
     const loadNext = (group: RecoveredGroup, next: () => void): void => {
@@ -67,7 +73,18 @@ export class ReplicaLoader {
     const machineOf = (group: GroupId) => createStateMachine(group, this.deps);
     const groupsHere = view.state.shards.length + 1;
     const deps = { host, checkpoints, createRaft, machineOf, entropy, logger, settings, groupsHere };
-    recoverGroup({ ...deps, halt: this.deps.haltOf(recovered) }, recovered, done);
+    recoverGroup({ ...deps, halt: this.deps.haltOf(recovered) }, recovered, () => {
+      // The map may have changed while the checkpoint was read.
+      const replica = host.replica(recovered.group);
+      if (replica !== null) this.resize(replica);
+      done();
+    });
+  }
+
+  private resize({ raft, machine }: Replica): void {
+    const { settings, view } = this.deps;
+    raft.limitTail(tailBytesMax(memoryPlan(settings.memory.max), view.state.shards.length + 1));
+    machine.feed?.resize(feedLimits(this.deps));
   }
 
   stop(): void {
@@ -100,7 +117,7 @@ export class ReplicaLoader {
 // Creates the state machine of a replica: that of the meta group, or that of a shard.
 
 function createStateMachine(group: GroupId, deps: ReplicaLoaderDeps): Machine {
-  const { view, memory, createKv, settings, versions } = deps;
+  const { view, memory, createKv, versions } = deps;
   if (group === META_GROUP) return new MetaReplicaMachine((state) => view.update(state));
   const { shards } = view.state;
   const shard = shards.find(({ id }) => id === group);
@@ -115,13 +132,15 @@ function createStateMachine(group: GroupId, deps: ReplicaLoaderDeps): Machine {
     versions,
     sliceSteps: SLICE_STEPS,
     skippedIn: view.skippedIn(group),
-    feed: {
-      bytesMax: feedBytesMax(memoryPlan(settings.memory.max), shards.length, settings.feed.bytesMax),
-      eventsMax: settings.feed.eventsMax,
-    },
+    feed: feedLimits(deps),
   });
   memory.configure(kv);
   return kv;
+}
+
+function feedLimits({ settings: { memory, feed }, view }: ReplicaLoaderDeps): FeedLimits {
+  const bytesMax = feedBytesMax(memoryPlan(memory.max), view.state.shards.length, feed.bytesMax);
+  return { bytesMax, eventsMax: feed.eventsMax };
 }
 
 /**

@@ -5,14 +5,19 @@
 import {
   ByteWriter,
   encodeUtf8,
-  NO_PLACEMENTS,
   SLOT_COUNT,
+  hasSlot,
+  hasSlots,
+  NO_SLOTS,
+  slotCountOf,
   type Counter,
   type GroupId,
   type KeyPlacement,
   type MetricsRegistry,
   type MonoMs,
+  type SlotRange,
 } from '../../base/index.js';
+import type { ShardSettings } from '../../coordinator/index.js';
 import { NO_ANSWER, CommandFlag, type Replica } from '../../group/index.js';
 import type { Host } from '../../host/index.js';
 import {
@@ -23,7 +28,7 @@ import {
   type RuleOptions,
   type ShardRules,
 } from '../../kv/index.js';
-import { placementsOf, type MetaState } from '../../meta/index.js';
+import { placementsOf, openHandOver, shardWithId, type MetaState, type MetaShard } from '../../meta/index.js';
 import type { Clock } from '../../ports/index.js';
 import {
   clusterSettingsOf,
@@ -54,8 +59,6 @@ export interface PrefixRulesDeps {
  */
 export class PrefixRules {
   private rules: readonly PrefixRule[] = [];
-  private placements = NO_PLACEMENTS;
-  private slotCounts = new Map<GroupId, number>();
   /** When to compare a shard's rules with those of the present map again; Infinity if they are equal. */
   private compareAtMs = new WeakMap<Replica, { readonly version: number; readonly atMs: MonoMs }>();
   private readonly refusedAtMs = new WeakMap<Rule, MonoMs>();
@@ -107,10 +110,7 @@ export class PrefixRules {
   }
 
   onMap(state: MetaState): void {
-    const { settings, shards } = state;
-    this.placements = placementsOf(state);
-    this.rules = rulesOf(settings);
-    this.slotCounts = new Map(shards.map(({ id, firstSlot, lastSlot }) => [id, lastSlot - firstSlot + 1]));
+    this.rules = rulesOf(state.settings);
     this.compareAtMs = new WeakMap();
   }
 
@@ -135,7 +135,9 @@ export class PrefixRules {
 
   /** Each rule, with its usage in the shards that this node leads. */
   reports(): RuleReport[] {
-    const led = [...this.deps.host.all()].filter(({ serves }) => serves);
+    const led = [...this.deps.host.all()].filter(
+      ({ serves, machine: { memory } }) => serves && hasSlots(memory?.ownership ?? NO_SLOTS),
+    );
     return this.rules.map((rule) =>
       sumOfReports(
         rule,
@@ -180,32 +182,77 @@ export class PrefixRules {
     replica.submitWrite(w.buffer, 0, w.length, NO_ANSWER, 0, CommandFlag.alone);
   }
 
-  /** Whether the shard may have all keys of the rule: they have a hash tag, or their prefix or a database is placed there. */
-  private isInOneShard(pattern: string, group: GroupId): boolean {
-    const text = pattern.slice(0, -1);
-    const covers = ({ prefix: placed, slot }: KeyPlacement): boolean =>
-      text.startsWith(placed) && this.deps.view.map.shardIdOfSlot(slot) === group;
-    return HASH_TAG.test(pattern) || this.placements.list.some(covers);
-  }
-
-  /** The rule with one shard's part of the limits. */
   private optionsOf(rule: PrefixRule, group: GroupId): Required<RuleOptions> {
-    const { pattern, ttlMs, maxMemoryBytes, maxDiskBytes, evict, redeliver } = rule;
-    const prefix = encodeUtf8(pattern.slice(0, -1));
-    const share = this.isInOneShard(pattern, group)
-      ? 1
-      : (this.slotCounts.get(group) ?? SLOT_COUNT) / SLOT_COUNT;
-    const partOf = (bytes: number | null): number =>
-      bytes === null ? 0 : Math.max(1, Math.floor(bytes * share));
-    return {
-      prefix,
-      bytesMax: partOf(maxMemoryBytes),
-      diskBytesMax: partOf(maxDiskBytes),
-      ttlMs: ttlMs ?? 0,
-      eviction: evict ?? 'inherited',
-      redeliver,
-    };
+    const { state } = this.deps.view;
+    return ruleOptionsOf(state, rule, shardWithId(state, group) ?? { id: group, ...NO_SLOTS });
   }
+}
+
+/** The rule with one shard's part of the limits. */
+export function ruleOptionsOf(state: MetaState, rule: PrefixRule, shard: ShardSlots): Required<RuleOptions> {
+  const { pattern, ttlMs, maxMemoryBytes, maxDiskBytes, evict, redeliver } = rule;
+  const share = HASH_TAG.test(pattern) ? 1 : shareOfRule(state, pattern.slice(0, -1), shard);
+  const partOf = (bytes: number | null): number =>
+    bytes === null ? 0 : Math.max(1, Math.floor(bytes * share));
+  return {
+    prefix: encodeUtf8(pattern.slice(0, -1)),
+    bytesMax: partOf(maxMemoryBytes),
+    diskBytesMax: partOf(maxDiskBytes),
+    ttlMs: ttlMs ?? 0,
+    eviction: evict ?? 'inherited',
+    redeliver,
+  };
+}
+
+type ShardSlots = SlotRange & { readonly id: GroupId };
+
+/**
+ * A shard gets the part of a limit that its slots have, or all of it if the prefix or a database is placed there. Strays count in a
+ * rule's usage. So until a hand-over has ended, its source keeps its part, and its target has the parts of both.
+ */
+function shareOfRule(state: MetaState, prefix: string, shard: ShardSlots): number {
+  const open = openHandOver(state)?.handOver;
+  const handOver = open?.phase === 'waiting' || open?.phase === 'over' ? undefined : open;
+  const ranges: SlotRange[] = [shard];
+  if (shard.id === handOver?.source || shard.id === handOver?.target) ranges.push(handOver.slots);
+  if (shard.id === handOver?.target) ranges.push(shardWithId(state, handOver.source) ?? NO_SLOTS);
+  const joined = ranges.filter(hasSlots);
+  if (joined.length === 0) return 0;
+  const slots = {
+    firstSlot: Math.min(...joined.map(({ firstSlot }) => firstSlot)),
+    lastSlot: Math.max(...joined.map(({ lastSlot }) => lastSlot)),
+  };
+  const placed = placementsOf(state).list.filter(({ slot }) => hasSlot(slots, slot));
+  if (placed.some((placement) => prefix.startsWith(placement.prefix))) return 1;
+  if (handOver === undefined || handOver.placements === null) return slotCountOf(slots) / SLOT_COUNT;
+  // After the commit the former placements are unknown, so any shard may have been the home of the prefix.
+  const isComing = (placement: KeyPlacement): boolean =>
+    hasSlot(slots, placement.slot) &&
+    (prefix.startsWith(placement.prefix) || placement.prefix.startsWith(prefix));
+  return handOver.isCommitted || handOver.placements.list.some(isComing)
+    ? 1
+    : slotCountOf(slots) / SLOT_COUNT;
+}
+
+/**
+ * The commands that bring a shard's rules, read-only mode and cluster version up to this state. A hand-over sends them to its targets,
+ * whose leaders might copy the settings only after they have taken over keys.
+ */
+export function settingsOfShard(state: MetaState, shard: MetaShard): ShardSettings {
+  const { mapVersion: version, clusterVersion } = state;
+  const { readOnly } = clusterSettingsOf(state);
+  const rules = rulesOf(state.settings).map((rule) => ruleOptionsOf(state, rule, shard));
+  const mode = { isOn: readOnly !== null, writer: readOnly?.writer ?? 0 };
+  const commands: Uint8Array[] = [];
+  const add = (encode: (w: ByteWriter) => void): void => {
+    const w = new ByteWriter(256);
+    encode(w);
+    commands.push(w.take());
+  };
+  if (clusterVersion > shard.initialClusterVersion) add((w) => encodeRaiseVersion(w, clusterVersion));
+  if (rules.length > 0) add((w) => encodeSetRules(w, { version, rules }));
+  if (mode.isOn) add((w) => encodeSetReadOnly(w, { version, ...mode }));
+  return { key: JSON.stringify([clusterVersion, rules, mode]), commands };
 }
 
 function hasOptions(

@@ -3,7 +3,7 @@
  * map, until it has made no progress for the client's timeout.
  */
 import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
-import { KeyPlacements, META_GROUP, type GroupId } from '../../base/index.js';
+import { KeyPlacements, META_GROUP, hasSlots, type GroupId } from '../../base/index.js';
 import type { ClusterResponse, ControlMethod, ControlMethods, ShardInfo } from '../../ports/index.js';
 import { callControl, type AdminClient } from '../cluster.js';
 import { TargetError } from './errors.js';
@@ -33,6 +33,8 @@ type Request<M extends ControlMethod> = ControlMethods[M]['request'];
 type Response<M extends ControlMethod> = Promise<ControlMethods[M]['response']>;
 
 export class ClusterCalls {
+  /** Called before each call to a node. */
+  onCall: () => void = () => undefined;
   private refreshing: Promise<void> | null = null;
 
   private constructor(
@@ -48,13 +50,14 @@ export class ClusterCalls {
     return new ClusterCalls(admin, cluster);
   }
 
-  /** Without the meta group. */
+  /** Those that have slots. */
   get shards(): readonly ShardInfo[] {
-    return this.cluster.shards.filter(({ id }) => id !== META_GROUP);
+    return this.cluster.shards.filter((shard) => shard.id !== META_GROUP && hasSlots(shard));
   }
 
   ask<M extends ControlMethod>(address: string, method: M, request: Request<M>): Response<M> {
     const { ports, timeoutMs } = this.admin;
+    this.onCall();
     return callControl(ports.control, address, method, request, Math.min(timeoutMs, CALL_MS_MAX));
   }
 
@@ -92,6 +95,15 @@ export class ClusterCalls {
     return persist(this.admin, async (attempt) => {
       if (attempt > 0) await this.refresh();
       return work(attempt);
+    });
+  }
+
+  /** Gets a description of the cluster that has at least this map version. */
+  reload(mapVersion: number): Promise<void> {
+    return persist(this.admin, async () => {
+      this.cluster = await describe(this.admin);
+      if (this.cluster.mapVersion < mapVersion)
+        throw new QuorateError('STALE_MAP', 'the coordinator has an old map of the cluster');
     });
   }
 

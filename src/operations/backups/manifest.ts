@@ -48,6 +48,8 @@ export interface Manifest {
   readonly endedMs: number;
   /** The backup whose files this one shares; null for a full one. */
   readonly base: string | null;
+  /** The map version at which keys last changed their shard; absent if they never did. */
+  readonly routingVersion?: number;
   readonly meta: { readonly index: number; readonly file: BackupFile };
   readonly shards: readonly ShardBackup[];
   /** `hmac` is that of the manifest without this field, as JSON without blanks. */

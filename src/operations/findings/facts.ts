@@ -1,5 +1,5 @@
 /** Collects the facts that the doctor judges: the coordinator's answer, and every node's status and metrics. */
-import { QuorateError, type NodeId } from '../../base/index.js';
+import { QuorateError, type NodeId, type SlotRange } from '../../base/index.js';
 import type { Advice, ClusterResponse, StatusResponse } from '../../ports/index.js';
 import { orFailure, type AdminClient } from '../cluster.js';
 import { MetricsPage } from '../metrics-page.js';
@@ -77,6 +77,8 @@ async function orNull<T>(answer: Promise<T>): Promise<T | null> {
 export interface ReportedReplica {
   readonly group: number;
   readonly replica: number;
+  readonly role: string;
+  readonly ownership?: SlotRange & { readonly epoch: number };
   readonly lastIndex: number;
   readonly applied: number;
   readonly suspect: string | null;

@@ -23,6 +23,7 @@ export const FINDING_KINDS = [
   'shards_damaged',
   'shards_leaderless',
   'shards_short',
+  'ownership_differs',
   'plan_paused',
   'hand_over_stuck',
   'upgrade_unfinished',

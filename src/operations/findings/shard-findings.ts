@@ -1,4 +1,5 @@
 /** Shards that are unavailable, or have too few replicas. */
+import { hasSlots, areSameSlots } from '../../base/index.js';
 import type { ClusterResponse, ShardInfo } from '../../ports/index.js';
 import { count } from '../text.js';
 import { findWeakShards, namesOf } from '../health.js';
@@ -8,7 +9,8 @@ import { wrong, type Finding } from './finding.js';
 export function findInShards(cluster: ClusterResponse, { nodes }: Facts): Finding[] {
   const { lost, leaderless, short } = findWeakShards(cluster);
   const silent = cluster.shards.filter(
-    (shard) => !lost.includes(shard) && (leaderless.includes(shard) || isUnserved(shard, nodes)),
+    (shard) =>
+      hasSlots(shard) && !lost.includes(shard) && (leaderless.includes(shard) || isUnserved(shard, nodes)),
   );
   const damaged = silent.filter((shard) => isDamaged(shard, nodes));
   const passing = silent.filter((shard) => !damaged.includes(shard) && findHalted(shard, nodes).length === 0);
@@ -27,7 +29,34 @@ export function findInShards(cluster: ClusterResponse, { nodes }: Facts): Findin
   }
   const few = short.filter((shard) => !silent.includes(shard));
   if (few.length > 0) found.push(withFewReplicas(few, cluster));
-  return found;
+  return [...found, ...findOtherOwnership(cluster, nodes)];
+}
+
+/** Shards whose leader has other slots than the map gives them, although no hand-over explains that. */
+function findOtherOwnership(
+  { shards, plans, mapVersion }: ClusterResponse,
+  nodes: readonly NodeFacts[],
+): Finding[] {
+  const open = plans.find(({ handOver, endedMs }) => handOver !== undefined && endedMs === 0)?.handOver;
+  // A higher epoch is of a hand-over that began after the coordinator answered.
+  const leaders = nodes
+    .flatMap(replicasOn)
+    .filter(({ role, ownership }) => role === 'leader' && (ownership?.epoch ?? 0) <= mapVersion);
+  const differing = shards.filter(
+    (shard) =>
+      shard.id !== open?.source &&
+      shard.id !== open?.target &&
+      leaders.some(
+        ({ group, ownership }) =>
+          group === shard.id && ownership !== undefined && !areSameSlots(ownership, shard),
+      ),
+  );
+  if (differing.length === 0) return [];
+  const what = `${namesOf(differing)}: the leader has other slots than the shard map says, so some keys are unavailable`;
+  const next =
+    'this follows `quorate recover-meta` on a replica that missed a hand-over. Start every node that you still have, and let it ' +
+    'reach the coordinator: the map is then corrected from the newest one. Do not remove nodes or recover shards before that';
+  return [wrong('ownership_differs', what, next, 'quorate node list')];
 }
 
 /** Names the furthest request at which a replica halted. Replicas that halted earlier are rebuilt once it is resolved. */

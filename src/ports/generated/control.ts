@@ -2053,6 +2053,62 @@ export const BACKUP_DONE_RESPONSE: pb.JsonMessageType<BackupDoneResponse> = /* @
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, {}, [], []),
 });
 
+const HOLD_ACTION = { take: 1, renew: 2, release: 3 } as const;
+export type HoldAction = keyof typeof HOLD_ACTION;
+
+const HOLD_PURPOSE = { backup: 1, restore: 2 } as const;
+export type HoldPurpose = keyof typeof HOLD_PURPOSE;
+
+export interface HoldRequest {
+  readonly action: HoldAction;
+  readonly purpose: HoldPurpose;
+  /** Drawn by the caller. */
+  readonly id: string;
+}
+export const HOLD_REQUEST: pb.JsonMessageType<HoldRequest> = /* @__PURE__ */ pb.messageType({
+  required: ['action', 'purpose'],
+  create: (): HoldRequest => ({ action: undefined as never, purpose: undefined as never, id: '' }),
+  readField(m: pb.Draft<HoldRequest>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.action = pb.readEnum(r, tag, HOLD_ACTION); return;
+      case 2: m.purpose = pb.readEnum(r, tag, HOLD_PURPOSE); return;
+      case 3: m.id = r.expect(tag, 2).text(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<HoldRequest>) {
+    pb.writeEnum(w, 1, HOLD_ACTION, m.action);
+    pb.writeEnum(w, 2, HOLD_PURPOSE, m.purpose);
+    pb.writeString(w, 3, m.id);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { action: { type: 'string', enum: Object.keys(HOLD_ACTION) }, purpose: { type: 'string', enum: Object.keys(HOLD_PURPOSE) }, id: pb.SCALAR_SCHEMAS.string }, ['action', 'purpose'], []),
+});
+
+export interface HoldResponse {
+  /** The plan of a hand-over that began before the hold was taken, and has not ended; 0: none. */
+  readonly runningPlan: number;
+  readonly mapVersion: number;
+  /** The map version at which keys last changed their shard. */
+  readonly routingVersion: number;
+}
+export const HOLD_RESPONSE: pb.JsonMessageType<HoldResponse> = /* @__PURE__ */ pb.messageType({
+  create: (): HoldResponse => ({ runningPlan: 0, mapVersion: 0, routingVersion: 0 }),
+  readField(m: pb.Draft<HoldResponse>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.runningPlan = r.expect(tag, 0).uint32(); return;
+      case 2: m.mapVersion = r.expect(tag, 0).uint64(); return;
+      case 3: m.routingVersion = r.expect(tag, 0).uint64(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<HoldResponse>) {
+    pb.writeUint32(w, 1, pb.clamp32(m.runningPlan));
+    pb.writeUint64(w, 2, pb.clamp64(m.mapVersion));
+    pb.writeUint64(w, 3, pb.clamp64(m.routingVersion));
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { runningPlan: pb.SCALAR_SCHEMAS.uint32, mapVersion: pb.SCALAR_SCHEMAS.uint64, routingVersion: pb.SCALAR_SCHEMAS.uint64 }, [], []),
+});
+
 export interface BackupStatus {
   /** Unset: there was none. */
   readonly last: LastBackup | null;
@@ -3575,7 +3631,7 @@ export const ADVICE_RESPONSE: pb.JsonMessageType<AdviceResponse> = /* @__PURE__ 
 });
 
 export interface Advice {
-  /** `more_memory`, `prefix_misses`, `ttl_short`, `prefix_evicted`, `disk_filling`, `split_shard`, `merge_shards` or `one_shard`. */
+  /** `more_memory`, `prefix_misses`, `ttl_short`, `prefix_evicted`, `disk_filling`, `split_shard`, `merge_shards`, `one_shard`, `split_blocked` or `shard_too_large`. */
   readonly kind: string;
   /** Empty if the advice is about no prefix, or if it is hidden. */
   readonly prefix: Uint8Array;
@@ -4197,6 +4253,8 @@ export const CONTROL_SERVICE = {
   backupChanges: { path: '/quorate.v1.Control/BackupChanges', request: BACKUP_CHANGES_REQUEST, response: BACKUP_CHANGES_RESPONSE },
   /** To the leader of the meta group: records a backup that is whole. */
   backupDone: { path: '/quorate.v1.Control/BackupDone', request: LAST_BACKUP, response: BACKUP_DONE_RESPONSE },
+  /** To the leader of the meta group: makes splits, merges and other hand-overs wait; docs/decisions/0115-changing-shards.md. */
+  holdHandOvers: { path: '/quorate.v1.Control/HoldHandOvers', request: HOLD_REQUEST, response: HOLD_RESPONSE },
   /** Any node returns the restore that it knows of; the leader of the meta group changes it. */
   restoreState: { path: '/quorate.v1.Control/RestoreState', request: RESTORE_STATE_REQUEST, response: RESTORE_STATE_RESPONSE },
   /** To the leader of a shard: counts, writes or removes its keys. */

@@ -138,6 +138,9 @@ class WrappedRaft implements Raft {
   noteTime(nowMs: MonoMs): void {
     this.inner.noteTime(nowMs);
   }
+  limitTail(bytesMax: number): void {
+    this.inner.limitTail(bytesMax);
+  }
   transferLeader(to: ReplicaId): boolean {
     return this.inner.transferLeader(to);
   }

@@ -96,6 +96,11 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
     backupRead: [{ cut: 2 ** 32 + 1, offset: 0, release: false }],
     backupChanges: [{ clusterId, shard: 1, after: { index: 3, term, version: 1 } }],
     backupDone: [{ id: 'a', target: 'b', beganMs: 5, everyMs: 1_000 }],
+    holdHandOvers: (['take', 'renew', 'release'] as const).map((action) => ({
+      action,
+      purpose: 'backup',
+      id: 'a',
+    })),
     restoreState: (['get', 'set'] as const).map((action) => ({
       action,
       expected: '',

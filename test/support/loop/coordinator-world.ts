@@ -68,6 +68,8 @@ export class FakedCoordinatorWorld {
     hears: (_, node) => !this.dead.has(node),
     leaderOf: (group) => this.leaders.get(group) ?? 0,
     askShard: () => undefined,
+    settingsOfShard: () => ({ key: '', commands: [] }),
+    copyMemory: { whyNoRoom: () => null, hasRoom: () => true },
     wallMs: () => 0,
     monoMs: () => 0,
     after: () => undefined,

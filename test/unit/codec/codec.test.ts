@@ -244,6 +244,8 @@ describe('memory frames', () => {
         budgetBytes: 2 ** 41,
         budgetItems: 0,
         queueBytes: 2 ** 39,
+        strayBytes: 2 ** 38,
+        evictableBytes: 2 ** 37,
         isPressed: true,
       },
       {
@@ -254,6 +256,8 @@ describe('memory frames', () => {
         budgetBytes: 0,
         budgetItems: 9,
         queueBytes: 0,
+        strayBytes: 0,
+        evictableBytes: 0,
         isPressed: false,
       },
     ];

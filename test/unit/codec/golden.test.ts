@@ -70,6 +70,8 @@ const MEMORY: MemoryReport = {
       budgetBytes: 2 ** 34,
       budgetItems: 8,
       queueBytes: 5,
+      strayBytes: 6,
+      evictableBytes: 4,
       isPressed: true,
     },
   ],

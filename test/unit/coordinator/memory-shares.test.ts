@@ -1,10 +1,13 @@
 import { describe, expect, it } from 'vitest';
-import { Prng } from '../../../src/base/index.js';
+import { Prng, NO_SLOTS } from '../../../src/base/index.js';
 import {
   nextShares,
+  isCopyGranted,
+  whyCopyDoesNotFit,
   type NodeLimits,
   type ShardUse,
   type ShareInputs,
+  type Copy,
 } from '../../../src/coordinator/memory-shares.js';
 import type { MemoryShare, MetaShard } from '../../../src/meta/index.js';
 
@@ -17,6 +20,7 @@ class Cluster {
   shares: MemoryShare[] = [];
   limits = new Map<number, NodeLimits>();
   uses = new Map<number, ShardUse>();
+  copy: Copy | null = null;
   version = 1;
 
   constructor(nodes: number, shards: number, replicas: number, bytesMax: number, itemsMax = 0) {
@@ -204,5 +208,104 @@ describe('shares of memory', () => {
         }
       }
     }
+  });
+});
+
+describe('shares during a hand-over', () => {
+  const LIMIT = 64 * MIB * USABLE;
+
+  /** Shard 1 hands keys to shard 2 on the same three nodes. A cache fills whatever budget it has. */
+  class HandOver extends Cluster {
+    strays = 0;
+    declare copy: Copy;
+
+    constructor(
+      kind: 'split' | 'merge',
+      readonly own: number[] | 'cache',
+      bytesMax = 64 * MIB,
+    ) {
+      super(3, kind === 'split' ? 1 : 2, 3, bytesMax);
+      this.settle();
+      const firstUses = new Map(this.uses);
+      if (kind === 'split') this.shards.push({ ...(this.shards[0] as MetaShard), id: 2, ...NO_SLOTS });
+      this.copy = { sources: [1], targets: [2], ratio: kind === 'split' ? 0.5 : 1, firstUses };
+    }
+
+    /** Divides and applies shares a few times, and checks that no node is ever promised more than it has. */
+    settle(): void {
+      for (let round = 0; round < 20; round++) {
+        this.divide();
+        for (const { id, firstSlot, lastSlot } of this.shards) {
+          const strayBytes = id === 2 ? this.strays : 0;
+          const isCache = this.own === 'cache' && firstSlot <= lastSlot;
+          const own = isCache ? this.share(id) - strayBytes : Number(this.own[id - 1]) || 0;
+          this.use(id, own + strayBytes);
+          const use = this.uses.get(id) as ShardUse;
+          expect(use.charge).toBe(own + strayBytes);
+          this.uses.set(id, { ...use, strayBytes, evictableBytes: isCache ? own : 0 });
+        }
+        const { bytesMax = 0 } = this.limits.get(1) ?? {};
+        if (bytesMax > 0) expect(this.committed(1)).toBeLessThanOrEqual(bytesMax * USABLE + 1);
+      }
+    }
+  }
+
+  it('give a single shard all memory, and a new one only what the old one has given up', () => {
+    const cluster = new HandOver('split', [34 * MIB]);
+    expect(cluster.share(1)).toBe(LIMIT);
+    expect(whyCopyDoesNotFit(cluster)).toBeNull();
+    cluster.divide();
+    expect(cluster.share(2)).toBe(1);
+    expect(isCopyGranted(cluster)).toBe(false);
+    cluster.settle();
+    expect(isCopyGranted(cluster)).toBe(true);
+    expect(cluster.share(1)).toBeGreaterThan(35 * MIB);
+    expect(cluster.share(2)).toBeGreaterThan(17.5 * MIB);
+  });
+
+  it('make a full cache evict for the copy, and no more than that', () => {
+    const split = new HandOver('split', 'cache');
+    expect(whyCopyDoesNotFit(split)).toBeNull();
+    split.settle();
+    expect(isCopyGranted(split)).toBe(true);
+    expect(split.share(1) / LIMIT).toBeCloseTo(2 / 3, 1);
+
+    const merge = new HandOver('merge', 'cache');
+    merge.settle();
+    expect(isCopyGranted(merge)).toBe(true);
+    expect(merge.share(1) / LIMIT).toBeGreaterThan(0.2);
+    expect(merge.share(2)).toBeGreaterThan(2 * merge.share(1) * 0.95);
+  });
+
+  it('follow a copy that is larger than expected', () => {
+    const cluster = new HandOver('split', [24 * MIB]);
+    cluster.copy = { ...cluster.copy, ratio: 0.01 };
+    for (cluster.settle(); cluster.strays < 24 * MIB; cluster.settle())
+      cluster.strays = Math.min(24 * MIB, Math.floor(cluster.share(2) * (31 / 32)));
+    expect(whyCopyDoesNotFit(cluster)).toBeNull();
+  });
+
+  it('refuse a copy that would take memory from keys that cannot be evicted', () => {
+    expect(whyCopyDoesNotFit(new HandOver('split', [40 * MIB]))).toBe(
+      'node 1 needs about 20.0 MiB for a second copy of the keys that move, and has room for 12.7 MiB: ' +
+        'raise memory.max, move fewer slots, or put the target on other nodes',
+    );
+  });
+
+  it('refuse a merge beyond the limit of a shard, also without memory.max', () => {
+    expect(whyCopyDoesNotFit(new HandOver('merge', [2048 * MIB, 1600 * MIB], 0))).toMatch(/at most 3.5 GiB/);
+    const fitting = new HandOver('merge', [2048 * MIB, 1024 * MIB], 0);
+    expect([whyCopyDoesNotFit(fitting), isCopyGranted(fitting)]).toEqual([null, true]);
+  });
+
+  it('leave next to nothing to a shard without slots', () => {
+    const cluster = new Cluster(3, 2, 3, 64 * MIB);
+    cluster.divide();
+    cluster.shards[0] = { ...(cluster.shards[0] as MetaShard), ...NO_SLOTS };
+    for (let round = 0; round < 3; round++) {
+      for (const id of [1, 2]) cluster.use(id, 0);
+      cluster.divide();
+    }
+    expect([cluster.share(1), cluster.share(2)]).toEqual([1, LIMIT - 1]);
   });
 });

@@ -87,3 +87,11 @@ test('E146 a hint with an impossibly high term does not hide a true one', () => 
   expect(hints.update(1, 2 ** 40, 1, 9)).toBe(false);
   expect(hints.update(1, 6, 1, 8)).toBe(true);
 });
+
+test('the hint of a retired group is dropped, and is not passed on', () => {
+  const [from, to] = [new LeaderHints(), new LeaderHints()];
+  for (const group of [1, 2, 3]) from.update(group, 1, 1, group);
+  from.forget((group) => group === 2);
+  gossip(from, to);
+  expect([from.groupCount, to.nodeOf(1), to.nodeOf(2), to.nodeOf(3)]).toEqual([2, 1, 0, 3]);
+});

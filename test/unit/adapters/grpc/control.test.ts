@@ -156,6 +156,10 @@ const SAMPLES: {
     },
   },
   backupDone: { request: { id: 'b', target: '/b', beganMs: 2 ** 41, everyMs: 1000 }, response: {} },
+  holdHandOvers: {
+    request: { action: 'renew', purpose: 'restore', id: 'r' },
+    response: { runningPlan: 3, mapVersion: 2 ** 40, routingVersion: 7 },
+  },
   restoreState: {
     request: { action: 'set', expected: 'r', restore: null, users: Uint8Array.of(1) },
     response: {

@@ -39,6 +39,8 @@ it('a plan and a move that the meta group refused at first are counted once', ()
     leaderOf: () => 0,
     wallMs: () => 0,
     askShard: () => undefined,
+    settingsOfShard: () => ({ key: '', commands: [] }),
+    copyMemory: { whyNoRoom: () => null, hasRoom: () => true },
     monoMs: () => 0,
     after: () => undefined,
     wake: () => undefined,

@@ -324,3 +324,20 @@ describe('the window', () => {
     expect(d.kv.feed.memoryBytes).toBe(0);
   });
 });
+
+test('a window that is resized keeps its newest events, and stays within its new limit', () => {
+  const d = new KvDriver({ feed: { bytesMax: 4096, eventsMax: 1000 } });
+  let version = 0;
+  const keyOf = (n: number): string => `key-${n}`.padEnd(10 + (n % 23), '.');
+  for (const bytesMax of [4096, 1500, 300, 8192, 2000]) {
+    d.kv.feed.resize({ bytesMax, eventsMax: 1000 });
+    for (const writes of [0, 301]) {
+      for (let i = 0; i < writes; i++) d.apply(cmd.set(keyOf(++version), 'v'));
+      const { oldest, memoryBytes, eventCount } = d.kv.feed;
+      const numbers = Array.from({ length: eventCount }, (_, i) => version - eventCount + i + 1);
+      expect(toldSince(d.kv, oldest)).toEqual(numbers.map((n) => `${n} set ${keyOf(n)}`));
+      expect(memoryBytes).toBeLessThanOrEqual(bytesMax);
+    }
+    expect(d.kv.feed.eventCount).toBeGreaterThan(bytesMax / 64);
+  }
+});

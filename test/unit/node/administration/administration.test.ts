@@ -89,9 +89,11 @@ class World {
     };
     this.administration = new Administration({
       ...common,
+      whyCopyDoesNotFit: () => null,
       coordination: new Coordination({
         ...common,
         gateway: { askShard: () => undefined },
+        copyMemory: { whyNoRoom: () => null, hasRoom: () => true },
         events: { record: () => undefined },
         shardUsage: () => [],
       }),

@@ -1,0 +1,89 @@
+/**
+ * Keeps the holds of backups and restores, on the leader of the meta group, and removes those whose command has died
+ * (docs/decisions/0115-changing-shards.md).
+ */
+import { META_GROUP } from '../../base/index.js';
+import {
+  holdName,
+  holdsOf,
+  openHandOver,
+  SETTING_NAME_MAX,
+  isOwnershipUnconfirmed,
+  UNCONFIRMED,
+  type Hold,
+  type MetaState,
+} from '../../meta/index.js';
+import type { Clock, ControlMethods } from '../../ports/index.js';
+import type { MetaClient } from '../cluster/meta-client.js';
+import { noLeaderOf, type Answered } from '../cluster/node-calls.js';
+
+const HOLD_MS = 60_000;
+/** Each write is sent to every node, so a hold is extended no more often than this. */
+const EXTEND_MS = 10_000;
+/** Beyond this the oldest one is removed: most likely its command was killed. */
+const HOLDS_MAX = 16;
+
+export interface HoldServiceDeps {
+  readonly meta: Pick<MetaClient, 'read' | 'set'>;
+  readonly clock: Clock;
+  /** The state of the meta group; null unless this node leads it. */
+  readonly state: () => MetaState | null;
+}
+
+export class HoldService {
+  private isRemoving = false;
+
+  constructor(private readonly deps: HoldServiceDeps) {}
+
+  answer(
+    { action, purpose, id }: ControlMethods['holdHandOvers']['request'],
+    reply: Answered<'holdHandOvers'>,
+  ): void {
+    const { meta, clock } = this.deps;
+    const name = holdName(purpose, id);
+    if (name.length > SETTING_NAME_MAX)
+      return reply({ code: 'INVALID_ARGUMENT', message: 'the id of the hold is too long' }, null);
+    const before = this.deps.state();
+    if (before === null) return reply(noLeaderOf(META_GROUP), null);
+    if (action !== 'release' && isOwnershipUnconfirmed(before))
+      return reply({ code: 'UNAVAILABLE', message: `${UNCONFIRMED}; see quorate doctor` }, null);
+    const find = (state: MetaState): Hold | undefined => holdsOf(state).find((hold) => hold.name === name);
+    const done: Parameters<MetaClient['read']>[0] = (failure, result) => {
+      if (result === null) return reply(failure, null);
+      const { state } = result;
+      if (action !== 'release' && find(state) === undefined) {
+        const message = `keys may have moved to other shards: the ${purpose} stalled for over ${HOLD_MS / 1000} s, or the meta group was recovered`;
+        return reply({ code: action === 'renew' ? 'REFUSED' : 'UNAVAILABLE', message }, null);
+      }
+      const plan = openHandOver(state);
+      reply(null, {
+        runningPlan: plan === undefined || plan.handOver.phase === 'waiting' ? 0 : plan.id,
+        mapVersion: state.mapVersion,
+        routingVersion: state.routingVersion ?? 0,
+      });
+    };
+    const known = find(before);
+    const untilMs = Math.floor(clock.wallMs()) + HOLD_MS;
+    if (action === 'release') meta.set(name, '', done);
+    else if (known === undefined && action === 'take') meta.set(name, String(untilMs), done);
+    else if (known === undefined || Math.abs(untilMs - known.untilMs) < EXTEND_MS) meta.read(done);
+    // The condition keeps a renewal from bringing back a hold that is just being removed.
+    else meta.set(name, String(untilMs), done, String(known.untilMs));
+  }
+
+  /** An expired hold stays until it is in the way, so a stalled backup fails only if a hand-over really begins. */
+  poll(): void {
+    const { meta, clock } = this.deps;
+    const state = this.isRemoving ? null : this.deps.state();
+    if (state === null) return;
+    const nowMs = clock.wallMs();
+    const holds = holdsOf(state).sort((a, b) => a.untilMs - b.untilMs);
+    // A time far in the future comes from a wrong clock.
+    const expired = holds.find(({ untilMs }) => untilMs < nowMs || untilMs > nowMs + 2 * HOLD_MS);
+    const hold =
+      holds.length > HOLDS_MAX ? holds[0] : openHandOver(state) === undefined ? undefined : expired;
+    if (hold === undefined) return;
+    this.isRemoving = true;
+    meta.set(hold.name, '', () => (this.isRemoving = false), String(hold.untilMs));
+  }
+}

@@ -1,0 +1,192 @@
+/**
+ * Follows the open hand-over for the division of memory, on the leader of the meta group, and tells its driver when the copy may go
+ * on (docs/decisions/0115-changing-shards.md).
+ */
+import {
+  containsKeys,
+  hasSlots,
+  NO_SLOTS,
+  slotCountOf,
+  type GroupId,
+  type SlotRange,
+} from '../../base/index.js';
+import {
+  hasRoomForCopy,
+  isCopyGranted,
+  whyCopyDoesNotFit,
+  type Copy,
+  type CopyMemory,
+  type ShardUse,
+  type ShareInputs,
+} from '../../coordinator/index.js';
+import {
+  firstMembers,
+  keysAfter,
+  nextShardIdOf,
+  openHandOver,
+  ownershipOf,
+  shardWithId,
+  takesPart,
+  type HandOverPlan,
+  type MetaState,
+  type WantedHandOver,
+} from '../../meta/index.js';
+
+export interface HandOverMemoryDeps {
+  readonly state: () => MetaState;
+  /** Null while a new coordinator is still collecting reports. */
+  readonly inputsOf: (state: MetaState) => ShareInputs | null;
+  readonly useOf: (group: GroupId) => ShardUse | undefined;
+  /** Asks a shard's leader which part of its data is in these slots; null if it doesn't answer. */
+  readonly askRatio: (shard: GroupId, slots: SlotRange, done: (ratio: number | null) => void) => void;
+}
+
+interface Sent {
+  readonly keys: number;
+  readonly bytes: number;
+}
+
+interface Watched {
+  readonly plan: number;
+  /** See `Copy`. Null until the source has answered. */
+  ratio: number | null;
+  isAsking: boolean;
+  firstUses?: ReadonlyMap<GroupId, ShardUse>;
+  /** The targets, once they have memory for the copy. */
+  grantedTo: readonly GroupId[] | null;
+  sent: Sent;
+  /** The last report of each target, and how much had been sent when it was first seen. */
+  readonly reports: Map<GroupId, { readonly use: ShardUse; readonly sent: Sent }>;
+  /** Targets for whose memory the copy waits. */
+  starved: readonly GroupId[];
+}
+
+export class HandOverMemory implements CopyMemory {
+  private watched: Watched | null = null;
+
+  constructor(private readonly deps: HandOverMemoryDeps) {}
+
+  /** This node no longer coordinates. */
+  forget(): void {
+    this.watched = null;
+  }
+
+  /** Adds the open hand-over, if there is one that has begun. */
+  withCopy(inputs: ShareInputs): ShareInputs {
+    const state = this.deps.state();
+    const plan = openHandOver(state);
+    if (plan === undefined || !needsMemory(plan)) return inputs;
+    const watched = this.watch(plan);
+    const { source, target, phase, placements } = plan.handOver;
+    const targets = placements === null ? [target] : targetsOfPlacement(state, plan);
+    if (phase === 'cleaning') return { ...inputs, copy: { sources: [], targets, ratio: 0 } };
+    watched.firstUses ??= new Map(inputs.uses);
+    const uses = new Map(inputs.uses);
+    for (const [group, use] of uses)
+      if (watched.starved.includes(group)) uses.set(group, { ...use, isPressed: true });
+    const sources = placements === null ? [source] : [];
+    return {
+      ...inputs,
+      uses,
+      copy: { sources, targets, ratio: watched.ratio ?? 0, firstUses: watched.firstUses },
+    };
+  }
+
+  /** Why a hand-over that moves this part of its source's data would not fit; null if it would, or that isn't known yet. */
+  whyDoesNotFit(
+    state: MetaState,
+    wanted: Pick<WantedHandOver, 'source' | 'target' | 'nodes'>,
+    ratio: number,
+  ): string | null {
+    const id = wanted.target || nextShardIdOf(state);
+    const members = firstMembers(wanted.nodes.map((node, i) => ({ replica: i + 1, node })));
+    const created = wanted.target === 0 ? [{ id, ...NO_SLOTS, initialClusterVersion: 0, ...members }] : [];
+    const inputs = this.deps.inputsOf({ ...state, shards: [...state.shards, ...created] });
+    return (
+      inputs && whyCopyDoesNotFit({ ...inputs, copy: { sources: [wanted.source], targets: [id], ratio } })
+    );
+  }
+
+  whyNoRoom(): string | null {
+    const inputs = this.inputs();
+    if (inputs === null) return null;
+    // Once the copy runs, only what has really arrived can end it.
+    const ratio = this.watched?.grantedTo === null ? inputs.copy.ratio : 0;
+    return whyCopyDoesNotFit({ ...inputs, copy: { ...inputs.copy, ratio } });
+  }
+
+  hasRoom(keys: number, bytes: number): boolean {
+    const plan = openHandOver(this.deps.state());
+    if (plan === undefined) return false;
+    const watched = this.watch(plan);
+    if (watched.grantedTo === null) {
+      const inputs = this.inputs();
+      if (inputs === null || watched.ratio === null || !isCopyGranted(inputs)) return false;
+      watched.grantedTo = inputs.copy.targets;
+    }
+    // A new attempt counts from 0.
+    if (bytes < watched.sent.bytes) watched.reports.clear();
+    watched.sent = { keys, bytes };
+    watched.starved = watched.grantedTo.filter((group) => {
+      const use = this.deps.useOf(group);
+      if (use === undefined || bytes === 0) return false;
+      const known = watched.reports.get(group);
+      const report = known?.use === use ? known : { use, sent: watched.sent };
+      watched.reports.set(group, report);
+      return !hasRoomForCopy(use, keys - report.sent.keys, bytes - report.sent.bytes);
+    });
+    return watched.starved.length === 0;
+  }
+
+  private inputs(): (ShareInputs & { readonly copy: Copy }) | null {
+    const reported = this.deps.inputsOf(this.deps.state());
+    const inputs = reported && this.withCopy(reported);
+    return inputs?.copy ? { ...inputs, copy: inputs.copy } : null;
+  }
+
+  private watch({ id, handOver: { source, slots, phase } }: HandOverPlan): Watched {
+    if (this.watched?.plan !== id) {
+      const sent = { keys: 0, bytes: 0 };
+      this.watched = {
+        plan: id,
+        ratio: null,
+        isAsking: false,
+        grantedTo: null,
+        sent,
+        reports: new Map(),
+        starved: [],
+      };
+    }
+    const { watched } = this;
+    if (watched.ratio !== null || watched.isAsking || phase === 'cleaning') return watched;
+    // Nobody knows how much a placement moves. A merge moves everything.
+    if (!hasSlots(slots)) watched.ratio = 0;
+    else if (slotCountOf(slots) === slotCountOf(shardWithId(this.deps.state(), source) ?? NO_SLOTS))
+      watched.ratio = 1;
+    else {
+      watched.isAsking = true;
+      this.deps.askRatio(source, slots, (ratio) => {
+        watched.isAsking = false;
+        watched.ratio = ratio;
+      });
+    }
+    return watched;
+  }
+}
+
+/** Whether keys may be in two shards at once. */
+export function needsMemory({ handOver: { phase } }: HandOverPlan): boolean {
+  return phase !== 'waiting' && phase !== 'over';
+}
+
+/** After the commit or the abort, any shard may have strays. */
+function targetsOfPlacement(state: MetaState, { handOver }: HandOverPlan): GroupId[] {
+  return state.shards
+    .filter((shard) => takesPart(handOver, shard))
+    .filter(
+      (shard) =>
+        handOver.phase === 'cleaning' ||
+        !containsKeys(ownershipOf(state, shard), keysAfter(state, handOver, shard)),
+    )
+    .map(({ id }) => id);
+}
