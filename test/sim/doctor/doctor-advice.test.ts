@@ -29,7 +29,7 @@ function useCache(
 }
 
 test('finding more_memory, prefix_evicted: the hit rate rises as it was foretold', async () => {
-  const world = await DoctorWorld.settled(2, 1);
+  const world = await DoctorWorld.settled(2, 2);
   world.set('memory.maxItems', '2000');
   world.set('eviction.policy', 'lfu');
   world.run(40_000);
