@@ -44,7 +44,7 @@ export {
 } from './planning/hand-over-requests.js';
 export type { CoordinatorSettings, CoordinatorPorts, CopyMemory, Refusal, ShardSettings } from './ports.js';
 export { Balancer } from './balancing/balancer.js';
-export { SMALLER_PERCENT_MIN } from './balancing/policy.js';
+export { SMALLER_PERCENT_MIN, type WhyCopyDoesNotFit } from './balancing/policy.js';
 export {
   splitPointOf,
   SPREAD_BYTES_RATIO,

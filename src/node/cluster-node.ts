@@ -518,6 +518,7 @@ export class ClusterNode {
       gateway,
       events,
       shardUsage: () => this.monitor.shards.usage(),
+      whyCopyDoesNotFit: (state, wanted, ratio) => memory.handOver.whyDoesNotFit(state, wanted, ratio),
       copyMemory: memory.handOver,
       succeed: (replica, successor, done) => lifecycle.succeed(replica, successor, done),
     }));

@@ -15,13 +15,14 @@ import type { EventRecorder } from '../../ports/index.js';
 import { clusterSettingsOf } from '../../settings/index.js';
 import { areLeadersByLoad, type PlanningFacts } from '../planning/planner.js';
 import type { CoordinatorPorts } from '../ports.js';
-import { BalancePolicy, type BalanceDecision } from './policy.js';
+import { BalancePolicy, type BalanceDecision, type WhyCopyDoesNotFit } from './policy.js';
 import { STEPS_PER_WINDOW, type LeaderReport } from './shard-history.js';
 
 export interface BalancerDeps extends Pick<CoordinatorPorts, 'state' | 'propose' | 'isAlive' | 'logger'> {
   readonly facts: (nowMs: MonoMs) => PlanningFacts;
   /** `done` gets null if the node doesn't answer. */
   readonly askUsage: (node: NodeId, done: (report: LeaderReport | null) => void) => void;
+  readonly whyCopyDoesNotFit: WhyCopyDoesNotFit;
   readonly events: EventRecorder;
   readonly metrics: MetricsRegistry;
 }
@@ -57,7 +58,7 @@ export class Balancer {
     const hasChoices = balancesLoad && state.nodes.length > 1 && state.shards.length > 1;
     if (!hasChoices && !splitsAutomatically) return this.forget();
     if (this.policy === null) {
-      this.policy = new BalancePolicy();
+      this.policy = new BalancePolicy(this.deps.whyCopyDoesNotFit);
       this.askedAtMs = nowMs;
     }
     if (this.round?.left === 0) {

@@ -4,7 +4,14 @@
  *
  * All times are multiples of the setting `balance.windowMs`.
  */
-import { must, separatedLinks, type GroupId, type MonoMs, type NodeId } from '../../base/index.js';
+import {
+  must,
+  separatedLinks,
+  slotCountOf,
+  type GroupId,
+  type MonoMs,
+  type NodeId,
+} from '../../base/index.js';
 import {
   isPlanOver,
   placementsOf,
@@ -14,6 +21,7 @@ import {
   type MetaState,
   type NewHandOver,
   type NewPlan,
+  type WantedHandOver,
 } from '../../meta/index.js';
 import type { SplitPoint } from '../../ports/index.js';
 import { clusterSettingsOf, type ClusterSettings } from '../../settings/index.js';
@@ -64,6 +72,13 @@ export type BalanceDecision = { readonly text: string; readonly shard: GroupId }
   | { readonly kind: 'blocked' }
 );
 
+/** Why the memory limits have no space for a copy of this part of the source's data; null if they have. */
+export type WhyCopyDoesNotFit = (
+  state: MetaState,
+  wanted: Pick<WantedHandOver, 'source' | 'target' | 'nodes'>,
+  ratio: number,
+) => string | null;
+
 /** What one decision is based on. */
 interface Round {
   readonly state: MetaState;
@@ -73,6 +88,7 @@ interface Round {
   /** By slot. */
   readonly shards: readonly ShardHistory[];
   readonly spread: LoadSpread;
+  readonly whyCopyDoesNotFit: WhyCopyDoesNotFit;
   readonly nowMs: MonoMs;
 }
 
@@ -82,6 +98,8 @@ export class BalancePolicy {
   private readonly uneven = new Streak();
   private readonly light = new Streak();
   private changedAtMs: MonoMs = -Infinity;
+
+  constructor(private readonly whyCopyDoesNotFit: WhyCopyDoesNotFit) {}
 
   /** To be called `STEPS_PER_WINDOW` times in each window, with a report from each node that answered. */
   decide(
@@ -110,7 +128,16 @@ export class BalancePolicy {
     if (isMeasured) this.uneven.update(highest >= loadMin && spread.deviation > band, nowMs);
     this.light.update(highest < loadMin / 2, nowMs);
 
-    const round = { state, settings, facts, nodes, shards, spread, nowMs };
+    const round = {
+      state,
+      settings,
+      facts,
+      nodes,
+      shards,
+      spread,
+      nowMs,
+      whyCopyDoesNotFit: this.whyCopyDoesNotFit,
+    };
     if (!isSettled(round, reports)) return null;
     const decision =
       // Moves can go on for as long as the load shifts. They can't help these two, which shouldn't wait for that.
@@ -271,28 +298,43 @@ function splitFirst(
   const { state, settings, facts, spread, nowMs } = round;
   if (candidates.length === 0 || state.shards.length >= SHARDS_MAX || !mayHandOver(round)) return null;
   for (const history of candidates) {
-    const { id: group, firstSlot } = history.shard;
+    const group = history.shard.id;
     const { point, why } = explain(history);
     if (point === undefined || history.known.lengthMs < settings.loadWindowMs) continue;
-    const kept = { firstSlot, lastSlot: point.slot - 1 };
-    const isLinked = separatedLinks(history.usage.links, placementsOf(state), kept).length > 0;
-    if (isLinked || point.smallerPercent < SMALLER_PERCENT_MIN) {
+    const request = { action: 'split', group, at: point.slot, parts: 2, nodes: [], force: false } as const;
+    const mayHelp = point.smallerPercent >= SMALLER_PERCENT_MIN;
+    const planned = mayHelp ? planHandOvers(state, facts, request, () => 0) : null;
+    const handOver = planned !== null && 'handOvers' in planned ? planned.handOvers[0] : undefined;
+    if (mayHelp && handOver === undefined) continue;
+    const obstacle =
+      handOver === undefined
+        ? 'nearly all of that is in one slot'
+        : obstacleOf(round, history, handOver, point);
+    if (handOver === undefined || obstacle !== null) {
       if (nowMs - history.blockReportedAtMs < QUIET_WINDOWS * settings.loadWindowMs) continue;
       history.blockReportedAtMs = nowMs;
-      const obstacle = isLinked
-        ? 'transactions or scripts use its keys together; quorate doctor shows how to place them'
-        : 'nearly all of that is in one slot';
       return { kind: 'blocked', shard: group, text: `not splitting shard ${group}: ${why}, but ${obstacle}` };
     }
-    const request = { action: 'split', group, at: point.slot, parts: 2, nodes: [], force: false } as const;
-    const planned = planHandOvers(state, facts, request, () => 0);
-    const handOver = 'handOvers' in planned ? planned.handOvers[0] : undefined;
-    if (handOver === undefined) continue;
     const nodes = handOver.nodes.toSorted((a, b) => spread.levelOf(a) - spread.levelOf(b));
     const text = `splitting shard ${group} at slot ${point.slot}: ${why}`;
     return { kind: 'handOver', handOver: { ...handOver, nodes, note: text }, shard: group, text };
   }
   return null;
+}
+
+function obstacleOf(
+  { state, whyCopyDoesNotFit }: Round,
+  { shard, usage }: ShardHistory,
+  split: Omit<WantedHandOver, 'placements'>,
+  point: SplitPoint,
+): string | null {
+  if (separatedLinks(usage.links, placementsOf(state), split.slots).length > 0)
+    return 'transactions or scripts use its keys together; quorate doctor shows how to place them';
+  return whyCopyDoesNotFit(
+    state,
+    split,
+    point === usage.bySize ? 1 / 2 : slotCountOf(split.slots) / slotCountOf(shard),
+  );
 }
 
 /** Merges the smallest pair of quiet neighbors. The smaller shard's keys move. */
@@ -312,6 +354,8 @@ function merge(round: Round): BalanceDecision | null {
     const others = shards.filter((shard) => shard !== source);
     if (!isTiny && emptyNodes(round, others).length > 0) continue;
     const { id, firstSlot, lastSlot } = source.shard;
+    if (round.whyCopyDoesNotFit(round.state, { source: id, target: target.shard.id, nodes: [] }, 1) !== null)
+      continue;
     const text = `merging shard ${id} into shard ${target.shard.id}: together they hold ${size(bytes)} and serve ${rate(load)}`;
     const handOver: NewHandOver = {
       kind: 'merge',

@@ -9,8 +9,9 @@ import {
   Coordinator,
   type CoordinatorPorts,
   type CoordinatorSettings,
-  type Refusal,
   type CopyMemory,
+  type Refusal,
+  type WhyCopyDoesNotFit,
 } from '../../coordinator/index.js';
 import type { Gateway } from '../../gateway/index.js';
 import type { Host } from '../../host/index.js';
@@ -50,6 +51,7 @@ export interface CoordinationDeps {
   readonly events: EventRecorder;
   /** The shards that this node leads. */
   readonly shardUsage: () => readonly ShardUsage[];
+  readonly whyCopyDoesNotFit: WhyCopyDoesNotFit;
   readonly gateway: Pick<Gateway, 'askShard'>;
   readonly copyMemory: CopyMemory;
   readonly liveness: Pick<MemberLiveness, 'isAlive'>;
@@ -85,6 +87,7 @@ export class Coordination {
       ...coordinatorPorts,
       metrics,
       events: deps.events,
+      whyCopyDoesNotFit: deps.whyCopyDoesNotFit,
       facts: (nowMs) => this.coordinator.planningFactsAt(nowMs),
       askUsage: (node, done) => {
         if (node === deps.nodeId) done({ node, shards: deps.shardUsage() });

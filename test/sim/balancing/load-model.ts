@@ -85,6 +85,7 @@ export class LoadModel {
   /** Changes of shards by the count-based planner. */
   plannerChanges = 0;
   links: LinkedKeys[] = [];
+  memoryProblem: string | null = null;
   readonly down = new Set<NodeId>();
   /** Shards that another node than the preferred one leads. */
   readonly displaced = new Map<GroupId, NodeId>();
@@ -193,6 +194,7 @@ export class LoadModel {
         this.apply(command);
         done(null, 0);
       },
+      whyCopyDoesNotFit: () => this.memoryProblem,
       events: { record: (_kind, text) => void this.decisions.push(text) },
       logger: quietLogger,
       metrics: new MetricsRegistry(),

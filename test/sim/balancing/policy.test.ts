@@ -180,3 +180,14 @@ test('after an operator aborts an automatic split, the next one waits ten minute
   expect(model.run(10)).toEqual([]);
   expect(model.run(2)).toHaveLength(1);
 });
+
+test('a split whose copy would not fit in memory waits until it does', () => {
+  const model = new LoadModel({ nodes: 3, shards: 1, settings: AUTO });
+  model.setBytes(() => 0.1 * MIB);
+  model.memoryProblem = 'node 2 lacks the memory';
+  expect(model.run(30)).toEqual([
+    expect.stringMatching(/^not splitting shard 1: .*but node 2 lacks the memory$/),
+  ]);
+  model.memoryProblem = null;
+  expect(model.run(1)).toEqual([expect.stringMatching(/^splitting shard 1/)]);
+});

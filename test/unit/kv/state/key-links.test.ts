@@ -10,7 +10,7 @@ import {
   placeCommandsOf,
   separatedLinks,
 } from '../../../../src/base/index.js';
-import { encodeAddLinks, encodeSetOwnership, HeaderFlag } from '../../../../src/kv/index.js';
+import { commandNamed, encodeAddLinks, encodeSetOwnership, HeaderFlag } from '../../../../src/kv/index.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { applyTo, call, chunksOf, cmd, KvDriver, loadedFrom } from '../kv-driver.js';
 import { encoded } from '../rules/rule-driver.js';
@@ -58,6 +58,10 @@ test('keys of one slot, commands that are divided by shard, and batches link not
   expect(
     after(multi('{t}a', '{t}b'), multi('a', 'a'), batch, placed, multi('bull:1', 'bull:2'), ...divided),
   ).toEqual([]);
+});
+
+test("the server's own check for blocked clients, whose keys are unrelated, links nothing", () => {
+  expect(commandNamed('readiness').needsOneShard).toBe(false);
 });
 
 test('a request that fails links nothing', () => {

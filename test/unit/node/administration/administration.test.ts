@@ -96,6 +96,7 @@ class World {
         copyMemory: { whyNoRoom: () => null, hasRoom: () => true },
         events: { record: () => undefined },
         shardUsage: () => [],
+        whyCopyDoesNotFit: () => null,
       }),
       bytesOf: (group) => (group === 0 ? 0 : SHARD_BYTES),
       slotUsage: () => undefined,
