@@ -18,6 +18,7 @@ import {
   type ClientBug,
 } from './bugs/client-bugs.js';
 import { describeFault, FAULT_KINDS, isFaultKind, type FaultKind } from './faults/fault-plan.js';
+import { HAND_OVER_RUNS } from './hand-overs/runs.js';
 import { nodeUnderTest } from './worlds/node-under-test.js';
 import { runSimulation, type RunOptions, type RunReport } from './random-runs/run.js';
 import { shrink } from './random-runs/shrink.js';
@@ -35,6 +36,7 @@ const HELP = `npm run sim -- [options]
   --minutes N       instead of --runs: go on until the time is over, with a line every ten seconds
   --steps M         operations acknowledged before the faults of a run end (default ${STEPS_DEFAULT}, at least 200)
   --kinds LIST      only these kinds of fault: ${FAULT_KINDS.join(' ')}
+  --hand-overs KIND runs that are full of hand-overs: ${Object.keys(HAND_OVER_RUNS).join(' ')}
   --faults LIST     of the faults that a seed plans only these numbers
   --shrink SECONDS  how long to look for the few faults that a failure takes (default ${SHRINK_SECONDS_DEFAULT}, 0: not at all)
   --break RULE      plant a bug on purpose: ${[...BREAK_RULES, ...KV_BUGS, ...CLIENT_BUGS].join(' ')}
@@ -50,6 +52,7 @@ interface Options {
   readonly minutes: number;
   readonly kinds: readonly FaultKind[] | null;
   readonly faults: ReadonlySet<number> | null;
+  readonly handOvers: keyof typeof HAND_OVER_RUNS | null;
   readonly shrinkSeconds: number;
   readonly breakRule: BreakRule | KvBug | ClientBug | null;
   readonly historyFile: string | null;
@@ -74,7 +77,7 @@ function main(): number {
   const batch = new Batch();
   playAll(options, batch);
   // A batch of a few kinds, or of planted bugs, need not have seen everything.
-  const isWhole = options.kinds === null && options.faults === null && options.breakRule === null;
+  const isWhole = (options.kinds ?? options.faults ?? options.breakRule ?? options.handOvers) === null;
   const shortcomings = isWhole ? batch.shortcomings() : [];
   for (const line of shortcomings) console.log(`batch: ${line}`);
   console.log(batch.totalsLine());
@@ -115,7 +118,10 @@ function playAll(options: Options, batch: Batch): void {
 }
 
 function runOptions(options: Options, seed: number, faults: ReadonlySet<number> | null): RunOptions {
-  const tested = whatIsTested(options.breakRule);
+  const tested = {
+    ...whatIsTested(options.breakRule),
+    ...(options.handOvers && HAND_OVER_RUNS[options.handOvers]),
+  };
   return {
     seed,
     steps: options.steps,
@@ -172,6 +178,7 @@ function repeatLine(seed: number, options: Options, faults: ReadonlySet<number> 
   const { breakRule, kinds, steps } = options;
   const words = ['npm run sim --', `--seed ${seed}`, '--runs 1', `--steps ${steps}`];
   if (kinds !== null) words.push(`--kinds ${kinds.join(',')}`);
+  if (options.handOvers !== null) words.push(`--hand-overs ${options.handOvers}`);
   if (breakRule !== null) words.push(`--break ${breakRule}`);
   if (faults !== null) words.push(`--faults ${faults.size === 0 ? 'none' : [...faults].join(',')}`);
   return words.join(' ');
@@ -186,6 +193,7 @@ function parseOptions(): Options | null {
       minutes: { type: 'string' },
       kinds: { type: 'string' },
       faults: { type: 'string' },
+      'hand-overs': { type: 'string' },
       shrink: { type: 'string' },
       break: { type: 'string' },
       history: { type: 'string' },
@@ -206,6 +214,7 @@ function parseOptions(): Options | null {
     minutes: values.minutes === undefined ? 0 : integer('--minutes', values.minutes, 1),
     kinds: values.kinds === undefined ? null : values.kinds.split(',').map(faultKind),
     faults: values.faults === undefined ? null : faultNumbers(values.faults),
+    handOvers: values['hand-overs'] === undefined ? null : handOverRun(values['hand-overs']),
     shrinkSeconds: integer('--shrink', values.shrink ?? String(SHRINK_SECONDS_DEFAULT), 0),
     breakRule,
     historyFile: values.history ?? null,
@@ -216,6 +225,11 @@ function parseOptions(): Options | null {
 function faultKind(name: string): FaultKind {
   if (isFaultKind(name)) return name;
   throw new Error(`--kinds: expected some of ${FAULT_KINDS.join(',')}, not ${name}`);
+}
+
+function handOverRun(name: string): keyof typeof HAND_OVER_RUNS {
+  if (Object.hasOwn(HAND_OVER_RUNS, name)) return name as keyof typeof HAND_OVER_RUNS;
+  throw new Error(`--hand-overs: expected one of ${Object.keys(HAND_OVER_RUNS).join(', ')}, not ${name}`);
 }
 
 function faultNumbers(text: string): Set<number> {

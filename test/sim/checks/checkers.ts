@@ -31,6 +31,7 @@ import {
 import { REPLICA_ID_GAP } from '../../../src/meta/index.js';
 import { toShardMap } from '../../../src/node/cluster/cluster-view.js';
 import type { ReplicaObserver, RoutingMap } from '../../../src/ports/index.js';
+import { EntryKind } from '../../../src/raft/index.js';
 import { ClusterTruth } from './cluster-truth.js';
 import { factsOf, KeyOwners } from './key-owners.js';
 import { MapAgreement } from './map-agreement.js';
@@ -89,6 +90,8 @@ export class SafetyCheckers implements ReplicaObserver {
   allowsMachineFailures = false;
   /** Called when a leader is elected: some faults strike then. */
   onLeader: ((node: NodeId, group: GroupId, term: Term) => void) | null = null;
+  /** Called when a state machine's entry is applied for the first time. */
+  onEntry: ((group: GroupId, data: Uint8Array) => void) | null = null;
   /** By history of a group. */
   private readonly groups = new Map<number, GroupFacts>();
   private readonly replicas = new Map<string, ReplicaFacts>();
@@ -201,6 +204,7 @@ export class SafetyCheckers implements ReplicaObserver {
     if (index > facts.highestSeen) {
       facts.highestSeen = index;
       this.noteValues(data);
+      if (entry.kind === EntryKind.normal) this.onEntry?.(group, data);
     }
     this.matchHash(facts, replica, index, state);
     this.owners.isLost ||= id >= REPLICA_ID_GAP;

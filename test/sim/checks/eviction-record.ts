@@ -15,13 +15,13 @@ import { nowNs } from '../clients/clients.js';
 import { nameOf } from '../clients/workload.js';
 import type { SimLoop } from '../world/loop.js';
 
-function databasesOf(kv: Kv): ShardState['databases'] {
-  return (kv as unknown as { readonly state: ShardState }).state.databases;
+function stateOf(kv: Kv): ShardState {
+  return (kv as unknown as { readonly state: ShardState }).state;
 }
 
 export class EvictionRecord {
   readonly operations: RecordedOperation[] = [];
-  /** Items on record, by shard and version: each replica applies the same evictions, some of them again after a restart. */
+  /** Items on record, by hash and version: each replica applies the same evictions, some of them again after a restart. */
   private readonly known = new Set<string>();
   private readonly item = new Item();
 
@@ -60,11 +60,12 @@ export class EvictionRecord {
     for (let left = names.u32(); left > 0; left--) {
       const hash = names.u64();
       const version = names.u64();
-      const name = `${kv.firstSlot} ${version}`;
+      const name = `${hash} ${version}`;
       if (this.known.has(name)) continue;
-      const database = databasesOf(kv).findVersion(hash, version, item);
+      const database = stateOf(kv).databases.findVersion(hash, version, item);
       // An item that is on disk, or may go there, must stay.
       if (database < 0 || item.isCold || kv.rules.mayDemote(item)) continue;
+      if (!stateOf(kv).mayChange(database, item)) continue;
       if (item.expiryMs !== 0 && item.expiryMs <= stampMs) continue;
       this.known.add(name);
       const key = nameOf(database, decodeUtf8(item.keyBytes, item.keyStart, item.keyEnd));

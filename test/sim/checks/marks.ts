@@ -8,6 +8,7 @@
 import type { GroupId, LogIndex, MetricsRegistry, NodeId, ReplicaId, Term } from '../../../src/base/index.js';
 import type { ReplicaObserver, RoutingMap } from '../../../src/ports/index.js';
 import type { Configuration, Raft, Ready } from '../../../src/raft/index.js';
+import { STEPS } from '../hand-overs/steps.js';
 import type { ClusterMarks } from '../world/cluster.js';
 
 export const MARKS = [
@@ -66,6 +67,9 @@ export const MARKS = [
   'script_dropped',
   'collection_checked',
   'collection_scan_continued',
+  'database_flushed',
+  ...STEPS.map((step) => `hand_over_${step}` as const),
+  ...STEPS.map((step) => `struck_${step}` as const),
 ] as const;
 export type Mark = (typeof MARKS)[number];
 
@@ -114,6 +118,8 @@ const OF_FIGURES: Readonly<Record<string, Mark>> = {
 };
 
 export class Marks implements ClusterMarks {
+  /** What a node has logged that must never happen. */
+  violation: string | null = null;
   readonly counts = new Map<Mark, number>();
 
   hit(mark: Mark, by = 1): void {
@@ -121,6 +127,9 @@ export class Marks implements ClusterMarks {
   }
 
   onLogLine(event: string, fields: Readonly<Record<string, unknown>>): void {
+    // The coordinator would just try again, and hide the bug.
+    if (event === 'the copy of a hand-over differs from its source')
+      this.violation ??= `S10: ${event}: ${JSON.stringify(fields)}`;
     const mark = OF_LOG_LINES[event];
     if (mark !== undefined) this.hit(mark);
     else if (event === 'snapshot stream ended' && fields['outcome'] !== 'sent')
@@ -239,8 +248,9 @@ export class MarkingObserver implements ReplicaObserver {
     replica: ReplicaId,
     entry: Parameters<ReplicaObserver['onApply']>[3],
     hash: () => string,
+    machine?: object,
   ): void {
-    this.inner.onApply(node, group, replica, entry, hash);
+    this.inner.onApply(node, group, replica, entry, hash, machine);
   }
 
   onSnapshot(

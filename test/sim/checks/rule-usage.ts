@@ -22,7 +22,8 @@ export function checkRuleUsage(kv: Kv): void {
   for (const rule of kv.rules.list) checkRule((kv as unknown as { readonly state: ShardState }).state, rule);
 }
 
-function checkRule({ databases, timestampMs }: ShardState, { options, usage }: Rule): void {
+function checkRule(state: ShardState, { options, usage }: Rule): void {
+  const { databases, timestampMs } = state;
   const { prefix, ttlMs } = options;
   const name = `the rule ${Buffer.from(prefix).toString()}*`;
   const item = new Item();
@@ -36,6 +37,8 @@ function checkRule({ databases, timestampMs }: ShardState, { options, usage }: R
       bytes += charge;
       items++;
       if (item.isCold) [coldBytes, coldItems] = [coldBytes + charge, coldItems + 1];
+      // Keys that are being handed over get their expiry afterward.
+      if (!state.mayChange(database, item)) return;
       if (!usage.isScanning && ttlMs > 0 && (item.expiryMs || Infinity) > timestampMs + ttlMs)
         throw new RuleViolation(`a key outlives ${name}`);
     };

@@ -4,7 +4,7 @@
  * At the end they leave the cluster as one that may come to rest: no node drains, no plan is paused.
  */
 import type { NodeId, Prng } from '../../../src/base/index.js';
-import type { ManageRequest } from '../../../src/ports/index.js';
+import type { AdminRequest, ManageRequest } from '../../../src/ports/index.js';
 import type { FaultWorld } from './fault-world.js';
 import type { Machine } from '../world/cluster.js';
 import { WORLD } from '../world/loop.js';
@@ -42,10 +42,17 @@ export class Administrators {
     this.ask(machine, wish, () => undefined);
   }
 
+  /** Asks any node, whatever comes of it. */
+  request(prng: Prng, wish: AdminRequest): void {
+    const machine = this.anyone(prng);
+    if (wish.action === 'pause') this.paused.add(wish.plan);
+    if (machine !== null) this.ask(machine, wish, () => undefined);
+  }
+
   /** Of a replica that there is to a node that has none, as things are just now; null when there is no such. */
   private move(prng: Prng, nodes: readonly NodeId[]): Wish | null {
     const { cluster } = this.world;
-    const group = prng.between(1, cluster.options.shards);
+    const group = prng.pick(cluster.shardIds);
     const replicas = cluster.machines.flatMap((machine) => cluster.status(machine)?.replicas ?? []);
     const homes = replicas.find((replica) => replica.group === group && replica.role === 'leader')
       ?.configuration.homes;

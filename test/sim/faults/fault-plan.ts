@@ -25,6 +25,9 @@ export const SHARED_CLOCK_KINDS = ['clocks_step'] as const;
 /** Drawn last, so that what a seed stood for before it was there stays. */
 export const LATE_KINDS = ['change_addresses'] as const;
 
+/** They change which shard owns a key. */
+export const HAND_OVER_KINDS = ['hand_over', 'strike_hand_over'] as const;
+
 export const FAULT_KINDS = [
   'crash',
   'long_crash',
@@ -55,6 +58,7 @@ export const FAULT_KINDS = [
   ...SLOW_KINDS,
   ...SHARED_CLOCK_KINDS,
   ...LATE_KINDS,
+  ...HAND_OVER_KINDS,
 ] as const;
 export type FaultKind = (typeof FAULT_KINDS)[number];
 

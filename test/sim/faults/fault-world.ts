@@ -1,5 +1,6 @@
 /** What faults have of a simulated run, and how far clocks may be off. */
 import type { SafetyCheckers } from '../checks/checkers.js';
+import type { Marks } from '../checks/marks.js';
 import type { Swarm } from '../random-runs/swarm.js';
 import type { SimCluster } from '../world/cluster.js';
 import type { Owner, SimLoop } from '../world/loop.js';
@@ -10,6 +11,7 @@ export interface FaultWorld {
   readonly cluster: SimCluster;
   readonly network: SimNetwork;
   readonly checkers: SafetyCheckers;
+  readonly marks: Marks;
   readonly swarm: Swarm;
   /** The clients, each a process of its own. */
   readonly clients: readonly Owner[];

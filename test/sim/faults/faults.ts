@@ -12,6 +12,7 @@ import { DiskFaults } from './disk-faults.js';
 import type { ClockStep } from './expiry-bounds.js';
 import type { FaultKind, PlannedFault } from './fault-plan.js';
 import { CLOCK_OFFSET_MS_MAX, type FaultWorld } from './fault-world.js';
+import { HandOverFaults } from './hand-over-faults.js';
 import { changeMembers } from './membership-faults.js';
 import { AddressFaults } from './address-faults.js';
 import { mayLosePower, Strikes } from './strikes.js';
@@ -46,6 +47,7 @@ export class Faults {
   private readonly disks: DiskFaults;
   private readonly addresses: AddressFaults;
   private readonly administrators: Administrators;
+  private readonly handOvers: HandOverFaults;
   /** The network as it was before any fault. */
   private readonly quality: SimNetworkOptions;
   /** Machines that are down on purpose, by how many faults. */
@@ -60,6 +62,12 @@ export class Faults {
     this.quality = { ...world.network.options };
     this.strikes = new Strikes(world);
     this.administrators = new Administrators(world);
+    this.handOvers = new HandOverFaults(world, this.administrators, {
+      crash: (machines, prng, downMs) => this.crash(machines, prng, downMs),
+      isolate: (machines, durationMs) => this.separate(machines, durationMs),
+      freeze: (machine, durationMs) => this.pause(machine, durationMs),
+      later: (delayMs, run) => this.later(delayMs, run),
+    });
     this.addresses = new AddressFaults(world);
     this.disks = new DiskFaults(world, (delayMs, run) => this.later(delayMs, run));
   }
@@ -74,10 +82,15 @@ export class Faults {
     }
   }
 
+  afterEvent(): void {
+    this.handOvers.afterEvent();
+  }
+
   /** No more faults, and everything is repaired. */
   stop(): void {
     this.stopped = true;
     this.strikes.stop();
+    this.handOvers.stop();
     this.repair();
     this.administrators.rest();
   }
@@ -131,6 +144,10 @@ export class Faults {
         return this.strikes.election(prng);
       case 'strike_acknowledgement':
         return this.strikes.acknowledgement(prng);
+      case 'hand_over':
+        return this.handOvers.begin(prng);
+      case 'strike_hand_over':
+        return this.handOvers.strike(prng);
       default:
         return this.disks.act(kind, prng, (machine, downMs) => this.crash([machine], prng, downMs));
     }
@@ -253,7 +270,7 @@ export class Faults {
   /** The leader of a group is cut off, with the clients that talk to it: who reads there must not get old values. */
   private isolateLeader(prng: Prng): void {
     const { cluster } = this.world;
-    const leaders = cluster.leaders(prng.between(1, cluster.options.shards));
+    const leaders = cluster.leaders(prng.pick(cluster.shardIds));
     if (leaders.length > 0) this.separate([prng.pick(leaders)], prng.between(300, 1_500));
   }
 

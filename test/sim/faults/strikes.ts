@@ -37,7 +37,7 @@ export class Strikes {
 
   election(prng: Prng): void {
     const { cluster, loop } = this.world;
-    const group = prng.between(1, cluster.options.shards);
+    const group = prng.pick(cluster.shardIds);
     const old = cluster.leaders(group)[0];
     if (this.busy || old === undefined || cluster.machines.some((m) => m.life === null)) return;
     this.busy = true;
@@ -77,7 +77,7 @@ export class Strikes {
 
   acknowledgement(prng: Prng): void {
     const { cluster } = this.world;
-    const leader = cluster.leaders(prng.between(1, cluster.options.shards))[0];
+    const leader = cluster.leaders(prng.pick(cluster.shardIds))[0];
     if (this.busy || leader === undefined || cluster.machines.some((m) => m.life === null)) return;
     this.busy = true;
     for (const machine of cluster.machines) if (machine !== leader) machine.disk.slowFactor = SLOWNESS;

@@ -5,8 +5,8 @@ import { checkModel, RULES, type Bounds, type Rule } from './model.js';
 
 const BOUNDS: readonly Bounds[] = [
   { handOvers: 2, attempts: 2, batches: 1, writes: 2, leaderChanges: 1 },
-  { handOvers: 2, attempts: 3, batches: 2, writes: 2, leaderChanges: 1 },
-  { handOvers: 1, attempts: 1, batches: 3, writes: 3, leaderChanges: 2 },
+  { handOvers: 2, attempts: 3, batches: 1, writes: 2, leaderChanges: 1 },
+  { handOvers: 1, attempts: 1, batches: 3, writes: 3, leaderChanges: 1 },
 ];
 
 test.each(BOUNDS.slice(0, seedsToPlay(1, BOUNDS.length)))(

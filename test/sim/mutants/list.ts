@@ -5,6 +5,7 @@ import { CORE_MUTANTS } from './core-mutants.js';
 import { DISK_MUTANTS } from './disk-mutants.js';
 import { FEED_MUTANTS } from './feed-mutants.js';
 import { GROUP_MUTANTS } from './group-mutants.js';
+import { HAND_OVER_MUTANTS } from './hand-over-mutants.js';
 import type { Mutant } from './mutant.js';
 import { NODE_MUTANTS } from './node-mutants.js';
 import { TIER_MUTANTS } from './tier-mutants.js';
@@ -18,6 +19,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...COORDINATOR_MUTANTS,
   ...DISK_MUTANTS,
   ...GROUP_MUTANTS,
+  ...HAND_OVER_MUTANTS,
   ...NODE_MUTANTS,
   ...FEED_MUTANTS,
   ...TIER_MUTANTS,

@@ -27,7 +27,7 @@ export function judgeNodeRun(failure: string): Catch | null {
   const what = (text ?? '').split('\n', 1)[0]?.slice(0, WHAT_SHOWN_MAX) ?? '';
   switch (name) {
     case 'SafetyViolation': {
-      const checker = SAFETY_RULES[what.slice(0, 2)];
+      const checker = SAFETY_RULES[what.split(':', 1)[0] ?? ''];
       return checker === undefined ? null : { checker, what };
     }
     case 'HistoryViolation':

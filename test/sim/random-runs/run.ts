@@ -13,7 +13,7 @@ import {
   toHistoryLine,
   type RecordedOperation,
 } from '../../../chaos/history/history-record.js';
-import { SafetyCheckers } from '../checks/checkers.js';
+import { SafetyCheckers, SafetyViolation } from '../checks/checkers.js';
 import { SimConnection } from '../clients/clients.js';
 import { SimCollectionClient } from '../clients/collection-client.js';
 import { whatIsAwake, whatIsMissing, whatIsPlanned } from '../checks/converge.js';
@@ -23,6 +23,8 @@ import { planFaults, type FaultKind, type PlannedFault } from '../faults/fault-p
 import { Faults } from '../faults/faults.js';
 import { FeedReaders } from '../clients/feed-readers.js';
 import { createHostileClients, type SimHostileClient } from '../clients/hostile-client.js';
+import { SimKeyspaceClient } from '../clients/keyspace-client.js';
+import { whatIsLeftOver } from '../hand-overs/steps.js';
 import { MarkingObserver, Marks, type Mark } from '../checks/marks.js';
 import { Orphans } from '../checks/orphans.js';
 import { watchRuleUsage } from '../checks/rule-usage.js';
@@ -30,7 +32,7 @@ import { SimRuleClient, startTier } from '../clients/rule-client.js';
 import { SimScanner } from '../clients/scan-client.js';
 import { SimTransactionClient, TransactionTally } from '../clients/transaction-client.js';
 import { SdkCounters, SimSdkClient, type CreateEngine, type SdkWorld } from '../clients/sdk-client.js';
-import { drawSwarm, NETWORK_PROFILES, type Swarm } from './swarm.js';
+import { drawSwarm, isHandOver, NETWORK_PROFILES, type Swarm } from './swarm.js';
 import { ShardVerification } from '../checks/verify-shards.js';
 import { ALL_KEYS, PROBES } from '../clients/workload.js';
 import { SimCluster, type CreateSimNode } from '../world/cluster.js';
@@ -112,6 +114,8 @@ const RECOVERY_MS_MAX = 30_000;
 const SEARCH_STEPS_MAX = 10_000_000;
 /** A move waits half a minute for a node that is down before it goes without it. */
 const PLANS_MS_MAX = 90_000;
+/** So short that merged shards are retired while clients still have writes in doubt there. */
+const RETIRE_AFTER = '1500ms';
 /** How often a condition is looked at, in virtual milliseconds. */
 const POLL_MS = 20;
 
@@ -145,6 +149,7 @@ function describeError(error: Error): string {
     'ScanViolation',
     'TransactionViolation',
     'CollectionViolation',
+    'KeyspaceViolation',
     'FeedViolation',
     'RuleViolation',
     'UnexpectedReply',
@@ -169,6 +174,7 @@ class Run {
   private readonly ruleClients: SimRuleClient[] = [];
   private readonly hostileClients: SimHostileClient[] = [];
   private readonly collectionClients: SimCollectionClient[] = [];
+  private readonly keyspaceClients: SimKeyspaceClient[] = [];
   private readonly tally = new TransactionTally();
   private readonly sdk = new SdkCounters();
   private readonly marks = new Marks();
@@ -198,6 +204,7 @@ class Run {
       print: options.print ?? null,
     });
     this.cluster.marks = marks;
+    this.cluster.truth = checkers.truth;
     this.cluster.wasRemoved = (node) => checkers.truth.isRemoved(node);
     this.cluster.onRestart = (node) => {
       checkers.onRestart(node);
@@ -211,7 +218,7 @@ class Run {
     const plan = planFaults(prng.stream('faults'), swarm.kinds, swarm.faultsPerSecond, FAULTS_MS_MAX);
     const only = options.onlyFaults ?? null;
     this.faults = new Faults(
-      { loop, cluster: this.cluster, network: this.network, checkers, swarm, clients },
+      { loop, cluster: this.cluster, network: this.network, checkers, marks, swarm, clients },
       only === null ? plan : plan.filter(({ number }) => only.has(number)),
     );
     loop.afterEvent = () => this.checkAfterEvent();
@@ -261,6 +268,8 @@ class Run {
       this.collectionClients.push(
         new SimCollectionClient(world, prng.stream(name), this.marks, name, !this.swarm.hasTier),
       );
+    if (this.swarm.kinds.some(isHandOver) && this.swarm.memory === null)
+      this.keyspaceClients.push(new SimKeyspaceClient(world, prng.stream('keyspace'), this.marks));
   }
 
   play(): void {
@@ -326,10 +335,20 @@ class Run {
     this.until(BIRTH_MS_MAX, () =>
       founded && this.cluster.ready ? null : 'the cluster is not ready after init',
     );
+    if (this.swarm.kinds.some(isHandOver)) {
+      this.set('shards.copyBytesPerSecondMax', this.swarm.copySpeed);
+      this.set('shards.retireAfterMs', RETIRE_AFTER);
+    }
     if (!this.swarm.hasTier) return;
     // Where the nodes have a memory limit, that one sends keys to disk.
     const rule = this.swarm.memory === null ? 'max-memory=1kb max-disk=1gb' : 'max-disk=1gb';
     this.until(BIRTH_MS_MAX, startTier(this.cluster, rule));
+  }
+
+  private set(name: string, value: string): void {
+    let isSet = false;
+    this.cluster.set(name, value, () => (isSet = true));
+    this.until(BIRTH_MS_MAX, () => (isSet ? null : `${name} is not set`));
   }
 
   /** Under faults: until enough was acknowledged, or time is up. */
@@ -357,6 +376,7 @@ class Run {
     this.until(PLANS_MS_MAX, () => whatIsPlanned(this.cluster));
     this.faults.endAbsence();
     this.until(PLANS_MS_MAX, () => whatIsPlanned(this.cluster) ?? this.whoIsRemoved());
+    this.until(PLANS_MS_MAX, () => whatIsLeftOver(this.checkers));
     this.until(RECOVERY_MS_MAX, () => this.orphans.missing());
     this.until(RECOVERY_MS_MAX, () => whatIsMissing(this.cluster));
     this.until(RECOVERY_MS_MAX, () => whatIsAwake(this.cluster));
@@ -424,6 +444,7 @@ class Run {
     | SimRuleClient
     | SimHostileClient
     | SimCollectionClient
+    | SimKeyspaceClient
   )[] {
     return [
       ...this.scanners,
@@ -431,6 +452,7 @@ class Run {
       ...this.ruleClients,
       ...this.hostileClients,
       ...this.collectionClients,
+      ...this.keyspaceClients,
     ];
   }
 
@@ -454,7 +476,9 @@ class Run {
 
   private checkAfterEvent(): void {
     this.checkers.check();
+    if (this.marks.violation !== null) throw new SafetyViolation(this.marks.violation);
     this.orphans.check();
+    this.faults.afterEvent();
     if (this.cluster.failure !== null) {
       const error = new Error(this.cluster.failure);
       error.name = 'NodeFailure';

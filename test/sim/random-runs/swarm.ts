@@ -7,6 +7,7 @@ import type { Prng } from '../../../src/base/index.js';
 import {
   DAMAGE_KINDS,
   FAULT_KINDS,
+  HAND_OVER_KINDS,
   LATE_KINDS,
   SHARED_CLOCK_KINDS,
   SLOW_KINDS,
@@ -40,6 +41,8 @@ export interface Swarm {
   readonly inflightBytesMax: number;
   /** What a node gives to tables; null: no limit. */
   readonly memory: MemoryLimits | null;
+  /** The setting for hand-overs. At a low speed a copy takes many batches, and large collections are sent in pieces. */
+  readonly copySpeed: string;
   readonly kinds: readonly FaultKind[];
   readonly faultsPerSecond: number;
   /** The machine whose disk may do what no machine could bear alone; null: every disk is honest. */
@@ -87,6 +90,9 @@ const UNSYNCED = 0.1;
 /** How early a key may go says less in such runs. */
 const CLOCKS_STEP_ON = 0.2;
 const LATE_ON = 0.3;
+const HAND_OVERS_ON = 0.3;
+/** Of a run that has them, about one fault in so many asks for a hand-over. */
+const FAULTS_PER_HAND_OVER = 3;
 
 /** `only`: these kinds of fault and no others; `fixed`: what is not drawn. */
 export function drawSwarm(prng: Prng, only: readonly FaultKind[] | null, fixed: Partial<Swarm> = {}): Swarm {
@@ -95,7 +101,7 @@ export function drawSwarm(prng: Prng, only: readonly FaultKind[] | null, fixed: 
   const replicas = fixed.replicas ?? Math.min(nodes, nodes === 5 && prng.chance(0.3) ? 5 : 3);
   const hasWeak = replicas >= 3 && prng.chance(DAMAGE_ON);
   const drawn = FAULT_KINDS.filter((kind) => {
-    if (isSlow(kind) || isOfAllClocks(kind) || isLate(kind)) return false;
+    if (isSlow(kind) || isOfAllClocks(kind) || isLate(kind) || isHandOver(kind)) return false;
     const isOn = prng.chance(KIND_ON);
     return isOn && (hasWeak || !isDamage(kind));
   });
@@ -142,8 +148,12 @@ export function drawSwarm(prng: Prng, only: readonly FaultKind[] | null, fixed: 
     hasPauses: only === null && prng.chance(PAUSES_ON),
     hasHostileClients: only === null && prng.chance(HOSTILE_ON),
     hasCollections: only === null && prng.chance(COLLECTIONS_ON),
+    copySpeed: prng.stream('copy speed').pick(['40kb', '200kb', '32mb']),
     ...fixed,
   };
+  if (only === null && prng.chance(HAND_OVERS_ON))
+    for (let left = kinds.length / (FAULTS_PER_HAND_OVER - 1); left > 0; left -= HAND_OVER_KINDS.length)
+      kinds.push(...HAND_OVER_KINDS);
   swarm.hasPauses ||= swarm.hasHostileClients;
   if (swarm.memory === null) return swarm;
   // Scanners, hostile clients and clients of transactions, rules and collections keep keys of their own that nobody may take away.
@@ -183,6 +193,10 @@ function isLate(kind: FaultKind): boolean {
   return (LATE_KINDS as readonly FaultKind[]).includes(kind);
 }
 
+export function isHandOver(kind: FaultKind): boolean {
+  return (HAND_OVER_KINDS as readonly FaultKind[]).includes(kind);
+}
+
 function isDamage(kind: FaultKind): boolean {
   return (DAMAGE_KINDS as readonly FaultKind[]).includes(kind);
 }
@@ -220,8 +234,9 @@ export function describeSwarm(swarm: Swarm): string {
     ...(swarm.hasPauses ? ['requests pause'] : []),
     ...(swarm.hasHostileClients ? ['hostile clients'] : []),
     ...(swarm.hasCollections ? ['collections'] : []),
+    ...(swarm.kinds.some(isHandOver) ? [`hand-overs copy ${swarm.copySpeed}/s`] : []),
     ...(swarm.sync ? [] : ['without fsync']),
     `weak disk ${weak}${swarm.isWeakLeftOut ? ' (left out at the end)' : ''}`,
-    `${swarm.faultsPerSecond} faults/s of ${swarm.kinds.join(' ')}`,
+    `${swarm.faultsPerSecond} faults/s of ${[...new Set(swarm.kinds)].join(' ')}`,
   ].join(', ');
 }

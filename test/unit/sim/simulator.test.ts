@@ -1,7 +1,7 @@
 /** The simulator's own proof: an honest stand-in passes under every fault, a lying one is caught, a seed repeats. */
 import { expect, test } from 'vitest';
 import { Batch, describeRun, MARKS_AFTER_MS, OPERATIONS_TARGET } from '../../sim/random-runs/batch.js';
-import { DAMAGE_KINDS, FAULT_KINDS } from '../../sim/faults/fault-plan.js';
+import { DAMAGE_KINDS, FAULT_KINDS, HAND_OVER_KINDS } from '../../sim/faults/fault-plan.js';
 import { REQUIRED_MARKS } from '../../sim/checks/marks.js';
 import { runSimulation, type RunReport } from '../../sim/random-runs/run.js';
 import { SdkCounters } from '../../sim/clients/sdk-client.js';
@@ -16,7 +16,7 @@ const SWARM = {
   memory: null,
 };
 const FAULTS = FAULT_KINDS.filter(
-  (kind) => !['clock_jump', 'change_addresses', ...DAMAGE_KINDS].includes(kind),
+  (kind) => !['clock_jump', 'change_addresses', ...DAMAGE_KINDS, ...HAND_OVER_KINDS].includes(kind),
 );
 
 /** The lie that shows least, about values that expire, is caught in one of three. */

@@ -1,0 +1,128 @@
+/**
+ * Hand-overs at random, and faults that are aimed at their steps. Most steps last a few milliseconds, so a fault at a random
+ * time would hardly ever hit one.
+ */
+import { hasSlots, slotCountOf, type Prng } from '../../../src/base/index.js';
+import { openHandOver, placementsOf, type MetaState } from '../../../src/meta/index.js';
+import type { AdminRequest, PlaceRequest } from '../../../src/ports/index.js';
+import { merging, movingSlots, splitting } from '../hand-overs/requests.js';
+import { currentStep, machinesOf, PARTICIPANTS, STEPS, type Step } from '../hand-overs/steps.js';
+import type { Machine } from '../world/cluster.js';
+import type { Administrators } from './administrators.js';
+import type { FaultWorld } from './fault-world.js';
+import { LateCommands } from './late-commands.js';
+
+const SHARDS_MAX = 6;
+/** Of the clients' keys. */
+const PLACED = [
+  ...['r', 'r0', 'n', 'x', 'k', 'f'].map((prefix) => ({ prefix })),
+  ...[1, 6, 8, 15].map((database) => ({ database, prefix: '' })),
+];
+const BLOWS = ['crash', 'crash', 'crash', 'isolate', 'isolate', 'freeze', 'pause', 'abort'] as const;
+/** Strikes that wait for their step at the same time. */
+const ARMED_MAX = 3;
+
+/** What `Faults` does to machines. Each ends by itself. */
+export interface Blows {
+  crash(machines: readonly Machine[], prng: Prng, downMs: number): void;
+  isolate(machines: readonly Machine[], durationMs: number): void;
+  freeze(machine: Machine, durationMs: number): void;
+  later(delayMs: number, run: () => void): void;
+}
+
+/** A split, a merge or a move of a boundary that fits the map. */
+export function drawHandOver(state: MetaState, prng: Prng): AdminRequest {
+  const shards = state.shards.filter(hasSlots).sort((a, b) => a.firstSlot - b.firstSlot);
+  const shard = prng.pick(shards);
+  const neighbors = shards.filter((_, i) => Math.abs(i - shards.indexOf(shard)) === 1);
+  const { id, firstSlot, lastSlot } = shard;
+  const at = slotCountOf(shard) > 1 ? prng.between(firstSlot + 1, lastSlot) : null;
+  const maySplit = at !== null && shards.length < SHARDS_MAX;
+  if (maySplit && (neighbors.length === 0 || prng.chance(0.35)))
+    return splitting(id, prng.chance(0.3) ? 0 : at);
+  const to = prng.pick(neighbors);
+  if (at === null || prng.chance(0.5)) return merging(to.id, id);
+  return to.firstSlot < firstSlot ? movingSlots(firstSlot, at - 1, to.id) : movingSlots(at, lastSlot, to.id);
+}
+
+export class HandOverFaults {
+  private step: Step | null = null;
+  private armed: { readonly step: Step; readonly prng: Prng }[] = [];
+  /** Null until the first hand-over, so that other runs pay nothing. */
+  private late: LateCommands | null = null;
+
+  constructor(
+    private readonly world: FaultWorld,
+    private readonly administrators: Administrators,
+    private readonly blows: Blows,
+  ) {}
+
+  /** Asks any node for a hand-over. It is refused while another one runs. */
+  begin(prng: Prng): void {
+    const { cluster, checkers } = this.world;
+    const { state } = checkers.truth;
+    const up = cluster.machines.filter(({ life }) => life !== null);
+    if (state === null || up.length === 0) return;
+    this.late ??= new LateCommands(this.world, prng.stream('late'));
+    if (prng.chance(0.75)) return this.administrators.request(prng, drawHandOver(state, prng));
+    const placed = placementsOf(state).list.map(({ database, prefix }) => ({ database, prefix }));
+    const request: PlaceRequest =
+      placed.length > 0 && prng.chance(0.4)
+        ? { action: 'remove', ...prng.pick(placed) }
+        : { action: 'add', ...prng.pick(PLACED), shard: prng.pick(state.shards.filter(hasSlots)).id };
+    cluster.call(prng.pick(up), 'place', request, () => undefined);
+  }
+
+  /** Strikes when a hand-over next reaches a random step, and asks for one. */
+  strike(prng: Prng): void {
+    this.armed = [...this.armed, { step: prng.pick(STEPS), prng }].slice(-ARMED_MAX);
+    this.begin(prng);
+  }
+
+  stop(): void {
+    this.armed = [];
+  }
+
+  afterEvent(): void {
+    const { late } = this;
+    if (late === null) return;
+    const step = currentStep(this.world.checkers);
+    if (step === this.step) return;
+    this.step = step;
+    if (step === null) return;
+    this.world.marks.hit(`hand_over_${step}`);
+    late.onStep();
+    const strike = this.armed.find((each) => each.step === step);
+    if (strike === undefined) return;
+    this.armed = this.armed.filter((each) => each !== strike);
+    this.world.marks.hit(`struck_${step}`);
+    const { prng } = strike;
+    // A little later, the messages that the step causes are on their way.
+    if (prng.chance(0.5)) this.hit(prng);
+    else this.blows.later(prng.unit() * 5, () => this.hit(prng));
+  }
+
+  private hit(prng: Prng): void {
+    const { blows, administrators } = this;
+    const { cluster, checkers } = this.world;
+    const { state } = checkers.truth;
+    if (state === null) return;
+    const machines = machinesOf(prng.pick(PARTICIPANTS), cluster, state);
+    const plan = openHandOver(state)?.id ?? 0;
+    // The longer ones outlast an election, and the time for which a shard may stay sealed.
+    const durationMs = prng.between(20, prng.chance(0.2) ? 3_000 : 900);
+    switch (prng.pick(BLOWS)) {
+      case 'crash':
+        return blows.crash(machines, prng, durationMs);
+      case 'isolate':
+        return blows.isolate(machines.slice(0, 2), durationMs);
+      case 'freeze':
+        return machines.forEach((machine) => blows.freeze(machine, durationMs));
+      case 'pause':
+        administrators.request(prng, { action: 'pause', plan });
+        return blows.later(durationMs, () => administrators.request(prng, { action: 'resume', plan }));
+      case 'abort':
+        return administrators.request(prng, { action: 'abort', plan });
+    }
+  }
+}

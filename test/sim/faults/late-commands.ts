@@ -1,0 +1,71 @@
+/**
+ * Commands of a hand-over that arrive late, or again. The network can delay a deposed coordinator's commands for any time, but
+ * hardly ever does so at the moment that matters, so this submits them to the leaders directly. None may have any effect.
+ */
+import { ByteReader, equalBytes, META_GROUP, type GroupId, type Prng } from '../../../src/base/index.js';
+import { CommandFlag } from '../../../src/group/index.js';
+import type { Host } from '../../../src/host/index.js';
+import { Op } from '../../../src/kv/index.js';
+import { encodeHandOverStep, openHandOver } from '../../../src/meta/index.js';
+import { WORLD } from '../world/loop.js';
+import type { FaultWorld } from './fault-world.js';
+
+const OPS: readonly unknown[] = [Op.setOwnership, Op.seal, Op.receive];
+/** Of each shard. */
+const KEPT = 6;
+/** That a new command, or a new step, is followed by late commands. */
+const CHANCE = 0.2;
+const IGNORE = { onResult: () => undefined, onRefused: () => undefined };
+
+export class LateCommands {
+  private readonly applied = new Map<GroupId, Uint8Array[]>();
+
+  constructor(
+    private readonly world: FaultWorld,
+    private readonly prng: Prng,
+  ) {
+    world.checkers.onEntry = (group, data) => this.onEntry(group, data);
+  }
+
+  /** Sometimes tries to commit the open hand-over in an earlier epoch. */
+  onStep(): void {
+    const { state } = this.world.checkers.truth;
+    const plan = state === null ? undefined : openHandOver(state);
+    if (plan?.handOver.phase !== 'copying' || !this.prng.chance(CHANCE)) return;
+    const handOver = { ...plan.handOver, epoch: plan.handOver.epoch - 1 };
+    this.submitTo(META_GROUP, encodeHandOverStep({ ...plan, handOver }, 'commit'));
+  }
+
+  private onEntry(group: GroupId, data: Uint8Array): void {
+    if (group === META_GROUP || data.length === 0) return;
+    const { prng } = this;
+    const entry = new ByteReader(data);
+    // The entry's version and time.
+    entry.skip(9);
+    for (let left = entry.u32(); left > 0; left--) {
+      const command = entry.view(entry.u32());
+      if (!OPS.includes(command[0])) continue;
+      const known = this.applied.get(group) ?? [];
+      if (known.some((each) => equalBytes(each, command))) continue;
+      const recent = [...known, Uint8Array.from(command)].slice(-KEPT);
+      this.applied.set(group, recent);
+      if (!prng.chance(CHANCE)) continue;
+      // The oldest comes last, so that no newer one could repair its damage.
+      for (const late of recent.toReversed())
+        this.world.loop.schedule(WORLD, 0, () => this.submitTo(group, late));
+    }
+  }
+
+  private submitTo(group: GroupId, command: Uint8Array): void {
+    const { cluster, loop } = this.world;
+    for (const { life } of cluster.leaders(group)) {
+      if (life === null) continue;
+      const { clusterNode } = life.node as unknown as { readonly clusterNode: { readonly host: Host } };
+      loop.schedule(life.owner, 0, () =>
+        clusterNode.host
+          .replica(group)
+          ?.submitWrite(command, 0, command.length, IGNORE, 0, CommandFlag.alone),
+      );
+    }
+  }
+}

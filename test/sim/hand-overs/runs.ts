@@ -1,0 +1,39 @@
+/** Kinds of random run in which hand-overs never stop. `npm run sim -- --hand-overs NAME` plays them. */
+import type { FaultKind } from '../faults/fault-plan.js';
+import type { Swarm } from '../random-runs/swarm.js';
+
+interface HandOverRun {
+  readonly faults: readonly FaultKind[];
+  readonly swarm: Partial<Swarm>;
+}
+
+const BUSY = {
+  faultsPerSecond: 5,
+  clients: { resp: 1, sdk: 1, scanners: 1 },
+  thinkMsMax: 60,
+  transactionClients: 1,
+  hasCollections: true,
+  memory: null,
+} as const;
+const AIMED: readonly FaultKind[] = ['hand_over', 'hand_over', 'strike_hand_over'];
+
+export const HAND_OVER_RUNS = {
+  /** Nothing else goes wrong, so there are many hand-overs. */
+  calm: { faults: ['hand_over'], swarm: { ...BUSY, faultsPerSecond: 10 } },
+  /** Few keys are copied slowly, so clients meet strays, and flush keys that were copied. */
+  slow: {
+    faults: AIMED,
+    swarm: { ...BUSY, hasCollections: false, thinkMsMax: 120, copySpeed: '8kb' },
+  },
+  aimed: { faults: AIMED, swarm: BUSY },
+  /** Replicas move meanwhile, get snapshots, and pause in the middle of entries. */
+  moving: {
+    faults: [...AIMED, ...AIMED, 'administer', 'transfer', 'long_crash', 'bad_network'],
+    swarm: { ...BUSY, nodes: 4, hasHostileClients: true, hasRules: true },
+  },
+  /** Most keys are on disk, and leaders' clocks differ. */
+  cold: {
+    faults: [...AIMED, ...AIMED, 'clock', 'transfer', 'cut_client'],
+    swarm: { ...BUSY, hasTier: true },
+  },
+} as const satisfies Record<string, HandOverRun>;

@@ -1,0 +1,30 @@
+/**
+ * Shards split, merge, move their boundaries and get placements at random, under all checks of a run. Faults are aimed at each
+ * step (faults/hand-over-faults.ts).
+ */
+import { expect, test } from 'vitest';
+import { seedsToPlay } from '../../support/runner/run-length.js';
+import type { Mark } from '../checks/marks.js';
+import { HAND_OVER_RUNS } from '../hand-overs/runs.js';
+import { STEPS } from '../hand-overs/steps.js';
+import { nodeUnderTest } from '../worlds/node-under-test.js';
+import { runSimulation } from './run.js';
+
+const SEEDS_MAX = 40;
+
+test('E220 random hand-overs under faults lose nothing, and leave nothing behind', () => {
+  const runs = Object.entries(HAND_OVER_RUNS);
+  const seeds = seedsToPlay(2, 400);
+  const missing = new Set<Mark>(['database_flushed', 'collection_scan_continued']);
+  for (const step of STEPS) missing.add(seeds > SEEDS_MAX ? `struck_${step}` : `hand_over_${step}`);
+  // Aborts are rare; hand-overs/crashes.test.ts has them in every run.
+  missing.delete('hand_over_aborting');
+  // Which seed reaches a step changes with the code, so seeds are played until all were reached.
+  for (let seed = 1; seed <= seeds || (seed <= SEEDS_MAX && missing.size > 0); seed++) {
+    const [name, options] = runs[seed % runs.length] ?? [];
+    const report = runSimulation({ seed, steps: 600, createNode: nodeUnderTest(null), ...options });
+    expect(report.failure, `npm run sim -- --hand-overs ${name} --seed ${seed}`).toBe(null);
+    for (const mark of report.marks.keys()) missing.delete(mark);
+  }
+  expect([...missing]).toEqual([]);
+});
