@@ -6,7 +6,10 @@ import { LoadModel, type ModelOptions } from './load-model.js';
 const NODES = 50;
 const LOAD_PER_NODE = 60_000;
 const SHIFTS = 3;
-/** More seeds: `BALANCE_SEEDS=20 npx vitest run test/sim/balancing/fifty-nodes`. */
+/**
+ * A seed whose cluster ends near the edge of the band can exceed the bound on later changes.
+ * More seeds: `BALANCE_SEEDS=20 npx vitest run test/sim/balancing/fifty-nodes`.
+ */
 const SEEDS = Array.from({ length: Number(process.env['BALANCE_SEEDS'] ?? 1) }, (_, i) => i + 1);
 
 /** A Zipf distribution over blocks of slots in a random order. `flatness` lowers its head. */
