@@ -197,12 +197,15 @@ test('a restore brings the placements back before the keys, with any number of s
   });
 });
 
-test('a backup fails if the placements change while it is made', async () => {
+test('a placement waits for a backup', async () => {
   const world = new BackupWorld(2, 9, undefined, { nodes: 1 });
   world.beforeCall = (method) => {
-    if (method !== 'backupCut' || stateOf(world).routingVersion !== undefined) return;
+    if (method !== 'backupCut' || stateOf(world).plans.length > 0) return;
     begin(world, { action: 'add', prefix: 'rq:' });
     world.run(2000);
   };
-  expect((await world.quorate('backup create backups')).err).toContain('the key placements changed');
+  await world.json('backup create backups');
+  const [plan] = stateOf(world).plans;
+  expect(plan?.handOver?.isCommitted).toBe(false);
+  expect(world.finish(plan?.id ?? 0).state).toBe('done');
 });
