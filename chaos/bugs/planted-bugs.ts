@@ -113,7 +113,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     edits: [
       {
         file: 'kv/requests/internal-commands.js',
-        from: 'if (!state.findVersion(hash, version))',
+        from: "if (!state.findVersion(hash, version, kind === 'reap' ? timestampMs : null))",
         to: `let isThere = false;
         state.table.scan(hash, found, () => {
             isThere = true;
@@ -131,14 +131,12 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     rule: 'a node returns the probe of a watch only after it has read the shard',
     edits: [
       {
-        file: 'api/grpc/watches.js',
-        from: 'this.wake(id);\n        }\n    }\n    onDrain() {',
-        to: `this.wake(id);
-            if (shard?.isAnnounced)
-                this.response.push({ shard: id, events: [], position: shard.position, resync: false, probe: request.probe });
-        }
-    }
-    onDrain() {`,
+        file: 'api/grpc/watched-shards.js',
+        from: 'shard.probe = probe;',
+        to: `shard.probe = shard.returnedProbe = probe;
+            this.hasNewProbes = true;
+            if (shard.isAnnounced)
+                this.tell(shard, { probe });`,
       },
     ],
     faults: ['partition', 'one-way'],
@@ -147,7 +145,13 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
   },
   'position-ignored': {
     rule: 'a watch that is opened again goes on at its positions',
-    edits: [{ file: 'api/grpc/watches.js', from: 'positions.get(id) ?? ', to: '' }],
+    edits: [
+      {
+        file: 'api/grpc/watches.js',
+        from: 'new WatchedShards(filter, from, ',
+        to: 'new WatchedShards(filter, [], ',
+      },
+    ],
     faults: ['kill', 'partition'],
     workloads: ['register'],
     seenBy: ['watch'],

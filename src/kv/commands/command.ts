@@ -299,7 +299,9 @@ export class Command implements Act {
     this.keys = keys.filter((spec) => !spec.flags.includes('not_key'));
     const [first] = this.keys;
     this.onlyKeyAt = this.keys.length === 1 && first?.last === 0 && !first.isCounted ? first.firstAt : 0;
-    const isExempt = definition?.acrossShards !== undefined || definition?.isInternal === true;
+    // A blocked client waits in each shard of its keys. But a move has a second key, and a group read takes from all streams at once.
+    const waitsInEach = flags.includes('blocking') && this.keys.length === 1 && name !== 'xreadgroup';
+    const isExempt = definition?.acrossShards !== undefined || definition?.isInternal === true || waitsInEach;
     this.needsOneShard = first !== undefined && this.onlyKeyAt === 0 && !isExempt;
     this.id = definition?.id ?? 0;
     this.clusterVersion = definition?.clusterVersion ?? KNOWN_VERSIONS.min;

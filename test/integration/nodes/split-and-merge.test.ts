@@ -164,7 +164,8 @@ it('a cluster goes from 1 shard to 16 and back under load, without an error or a
     const { plan } = answered(
       await admin.ask('manage', { ...request, dryRun: false, forwarded: false }, 60_000),
     );
-    expect(await followPlan(admin, plan?.id ?? 0)).toMatchObject({ state: 'done' });
+    const ended = await followPlan(admin, plan?.id ?? 0);
+    expect(ended?.state, JSON.stringify(ended)).toBe('done');
     const before = [...rounds];
     await until(
       () => errors.length > 0 || rounds.every((round, i) => round > (before[i] ?? 0)),

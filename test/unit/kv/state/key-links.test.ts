@@ -54,7 +54,13 @@ test('keys of one slot, commands that are divided by shard, and batches link not
   const batch = multi('a', 'b');
   batch[1] = HeaderFlag.batch;
   const placed = encoded((w) => encodeSetOwnership(w, { ...ALL_SLOTS, epoch: 1, placements: BULL }));
-  const divided = [call('mset', 'a', 1, 'b', 2), call('del', 'a', 'b'), call('mget', 'a', 'b')];
+  const divided = [
+    call('mset', 'a', 1, 'b', 2),
+    call('del', 'a', 'b'),
+    call('mget', 'a', 'b'),
+    call('blpop', 'a', 'b', 0),
+    call('xread', 'streams', 'a', 'b', 0, 0),
+  ];
   expect(
     after(multi('{t}a', '{t}b'), multi('a', 'a'), batch, placed, multi('bull:1', 'bull:2'), ...divided),
   ).toEqual([]);
