@@ -132,7 +132,8 @@ async function connectClients(nodes: readonly ServerNode[], errors: unknown[]): 
 }
 
 it('a cluster goes from 1 shard to 16 and back under load, without an error or a lost write', async () => {
-  const nodes = await createNodes(sandbox, 3);
+  // With a memory limit, each of the 30 hand-overs would first wait a second for its budget. The chaos runs have one.
+  const nodes = await createNodes(sandbox, 3, ['--memory-max', '0']);
   await startCluster(sandbox, nodes, 1);
   const admin = new RunningCluster(
     nodes.map(({ grpc }) => grpc),
