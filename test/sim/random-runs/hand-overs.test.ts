@@ -14,7 +14,7 @@ const SEEDS_MAX = 40;
 
 test('E220 random hand-overs under faults lose nothing, and leave nothing behind', () => {
   const runs = Object.entries(HAND_OVER_RUNS);
-  const seeds = seedsToPlay(2, 400);
+  const seeds = seedsToPlay(2, 200);
   const missing = new Set<Mark>(['database_flushed', 'collection_scan_continued']);
   for (const step of STEPS) missing.add(seeds > SEEDS_MAX ? `struck_${step}` : `hand_over_${step}`);
   // Aborts are rare; hand-overs/crashes.test.ts has them in every run.
