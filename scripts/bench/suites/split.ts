@@ -217,7 +217,9 @@ async function measure(
   const [{ pauseMs }, ratio] = [during[0], during[0].p99Ms / before[0].p99Ms];
   const verdict = (value: number, goal: number): string =>
     `goal: at most ${goal}, ${value <= goal ? 'met' : 'MISSED'}`;
-  say(`\nduration: ${seconds.toFixed(1)} s, attempts: ${plan?.handOver?.attempts}`);
+  say(
+    `\nduration: ${seconds.toFixed(1)} s, attempts: ${plan?.handOver?.attempts}, sealed for ${plan?.handOver?.pausedMs} ms`,
+  );
   say(`longest pause: ${pauseMs.toFixed(0)} ms (${verdict(pauseMs, PAUSE_MS_GOAL)})`);
   say(`p99: ${ratio.toFixed(2)} times that before (${verdict(ratio, P99_RATIO_GOAL)})`);
   return [

@@ -46,14 +46,18 @@ import {
 } from '../../meta/index.js';
 import type { CoordinatorPorts, ShardSettings } from '../ports.js';
 
-/** New keys in one batch. A small entry keeps the target's clients from waiting behind it. */
-const COPY_BYTES = 128 * 1024;
+/**
+ * `copyBytes` is the size of the new keys in one batch; a small entry keeps the target's clients from waiting behind it. A round is
+ * followed by a rest of `restRatio` times its duration, so a loaded cluster copies more slowly.
+ */
+const BUSY_PACE = { copyBytes: 32 * 1024, restRatio: 3 };
+const IDLE_PACE = { copyBytes: 128 * 1024, restRatio: 1 };
+/** The sources count as idle when none of the copied keys has changed for this long. */
+const IDLE_AFTER_MS = 1000;
 /** At a low speed the batches are smaller, so that the copy is steady, and the source's sender doesn't time out between two. */
 const ROUNDS_PER_SECOND = 50;
 /** Sources that are read in one round while none is sealed. */
 const SOURCES_AT_ONCE = 8;
-/** A round is followed by a rest of this many times its duration, so a busy cluster copies more slowly. */
-const REST_RATIO = 1;
 /** How often a paused copy fetches the changes. */
 const PAUSED_ROUND_MS = 100;
 /** The sources are sealed after this time even if changes come faster than they are copied. */
@@ -109,6 +113,7 @@ export class Attempt {
   private nextSource = 0;
   private copiedAtMs: MonoMs | null = null;
   private hadRoomAtMs: MonoMs | null = null;
+  private changedAtMs: MonoMs | null = null;
 
   /** @param sealedMsMax The attempt is given up, which unseals the shards, if they aren't prepared after this time. */
   constructor(
@@ -221,8 +226,9 @@ export class Attempt {
       { length: Math.min(SOURCES_AT_ONCE, sources.length) },
       () => sources[this.nextSource++ % sources.length] as Participant,
     );
+    const pace = beganAtMs - (this.changedAtMs ??= beganAtMs) < IDLE_AFTER_MS ? BUSY_PACE : IDLE_PACE;
     const copyBytes = Math.min(
-      COPY_BYTES,
+      pace.copyBytes,
       Math.ceil(ports.settings().copyBytesPerSecondMax / ROUNDS_PER_SECOND),
     );
     this.readAll(round, isPaused ? 0 : copyBytes, () =>
@@ -243,7 +249,7 @@ export class Attempt {
           ? PAUSED_ROUND_MS
           : isBehind
             ? 0
-            : Math.min(PAUSED_ROUND_MS, REST_RATIO * tookMs);
+            : Math.min(PAUSED_ROUND_MS, pace.restRatio * tookMs);
         this.after(Math.max(restMs, throttledMs), () => this.copyRound());
       }),
     );
@@ -264,7 +270,7 @@ export class Attempt {
   private sealedRound(): void {
     const incomplete = (): Participant[] =>
       this.sources.filter(({ last }) => last?.state !== BatchState.complete);
-    this.readAll(incomplete(), COPY_BYTES, () => {
+    this.readAll(incomplete(), IDLE_PACE.copyBytes, () => {
       if (incomplete().length === 0 && this.targets.every(({ records }) => bytesOf(records) <= RECEIVE_BYTES))
         this.prepare();
       else this.writeAll(() => this.sealedRound());
@@ -324,6 +330,7 @@ export class Attempt {
       }
       const { records, ...last } = batch;
       source.last = last;
+      if (records.length > batch.copiedBytes) this.changedAtMs = this.ports.monoMs();
       progress.keys += batch.copiedKeys;
       progress.bytes += records.length;
       progress.ratio = sources.reduce((sum, each) => sum + (each.last?.ratio ?? 0), 0) / sources.length;

@@ -34,7 +34,7 @@ import { valueTypeWithCode } from '../types/value-types.js';
 import { stepsForBytes, stepsForRemoval, stepsForWrite, type Pausable } from '../work-budget.js';
 
 /** One `dropStrays` visits this many items, and fewer cold ones. Both decide the state, so they belong to the cluster version. */
-const DROP_ITEMS_MAX = 1024;
+const DROP_ITEMS_MAX = 256;
 const DROP_COLD_ITEMS_MAX = 64;
 const EDIT_STEPS = 40;
 

@@ -10,8 +10,11 @@ import { ownershipOf } from '../../meta/index.js';
 import type { Clock, Timers } from '../../ports/index.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
 
-/** A step is followed by a rest as long as it took, but at most this long. */
+/** A step is followed by a rest of this many times its duration, up to a limit. */
+const REST_RATIO = 3;
 const REST_MS_MAX = 50;
+/** The strays stay this long after a change, so that the requests that waited for it are served first. */
+const DROP_DELAY_MS = 250;
 
 export interface ShardOwnershipDeps {
   readonly host: Pick<Host, 'replica'>;
@@ -23,6 +26,7 @@ export interface ShardOwnershipDeps {
 export class ShardOwnership {
   /** Replicas with a command in flight, or in the rest after one. */
   private readonly busy = new WeakSet<Replica>();
+  private readonly dropsFromMs = new WeakMap<Replica, number>();
   private isStopped = false;
 
   constructor(private readonly deps: ShardOwnershipDeps) {}
@@ -41,10 +45,13 @@ export class ShardOwnership {
       if (replica === null || memory === undefined || !replica.serves || this.busy.has(replica)) continue;
       const isBehind = memory.ownership.epoch < (shard.epoch ?? 0);
       if (!isBehind && !memory.isDroppingStrays) continue;
+      const nowMs = clock.monoMs();
+      if (isBehind) this.dropsFromMs.set(replica, nowMs + DROP_DELAY_MS);
+      else if (nowMs < (this.dropsFromMs.get(replica) ?? 0)) continue;
       const w = new ByteWriter(256);
       if (isBehind) encodeSetOwnership(w, ownershipOf(view.state, shard));
       else encodeDropStrays(w);
-      this.propose(replica, w, clock.monoMs());
+      this.propose(replica, w, nowMs);
     }
   }
 
@@ -60,7 +67,7 @@ export class ShardOwnership {
         this.poll();
       });
     const sink = {
-      onResult: () => restFor(Math.min(REST_MS_MAX, Math.ceil(clock.monoMs() - nowMs))),
+      onResult: () => restFor(Math.min(REST_MS_MAX, REST_RATIO * Math.ceil(clock.monoMs() - nowMs))),
       onRefused: () => restFor(REST_MS_MAX),
     };
     this.busy.add(replica);
