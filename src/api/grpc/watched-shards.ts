@@ -317,7 +317,7 @@ function sum(numbers: readonly number[]): number {
   return numbers.reduce((total, number) => total + number, 0);
 }
 
-/** Of a command with two notifications, the first one. Changes of consumer groups for which Redis has none still get a name. */
+/** A command with two notifications is named after the first. Changes of consumer groups get a name even if Redis has none. */
 const EVENT_NAMES = new Map<number, string>([
   ...Object.entries(EventName).map(([names, number]) => [number, names.split(' ')[0] as string] as const),
   [EventName.ofKind, ''],

@@ -39,7 +39,7 @@ const CONFIRM_RETRY_MS = 1000;
 const RETIRE_RETRY_MS = 5000;
 
 export class HandOverDriver {
-  /** Of the last attempt that this node has run. */
+  /** The progress of the last attempt that this node has run. */
   progress: HandOverProgress | null = null;
   private attempt: Attempt | null = null;
   /** A command to the meta group, or a question to the shards, is in flight. */

@@ -15,7 +15,7 @@ interface Watched {
 }
 
 export class HandOverMetrics {
-  /** Of the open hand-over, as of the last poll. A paused plan isn't stalled. */
+  /** How long the open hand-over had made no progress at the last poll. A paused plan isn't stalled. */
   stalledMs = 0;
   private watched: Watched | null = null;
   /** What the metrics include of the last attempt. */

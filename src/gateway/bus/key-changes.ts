@@ -52,8 +52,8 @@ export interface KeyChangesDeps {
  *   keyChangesFrom   u32 shard | u64 from | u64 newest    a leader begins: the changes after version `from` follow
  *   keyChanges       u32 shard | u64 from | (u8 kind | u8 name | u8 database | u16 length | key)…
  *
- * The key of a hand-over is its u64 version, which may jump; listeners aren't told of it. Otherwise the changes of a shard have
- * versions without gaps, the same on every replica. So a change that comes from two leaders is told
+ * The key of a hand-over is its u64 version, which may jump; listeners don't see it. Otherwise the changes of a shard have
+ * versions without gaps, the same on every replica. So a change that comes from two leaders is reported
  * once, and one that is missing is noticed. Then `onChangesLost` is called: any key may have changed.
  */
 export class KeyChanges implements BusListener {

@@ -240,8 +240,8 @@ export function appendPutBack(w: ByteWriter, session: number, sequence: number, 
 }
 
 /**
- * Of a `putBack` with `count` pops: how many of the first ones the shard has dealt with, and how many of these it has undone. Null
- * if the command failed.
+ * Reads the result of a `putBack` with `count` pops: how many of the first ones the shard has handled, and how many of these it has
+ * undone. Returns null if the command failed.
  */
 export function readPutBackResult(
   bytes: Uint8Array,

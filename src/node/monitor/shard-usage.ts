@@ -168,7 +168,7 @@ export class ShardMeter {
   }
 }
 
-/** A shard's active links. Its log's time stands still while it is idle, so the wall clock ages them too. */
+/** A shard's active links. Its log's time doesn't advance while it is idle, so the wall clock ages them too. */
 export function linksOf({ machine }: Replica, clock: Clock): ShardUsage['links'] {
   const { memory } = machine;
   return memory === undefined ? [] : activeLinks(memory.links, memory.ownership.placements, clock.wallMs());
