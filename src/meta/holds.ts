@@ -19,6 +19,9 @@ export const HOLD_PREFIX = 'hold:';
 export const RECOVERY_HOLD = `${HOLD_PREFIX}recovery`;
 export const UNCONFIRMED = 'the meta group was recovered, and some shards have not confirmed their slots yet';
 
+/** How long a hold lasts without a renewal. */
+export const HOLD_MS = 60_000;
+
 export interface Hold {
   /** The name of its entry. */
   readonly name: string;
@@ -29,6 +32,11 @@ export interface Hold {
 
 export function holdName(purpose: string, id: string): string {
   return `${HOLD_PREFIX}${purpose}:${id}`;
+}
+
+/** Its command has died or stalled. A time far in the future comes from a wrong clock. */
+export function isHoldExpired({ untilMs }: Hold, nowMs: WallMs): boolean {
+  return untilMs < nowMs || untilMs > nowMs + 2 * HOLD_MS;
 }
 
 export function isOwnershipUnconfirmed({ settings }: Pick<MemoryState, 'settings'>): boolean {

@@ -13,11 +13,13 @@ import {
   type NodeId,
 } from '../../base/index.js';
 import {
+  holdsOf,
+  isHoldExpired,
+  isOwnershipUnconfirmed,
   isPlanOver,
   placementsOf,
   SHARDS_MAX,
   wantedReplicas,
-  whyHandOversWait,
   type MetaState,
   type NewHandOver,
   type NewPlan,
@@ -38,8 +40,10 @@ import { nodesForNewShard, planHandOvers } from '../planning/hand-over-requests.
 import { moveOf, placementNodes, votersOf } from '../planning/placement-view.js';
 import { areLeadersByLoad, isPausing, neededPlans, type PlanningFacts } from '../planning/planner.js';
 import {
+  LevelHistories,
   LoadHistories,
   SPREAD_BYTES_RATIO,
+  STEPS_PER_WINDOW,
   Streak,
   type LeaderReport,
   type ShardHistory,
@@ -48,7 +52,7 @@ import {
 /** How long the load must be uneven before a leadership moves, and before a replica does. */
 const LEADER_WINDOWS = 1;
 const REPLICA_WINDOWS = 3;
-/** How long a shard must be hot before it splits. */
+/** How long a shard must be hot, and its node overloaded on average, before it splits. */
 const SPLIT_WINDOWS = 5;
 /** How long shards must be quiet before they merge, and the cluster before leaders are spread by count again. */
 const QUIET_WINDOWS = 60;
@@ -60,6 +64,8 @@ const OPERATOR_REST_WINDOWS = 60;
 export const SMALLER_PERCENT_MIN = 10;
 /** A shard with less than this part of its node's share is not the reason why the load can't be spread. */
 const SPLIT_LEVEL_MIN = 1 / 4;
+/** Once balancing is under way, splits continue down to this, so that no node is left just below the level that starts them. */
+const SPLIT_UNTIL_RATIO = (EVEN_RATIO + UNEVEN_RATIO) / 2;
 
 /** `text` explains the decision with its figures. It names no keys. */
 export type BalanceDecision = { readonly text: string; readonly shard: GroupId } & (
@@ -88,6 +94,8 @@ interface Round {
   /** By slot. */
   readonly shards: readonly ShardHistory[];
   readonly spread: LoadSpread;
+  /** The nodes that have had too much load for long enough to split one of their shards. */
+  readonly overloaded: ReadonlySet<NodeId>;
   readonly whyCopyDoesNotFit: WhyCopyDoesNotFit;
   readonly nowMs: MonoMs;
 }
@@ -97,6 +105,7 @@ export class BalancePolicy {
   /** From when a node leaves the outer band, until all are back in the inner one, or in the outer one if nothing helps. */
   private readonly uneven = new Streak();
   private readonly light = new Streak();
+  private readonly levels = new LevelHistories(SPLIT_WINDOWS * STEPS_PER_WINDOW);
   private changedAtMs: MonoMs = -Infinity;
 
   constructor(private readonly whyCopyDoesNotFit: WhyCopyDoesNotFit) {}
@@ -126,6 +135,7 @@ export class BalancePolicy {
       this.uneven.lengthMs >= 0 && nowMs - this.changedAtMs < PLAN_REST_WINDOWS * loadWindowMs;
     const band = isUnderWay ? EVEN_RATIO : UNEVEN_RATIO;
     if (isMeasured) this.uneven.update(highest >= loadMin && spread.deviation > band, nowMs);
+    if (isMeasured) this.levels.add(spread);
     this.light.update(highest < loadMin / 2, nowMs);
 
     const round = {
@@ -135,6 +145,7 @@ export class BalancePolicy {
       nodes,
       shards,
       spread,
+      overloaded: this.levels.nodesAbove(1 + (isUnderWay ? SPLIT_UNTIL_RATIO : UNEVEN_RATIO)),
       nowMs,
       whyCopyDoesNotFit: this.whyCopyDoesNotFit,
     };
@@ -198,13 +209,13 @@ export class BalancePolicy {
 
   /** Splits a hot shard on an overloaded node, so that a part of it can move. It must have `levelMin` times that node's share. */
   private splitByLoad(round: Round, levelMin: number): BalanceDecision | null {
-    const { settings, shards, spread } = round;
+    const { settings, shards, spread, overloaded } = round;
     const sustainedMs = SPLIT_WINDOWS * settings.loadWindowMs;
     if (this.uneven.lengthMs < sustainedMs) return null;
     const candidates = shards.filter(
       ({ hot, load, leader }) =>
         hot.lengthMs >= sustainedMs &&
-        spread.levelOf(leader) > 1 + UNEVEN_RATIO &&
+        overloaded.has(leader) &&
         load / spread.loadOf(leader) >= levelMin / spread.levelOf(leader),
     );
     return splitFirst(round, candidates.sort(busierFirst), ({ load, leader, usage }) => ({
@@ -254,7 +265,9 @@ function mayHandOver({ state, settings, facts }: Round): boolean {
   const wasAborted = state.plans.some(
     (plan) => plan.handOver !== undefined && plan.state === 'aborted' && facts.nowMs - plan.endedMs < restMs,
   );
-  return settings.splitsAutomatically && !wasAborted && whyHandOversWait(state) === null;
+  // An expired hold is removed only once a hand-over waits for it.
+  const isHeld = holdsOf(state).some((hold) => !isHoldExpired(hold, facts.nowMs));
+  return settings.splitsAutomatically && !wasAborted && !isHeld && !isOwnershipUnconfirmed(state);
 }
 
 function splitBySize(round: Round, bytesMin: number): BalanceDecision | null {

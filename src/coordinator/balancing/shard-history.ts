@@ -13,6 +13,7 @@ import {
 import type { MetaShard, MetaState } from '../../meta/index.js';
 import type { ShardUsage, SplitPoint } from '../../ports/index.js';
 import { clusterSettingsOf } from '../../settings/index.js';
+import type { LoadSpread } from '../../topology/index.js';
 import { splitPoints } from '../planning/hand-over-requests.js';
 
 /** Load is measured this many times in each `balance.windowMs`. */
@@ -50,6 +51,26 @@ export class Streak {
   update(holds: boolean, nowMs: MonoMs): void {
     this.sinceMs = holds ? (this.sinceMs ?? nowMs) : null;
     this.lengthMs = this.sinceMs === null ? -1 : nowMs - this.sinceMs;
+  }
+}
+
+/** The last levels of each node. A single one is off by a few percent, so among many nodes some always seem higher than they are. */
+export class LevelHistories {
+  private levels = new Map<NodeId, number[]>();
+
+  constructor(private readonly steps: number) {}
+
+  add(spread: LoadSpread): void {
+    const next = (node: NodeId): number[] =>
+      [...(this.levels.get(node) ?? []), spread.levelOf(node)].slice(-this.steps);
+    this.levels = new Map(spread.ranked.map((node) => [node, next(node)]));
+  }
+
+  /** The nodes that are above this level both now and on average. */
+  nodesAbove(level: number): Set<NodeId> {
+    const isAbove = (levels: readonly number[]): boolean =>
+      (levels.at(-1) ?? 0) > level && levels.reduce((sum, each) => sum + each, 0) > level * levels.length;
+    return new Set([...this.levels].flatMap(([node, levels]) => (isAbove(levels) ? node : [])));
   }
 }
 

@@ -4,8 +4,10 @@
  */
 import { META_GROUP } from '../../base/index.js';
 import {
+  HOLD_MS,
   holdName,
   holdsOf,
+  isHoldExpired,
   openHandOver,
   SETTING_NAME_MAX,
   isOwnershipUnconfirmed,
@@ -17,7 +19,6 @@ import type { Clock, ControlMethods } from '../../ports/index.js';
 import type { MetaClient } from '../cluster/meta-client.js';
 import { noLeaderOf, type Answered } from '../cluster/node-calls.js';
 
-const HOLD_MS = 60_000;
 /** Each write is sent to every node, so a hold is extended no more often than this. */
 const EXTEND_MS = 10_000;
 /** Beyond this the oldest one is removed: most likely its command was killed. */
@@ -78,8 +79,7 @@ export class HoldService {
     if (state === null) return;
     const nowMs = clock.wallMs();
     const holds = holdsOf(state).sort((a, b) => a.untilMs - b.untilMs);
-    // A time far in the future comes from a wrong clock.
-    const expired = holds.find(({ untilMs }) => untilMs < nowMs || untilMs > nowMs + 2 * HOLD_MS);
+    const expired = holds.find((each) => isHoldExpired(each, nowMs));
     const hold =
       holds.length > HOLDS_MAX ? holds[0] : openHandOver(state) === undefined ? undefined : expired;
     if (hold === undefined) return;

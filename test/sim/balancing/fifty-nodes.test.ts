@@ -1,16 +1,13 @@
 /** Fifty nodes under a skewed load that shifts: the real policy and planner spread it, and then leave the cluster alone. */
 import { expect, test } from 'vitest';
 import { Prng, SLOT_COUNT } from '../../../src/base/index.js';
+import { seedsToPlay } from '../../support/runner/run-length.js';
 import { LoadModel, type ModelOptions } from './load-model.js';
 
 const NODES = 50;
 const LOAD_PER_NODE = 60_000;
 const SHIFTS = 3;
-/**
- * A seed whose cluster ends near the edge of the band can exceed the bound on later changes.
- * More seeds: `BALANCE_SEEDS=20 npx vitest run test/sim/balancing/fifty-nodes`.
- */
-const SEEDS = Array.from({ length: Number(process.env['BALANCE_SEEDS'] ?? 1) }, (_, i) => i + 1);
+const SEEDS = Array.from({ length: seedsToPlay(1, 12) }, (_, i) => i + 1);
 
 /** A Zipf distribution over blocks of slots in a random order. `flatness` lowers its head. */
 function skewedLoad(prng: Prng, blocks: number, flatness: number): (slot: number) => number {

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { must, SLOT_COUNT } from '../../../src/base/index.js';
 import { planToMigrate } from '../../../src/coordinator/index.js';
 import { areLeadersByLoad } from '../../../src/coordinator/planning/planner.js';
-import { encodeBeginPlan, encodePlanAction, encodeSetting } from '../../../src/meta/index.js';
+import { encodeBeginPlan, encodePlanAction, encodeSetting, holdName } from '../../../src/meta/index.js';
 import { LoadModel, type ModelOptions } from './load-model.js';
 
 const MIB = 1024 ** 2;
@@ -132,6 +132,13 @@ test('a hot slot is isolated by two splits, and then left alone', () => {
   expect(model.decisions.at(-1)).toMatch(/^not splitting shard \d: .* nearly all of that is in one slot$/);
 });
 
+test('errors of measurement do not split the shard of a node that is just below the limit', () => {
+  const model = new LoadModel({ nodes: 3, shards: 3, settings: AUTO });
+  // The idle node keeps the cluster uneven.
+  model.setShardLoads(({ id }) => 500 * must([113, 107, 80][id - 1], 'a load'));
+  expect(model.run(300)).toEqual([]);
+});
+
 test('E229 a hot, large shard with linked keys is not split, and that is reported once an hour', () => {
   const model = new LoadModel({ nodes: 6, shards: 1, settings: AUTO });
   model.setLoad(() => 10);
@@ -179,6 +186,16 @@ test('after an operator aborts an automatic split, the next one waits ten minute
   model.apply(encodePlanAction(1, 'abort'));
   expect(model.run(10)).toEqual([]);
   expect(model.run(2)).toHaveLength(1);
+});
+
+test('a split waits for a running backup, but not for one that was killed', () => {
+  const model = new LoadModel({ nodes: 3, shards: 1, settings: AUTO });
+  model.setBytes(() => 0.1 * MIB);
+  for (let renewal = 0; renewal < 10; renewal++) {
+    model.apply(encodeSetting(holdName('backup', 'b'), String(model.nowMs + 60_000)));
+    expect(model.run(0.5)).toEqual([]);
+  }
+  expect(model.run(1)).toEqual([expect.stringMatching(/^splitting shard 1/)]);
 });
 
 test('a split whose copy would not fit in memory waits until it does', () => {
