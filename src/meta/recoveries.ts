@@ -136,6 +136,8 @@ export function applyAdoptShards(state: MetaState, r: ByteReader, nowMs: WallMs)
     shares: older.shares,
     placements: placementsOf(older),
     routingVersion: older.routingVersion ?? 0,
+    routingChanges: older.routingChanges ?? 0,
+    placementChanges: older.placementChanges ?? 0,
     nextShardId: Math.max(nextShardIdOf(state), nextShardIdOf(older)),
     plans: [...moves, ...handOvers].sort((a, b) => a.id - b.id),
     nextPlanId: Math.max(state.nextPlanId, older.nextPlanId),

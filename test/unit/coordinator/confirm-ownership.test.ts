@@ -83,6 +83,8 @@ it('an older map supplies a lost commit, but only until the shards have confirme
   const stale = recovered(founded);
   const adopted = apply(stale, encodeAdoptShards(committed));
   expect([slotsOf(adopted), openHandOver(adopted)]).toEqual([slotsOf(committed), openHandOver(committed)]);
+  // Scan cursors notice a hand-over by this count.
+  expect(adopted.routingChanges).toBe(1);
 
   // Both shards are in an attempt that the map doesn't know of, which new epochs end.
   const confirmed = poll(stale, [copying, copying]);
