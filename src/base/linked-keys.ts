@@ -5,7 +5,7 @@
  *   list:  u8 count | (u16 databases | string16 prefix | u64 usedMs)…
  */
 import { type ByteReader, type ByteWriter, encodeUtf8, ShortBytesError } from './bytes.js';
-import type { Slot } from './ids.js';
+import type { GroupId, Slot } from './ids.js';
 import { type KeyPlacements, placeCommandOf } from './key-placements.js';
 import { hasSlot, hasSlots, type SlotRange } from './ownership.js';
 
@@ -103,4 +103,26 @@ export function describeLink(link: LinkedKeys): string {
 /** The commands that keep the linked keys together, whatever is split. */
 export function placeCommandsOf(link: LinkedKeys): string[] {
   return [...new Set(databasesOf(link).map((database) => placeCommandOf(segmentOf(link.prefix), database)))];
+}
+
+const SEPARATION =
+  /^transactions or scripts have been using keys with the prefix (\S+) together in shard (\d+),/;
+
+/** Why a hand-over from this shard is refused. */
+export function separationText(link: LinkedKeys, shard: GroupId): string {
+  return separationWith(describeLink(link), shard, ` with: ${placeCommandsOf(link).join('; ')}`);
+}
+
+/** Takes the prefix out of a `separationText`, unless it may be shown. Any other text is returned as it is. */
+export function hideLinkedPrefix(text: string, mayShow: (prefix: string) => boolean): string {
+  const [, prefix, shard] = SEPARATION.exec(text) ?? [];
+  if (prefix === undefined || mayShow(prefix)) return text;
+  return separationWith('keys that you may not read', Number(shard), ' with quorate place');
+}
+
+function separationWith(keys: string, shard: GroupId, how: string): string {
+  return (
+    `transactions or scripts have been using ${keys} together in shard ${shard}, and this could separate them. ` +
+    `Keep them in one slot${how}. To separate them anyway, use --force`
+  );
 }

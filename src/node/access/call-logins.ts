@@ -21,7 +21,7 @@ import {
 } from '../../api/index.js';
 import { correlationIdOf, withCorrelationId, type ErrorReason, type NodeId } from '../../base/index.js';
 import type { Caller, CallHandlers, Clock, ControlFailure, ControlHandler } from '../../ports/index.js';
-import { describeCall, hideKeys, rightFor } from './call-rights.js';
+import { describeCall, hideKeys, hideKeysInFailure, rightFor } from './call-rights.js';
 
 /** Different credentials on one connection, as a proxy has them. The login queue limits those that are still being checked. */
 export const LOGINS_MAX = 64;
@@ -194,7 +194,10 @@ export class CallLogins {
         else if (right.touchesKeys === true && access.audit.samples(event.user, null))
           access.audit.record('data', event, failure?.code ?? 'ok');
         const { permissions } = (outcome as OperationGuard).login.principal;
-        reply(failure, response && hideKeys(method, response, permissions));
+        reply(
+          failure && hideKeysInFailure(failure, permissions),
+          response && hideKeys(method, response, permissions),
+        );
       });
     };
   }

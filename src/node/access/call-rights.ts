@@ -1,8 +1,8 @@
 /** Which right each control call needs at the port for clients, and how the audit trail names it. A missing row does not compile. */
 import { ACTS, auditedRule, KeyUse, type Act, type Permissions } from '../../access/index.js';
-import { EMPTY_BYTES } from '../../base/index.js';
+import { EMPTY_BYTES, encodeUtf8, hideLinkedPrefix } from '../../base/index.js';
 import { commandNamed } from '../../kv/index.js';
-import type { BigKey, ControlMethod, ControlMethods, HotKey } from '../../ports/index.js';
+import type { BigKey, ControlFailure, ControlMethod, ControlMethods, HotKey } from '../../ports/index.js';
 
 export interface CallRight {
   readonly act: Act;
@@ -130,6 +130,10 @@ const HIDERS: { readonly [M in ControlMethod]?: (response: Response<M>, user: Pe
         mayReadAll(traced.key, user) ? traced : { ...traced, key: EMPTY_BYTES, isHidden: true },
       ),
     }),
+    manage: (response, user) => ({
+      ...response,
+      refusals: response.refusals?.map((text) => withoutPrefix(text, user)),
+    }),
     advice: (response, user) => ({
       ...response,
       advice: response.advice.map((advice) => {
@@ -147,6 +151,15 @@ export function hideKeys<M extends ControlMethod>(
   user: Permissions,
 ): Response<M> {
   return HIDERS[method]?.(response, user) ?? response;
+}
+
+/** The same for a refusal. */
+export function hideKeysInFailure(failure: ControlFailure, user: Permissions): ControlFailure {
+  return { ...failure, message: withoutPrefix(failure.message, user) };
+}
+
+function withoutPrefix(text: string, user: Permissions): string {
+  return hideLinkedPrefix(text, (prefix) => mayReadAll(encodeUtf8(prefix), user));
 }
 
 /** A long key is cut short, so the user must be allowed to read every key that begins like it. */

@@ -5,11 +5,10 @@
 import {
   containsSlots,
   correlationIdOf,
-  describeLink,
   hasSlot,
   must,
-  placeCommandsOf,
   separatedLinks,
+  separationText,
   widestLink,
   type GroupId,
   type NodeId,
@@ -139,11 +138,7 @@ function separationOf(
   if (isForced || containsSlots(slots, owned)) return null;
   // The cut divides the shard in two, so it doesn't matter which side is tested.
   const link = widestLink(separatedLinks(links, placementsOf(state), slots));
-  if (link === undefined) return null;
-  const message =
-    `transactions or scripts have been using ${describeLink(link)} together in shard ${source}, and this could separate them. ` +
-    `Keep them in one slot with: ${placeCommandsOf(link).join('; ')}. To separate them anyway, use --force`;
-  return { code: 'REFUSED', message };
+  return link === undefined ? null : { code: 'REFUSED', message: separationText(link, source) };
 }
 
 /** The part of a shard's data that is in these slots. */
