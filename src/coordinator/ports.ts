@@ -58,8 +58,8 @@ export interface CoordinatorPorts {
   hears(witness: NodeId, node: NodeId): boolean;
   /** The node that leads the group; 0 when it is not known. */
   leaderOf(group: GroupId): NodeId;
-  /** Runs a command at the leader of a shard. `done` gets its result, which may be a failure, within a few seconds. */
-  askShard(shard: GroupId, command: Uint8Array, done: (result: Uint8Array) => void): void;
+  /** Runs a command at the leader of a shard. `done` gets its result, which may be a failure, within `waitMs` or a few seconds. */
+  askShard(shard: GroupId, command: Uint8Array, done: (result: Uint8Array) => void, waitMs?: number): void;
   /** The cluster's settings that a shard's log must have. */
   settingsOfShard(state: MetaState, shard: MetaShard): ShardSettings;
   readonly copyMemory: CopyMemory;

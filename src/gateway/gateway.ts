@@ -286,12 +286,17 @@ export class Gateway implements CommandGateway, CommandSink {
   }
 
   /** Runs a command of the coordinator in a shard, whatever slots it has. `done` gets a copy of the result. */
-  askShard(shard: GroupId, command: Uint8Array, done: (result: Uint8Array) => void): void {
+  askShard(
+    shard: GroupId,
+    command: Uint8Array,
+    done: (result: Uint8Array) => void,
+    waitMs = OWN_WRITE_MS,
+  ): void {
     const sink: ResultSink = {
       unanswered: new PendingCounts(),
       onResult: (_token, bytes, start, end) => done(copyBytes(bytes, start, end)),
     };
-    this.submitToShard(shard, command, 0, command.length, this.deps.clock.monoMs() + OWN_WRITE_MS, sink, 0);
+    this.submitToShard(shard, command, 0, command.length, this.deps.clock.monoMs() + waitMs, sink, 0);
   }
 
   /** Without a `view` the command is never rerouted. */

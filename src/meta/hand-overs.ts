@@ -19,6 +19,7 @@ import {
   NO_SLOTS,
   putPlacements,
   readPlacements,
+  SLOT_COUNT,
   type ByteReader,
   type ErrorReason,
   type GroupId,
@@ -147,7 +148,15 @@ export function handOverProblem(
 
 function placeProblem({ source, target, slots, nodes, placements }: WantedHandOver): string | null {
   const isPlain = source === 0 && target === 0 && !hasSlots(slots) && nodes.length === 0;
-  return isPlain && placements !== null ? null : 'a change of the placements names no shards or slots';
+  return isPlain && placements !== null
+    ? placedSlotProblem(placements)
+    : 'a change of the placements names no shards or slots';
+}
+
+/** No shard would own the keys. */
+function placedSlotProblem({ list }: KeyPlacements): string | null {
+  const lost = list.find(({ slot }) => slot >= SLOT_COUNT);
+  return lost === undefined ? null : `there is no slot ${lost.slot}`;
 }
 
 function slotsProblem(state: MetaState, kind: string, wanted: WantedHandOver): string | null {
@@ -369,6 +378,7 @@ export function abortHandOver(state: MetaState, plan: HandOverPlan, note: string
 export function applyPlace(state: MetaState, r: ByteReader): MetaOutcome {
   const [seen, placements] = [r.u64(), readPlacements(r)];
   const problem =
+    placedSlotProblem(placements) ??
     busyProblem(state) ??
     changedProblem(state, seen) ??
     (movesKeys(state, placements) ? 'these placements need a hand-over' : null);

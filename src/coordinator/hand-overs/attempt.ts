@@ -54,16 +54,21 @@ const BUSY_PACE = { copyBytes: 32 * 1024, restRatio: 3 };
 const IDLE_PACE = { copyBytes: 128 * 1024, restRatio: 1 };
 /** The sources count as idle when none of the copied keys has changed for this long. */
 const IDLE_AFTER_MS = 1000;
-/** At a low speed the batches are smaller, so that the copy is steady, and the source's sender doesn't time out between two. */
+/** At a low speed the batches are smaller, so that the copy is steady. */
 const ROUNDS_PER_SECOND = 50;
 /** Sources that are read in one round while none is sealed. */
 const SOURCES_AT_ONCE = 8;
-/** How often a paused copy fetches the changes. */
+/** How often a copy fetches the changes while it is paused, or is far ahead of its speed limit. */
 const PAUSED_ROUND_MS = 100;
 /** The sources are sealed after this time even if changes come faster than they are copied. */
 const CATCH_UP_MS_MAX = 10_000;
 /** The plan is aborted when a target has had no memory for this long. */
 const FULL_MS_MAX = 30_000;
+/** The plan is aborted if the shards were sealed for this long in vain: every further attempt would stop their clients again. */
+export const SEALED_MS_MAX = 32_000;
+/** The deadline of a command doubles each time that it passes, since a batch may have a value of 64 MiB. */
+const WAIT_MS = 2000;
+const WAIT_MS_MAX = 16_000;
 const RETRY_MS = 10;
 const RETRY_MS_MAX = 250;
 /** Batches are joined into one command up to this size. */
@@ -114,6 +119,8 @@ export class Attempt {
   private copiedAtMs: MonoMs | null = null;
   private hadRoomAtMs: MonoMs | null = null;
   private changedAtMs: MonoMs | null = null;
+  /** The last round that was allowed to copy new keys. */
+  private lastCopy = { beganAtMs: 0, bytes: 0 };
 
   /** @param sealedMsMax The attempt is given up, which unseals the shards, if they aren't prepared after this time. */
   constructor(
@@ -207,7 +214,7 @@ export class Attempt {
     );
   }
 
-  private copyRound(): void {
+  private copyRound(isThrottled = false): void {
     const { ports, sources } = this;
     const beganAtMs = ports.monoMs();
     const state = ports.state();
@@ -231,7 +238,7 @@ export class Attempt {
       pace.copyBytes,
       Math.ceil(ports.settings().copyBytesPerSecondMax / ROUNDS_PER_SECOND),
     );
-    this.readAll(round, isPaused ? 0 : copyBytes, () =>
+    this.readAll(round, isPaused || isThrottled ? 0 : copyBytes, () =>
       this.writeAll(() => {
         const nowMs = ports.monoMs();
         const least = Math.min(...sources.map(({ last }) => last?.state ?? BatchState.copying));
@@ -242,22 +249,29 @@ export class Attempt {
         )
           return this.sendSettings(() => this.seal());
         const tookMs = nowMs - beganAtMs;
-        const copiedBytes = round.reduce((sum, { last }) => sum + (last?.copiedBytes ?? 0), 0);
-        const throttledMs = (1000 * copiedBytes) / ports.settings().copyBytesPerSecondMax - tookMs;
+        const bytes = round.reduce((sum, { last }) => sum + (last?.copiedBytes ?? 0), 0);
+        if (!isThrottled) this.lastCopy = { beganAtMs, bytes };
+        const { lastCopy } = this;
+        const throttledMs =
+          lastCopy.beganAtMs + (1000 * lastCopy.bytes) / ports.settings().copyBytesPerSecondMax - nowMs;
         const isBehind = this.copiedAtMs !== null;
         const restMs = isPaused
           ? PAUSED_ROUND_MS
           : isBehind
             ? 0
             : Math.min(PAUSED_ROUND_MS, pace.restRatio * tookMs);
-        this.after(Math.max(restMs, throttledMs), () => this.copyRound());
+        // A source that isn't read gives up.
+        if (throttledMs > 2 * PAUSED_ROUND_MS) this.after(PAUSED_ROUND_MS, () => this.copyRound(true));
+        else this.after(Math.max(restMs, throttledMs), () => this.copyRound());
       }),
     );
   }
 
   private seal(): void {
     this.sealedAtMs = this.ports.monoMs();
-    this.after(this.sealedMsMax, () => this.end('attempt', `the last step took over ${this.sealedMsMax} ms`));
+    const { sealedMsMax } = this;
+    const step = sealedMsMax < SEALED_MS_MAX ? 'attempt' : 'abort';
+    this.after(sealedMsMax, () => this.end(step, `the last step took over ${sealedMsMax} ms`));
     const w = new ByteWriter(16);
     encodeSeal(w, this.epoch, this.maySeparate);
     forAll(
@@ -397,11 +411,17 @@ export class Attempt {
     command: ByteWriter,
     accept: (result: Uint8Array) => boolean,
     retryMs = RETRY_MS,
+    waitMs = WAIT_MS,
   ): void {
-    this.ports.askShard(shard, command.view(), (result) => {
+    const { ports } = this;
+    const deadlineMs = ports.monoMs() + waitMs;
+    const onResult = (result: Uint8Array): void => {
       if (this.isOver || accept(result)) return;
-      this.after(retryMs, () => this.send(shard, command, accept, Math.min(2 * retryMs, RETRY_MS_MAX)));
-    });
+      const nextRetryMs = Math.min(2 * retryMs, RETRY_MS_MAX);
+      const nextWaitMs = ports.monoMs() < deadlineMs ? waitMs : Math.min(2 * waitMs, WAIT_MS_MAX);
+      this.after(retryMs, () => this.send(shard, command, accept, nextRetryMs, nextWaitMs));
+    };
+    ports.askShard(shard, command.view(), onResult, waitMs);
   }
 
   private after(delayMs: number, run: () => void): void {

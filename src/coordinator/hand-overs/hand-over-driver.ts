@@ -21,13 +21,12 @@ import {
   type MetaState,
 } from '../../meta/index.js';
 import type { CoordinatorPorts } from '../ports.js';
-import { Attempt, forAll, type HandOverProgress } from './attempt.js';
+import { Attempt, forAll, SEALED_MS_MAX, type HandOverProgress } from './attempt.js';
 
 /** A split is aborted if its new shard has no leader after this time. */
 const CREATING_MS_MAX = 60_000;
 /** The shards may stay sealed for this long. It doubles each time that an attempt fails while they are sealed. */
 const SEALED_MS = 2000;
-const SEALED_MS_MAX = 32_000;
 /** The wait before the third attempt of a plan, which doubles with each further one. */
 const BACKOFF_MS = 100;
 const BACKOFF_MS_MAX = 5000;

@@ -7,6 +7,7 @@ import type { ColdStore } from '../../ports/index.js';
 import { Digest } from '../table/hashing.js';
 import type { Item } from '../table/item.js';
 import type { FrozenItems, ItemRef } from '../table/table.js';
+import { compareRecord } from '../table/tree.js';
 import { ColdRecords, NO_ITEMS } from './cold-records.js';
 import { END_OF_HASHES } from './cuckoo-filter.js';
 import { FrozenColdItems } from './frozen-cold-items.js';
@@ -14,6 +15,15 @@ import { FrozenColdItems } from './frozen-cold-items.js';
 /** Records that one `sweep` reads. */
 const SWEEP_RECORDS = 8;
 const NO_HASH = -1;
+
+/** Items from different shards may have the same version. Their order must not depend on which one a replica stored first. */
+function inRecordOrder(a: Item, b: Item): number {
+  return (
+    a.version - b.version ||
+    (a.expiryMs || Number.MAX_VALUE) - (b.expiryMs || Number.MAX_VALUE) ||
+    compareRecord({ bytes: a.keyBytes, start: a.keyStart, end: a.keyEnd }, b.keyBytes, b.keyStart, b.keyEnd)
+  );
+}
 
 export class ColdItems {
   itemCount = 0;
@@ -161,7 +171,7 @@ export class ColdItems {
       this.count(item, 1);
       after.push(item);
     }
-    after.sort((a, b) => a.version - b.version);
+    after.sort(inRecordOrder);
     if (after.length === 0) records.delete(hash);
     else records.write(hash, after, item === null ? NO_ITEMS : [item]);
     this.forget();

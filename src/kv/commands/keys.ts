@@ -169,7 +169,7 @@ function copyFound(
   const targetSlot = state.placements.slotOf(database, args.bytes, args.start(targetAt), args.end(targetAt));
   if (!state.ownsSlot(targetSlot)) reject(OTHER_DATABASE_ELSEWHERE);
   const { found, draft } = state;
-  const { version, isCold } = found;
+  const { isCold } = found;
   const length = c.foundLength;
   const sourceDatabase = state.database;
   const isMoveToDatabase = isMove && targetAt === 1;
@@ -178,7 +178,7 @@ function copyFound(
   try {
     state.select(database);
     const exists = c.find(targetAt);
-    if (exists && (found.version === version || !replaces)) return replaces;
+    if (exists && (!replaces || (database === sourceDatabase && isFirstKey(args, targetAt)))) return replaces;
     // A key that is moved takes no more memory, unless it comes from disk.
     if ((!isMove || isCold) && !c.hasMemoryFor(length)) {
       putError(c.out, KvError.outOfMemory);
@@ -198,6 +198,10 @@ function copyFound(
   if (isMove && c.find(1))
     state.removeFound(EventKind.deleted, isMoveToDatabase ? EventName.move_from : EventName.rename_from);
   return true;
+}
+
+function isFirstKey(args: Arguments, at: number): boolean {
+  return equalBytes(args.bytes, args.bytes, args.start(1), args.end(1), args.start(at), args.end(at));
 }
 
 function putFlag(c: CommandContext, isDone: boolean | null): void {

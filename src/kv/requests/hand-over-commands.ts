@@ -218,9 +218,12 @@ function putStray(state: ShardState, exists: boolean): void {
   strays.count(database, incoming.version, 1);
   incoming.isCold = false;
   if (!rules.isEmpty) {
+    const { expiryMs } = incoming;
     rules.areLimitsSuspended = true;
     rules.beforePut(state, incoming, null);
     rules.areLimitsSuspended = false;
+    // This shard's time or rules may be behind the source's. It applies its rules after the commit.
+    incoming.expiryMs = expiryMs;
   }
   state.work.shortenSlice(stepsForWrite(incoming));
   table.putAtLookup(incoming);

@@ -208,6 +208,8 @@ export function runPromote({ reader, state, out }: CommandContext): void {
     for (let database = 0; database < DATABASE_COUNT; database++) {
       for (const item of state.databases.coldItemsOf(database)?.withHash(hash) ?? []) {
         if (!fitsInMemory(state, item) || !state.findVersion(hash, item.version)) continue;
+        // An item from another shard may have the same hash and version.
+        if (!state.found.isCold) continue;
         state.moveFound();
         bytes += chargeOfItem(item);
         promoted++;

@@ -46,9 +46,12 @@ export function takingOf(bytes: Uint8Array, start: number, end: number): Taking 
   return isPlain && command.definition?.putBack !== undefined ? Taking.pop : Taking.value;
 }
 
-/** Whether the op only completes writes that were admitted before. Refusing it would lose or repeat their elements. */
+/**
+ * Whether the op only completes writes that were admitted before. Refusing it would lose or repeat their elements, or keep a hand-over
+ * from ending, and a merged shard on the disk.
+ */
 export function completesWrites(op: number): boolean {
-  return op === Op.resolve || op === Op.settle || op === Op.putBack;
+  return op === Op.resolve || op === Op.settle || op === Op.putBack || op === Op.setOwnership;
 }
 
 /** Whether the result of a pop, which begins at `start`, has any element. */

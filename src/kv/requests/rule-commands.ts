@@ -6,7 +6,7 @@
  * - `evictForRules` (kv/requests/internal-commands.ts) removes items of prefixes that are above their limits, or moves them to
  *   disk.
  */
-import type { ByteWriter } from '../../base/index.js';
+import { copyBytes, type ByteWriter } from '../../base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
 import { encodeEvictForRules } from './internal-commands.js';
 import { beginCommand, DATABASE_COUNT, expectEnd, Op } from '../encoding/command-encoding.js';
@@ -112,12 +112,12 @@ function scanStep(state: ReplicatedState): void {
 /** Scans `itemsMax` items, and the rest of those with the same hash as the last. Returns the work done, in items. */
 function scanDatabase(state: ReplicatedState, database: number, fromHash: number, itemsMax: number): number {
   const { rules, found, timestampMs } = state;
-  const outliving: ItemRef[] = [];
+  const outliving: Uint8Array[] = [];
   let nextHash = END_OF_HASHES;
   let lastHash = fromHash;
   let work = 0;
   const visit = (): boolean => {
-    const { hash, version } = found;
+    const { hash } = found;
     if (work >= itemsMax && hash !== lastHash) {
       nextHash = hash;
       return false;
@@ -131,19 +131,19 @@ function scanDatabase(state: ReplicatedState, database: number, fromHash: number
       if (found.isCold) rule.usage.addCold(database, chargeOfItem(found), 1);
     }
     if (longest !== null && outlives(longest, found, timestampMs)) {
-      outliving.push({ hash, version });
+      // The scan is repeated after a hand-over.
+      if (state.mayChange(database, found))
+        outliving.push(copyBytes(found.keyBytes, found.keyStart, found.keyEnd));
       if (found.forest === null) work += Math.floor(chargeOfItem(found) / REWRITTEN_BYTES_PER_ITEM);
     }
     return true;
   };
   state.scan(database, fromHash, visit);
   for (const { usage } of rules.list) usage.advance(database, nextHash);
-  for (const { hash, version } of outliving) {
-    state.findVersion(hash, version);
-    // The scan is repeated after the hand-over.
-    if (!state.mayChange(state.database, found)) continue;
+  for (const key of outliving) {
+    state.select(database);
     // A write needs a lookup by key before it. The rule shortens the expiry, as for any write.
-    state.find(found.keyBytes, found.keyStart, found.keyEnd, timestampMs);
+    state.find(key, 0, key.length, timestampMs);
     state.loadFound();
     state.putFoundWithExpiry(found.expiryMs);
   }

@@ -5,7 +5,15 @@
  * It walks each database once, and queues the keys that change behind the walk. A batch has the queued keys as they are now, and then
  * the next keys of the walk. Once the walks are done and the queue is empty, the batches add up to exactly the outgoing keys.
  */
-import { ByteReader, ByteWriter, copyBytes, equalBytes, hasKey, type OwnedKeys } from '../../base/index.js';
+import {
+  ByteReader,
+  ByteWriter,
+  copyBytes,
+  equalBytes,
+  hasKey,
+  must,
+  type OwnedKeys,
+} from '../../base/index.js';
 import { DATABASE_COUNT, putKey, readKey } from '../encoding/command-encoding.js';
 import {
   BATCH_RATIO_MAX,
@@ -40,6 +48,10 @@ const QUEUE_CHUNK_BYTES = 64 * 1024;
 /** The version that was sent is kept of a collection with this charge, or of one that has changed during the copy. */
 const BASE_BYTES_MIN = 64 * 1024;
 const BASES_MAX = 65_536;
+
+/** A string is always sent whole. If one of this length keeps changing, it waits until all other keys have been sent. */
+const POSTPONED_BYTES_MIN = 64 * 1024;
+const POSTPONED_MAX = 65_536;
 
 /** The part of `ShardState` that the sender reads. */
 interface SendingShard {
@@ -102,6 +114,11 @@ export class KeySender {
   private readonly largeKeys: KeyName[] = [];
   /** What the target has of some large collections, by hash. */
   private readonly bases = new Map<number, KeptCollection>();
+  /** The hashes of long strings that were sent as a change, and those that have changed again since. */
+  private readonly resentHashes = new Set<number>();
+  private readonly postponed = new Map<number, KeyName>();
+  /** The last batch had no room for new keys. */
+  private isCopyDue = false;
   private copiedKeys = 0;
   private readonly item = new Item();
 
@@ -164,6 +181,8 @@ export class KeySender {
     this.batch = null;
     for (const { forest } of this.bases.values()) forest.release();
     this.bases.clear();
+    this.resentHashes.clear();
+    this.postponed.clear();
     for (const lane of [this.changes, this.copy]) {
       lane.transfer?.base?.release();
       lane.transfer?.collection.forest.release();
@@ -192,11 +211,14 @@ export class KeySender {
     if (token !== this.token) return token === this.previousToken ? this.batch : null;
     const { changes, copy, shard } = this;
     this.copiedKeys = 0;
-    changes.begin(CHANGES_BYTES_MAX, CHANGES_WORK_MAX);
-    // One value may be nearly as large as a command can be.
+    // One value may be nearly as large as a command can be, so the lanes take turns while the changes are large.
+    changes.begin(this.isCopyDue && copyBytesMax > 0 ? 0 : CHANGES_BYTES_MAX, CHANGES_WORK_MAX);
     this.sendChanges();
-    copy.begin(changes.out.length > 2 * CHANGES_BYTES_MAX ? 0 : copyBytesMax, COPY_WORK_MAX);
+    const hasRoom = changes.out.length <= 2 * CHANGES_BYTES_MAX;
+    this.isCopyDue = !hasRoom && this.isCopying;
+    copy.begin(hasRoom ? copyBytesMax : 0, COPY_WORK_MAX);
     this.sendNewKeys();
+    if (!this.isCopying) this.queuePostponed();
     this.item.release();
 
     const w = new ByteWriter(256 + changes.out.length + copy.out.length);
@@ -222,9 +244,13 @@ export class KeySender {
     return this.batch;
   }
 
+  /** Whether some keys have not been sent at all. */
+  private get isCopying(): boolean {
+    return this.copy.transfer !== null || this.largeKeys.length > 0 || this.nextDatabase() >= 0;
+  }
+
   private get state(): number {
-    if (this.copy.transfer !== null || this.largeKeys.length > 0 || this.nextDatabase() >= 0)
-      return BatchState.copying;
+    if (this.isCopying) return BatchState.copying;
     if (this.changes.transfer !== null || !this.queue.isEmpty) return BatchState.behind;
     return this.shard.handOver.isSealed ? BatchState.complete : BatchState.caughtUp;
   }
@@ -305,8 +331,12 @@ export class KeySender {
   private sendKey(lane: Lane, name: KeyName, version: number): void {
     const { item, bases } = this;
     const { database, hash, key } = name;
-    const exists = this.shard.databases.toRead(database).find(hash, key, 0, key.length, item);
+    const { databases } = this.shard;
+    const exists = databases.toRead(database).find(hash, key, 0, key.length, item, false);
+    if (exists && item.isCold) lane.workLeft -= COLD_WORK;
     if (exists && item.version > version) return;
+    const isLong = exists && item.forest === null && item.valueEnd - item.valueStart >= POSTPONED_BYTES_MIN;
+    if (isLong && lane === this.changes && this.postpone(name)) return;
     let base = bases.get(hash);
     if (base !== undefined && isSameKey(base, name)) bases.delete(hash);
     else base = undefined;
@@ -319,9 +349,32 @@ export class KeySender {
       return;
     }
     base?.forest.release();
-    if (exists && item.isCold) lane.workLeft -= COLD_WORK;
+    if (exists && item.isCold)
+      item.show(must(databases.coldItemsOf(database)?.find(hash, key, 0, key.length), 'the found item'));
     if (exists) putItem(lane.out, database, item);
     else endRecord(lane.out, beginRecord(lane.out, RecordKind.remove, database, key, 0, key.length));
+  }
+
+  /** Returns false if the changed string has to be sent now. */
+  private postpone(name: KeyName): boolean {
+    const { resentHashes, postponed } = this;
+    const { database, hash, key } = name;
+    if (!this.isCopying) return false;
+    const known = postponed.get(hash);
+    if (known !== undefined) return isSameKey(known, name);
+    if (resentHashes.delete(hash) && postponed.size < POSTPONED_MAX) {
+      postponed.set(hash, { database, hash, key: copyBytes(key) });
+      return true;
+    }
+    if (resentHashes.size === POSTPONED_MAX) resentHashes.clear();
+    resentHashes.add(hash);
+    return false;
+  }
+
+  private queuePostponed(): void {
+    for (const { database, hash, key } of this.postponed.values())
+      this.queue.push(database, hash, this.shard.lastVersion, key, 0, key.length);
+    this.postponed.clear();
   }
 
   private continueTransfer(lane: Lane): void {

@@ -167,7 +167,7 @@ export class Coordination {
         if (delayMs < 1) timers.soon(runUnlessStopped);
         else timers.after(Math.round(delayMs), runUnlessStopped);
       },
-      askShard: (shard, command, done) => gateway.askShard(shard, command, done),
+      askShard: (shard, command, done, waitMs) => gateway.askShard(shard, command, done, waitMs),
       settingsOfShard,
       copyMemory: this.deps.copyMemory,
       wake: () => this.wake(),

@@ -112,6 +112,23 @@ describe.each(SEEDS)('seed %i', (seed) => {
     },
   );
 
+  test.each(seed > 1 ? STEPS : (['creating', 'sealed', 'retiring'] as const))(
+    'a node with replicas of the shards is drained in the step %s',
+    (step) => {
+      const world = new World(seed);
+      world.writeThrough(world.machineOf(1));
+      const plan = reach(world, step);
+      const newShard = () => world.checkers.truth.state?.shards[1];
+      if (step === 'creating') world.stepUntil('the new shard', 1000, () => newShard() !== undefined);
+      const node = newShard()?.replicas[0]?.node ?? 1;
+      const request = { action: 'drain', node, dryRun: false, forwarded: false } as const;
+      world.cluster.call(world.leaderOf(0), 'manage', request, () => undefined);
+      world.settle(({ nodes }) => nodes.find(({ id }) => id === node)?.state === 'drained');
+      expect(world.finish(plan).state).toBe(step === 'aborting' ? 'aborted' : 'done');
+      world.check();
+    },
+  );
+
   test('E220 an abort that races the commit either undoes the whole hand-over or comes too late', () => {
     const world = new World(seed);
     const outcomes = new Set<string>();

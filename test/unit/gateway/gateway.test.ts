@@ -1,5 +1,7 @@
 /** The gateway against replicas and peers that the test plays: one honest answer for each command, in time. */
 import { expect, test } from 'vitest';
+import { ByteWriter, foundingOwnership, NO_SLOTS } from '../../../src/base/index.js';
+import { encodeSetOwnership, Op } from '../../../src/kv/index.js';
 import { getCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';
 import { GatewayWorld } from '../../support/loop/gateway.js';
 import { EMPTY_SHARD_MAP } from '../../../src/topology/index.js';
@@ -99,6 +101,18 @@ test('E63 with the disk nearly full writes are refused, reads go on', () => {
   expect(sink.take()).toEqual(['1: DISK_FULL']);
   node.replica(1).ok();
   expect(sink.take()).toEqual(['2: ok']);
+});
+
+test('with the disk nearly full a hand-over can end, and a merged shard can be retired', () => {
+  const w = new GatewayWorld(1);
+  const node = w.node(1);
+  w.lead(1, 1, 1);
+  node.refusal = 'DISK_FULL';
+  const command = new ByteWriter();
+  encodeSetOwnership(command, foundingOwnership(NO_SLOTS));
+  node.gateway.askShard(1, command.view(), () => undefined);
+  w.run(5);
+  expect(node.replica(1).texts()).toEqual([`op ${Op.setOwnership}`]);
 });
 
 test('E34 without a leader a command is held, and refused for certain at its deadline', () => {

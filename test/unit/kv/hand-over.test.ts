@@ -19,6 +19,7 @@ import {
   beginReceive,
   encodeDropStrays,
   encodeEvict,
+  encodePromote,
   encodeReadBatch,
   encodeReap,
   encodeSeal,
@@ -32,6 +33,7 @@ import {
   Tally,
   type Batch,
   type KvOptions,
+  type RuleOptions,
   type Summary,
 } from '../../../src/kv/index.js';
 import { call, chunksOf, cmd, encodeEntry, KvDriver, loadedFrom, toBytes, type Shown } from './kv-driver.js';
@@ -455,6 +457,102 @@ test('two keys with the same hash and version are told apart in the same way by 
   expect(target.run(call('keys', '*'))).toEqual([`$${moving}`, `$${stays}`]);
   target.nowMs += 100;
   expect([target.reap(), target.run(call('keys', '*'))]).toEqual([1n, [`$${stays}`]]);
+});
+
+test.each([
+  [['rename', '{a}', '{b}'], null],
+  [['copy', '{a}', '{b}', 'replace'], '$new'],
+] as const)('%j replaces a key from another shard that has the same version', ([name, ...args], left) => {
+  const pair = new Pair(true);
+  pair.source.run(cmd.set('{a}', 'new'));
+  pair.target.run(cmd.set('{b}', 'old'));
+  const { target } = pair.begin().finish();
+  target.run(call(name, ...args));
+  expect(target.apply(cmd.get('{a}'), cmd.get('{b}'))).toEqual([left, '$new']);
+});
+
+function setRule(version: number, options: Partial<RuleOptions>): Uint8Array {
+  const rule = { prefix: toBytes('{'), bytesMax: 0, diskBytesMax: 0, ttlMs: 0, eviction: 'never' } as const;
+  return encode((w) => encodeSetRules(w, { version, rules: [{ ...rule, ...options }] }));
+}
+
+/** Merges two shards whose last keys have the same hash and version. The one that moves is in `database`. */
+function mergeTwins(stays: Uint8Array, database: number, rule: Uint8Array): { pair: Pair; hash: number } {
+  const pair = new Pair(true);
+  for (const d of pair.both) d.apply(rule);
+  for (const d of pair.both) d.run(cmd.set(d === pair.source ? '{a}' : '{b}', 'v'.repeat(9000)));
+  pair.target.run(stays);
+  pair.source.run(cmd.inDatabase(database, cmd.set('{a}2572', 'v', { px: 100_000 })));
+  const hash = pair.source.kv.dueForReap(pair.source.nowMs + 200_000, 1)[0]?.hash ?? 0;
+  return { pair: pair.begin().finish(), hash };
+}
+
+const TIERED = { bytesMax: 1, diskBytesMax: 2 ** 30 };
+
+test('replicas evict the same one of two cold keys with the same hash and version', () => {
+  const { pair, hash } = mergeTwins(cmd.set('{b}47006', 'v'), 0, setRule(1, TIERED));
+  const other = new KvDriver(ALL);
+  other.kv = loadedFrom(chunksOf(pair.target.kv));
+  other.nowMs = pair.target.nowMs += 200_000;
+  const reap = encode((w) => encodeReap(w, [{ hash, version: 2 }]));
+  expect([pair.target.run(reap), other.run(reap)]).toEqual([1n, 1n]);
+  expect(other.kv.stateHash()).toBe(pair.target.kv.stateHash());
+});
+
+test('promoting a cold key leaves a collection with the same hash and version in memory', () => {
+  const rule = setRule(1, { ...TIERED, prefix: toBytes('{a}') });
+  const { pair, hash } = mergeTwins(call('rpush', '{b}47006', ...numbers(0, 5000)), 1, rule);
+  const { target } = pair;
+  target.apply(
+    setRule(2, { bytesMax: 2 ** 30, diskBytesMax: 2 ** 30 }),
+    encode((w) => encodePromote(w, [hash])),
+  );
+  expect(target.run(call('lindex', '{b}47006', 4999))).toBe('$element-4999');
+  pair.checkReplicas();
+});
+
+test('a new rule shortens the expiry of a key whose hash and version another database has too', () => {
+  const { target } = mergeTwins(cmd.set('{b}47006', 'v', { px: 500 }), 1, setRule(1, {})).pair;
+  target.run(setRule(2, { ttlMs: 1000 }));
+  expect(target.run(cmd.inDatabase(1, call('pttl', '{a}2572')))).toBe(1000n);
+});
+
+test('a key under a rule keeps its expiry in a shard whose clock is behind', () => {
+  const pair = new Pair();
+  for (const d of pair.both) d.run(setRule(1, { ttlMs: 1000 }));
+  pair.source.nowMs += 400;
+  pair.source.run(cmd.set('{a}', 'v'));
+  expect(pair.begin().finish().target.run(call('pttl', '{a}'))).toBe(1000n);
+});
+
+test('a large string that keeps changing is not sent again with every batch', () => {
+  const pair = new Pair();
+  const { source, target } = pair;
+  const bytes = 3 * 2 ** 20;
+  source.run(call('setrange', '{a}', bytes, 'x'));
+  fill(source, '{a}', 3000);
+  pair.begin();
+  let round = 0;
+  for (; round < 200 && pair.copy(2000) === BatchState.copying; round++)
+    source.run(call('setrange', '{a}', round, 'y'));
+  expect(round).toBeLessThan(200);
+  pair.finish();
+  expect(pair.sentBytes).toBeLessThan(4 * bytes);
+  expect(target.run(call('getrange', '{a}', 0, round))).toBe(`$${'y'.repeat(round)}\0`);
+});
+
+test('a stream of new large values does not keep the other keys from being copied', () => {
+  const pair = new Pair();
+  const { source, target } = pair;
+  // The larger database is copied first, so each upload is a change.
+  fill(source, 'key', 2000);
+  source.run(cmd.inDatabase(1, cmd.mset(numbers(0, 200).map((name) => [`{a}${name}`, 'v']))));
+  for (pair.begin(); target.kv.itemCount <= 1000;) pair.copy(1000);
+  let round = 0;
+  do source.run(call('setrange', `{a}upload${round++}`, 2 ** 21, 'x'));
+  while (round < 20 && pair.copy(4000) === BatchState.copying);
+  expect(round).toBeLessThan(20);
+  expect(pair.finish().target.run(cmd.inDatabase(1, cmd.dbsize()))).toBe(200n);
 });
 
 test('a shard that was recovered with half a copy drops it before it takes the slots', () => {
