@@ -185,7 +185,8 @@ function busyProblem(state: MetaState): string | null {
   if (isOwnershipUnconfirmed(state)) return `${UNCONFIRMED}; see quorate doctor`;
   const open = openHandOver(state);
   if (open === undefined) return null;
-  return `plan ${open.id} (${open.kind}) is handing over keys, and only one plan can do that at a time; wait for it, or abort it`;
+  const next = open.state === 'paused' ? 'it is paused, so resume it' : 'wait for it';
+  return `plan ${open.id} (${open.kind}) is handing over keys, and only one plan can do that at a time; ${next}, or abort it`;
 }
 
 function changedProblem({ routingVersion = 0 }: MetaState, seen: MapVersion): string | null {

@@ -12,7 +12,7 @@ export function dangerOf(request: AdminRequest): string | undefined {
     case 'remove':
       return `node ${request.node} leaves the cluster for good`;
     case 'abort':
-      return `plan ${request.plan} ends half done`;
+      return `plan ${request.plan} stops for good, and what it has not finished stays as it was`;
     case 'recover':
       return `shard ${request.group} continues from replica ${request.replica} alone, and what only the others had is lost`;
     case 'skip':
