@@ -32,6 +32,8 @@ const MOVE_RATIO = 0.1;
 /** During a hand-over, keys that can't be evicted get this part of their size on top, and much smaller changes are made. */
 const HEADROOM_RATIO = 1 / 16;
 const HAND_OVER_MOVE_RATIO = 1 / 64;
+/** During a hand-over, shards that wait for memory first take what has been released, unless more than this part would be lacking. */
+const LACKING_RATIO = 1 / 8;
 /** A copy leaves this part of its target's budget to the target's clients. */
 const UNCOPIED_RATIO = 1 / 32;
 /** A copy may begin when its target has this part of its final share. */
@@ -66,8 +68,8 @@ export interface Copy {
   /** The part of the sources' keys that is expected to be copied; 0 if that is unknown, or the copy is over. */
   readonly ratio: number;
   /**
-   * The reports from when the copy began. A cache fills whatever it is given, including the room for the copy, so it is not taken
-   * to need more than it had then.
+   * The first reports since the copy began. A cache fills whatever it is given, including the room for the copy, so what it has
+   * gained since then is served after the copy.
    */
   readonly firstUses?: ReadonlyMap<GroupId, ShardUse>;
 }
@@ -188,7 +190,10 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
   };
   for (const [node, groups] of onNode) {
     const limit = limitOn(limits, node, d) ?? 0;
-    if (limit === 0 || groups.reduce((sum, group) => sum + needed(group), 0) <= limit) continue;
+    const neededSum = sumOf(groups.map(needed));
+    // No share grows while another one is unconfirmed. So if shares followed every write of the clients, a target would never get any.
+    const tolerated = isHandingOver ? (neededSum - sumOf(groups.map(written))) * LACKING_RATIO : 0;
+    if (limit === 0 || neededSum - tolerated <= limit) continue;
     // Small changes are not written. Many of them may add up to more memory than the node has, or than a
     // shard that is pressed can wait for, so they are written here.
     for (const group of groups) next.set(group, Math.min(written(group), targets.get(group) ?? Infinity));
@@ -323,7 +328,9 @@ interface Need {
   /** What it has and can't evict. That includes `strays`, unless they may go to disk. */
   readonly kept: number;
   readonly strays: number;
+  /** What it can evict: as much as it had when the copy began, and what it has gained since. */
   readonly evictable: number;
+  readonly gained: number;
   /** What is still to be copied to it. The evictable part gets smaller when this node makes the source evict. */
   readonly comingKept: number;
   readonly comingEvictable: number;
@@ -341,14 +348,10 @@ function partsOf(use: ShardUse | undefined, d: Dimension): Pick<Need, 'kept' | '
 function needOf(inputs: ShareInputs, d: Dimension, group: GroupId, here: readonly GroupId[]): Need {
   const { uses } = inputs;
   const { sources, targets, ratio, firstUses } = inputs.copy as Copy;
-  const partsNow = (id: GroupId): ReturnType<typeof partsOf> => {
-    const parts = partsOf(uses.get(id), d);
-    const first = firstUses?.get(id);
-    return first === undefined
-      ? parts
-      : { ...parts, evictable: Math.min(parts.evictable, partsOf(first, d).evictable) };
-  };
-  const own = { ...partsNow(group), isPressed: uses.get(group)?.isPressed === true };
+  const use = uses.get(group);
+  const parts = partsOf(use, d);
+  const gained = Math.max(0, parts.evictable - partsOf(firstUses?.get(group) ?? use, d).evictable);
+  const own = { ...parts, evictable: parts.evictable - gained, gained, isPressed: use?.isPressed === true };
   // A shard that has not reported may be using all of its share.
   if (!uses.has(group))
     own.kept = inputs.shares.filter((share) => share.group === group).map(d.shareOf)[0] ?? 0;
@@ -374,6 +377,7 @@ function divideByNeed(total: number, needs: readonly Need[], d: Dimension): numb
     ({ isPressed, strays, comingKept, comingEvictable }) =>
       floor + (isPressed && comingKept + comingEvictable === 0 ? strays * (WANT_RATIO - 1) : 0),
     ({ evictable, comingEvictable }) => evictable + comingEvictable,
+    ({ gained }) => gained,
   ];
   let parts = needs.map(() => 0);
   let left = total;

@@ -51,7 +51,9 @@ interface Watched {
   /** See `Copy`. Null until the source has answered. */
   ratio: number | null;
   isAsking: boolean;
-  firstUses?: ReadonlyMap<GroupId, ShardUse>;
+  /** The reports from before the plan, which may be seconds old, and the first one of each shard after them. */
+  formerUses?: ReadonlyMap<GroupId, ShardUse>;
+  readonly firstUses: Map<GroupId, ShardUse>;
   /** The targets, once they have memory for the copy. */
   grantedTo: readonly GroupId[] | null;
   sent: Sent;
@@ -71,25 +73,46 @@ export class HandOverMemory implements CopyMemory {
     this.watched = null;
   }
 
-  /** Adds the open hand-over, if there is one that has begun. */
+  /** Adds the open hand-over, if there is one that has begun, and whose source has reported since. */
   withCopy(inputs: ShareInputs): ShareInputs {
     const state = this.deps.state();
     const plan = openHandOver(state);
-    if (plan === undefined || !needsMemory(plan)) return inputs;
+    if (plan === undefined || !needsMemory(plan)) return this.withUnreported(inputs);
     const watched = this.watch(plan);
     const { source, target, phase, placements } = plan.handOver;
     const targets = placements === null ? [target] : targetsOfPlacement(state, plan);
-    if (phase === 'cleaning') return { ...inputs, copy: { sources: [], targets, ratio: 0 } };
-    watched.firstUses ??= new Map(inputs.uses);
+    if (phase === 'cleaning')
+      return { ...this.withUnreported(inputs), copy: { sources: [], targets, ratio: 0 } };
+    const { firstUses } = watched;
+    watched.formerUses ??= new Map(inputs.uses);
+    for (const [group, use] of inputs.uses)
+      if (!firstUses.has(group) && use !== watched.formerUses.get(group)) firstUses.set(group, use);
+    const sources = placements === null ? [source] : [];
+    // By an old report, the source could be made to evict far more than the copy needs.
+    if (!sources.every((group) => firstUses.has(group))) return inputs;
     const uses = new Map(inputs.uses);
     for (const [group, use] of uses)
       if (watched.starved.includes(group)) uses.set(group, { ...use, isPressed: true });
-    const sources = placements === null ? [source] : [];
     return {
       ...inputs,
       uses,
-      copy: { sources, targets, ratio: watched.ratio ?? 0, firstUses: watched.firstUses },
+      copy: { sources, targets, ratio: watched.ratio ?? 0, firstUses },
     };
+  }
+
+  /** Adds what the targets have received since their last reports. Otherwise they would lose its memory when the copy ends. */
+  private withUnreported(inputs: ShareInputs): ShareInputs {
+    if (this.watched === null) return inputs;
+    const uses = new Map(inputs.uses);
+    const { keys, bytes } = this.watched.sent;
+    const grown = (used: number, more: number, budget: number): number =>
+      Math.max(used, Math.min(used + more, budget || Infinity));
+    for (const [group, { use, sent }] of this.watched.reports) {
+      if (uses.get(group) !== use) continue;
+      const charge = grown(use.charge, bytes - sent.bytes, use.budgetBytes);
+      uses.set(group, { ...use, charge, items: grown(use.items, keys - sent.keys, use.budgetItems) });
+    }
+    return { ...inputs, uses };
   }
 
   /** Why a hand-over that moves this part of its source's data would not fit; null if it would, or that isn't known yet. */
@@ -129,11 +152,11 @@ export class HandOverMemory implements CopyMemory {
     watched.sent = { keys, bytes };
     watched.starved = watched.grantedTo.filter((group) => {
       const use = this.deps.useOf(group);
-      if (use === undefined || bytes === 0) return false;
+      if (use === undefined) return false;
       const known = watched.reports.get(group);
       const report = known?.use === use ? known : { use, sent: watched.sent };
       watched.reports.set(group, report);
-      return !hasRoomForCopy(use, keys - report.sent.keys, bytes - report.sent.bytes);
+      return bytes > 0 && !hasRoomForCopy(use, keys - report.sent.keys, bytes - report.sent.bytes);
     });
     return watched.starved.length === 0;
   }
@@ -152,6 +175,7 @@ export class HandOverMemory implements CopyMemory {
         ratio: null,
         isAsking: false,
         grantedTo: null,
+        firstUses: new Map(),
         sent,
         reports: new Map(),
         starved: [],

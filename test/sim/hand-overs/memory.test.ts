@@ -84,6 +84,14 @@ test('a cache that is always full evicts for the copy, and refuses no write', ()
   }
 });
 
+test('a cache that has filled since its last report loses only a third of its keys in a split', () => {
+  const world = limitedWorld(3, 'lru');
+  world.fillMany('key:', 3300, 1000);
+  const before = world.number('DBSIZE');
+  world.split(1);
+  expect(world.number('DBSIZE')).toBeGreaterThan(0.6 * before);
+});
+
 test('rules neither evict nor refuse because of a hand-over, and cold keys move too', async () => {
   const world = new ReshardingWorld(2, 4);
   await world.json("rules set 'evicting:*' --max-memory 400kb --evict lru --yes");

@@ -277,6 +277,35 @@ describe('shares during a hand-over', () => {
     expect(merge.share(2)).toBeGreaterThan(2 * merge.share(1) * 0.95);
   });
 
+  it('let a cache grow during the copy, as long as both fit', () => {
+    const cluster = new HandOver('split', 'cache');
+    const first = { ...(cluster.uses.get(1) as ShardUse), charge: MIB, evictableBytes: MIB };
+    cluster.copy = { ...cluster.copy, firstUses: new Map([[1, first]]) };
+    cluster.settle();
+    expect(cluster.share(1) / LIMIT).toBeCloseTo(2 / 3, 1);
+  });
+
+  it('reach the target while clients keep adding keys, and reports lag', () => {
+    const cluster = new Cluster(3, 2, 3, 64 * MIB);
+    cluster.divide();
+    cluster.shards.push({ ...(cluster.shards[0] as MetaShard), id: 3, ...NO_SLOTS });
+    cluster.copy = { sources: [1], targets: [3], ratio: 0.5 };
+    const report = (round: number): void =>
+      [20 * MIB + round * 10_000, 4 * MIB, 0].forEach((charge, i) => cluster.use(i + 1, charge));
+    report(0);
+    for (let round = 1; round <= 6; round++) {
+      const { uses } = cluster;
+      cluster.uses = new Map();
+      report(round);
+      const next = cluster.uses;
+      cluster.uses = uses;
+      cluster.divide();
+      cluster.uses = next;
+      expect(cluster.committed(1)).toBeLessThanOrEqual(LIMIT + 1);
+    }
+    expect(isCopyGranted({ ...cluster, copy: cluster.copy })).toBe(true);
+  });
+
   it('follow a copy that is larger than expected', () => {
     const cluster = new HandOver('split', [24 * MIB]);
     cluster.copy = { ...cluster.copy, ratio: 0.01 };
