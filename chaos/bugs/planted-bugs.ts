@@ -113,10 +113,10 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     edits: [
       {
         file: 'kv/requests/internal-commands.js',
-        from: "if (!state.findVersion(hash, version, kind === 'reap' ? timestampMs : null))",
+        from: 'if (!state.findVersion(hash, version, isWanted))',
         to: `let isThere = false;
         state.table.scan(hash, found, () => {
-            isThere = true;
+            isThere = isWanted(state.database);
             return false;
         });
         if (!isThere)`,

@@ -169,7 +169,7 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly feed: ChangeFeed;
   /**
    * Finds the item that an event of the feed wrote, unless a later change replaced it. Fills `into`, which is valid until
-   * the state changes.
+   * the state changes. The event must be newer than the last hand-over: a key from another shard may match an older one.
    */
   itemOf(hash: number, version: number, into: Item): boolean;
   /** Visits the items of one page of one database (`Databases.sweep`). */

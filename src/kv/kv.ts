@@ -354,12 +354,16 @@ class ShardKv implements Kv, LocalState {
 
   dueForReap(nowMs: number, countMax: number): readonly ItemRef[] {
     const { state } = this;
-    const due = state.databases.due(nowMs, countMax);
-    if (!state.handOver.isActive) return due;
+    const { databases } = state;
+    if (!state.handOver.isActive) return databases.due(nowMs, countMax);
+    // Strays and sealed keys stay although they have expired.
     const item = new Item();
-    return due.filter(({ hash, version }) =>
-      state.mayChange(state.databases.findVersion(hash, version, item, nowMs), item),
-    );
+    const mayReap = (database: number): boolean =>
+      item.expiryMs !== 0 && item.expiryMs <= nowMs && state.mayChange(database, item);
+    return databases
+      .dueInTurn(nowMs)
+      .filter(({ hash, version }) => databases.findVersion(hash, version, item, mayReap) >= 0)
+      .slice(0, countMax);
   }
 
   encodeReap(nowMs: number, countMax: number, out: ByteWriter): number {
@@ -535,7 +539,10 @@ class ShardKv implements Kv, LocalState {
   }
 
   itemOf(hash: number, version: number, into: Item): boolean {
-    return this.state.databases.findVersion(hash, version, into) >= 0;
+    const { state } = this;
+    return (
+      state.databases.findVersion(hash, version, into, (database) => !state.isStray(database, into)) >= 0
+    );
   }
 
   sweep(cursor: number, into: Item, visit: () => void): number {

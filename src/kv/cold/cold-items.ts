@@ -14,6 +14,8 @@ import { FrozenColdItems } from './frozen-cold-items.js';
 
 /** Records that one `sweep` reads. */
 const SWEEP_RECORDS = 8;
+/** Records that one call of `dueInTurn` reads. */
+const TURN_RECORDS = 256;
 const NO_HASH = -1;
 
 /** Items from different shards may have the same version. Their order must not depend on which one a replica stored first. */
@@ -46,6 +48,8 @@ export class ColdItems {
   /** The hashes that `sweep` visits next, descending, and the cursor with which it does. */
   private sweepHashes: number[] = [];
   private sweepCursor = NO_HASH;
+  /** The hash at which `dueInTurn` continues. */
+  private turnHash = 0;
 
   constructor(private readonly store: ColdStore) {
     this.records = new ColdRecords(store.createSpace());
@@ -120,11 +124,20 @@ export class ColdItems {
 
   /** As `Table.due`, but an item is due only from the next whole second on. */
   due(nowMs: number, countMax: number): ItemRef[] {
-    return this.records.filter
-      .due(nowMs, countMax)
+    return this.expiredAmong(this.records.filter.due(nowMs, countMax), nowMs).slice(0, countMax);
+  }
+
+  /** As `Table.dueInTurn`. */
+  dueInTurn(nowMs: number): ItemRef[] {
+    const hashes = this.records.filter.dueFrom(this.turnHash, nowMs, TURN_RECORDS);
+    this.turnHash = hashes.length < TURN_RECORDS ? 0 : (hashes.at(-1) as number) + 1;
+    return this.expiredAmong(hashes, nowMs);
+  }
+
+  private expiredAmong(hashes: readonly number[], nowMs: number): ItemRef[] {
+    return hashes
       .flatMap((hash) => this.records.read(hash))
       .filter(({ expiryMs }) => expiryMs !== 0 && expiryMs <= nowMs)
-      .slice(0, countMax)
       .map(({ hash, version }) => ({ hash, version }));
   }
 

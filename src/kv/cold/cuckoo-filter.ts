@@ -197,6 +197,19 @@ export class CuckooFilter {
     return found;
   }
 
+  /** The lowest `countMax` hashes from `from` on whose records are due at `nowMs`, ascending. */
+  dueFrom(from: number, nowMs: number, countMax: number): number[] {
+    const found: number[] = [];
+    const nowSeconds = Math.floor(nowMs / 1000);
+    for (let index = this.indexOf(from); index < this.pages.length && found.length < countMax; index++) {
+      const page = this.pageAt(index);
+      const due: number[] = [];
+      if (page.leastSeconds <= nowSeconds) page.findDue(nowSeconds, PAGE_SLOTS, due);
+      found.push(...due.filter((hash) => hash >= from));
+    }
+    return found.sort((a, b) => a - b).slice(0, countMax);
+  }
+
   private setEntry(entry: Entry): void {
     const index = this.indexOf(entry.hash);
     const page = this.pageAt(index);

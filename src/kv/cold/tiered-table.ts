@@ -88,12 +88,17 @@ export class TieredTable implements Table {
     return true;
   }
 
-  findVersion(hash: number, version: number, into: Item): boolean {
-    if (this.hot.findVersion(hash, version, into)) return true;
+  findVersion(hash: number, version: number, into: Item, isWanted?: () => boolean): boolean {
+    if (this.hot.findVersion(hash, version, into, isWanted)) return true;
     if (hash >= END_OF_HASHES) return false;
-    const item = this.cold.withHash(hash).find((each) => each.version === version);
-    if (item !== undefined) into.show(this.cold.withValue(item));
-    return item !== undefined;
+    for (const item of this.cold.withHash(hash)) {
+      if (item.version !== version) continue;
+      into.show(item);
+      if (isWanted?.() === false) continue;
+      into.show(this.cold.withValue(item));
+      return true;
+    }
+    return false;
   }
 
   put(item: Item): void {
@@ -197,6 +202,10 @@ export class TieredTable implements Table {
   due(nowMs: number, countMax: number): ItemRef[] {
     const found = this.hot.due(nowMs, countMax);
     return found.length < countMax ? [...found, ...this.cold.due(nowMs, countMax - found.length)] : found;
+  }
+
+  dueInTurn(nowMs: number): ItemRef[] {
+    return [...this.hot.dueInTurn(nowMs), ...this.cold.dueInTurn(nowMs)];
   }
 
   maintain(itemsMax: number): boolean {

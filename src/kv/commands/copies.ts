@@ -94,7 +94,7 @@ function runReadRange(c: CommandContext): void {
   for (const number of [item.version, bytes.length, size, nextIndex]) putInt(out, number);
   putBytes(out, range);
   const hasMore = nextIndex !== 0 || offset + length < bytes.length;
-  if (kept !== undefined && !hasMore) versions?.remove(version);
+  if (kept !== undefined && !hasMore) versions?.remove(kept);
   else if (kept === undefined && hasMore && keepsVersion && item.forest !== null)
     versions?.add(state.database, item, nowMs);
 }

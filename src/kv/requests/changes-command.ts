@@ -26,7 +26,7 @@ import {
 import { EventKind, FeedEvents } from '../feed/feed-events.js';
 import type { ChangeFeed, FeedHandOver, FeedPosition } from '../feed/feed.js';
 import type { ShardState } from '../state/shard-state.js';
-import { STRING_TYPE } from '../table/item.js';
+import { STRING_TYPE, type StoredItem } from '../table/item.js';
 import type { CommandContext, LocalState } from '../commands/command-context.js';
 
 /** Bytes of the feed that one command goes through: some thousand events. */
@@ -175,11 +175,19 @@ function putValueOf(state: ShardState, event: FeedEvents | null, out: ByteWriter
   const { found, databases } = state;
   const hasValue =
     event !== null &&
-    databases.findVersion(event.hash, event.version, found) >= 0 &&
-    // A key from another shard may have the same hash and version.
-    equalBytes(found.keyBytes, event.keyBytes, found.keyStart, found.keyEnd, event.keyStart, event.keyEnd) &&
+    event.version > state.swapVersion &&
+    databases.findVersion(event.hash, event.version, found, (database) =>
+      isOfEvent(database, found, event),
+    ) >= 0 &&
     found.type === STRING_TYPE &&
     found.valueEnd - found.valueStart <= VALUE_BYTES_MAX;
   out.u8(hasValue ? 1 : 0);
   if (hasValue) putValue(out, found.valueBytes, found.valueStart, found.valueEnd);
+}
+
+function isOfEvent(database: number, { keyBytes, keyStart, keyEnd }: StoredItem, event: FeedEvents): boolean {
+  return (
+    database === event.database &&
+    equalBytes(keyBytes, event.keyBytes, keyStart, keyEnd, event.keyStart, event.keyEnd)
+  );
 }

@@ -17,6 +17,7 @@
  *   feed readers must get an error instead of an answer that looks right.
  */
 import {
+  equalBytes,
   knowsVersion,
   putLinks,
   readLinks,
@@ -79,7 +80,10 @@ export function encodeRecovered(w: ByteWriter): void {
   beginCommand(w, Op.recovered);
 }
 
-/** Removes the listed items that still have the listed version. `reap` removes only those that are expired. */
+/**
+ * Removes the listed items that still have the listed version. `reap` removes only those that are expired. If a hash and version
+ * fit two items, the first one that may go is taken. The list names no database, so that a SWAPDB in flight doesn't void it.
+ */
 export function runRemoveItems(
   context: CommandContext,
   kind: 'reap' | 'evict' | 'demote' | 'evictForRules',
@@ -87,21 +91,27 @@ export function runRemoveItems(
   const { reader, state } = context;
   const { found, timestampMs } = state;
   const count = readItemRefCount(reader, kind);
+  const freesMemory = kind === 'evict' || kind === 'demote';
+  // The rules, and the item's tier, may have changed since the leader chose it.
+  const goesToDisk = (): boolean =>
+    freesMemory ? state.rules.mayDemote(found) : kind !== 'reap' && state.rules.isToDemote(found);
+  const mayRemove = (database: number): boolean => {
+    if (!state.mayChange(database, found)) return false;
+    if (kind === 'reap') return found.expiryMs !== 0 && found.expiryMs <= timestampMs;
+    if (state.placements.isQueue(database)) return false;
+    if (freesMemory) return !found.isCold && state.rules.mayEvict(found, kind === 'evict');
+    return state.rules.isExcess(found);
+  };
+  const isWanted = (database: number): boolean => goesToDisk() || mayRemove(database);
   let removed = 0;
   for (let i = 0; i < count; i++) {
     const hash = reader.u64();
     const version = reader.u64();
-    if (!state.findVersion(hash, version, kind === 'reap' ? timestampMs : null)) continue;
-    const freesMemory = kind === 'evict' || kind === 'demote';
-    // The rules, and the item's tier, may have changed since the leader chose it.
-    if (freesMemory ? state.rules.mayDemote(found) : kind !== 'reap' && state.rules.isToDemote(found)) {
+    if (!state.findVersion(hash, version, isWanted)) continue;
+    if (goesToDisk()) {
       state.moveFound();
       continue;
     }
-    if (!state.mayChange(state.database, found)) continue;
-    if (kind !== 'reap' && state.placements.isQueue(state.database)) continue;
-    if (freesMemory && (found.isCold || !state.rules.mayEvict(found, kind === 'evict'))) continue;
-    if (kind === 'evictForRules' && !state.rules.isExcess(found)) continue;
     state.removeFound(kind === 'reap' ? EventKind.expired : EventKind.evicted);
     removed++;
   }
@@ -207,9 +217,8 @@ export function runPromote({ reader, state, out }: CommandContext): void {
     const hash = reader.u32();
     for (let database = 0; database < DATABASE_COUNT; database++) {
       for (const item of state.databases.coldItemsOf(database)?.withHash(hash) ?? []) {
-        if (!fitsInMemory(state, item) || !state.findVersion(hash, item.version)) continue;
-        // An item from another shard may have the same hash and version.
-        if (!state.found.isCold) continue;
+        const isSame = (at: number): boolean => at === database && haveSameKey(state.found, item);
+        if (!fitsInMemory(state, item) || !state.findVersion(hash, item.version, isSame)) continue;
         state.moveFound();
         bytes += chargeOfItem(item);
         promoted++;
@@ -217,6 +226,10 @@ export function runPromote({ reader, state, out }: CommandContext): void {
     }
   }
   putInt(out, promoted);
+}
+
+function haveSameKey(a: StoredItem, b: StoredItem): boolean {
+  return equalBytes(a.keyBytes, b.keyBytes, a.keyStart, a.keyEnd, b.keyStart, b.keyEnd);
 }
 
 /** The budget may be exceeded for a moment only if there is a tier to which other items can go. */

@@ -270,15 +270,21 @@ export class Databases {
     return found;
   }
 
+  /** See `Table.dueInTurn`. */
+  dueInTurn(nowMs: number): readonly ItemRef[] {
+    return this.existing.flatMap((table) => table.dueInTurn(nowMs));
+  }
+
   /**
-   * Finds the first item with this hash and version, and returns its database; -1 when it is gone. With `dueMs`, the item must
-   * have expired by then.
+   * Finds an item by hash and version, and returns its database; -1 when there is none. Items from different shards may have the
+   * same hash and version, so `isWanted` sees each match in `into`. It must not use the tables.
    */
-  findVersion(hash: number, version: number, into: Item, dueMs: number | null = null): number {
+  findVersion(hash: number, version: number, into: Item, isWanted: (database: number) => boolean): number {
+    let database = 0;
+    const isWantedHere = (): boolean => isWanted(database);
     for (const table of this.existing) {
-      if (!table.findVersion(hash, version, into)) continue;
-      if (dueMs === null || (into.expiryMs !== 0 && into.expiryMs <= dueMs))
-        return this.tables.indexOf(table);
+      database = this.tables.indexOf(table);
+      if (table.findVersion(hash, version, into, isWantedHere)) return database;
     }
     return -1;
   }

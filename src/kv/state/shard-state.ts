@@ -124,6 +124,8 @@ export class ShardState {
   countsUses = false;
   /** Records every change, before it is made. Not part of the state; while a snapshot is loaded nothing is recorded. */
   feed = new ChangeFeed(NO_FEED);
+  /** The items of the feed's events before this version may be in other databases by now. Not part of the state. */
+  swapVersion = 0;
   /** Measures how keys are used; null while that is off. Not part of the state. */
   sampler: KeySampler | null = null;
   /** Not part of the state. */
@@ -516,12 +518,9 @@ export class ShardState {
     else this.journal.saveItem(kind, name, item);
   }
 
-  /**
-   * Finds an item of any database by hash and version, and selects its database, so that it can be removed. With `dueMs`, it
-   * must have expired by then.
-   */
-  findVersion(hash: number, version: number, dueMs: number | null = null): boolean {
-    const database = this.databases.findVersion(hash, version, this.found, dueMs);
+  /** Finds an item as `Databases.findVersion` does, in `found`, and selects its database, so that it can be removed. */
+  findVersion(hash: number, version: number, isWanted: (database: number) => boolean): boolean {
+    const database = this.databases.findVersion(hash, version, this.found, isWanted);
     if (database < 0) return false;
     this.select(database);
     return true;
@@ -575,6 +574,7 @@ export class ShardState {
     other.setKey(Uint8Array.of(b), 0, 1);
     this.work.spend(CLEAR_STEPS + RULE_STEPS * this.rules.list.length);
     this.onDatabaseChange(EventKind.swapped, a, other, exchange);
+    this.swapVersion = this.lastVersion;
   }
 
   /** To be called after tables were replaced. `event` has the key of the event. */

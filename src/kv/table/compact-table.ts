@@ -99,6 +99,8 @@ export class CompactTable implements Table {
   private writes = 0;
   /** Slot that the last `find` found in the open page of the index; -1 when the key is absent. */
   private lookupSlot = NO_LOOKUP;
+  /** The page at which `dueInTurn` continues. */
+  private turnPage = 0;
   private readonly views = new Set<FrozenTable>();
   /** Stores that were cleared while views of them are read. */
   private cleared: SegmentStore[] = [];
@@ -131,7 +133,7 @@ export class CompactTable implements Table {
     this.store.prefetch(prefetchedPositions, found, PREFETCHED_ITEM_BYTES);
   }
 
-  findVersion(hash: number, version: number, into: Item): boolean {
+  findVersion(hash: number, version: number, into: Item, isWanted?: () => boolean): boolean {
     // Hash and version come from the log: the hash may be any number, and need not be that of the item's key.
     if (hash >= HASH_COUNT) return false;
     const { index, store } = this;
@@ -142,6 +144,8 @@ export class CompactTable implements Table {
       if (store.versionOf(position) !== version) continue;
       store.view(position, into);
       if (this.hashAt(position, into) !== hash) continue;
+      into.hash = hash;
+      if (isWanted?.() === false) continue;
       if (found < 0 || this.breakTie(position, found) < 0) found = position;
     }
     if (found < 0) return false;
@@ -421,6 +425,17 @@ export class CompactTable implements Table {
       looked += this.lookForDue(page, nowMs, countMax, found);
       page = duePages.nextPage(page + 1, nowMs);
     }
+    return found;
+  }
+
+  dueInTurn(nowMs: number): ItemRef[] {
+    const found: ItemRef[] = [];
+    const { duePages } = this;
+    let page = duePages.nextPage(this.turnPage, nowMs);
+    if (page < 0) page = duePages.nextPage(0, nowMs);
+    for (let looked = 0; page >= 0 && looked < DUE_ITEMS_MAX; page = duePages.nextPage(page + 1, nowMs))
+      looked += this.lookForDue(page, nowMs, Infinity, found);
+    this.turnPage = Math.max(0, page);
     return found;
   }
 

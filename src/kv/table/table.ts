@@ -58,8 +58,8 @@ export interface Table {
   ): boolean;
   /** Loads what `find` will read for the first `count` hashes into the CPU cache. Ends the last lookup. */
   prefetch(hashes: readonly number[], count: number): void;
-  /** Finds an item by hash and version, and fills `into`. */
-  findVersion(hash: number, version: number, into: Item): boolean;
+  /** Finds an item by hash and version, and fills `into`. `isWanted` sees each match in `into`, a cold value only as its length. */
+  findVersion(hash: number, version: number, into: Item, isWanted?: () => boolean): boolean;
   /** Inserts the item, or replaces the one with its key. Copies the bytes and clones trees, but may borrow a large value that is lasting. */
   put(item: Item): void;
   /**
@@ -119,6 +119,8 @@ export interface Table {
 
   /** At most `countMax` items with an expiry at or before `nowMs`. Its work is bounded, so it may return fewer than there are. */
   due(nowMs: number, countMax: number): ItemRef[];
+  /** Some expired items, from where the last call stopped. Unlike `due`, it gets past items that the caller leaves in place. */
+  dueInTurn(nowMs: number): ItemRef[];
   /** A lower bound of when the next item expires; Infinity when no item has an expiry. */
   readonly nextDueMs: number;
 

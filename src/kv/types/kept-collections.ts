@@ -87,14 +87,15 @@ export class KeptVersions {
 
   /** With too many, the one that has been unused for longest is dropped. */
   add(database: number, item: StoredItem, nowMs: number): void {
-    this.remove(item.version);
+    this.remove(this.find(database, item.keyBytes.subarray(item.keyStart, item.keyEnd), item.version, nowMs));
     this.kept.sort((a, b) => a.usedMs - b.usedMs);
-    if (this.kept.length === KEPT_VERSIONS_MAX) this.remove(this.kept[0]?.item.version ?? 0);
+    if (this.kept.length === KEPT_VERSIONS_MAX) this.remove(this.kept[0]?.item);
     this.kept.push({ database, item: keepItem(item), usedMs: nowMs });
   }
 
-  remove(version: number): void {
-    this.dropIf(({ item }) => item.version === version);
+  /** Takes what `find` has returned: after a hand-over, a version alone may fit two keys. */
+  remove(kept: Item | undefined): void {
+    this.dropIf(({ item }) => item === kept);
   }
 
   /** A version costs memory only once its collection changes, so it is enough to call this for each entry. */

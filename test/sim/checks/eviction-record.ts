@@ -57,15 +57,16 @@ export class EvictionRecord {
 
   private note(kv: Kv, stampMs: number, names: ByteReader): void {
     const { item, loop, history } = this;
+    const mayLeaveMemory = (database: number): boolean =>
+      kv.rules.mayDemote(item) || (!item.isCold && stateOf(kv).mayChange(database, item));
     for (let left = names.u32(); left > 0; left--) {
       const hash = names.u64();
       const version = names.u64();
+      const database = stateOf(kv).databases.findVersion(hash, version, item, mayLeaveMemory);
+      // An item that is on disk, or may go there, must stay.
+      if (database < 0 || kv.rules.mayDemote(item)) continue;
       const name = `${hash} ${version}`;
       if (this.known.has(name)) continue;
-      const database = stateOf(kv).databases.findVersion(hash, version, item);
-      // An item that is on disk, or may go there, must stay.
-      if (database < 0 || item.isCold || kv.rules.mayDemote(item)) continue;
-      if (!stateOf(kv).mayChange(database, item)) continue;
       if (item.expiryMs !== 0 && item.expiryMs <= stampMs) continue;
       this.known.add(name);
       const key = nameOf(database, decodeUtf8(item.keyBytes, item.keyStart, item.keyEnd));

@@ -127,10 +127,10 @@ const STATE_MUTANTS: readonly Mutant[] = [
       swarm: { nodes: 3, replicas: 3, memory: { bytesMax: 0, itemsMax: 8 } },
     },
     file: 'src/kv/requests/internal-commands.ts',
-    find: "    if (!state.findVersion(hash, version, kind === 'reap' ? timestampMs : null)) continue;\n",
-    replace: `    let isThere = state.findVersion(hash, version, kind === 'reap' ? timestampMs : null);
+    find: '    if (!state.findVersion(hash, version, isWanted)) continue;\n',
+    replace: `    let isThere = state.findVersion(hash, version, isWanted);
     if (!isThere && kind !== 'reap') state.table.scan(hash, found, () => {
-      isThere = true;
+      isThere = isWanted(state.database);
       return false;
     });
     if (!isThere) continue;

@@ -17,6 +17,7 @@ import {
   BatchState,
   beginCommand,
   beginReceive,
+  encodeChanges,
   encodeDropStrays,
   encodeEvict,
   encodePromote,
@@ -36,6 +37,8 @@ import {
   type RuleOptions,
   type Summary,
 } from '../../../src/kv/index.js';
+import { Item } from '../../../src/kv/table/item.js';
+import { KeptVersions } from '../../../src/kv/types/kept-collections.js';
 import { call, chunksOf, cmd, encodeEntry, KvDriver, loadedFrom, toBytes, type Shown } from './kv-driver.js';
 import { liveBlocks } from './types/types-driver.js';
 
@@ -52,9 +55,16 @@ function encode(write: (w: ByteWriter) => void): Uint8Array {
   return w.take();
 }
 
-const keysOf = (slots: SlotRange): OwnedKeys => ({ ...slots, placements: NO_PLACEMENTS });
-const setOwnership = (epoch: number, slots: SlotRange, next: SlotRange | null = null): Uint8Array =>
-  encode((w) => encodeSetOwnership(w, { ...keysOf(slots), epoch, next: next && keysOf(next) }));
+const keysOf = (slots: SlotRange, placements = NO_PLACEMENTS): OwnedKeys => ({ ...slots, placements });
+const setOwnership = (
+  epoch: number,
+  slots: SlotRange,
+  next: SlotRange | null = null,
+  placed = NO_PLACEMENTS,
+): Uint8Array =>
+  encode((w) =>
+    encodeSetOwnership(w, { ...keysOf(slots, placed), epoch, next: next && keysOf(next, placed) }),
+  );
 
 /** Hands the upper half to a new shard, or with `isMerge` to the shard that has the lower half. */
 class Pair {
@@ -62,6 +72,7 @@ class Pair {
   readonly target: KvDriver;
   epoch = 0;
   sentBytes = 0;
+  placements = NO_PLACEMENTS;
   private readonly before: readonly [SlotRange, SlotRange];
   private readonly after: readonly [SlotRange, SlotRange];
   private token = 0;
@@ -93,7 +104,9 @@ class Pair {
 
   private tell(slots: readonly SlotRange[], next: readonly SlotRange[] | null): this {
     this.epoch++;
-    this.both.forEach((d, i) => d.run(setOwnership(this.epoch, slots[i] as SlotRange, next?.[i])));
+    this.both.forEach((d, i) =>
+      d.run(setOwnership(this.epoch, slots[i] as SlotRange, next?.[i], this.placements)),
+    );
     return this;
   }
 
@@ -515,6 +528,73 @@ test('a new rule shortens the expiry of a key whose hash and version another dat
   const { target } = mergeTwins(cmd.set('{b}47006', 'v', { px: 500 }), 1, setRule(1, {})).pair;
   target.run(setRule(2, { ttlMs: 1000 }));
   expect(target.run(cmd.inDatabase(1, call('pttl', '{a}2572')))).toBe(1000n);
+});
+
+test('a cold key is reaped although a key in memory has the same hash and version', () => {
+  const { target } = mergeTwins(
+    cmd.set('{b}47006', 'v'),
+    0,
+    setRule(1, { ...TIERED, prefix: toBytes('{a}') }),
+  ).pair;
+  target.nowMs += 200_000;
+  expect([target.reap(), target.run(cmd.get('{b}47006'))]).toEqual([1n, '$v']);
+});
+
+test('an eviction passes a protected key that has the same hash and version', () => {
+  const { pair, hash } = mergeTwins(
+    cmd.set('{b}47006', 'v'),
+    1,
+    setRule(1, { prefix: toBytes('{b}'), bytesMax: 2 ** 20 }),
+  );
+  const evict = encode((w) => encodeEvict(w, [{ hash, version: 2 }]));
+  expect(pair.target.apply(evict, cmd.get('{b}47006'))).toEqual([1n, '$v']);
+});
+
+test.each([
+  ['overwritten', [cmd.set('{b}', 'new')]],
+  ['swapped away', [cmd.swapDatabases(0, 1)]],
+])('a watch of a key that was %s gets no value from another database', (_, later) => {
+  const placements = new KeyPlacements([{ prefix: '', database: 1, slot: UPPER.firstSlot, isQueue: false }]);
+  const pair = new Pair(true);
+  pair.placements = placements;
+  const { source, target } = pair.abort().clean();
+  const from = target.kv.feed.newest;
+  source.run(cmd.inDatabase(1, cmd.set('{b}', 'secret')));
+  target.run(cmd.set('{b}', 'old'));
+  pair.begin().finish();
+  target.apply(...later);
+  const filter = { prefixes: [], keys: [toBytes('{b}')], withValues: true };
+  const [command, out] = [encode((w) => encodeChanges(w, from, filter)), new ByteWriter()];
+  target.kv.read(command, 0, command.length, target.nowMs, out);
+  expect(Buffer.from(out.view()).includes('{b}')).toBe(true);
+  expect(Buffer.from(out.view()).includes('secret')).toBe(false);
+});
+
+test('two collections with the same version can be read in pieces at the same time', () => {
+  const kept = new KeptVersions();
+  const keys = ['a', 'b'].map((key) => toBytes(key));
+  for (const key of keys) {
+    const item = new Item();
+    item.setKey(key, 0, key.length);
+    kept.add(0, item, 0);
+  }
+  expect(keys.map((key) => kept.find(0, key, 0, 0) !== undefined)).toEqual([true, true]);
+});
+
+test.each([
+  ['in memory', {}],
+  ['on disk', TIERED],
+])('expired strays %s do not keep a shard from reaping its own keys', (_, options) => {
+  const pair = new Pair(true);
+  const { source, target } = pair;
+  for (const d of pair.both) d.run(setRule(1, options));
+  source.apply(...numbers(0, 2000).map((name) => cmd.set(`{a}${name}`, 'v', { px: 500 })));
+  target.apply(...numbers(0, 20).map((name) => cmd.set(`{b}${name}`, 'v', { px: 500 })));
+  pair.begin().catchUp();
+  target.nowMs += 5000;
+  for (let tick = 0; tick < 20; tick++)
+    target.run(encode((w) => encodeReap(w, target.kv.dueForReap(target.nowMs, 256))));
+  expect(target.run(cmd.dbsize())).toBe(0n);
 });
 
 test('a key under a rule keeps its expiry in a shard whose clock is behind', () => {
