@@ -135,7 +135,9 @@ export class HandOverMemory implements CopyMemory {
     if (inputs === null) return null;
     // Once the copy runs, only what has really arrived can end it.
     const ratio = this.watched?.grantedTo === null ? inputs.copy.ratio : 0;
-    return whyCopyDoesNotFit({ ...inputs, copy: { ...inputs.copy, ratio } });
+    // A shard without a report would count as full, and a new coordinator has few reports at first.
+    const shares = inputs.shares.filter(({ group }) => inputs.uses.has(group));
+    return whyCopyDoesNotFit({ ...inputs, shares, copy: { ...inputs.copy, ratio } });
   }
 
   hasRoom(keys: number, bytes: number): boolean {
