@@ -64,6 +64,17 @@ export class HoldService {
       });
     };
     const known = find(before);
+    const open = openHandOver(before);
+    // Otherwise backups that overlap would keep the hand-over waiting forever.
+    if (
+      known === undefined &&
+      action === 'take' &&
+      open?.handOver.phase === 'waiting' &&
+      open.state === 'running'
+    ) {
+      const { mapVersion, routingVersion = 0 } = before;
+      return reply(null, { runningPlan: open.id, mapVersion, routingVersion });
+    }
     const untilMs = Math.floor(clock.wallMs()) + HOLD_MS;
     if (action === 'release') meta.set(name, '', done);
     else if (known === undefined && action === 'take') meta.set(name, String(untilMs), done);

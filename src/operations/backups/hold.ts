@@ -1,6 +1,6 @@
 /**
- * Keeps keys in their shards while a backup or a restore runs: hand-overs that have not begun wait for it, and it waits for one
- * that has (docs/decisions/0115-changing-shards.md).
+ * Keeps keys in their shards while a backup or a restore runs: later hand-overs wait for it, and it waits for one that was requested
+ * before it (docs/decisions/0115-changing-shards.md).
  */
 import { randomUUID } from 'node:crypto';
 
@@ -85,7 +85,8 @@ export class HandOverHold {
       await calls.reload(mapVersion);
       if (runningPlan === 0) return;
       const plan = calls.cluster.plans.find(({ id }) => id === runningPlan);
-      const what = `plan ${runningPlan} is moving keys between shards`;
+      const doing = plan?.handOver?.phase === 'waiting' ? 'waiting to move' : 'moving';
+      const what = `plan ${runningPlan} is ${doing} keys between shards`;
       const isPaused = plan?.state === 'paused';
       if (isPaused || ports.monoMs() >= endMs) {
         const end = isPaused ? `\`quorate plan resume ${runningPlan}\`` : 'wait for it';

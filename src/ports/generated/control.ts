@@ -2085,7 +2085,7 @@ export const HOLD_REQUEST: pb.JsonMessageType<HoldRequest> = /* @__PURE__ */ pb.
 });
 
 export interface HoldResponse {
-  /** The plan of a hand-over that began before the hold was taken, and has not ended; 0: none. */
+  /** The plan of a hand-over that has to end first; 0: none. While it is waiting, no hold is taken. */
   readonly runningPlan: number;
   readonly mapVersion: number;
   /** The map version at which keys last changed their shard. */

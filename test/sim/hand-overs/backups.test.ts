@@ -53,6 +53,24 @@ test('a backup and a hand-over wait for each other, and the first backup after o
   expect(copy.contents(keys)).toBe(world.contents(keys));
 });
 
+test('a new backup queues behind a hand-over that waits for another backup', async () => {
+  const world = new ReshardingWorld(1, 6, undefined, { nodes: 1 });
+  world.fill('key:', 30);
+  const askForOther = (action: 'take' | 'release'): void => {
+    const request = { action, purpose: 'backup', id: 'other' } as const;
+    world.cluster.call(world.leaderOf(0), 'holdHandOvers', request, () => undefined);
+    world.run(200);
+  };
+  askForOther('take');
+  const id = world.beginHandOver(splitting(1));
+  let asks = 0;
+  world.beforeCall = (method) => {
+    if (method === 'holdHandOvers' && ++asks === 3) askForOther('release');
+  };
+  expect((await world.quorate(CREATE)).err).toContain(`plan ${id} is waiting to move keys`);
+  expect(newestManifest(world).shards.map((shard) => shard.id)).toEqual([1, 2]);
+});
+
 test('a paused hand-over refuses a backup, and a backup that stalls loses its hold and fails', async () => {
   const world = new ReshardingWorld(1, 3);
   world.fill('key:', 300);
