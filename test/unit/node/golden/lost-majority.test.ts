@@ -5,10 +5,16 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { createKv, encodeRecovered } from '../../../../src/kv/index.js';
-import { encodeMetaRecovered, MetaMachine } from '../../../../src/meta/index.js';
+import {
+  encodeAdoptShards,
+  encodeConfirmOwnership,
+  encodeMetaRecovered,
+  MetaMachine,
+} from '../../../../src/meta/index.js';
 import { successorOf } from '../../../../src/node/replicas/replica-replacement.js';
 import { ByteWriter } from '../../../../src/base/index.js';
 import type { StateMachine } from '../../../../src/ports/index.js';
+import { encodeEntry } from '../../kv/kv-driver.js';
 import { MEMBERSHIP, resultsOf, snapshotOf, type Sample } from './samples.js';
 
 const golden = JSON.parse(
@@ -43,7 +49,8 @@ function samples(shard: Uint8Array[], meta: Uint8Array[]): Record<string, Sample
     'kv entries': shard.map(hex),
     ...after(makeShard(), shard, 'kv'),
     'meta entry': meta.map(hex),
-    ...after(new MetaMachine(() => undefined), meta, 'meta'),
+    ...after(new MetaMachine(() => undefined), meta.slice(0, 1), 'meta'),
+    ...after(new MetaMachine(() => undefined), meta, 'confirmed'),
   };
 }
 
@@ -56,7 +63,16 @@ it('the bytes are what this program writes', () => {
     replicas: [{ replica: AT.replica, node: AT.node, isLearner: false }],
   };
   const known = encodeMetaRecovered(MEMBERSHIP.state, members);
-  const written = samples([firstEntry(w.take())], [firstEntry(known)]);
+  // Another node has the map of a hand-over that this replica missed.
+  const { mapVersion, shards } = MEMBERSHIP.state;
+  const epoch = mapVersion + 1;
+  const older = {
+    ...MEMBERSHIP.state,
+    mapVersion: epoch,
+    shards: shards.map((shard) => ({ ...shard, epoch })),
+  };
+  const confirmed = encodeEntry(AT.stampMs, [encodeAdoptShards(older), encodeConfirmOwnership(older)]);
+  const written = samples([firstEntry(w.take())], [firstEntry(known), confirmed]);
   expect(written).toEqual(golden);
 });
 
