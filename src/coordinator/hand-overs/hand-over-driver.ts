@@ -14,6 +14,7 @@ import {
   whyHandOversWait,
   encodeConfirmOwnership,
   isOwnershipUnconfirmed,
+  isPlanOver,
   keysAfter,
   type HandOverPlan,
   type HandOverStep,
@@ -197,7 +198,7 @@ export class HandOverDriver {
         continue;
       retireAtMs.set(id, nowMs + RETIRE_RETRY_MS);
       this.tell(state, shard, (status) => {
-        if (status?.unsettledSessions !== 0) return;
+        if (status?.unsettledSessions !== 0 || isRecovering(ports.state() ?? state, id)) return;
         ports.propose(encodeRetire(id), (refusal) => {
           if (refusal === null) retireAtMs.delete(id);
         });
@@ -223,4 +224,11 @@ export class HandOverDriver {
       ports.wake();
     });
   }
+}
+
+/** Retiring the shard now would abort the plan, and `quorate shard recover` would report a failure. */
+function isRecovering({ plans }: MetaState, id: GroupId): boolean {
+  return plans.some(
+    (plan) => plan.kind === 'recover' && !isPlanOver(plan) && plan.moves.some(({ group }) => group === id),
+  );
 }

@@ -43,7 +43,20 @@ export function planToLeave(
   if (problem !== null) return refuse(problem);
   const note = kind === 'drain' ? `node ${node} is drained` : `node ${node} is removed`;
   const { moves, problems } = movesToEmpty(state, facts, node);
-  return { plan: { id: 0, kind, node, note, moves }, problems: withDownNodes(problems, state, facts, node) };
+  return {
+    plan: { id: 0, kind, node, note, moves },
+    problems: [...withDownNodes(problems, state, facts, node), ...lostMergedShards(state, facts, node)],
+  };
+}
+
+/** Clients don't miss such a shard, so it is easy to overlook that the plan waits for it. */
+function lostMergedShards({ shards }: MetaState, { isAlive }: NodeFacts, leaving: NodeId): string[] {
+  return shards.flatMap(({ id, mergedAtMs, replicas }) => {
+    const voters = replicas.filter(({ isLearner }) => !isLearner).map(({ node }) => node);
+    const hasMajority = 2 * voters.filter((node) => isAlive(node)).length > voters.length;
+    if (mergedAtMs === undefined || hasMajority || !voters.includes(leaving)) return [];
+    return `shard ${id} has no slots, but can't be moved or retired until it has a majority again: see quorate doctor`;
+  });
 }
 
 /** A node has one plan to leave at most. Returns why this one can't begin, or null. */

@@ -1,10 +1,14 @@
 /** Shards that are unavailable, or have too few replicas. */
-import { hasSlots, areSameSlots } from '../../base/index.js';
+import { hasSlots, areSameSlots, META_GROUP } from '../../base/index.js';
 import type { ClusterResponse, ShardInfo } from '../../ports/index.js';
 import { count } from '../text.js';
 import { findWeakShards, namesOf } from '../health.js';
 import { nodesText, replicasOn, unservedBy, type Facts, type NodeFacts } from './facts.js';
 import { wrong, type Finding } from './finding.js';
+
+const TOO_FEW = 'too few replicas are alive to serve';
+const TOO_FEW_TO_RETIRE =
+  'no slots, so no keys are affected; but too few replicas are alive to retire it, and until then its nodes cannot be removed';
 
 export function findInShards(cluster: ClusterResponse, { nodes }: Facts): Finding[] {
   const { lost, leaderless, short } = findWeakShards(cluster);
@@ -15,7 +19,10 @@ export function findInShards(cluster: ClusterResponse, { nodes }: Facts): Findin
   const damaged = silent.filter((shard) => isDamaged(shard, nodes));
   const passing = silent.filter((shard) => !damaged.includes(shard) && findHalted(shard, nodes).length === 0);
   const found = cluster.shards.flatMap((shard) => findHalted(shard, nodes));
-  if (lost.length > 0) found.push(withoutMajority(lost, cluster, nodes));
+  const emptied = lost.filter((shard) => isEmptied(shard, cluster));
+  const needed = lost.filter((shard) => !emptied.includes(shard));
+  if (needed.length > 0) found.push(withoutMajority(needed, TOO_FEW, cluster, nodes));
+  if (emptied.length > 0) found.push(withoutMajority(emptied, TOO_FEW_TO_RETIRE, cluster, nodes));
   if (damaged.length > 0) {
     const next =
       'nothing brings them back by itself. What is lost by going on from the replica that has most, this shows first';
@@ -30,6 +37,12 @@ export function findInShards(cluster: ClusterResponse, { nodes }: Facts): Findin
   const few = short.filter((shard) => !silent.includes(shard));
   if (few.length > 0) found.push(withFewReplicas(few, cluster));
   return [...found, ...findOtherOwnership(cluster, nodes)];
+}
+
+/** The shard has no slots, and no hand-over is filling it. */
+function isEmptied(shard: ShardInfo, { plans }: ClusterResponse): boolean {
+  const isTarget = plans.some(({ handOver, endedMs }) => endedMs === 0 && handOver?.target === shard.id);
+  return shard.id !== META_GROUP && !hasSlots(shard) && !isTarget;
 }
 
 /** Shards whose leader has other slots than the map gives them, although no hand-over explains that. */
@@ -94,10 +107,11 @@ function findHalted({ id }: ShardInfo, nodes: readonly NodeFacts[]): Finding[] {
 
 function withoutMajority(
   lost: readonly ShardInfo[],
+  problem: string,
   { nodes: members }: ClusterResponse,
   nodes: readonly NodeFacts[],
 ): Finding {
-  const what = `${namesOf(lost)}: too few replicas are alive to serve`;
+  const what = `${namesOf(lost)}: ${problem}`;
   const homes = new Set(lost.flatMap(({ replicas }) => replicas.map(({ node }) => node)));
   const away = members.filter(({ id, isAlive }) => homes.has(id) && !isAlive).map(({ id }) => id);
   const running = away.filter((id) => nodes.some((node) => node.id === id && node.status?.nodeId === id));

@@ -69,6 +69,20 @@ test('a copy that does not fit is refused, and one that clients crowd out is abo
   expect(world.manage(splitting(1))).toMatch(/REFUSED: .* raise memory.max, move fewer slots/);
 });
 
+test('a copy has to fit into memory.maxItems too', () => {
+  const world = new ReshardingWorld(1, 6, undefined, { nodes: 1 });
+  world.set('memory.maxItems', '1000');
+  const keys = world.fillMany('key:', 500, 10);
+  world.run(5000);
+  const before = world.contents(keys);
+  world.merge(1, world.split(1, 8192));
+  expect(world.contents(keys)).toBe(before);
+  world.run(2000);
+  world.fillMany('more:', 300, 10);
+  world.run(5000);
+  expect(world.manage(splitting(1, 8192))).toMatch(/REFUSED: .* raise memory.maxItems/);
+});
+
 test('a cache that is always full evicts for the copy, and refuses no write', () => {
   const world = limitedWorld(3, 'lru');
   world.fillMany('key:', 4000, 1000);
