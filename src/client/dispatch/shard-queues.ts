@@ -10,12 +10,13 @@
  * - A refused write is not sent again when a later operation on its key was answered, or may have taken effect: it was
  *   superseded, and its caller gets the refusal. So of two writes of a key that both succeed the later call wins, and a read
  *   sees the writes called before it. A transaction is on the keys of all its operations, and a clear on all keys.
- * - A barrier holds back all later operations while a call on all shards runs, however often that has to begin again.
+ * - A barrier holds back all later operations while a call on all shards runs, however often that has to begin again. The call
+ *   waits for the answers to all earlier ones: it would supersede those that a hand-over refuses.
  *
  * When keys move to another shard (docs/decisions/0112-clients-and-hand-overs.md):
  * - Every operation names the shard of its queue, and runs there or not at all.
  * - A queue that loses keys sends nothing until what it has sent is answered, and its shard has resolved its writes in doubt.
- *   Then its operations move to their new queues.
+ *   Then its operations move to their new queues. Until then, no other queue sends an operation that may use their keys.
  * - The new shard begins to accept the keys at some moment, and could supersede a write that it has just refused. So the first
  *   operation on a moved key, and the first one that is repeated after STALE_MAP, is a trial: nothing follows until it is answered.
  *
@@ -268,6 +269,28 @@ export class ShardQueues<Stream> {
   /** The operation to send next, or `NO_ROW`. */
   next(queue: ShardQueue<Stream>): number {
     if (queue.isLosingKeys) return this.firstInDoubt(queue);
+    const row = this.nextInOrder(queue);
+    if (row === NO_ROW || (this.isRemapDue && this.mayUseMovingKeys(row))) return NO_ROW;
+    return this.table.numberOf(row) === this.sendableUpTo && this.queues.some(this.isBeforeBarrier)
+      ? NO_ROW
+      : row;
+  }
+
+  /** Whether the queue has an ordered operation that was called before the first barrier. */
+  private readonly isBeforeBarrier = ({ leaderQueue, sent, refused, fresh }: ShardQueue<Stream>): boolean =>
+    leaderQueue === null &&
+    [sent, refused, fresh].some((list) => hasEarlier(this.table, list, this.sendableUpTo));
+
+  /** Earlier operations on such keys may still be in the queue that loses them. */
+  private mayUseMovingKeys(row: number): boolean {
+    const operation = this.table.operation(row);
+    if (operation.kind === OperationKind.clear || operation.kind === OperationKind.scan) return true;
+    return (
+      operation.otherKeys?.some((key) => this.queueFor({ ...operation, key }, false).isLosingKeys) === true
+    );
+  }
+
+  private nextInOrder(queue: ShardQueue<Stream>): number {
     if (queue.trial !== NO_ROW) return NO_ROW;
     if (queue.isRepeating) {
       if (queue.refused.count > 0 || queue.sent.count > 0) return queue.refused.first;
@@ -373,6 +396,7 @@ export class ShardQueues<Stream> {
       if (queue.sent.count === 0 && hasWaiting(queue)) this.markReady(queue);
     } else table.remove(listOf(queue, place), row);
     if (queue.isLosingKeys) this.markReady(queue);
+    if (this.barriers.length > 0 && !this.isBeforeBarrier(queue)) this.wakeAll();
     this.leaveSession(row, queue);
     return table.release(row, operationBytes(operation));
   }

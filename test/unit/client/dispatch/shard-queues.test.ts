@@ -6,7 +6,7 @@ import type { ClientOperation } from '../../../../src/client/connections/operati
 import { NO_ROW } from '../../../../src/client/dispatch/operation-table.js';
 import { ShardQueues, type ShardQueue } from '../../../../src/client/dispatch/shard-queues.js';
 
-type Kind = 'get' | 'set' | 'transaction' | 'clear';
+type Kind = 'get' | 'set' | 'transaction' | 'clear' | 'scan';
 
 function operation(kind: Kind, key: string, fields: Partial<ClientOperation> = {}): ClientOperation {
   return {
@@ -332,13 +332,40 @@ describe('slots that move', () => {
   });
 });
 
-it('a barrier holds back later operations, and its own go before them', () => {
+it.each([
+  ['clear', {}],
+  ['scan', {}],
+  ['transaction', { otherKeys: [encodeUtf8('a')] }],
+] as const)('a %s does not overtake writes that are about to join its queue', (kind, fields) => {
   const client = new Client();
-  client.call('set', 'a');
+  client.splitAt(8192);
+  const first = client.call('set', 'a');
+  expect(client.send('one')).toEqual(['set a']);
+  // A merge: the key a joins the key b.
+  client.splitAt(16_384);
+  const second = client.call('set', 'a');
+  client.call('transaction', 'b', { otherKeys: [encodeUtf8('c')] });
+  client.call(kind, 'b', fields);
+  expect(client.send('one')).toEqual(['transaction b']);
+  client.queues.release(first);
+  client.remap();
+  expect(client.send('one')).toEqual(['set a']);
+  client.queues.release(second);
+  expect(client.send('one')).toEqual([`${kind} b`]);
+});
+
+it('a barrier holds back later operations, and its own wait for the answers to earlier ones in any queue', () => {
+  const client = new Client();
+  client.splitAt(8192);
+  const earlier = client.call('set', 'a');
   const barrier = client.queues.raiseBarrier();
   client.call('set', 'b');
   client.call('clear', 'c', { barrier });
-  expect(client.send('one')).toEqual(['set a', 'clear c']);
+  expect(client.send('one')).toEqual(['set a']);
+  client.refuse(earlier, 'STALE_MAP');
+  expect(client.send('one')).toEqual(['set a']);
+  client.queues.release(earlier);
+  expect(client.send('one')).toEqual(['clear c']);
   client.queues.lowerBarrier(barrier);
   expect(client.send('one')).toEqual(['set b']);
 });
