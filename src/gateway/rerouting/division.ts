@@ -24,6 +24,7 @@ import {
   COMMAND_HEADER_BYTES,
   databaseOf,
   EncodedArguments,
+  encodeForKey,
   finishTransaction,
   firstKeyAt,
   isScript,
@@ -33,7 +34,9 @@ import {
   lastKeyAt,
   nestedCommandsOf,
   putArray,
+  putDatabase,
   putInt,
+  putTable,
   putValue,
   readCall,
   readDigest,
@@ -45,12 +48,15 @@ import {
   WRITER_DATABASE,
   type Command,
   type Join,
+  type Wait,
 } from '../../kv/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { ResultSink } from '../pending-commands.js';
 
-/** Tag and count of an array. */
+/** Tag and count of an array or a table. */
 const ARRAY_HEAD_BYTES = 5;
+/** Each piece of an XREAD repeats its options. This is enough for the 4,096 streams that a new one may read across shards. */
+const STREAM_ARGUMENTS_MAX = 4 * 4096;
 /** With placements, the same key may have another slot there. */
 const USE_OTHER_DATABASE = ['move', 'copy'];
 
@@ -104,6 +110,8 @@ export function divide(request: Uint8Array, origin: Origin, map: ShardMap): Divi
   // The front end has asked other shards too, so only it can tell what is left to do.
   if (isOnAllKeys(parsed)) return hasSameKeys(origin, map) ? whole(origin.slot, request) : 'otherKeys';
   const division = divideCommand(parsed, origin, map);
+  if (division === 'severalShards' && parsed.command?.name === 'xread' && origin.sink.divides !== undefined)
+    return divideStreamRead(parsed, parsed.command, map);
   if (typeof division === 'string' || !isScript(request[0] as number)) return division;
   const { slot } = division.pieces[0] as Piece;
   return map.shardIdOfSlot(slot) === origin.shard ? division : whole(slot, withText(request, origin));
@@ -178,6 +186,32 @@ function divideCommand(parsed: Parsed, origin: Origin, map: ShardMap): Division 
     pieces: writers.map((w, group) => ({ slot: groupSlots[group] as Slot, request: w.view() })),
     join: (results) => joinResults(join, results, groupOf),
   };
+}
+
+/** Reads each stream by itself, as the front end does for streams in several shards. It has checked the arguments. */
+function divideStreamRead(
+  { request, keys, args }: Parsed,
+  command: Command,
+  map: ShardMap,
+): Division | Indivisible {
+  const encoded = new EncodedArguments().read(request, CALL_HEAD_BYTES, request.length);
+  const wait = command.waitOf?.(encoded) as Wait;
+  if (keys.length * wait.firstAt > STREAM_ARGUMENTS_MAX) return 'severalShards';
+  const pieces = slotsOf(keys, map).map((slot, index) => {
+    const w = new ByteWriter(64);
+    encodeForKey(w, command, encoded, wait, wait.firstAt + index, args.at(index - keys.length) as Uint8Array);
+    putDatabase(w.buffer, 0, databaseOf(request, 0));
+    return { slot, request: w.view() };
+  });
+  const join = (results: readonly Uint8Array[]): Uint8Array => {
+    const tables = results.filter(([tag]) => tag === Tag.table);
+    if (tables.length === 0) return results[0] as Uint8Array;
+    const w = new ByteWriter(256);
+    putTable(w, tables.length);
+    for (const table of tables) w.bytes(table, ARRAY_HEAD_BYTES, table.length);
+    return w.view();
+  };
+  return { pieces, join };
 }
 
 /** A script without keys runs where its database, or the first argument with a placed prefix, is placed. */

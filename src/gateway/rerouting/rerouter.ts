@@ -88,6 +88,8 @@ interface HeldRequest {
   /** The map by which `division` was made. */
   map: ShardMap | null;
   division: Division | Indivisible;
+  /** The shard of each piece. */
+  shards: readonly GroupId[];
   /** The sealed shard that it waits for. This saves parsing it at every poll. */
   sealedBy: ShardView | undefined;
 }
@@ -228,6 +230,7 @@ export class Rerouter {
       refusedTag,
       map: null,
       division: 'otherKeys',
+      shards: [],
       sealedBy: undefined,
     });
     table.setRerouted(row);
@@ -290,13 +293,17 @@ export class Rerouter {
     if (this.mayGetRefusals(counts)) return;
     if (!detour.isSorted) held.sort((a, b) => a.sequence - b.sequence);
     detour.isSorted = true;
+    const waitingShards = new Set<GroupId>();
+    let keptCount = 0;
     // A command that is answered here may make its connection submit the next one, which is appended.
     for (const [index, next] of held.entries()) {
-      const progress = this.send(next);
-      if (progress === 'done') continue;
-      held.splice(0, progress === 'blocked' ? index : index + 1);
-      return;
+      const progress = this.send(next, waitingShards);
+      if (progress === 'skipped' || progress === 'blocked') held[keptCount++] = next;
+      if (progress === 'skipped') for (const shard of next.shards) waitingShards.add(shard);
+      else if (progress !== 'done') return void held.splice(keptCount, index + 1 - keptCount);
     }
+    held.length = keptCount;
+    if (keptCount > 0) return;
     this.detours.delete(counts);
     counts.heldFrom = NEVER;
   }
@@ -311,8 +318,14 @@ export class Rerouter {
     return false;
   }
 
-  /** `awaited`: the command was sent, and the next one has to wait for its answer. */
-  private send(held: HeldRequest): 'done' | 'awaited' | 'blocked' {
+  /**
+   * `awaited`: the command was sent, and the next one has to wait for its answer. `skipped`: it waits for a shard's tag, or behind a
+   * command that does, in one of `waitingShards`. That shard may be down, so commands for other shards go on.
+   */
+  private send(
+    held: HeldRequest,
+    waitingShards: ReadonlySet<GroupId>,
+  ): 'done' | 'awaited' | 'skipped' | 'blocked' {
     const { table, answers, replace } = this.deps;
     const { map } = this;
     const row = table.rowOf(held.handle);
@@ -323,9 +336,14 @@ export class Rerouter {
     }
     const { shard, keys } = table.viewOf(row) as ShardView;
     const sink = table.sinkOf(row);
-    if (held.map !== map)
-      held.division = divide(held.request, { shard, keys, slot: table.slotOf(row), sink }, map);
-    held.map = map;
+    if (held.map !== map) {
+      const divided = divide(held.request, { shard, keys, slot: table.slotOf(row), sink }, map);
+      held.map = map;
+      held.division = divided;
+      held.shards =
+        typeof divided === 'string' ? [] : divided.pieces.map(({ slot }) => map.shardIdOfSlot(slot));
+    }
+    for (const each of held.shards) if (waitingShards.has(each)) return 'skipped';
     const { division } = held;
     if (division === 'severalShards') {
       answers.answer(row, SEVERAL_SHARDS, 0, SEVERAL_SHARDS.length);
@@ -334,7 +352,7 @@ export class Rerouter {
     if (division === 'otherKeys') return this.failStale(held);
 
     const { pieces, join } = division;
-    const views = pieces.map(({ slot }) => this.viewOf(map.shardIdOfSlot(slot)));
+    const views = held.shards.map((each) => this.viewOf(each));
     const hasRefused = (view: ShardView): boolean =>
       pieces.length === 1 && view.shard === shard && view.tag === held.refusedTag;
     const verdicts = pieces.map(({ request }, index) => {
@@ -347,7 +365,7 @@ export class Rerouter {
     if (refusing.some(({ openedAt }) => openedAt !== NEVER)) return this.failStale(held);
     for (const view of refusing) this.ask(view);
     held.sealedBy = refusing.find(({ next }) => next !== null);
-    if (refusing.length > 0) return 'blocked';
+    if (refusing.length > 0) return refusing.every(({ tag }) => tag === 0) ? 'skipped' : 'blocked';
 
     const token = table.tokenOf(row);
     const joined = join === null ? null : new JoinedResult(sink, token, division);

@@ -221,6 +221,28 @@ test('commands wait for the map when the shard is ahead of it', () => {
   expect(c.results).toEqual([1n]);
 });
 
+test('a shard that does not report its tag holds back only the commands that share a shard with its own', () => {
+  const [w, c] = [new World(), new Connection('commands')];
+  const serveFirstShard = (): void => {
+    for (let round = 0; round < 12; round++) {
+      w.run(0.01);
+      while (w.node(1).replica(1).handed.length > 0) w.runNext(1);
+    }
+  };
+  w.setMap(2, LOW, HIGH);
+  w.send(c, MOVES, call('incr', MOVES));
+  w.send(c, STAYS, call('incr', STAYS));
+  serveFirstShard();
+  w.send(c, STAYS, call('incr', STAYS));
+  w.send(c, STAYS, call('mset', STAYS, 10, MOVES, 20));
+  w.send(c, STAYS, call('incr', STAYS));
+  w.send(c, MOVES, call('incr', MOVES));
+  serveFirstShard();
+  expect([...c.results]).toEqual([undefined, 1n, 2n]);
+  w.serve();
+  expect(c.results).toEqual([1n, 1n, 2n, 'OK', 11n, 21n]);
+});
+
 test('requests are divided as their front end allows, and a script gets its text for the new shard', () => {
   const w = new World();
   const [free, strict, generic] = [
@@ -257,6 +279,19 @@ test('requests are divided as their front end allows, and a script gets its text
     '!STALE_MAP 0',
   ]);
   expect([strict.results, generic.results]).toEqual([['-severalShards'], ['-severalShards']]);
+});
+
+test('a read of several streams is divided, and keeps their order', () => {
+  const [w, c] = [new World(), new Connection('commands')];
+  w.seal();
+  for (const key of [MOVES, STAYS]) w.send(c, key, call('xadd', key, '1-1', 'f', key));
+  w.send(c, MOVES, call('xread', 'count', 1, 'streams', MOVES, '{a}absent', STAYS, 0, 0, 0));
+  w.send(c, MOVES, call('xread', 'streams', MOVES, STAYS, '1-1', '$'));
+  w.serve();
+  w.setMap(2, LOW, HIGH);
+  w.serve();
+  const streamOf = (key: string): unknown[] => [`$${key}`, [['$1-1', ['$f', `$${key}`]]]];
+  expect(c.results.slice(2)).toEqual([[...streamOf(MOVES), ...streamOf(STAYS)], null]);
 });
 
 test('a write of which only a part was applied has an unknown outcome', () => {
