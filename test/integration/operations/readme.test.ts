@@ -31,10 +31,11 @@ const jobs: Running[] = [];
 let flags: string[];
 
 beforeAll(async () => {
-  const free = await freePorts(NODES * Object.keys(BASES).length + 1);
-  ports.set(WEB_SERVER, `${free.at(-1)}`);
-  // The node that the reader adds derives its other ports from this one, so all of them are free ones.
-  ports.set('7603', '0');
+  const free = await freePorts(NODES * Object.keys(BASES).length + 5);
+  const [web, grpc, peer, resp, http] = free.slice(-5);
+  ports.set(WEB_SERVER, `${web}`);
+  // The node that the reader adds would derive its other ports from this one, and those may be taken.
+  ports.set('7603', `${grpc} --peer 127.0.0.1:${peer} --resp 127.0.0.1:${resp} --http 127.0.0.1:${http}`);
   flags = Object.entries(BASES).flatMap(([flag, base], kind) => {
     for (let i = 0; i < NODES; i++) ports.set(`${base + i}`, `${free[kind * NODES + i]}`);
     return [flag, `${free[kind * NODES]}`];
@@ -93,7 +94,10 @@ async function runRecipe(program: string): Promise<void> {
 async function type(shell: Running, commands: string): Promise<void> {
   shell.out = '';
   shell.process.stdin?.write(`${withOwnPorts(commands)}echo ${BLOCK_END}\n`);
-  await shell.untilPrinted(`${BLOCK_END}\n`);
+  // If a command fails, the shell ends, but the jobs that it has started keep its output open.
+  const isOver = (): boolean => shell.out.includes(`${BLOCK_END}\n`) || shell.process.exitCode !== null;
+  await until(isOver, `the end of ${commands}`);
+  expect(shell.process.exitCode, `${commands}${shell.out}${shell.err}`).toBeNull();
   expect(shell.out, commands).toContain(printedBy(commands).trimEnd());
 }
 
