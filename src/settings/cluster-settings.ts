@@ -246,7 +246,7 @@ export const CLUSTER_SETTINGS = {
     read: timeBetween(10, 5000),
   },
   'shards.copyBytesPerSecondMax': {
-    help: 'how fast a split, merge or placement copies keys to their new shard',
+    help: 'how fast a split, merge or placement may copy keys to their new shard; under load it slows down to as little as 1/32 of this',
     fallback: '32mb',
     accepts: 'a size of at least 1kb, such as 32mb',
     read: (text) => {

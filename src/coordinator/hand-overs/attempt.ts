@@ -54,6 +54,9 @@ const BUSY_PACE = { copyBytes: 32 * 1024, restRatio: 3 };
 const IDLE_PACE = { copyBytes: 128 * 1024, restRatio: 1 };
 /** The sources count as idle when none of the copied keys has changed for this long. */
 const IDLE_AFTER_MS = 1000;
+/** If rounds are slow, the batches grow up to this size, so that the copy keeps this part of the allowed speed. */
+const COPY_BYTES_MAX = 512 * 1024;
+const LEAST_SPEED_RATIO = 1 / 32;
 /** At a low speed the batches are smaller, so that the copy is steady. */
 const ROUNDS_PER_SECOND = 50;
 /** Sources that are read in one round while none is sealed. */
@@ -234,9 +237,11 @@ export class Attempt {
       () => sources[this.nextSource++ % sources.length] as Participant,
     );
     const pace = beganAtMs - (this.changedAtMs ??= beganAtMs) < IDLE_AFTER_MS ? BUSY_PACE : IDLE_PACE;
-    const copyBytes = Math.min(
-      pace.copyBytes,
-      Math.ceil(ports.settings().copyBytesPerSecondMax / ROUNDS_PER_SECOND),
+    const { copyBytesPerSecondMax } = ports.settings();
+    const roundMs = this.lastCopy.bytes === 0 ? 0 : beganAtMs - this.lastCopy.beganAtMs;
+    const leastBytes = Math.min(COPY_BYTES_MAX, (copyBytesPerSecondMax * LEAST_SPEED_RATIO * roundMs) / 1000);
+    const copyBytes = Math.ceil(
+      Math.min(Math.max(pace.copyBytes, leastBytes), copyBytesPerSecondMax / ROUNDS_PER_SECOND),
     );
     this.readAll(round, isPaused || isThrottled ? 0 : copyBytes, () =>
       this.writeAll(() => {

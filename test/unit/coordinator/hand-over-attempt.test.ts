@@ -106,6 +106,25 @@ it('a higher speed takes effect during the wait after a large value', () => {
   expect(world.nowMs).toBeLessThan(6000);
 });
 
+it('a copy from a busy shard is gentle, but keeps 1/32 of the allowed speed if rounds are slow', () => {
+  const secondsFor = (copyBytesPerSecondMax: number, delayMs: number): number => {
+    const world = new World();
+    for (let i = 0; i < 8192; i++) world.source.run(cmd.set(`{a}${i}`, 'v'.repeat(1000)));
+    const write = (): void => {
+      for (let i = 0; i < 8192; i += 64) world.source.run(cmd.set(`{a}${i}`, 'v'));
+      world.after(500, write);
+    };
+    write();
+    Object.assign(world, { copyBytesPerSecondMax, delayMsOf: () => delayMs });
+    expect(world.run()).toBe('commit');
+    return world.nowMs / 1000;
+  };
+  // 8 MiB at 1 MiB per second. Batches of a fixed size would take 40 s.
+  expect(secondsFor(32 * 2 ** 20, 30)).toBeGreaterThan(7);
+  expect(secondsFor(32 * 2 ** 20, 30)).toBeLessThan(10);
+  expect(secondsFor(96 * 2 ** 20, 30)).toBeLessThan(4);
+});
+
 it('a batch that takes longer than the first deadline arrives', () => {
   const world = withLargeValue();
   world.delayMsOf = (_, bytes) => bytes / 20;
