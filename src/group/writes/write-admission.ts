@@ -338,7 +338,7 @@ export class WriteAdmission implements CommandSink {
   private judge({ sinceMs }: WaitingBatch): 'admitted' | 'waits' | ErrorReason {
     const { reservations, isSettled } = this;
     const { budget, evictor } = this.memory as MachineMemory;
-    if (isTooLarge(budget)) return 'TOO_LARGE';
+    if (isTooLarge(budget)) return this.isBudgetTemporary ? 'OUT_OF_MEMORY' : 'TOO_LARGE';
     const fits = reservations.excessBytes(growth.bytes) === 0 && reservations.excessItems(growth.items) === 0;
     this.waitsForCheckpoint = fits && reservations.isPinnedExcess(growth.bytes);
     if (isSettled && fits && !this.waitsForCheckpoint) return 'admitted';
@@ -357,9 +357,14 @@ export class WriteAdmission implements CommandSink {
     return 'OUT_OF_MEMORY';
   }
 
+  /** A hand-over borrows memory from all shards, so a write that exceeds the whole budget now may fit afterward. */
+  private get isBudgetTemporary(): boolean {
+    return this.host.clock.monoMs() < this.expectsBudgetUntilMs;
+  }
+
   private get mayBudgetGrow(): boolean {
     const { budget, hasPlacedKeys } = this.memory as MachineMemory;
-    const isExpected = hasPlacedKeys || this.host.clock.monoMs() < this.expectsBudgetUntilMs;
+    const isExpected = hasPlacedKeys || this.isBudgetTemporary;
     return isExpected && budget.version > this.finalBudgetVersion;
   }
 
