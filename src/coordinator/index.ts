@@ -50,4 +50,5 @@ export {
   SPREAD_BYTES_RATIO,
   SPREAD_LOAD_RATIO,
   STEPS_PER_WINDOW,
+  tooLargeBytes,
 } from './balancing/shard-history.js';

@@ -67,6 +67,8 @@ export interface Copy {
   readonly targets: readonly GroupId[];
   /** The part of the sources' keys that is expected to be copied; 0 if that is unknown, or the copy is over. */
   readonly ratio: number;
+  /** The part of a node's limit that caches may have to evict for the copy. By default there is no such bound. */
+  readonly evictedRatioMax?: number;
   /**
    * The first reports since the copy began. A cache fills whatever it is given, including the room for the copy, so what it has
    * gained since then is served after the copy.
@@ -412,11 +414,17 @@ export function whyCopyDoesNotFit(inputs: ShareInputs & { readonly copy: Copy })
       const copied = strays + sumOf(needs.map(({ comingKept }) => comingKept));
       const others = sumOf(needs.map(({ kept }) => kept)) - strays;
       const room = Math.max(0, limit / (1 + HEADROOM_RATIO) - others);
-      if (limit === 0 || copied <= room) continue;
-      return (
-        `node ${node} needs about ${d.describe(copied)} for a second copy of the keys that move, and has room for ` +
-        `${d.describe(room)}: raise ${d.setting}, move fewer slots, or put the target on other nodes`
-      );
+      if (limit === 0) continue;
+      if (copied > room) {
+        return (
+          `node ${node} needs about ${d.describe(copied)} for a second copy of the keys that move, and has room for ` +
+          `${d.describe(room)}: raise ${d.setting}, move fewer slots, or put the target on other nodes`
+        );
+      }
+      const cached = sumOf(needs.map((need) => need.evictable + need.gained + need.comingEvictable));
+      const evicted = others + copied + cached - limit;
+      if (evicted > limit * (copy.evictedRatioMax ?? Infinity))
+        return `node ${node} would have to evict about ${d.describe(evicted)} for the copy: raise ${d.setting}, or add nodes`;
     }
   }
   return null;

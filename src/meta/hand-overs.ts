@@ -78,8 +78,9 @@ function wantedOf(request: Partial<WantedHandOver>): WantedHandOver {
     nodes = [],
     placements = null,
     isForced = false,
+    isAutomatic = false,
   } = request;
-  return { source, target, slots, nodes, placements, isForced };
+  return { source, target, slots, nodes, placements, isForced, isAutomatic };
 }
 
 /** Check `handOverProblem` first: slots that don't exist can't be encoded. */
@@ -309,6 +310,7 @@ function createTarget(state: MetaState, plan: HandOverPlan, nowMs: WallMs): Meta
     ...firstMembers(plan.handOver.nodes.map((node, i) => ({ replica: i + 1, node }))),
     epoch: state.mapVersion + 1,
     foundingSlots: NO_SLOTS,
+    ...(plan.handOver.isAutomatic === true && { isAutomatic: true }),
   };
   const created = { ...state, nextShardId: id + 1, shards: [...state.shards, target] };
   return withProgress(created, plan, { phase: 'creating', target: id }, nowMs);

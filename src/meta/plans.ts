@@ -4,7 +4,7 @@
  *
  *   plan: u32 id | u8 kind | u8 state | u32 node | u64 begun ms | u64 ended ms | string16 note | u32 count | move…
  *         | u8 has hand-over | [wanted | u8 phase | u64 since ms | u64 epoch | u32 attempts | u8 is committed | string16 note]
- *   wanted: u32 source | u32 target | slots | u32 count | u32 node… | u8 is forced | u8 has placements | [placements]
+ *   wanted: u32 source | u32 target | slots | u32 count | u32 node… | u8 flags | u8 has placements | [placements]
  *   move: u32 group | u8 phase | u8 stays learner | u64 since ms | string16 note | replicas to add | replicas to drop
  *   replicas: u32 count | (u32 node | u32 replica)…
  */
@@ -126,6 +126,8 @@ export interface WantedHandOver {
   readonly placements: KeyPlacements | null;
   /** It may separate keys that have been used together. */
   readonly isForced: boolean;
+  /** A split by the balancer, which may undo it later. */
+  readonly isAutomatic?: boolean;
 }
 
 export interface HandOver extends WantedHandOver {
@@ -231,24 +233,31 @@ export function decodePlan(r: ByteReader): Plan {
   return { ...plan, handOver };
 }
 
+const FORCED = 1;
+const AUTOMATIC = 2;
+
 export function encodeWantedHandOver(w: ByteWriter, wanted: WantedHandOver): void {
   w.u32(wanted.source);
   w.u32(wanted.target);
   putSlots(w, wanted.slots);
   w.u32(wanted.nodes.length);
   for (const node of wanted.nodes) w.u32(node);
-  w.u8(wanted.isForced ? 1 : 0);
+  w.u8((wanted.isForced ? FORCED : 0) | (wanted.isAutomatic === true ? AUTOMATIC : 0));
   w.u8(wanted.placements === null ? 0 : 1);
   if (wanted.placements !== null) putPlacements(w, wanted.placements);
 }
 
 export function decodeWantedHandOver(r: ByteReader): WantedHandOver {
+  const [source, target, slots] = [r.u32(), r.u32(), readSlots(r)];
+  const nodes = listOf(r, PLACEMENTS_MAX, () => r.u32());
+  const flags = r.u8();
   return {
-    source: r.u32(),
-    target: r.u32(),
-    slots: readSlots(r),
-    nodes: listOf(r, PLACEMENTS_MAX, () => r.u32()),
-    isForced: r.u8() === 1,
+    source,
+    target,
+    slots,
+    nodes,
+    isForced: (flags & FORCED) !== 0,
+    ...((flags & AUTOMATIC) !== 0 && { isAutomatic: true }),
     placements: r.u8() === 0 ? null : readPlacements(r),
   };
 }

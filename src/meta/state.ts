@@ -7,7 +7,7 @@
  * | u8 has users | [users] | skipped requests | u32 nextShardId | u64 routingVersion | placements (base/key-placements.ts)
  * | [u32 routingChanges | u32 placementChanges], unless routingVersion is 0
  *
- *   shard: u32 id | slots | u32 initialClusterVersion | members | u64 epoch | u8 has founding slots | [slots] | u64 mergedAtMs
+ *   shard: u32 id | slots | u32 initialClusterVersion | members | u64 epoch | u8 flags | [founding slots] | u64 mergedAtMs
  *
  * An absent number is encoded as 0.
  */
@@ -77,6 +77,8 @@ export interface MetaShard extends GroupMembers, SlotRange {
   readonly foundingSlots?: SlotRange;
   /** When it handed over its last slots. */
   readonly mergedAtMs?: WallMs;
+  /** The balancer created it, and may merge it away. Other shards are the operator's choice. */
+  readonly isAutomatic?: boolean;
 }
 
 export interface MetaState extends MemoryState, CoordinationState {
@@ -127,6 +129,9 @@ export const EMPTY_META: MetaState = {
 const LAYOUT = 10;
 /** Limits what a malformed count can allocate. */
 const COUNT_MAX = 65_536;
+/** The flags of a shard. */
+const HAS_FOUNDING_SLOTS = 1;
+const IS_AUTOMATIC = 2;
 
 export function encodeMetaState(state: MetaState): Uint8Array {
   const w = new ByteWriter(1024);
@@ -151,7 +156,10 @@ export function encodeMetaState(state: MetaState): Uint8Array {
     w.u32(shard.initialClusterVersion);
     encodeMembers(w, shard);
     w.u64(shard.epoch ?? 0);
-    w.u8(shard.foundingSlots === undefined ? 0 : 1);
+    w.u8(
+      (shard.foundingSlots === undefined ? 0 : HAS_FOUNDING_SLOTS) |
+        (shard.isAutomatic === true ? IS_AUTOMATIC : 0),
+    );
     if (shard.foundingSlots !== undefined) putSlots(w, shard.foundingSlots);
     w.u64(shard.mergedAtMs ?? 0);
   }
@@ -195,13 +203,15 @@ export function decodeMetaState(bytes: Uint8Array): MetaState {
   const shards = list(r, (): MetaShard => {
     const shard = { id: r.u32(), ...readSlots(r), initialClusterVersion: r.u32(), ...decodeMembers(r) };
     const epoch = r.u64();
-    const foundingSlots = r.u8() === 0 ? null : readSlots(r);
+    const flags = r.u8();
+    const foundingSlots = (flags & HAS_FOUNDING_SLOTS) === 0 ? null : readSlots(r);
     const mergedAtMs = r.u64();
     return {
       ...shard,
       ...(epoch > 0 && { epoch }),
       ...(foundingSlots && { foundingSlots }),
       ...(mergedAtMs > 0 && { mergedAtMs }),
+      ...((flags & IS_AUTOMATIC) !== 0 && { isAutomatic: true }),
     };
   });
   const metaGroup = decodeMembers(r);

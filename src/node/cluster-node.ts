@@ -518,7 +518,7 @@ export class ClusterNode {
       gateway,
       events,
       shardUsage: () => this.monitor.shards.usage(),
-      whyCopyDoesNotFit: (state, wanted, ratio) => memory.handOver.whyDoesNotFit(state, wanted, ratio),
+      whyCopyDoesNotFit: (...copy) => memory.handOver.whyDoesNotFit(...copy),
       copyMemory: memory.handOver,
       succeed: (replica, successor, done) => lifecycle.succeed(replica, successor, done),
     }));
@@ -533,7 +533,7 @@ export class ClusterNode {
       leaderOf,
       bytesOf: (group) => memory.chargeOf(group),
       slotUsage,
-      whyCopyDoesNotFit: (state, wanted, ratio) => memory.handOver.whyDoesNotFit(state, wanted, ratio),
+      whyCopyDoesNotFit: (...copy) => memory.handOver.whyDoesNotFit(...copy),
       unserved: () => this.readiness.unserved(),
     }));
 

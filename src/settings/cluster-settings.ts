@@ -205,8 +205,8 @@ export const CLUSTER_SETTINGS = {
     read: timeBetween(3000, 3_600_000),
   },
   'shards.autoSplit': {
-    help: 'whether shards split and merge by themselves, by size and load',
-    fallback: OFF,
+    help: 'whether shards split and merge by themselves, by size and load; only shards that were split off automatically are merged',
+    fallback: 'on',
     ...oneOf(['on', OFF]),
   },
   'shards.splitBytes': {

@@ -74,6 +74,7 @@ export class ChangingCluster {
     for (let i = 0; i < 3; i++) await this.start();
     await this.ask('init', { shards, replicas: 3, waitMs: 30_000, allowFewer: false });
     await this.settled((cluster) => cluster.shards.every(({ leader }) => leader > 0));
+    await this.ask('config', { action: 'set', name: 'shards.autoSplit', value: 'off' });
   }
 
   /** The build's SDK, connected to all nodes that there are. */

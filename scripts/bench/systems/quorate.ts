@@ -56,6 +56,7 @@ export async function startCluster(
     folder,
   );
   await until(() => allAnswer(nodes.httpPorts, '/readyz'), 'the nodes are ready', START_MS_MAX);
+  await keepShards(context, nodes, folder);
   await untilLeadersStay(nodes);
   return nodes;
 }
@@ -81,7 +82,19 @@ export async function startSingle(
 ): Promise<RunningQuorate> {
   const nodes = await startNodes(context, folder, 1, () => ['--single', '--shards', String(shards), ...more]);
   await until(() => allAnswer(nodes.httpPorts, '/readyz'), 'the node is ready', START_MS_MAX);
+  await keepShards(context, nodes, folder);
   return nodes;
+}
+
+/** A benchmark's figures are for the number of shards that it asked for. */
+async function keepShards(context: BenchContext, nodes: RunningQuorate, folder: string): Promise<void> {
+  const words = ['config', 'set', 'shards.autoSplit', 'off', '--endpoint', `127.0.0.1:${nodes.grpcPorts[0]}`];
+  await context.children.run(
+    'quorate config',
+    [process.execPath, context.program, ...words],
+    START_MS_MAX,
+    folder,
+  );
 }
 
 async function startNodes(

@@ -45,7 +45,7 @@ export function define(init: Command, { cluster }: CommandSetup): void {
     )
     .option(
       '--shards <COUNT>',
-      'number of shards to start with; you can split them later',
+      'number of shards to start with; they split as they grow',
       countBetween(1, 4096),
       1,
     )

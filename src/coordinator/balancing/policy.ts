@@ -45,6 +45,7 @@ import {
   SPREAD_BYTES_RATIO,
   STEPS_PER_WINDOW,
   Streak,
+  tooLargeBytes,
   type LeaderReport,
   type ShardHistory,
 } from './shard-history.js';
@@ -67,6 +68,9 @@ const SPLIT_LEVEL_MIN = 1 / 4;
 /** Once balancing is under way, splits continue down to this, so that no node is left just below the level that starts them. */
 const SPLIT_UNTIL_RATIO = (EVEN_RATIO + UNEVEN_RATIO) / 2;
 
+/** A full cache would evict a third of its keys to split its only shard. Unasked, it evicts at most this part of a node's memory. */
+const EVICTED_RATIO_MAX = 1 / 10;
+
 /** `text` explains the decision with its figures. It names no keys. */
 export type BalanceDecision = { readonly text: string; readonly shard: GroupId } & (
   | { readonly kind: 'leaders'; readonly moves: readonly LeaderMove[] }
@@ -83,6 +87,7 @@ export type WhyCopyDoesNotFit = (
   state: MetaState,
   wanted: Pick<WantedHandOver, 'source' | 'target' | 'nodes'>,
   ratio: number,
+  evictedRatioMax: number,
 ) => string | null;
 
 /** What one decision is based on. */
@@ -330,13 +335,18 @@ function splitFirst(
     }
     const nodes = handOver.nodes.toSorted((a, b) => spread.levelOf(a) - spread.levelOf(b));
     const text = `splitting shard ${group} at slot ${point.slot}: ${why}`;
-    return { kind: 'handOver', handOver: { ...handOver, nodes, note: text }, shard: group, text };
+    return {
+      kind: 'handOver',
+      handOver: { ...handOver, nodes, note: text, isAutomatic: true },
+      shard: group,
+      text,
+    };
   }
   return null;
 }
 
 function obstacleOf(
-  { state, whyCopyDoesNotFit }: Round,
+  { state, settings, whyCopyDoesNotFit }: Round,
   { shard, usage }: ShardHistory,
   split: Omit<WantedHandOver, 'placements'>,
   point: SplitPoint,
@@ -347,18 +357,25 @@ function obstacleOf(
     state,
     split,
     point === usage.bySize ? 1 / 2 : slotCountOf(split.slots) / slotCountOf(shard),
+    // Near its size limit, a shard has no better option.
+    usage.bytes >= tooLargeBytes(settings) ? Infinity : EVICTED_RATIO_MAX,
   );
 }
 
-/** Merges the smallest pair of quiet neighbors. The smaller shard's keys move. */
+/**
+ * Merges the smallest pair of quiet neighbors that the balancer has split. The operator's shards stay, and so does the slot at which
+ * each of them begins. Otherwise the smaller shard's keys move.
+ */
 function merge(round: Round): BalanceDecision | null {
   const { settings, shards } = round;
   if (!mayHandOver(round)) return null;
   const quietMs = QUIET_WINDOWS * settings.loadWindowMs;
   const pairs = shards.slice(1).flatMap((right, at) => {
     const left = shards[at] as ShardHistory;
+    if (right.shard.isAutomatic !== true) return [];
     if (left.smallWithNext.lengthMs < quietMs || right.known.lengthMs < quietMs) return [];
-    const [target, source] = largerFirst(left, right) <= 0 ? [left, right] : [right, left];
+    const keepsLeft = left.shard.isAutomatic !== true || largerFirst(left, right) <= 0;
+    const [target, source] = keepsLeft ? [left, right] : [right, left];
     const sums = { bytes: left.usage.bytes + right.usage.bytes, load: left.load + right.load };
     return { target, source, ...sums, isTiny: left.tinyWithNext.lengthMs >= quietMs };
   });
@@ -367,8 +384,8 @@ function merge(round: Round): BalanceDecision | null {
     const others = shards.filter((shard) => shard !== source);
     if (!isTiny && emptyNodes(round, others).length > 0) continue;
     const { id, firstSlot, lastSlot } = source.shard;
-    if (round.whyCopyDoesNotFit(round.state, { source: id, target: target.shard.id, nodes: [] }, 1) !== null)
-      continue;
+    const wanted = { source: id, target: target.shard.id, nodes: [] };
+    if (round.whyCopyDoesNotFit(round.state, wanted, 1, EVICTED_RATIO_MAX) !== null) continue;
     const text = `merging shard ${id} into shard ${target.shard.id}: together they hold ${size(bytes)} and serve ${rate(load)}`;
     const handOver: NewHandOver = {
       kind: 'merge',

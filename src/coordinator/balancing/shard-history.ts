@@ -12,7 +12,7 @@ import {
 } from '../../base/index.js';
 import type { MetaShard, MetaState } from '../../meta/index.js';
 import type { ShardUsage, SplitPoint } from '../../ports/index.js';
-import { clusterSettingsOf } from '../../settings/index.js';
+import { clusterSettingsOf, type ClusterSettings } from '../../settings/index.js';
 import type { LoadSpread } from '../../topology/index.js';
 import { splitPoints } from '../planning/hand-over-requests.js';
 
@@ -23,6 +23,14 @@ const MERGE_RATIO = 1 / 4;
 /** A shard with this part of the limits for a split is split already if that gives an empty node a replica. */
 export const SPREAD_BYTES_RATIO = 1 / 16;
 export const SPREAD_LOAD_RATIO = 1 / 4;
+
+/** A gibibyte below the most that a shard can hold. */
+const WARNING_BYTES_MAX = 2.5 * 1024 ** 3;
+
+/** A shard of this size should have been split long ago. */
+export function tooLargeBytes({ splitBytes }: ClusterSettings): number {
+  return Math.min(2 * splitBytes, WARNING_BYTES_MAX);
+}
 
 export interface LeaderReport {
   readonly node: NodeId;

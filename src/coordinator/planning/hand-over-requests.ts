@@ -38,7 +38,7 @@ type RequestOf<Action> = Extract<HandOverRequest, { action: Action }>;
 export type SlotWeights = (slot: Slot) => number;
 
 /** A hand-over of slots, as opposed to one of placed keys. */
-export type SlotHandOver = Required<Omit<NewHandOver, 'placements' | 'routingVersion'>>;
+export type SlotHandOver = Required<Omit<NewHandOver, 'placements' | 'routingVersion' | 'isAutomatic'>>;
 
 /** `handOvers`: in the order in which they must run. Only a split into more than two parts has several. */
 export type HandOverDecision =

@@ -12,7 +12,7 @@ import {
   widestLink,
 } from '../../base/index.js';
 import { MEMORY_FACTORS, sumByPrefix, type PrefixCounts } from '../../kv/index.js';
-import { wantedReplicas, type MetaState } from '../../meta/index.js';
+import { shardWithId, wantedReplicas, type MetaState } from '../../meta/index.js';
 import type { Advice, AdviceResponse, ShardUsage, UsageResponse } from '../../ports/index.js';
 import {
   clusterSettingsOf,
@@ -23,9 +23,13 @@ import {
   rulesOf,
   type PrefixRule,
 } from '../../settings/index.js';
-import { SMALLER_PERCENT_MIN, SPREAD_BYTES_RATIO, SPREAD_LOAD_RATIO } from '../../coordinator/index.js';
+import {
+  SMALLER_PERCENT_MIN,
+  SPREAD_BYTES_RATIO,
+  SPREAD_LOAD_RATIO,
+  tooLargeBytes,
+} from '../../coordinator/index.js';
 import { shardAdvice } from './shard-advice.js';
-import { tooLargeBytes } from './shard-usage.js';
 
 const READS_MIN = 1000;
 /** Shares of the reads: the least gain of more memory, and the fewest misses of a prefix that are worth a word. */
@@ -104,9 +108,11 @@ function unsplitShards({ nodes, state }: Facts): Advice[] {
 }
 
 function splitsAndMerges({ nodes, state, windowMs }: Facts): Advice[] {
+  const settings = clusterSettingsOf(state);
   return shardAdvice({
     nodes,
-    settings: clusterSettingsOf(state),
+    settings,
+    mergesAutomatically: (id) => settings.splitsAutomatically && shardWithId(state, id)?.isAutomatic === true,
     replicas: wantedReplicas(state),
     windowMs,
     sizeText,

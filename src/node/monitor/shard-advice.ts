@@ -1,9 +1,13 @@
-/** Advice to split or merge shards, while the cluster doesn't do that by itself (docs/scaling.md). Pure. */
+/** Advice to split or merge shards, where the cluster doesn't do that by itself (docs/scaling.md). Pure. */
 import { EMPTY_BYTES, SLOT_COUNT, slotCountOf } from '../../base/index.js';
-import { SMALLER_PERCENT_MIN, SPREAD_BYTES_RATIO, SPREAD_LOAD_RATIO } from '../../coordinator/index.js';
+import {
+  SMALLER_PERCENT_MIN,
+  SPREAD_BYTES_RATIO,
+  SPREAD_LOAD_RATIO,
+  tooLargeBytes,
+} from '../../coordinator/index.js';
 import { SPLIT_PARTS_MAX, type Advice, type ShardUsage, type UsageResponse } from '../../ports/index.js';
 import type { ClusterSettings } from '../../settings/index.js';
-import { tooLargeBytes } from './shard-usage.js';
 
 const SHARDS_NAMED_MAX = 3;
 /** Up to this many shards for each node cost too little to merge any. */
@@ -18,13 +22,16 @@ export interface ShardFacts {
   readonly settings: ClusterSettings;
   readonly replicas: number;
   readonly windowMs: number;
+  /** Whether the balancer may merge this shard into the one before it. */
+  readonly mergesAutomatically: (shard: number) => boolean;
   readonly sizeText: (bytes: number) => string;
 }
 
 export function shardAdvice(facts: ShardFacts): Advice[] {
-  if (facts.settings.splitsAutomatically) return [];
   const shards = facts.nodes.flatMap((node) => node.shards).sort((a, b) => a.firstSlot - b.firstSlot);
-  const splits = shards.flatMap((shard) => splitAdvice(shard, facts));
+  const splits = facts.settings.splitsAutomatically
+    ? []
+    : shards.flatMap((shard) => splitAdvice(shard, facts));
   return [...splits.slice(0, SHARDS_NAMED_MAX), ...mergeAdvice(shards, facts)];
 }
 
@@ -54,7 +61,8 @@ function splitAdvice(usage: ShardUsage, { nodes, settings, replicas, sizeText }:
 }
 
 /** `shards`: in the order of their slots. */
-function mergeAdvice(shards: readonly ShardUsage[], { nodes, settings, windowMs }: ShardFacts): Advice[] {
+function mergeAdvice(shards: readonly ShardUsage[], facts: ShardFacts): Advice[] {
+  const { nodes, settings, windowMs } = facts;
   if (shards.length <= SHARDS_PER_NODE_MAX * nodes.length || windowMs < MEASURED_MS_MIN) return [];
   const areSmall = (a: ShardUsage, b: ShardUsage): boolean =>
     a.isMeasured &&
@@ -64,6 +72,7 @@ function mergeAdvice(shards: readonly ShardUsage[], { nodes, settings, windowMs 
   for (const [i, upper] of shards.entries()) {
     const lower = shards[i - 1];
     if (lower?.lastSlot !== upper.firstSlot - 1 || !areSmall(lower, upper)) continue;
+    if (facts.mergesAutomatically(upper.shard)) continue;
     const [kept, merged] = lower.bytes >= upper.bytes ? [lower, upper] : [upper, lower];
     const what = `they are small and nearly idle, and the cluster has more than ${SHARDS_PER_NODE_MAX} shards per node`;
     const next = 'merge them, since fewer shards batch writes better';

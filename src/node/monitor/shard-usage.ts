@@ -16,6 +16,7 @@ import {
   SPREAD_LOAD_RATIO,
   splitPointOf,
   STEPS_PER_WINDOW,
+  tooLargeBytes,
 } from '../../coordinator/index.js';
 import type { Gateway } from '../../gateway/index.js';
 import type { Replica } from '../../group/index.js';
@@ -25,14 +26,6 @@ import type { Clock, ShardUsage, SplitPoint } from '../../ports/index.js';
 import { clusterSettingsOf, type ClusterSettings } from '../../settings/index.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
 import { estimateSlotSizes } from './slot-sizes.js';
-
-/** A gibibyte below the most that a shard can hold. */
-const WARNING_BYTES_MAX = 2.5 * 1024 ** 3;
-
-/** A shard of this size should have been split long ago. */
-export function tooLargeBytes({ splitBytes }: ClusterSettings): number {
-  return Math.min(2 * splitBytes, WARNING_BYTES_MAX);
-}
 
 export interface ShardUsageDeps {
   readonly host: Pick<Host, 'all'>;

@@ -120,13 +120,18 @@ export class HandOverMemory implements CopyMemory {
     state: MetaState,
     wanted: Pick<WantedHandOver, 'source' | 'target' | 'nodes'>,
     ratio: number,
+    evictedRatioMax = Infinity,
   ): string | null {
     const id = wanted.target || nextShardIdOf(state);
     const members = firstMembers(wanted.nodes.map((node, i) => ({ replica: i + 1, node })));
     const created = wanted.target === 0 ? [{ id, ...NO_SLOTS, initialClusterVersion: 0, ...members }] : [];
     const inputs = this.deps.inputsOf({ ...state, shards: [...state.shards, ...created] });
     return (
-      inputs && whyCopyDoesNotFit({ ...inputs, copy: { sources: [wanted.source], targets: [id], ratio } })
+      inputs &&
+      whyCopyDoesNotFit({
+        ...inputs,
+        copy: { sources: [wanted.source], targets: [id], ratio, evictedRatioMax },
+      })
     );
   }
 

@@ -104,7 +104,9 @@ export class LoadModel {
     });
     this.prng = new Prng(seed);
     this.state = planGenesis({ clusterId: 'model', instances, shards, replicas });
-    for (const [name, value] of Object.entries(settings)) this.apply(encodeSetting(name, value));
+    // A test of moves keeps its shards, unless it asks for splits.
+    for (const [name, value] of Object.entries({ 'shards.autoSplit': 'off', ...settings }))
+      this.apply(encodeSetting(name, value));
     this.balancer = this.createBalancer();
   }
 
@@ -257,7 +259,7 @@ export class LoadModel {
   }
 
   private shardsAfter(plan: Plan): MetaShard[] {
-    const { source: from, target, slots, nodes } = must(plan.handOver, 'a hand-over');
+    const { source: from, target, slots, nodes, isAutomatic = false } = must(plan.handOver, 'a hand-over');
     const { shards } = this.state;
     const source = must(
       shards.find(({ id }) => id === from),
@@ -265,7 +267,13 @@ export class LoadModel {
     );
     if (plan.kind === 'split') {
       const members = firstMembers(nodes.map((node, i) => ({ node, replica: i + 1 })));
-      const created = { ...source, ...slots, ...members, id: must(shards.at(-1), 'a shard').id + 1 };
+      const created = {
+        ...source,
+        ...slots,
+        ...members,
+        isAutomatic,
+        id: must(shards.at(-1), 'a shard').id + 1,
+      };
       const others = shards.filter(hasSlots);
       return [
         ...others.map((shard) => (shard === source ? { ...shard, lastSlot: slots.firstSlot - 1 } : shard)),

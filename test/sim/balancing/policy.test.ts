@@ -1,9 +1,16 @@
 /** What the balancing policy does and leaves undone, in small modeled clusters. */
 import { expect, test } from 'vitest';
 import { must, SLOT_COUNT } from '../../../src/base/index.js';
+import { planHandOvers } from '../../../src/coordinator/planning/hand-over-requests.js';
 import { planToMigrate } from '../../../src/coordinator/index.js';
 import { areLeadersByLoad } from '../../../src/coordinator/planning/planner.js';
-import { encodeBeginPlan, encodePlanAction, encodeSetting, holdName } from '../../../src/meta/index.js';
+import {
+  encodeBeginHandOver,
+  encodeBeginPlan,
+  encodePlanAction,
+  encodeSetting,
+  holdName,
+} from '../../../src/meta/index.js';
 import { LoadModel, type ModelOptions } from './load-model.js';
 
 const MIB = 1024 ** 2;
@@ -172,11 +179,33 @@ test.each([
 );
 
 test('small shards do not merge if that would leave nodes empty and the data is worth spreading', () => {
-  const model = new LoadModel({ nodes: 6, shards: 4, settings: AUTO });
+  const model = new LoadModel({ nodes: 6, shards: 1, settings: AUTO });
+  model.setBytes(() => (3000 * MIB) / SLOT_COUNT);
+  model.run(30);
+  expect(model.shards).toHaveLength(4);
   model.setBytes(() => (100 * MIB) / SLOT_COUNT);
-  model.run(300);
+  expect(model.run(300).filter((text) => !text.startsWith('merging'))).toEqual([]);
   expect(model.shards).toHaveLength(2);
-  expect(model.decisions.filter((text) => !text.startsWith('merging'))).toEqual([]);
+});
+
+test('merges only undo automatic splits: the shards that the operator created stay as they were', () => {
+  const model = new LoadModel({ nodes: 3, shards: 4, settings: AUTO });
+  const request = { action: 'split', group: 1, at: 1000, parts: 2, nodes: [], force: false } as const;
+  const facts = { isAlive: () => true, isGivenUp: () => false, isAvoided: () => false };
+  const planned = planHandOvers(model.state, facts, request, () => 0);
+  model.apply(encodeBeginHandOver(must('handOvers' in planned ? planned.handOvers[0] : null, 'a split')));
+  expect(model.run(120)).toEqual([]);
+  const layout = (): number[][] =>
+    model.shards.map(({ id, firstSlot, lastSlot }) => [id, firstSlot, lastSlot]);
+  const chosen = layout();
+  expect(chosen).toHaveLength(5);
+  model.setBytes(() => 0.6 * MIB);
+  model.run(60);
+  expect(model.shards.length).toBeGreaterThan(10);
+  // The upper halves are larger, so it would be cheaper to keep them.
+  model.setBytes((slot) => slot / 100);
+  model.run(300);
+  expect(layout()).toEqual(chosen);
 });
 
 test('after an operator aborts an automatic split, the next one waits ten minutes', () => {

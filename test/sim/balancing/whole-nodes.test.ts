@@ -77,7 +77,6 @@ test('a hot replica is exchanged for an idle one, and the planner does not undo 
 test('one shard spreads to added nodes by its data, and merges back once the data is gone', () => {
   const world = new BalancedWorld(1, 3);
   world.set('shards.splitBytes', '4mb');
-  world.set('shards.autoSplit', 'on');
   const keys = world.fill('k', 400, 1000);
   const contents = world.contents(keys);
   world.run(15_000);
@@ -103,7 +102,6 @@ test('one shard spreads to added nodes by its data, and merges back once the dat
 test('a hot shard splits at the median of its load, and its halves get different leaders', () => {
   const world = new BalancedWorld(1, 4);
   world.set('shards.splitLoad', '300');
-  world.set('shards.autoSplit', 'on');
   const slotOf = (key: string): number => slotOfKey(Buffer.from(key));
   const keys = Array.from({ length: 400 }, (_, i) => `k${i}`).filter((key) => slotOf(key) < 4000);
   const leaders = () => world.shards.flatMap(({ id }) => world.cluster.leaders(id));

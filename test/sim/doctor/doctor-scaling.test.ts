@@ -4,6 +4,7 @@ import { DoctorWorld } from '../worlds/doctor-world.js';
 
 test('finding split_shard: a large shard is split into halves', async () => {
   const world = await DoctorWorld.settled(1, 1);
+  world.set('shards.autoSplit', 'off');
   world.set('shards.splitBytes', '1mb');
   world.fill('k', 300, 4000);
   await world.follow(await world.find('split_shard'));
@@ -12,6 +13,7 @@ test('finding split_shard: a large shard is split into halves', async () => {
 
 test('finding one_shard: once it holds enough data, it is split to use all nodes', async () => {
   const world = await DoctorWorld.settled(1, 2, { nodes: 4 });
+  world.set('shards.autoSplit', 'off');
   world.set('shards.splitBytes', '1mb');
   world.fill('k', 50, 4000);
   await world.follow(await world.find('one_shard'));

@@ -8,7 +8,6 @@ test('finding split_blocked: E229 a large shard whose scripts span slots splits 
   const world = await DoctorWorld.settled(1, 1);
   world.set('balance.windowMs', '3000');
   world.set('shards.splitBytes', '1mb');
-  world.set('shards.autoSplit', 'on');
   const runScript = (id: number): string => world.ask(['EVAL', SCRIPT, '1', 'bull:q:id', String(id)]).join();
   runScript(0);
   world.fill('k', 300, 4000);
@@ -32,6 +31,7 @@ test('finding split_blocked: E229 a large shard whose scripts span slots splits 
 
 test('finding shard_too_large: an alert comes long before the limit, although automatic splits are off', async () => {
   const world = await DoctorWorld.settled(1, 2);
+  world.set('shards.autoSplit', 'off');
   world.set('shards.splitBytes', '1mb');
   for (const prefix of ['a', 'b']) world.fill(prefix, 300, 4000);
   world.run(310_000);

@@ -277,6 +277,16 @@ describe('shares during a hand-over', () => {
     expect(merge.share(2)).toBeGreaterThan(2 * merge.share(1) * 0.95);
   });
 
+  it('refuse a copy for which a cache would evict more than was allowed', () => {
+    const split = new HandOver('split', 'cache');
+    const withRatio = (ratio: number): string | null =>
+      whyCopyDoesNotFit(Object.assign(split, { copy: { ...split.copy, ratio, evictedRatioMax: 0.1 } }));
+    expect(withRatio(0.5)).toMatch(
+      /^node 1 would have to evict about 2\d\.\d MiB for the copy: raise memory.max/,
+    );
+    expect(withRatio(0.09)).toBeNull();
+  });
+
   it('let a cache grow during the copy, as long as both fit', () => {
     const cluster = new HandOver('split', 'cache');
     const first = { ...(cluster.uses.get(1) as ShardUse), charge: MIB, evictableBytes: MIB };

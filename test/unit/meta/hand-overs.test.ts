@@ -1,8 +1,16 @@
-/** Commands for hand-overs that no coordinator of this build would send. */
+/** Details of the meta group's commands for hand-overs. The simulator tests their usual course. */
 import { expect, it } from 'vitest';
 
-import { KeyPlacements, SLOT_COUNT } from '../../../src/base/index.js';
-import { applyMetaCommand, encodeBeginHandOver, encodePlace } from '../../../src/meta/index.js';
+import { KeyPlacements, must, SLOT_COUNT } from '../../../src/base/index.js';
+import {
+  applyMetaCommand,
+  decodeMetaState,
+  encodeBeginHandOver,
+  encodeHandOverStep,
+  encodeMetaState,
+  encodePlace,
+  openHandOver,
+} from '../../../src/meta/index.js';
 import { makeState } from '../../support/loop/meta.js';
 
 it('keys cannot be placed in a slot that does not exist', () => {
@@ -14,4 +22,20 @@ it('keys cannot be placed in a slot that does not exist', () => {
   ];
   for (const command of commands)
     expect(applyMetaCommand(state, command).refusal).toBe('there is no slot 16384');
+});
+
+it.each([true, false])('a shard records whether the balancer split it off: %s', (isAutomatic) => {
+  const split = {
+    source: 1,
+    slots: { firstSlot: 8192, lastSlot: SLOT_COUNT - 1 },
+    nodes: [1, 2, 3],
+    isAutomatic,
+  };
+  const command = encodeBeginHandOver({ kind: 'split', note: '', ...split });
+  // The flags are followed only by the byte that says whether there are placements.
+  expect(command.at(-2)).toBe(isAutomatic ? 2 : 0);
+  const begun = decodeMetaState(encodeMetaState(applyMetaCommand(makeState(3, 1), command).state));
+  const { state } = applyMetaCommand(begun, encodeHandOverStep(must(openHandOver(begun), 'a plan'), 'start'));
+  const { shards } = decodeMetaState(encodeMetaState(state));
+  expect(shards.map((shard) => shard.isAutomatic === true)).toEqual([false, isAutomatic]);
 });
