@@ -5,6 +5,7 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { open, type FileHandle } from 'node:fs/promises';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
@@ -59,6 +60,22 @@ async function keepsItsPromises(store: BackupStore): Promise<void> {
 
 it('a folder has whole files or none', async () =>
   keepsItsPromises(await openStore(sandbox.path('new', 'folder'))));
+
+it('a folder syncs a large file as it grows, so that no burst of writes stalls the log of a node on that disk', async () => {
+  const store = await openStore(sandbox.path('growing'));
+  const anyFile = await open(import.meta.filename);
+  await anyFile.close();
+  const datasync = vi.spyOn(Object.getPrototypeOf(anyFile) as FileHandle, 'datasync');
+  const syncsBefore: number[] = [];
+  async function* chunks(): AsyncIterable<Uint8Array> {
+    for (let i = 0; i < 5; i++) {
+      syncsBefore.push(datasync.mock.calls.length);
+      yield* asChunks(new Uint8Array(2 * MIB));
+    }
+  }
+  await store.write('a/shard', chunks()).finally(() => datasync.mockRestore());
+  expect(syncsBefore).toEqual([0, 0, 1, 1, 2]);
+});
 
 it('H3 a folder on a full disk is called full, and has no file', async () => {
   mkdirSync(sandbox.path('full', 'a'), { recursive: true });

@@ -4,6 +4,11 @@ import { mkdir, open, readdir, rename, rm, rmdir, stat } from 'node:fs/promises'
 import path from 'node:path';
 
 const READ_BYTES = 256 * 1024;
+/**
+ * A file is synced as it grows. Otherwise the kernel collects it in memory, whatever the backup's rate, and writes it in one burst.
+ * A node on the same disk can't sync its log meanwhile, and gives up its leaderships after `raft.diskStallMs`.
+ */
+const UNSYNCED_BYTES_MAX = 4 * 1024 * 1024;
 
 export class FolderStore {
   readonly name: string;
@@ -36,7 +41,14 @@ export class FolderStore {
     await makeFolder(folder);
     const file = await open(temporary, 'w', 0o600);
     try {
-      for await (const chunk of chunks) await file.writeFile(chunk);
+      let unsyncedBytes = 0;
+      for await (const chunk of chunks) {
+        await file.writeFile(chunk);
+        unsyncedBytes += chunk.length;
+        if (unsyncedBytes < UNSYNCED_BYTES_MAX) continue;
+        await file.datasync();
+        unsyncedBytes = 0;
+      }
       await file.sync();
     } catch (error) {
       await rm(temporary, { force: true });
