@@ -8,6 +8,7 @@ import type { Host } from '../host/index.js';
 import type { Clock, Timers } from '../ports/index.js';
 import type { LeaderHints } from '../topology/index.js';
 import {
+  LANE_COUNT,
   Mark,
   PendingState,
   type CommandAnswers,
@@ -45,6 +46,7 @@ export class CommandRouter {
   private readonly rerouting = new Set<ShardRoute>();
   /** A command asks for its route several times in a row. */
   private lastRoute: ShardRoute | null = null;
+  private lastLane = 0;
   private isStepScheduled = false;
   private isStopped = false;
 
@@ -157,17 +159,33 @@ export class CommandRouter {
     const { nodeId, table, host, metrics, forwarder, sink } = this.deps;
     const { shard, target, via } = route;
     const handle = table.handleOf(row);
+    const lane = (table.sinkOf(row).unanswered.lane ||= this.nextLane());
     table.setSent(row, target);
     route.onSent();
     if (target !== nodeId) {
       metrics.forwards.inc();
-      forwarder.send(target, via, handle, shard, encodeHops(flags), table.deadlineOf(row), bytes, start, end);
+      forwarder.send(
+        target,
+        via,
+        handle,
+        shard,
+        encodeHops(flags),
+        table.deadlineOf(row),
+        bytes,
+        start,
+        end,
+        lane,
+      );
       return;
     }
     const replica = host.replica(shard) as Replica;
     this.deps.spans?.onSubmitted(handle, replica, flags);
-    if (isInLog(flags)) replica.submitWrite(bytes, start, end, sink, handle, flags);
-    else replica.submitRead(bytes, start, end, sink, handle, flags);
+    if (isInLog(flags)) replica.submitWrite(bytes, start, end, sink, handle, flags, lane);
+    else replica.submitRead(bytes, start, end, sink, handle, flags, false, lane);
+  }
+
+  private nextLane(): number {
+    return (this.lastLane = (this.lastLane % (LANE_COUNT - 1)) + 1);
   }
 
   /** The node that leads the shard, as far as this one knows; 0: unknown. */

@@ -1,6 +1,10 @@
 /** Metrics of the gateway and the forwarder. */
 import { OVERLOADED_HELP, type Counter, type Histogram, type MetricsRegistry } from '../base/index.js';
 
+/** After `conflict` and `rerouted` the node makes another attempt. */
+const ATTEMPT_OUTCOMES = ['committed', 'read', 'aborted', 'conflict', 'rerouted', 'unknown'] as const;
+export type AttemptOutcome = (typeof ATTEMPT_OUTCOMES)[number];
+
 export interface GatewayMetrics {
   readonly forwards: Counter;
   readonly forwardSuccess: Counter;
@@ -8,6 +12,8 @@ export interface GatewayMetrics {
   readonly forwardTimeouts: Counter;
   readonly forwardsRepeated: Counter;
   readonly rerouted: Counter;
+  readonly transactions: Readonly<Record<AttemptOutcome, Counter>>;
+  readonly transactionsResolved: (outcome: 'committed' | 'aborted') => Counter;
   readonly popsPutBack: Counter;
   readonly forwardsPassedOn: Counter;
   readonly forwardLatency: Histogram;
@@ -16,6 +22,12 @@ export interface GatewayMetrics {
 }
 
 export function createGatewayMetrics(registry: MetricsRegistry): GatewayMetrics {
+  const attempts = (outcome: AttemptOutcome): Counter =>
+    registry.counter(
+      'cross_shard_attempts_total',
+      'Attempts of transactions across shards that this node has driven',
+      { outcome },
+    );
   return {
     forwards: registry.counter('forward_total', 'Commands sent to the node that leads their shard'),
     forwardSuccess: registry.counter('forward_success_total', 'Forwarded commands that were answered'),
@@ -33,6 +45,15 @@ export function createGatewayMetrics(registry: MetricsRegistry): GatewayMetrics 
       'commands_rerouted_total',
       'Commands that a shard refused during a hand-over of keys, and that this node routed again',
     ),
+    transactions: Object.fromEntries(
+      ATTEMPT_OUTCOMES.map((outcome) => [outcome, attempts(outcome)]),
+    ) as GatewayMetrics['transactions'],
+    transactionsResolved: (outcome) =>
+      registry.counter(
+        'cross_shard_resolved_total',
+        'Parts of transactions across shards that a leader ended without their driver',
+        { outcome },
+      ),
     popsPutBack: registry.counter(
       'pops_put_back_total',
       "Pops that were undone because the reply couldn't be sent to the client",

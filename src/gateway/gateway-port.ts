@@ -56,6 +56,23 @@ export interface CommandGateway {
     flags?: number,
     span?: Span | null,
   ): void;
+  /**
+   * Runs a call, a script or a transaction whose keys may be in any shards, as one strictly serializable transaction
+   * (docs/decisions/0116-transactions-across-shards.md). The request has no flags, and is copied. Its result is the one that a single shard
+   * would give. It runs after the sink's earlier commands, and before its later ones.
+   *
+   * @param slots For a transaction: where each of its commands runs if it has no keys. A command on all keys of a shard fails with
+   *   `STALE_MAP` if keys move first.
+   */
+  submitAtomic(
+    request: Uint8Array,
+    slots: readonly Slot[] | null,
+    deadline: MonoMs,
+    sink: ResultSink,
+    token: number,
+    flags?: number,
+    span?: Span | null,
+  ): void;
   /** The sink's connection is closed: its results are dropped, and what its pops under way take is put back. */
   forget(sink: ResultSink): void;
   /** Gives each key its slot, by the present shard map. */

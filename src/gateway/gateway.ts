@@ -72,6 +72,8 @@ import { Pops } from './pops.js';
 import { Rerouter, type Replacement } from './rerouting/rerouter.js';
 import { mayGetSession, SessionWrites } from './session-writes.js';
 import { StrandedPops } from './stranded-pops.js';
+import { TransactionDriver, type SubmitStep } from './transactions/driver.js';
+import { TransactionResolver } from './transactions/resolver.js';
 
 /** How often routes are checked; only while commands wait for an answer. */
 const POLL_MS = 10;
@@ -93,6 +95,8 @@ export interface GatewayDeps {
   readonly metrics: GatewayMetrics;
   /** Drawn at random at every start, so that no answer to an earlier process of this node is taken for one to this process. */
   readonly firstBatch: number;
+  /** Drawn at random at every start: see `TransactionId.driver`. */
+  readonly driverId: number;
   /** Bytes of commands without an answer; past it `hasRoom` is false. */
   readonly inflightBytesMax: number;
   /** Why client writes are refused now (the disk is nearly full), or null. */
@@ -115,6 +119,8 @@ export class Gateway implements CommandGateway, CommandSink {
   readonly reroutes = true;
   /** To be polled by the node. */
   readonly strandedPops: StrandedPops;
+  /** To be polled by the node. */
+  readonly transactions: TransactionResolver;
   private readonly table = new PendingTable();
   private readonly answers: CommandAnswers;
   private readonly forwarder: ShardForwarder;
@@ -209,7 +215,25 @@ export class Gateway implements CommandGateway, CommandSink {
       sink: this,
       isGone: this.isGone,
     });
+    const submitStep: SubmitStep = (shard, request, deadline, sink, token, flags) =>
+      this.submitToShard(shard, request, 0, request.length, deadline, sink, token, flags);
+    const driver = new TransactionDriver({
+      clock,
+      timers,
+      metrics,
+      submit: submitStep,
+      driverId: deps.driverId,
+    });
+    this.transactions = new TransactionResolver({
+      replicas: () => deps.host.all(),
+      map: deps.map,
+      now,
+      submit: submitStep,
+      driver,
+      metrics,
+    });
     this.rerouter = new Rerouter({
+      driver,
       table,
       timers,
       now,
@@ -285,6 +309,24 @@ export class Gateway implements CommandGateway, CommandSink {
     this.submitTo(shard, null, 0, bytes, start, end, deadline, sink, token, flags, span, null);
   }
 
+  submitAtomic(
+    request: Uint8Array,
+    slots: readonly Slot[] | null,
+    deadline: MonoMs,
+    sink: ResultSink,
+    token: number,
+    flags = 0,
+    span: Span | null = null,
+  ): void {
+    const map = this.deps.map();
+    const shard = map.shardIdOfSlot(0);
+    this.rerouter.follow(map);
+    const row = this.addRow(shard, request, 0, request.length, deadline, sink, token, flags, span, null);
+    if (row < 0) return;
+    this.table.setRouting(row, this.rerouter.viewOf(shard), 0);
+    this.rerouter.holdAtomic(row, request, slots);
+  }
+
   /** Runs a command of the coordinator in a shard, whatever slots it has. `done` gets a copy of the result. */
   askShard(
     shard: GroupId,
@@ -297,6 +339,65 @@ export class Gateway implements CommandGateway, CommandSink {
       onResult: (_token, bytes, start, end) => done(copyBytes(bytes, start, end)),
     };
     this.submitToShard(shard, command, 0, command.length, this.deps.clock.monoMs() + waitMs, sink, 0);
+  }
+
+  /** Enters a new command into the table. Returns its row, or -1 if it is refused. */
+  private addRow(
+    shard: GroupId,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    deadline: MonoMs,
+    sink: ResultSink,
+    token: number,
+    givenFlags: number,
+    span: Span | null,
+    rerouted: Rerouted | null,
+  ): number {
+    const { table, answers } = this;
+    if (table.full) {
+      answers.refuseSoon(sink, token);
+      return -1;
+    }
+    const isWrite = isWriteOp(bytes[start] as number);
+    const asked = isWrite ? CommandFlag.write : givenFlags;
+    const sequence = rerouted === null ? ++this.lastSequence : rerouted.sequence;
+    const handle = table.add(sink, token, shard, asked, deadline, sequence, end - start);
+    const row = table.rowOf(handle);
+    if (rerouted !== null) {
+      table.mark(row, rerouted.marks);
+      this.spans?.add(handle, span);
+    } else if (span !== null) this.spans?.add(handle, span.child('route', shardAttributes(shard)));
+    if (!this.isPolling) this.startPolling();
+    if (shard < 0) {
+      answers.failSoon(handle, 'NOT_INITIALISED', 'this node does not know the shard map yet');
+      return -1;
+    }
+    if (end - start > ENCODED_COMMAND_BYTES_MAX) {
+      answers.failSoon(handle, 'TOO_LARGE', `it is over ${ENCODED_COMMAND_BYTES_MAX} bytes when encoded`);
+      return -1;
+    }
+    if (this.deps.isRestoring() && !isCoordinatorOp(bytes[start] as number)) {
+      answers.failSoon(handle, 'RESTORING', 'the cluster is being restored from a backup');
+      return -1;
+    }
+    const refusal = isWrite && !completesWrites(bytes[start] as number) ? this.deps.writeRefusal() : null;
+    if (refusal !== null) {
+      answers.failSoon(handle, refusal, 'this node is short of disk space');
+      return -1;
+    }
+    const readOnlyReason = isWrite ? this.deps.readOnlyReason() : null;
+    if (readOnlyReason !== null && isClientWrite(bytes, start, end)) {
+      answers.failSoon(handle, 'READ_ONLY', readOnlyReason);
+      return -1;
+    }
+    if (this.isStopped) {
+      answers.failSoon(handle, 'UNAVAILABLE', 'the node is stopping');
+      return -1;
+    }
+    if (isWrite && mayGetSession(bytes, start, end))
+      table.mark(row, marksOf(takingOf(bytes, start, end), givenFlags));
+    return row;
   }
 
   /** Without a `view` the command is never rerouted. */
@@ -314,52 +415,14 @@ export class Gateway implements CommandGateway, CommandSink {
     span: Span | null,
     rerouted: Rerouted | null,
   ): void {
-    const { table, answers, router } = this;
-    if (table.full) {
-      answers.refuseSoon(sink, token);
-      return;
-    }
-    const isWrite = isWriteOp(bytes[start] as number);
-    const asked = isWrite ? CommandFlag.write : givenFlags;
+    const { table, router } = this;
+    const asked = isWriteOp(bytes[start] as number) ? CommandFlag.write : givenFlags;
     // A read that takes any age doesn't wait behind writes: they may be waiting for a leader.
     const isOfAnyAge = maxStalenessMsOf(asked) >= ANY_STALENESS_MS;
     const flags = isOfAnyAge ? asked : sink.unanswered.withOrder(asked, shard);
-    const sequence = rerouted === null ? ++this.lastSequence : rerouted.sequence;
-    const handle = table.add(sink, token, shard, asked, deadline, sequence, end - start);
-    const row = table.rowOf(handle);
-    if (rerouted !== null) {
-      table.mark(row, rerouted.marks);
-      this.spans?.add(handle, span);
-    } else if (span !== null) this.spans?.add(handle, span.child('route', shardAttributes(shard)));
-    if (!this.isPolling) this.startPolling();
-    if (shard < 0) {
-      answers.failSoon(handle, 'NOT_INITIALISED', 'this node does not know the shard map yet');
-      return;
-    }
-    if (end - start > ENCODED_COMMAND_BYTES_MAX) {
-      answers.failSoon(handle, 'TOO_LARGE', `it is over ${ENCODED_COMMAND_BYTES_MAX} bytes when encoded`);
-      return;
-    }
-    if (this.deps.isRestoring() && !isCoordinatorOp(bytes[start] as number)) {
-      answers.failSoon(handle, 'RESTORING', 'the cluster is being restored from a backup');
-      return;
-    }
-    const refusal = isWrite && !completesWrites(bytes[start] as number) ? this.deps.writeRefusal() : null;
-    if (refusal !== null) {
-      answers.failSoon(handle, refusal, 'this node is short of disk space');
-      return;
-    }
-    const readOnlyReason = isWrite ? this.deps.readOnlyReason() : null;
-    if (readOnlyReason !== null && isClientWrite(bytes, start, end)) {
-      answers.failSoon(handle, 'READ_ONLY', readOnlyReason);
-      return;
-    }
-    if (this.isStopped) {
-      answers.failSoon(handle, 'UNAVAILABLE', 'the node is stopping');
-      return;
-    }
-    if (isWrite && mayGetSession(bytes, start, end))
-      table.mark(row, marksOf(takingOf(bytes, start, end), givenFlags));
+    const row = this.addRow(shard, bytes, start, end, deadline, sink, token, givenFlags, span, rerouted);
+    if (row < 0) return;
+    const handle = table.handleOf(row);
     // A read behind writes of its own connection goes through the log, whatever it asks for: so it sees them.
     const mayBeHere = !isInLog(flags) && isForAnyReplica(consistencyOf(flags));
     if (view !== null) {
@@ -567,7 +630,7 @@ export class Gateway implements CommandGateway, CommandSink {
       if (this.sessionWrites.onOverdue(row)) continue;
       const handle = table.handleOf(row);
       if (state === PendingState.rerouted) {
-        this.rerouter.failOverdue(row);
+        this.rerouter.onOverdue(row);
         continue;
       }
       if (state === PendingState.held) {

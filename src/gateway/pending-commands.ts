@@ -527,9 +527,9 @@ export interface ResultSink {
   readonly settlesPops?: true;
   /**
    * What may be divided if a hand-over puts its keys into several shards: commands such as MSET, or also transactions without
-   * watched keys. Anything else then gets `KvError.severalShards`.
+   * watched keys. Anything else then gets `KvError.severalShards`. With `atomic`, every request becomes a transaction across shards.
    */
-  readonly divides?: 'commands' | 'transactions' | undefined;
+  readonly divides?: 'commands' | 'transactions' | 'atomic' | undefined;
   /** For a script that was submitted without its text, and is rerouted to another shard. */
   scriptOf?(digest: string): Script | undefined;
   onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void;
@@ -549,6 +549,8 @@ export function isDefiniteFailure(bytes: Uint8Array, start: number): boolean {
 }
 
 const BUCKETS = 32;
+/** See `PendingCounts.lane`. */
+export const LANE_COUNT = 65_536;
 
 /**
  * Counts the commands of one connection (or stream) that have no answer yet, by shard. The counts decide what its next command
@@ -564,6 +566,8 @@ export class PendingCounts {
   firstRow = -1;
   /** New commands are held unless their shard's `openedAt` is below this. */
   heldFrom = NEVER;
+  /** Tells leaders which commands must stay behind one that waits for a lock. Connections may share one. 0 until the first is sent. */
+  lane = 0;
   /** For each bucket the reads and the ordered commands. Made with the first command, so that idle connections are cheap. */
   private counters: Uint32Array | null = null;
 

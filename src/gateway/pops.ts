@@ -7,6 +7,7 @@ import {
   appendPutBack,
   beginCommand,
   hasElements,
+  isLockedResult,
   keyOfUndo,
   Op,
   readPutBackResult,
@@ -188,7 +189,9 @@ class PutBackQueue implements ResultSink {
     const counts = readPutBackResult(bytes, start, end, sent.length);
     if (counts !== null) deps.putBack.inc(counts.undoneCount);
     // The outcome is unknown only after the session has ended. The shard then redelivers what it has recorded.
-    const doneCount = counts?.doneCount ?? (isDefiniteFailure(bytes, start) ? 0 : sent.length);
+    const doneCount =
+      counts?.doneCount ??
+      (isDefiniteFailure(bytes, start) || isLockedResult(bytes, start) ? 0 : sent.length);
     // A shard is retired only when it has no recorded pop left.
     const isRetired = deps.map().shard(this.shard) === null;
     for (const [i, pop] of sent.entries()) {

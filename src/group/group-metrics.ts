@@ -37,6 +37,8 @@ export interface GroupMetrics {
   readonly evicted: (reason: 'memory' | 'items') => Counter;
   readonly evictedByRules: Counter;
   readonly redelivered: Counter;
+  readonly lockWaits: Counter;
+  readonly lockTimeouts: Counter;
   readonly feedResyncs: (reason: 'too_old' | 'other_history') => Counter;
   readonly snapshotStreamBytes: (direction: 'in' | 'out') => Counter;
   readonly migrationBytes: Counter;
@@ -95,6 +97,14 @@ export function createGroupMetrics(registry: MetricsRegistry): GroupMetrics {
     redelivered: registry.counter(
       'pops_redelivered_total',
       "Pops that were undone because their client's node went silent",
+    ),
+    lockWaits: registry.counter(
+      'lock_conflicts_total',
+      'Commands that met a lock of a transaction across shards',
+    ),
+    lockTimeouts: registry.counter(
+      'lock_timeouts_total',
+      'Commands that failed because a key stayed locked for too long',
     ),
     evicted: (reason) =>
       registry.counter(

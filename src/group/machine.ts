@@ -16,6 +16,7 @@ import type {
   Rule,
   SessionPops,
   ShardRules,
+  ShardTransactions,
   ValueLengths,
   ReadOnlyMode,
   ReadStatus,
@@ -113,6 +114,9 @@ export interface Machine extends StateMachine {
   setSampler?(sampler: KeySampler | null): void;
   /** Pops that may have to be redelivered, by session. Absent for the meta group. */
   readonly unsettledPops?: ReadonlyMap<number, SessionPops>;
+  /** The shard's share of the transactions across shards, and the hash of its keys. Absent for the meta group. */
+  readonly transactions?: ShardTransactions;
+  hash?(bytes: Uint8Array, start: number, end: number): number;
   /** Absent if the machine keeps no items that could be evicted. */
   readonly memory?: MachineMemory;
 }

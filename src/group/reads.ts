@@ -15,7 +15,7 @@ import {
   type Term,
   type WallMs,
 } from '../base/index.js';
-import type { ReadStatus } from '../kv/index.js';
+import { isLockedResult, type ReadStatus } from '../kv/index.js';
 import type { Entry, ReadOutcome } from '../raft/index.js';
 import {
   answerInternalError,
@@ -595,6 +595,8 @@ export interface TimeReadQueue {
  * read (a "time read") waits at the leader until that entry is applied, and a replica that does not lead
  * refuses it, which sends it to the leader.
  *
+ * The same goes for a read that meets a lock: only the leader can hold it (lock-queue.ts).
+ *
  * A long read pauses, and continues in later turns. The state doesn't change meanwhile (entry-applier.ts).
  *
  * Invariants: reads of a connection are answered in their order, so later ones wait behind a time read and
@@ -692,7 +694,7 @@ export class ReadExecutor {
       } else if (usesLease && !readIndex.isLeaseValid(batch, clockMs)) {
         isLeaseLost = true;
         batch.answered = i;
-      } else if (status === 'done') {
+      } else if (status === 'done' && (leads || !isLockedResult(out.buffer, 0))) {
         if (!isRefusalFor(sink, out.buffer, 0)) sink.onResult(token, out.buffer, 0, out.length);
         else sink.onRefused(token, 'STALE_MAP', 0, batch.commands.buffer, start, end);
       } else if (leads) {

@@ -39,7 +39,7 @@ import type {
 import type { CheckpointMeta, CheckpointPointer } from '../storage/index.js';
 import { ApplyBatching } from './apply-batching.js';
 import { ChangeSubscriptions } from './change-subscriptions.js';
-import { CommandFlag, hasFlag, type CommandSink } from './commands.js';
+import { CommandFlag, hasFlag, isInLog, withFlag, type CommandSink } from './commands.js';
 import { EntryApplier, Membership } from './entry-applier.js';
 import type { HostServices } from './host-services.js';
 import { aheadOfMostClocks, LogClock, logMonoMs } from './log-clock.js';
@@ -54,6 +54,7 @@ import { snapshotMessage, type SnapshotOffer, type SnapshotTarget } from './snap
 import { ExpiryReaper, Redelivery, RuleUpkeep } from './writes/upkeep.js';
 import { WriteAdmission } from './writes/write-admission.js';
 import { Proposals, WriteQueue } from './writes/write-queue.js';
+import { LockQueue } from './lock-queue.js';
 
 /**
  * How many items of the table are moved in a tick in which the replica has nothing else to do: about a tenth
@@ -126,6 +127,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   readonly quiescence: ReplicaQuiescence;
   readonly checkpoints: ReplicaCheckpoints;
   readonly feed: ChangeSubscriptions;
+  readonly locks: LockQueue;
   readonly replicationLag = new ReplicationLag();
   private readonly host: ReplicaHost;
   private readonly logger: Logger;
@@ -188,6 +190,10 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       },
       options.appliedIndex,
     );
+    this.locks = new LockQueue(this, host, (command, sink, token, flags) => {
+      if (isInLog(flags)) this.addWrite(command, 0, command.length, sink, token, flags);
+      else this.addRead(command, 0, command.length, sink, token, flags, false);
+    });
     this.applyBatching = new ApplyBatching(this.raft);
     this.reaper = new ExpiryReaper(this, host.metrics.expired, (command) =>
       this.submitWrite(command.buffer, 0, command.length, this.reaper, 0, CommandFlag.alone),
@@ -285,6 +291,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       this.ruleUpkeep.isBusy ||
       this.redelivery.isBusy ||
       this.admission.isBusy ||
+      this.locks.isBusy ||
       this.isInstalling ||
       !this.checkpoints.isQuiet
     );
@@ -310,7 +317,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
 
   /**
    * Submits a command that goes through the log: a write, or a read that must see the writes that its
-   * connection sent before it. Of `flags` (commands.ts) `afterReads` and `alone` count.
+   * connection sent before it. Of `flags` (commands.ts) `afterReads` and `alone` count. Commands with the same `lane` keep their
+   * order if one has to wait for a lock; 0 is no lane.
    */
   submitWrite(
     command: Uint8Array,
@@ -319,6 +327,22 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     sink: CommandSink,
     token: number,
     flags = 0,
+    lane = 0,
+  ): void {
+    const { locks } = this;
+    const isQueued =
+      locks.isNeededFor(command[start] as number) &&
+      locks.take(command, start, end, sink, token, withFlag(flags, CommandFlag.write), lane);
+    if (!isQueued) this.addWrite(command, start, end, sink, token, flags);
+  }
+
+  private addWrite(
+    command: Uint8Array,
+    start: number,
+    end: number,
+    sink: CommandSink,
+    token: number,
+    flags: number,
   ): void {
     const barrier = hasFlag(flags, CommandFlag.afterReads) ? this.reads.barrier : 0;
     const isAlone = hasFlag(flags, CommandFlag.alone);
@@ -338,6 +362,25 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     token: number,
     flags = 0,
     isWitnessed = false,
+    lane = 0,
+  ): void {
+    const { locks } = this;
+    if (
+      locks.isNeededFor(command[start] as number) &&
+      locks.take(command, start, end, sink, token, flags, lane)
+    )
+      return;
+    this.addRead(command, start, end, sink, token, flags, isWitnessed);
+  }
+
+  private addRead(
+    command: Uint8Array,
+    start: number,
+    end: number,
+    sink: CommandSink,
+    token: number,
+    flags: number,
+    isWitnessed: boolean,
   ): void {
     this.reads.add(command, start, end, sink, token, this.readIndex.sourceOf(flags), isWitnessed);
     this.markDirty();
@@ -388,6 +431,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       this.ruleUpkeep.tick();
       this.redelivery.tick(nowMs);
       this.admission.tick();
+      this.locks.tick(nowMs);
       if (this.quiescence.tick()) this.checkpoints.streams.onQuiesced();
     }
     const isApplyBusy = this.applier.hasEntries && !this.mayDelayApply;
@@ -449,6 +493,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     try {
       const hasMore = this.applier.run(untilMonoMs);
       this.ruleUpkeep.poll();
+      this.locks.poll();
       return hasMore;
     } catch (error) {
       if (!(error instanceof MachineFailure)) throw error;
@@ -573,6 +618,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.redelivery.restart();
     this.writes.resetHold();
     this.admission.restart();
+    this.locks.restart();
   }
 
   private endLeadership(): void {
@@ -586,6 +632,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   private refuseUnproposed(reason: ErrorReason): void {
     this.writes.refuse(reason);
     this.reads.refuseOpenForLeader(reason, this.leaderNode);
+    this.locks.refuse(reason);
   }
 
   // ---- snapshots -----------------------------------------------------------------------------------------------

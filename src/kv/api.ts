@@ -16,6 +16,7 @@ import type { ItemRef } from './table/table.js';
 import type { Rule } from './rules/rule.js';
 import type { ShardRules } from './rules/shard-rules.js';
 import type { KeySampler } from './key-sampler.js';
+import type { ShardTransactions } from './state/shard-transactions.js';
 
 export interface KvOptions {
   /** A safe, non-negative integer. Replicated state: equal in all shards of a cluster. */
@@ -134,6 +135,10 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly hasPlacedKeys: boolean;
   /** The part of `charge` that is placed keys which are never evicted. */
   readonly queueBytes: number;
+  /** The shard's share of the transactions across shards. A snapshot replaces the object. */
+  readonly transactions: ShardTransactions;
+  /** The hash of the key `bytes[start, end)`. */
+  hash(bytes: Uint8Array, start: number, end: number): number;
   /** Pops that may have to be redelivered, by session. */
   readonly unsettledPops: ReadonlyMap<number, SessionPops>;
   /** See `encodeRuleCommand` in kv/requests/rule-commands.ts. */

@@ -113,7 +113,14 @@ export {
   usesOf,
   type PrefixCounts,
 } from './key-sampler.js';
-export { growth, growthOf, limitGrowth, mayMoveValues, versionErrorOf } from './requests/admission.js';
+export {
+  commandOfCall,
+  growth,
+  growthOf,
+  limitGrowth,
+  mayMoveValues,
+  versionErrorOf,
+} from './requests/admission.js';
 export * from './resp/error-texts.js';
 export * from './resp/reply-writer.js';
 export { ResultEncoder } from './resp/reply-writer.js';
@@ -124,3 +131,13 @@ export { ScriptRunner } from './scripts/script-runner.js';
 export { BudgetExceededError, SLICE_STEPS, type Pausable } from './work-budget.js';
 export { encodeCountKeys, KEY_COUNT_END, readKeyCount, type KeyCount } from './commands/placed-keys.js';
 export { NO_LINKS } from './state/key-links.js';
+export * from './encoding/transaction-encoding.js';
+export { encodeExportKey, encodeImportKey } from './commands/key-images.js';
+export {
+  transactionKeyOf,
+  type CommitRecord,
+  type PreparedPart,
+  type ShardTransactions,
+} from './state/shard-transactions.js';
+export { Footprint, type KeyHasher } from './transactions/footprint.js';
+export { LockTable, type LockSet } from './transactions/lock-table.js';

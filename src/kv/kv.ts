@@ -53,6 +53,7 @@ import type { ShardRules } from './rules/shard-rules.js';
 import type { KeySampler } from './key-sampler.js';
 import { SLICE_STEPS, WorkDebt } from './work-budget.js';
 import { NO_LINKS } from './state/key-links.js';
+import type { ShardTransactions } from './state/shard-transactions.js';
 
 export const DEFAULT_FEED: FeedLimits = { bytesMax: 1024 * 1024, eventsMax: 32_768 };
 
@@ -355,8 +356,8 @@ class ShardKv implements Kv, LocalState {
   dueForReap(nowMs: number, countMax: number): readonly ItemRef[] {
     const { state } = this;
     const { databases } = state;
-    if (!state.handOver.isActive) return databases.due(nowMs, countMax);
-    // Strays and sealed keys stay although they have expired.
+    if (!state.handOver.isActive && !state.transactions.hasLocks) return databases.due(nowMs, countMax);
+    // Strays, sealed keys and locked keys stay although they have expired.
     const item = new Item();
     const mayReap = (database: number): boolean =>
       item.expiryMs !== 0 && item.expiryMs <= nowMs && state.mayChange(database, item);
@@ -386,7 +387,7 @@ class ShardKv implements Kv, LocalState {
   }
 
   get charge(): number {
-    return this.state.charge;
+    return this.state.charge + this.state.transactions.reservedBytes;
   }
 
   get budget(): Budget {
@@ -435,6 +436,14 @@ class ShardKv implements Kv, LocalState {
 
   get unsettledPops(): ReadonlyMap<number, SessionPops> {
     return this.state.sessions.pops.bySession;
+  }
+
+  get transactions(): ShardTransactions {
+    return this.state.transactions;
+  }
+
+  hash(bytes: Uint8Array, start: number, end: number): number {
+    return this.state.hash(bytes, start, end);
   }
 
   get rules(): ShardRules {

@@ -363,6 +363,7 @@ export class ClusterNode {
       ownershipOf: (shard) => ownershipOf(view.state, shardWithId(view.state, shard) as MetaShard),
       metrics: gatewayMetrics,
       firstBatch: entropy.u32(),
+      driverId: entropy.u32() * 2 ** 21 + (nodeId % 2 ** 21),
       inflightBytesMax: Math.min(
         settings.limits.inflightBytesMax,
         memoryPlan(settings.memory.max).inflightBytesMax,
@@ -608,6 +609,7 @@ export class ClusterNode {
       this.loader,
       this.peerEvents,
       this.gateway.strandedPops,
+      this.gateway.transactions,
       waitQueues,
       bus,
       streams,

@@ -93,6 +93,15 @@ export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
     reason: 'INVALID_ARGUMENT',
     message: 'CROSSSLOT the keys have just moved to different shards; nothing was applied',
   },
+  [KvError.locked]: {
+    reason: 'OVERLOADED',
+    message: 'a key is locked by a transaction across shards; nothing was applied',
+  },
+  [KvError.tooLargeAcrossShards]: {
+    reason: 'TOO_LARGE',
+    message:
+      'CROSSSLOT the keys are in several shards, and are too many or too large for that; nothing was applied',
+  },
   [KvError.sequenceAnswered]: {
     reason: 'OUTCOME_UNKNOWN',
     message: 'the session has said that it needs no answer to this write',

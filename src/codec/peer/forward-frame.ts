@@ -1,7 +1,7 @@
 /**
  * Frames of the `forward` channel: commands for a shard led elsewhere, their results, leader hints, and the shard map.
  *
- *   request      u64 mapVersion | u32 count | (u32 id | u32 shard | u8 hops | u32 remainingMs | u32 length | command)…
+ *   request      u64 mapVersion | u32 count | (u32 id | u32 shard | u8 hops | u16 lane | u32 remainingMs | u32 length | command)…
  *   response     u64 mapVersion | u32 count | (u32 id | u32 length | result)…
  *   gossip       u32 node | u64 mapVersion | u32 count | (u32 group | u64 term | u32 configuration | u32 leader)…
  *   map request  u64 the version that the sender has
@@ -10,6 +10,8 @@
  * If the highest bit of a request's length is set, the context of the client's request stands before the command, as a
  * string16 (docs/decisions/0066-traces.md). If the second highest is set, `u32 replica | u64 term` follows: the witness of a
  * read (docs/decisions/0101-fewer-rounds.md).
+ *
+ * The lane stands for the client's connection (docs/decisions/0116-transactions-across-shards.md).
  *
  * The other kinds are described below, with their encoders.
  *
@@ -65,7 +67,7 @@ function beginForwardFrame(w: ByteWriter, kind: number): void {
   w.u8(kind);
 }
 
-const REQUEST_BYTES_MIN = 17;
+const REQUEST_BYTES_MIN = 19;
 const RESPONSE_BYTES_MIN = 8;
 const GOSSIP_BYTES = 20;
 const HAS_CONTEXT = 2 ** 31;
@@ -87,6 +89,7 @@ export interface ForwardVisitor extends NodeReportVisitor, RelayVisitor, BusFram
     context: string,
     witness: ReplicaId,
     witnessTerm: Term,
+    lane: number,
   ): void;
   /** Called before the responses of a frame. */
   onResponses(mapVersion: MapVersion, count: number): void;
@@ -155,12 +158,14 @@ export class ForwardRequestWriter extends BatchWriter {
     context = '',
     witness: ReplicaId = 0,
     witnessTerm: Term = 0,
+    lane = 0,
   ): void {
     this.addItem();
     putId(this.w, id);
     putId(this.w, shard);
     assert(hops >= 0 && hops <= 255, 'hops out of range');
     this.w.u8(hops);
+    this.w.u16(lane);
     this.w.u32(Math.min(0xffffffff, Math.max(0, Math.floor(remainingMs))));
     this.w.u32(end - start + (context === '' ? 0 : HAS_CONTEXT) + (witnessTerm === 0 ? 0 : HAS_WITNESS));
     if (context !== '') this.w.string16(context);
@@ -300,6 +305,7 @@ function readRequests(reader: ByteReader, visitor: ForwardVisitor): void {
     const id = reader.u32();
     const shard = reader.u32();
     const hops = reader.u8();
+    const lane = reader.u16();
     const remainingMs = reader.u32();
     const flaggedLength = reader.u32();
     const hasContext = flaggedLength >= HAS_CONTEXT;
@@ -320,6 +326,7 @@ function readRequests(reader: ByteReader, visitor: ForwardVisitor): void {
       context,
       witness,
       witnessTerm,
+      lane,
     );
   }
 }

@@ -198,7 +198,7 @@ export class HandOverDriver {
         continue;
       retireAtMs.set(id, nowMs + RETIRE_RETRY_MS);
       this.tell(state, shard, (status) => {
-        if (status?.unsettledSessions !== 0 || isRecovering(ports.state() ?? state, id)) return;
+        if (status?.unsettledCount !== 0 || isRecovering(ports.state() ?? state, id)) return;
         ports.propose(encodeRetire(id), (refusal) => {
           if (refusal === null) retireAtMs.delete(id);
         });

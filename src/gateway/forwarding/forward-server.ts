@@ -23,6 +23,7 @@ import type { GatewayMetrics } from '../gateway-metrics.js';
 import { CommandSpans, shardAttributes } from '../pending-commands.js';
 import { decodeHops, hopCountOf } from './shard-forwarder.js';
 import { firstHop, type Relays } from './relays.js';
+import { LANE_COUNT } from '../pending-commands.js';
 
 /** A request that was passed on more often than this is refused. */
 const HOPS_MAX = 3;
@@ -165,6 +166,7 @@ export class ForwardServer {
     context = '',
     witness: ReplicaId = 0,
     witnessTerm: Term = 0,
+    laneAtSender = 0,
   ): void {
     const answers = this.answersOf(from, via);
     const span =
@@ -183,10 +185,11 @@ export class ForwardServer {
       answers.spans?.add(token, span);
       answers.spans?.onSubmitted(token, replica, flags);
     }
-    if (isInLog(flags)) replica.submitWrite(bytes, start, end, answers, token, flags);
+    const lane = from * LANE_COUNT + laneAtSender;
+    if (isInLog(flags)) replica.submitWrite(bytes, start, end, answers, token, flags, lane);
     else {
       const isWitnessed = replica.raft.isConfirmedBy(witness, witnessTerm);
-      replica.submitRead(bytes, start, end, answers, token, flags, isWitnessed);
+      replica.submitRead(bytes, start, end, answers, token, flags, isWitnessed, lane);
     }
   }
 

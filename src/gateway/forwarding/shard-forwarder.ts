@@ -113,6 +113,7 @@ export class ShardForwarder {
     command: Uint8Array,
     start: number,
     end: number,
+    lane = 0,
   ): void {
     const outbox = this.outboxOf(node);
     const { batch: last } = outbox;
@@ -136,6 +137,7 @@ export class ShardForwarder {
       context,
       witness?.id,
       witness?.witnessTerm,
+      lane,
     );
     batch.handles.push(handle);
     batch.commands.push(outbox.writer.bytes - (end - start), outbox.writer.bytes);

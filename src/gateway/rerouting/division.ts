@@ -32,7 +32,11 @@ import {
   isWriteOp,
   keyCountOfScriptAt,
   lastKeyAt,
-  nestedCommandsOf,
+  DATABASE_COUNT,
+  isWord,
+  parseInteger,
+  putWatchedKey,
+  type Arguments,
   putArray,
   putDatabase,
   putInt,
@@ -54,11 +58,9 @@ import type { ShardMap } from '../../topology/index.js';
 import type { ResultSink } from '../pending-commands.js';
 
 /** Tag and count of an array or a table. */
-const ARRAY_HEAD_BYTES = 5;
+export const ARRAY_HEAD_BYTES = 5;
 /** Each piece of an XREAD repeats its options. This is enough for the 4,096 streams that a new one may read across shards. */
 const STREAM_ARGUMENTS_MAX = 4 * 4096;
-/** With placements, the same key may have another slot there. */
-const USE_OTHER_DATABASE = ['move', 'copy'];
 
 /** How a request was routed before. */
 export interface Origin {
@@ -67,6 +69,9 @@ export interface Origin {
   readonly keys: OwnedKeys;
   readonly slot: Slot;
   readonly sink: Pick<ResultSink, 'divides' | 'scriptOf'>;
+  /** See `CommandGateway.submitAtomic`. They are valid in a map with `routingVersion`. */
+  readonly slots?: readonly Slot[] | undefined;
+  readonly routingVersion?: number;
 }
 
 export interface Piece {
@@ -86,22 +91,22 @@ export interface Division {
  */
 export type Indivisible = 'severalShards' | 'otherKeys';
 
-interface Key {
+export interface Key {
   readonly database: number;
   readonly bytes: Uint8Array;
+  /** For a watched key. */
+  readonly version?: number;
 }
 
 /** A call, a script or a transaction without a session. */
-interface Parsed {
+export interface Parsed {
   readonly request: Uint8Array;
-  /** The declared keys; for a transaction the watched ones. */
+  /** The declared keys; for a transaction the watched ones, and its writer. */
   readonly keys: readonly Key[];
   readonly command?: Command | undefined;
   /** The arguments of a call, or those of a script after its keys. */
   readonly args: readonly Uint8Array[];
   readonly nested?: readonly Parsed[];
-  /** A transaction that runs only if nothing has changed. */
-  readonly isConditional?: boolean;
 }
 
 export function divide(request: Uint8Array, origin: Origin, map: ShardMap): Division | Indivisible {
@@ -124,12 +129,11 @@ export function divide(request: Uint8Array, origin: Origin, map: ShardMap): Divi
 export function sealVerdictOf(request: Uint8Array, next: OwnedKeys): 'served' | 'refused' | 'unknown' {
   const parsed = parse(request);
   const all = [parsed, ...(parsed.nested ?? [])];
-  const stays = ({ database, bytes }: Key): boolean => hasKey(next, database, bytes, 0, bytes.length);
+  const stays = ({ database, bytes }: Key): boolean =>
+    database === WRITER_DATABASE || hasKey(next, database, bytes, 0, bytes.length);
   if (all.some((each) => each.command?.keys.length === 0 || !each.keys.every(stays))) return 'refused';
   const mayUseOtherKeys = ({ request: [op = 0], command }: Parsed): boolean =>
-    isScript(op) ||
-    command?.definition?.checkAccess !== undefined ||
-    USE_OTHER_DATABASE.includes(command?.name ?? '');
+    isScript(op) || command?.definition?.checkAccess !== undefined;
   return all.some(mayUseOtherKeys) ? 'unknown' : 'served';
 }
 
@@ -150,7 +154,7 @@ function hasSamePlacements(keys: OwnedKeys, map: ShardMap): boolean {
   return slotCountOf(keys) === SLOT_COUNT || keys.placements.hasSlotsOf(map.placements);
 }
 
-function slotsOf(keys: readonly Key[], { placements }: ShardMap): Slot[] {
+export function slotsOf(keys: readonly Key[], { placements }: ShardMap): Slot[] {
   return keys.map(({ database, bytes }) => placements.slotOf(database, bytes));
 }
 
@@ -159,7 +163,10 @@ function areInOneShard(slots: readonly Slot[], map: ShardMap): boolean {
 }
 
 /** Numbers the shards of the slots in the order in which they first occur. */
-function groupByShard(slots: readonly Slot[], map: ShardMap): { groupOf: number[]; groupSlots: Slot[] } {
+export function groupByShard(
+  slots: readonly Slot[],
+  map: ShardMap,
+): { groupOf: number[]; groupSlots: Slot[] } {
   const groups = new Map<GroupId, number>();
   const groupSlots: Slot[] = [];
   const groupOf = slots.map((slot) => {
@@ -170,7 +177,7 @@ function groupByShard(slots: readonly Slot[], map: ShardMap): { groupOf: number[
   return { groupOf, groupSlots };
 }
 
-function divideCommand(parsed: Parsed, origin: Origin, map: ShardMap): Division | Indivisible {
+export function divideCommand(parsed: Parsed, origin: Origin, map: ShardMap): Division | Indivisible {
   const { request, command, args } = parsed;
   const slots = slotsOf(parsed.keys, map);
   if (areInOneShard(slots, map)) return whole(slots[0] ?? slotWithoutKeys(parsed, origin, map), request);
@@ -189,7 +196,7 @@ function divideCommand(parsed: Parsed, origin: Origin, map: ShardMap): Division 
 }
 
 /** Reads each stream by itself, as the front end does for streams in several shards. It has checked the arguments. */
-function divideStreamRead(
+export function divideStreamRead(
   { request, keys, args }: Parsed,
   command: Command,
   map: ShardMap,
@@ -236,38 +243,36 @@ function cover({ request, command }: Parsed, { keys }: Origin, map: ShardMap): D
   };
 }
 
-function divideTransaction(
-  { request, keys, isConditional }: Parsed,
+export function divideTransaction(
+  { request, keys: watched }: Parsed,
   nested: readonly Parsed[],
   origin: Origin,
   map: ShardMap,
 ): Division | Indivisible {
   const divisions: Division[] = [];
-  // A command without keys was meant for the whole shard, whichever slot the transaction was sent by.
-  const nestedOrigin = { ...origin, slot: origin.keys.firstSlot };
-  for (const each of nested) {
-    const division = isOnAllKeys(each) ? cover(each, origin, map) : divideCommand(each, nestedOrigin, map);
+  for (const [at, each] of nested.entries()) {
+    const division = divideNested(each, origin.slots?.[at], origin, map);
     if (typeof division === 'string') return division;
     divisions.push(division);
   }
   const pieces = divisions.flatMap((division) => division.pieces);
-  const slots = [...slotsOf(keys, map), ...pieces.map(({ slot }) => slot)];
-  if (areInOneShard(slots, map)) {
-    const slot = slots[0] ?? origin.slot;
-    if (map.shardIdOfSlot(slot) === origin.shard) return whole(slot, request);
-    const w = new ByteWriter(request.length);
-    w.bytes(request, 0, nestedCommandsOf(request, 0, request.length));
-    appendNested(w, pieces, origin);
-    return whole(slot, w.view());
+  const slots = pieces.map(({ slot }) => slot);
+  const keys = watched.filter(({ database }) => database !== WRITER_DATABASE);
+  const { groupOf, groupSlots } = groupByShard([...slots, ...slotsOf(keys, map)], map);
+  if (groupSlots.length <= 1) {
+    const slot = groupSlots[0] ?? origin.slot;
+    const isAsRouted = map.shardIdOfSlot(slot) === origin.shard && origin.slots === undefined;
+    return whole(slot, isAsRouted ? request : transactionOf(slot, watched, pieces, origin).request);
   }
-  if (isConditional === true || origin.sink.divides !== 'transactions') return 'severalShards';
-
-  const { groupOf, groupSlots } = groupByShard(slots, map);
-  const groups = groupSlots.map((): Piece[] => []);
-  pieces.forEach((piece, at) => groups[groupOf[at] as number]?.push(piece));
+  const { divides } = origin.sink;
+  if (divides !== 'atomic' && (watched.length > 0 || divides !== 'transactions')) return 'severalShards';
+  const writer = watched.filter(({ database }) => database === WRITER_DATABASE);
+  const groups = groupSlots.map(() => ({ watched: [...writer], pieces: [] as Piece[] }));
+  pieces.forEach((piece, at) => groups[groupOf[at] as number]?.pieces.push(piece));
+  keys.forEach((key, at) => groups[groupOf[pieces.length + at] as number]?.watched.push(key));
   const join = (results: readonly Uint8Array[]): Uint8Array => {
-    const elements = elementsInOrder(results, groupOf);
-    const w = new ByteWriter(256);
+    const elements = elementsInOrder(results, groupOf.slice(0, pieces.length));
+    const w = new ByteWriter(64);
     putArray(w, divisions.length);
     let at = 0;
     for (const division of divisions) {
@@ -276,29 +281,60 @@ function divideTransaction(
     }
     return w.view();
   };
-  return { pieces: groups.map((group) => transactionOf(group, origin)), join };
+  return {
+    pieces: groups.map((group, at) =>
+      transactionOf(groupSlots[at] as Slot, group.watched, group.pieces, origin),
+    ),
+    join,
+  };
 }
 
-function transactionOf(pieces: readonly Piece[], origin: Origin): Piece {
-  const w = new ByteWriter(256);
-  beginTransaction(w, 0);
+/** `givenSlot`: see `Origin.slots`. */
+function divideNested(
+  parsed: Parsed,
+  givenSlot: Slot | undefined,
+  origin: Origin,
+  map: ShardMap,
+): Division | Indivisible {
+  const { request, command, keys } = parsed;
+  if (givenSlot !== undefined && keys.length === 0 && command?.keys.length === 0)
+    return origin.routingVersion === map.routingVersion ? whole(givenSlot, request) : 'otherKeys';
+  if (isOnAllKeys(parsed)) return cover(parsed, origin, map);
+  // A command without keys was meant for the whole shard, whichever slot the transaction was sent by.
+  return divideCommand(parsed, keys.length === 0 ? { ...origin, slot: origin.keys.firstSlot } : origin, map);
+}
+
+/** For each shard of the keys, a transaction that only compares their versions. */
+export function piecesOfWatches(watched: readonly Key[], map: ShardMap): Piece[] {
+  const keys = watched.filter(({ database }) => database !== WRITER_DATABASE);
+  const { groupOf, groupSlots } = groupByShard(slotsOf(keys, map), map);
+  const groups = groupSlots.map((): Key[] => []);
+  keys.forEach((key, at) => groups[groupOf[at] as number]?.push(key));
+  return groups.map((group, at) => transactionOf(groupSlots[at] as Slot, group, [], null));
+}
+
+/** With an origin, the first use of each script gets its text, which then serves the whole transaction. */
+export function transactionOf(
+  slot: Slot,
+  watched: readonly Key[],
+  commands: readonly Pick<Piece, 'request'>[],
+  origin: Origin | null,
+): Piece {
+  const w = new ByteWriter(64);
+  beginTransaction(w, watched.length);
+  for (const { database, version = 0, bytes } of watched) putWatchedKey(w, database, version, bytes);
   const commandsAt = beginNestedCommands(w);
-  appendNested(w, pieces, origin);
-  const isRead = !pieces.some(({ request }) => isWriteOp(request[0] as number));
-  finishTransaction(w, 0, commandsAt, pieces.length, isRead);
-  return { slot: (pieces[0] as Piece).slot, request: w.view() };
-}
-
-/** The first use of each script gets its text, which then serves the whole transaction. */
-function appendNested(w: ByteWriter, pieces: readonly Piece[], origin: Origin): void {
-  const digests = new Set<string>();
-  for (let { request } of pieces) {
-    if (isScript(request[0] as number) && !digests.has(digestOf(request))) {
-      digests.add(digestOf(request));
+  let digests: Set<string> | null = null;
+  for (let { request } of commands) {
+    if (origin !== null && isScript(request[0] as number) && digests?.has(digestOf(request)) !== true) {
+      (digests ??= new Set()).add(digestOf(request));
       request = withText(request, origin);
     }
     appendCommand(w, request, 0, request.length);
   }
+  const isRead = !commands.some(({ request }) => isWriteOp(request[0] as number));
+  finishTransaction(w, 0, commandsAt, commands.length, isRead);
+  return { slot, request: w.view() };
 }
 
 function digestOf(script: Uint8Array): string {
@@ -306,7 +342,8 @@ function digestOf(script: Uint8Array): string {
 }
 
 /** Another shard may not have stored the script. If this node has lost it too, the client gets NOSCRIPT and sends it again. */
-function withText(request: Uint8Array, { sink }: Origin): Uint8Array {
+export function withText(request: Uint8Array, { sink }: Origin): Uint8Array {
+  if (!isScript(request[0] as number)) return request;
   const reader = new ByteReader(request, COMMAND_HEADER_BYTES);
   const script = sink.scriptOf?.(readDigest(reader));
   const hasTextAt = reader.position;
@@ -351,7 +388,7 @@ function elementsInOrder(arrays: readonly Uint8Array[], arrayOfElement: readonly
 }
 
 /** A malformed request has no keys. Its shard will say what is wrong with it. */
-function parse(request: Uint8Array): Parsed {
+export function parse(request: Uint8Array): Parsed {
   try {
     const reader = new ByteReader(request);
     const op = readOp(reader);
@@ -374,7 +411,18 @@ function parseCall(request: Uint8Array, reader: ByteReader, op: number): Parsed 
     for (let at = firstKeyAt(spec, encoded), last = lastKeyAt(spec, encoded); at <= last; at += spec.step)
       keys.push({ database, bytes: args[at - 1] as Uint8Array });
   }
+  const target = command === undefined ? -1 : targetDatabaseOf(command, encoded);
+  if (target >= 0 && keys.length > 0) keys[1] = { database: target, bytes: (keys.at(-1) as Key).bytes };
   return { request, keys, command, args };
+}
+
+/** The database to which MOVE or COPY writes, if it names a valid one; else -1. */
+function targetDatabaseOf({ name }: Command, args: Arguments): number {
+  let at = name === 'move' && args.count === 3 ? 2 : 0;
+  for (let option = 3; name === 'copy' && option + 1 < args.count; option++)
+    if (isWord(args, option, 'db')) at = ++option;
+  const database = at === 0 ? -1 : parseInteger(args.bytes, args.start(at), args.end(at));
+  return database >= 0 && database < DATABASE_COUNT ? database : -1;
 }
 
 /** Empty keys don't count, unless there is no other: BullMQ passes them for unused ones. */
@@ -394,11 +442,10 @@ function parseTransaction(request: Uint8Array, reader: ByteReader): Parsed {
   const watchCount = reader.u32();
   for (let left = watchCount; left > 0; left--) {
     const database = reader.u8();
-    reader.u64();
-    const bytes = request.subarray(readKey(reader), reader.position);
-    if (database !== WRITER_DATABASE) keys.push({ database, bytes });
+    const version = reader.u64();
+    keys.push({ database, version, bytes: request.subarray(readKey(reader), reader.position) });
   }
   const nested: Parsed[] = [];
   for (let left = reader.u32(); left > 0; left--) nested.push(parse(reader.view(reader.u32())));
-  return { request, keys, args: [], nested, isConditional: watchCount > 0 };
+  return { request, keys, args: [], nested };
 }

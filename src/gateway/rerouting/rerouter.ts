@@ -6,14 +6,19 @@
  * shard has refused a command for that reason, it also refuses all that were sent behind it. Their connection then takes a detour:
  * it waits for the answers to all of them, and sends the refused ones again before any newer ones.
  *
+ * A transaction across shards takes a detour too. It starts when its connection has no other command in flight, and the later ones
+ * wait for its answer (docs/decisions/0116-transactions-across-shards.md).
+ *
  * Invariants: a tag is used only after the shard has reported it, together with the keys that this node's map gives the shard. A
  * command that a sealed shard may refuse has nothing of its connection sent behind it.
  */
 import {
+  ALL_SLOTS,
   areSameOwnedKeys,
   areSameSlots,
   ByteReader,
   ByteWriter,
+  Consistency,
   copyBytes,
   NO_SLOTS,
   type Counter,
@@ -22,11 +27,12 @@ import {
   type Ownership,
   type Slot,
 } from '../../base/index.js';
-import { isInLog } from '../../group/index.js';
+import { consistencyOf, isInLog, readFlags } from '../../group/index.js';
 import {
   encodeRouteStatus,
   encodeSetOwnership,
   FIRST_ROUTE_TAG,
+  isLockedResult,
   KvError,
   putRouteTag,
   readRouteStatus,
@@ -46,13 +52,25 @@ import {
   type PendingTable,
   type ResultSink,
 } from '../pending-commands.js';
-import { divide, sealVerdictOf, type Division, type Indivisible } from './division.js';
-import { JoinedResult } from './joined-result.js';
+import { divide, sealVerdictOf, type Indivisible, type Origin } from './division.js';
+import { elementsOf, JoinedResult } from './joined-result.js';
+import { AWAITS_OUTCOME } from '../gateway-port.js';
+import {
+  BATCH_BYTES_MAX,
+  BATCH_REQUESTS_MAX,
+  combine,
+  isAcrossShards,
+  mayShareTransaction,
+} from '../transactions/batches.js';
+import type { Outcome, TransactionDriver } from '../transactions/driver.js';
+import { planOf, type Round } from '../transactions/plans.js';
 
 /** A shard is asked again after this long if it is behind the map, or didn't answer. */
 const RETRY_MS = 10;
 /** The same if it is sealed or ahead of the map. This is only a fallback: the next map ends both. */
 const REFRESH_MS = 500;
+/** For `PendingCounts.heldFrom`, while the connection has a transaction across shards. */
+const HOLDS_ALL = 0;
 const SEVERAL_SHARDS = Uint8Array.of(Tag.error, KvError.severalShards);
 
 /** A request that takes the place of a held one. */
@@ -75,6 +93,7 @@ export interface RerouterDeps {
   readonly submit: (shard: GroupId, request: ByteWriter, sink: ResultSink) => void;
   /** Frees the row, and sends these requests with its deadline and its place in the order. */
   readonly replace: (row: number, replacements: readonly Replacement[]) => void;
+  readonly driver: Pick<TransactionDriver, 'run'>;
   readonly refusals: Counter;
   readonly isStopped: () => boolean;
 }
@@ -83,11 +102,18 @@ interface HeldRequest {
   readonly handle: number;
   readonly sequence: number;
   readonly request: Uint8Array;
-  /** The tag under which its shard refused it; else 0. */
-  readonly refusedTag: number;
+  /** The shard that refused it last, and under which tag; else 0. */
+  refusedBy: GroupId;
+  refusedTag: number;
+  /** Set if it is a transaction across shards, or would be one if its keys were in several. */
+  atomicOrigin: Origin | null;
+  /** See `Attempt.isOrdered`. */
+  isOrdered: boolean;
+  /** It has failed in a batch. */
+  isAlone: boolean;
   /** The map by which `division` was made. */
   map: ShardMap | null;
-  division: Division | Indivisible;
+  division: Round | Indivisible;
   /** The shard of each piece. */
   shards: readonly GroupId[];
   /** The sealed shard that it waits for. This saves parsing it at every poll. */
@@ -100,7 +126,15 @@ interface Detour {
   held: HeldRequest[];
   /** Whether `held` is in the order in which the commands came. */
   isSorted: boolean;
+  /** The first of `held` are a transaction that is under way. */
+  isRunning: boolean;
+  /** A pipeline of transactions may take longer than its commands' timeout, which therefore counts from the last one that ended. */
+  progressAtMs: MonoMs;
+  timeoutMs: number;
 }
+
+/** See `Rerouter.send`. */
+type Progress = 'done' | 'awaited' | 'skipped' | 'blocked' | 'atomic';
 
 export class Rerouter {
   private map = EMPTY_SHARD_MAP;
@@ -215,7 +249,14 @@ export class Rerouter {
   // ---- detours of connections ----------------------------------------------------------------------------------
 
   /** Keeps a new command that may not leave yet. */
-  hold(row: number, bytes: Uint8Array, start: number, end: number, refusedTag = 0): void {
+  hold(
+    row: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    refusedTag = 0,
+    atomicOrigin: Origin | null = null,
+  ): void {
     const { table } = this.deps;
     const detour = this.detourOf(table.sinkOf(row).unanswered);
     const request = copyBytes(bytes, start, end);
@@ -227,14 +268,34 @@ export class Rerouter {
       handle,
       sequence,
       request,
+      refusedBy: table.shardOf(row),
       refusedTag,
+      atomicOrigin,
+      isOrdered: false,
+      isAlone: false,
       map: null,
       division: 'otherKeys',
       shards: [],
       sealedBy: undefined,
     });
+    detour.timeoutMs = table.deadlineOf(row) - this.deps.now();
+    if (atomicOrigin !== null) detour.counts.heldFrom = HOLDS_ALL;
     table.setRerouted(row);
     this.stepSoon(detour);
+  }
+
+  /** See `CommandGateway.submitAtomic`. */
+  holdAtomic(row: number, request: Uint8Array, slots: readonly Slot[] | null): void {
+    const { placements, routingVersion } = this.map;
+    const sink = this.deps.table.sinkOf(row);
+    this.hold(row, request, 0, request.length, 0, {
+      shard: 0,
+      keys: { ...ALL_SLOTS, placements },
+      slot: 0,
+      sink: { divides: 'atomic', scriptOf: (digest) => sink.scriptOf?.(digest) },
+      slots: slots === null ? undefined : [...slots],
+      routingVersion,
+    });
   }
 
   /** Keeps a command that its shard has refused with STALE_MAP, or whose shard is gone. */
@@ -254,10 +315,30 @@ export class Rerouter {
     this.stepSoon(this.detourOf(counts));
   }
 
+  /** The deadline of a held command has passed. */
+  onOverdue(row: number): void {
+    if (this.renewDeadline(row) <= this.deps.now()) this.failOverdue(row);
+  }
+
+  /** Returns the deadline. */
+  private renewDeadline(row: number): MonoMs {
+    const { table } = this.deps;
+    const detour = this.detours.get(table.sinkOf(row).unanswered);
+    const renewed = detour === undefined ? -Infinity : detour.progressAtMs + detour.timeoutMs;
+    if (renewed > table.deadlineOf(row)) table.setDeadline(row, renewed);
+    return table.deadlineOf(row);
+  }
+
   /** Fails a held command at its deadline. */
   failOverdue(row: number): void {
     const { table, answers } = this.deps;
-    if (this.views[table.shardOf(row)]?.isAsking === true && !table.viewOf(row)?.next)
+    if (table.sinkOf(row).unanswered.heldFrom === HOLDS_ALL)
+      answers.fail(
+        table.handleOf(row),
+        'DEADLINE_EXCEEDED',
+        'a transaction across shards could not start in time',
+      );
+    else if (this.views[table.shardOf(row)]?.isAsking === true && !table.viewOf(row)?.next)
       answers.failUnsent(row);
     else answers.fail(table.handleOf(row), 'DEADLINE_EXCEEDED', 'keys are moving to another shard');
   }
@@ -269,7 +350,17 @@ export class Rerouter {
   private detourOf(counts: PendingCounts): Detour {
     let detour = this.detours.get(counts);
     if (detour === undefined) {
-      this.detours.set(counts, (detour = { counts, held: [], isSorted: true }));
+      this.detours.set(
+        counts,
+        (detour = {
+          counts,
+          held: [],
+          isSorted: true,
+          isRunning: false,
+          progressAtMs: -Infinity,
+          timeoutMs: 0,
+        }),
+      );
       // Shards that are open now can't get any key from the commands that are about to wait.
       counts.heldFrom = this.openedViews + 1;
     }
@@ -290,7 +381,7 @@ export class Rerouter {
 
   private step(detour: Detour): void {
     const { counts, held } = detour;
-    if (this.mayGetRefusals(counts)) return;
+    if (detour.isRunning || this.mayGetRefusals(counts)) return;
     if (!detour.isSorted) held.sort((a, b) => a.sequence - b.sequence);
     detour.isSorted = true;
     const waitingShards = new Set<GroupId>();
@@ -298,14 +389,28 @@ export class Rerouter {
     // A command that is answered here may make its connection submit the next one, which is appended.
     for (const [index, next] of held.entries()) {
       const progress = this.send(next, waitingShards);
+      if (progress === 'atomic') {
+        held.splice(keptCount, index - keptCount);
+        return keptCount === 0 && !this.hasCommandsInFlight(counts) ? this.runTransaction(detour) : undefined;
+      }
       if (progress === 'skipped' || progress === 'blocked') held[keptCount++] = next;
       if (progress === 'skipped') for (const shard of next.shards) waitingShards.add(shard);
       else if (progress !== 'done') return void held.splice(keptCount, index + 1 - keptCount);
     }
     held.length = keptCount;
-    if (keptCount > 0) return;
+    if (keptCount === 0) this.endDetour(detour);
+  }
+
+  private endDetour({ counts }: Detour): void {
     this.detours.delete(counts);
     counts.heldFrom = NEVER;
+  }
+
+  private hasCommandsInFlight(counts: PendingCounts): boolean {
+    const { table } = this.deps;
+    for (let row = counts.firstRow; row >= 0; row = table.olderOfSink(row))
+      if (table.stateOf(row) !== PendingState.rerouted) return true;
+    return false;
   }
 
   /** Whether a command of the connection is under way that may come back, and would then have to go before the held ones. */
@@ -320,41 +425,30 @@ export class Rerouter {
 
   /**
    * `awaited`: the command was sent, and the next one has to wait for its answer. `skipped`: it waits for a shard's tag, or behind a
-   * command that does, in one of `waitingShards`. That shard may be down, so commands for other shards go on.
+   * command that does, in one of `waitingShards`. That shard may be down, so commands for other shards go on. `atomic`: it is a
+   * transaction across shards, and these are ready for it.
    */
-  private send(
-    held: HeldRequest,
-    waitingShards: ReadonlySet<GroupId>,
-  ): 'done' | 'awaited' | 'skipped' | 'blocked' {
-    const { table, answers, replace } = this.deps;
-    const { map } = this;
+  private send(held: HeldRequest, waitingShards: ReadonlySet<GroupId>): Progress {
+    const { table, replace } = this.deps;
     const row = table.rowOf(held.handle);
     if (row < 0) return 'done';
     if (held.sealedBy?.isCurrent === true) {
       this.ask(held.sealedBy);
       return 'blocked';
     }
-    const { shard, keys } = table.viewOf(row) as ShardView;
-    const sink = table.sinkOf(row);
-    if (held.map !== map) {
-      const divided = divide(held.request, { shard, keys, slot: table.slotOf(row), sink }, map);
-      held.map = map;
-      held.division = divided;
-      held.shards =
-        typeof divided === 'string' ? [] : divided.pieces.map(({ slot }) => map.shardIdOfSlot(slot));
-    }
-    for (const each of held.shards) if (waitingShards.has(each)) return 'skipped';
+    this.divideAgain(held, row);
+    for (const each of held.shards)
+      if (waitingShards.has(each)) return held.atomicOrigin === null ? 'skipped' : 'blocked';
     const { division } = held;
-    if (division === 'severalShards') {
-      answers.answer(row, SEVERAL_SHARDS, 0, SEVERAL_SHARDS.length);
-      return 'done';
-    }
+    if (division === 'severalShards') return this.answer(held, SEVERAL_SHARDS);
     if (division === 'otherKeys') return this.failStale(held);
 
     const { pieces, join } = division;
+    const isAtomic = held.atomicOrigin !== null && isAcrossShards(division);
+    if (pieces.length === 0) return this.answer(held, join?.([]) as Uint8Array);
     const views = held.shards.map((each) => this.viewOf(each));
     const hasRefused = (view: ShardView): boolean =>
-      pieces.length === 1 && view.shard === shard && view.tag === held.refusedTag;
+      (pieces.length === 1 || isAtomic) && view.shard === held.refusedBy && view.tag === held.refusedTag;
     const verdicts = pieces.map(({ request }, index) => {
       const view = views[index] as ShardView;
       if (view.tag === 0 || hasRefused(view)) return 'refused';
@@ -365,7 +459,11 @@ export class Rerouter {
     if (refusing.some(({ openedAt }) => openedAt !== NEVER)) return this.failStale(held);
     for (const view of refusing) this.ask(view);
     held.sealedBy = refusing.find(({ next }) => next !== null);
-    if (refusing.length > 0) return refusing.every(({ tag }) => tag === 0) ? 'skipped' : 'blocked';
+    if (refusing.length > 0)
+      return !isAtomic && refusing.every(({ tag }) => tag === 0) ? 'skipped' : 'blocked';
+    this.renewDeadline(row);
+    if (isAtomic) return 'atomic';
+    const sink = table.sinkOf(row);
 
     const token = table.tokenOf(row);
     const joined = join === null ? null : new JoinedResult(sink, token, division);
@@ -378,6 +476,129 @@ export class Rerouter {
     }));
     replace(row, replacements);
     return verdicts.includes('unknown') ? 'awaited' : 'done';
+  }
+
+  /** Divides the request by the present map, unless it has been. */
+  private divideAgain(held: HeldRequest, row: number): void {
+    const { map } = this;
+    const { table } = this.deps;
+    if (held.map === map) return;
+    if (held.atomicOrigin === null) {
+      const { shard, keys } = table.viewOf(row) as ShardView;
+      const sink = table.sinkOf(row);
+      const origin = { shard, keys, slot: table.slotOf(row), sink };
+      const divided = (held.division = divide(held.request, origin, map));
+      const isApart = typeof divided === 'string' ? divided === 'severalShards' : divided.pieces.length > 1;
+      if (isApart && sink.divides === 'atomic')
+        [held.atomicOrigin, sink.unanswered.heldFrom] = [origin, HOLDS_ALL];
+    }
+    if (held.atomicOrigin !== null) held.division = planOf(held.request, held.atomicOrigin, map);
+    const { division } = held;
+    held.map = map;
+    held.shards =
+      typeof division === 'string' ? [] : division.pieces.map(({ slot }) => map.shardIdOfSlot(slot));
+  }
+
+  private answer({ handle }: HeldRequest, result: Uint8Array): 'done' {
+    const row = this.deps.table.rowOf(handle);
+    if (row >= 0) this.deps.answers.answer(row, result, 0, result.length);
+    return 'done';
+  }
+
+  // ---- transactions across shards ------------------------------------------------------------------------------
+
+  /** Starts an attempt for the first held request, and for those behind it that can share its transaction. */
+  private runTransaction(detour: Detour): void {
+    const { table, driver, now } = this.deps;
+    const batch = this.batchOf(detour);
+    const first = batch[0] as HeldRequest;
+    const rows = batch.map(({ handle }) => table.rowOf(handle));
+    const deadlines = rows.map((row) => this.renewDeadline(row));
+    const deadline = deadlines[0] as MonoMs;
+    if (deadline <= now()) return this.failOverdue(rows[0] as number);
+    const views = new Map<GroupId, ShardView>();
+    for (const { shards } of batch) for (const shard of shards) views.set(shard, this.viewOf(shard));
+    const isRead = !rows.some((row) => table.isWrite(row));
+    const asksQuorum = rows.some((row) => consistencyOf(table.flagsOf(row)) === Consistency.quorum);
+    const writeFlags = table.has(rows[0] as number, Mark.awaitsOutcome) ? AWAITS_OUTCOME : 0;
+    const attempt = {
+      plan:
+        batch.length === 1
+          ? (first.division as Round)
+          : combine(batch.map(({ division }) => division as Round)),
+      map: this.map,
+      tags: new Map([...views].map(([shard, { tag }]) => [shard, tag])),
+      isRead,
+      isOrdered: first.isOrdered,
+      deadline,
+      flags: isRead ? readFlags(asksQuorum ? Consistency.quorum : Consistency.linearizable) : writeFlags,
+    };
+    // Only the driver can tell the outcome from now on.
+    for (const row of rows) {
+      table.setDeadline(row, Infinity);
+      if (table.isWrite(row)) table.mark(row, Mark.inDoubt);
+    }
+    detour.isRunning = true;
+    driver.run(attempt, (outcome) => {
+      detour.isRunning = false;
+      for (const [at, { handle }] of batch.entries()) {
+        const row = table.rowOf(handle);
+        if (row < 0) continue;
+        table.setDeadline(row, deadlines[at] as MonoMs);
+        table.unmark(row, Mark.inDoubt);
+      }
+      this.onOutcome(detour, batch, views, outcome);
+    });
+  }
+
+  private batchOf({ held }: Detour): HeldRequest[] {
+    const { table } = this.deps;
+    const isOpen = (shard: GroupId): boolean => this.viewOf(shard).openedAt !== NEVER;
+    let count = 1;
+    for (let at = 0, bytes = 0; held.length > 1 && at < Math.min(held.length, BATCH_REQUESTS_MAX); at++) {
+      const next = held[at] as HeldRequest;
+      const row = table.rowOf(next.handle);
+      if (
+        row < 0 ||
+        next.isAlone ||
+        table.has(row, Mark.awaitsOutcome) ||
+        (bytes += next.request.length) > BATCH_BYTES_MAX
+      )
+        break;
+      this.divideAgain(next, row);
+      const { request, division, shards } = next;
+      if (typeof division === 'string' || !mayShareTransaction(request, division) || !shards.every(isOpen))
+        break;
+      // Commands for one shard join only to let the transactions behind them join.
+      if (next.atomicOrigin !== null && isAcrossShards(division)) count = at + 1;
+    }
+    return held.slice(0, count);
+  }
+
+  private onOutcome(
+    detour: Detour,
+    batch: readonly HeldRequest[],
+    views: ReadonlyMap<GroupId, ShardView>,
+    outcome: Outcome,
+  ): void {
+    const first = batch[0] as HeldRequest;
+    if (outcome.kind === 'conflict') first.isOrdered = true;
+    else if (outcome.kind === 'stale') {
+      const view = views.get(outcome.shard) as ShardView;
+      this.deps.refusals.inc();
+      if (batch.length > 1) first.isAlone = true;
+      else [first.refusedBy, first.refusedTag] = [view.shard, view.tag];
+      if (view.isCurrent && view.next === null) this.replaceViews([view]);
+    } else if (outcome.kind === 'failed' && batch.length > 1) for (const each of batch) each.isAlone = true;
+    else {
+      const { result } = outcome;
+      if (result[0] !== Tag.failed && !isLockedResult(result, 0)) detour.progressAtMs = this.deps.now();
+      detour.held.splice(0, batch.length);
+      if (detour.held.length === 0) this.endDetour(detour);
+      const results = batch.length > 1 && result[0] === Tag.array ? elementsOf(result) : [];
+      batch.forEach((each, at) => this.answer(each, results[at] ?? result));
+    }
+    if (detour.held.length > 0) this.stepSoon(detour);
   }
 
   private failStale({ handle }: HeldRequest): 'done' {

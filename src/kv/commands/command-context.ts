@@ -28,6 +28,7 @@ import {
   type WorkBudget,
 } from '../work-budget.js';
 import { UsedKeys } from '../state/key-links.js';
+import { LOCK_CONFLICT, lockOf } from '../transactions/lock-table.js';
 
 /** A larger scratch buffer isn't kept between commands, since there may be thousands of shards. */
 const SCRATCH_KEPT_MAX = 16 * 1024;
@@ -76,6 +77,13 @@ export interface LocalState {
   readonly aheadOfWallMs: number;
 }
 
+/** Takes the place of the check for locks, in a part of a transaction across shards. Its methods may throw as `checkKey` does. */
+export interface KeyGuard {
+  /** The key is in the selected database. */
+  onKey(bytes: Uint8Array, start: number, end: number): void;
+  onWholeShard(): void;
+}
+
 export class CommandContext implements CollectionHost {
   /** Reads the request that is running. */
   readonly reader = new ByteReader(EMPTY_BYTES);
@@ -118,6 +126,14 @@ export class CommandContext implements CollectionHost {
   needsNoMemory = false;
 
   readonly usedKeys = new UsedKeys();
+  /** Set while a part of a transaction across shards runs. */
+  guard: KeyGuard | null = null;
+  /** See `setIgnoresLimits`. */
+  ignoresLimits = false;
+  /** The changes of the shard since the part's first run, which must not affect its random numbers. */
+  versionsSinceSeed = 0;
+  /** Frees what a paused request holds, if it will never continue. */
+  onAbandoned: (() => void) | null = null;
   private prng: Prng | null = null;
   private readonly opened: Collection[] = [];
   /** The collection whose key was looked up last, if the table hasn't been used since. */
@@ -144,6 +160,14 @@ export class CommandContext implements CollectionHost {
     // Reads keep their generator, or SRANDMEMBER would repeat itself until the next write.
     if (this.local === null) this.prng = null;
     else this.aheadOfWallMs = this.local.aheadOfWallMs;
+  }
+
+  /** The request has paused, and will never continue. */
+  abandonPart(): void {
+    this.onAbandoned?.();
+    this.guard = null;
+    this.ignoresLimits = false;
+    this.versionsSinceSeed = 0;
   }
 
   // Keys.
@@ -193,13 +217,15 @@ export class CommandContext implements CollectionHost {
   /**
    * Checks a key's length, and its slot in the selected database. A sender with an old shard map would otherwise read nothing, or write where no client
    * looks.
-   * @throws WrongShardError, ArgumentError
+   * @throws WrongShardError, ArgumentError, LockConflict
    */
   checkKey(bytes: Uint8Array, start: number, end: number): void {
     if (end - start > KEY_BYTES_MAX) reject(KEY_TOO_LONG);
     this.state.work.spend(stepsForKey(end - start));
     if (this.state.ownsKey(bytes, start, end)) {
-      const { usedKeys, state } = this;
+      const { usedKeys, state, guard } = this;
+      if (guard !== null) guard.onKey(bytes, start, end);
+      else if (state.transactions.hasLocks) this.checkLock(bytes, start, end);
       if (usedKeys.isTracking) usedKeys.add(state.placements, state.database, bytes, start, end);
       return;
     }
@@ -207,12 +233,21 @@ export class CommandContext implements CollectionHost {
     throw new WrongShardError(isSealed ? null : new PlacementHint().add(bytes, start, end));
   }
 
+  /** @throws LockConflict */
+  checkLock(bytes: Uint8Array, start: number, end: number): void {
+    const { state } = this;
+    if (state.transactions.locks.blocksKey(lockOf(state.hash(bytes, start, end)), !this.isWrite))
+      throw LOCK_CONFLICT;
+  }
+
   /**
    * For a command on all keys of the shard. While it is sealed, some of them may have another owner already.
-   * @throws WrongShardError
+   * @throws WrongShardError, LockConflict
    */
   checkWholeShard(): void {
     if (this.state.handOver.isSealed || !this.state.ownsAnySlot) throw new WrongShardError();
+    if (this.guard !== null) this.guard.onWholeShard();
+    else if (this.state.transactions.locks.blocksWholeShard(!this.isWrite)) throw LOCK_CONFLICT;
   }
 
   /** Whether the arguments are so few that the command needn't pause. */
@@ -498,6 +533,14 @@ export class CommandContext implements CollectionHost {
 
   // Limits.
 
+  /** For writes that nothing may refuse: a committed part, or elements that are put back. */
+  setIgnoresLimits(ignoresLimits: boolean): void {
+    const { rules } = this.state;
+    this.ignoresLimits = ignoresLimits;
+    // All shards without rules share one object.
+    if (rules.list.length > 0) rules.areLimitsSuspended = ignoresLimits;
+  }
+
   /** @throws ArgumentError if argument `valueAt` is too long for a value. */
   checkValue(valueAt: number): void {
     if (lengthOf(this.args, valueAt) > this.valueBytesMax) reject(valueTooLongText(this.valueBytesMax));
@@ -513,7 +556,7 @@ export class CommandContext implements CollectionHost {
    * it changes anything: the leader could only estimate it, so a little more is allowed.
    */
   hasMemoryFor(count: number): boolean {
-    return this.state.charge + count <= chargeLimit(this.state.budget);
+    return this.ignoresLimits || this.state.charge + count <= chargeLimit(this.state.budget);
   }
 
   /**
@@ -557,7 +600,8 @@ export class CommandContext implements CollectionHost {
 
   /** A seed below 2^32 that is the same on every replica. */
   get seed(): number {
-    return (Math.imul(this.state.lastVersion | 0, 0x9e3779b1) ^ (this.state.timestampMs % 2 ** 32)) >>> 0;
+    const version = this.state.lastVersion - this.versionsSinceSeed;
+    return (Math.imul(version | 0, 0x9e3779b1) ^ (this.state.timestampMs % 2 ** 32)) >>> 0;
   }
 
   /** Random numbers that are the same on every replica. */

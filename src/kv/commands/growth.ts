@@ -157,6 +157,7 @@ export class PrefixPlan implements Growth {
 
   /** Whether all planned writes fit. */
   fits(): boolean {
+    if (this.state.rules.areLimitsSuspended) return true;
     for (const [rule, bytes] of this.addedBytesOf) {
       if (rule.usage.bytes + bytes <= rule.ceilingBytes) continue;
       rule.onWriteRefused();

@@ -19,7 +19,7 @@ import {
   type EncodedArguments,
 } from '../encoding/arguments.js';
 import { malformed, Op } from '../encoding/command-encoding.js';
-import { KvError, putError, putErrorText, Refusal } from '../encoding/result.js';
+import { KvError, putError, putErrorText, Refusal, Tag } from '../encoding/result.js';
 import {
   ARGUMENT_STEPS,
   NESTED_COMMAND_STEPS,
@@ -51,6 +51,7 @@ import { STREAM_INFO_COMMANDS } from './stream-info.js';
 import { STREAM_COMMANDS } from './streams.js';
 import { STRING_COMMANDS } from './strings.js';
 import { READINESS_COMMAND } from './waiting.js';
+import { KEY_IMAGE_COMMANDS } from './key-images.js';
 
 const DEFINITIONS: readonly CommandDefinition[] = [
   ...STRING_COMMANDS,
@@ -68,6 +69,7 @@ const DEFINITIONS: readonly CommandDefinition[] = [
   ...KEY_COMMANDS,
   ...DUMP_COMMANDS,
   ...COPY_COMMANDS,
+  ...KEY_IMAGE_COMMANDS,
   ...KEYSPACE_COMMANDS,
   ...PLACEMENT_COMMANDS,
   READINESS_COMMAND,
@@ -251,7 +253,7 @@ export function runNested(
   } catch (error) {
     putRejection(c, error, out, mark);
   }
-  chargeResult(c, out.length - mark);
+  endNested(c, out, mark);
 }
 
 /** Selects the database for a nested command. */
@@ -273,7 +275,7 @@ function* finishNested(
   } catch (error) {
     putRejection(c, error, out, mark);
   }
-  chargeResult(c, out.length - mark);
+  endNested(c, out, mark);
 }
 
 function putRejection(c: CommandContext, error: unknown, out: ByteWriter, mark: number): void {
@@ -296,7 +298,13 @@ function otherShardText({ scriptKey, state }: CommandContext, hint: PlacementHin
   );
 }
 
-function chargeResult({ state: { work } }: CommandContext, resultBytes: number): void {
-  work.spend(stepsForBytes(resultBytes));
+/** Errors that depend on more than a command's keys. In a transaction across shards they end the whole part. */
+const LIMIT_ERRORS: readonly number[] = [KvError.outOfMemory, KvError.prefixFull, KvError.notServedYet];
+
+function endNested({ state: { work }, guard }: CommandContext, out: ByteWriter, mark: number): void {
+  work.spend(stepsForBytes(out.length - mark));
   work.check();
+  if (guard === null || out.length === mark || out.buffer[mark] !== Tag.error) return;
+  const error = out.buffer[mark + 1] as KvError;
+  if (LIMIT_ERRORS.includes(error)) throw new Refusal(error);
 }

@@ -30,6 +30,8 @@
  *   resolve: nothing                             settle: u64 session | u64 lowestUnanswered | u64 sequence…
  *   redeliver: u64 session | u64 heardAt         putBack: (u64 session | u64 sequence | value undo)…
  *
+ * The ops of transactions across shards are in transaction-encoding.ts.
+ *
  * A request with an unknown op, or with bytes left over, gets the result `malformed`.
  */
 import { EMPTY_BYTES, readU32, ShortBytesError, type ByteReader, type ByteWriter } from '../../base/index.js';
@@ -49,12 +51,18 @@ export const Op = {
   readBatch: 28,
   /** bytes: see requests/route-status.ts. */
   routeStatus: 29,
+  /** These three: see transaction-encoding.ts. */
+  readPart: 30,
+  validate: 31,
+  readWithGuests: 32,
   /** A command of the registry that may write. */
   call: 64,
   /** nil if a watched key has changed, else an array with the result of each command. */
   transaction: 78,
   /** reply: what the script returned, or why it failed. A script that fails changes nothing. */
   eval: 79,
+  /** See transaction-encoding.ts. */
+  withGuests: 80,
   /** int: 1 if the shard has the script now, 0 if it has no room or no text for it. */
   storeScript: 92,
   /** int: items dropped. */
@@ -74,6 +82,12 @@ export const Op = {
   scanForRules: 207,
   /** int: items dropped. */
   evictForRules: 208,
+  /** These five: see transaction-encoding.ts. */
+  prepare: 210,
+  decide: 211,
+  finish: 212,
+  resolveTransaction: 213,
+  forget: 214,
   /** int: the version of the mode in force. */
   setReadOnly: 220,
   /** int: items dropped. */

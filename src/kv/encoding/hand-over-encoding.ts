@@ -134,8 +134,8 @@ export interface OwnershipStatus {
   readonly epoch: MapVersion;
   /** Whether the shard still has strays to drop. */
   readonly isDropping: boolean;
-  /** The number of sessions with unsettled pops. */
-  readonly unsettledSessions: number;
+  /** The number of sessions with unsettled pops, and of transactions across shards that haven't ended. */
+  readonly unsettledCount: number;
   /** Whether the shard owns the keys that the command named, whatever its epoch was. */
   readonly hasSameKeys: boolean;
 }
@@ -148,7 +148,7 @@ export function readOwnershipStatus(result: Uint8Array): OwnershipStatus | null 
     r.skip(1);
     return r.u64();
   };
-  return { epoch: next(), isDropping: next() === 1, unsettledSessions: next(), hasSameKeys: next() === 1 };
+  return { epoch: next(), isDropping: next() === 1, unsettledCount: next(), hasSameKeys: next() === 1 };
 }
 
 /**

@@ -106,6 +106,10 @@ export const KvError = {
   notApplied: 66,
   /** From the gateway: a hand-over has put the keys of a request that needs one shard into several. Not applied. */
   severalShards: 80,
+  /** A transaction across shards has locked a key of the request. Not applied. */
+  locked: 90,
+  /** The request has keys in several shards, and exceeds a limit for that. Not applied. */
+  tooLargeAcrossShards: 91,
 } as const;
 export type KvError = (typeof KvError)[keyof typeof KvError];
 
@@ -262,6 +266,11 @@ export function putFailed(w: ByteWriter, reason: ErrorReason, message: string, l
   w.u8(ERROR_REASONS[reason].number);
   w.string16(message);
   w.u32(leader);
+}
+
+/** Whether the result that begins at `start` is the error `locked`. */
+export function isLockedResult(bytes: Uint8Array, start: number): boolean {
+  return bytes[start] === Tag.error && bytes[start + 1] === KvError.locked;
 }
 
 /** Moves the reader past one result. */

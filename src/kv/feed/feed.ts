@@ -17,6 +17,7 @@ import {
 } from '../../base/index.js';
 import { Item } from '../table/item.js';
 import { EVENT_HEAD_BYTES, EventKind, EventName } from './feed-events.js';
+import { lockOf } from '../transactions/lock-table.js';
 
 /**
  * A position in the feed: the reader has seen all events up to `version`, and all entries before `index`. `term` is
@@ -200,7 +201,8 @@ export class ChangeFeed {
     let n = window.count - this.countAfter(from.version);
     let { version } = from;
     do {
-      version = window.isHandOverAt(n) ? this.versionBefore(window.count - n - 1) : version + 1;
+      version =
+        window.kindAt(n) === EventKind.handOver ? this.versionBefore(window.count - n - 1) : version + 1;
       window.write(n, version, out);
       n++;
     } while (n < window.count && out.length + window.sizeAt(n) <= endOfOut);
@@ -208,6 +210,17 @@ export class ChangeFeed {
     const index = window.indexAt(n - 1);
     const next = { index, term: this.termAt(index), version };
     return { kind: 'changes', next, isWhole: window.indexAt(n) > index, newest };
+  }
+
+  /** Whether a key with one of these locks has changed after `version`. True also if those events are no longer kept. */
+  mayHaveChanged(version: number, locks: readonly number[]): boolean {
+    if (version === this.version) return false;
+    if (version > this.version || version < this.baseVersion) return true;
+    const { window } = this;
+    const wanted = new Set(locks);
+    for (let n = window.count - this.countAfter(version); n < window.count; n++)
+      if (window.kindAt(n) >= EventKind.flushed || wanted.has(lockOf(window.hashAt(n)))) return true;
+    return false;
   }
 
   get eventCount(): number {
@@ -406,8 +419,12 @@ class FeedWindow {
     }
   }
 
-  isHandOverAt(n: number): boolean {
-    return (((this.slots[this.slotAt(n) + 2] as number) >>> KEY_LENGTH_BITS) & 0xf) === EventKind.handOver;
+  hashAt(n: number): number {
+    return this.slots[this.slotAt(n)] as number;
+  }
+
+  kindAt(n: number): number {
+    return ((this.slots[this.slotAt(n) + 2] as number) >>> KEY_LENGTH_BITS) & 0xf;
   }
 
   /** Number of bytes that `write` appends for the n-th event. */

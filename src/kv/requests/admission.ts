@@ -24,6 +24,7 @@ import { COLD_ITEM_CHARGE_BYTES, ITEM_CHARGE_BYTES } from '../eviction/budget.js
 import type { Rule } from '../rules/rule.js';
 import type { ShardRules } from '../rules/shard-rules.js';
 import type { ShardState } from '../state/shard-state.js';
+import { forEachNested, partAt, PartFlag, partFlagsOf } from '../encoding/transaction-encoding.js';
 
 /** The result of `growthOf`: one object, so that none is created for each command. */
 export const growth = new GrowthEstimate();
@@ -45,18 +46,40 @@ export function growthOf(
   values: ValueLengths | null = null,
 ): boolean {
   growth.reset();
-  if (bytes[start] === Op.transaction) {
-    for (let at = nestedCommandsOf(bytes, start, end); at + NESTED_LENGTH_BYTES < end;) {
-      const from = at + NESTED_LENGTH_BYTES;
-      at = from + readU32(bytes, at);
-      if (at <= end) addGrowth(bytes, from, at, values);
-    }
-    growth.isEstimate = false;
-  } else {
-    addGrowth(bytes, start, end, values);
-  }
+  const op = bytes[start];
+  if (op === Op.prepare || op === Op.decide) addPartGrowth(bytes, start, end, values);
+  else if (op === Op.transaction) addTransactionGrowth(bytes, start, end, values);
+  else addGrowth(bytes, start, end, values);
   isSingleWrite = bytes[start] === Op.call && growth.items === 1;
   return growth.items > 0;
+}
+
+function addTransactionGrowth(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  values: ValueLengths | null,
+): void {
+  for (let at = nestedCommandsOf(bytes, start, end); at + NESTED_LENGTH_BYTES < end;) {
+    const from = at + NESTED_LENGTH_BYTES;
+    at = from + readU32(bytes, at);
+    if (at <= end) addGrowth(bytes, from, at, values);
+  }
+  growth.isEstimate = false;
+}
+
+/** A prepared part has its memory reserved by the shard, so `finish` needs none. */
+function addPartGrowth(bytes: Uint8Array, start: number, end: number, values: ValueLengths | null): void {
+  let hasGuests = false;
+  forEachNested(bytes, partAt(bytes, start, end), end, (_, from, to) => {
+    if (bytes[from] === Op.transaction) return addTransactionGrowth(bytes, from, to, values);
+    if (bytes[from] !== Op.withGuests) return addGrowth(bytes, from, to, values);
+    hasGuests = true;
+    growth.bytes += to - from + ITEM_CHARGE_BYTES;
+    growth.items++;
+  });
+  // Apply checks the memory of these two.
+  growth.isEstimate = hasGuests || (partFlagsOf(bytes, start, end) & PartFlag.drains) !== 0;
 }
 
 function addGrowth(bytes: Uint8Array, start: number, end: number, values: ValueLengths | null): void {
@@ -135,7 +158,8 @@ export function commandOfCall(bytes: Uint8Array, start: number, end: number): Co
 
 /** Whether the request `bytes[start, end)` may take a value from its key without freeing that memory. */
 export function mayMoveValues(bytes: Uint8Array, start: number, end: number): boolean {
-  if (bytes[start] !== Op.call) return bytes[start] === Op.eval || bytes[start] === Op.transaction;
+  const op = bytes[start];
+  if (op !== Op.call) return op === Op.eval || op === Op.transaction || op === Op.decide || op === Op.finish;
   const command = commandOfCall(bytes, start, end);
   return command !== undefined && (command.definition?.movesValues ?? command.keys.length > 1);
 }

@@ -32,6 +32,7 @@ import { Forest, Tree } from '../table/tree.js';
 import { PACKED_BYTES_MAX } from '../types/records.js';
 import { valueTypeWithCode } from '../types/value-types.js';
 import { stepsForBytes, stepsForRemoval, stepsForWrite, type Pausable } from '../work-budget.js';
+import { LOCK_CONFLICT } from '../transactions/lock-table.js';
 
 /** One `dropStrays` visits this many items, and fewer cold ones. Both decide the state, so they belong to the cluster version. */
 const DROP_ITEMS_MAX = 256;
@@ -47,7 +48,8 @@ export function runSetOwnership({ reader, out }: CommandContext, state: ShardSta
   putArray(out, 4);
   putInt(out, state.ownership.epoch);
   putInt(out, state.handOver.isDropping ? 1 : 0);
-  putInt(out, state.sessions.pops.bySession.size);
+  const { prepared, commits } = state.transactions;
+  putInt(out, state.sessions.pops.bySession.size + prepared.size + commits.size);
   putInt(out, areSameOwnedKeys(state.ownership, ownership) ? 1 : 0);
 }
 
@@ -80,6 +82,7 @@ export function runSeal({ reader, out }: CommandContext, state: ShardState): voi
     separatedLinks(links, placements, ownership.next ?? NO_SLOTS).length > 0
   )
     return putInt(out, Receipt.linked);
+  if (!handOver.isSealed && state.transactions.hasLocks) throw LOCK_CONFLICT;
   state.seal();
   putInt(out, Receipt.done);
 }
@@ -94,7 +97,9 @@ export function* runReceive({ reader, out }: CommandContext, state: ShardState):
   const isNext = number === handOver.receivedCount && !handOver.isPrepared;
   if (!isInAttempt(state, epoch) || !(isRepeated || isNext)) return putInt(out, Receipt.broken);
   if (isNext) {
-    if (handOver.isDropping) return putInt(out, Receipt.dropping);
+    // A transaction that has locked the whole shard must finish on the keys that it saw.
+    const mustWait = last !== null && state.transactions.locks.hasWholeShardLock;
+    if (handOver.isDropping || mustWait) return putInt(out, Receipt.dropping);
     if (reader.remaining > 0 && last === null && isFull(state)) return putInt(out, Receipt.full);
     handOver.receivedCount++;
     const records = new ByteReader(reader.buffer, reader.position, reader.end);

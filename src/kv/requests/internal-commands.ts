@@ -102,7 +102,8 @@ export function runRemoveItems(
     if (freesMemory) return !found.isCold && state.rules.mayEvict(found, kind === 'evict');
     return state.rules.isExcess(found);
   };
-  const isWanted = (database: number): boolean => goesToDisk() || mayRemove(database);
+  const isWanted = (database: number): boolean =>
+    !state.transactions.isLocked(found.hash) && (goesToDisk() || mayRemove(database));
   let removed = 0;
   for (let i = 0; i < count; i++) {
     const hash = reader.u64();

@@ -39,7 +39,8 @@ export type Taking = (typeof Taking)[keyof typeof Taking];
 /** What the write `bytes[start, end)` takes. No bytes make this throw. */
 export function takingOf(bytes: Uint8Array, start: number, end: number): Taking {
   const op = bytes[start];
-  if (op !== Op.call) return op === Op.eval || op === Op.transaction ? Taking.value : Taking.nothing;
+  if (op === Op.eval || op === Op.transaction || op === Op.decide) return Taking.value;
+  if (op !== Op.call) return Taking.nothing;
   const command = commandOfCall(bytes, start, end);
   if (command === undefined || !command.isTaking) return Taking.nothing;
   const isPlain = ((bytes[start + 1] as number) & HeaderFlag.withVersion) === 0;
@@ -47,10 +48,11 @@ export function takingOf(bytes: Uint8Array, start: number, end: number): Taking 
 }
 
 /**
- * Whether the op only completes writes that were admitted before. Refusing it would lose or repeat their elements, or keep a hand-over
- * from ending, and a merged shard on the disk.
+ * Whether the op only completes writes that were admitted before. Refusing it would lose or repeat their elements, keep keys locked,
+ * or keep a hand-over from ending, and a merged shard on the disk.
  */
 export function completesWrites(op: number): boolean {
+  if (op === Op.finish || op === Op.resolveTransaction || op === Op.forget) return true;
   return op === Op.resolve || op === Op.settle || op === Op.putBack || op === Op.setOwnership;
 }
 
@@ -152,7 +154,7 @@ function checkUndo(undo: Uint8Array): void {
  */
 function* undoPop(c: CommandContext, state: ShardState, undo: Uint8Array): Pausable<void> {
   const { out } = c;
-  const { work, rules } = state;
+  const { work } = state;
   const reader = new ByteReader(undo);
   const database = reader.u8();
   const push = PUSHES[reader.u8()] as Push;
@@ -176,13 +178,20 @@ function* undoPop(c: CommandContext, state: ShardState, undo: Uint8Array): Pausa
     work.beginSlice(sliceStepsLeft);
     ignored.reset();
     beginNested(c, database, true);
-    rules.areLimitsSuspended = true;
+    c.setIgnoresLimits(true);
     const rest = runNested(c, w.length, ignored, () => runCommand(c, command, args));
     if (rest !== undefined) yield* rest;
-    rules.areLimitsSuspended = false;
+    c.setIgnoresLimits(false);
     c.out = out;
     if (work.shouldPause) yield;
   }
+}
+
+/** @throws LockConflict */
+function checkLockOf(c: CommandContext, undo: Uint8Array | undefined): void {
+  if (undo === undefined || !c.state.transactions.hasLocks) return;
+  const { key } = keyOfUndo(undo);
+  c.checkLock(key, 0, key.length);
 }
 
 function servesKeyOf(state: ShardState, undo: Uint8Array): boolean {
@@ -267,6 +276,12 @@ export function* runPutBack(c: CommandContext, state: ShardState): Pausable<void
   while (reader.remaining > 0) {
     const pop = { session: reader.u64(), sequence: reader.u64(), undo: reader.view(reader.u32()) };
     if (pop.undo.length > 0) checkUndo(pop.undo);
+    checkLockOf(
+      c,
+      pop.undo.length > 0
+        ? pop.undo
+        : state.sessions.pops.bySession.get(pop.session)?.undos.get(pop.sequence),
+    );
     pops.push(pop);
   }
   let undone = 0;
@@ -301,6 +316,7 @@ export function* runRedeliver(c: CommandContext, state: ShardState): Pausable<vo
   expectEnd(reader);
   const pops = sessions.pops.bySession.get(session);
   const sequences = pops?.heardAt === heardAt ? [...pops.undos.keys()].reverse() : [];
+  for (const sequence of sequences) checkLockOf(c, pops?.undos.get(sequence));
   let undone = 0;
   for (const sequence of sequences) {
     sessions.revoke(session, sequence);

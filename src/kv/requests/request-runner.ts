@@ -60,6 +60,8 @@ import { runScanForRules, runSetRules } from './rule-commands.js';
 import { runRouteStatus } from './route-status.js';
 import { runTransaction } from './transaction.js';
 import { NO_LINKS } from '../state/key-links.js';
+import { LockConflict } from '../transactions/lock-table.js';
+import { PartRunner } from '../transactions/parts.js';
 
 const ARRAY_HEAD_BYTES = 5;
 /** Each slice frees this many blocks of deleted trees, and one more for each 2 KiB that its steps could have stored. */
@@ -88,6 +90,7 @@ export class RequestRunner {
   private database = 0;
   private isReading = false;
   private hasCaller = false;
+  private parts: PartRunner;
 
   constructor(
     readonly context: CommandContext,
@@ -98,6 +101,7 @@ export class RequestRunner {
     private readonly scripts: ScriptRunner | null,
   ) {
     this.out = context.out;
+    this.parts = new PartRunner(context, state, scripts);
   }
 
   get isPaused(): boolean {
@@ -111,9 +115,12 @@ export class RequestRunner {
 
   /** Drops a paused request without undoing it, and runs the next ones on this state. */
   reset(state: ShardState): void {
+    const { context } = this;
+    if (this.rest !== null) context.abandonPart();
     this.rest = null;
-    this.context.closeCollections();
-    this.state = this.context.state = state;
+    context.closeCollections();
+    if (state !== this.state) this.parts = new PartRunner(context, state, this.scripts);
+    this.state = context.state = state;
   }
 
   /**
@@ -235,6 +242,20 @@ export class RequestRunner {
         return runScanForRules(context);
       case Op.addLinks:
         return runAddLinks(context, state);
+      case Op.prepare:
+        return this.parts.prepare();
+      case Op.decide:
+        return this.parts.decide();
+      case Op.finish:
+        return this.parts.finish();
+      case Op.resolveTransaction:
+        return this.parts.resolve();
+      case Op.forget:
+        return this.parts.forget();
+      case Op.readPart:
+        return this.parts.read();
+      case Op.validate:
+        return this.parts.validate();
       case Op.resolve:
         // The session has no reply with this sequence. It keeps this one, so the write can't be applied later.
         expectEnd(context.reader);
@@ -332,9 +353,10 @@ export class RequestRunner {
     if (error instanceof Refusal) return putError(out, error.error);
     if (error instanceof BudgetExceededError) return putError(out, this.errorFor(error));
     if (error instanceof MissingScriptError) return putError(out, KvError.scriptMissing);
-    // These depend on the request's bytes alone, so its session needn't remember them.
+    // The request may be sent again, or these depend on its bytes alone. So its session doesn't remember them.
     this.isInSession = false;
-    if (error instanceof WrongShardError) putFailed(out, 'STALE_MAP', error.message, 0);
+    if (error instanceof LockConflict) putError(out, KvError.locked);
+    else if (error instanceof WrongShardError) putFailed(out, 'STALE_MAP', error.message, 0);
     else if (error instanceof ArgumentError) putErrorText(out, error.text);
     else if (error instanceof ShortBytesError) putError(out, KvError.malformed);
     else throw error;

@@ -118,13 +118,16 @@ function scanDatabase(state: ReplicatedState, database: number, fromHash: number
   let work = 0;
   const visit = (): boolean => {
     const { hash } = found;
-    if (work >= itemsMax && hash !== lastHash) {
+    const longest = rules.ruleOf(found);
+    // A locked key keeps its expiry for now, so the next step begins with it.
+    const mustWait =
+      state.transactions.isLocked(hash) && longest !== null && outlives(longest, found, timestampMs);
+    if ((work >= itemsMax && hash !== lastHash) || (mustWait && (work === 0 || hash !== lastHash))) {
       nextHash = hash;
       return false;
     }
     lastHash = hash;
     work++;
-    const longest = rules.ruleOf(found);
     for (let rule = longest; rule !== null; rule = rule.parent) {
       if (rule.usage.isCounted(database, hash)) continue;
       rule.usage.add(database, chargeOfItem(found), 1);

@@ -75,6 +75,11 @@ const KV_ERROR_TEXTS: Readonly<Record<KvError, string>> = {
   [KvError.notApplied]: FAILURE_TEXTS.UNAVAILABLE,
   [KvError.severalShards]:
     'CROSSSLOT the keys have just moved to different shards; nothing was applied. Give them a common hash tag, or see: quorate place --help',
+  [KvError.locked]:
+    'TRYAGAIN a key is locked by a transaction across shards; nothing was applied. If this lasts, run: quorate doctor',
+  [KvError.tooLargeAcrossShards]:
+    'CROSSSLOT the keys are in several shards, and are too many or too large for that: at most 16 MiB of values can go from shard to shard. ' +
+    'Nothing was applied. Give the keys a common hash tag, or see: quorate place --help',
   [KvError.notServedYet]:
     'TRYAGAIN the cluster is being upgraded, and does not serve this command yet; nothing was applied',
   [KvError.noSuchKey]: 'ERR no such key',

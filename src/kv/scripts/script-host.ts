@@ -206,7 +206,7 @@ export class ShardScriptHost implements ScriptHost {
 
   /** As in Redis, only commands that need memory are rejected while there is none. */
   private exceedsMemory(command: Command, args: Arguments): boolean {
-    if (!command.isWrite) return false;
+    if (!command.isWrite || this.context.ignoresLimits) return false;
     estimate.reset().add(command, args, this.database, null);
     const { budget, charge } = this.context.state;
     const limit = Math.min(chargeLimit(NO_BUDGET), (budget.bytesMax || Infinity) + OVERDRAFT_BYTES);

@@ -117,8 +117,9 @@ export function* runEval(
   const text = readText(reader);
   // This bounds how much new text a request can bring.
   if (text !== null) work.charge(text.length);
-  const script =
-    text === null ? (transaction?.sent.get(digest) ?? state.scripts.get(digest)) : { digest, text };
+  // A part of a transaction across shards may run again later, when the shard no longer has the script.
+  const stored = c.guard === null ? state.scripts : null;
+  const script = text === null ? (transaction?.sent.get(digest) ?? stored?.get(digest)) : { digest, text };
   if (script === undefined) throw new MissingScriptError();
   const argumentsStart = reader.position;
   const keyCount = reader.u32();

@@ -34,7 +34,14 @@ export interface ReplicatedRules extends Pick<
   ruleOf(item: StoredItem): ReplicatedRule | null;
 }
 
-type Fields = 'clusterVersion' | 'timestampMs' | 'lastVersion' | 'budget' | 'readOnly' | 'scripts';
+type Fields =
+  | 'clusterVersion'
+  | 'timestampMs'
+  | 'lastVersion'
+  | 'budget'
+  | 'readOnly'
+  | 'scripts'
+  | 'transactions';
 type Ownership =
   | 'ownership'
   | 'handOver'

@@ -68,6 +68,7 @@ import type { KeySender } from './key-sender.js';
 import { Databases, EMPTY_TABLE } from './databases.js';
 import { NEVER_READ_ONLY } from './read-only.js';
 import { NO_LINKS } from './key-links.js';
+import { ShardTransactions } from './shard-transactions.js';
 
 /** What a shard's state begins with. */
 export interface StateSeed extends SlotRange {
@@ -114,10 +115,9 @@ export class ShardState {
   readonly handOver = new HandOverState();
   /** Set on the replica from which a hand-over reads. Not part of the state. */
   sender: KeySender | null = null;
+  readonly transactions = new ShardTransactions();
   readonly scripts: ScriptTable;
   readonly debt: WorkDebt;
-  /** The budget of the running request. Scans and changes are charged to it here. */
-  readonly work = new WorkBudget();
   /** Learns of reads and writes, to choose items to evict; null while nothing is to be evicted. Not part of the state. */
   evictor: Evictor | null = null;
   /** Whether the eviction policy is about how often keys are used, also while there is no evictor. Not part of the state. */
@@ -166,6 +166,8 @@ export class ShardState {
     seed: StateSeed,
     readonly cold: ColdTierDeps = { store: MEMORY_COLD_STORE },
     readonly limits: ShardLimits = SHARD_LIMITS,
+    /** The budget of the running request. Scans and changes are charged to it here. */
+    readonly work = new WorkBudget(),
   ) {
     this.hashSeed = seed.hashSeed;
     this.ownership = foundingOwnership(seed);
@@ -272,6 +274,7 @@ export class ShardState {
 
   /** Whether a stored item may be reaped, evicted or given another expiry. */
   mayChange(database: number, item: StoredItem): boolean {
+    if (this.transactions.isLocked(item.hash)) return false;
     return (
       !this.isStray(database, item) && !this.isSealedKey(database, item.keyBytes, item.keyStart, item.keyEnd)
     );

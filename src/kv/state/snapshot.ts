@@ -9,6 +9,7 @@
  *   if it was ever read-only:  u8 9 | the mode (read-only.ts)
  *   from its first epoch on:  u8 20 | its ownership (base/ownership.ts) | its part of a hand-over (hand-over-state.ts)
  *   if it has linked keys:  u8 23 | the links (base/linked-keys.ts)
+ *   for each record of transactions across shards:  u8 24 | the record (shard-transactions.ts)
  *   if it has work debt:  u8 10 | u64 steps (work-budget.ts)
  *   for each stored script:  u8 11 | the script (script-table.ts)
  *   if any are cold:  u8 6 | u64 cold items
@@ -68,6 +69,7 @@ const CHUNK_WORK_DEBT = 10;
 const CHUNK_SCRIPT = 11;
 const CHUNK_OWNERSHIP = 20;
 const CHUNK_LINKS = 23;
+const CHUNK_TRANSACTION = 24;
 const CHUNK_COLD_ITEMS = 5;
 const CHUNK_COLD_COUNT = 6;
 const LAYOUT = 4;
@@ -93,6 +95,7 @@ export class KvSnapshotSource implements SnapshotSource {
       ...encodeColdCount(state),
       ...encodeScripts(state).reverse(),
       ...encodeWorkDebt(state),
+      ...encodeTransactions(state).reverse(),
       ...encodeLinks(state),
       ...encodeOwnership(state),
       ...encodeReadOnly(state),
@@ -225,6 +228,8 @@ export class KvSnapshotLoader implements SnapshotLoader {
     } else if (kind === CHUNK_LINKS) {
       this.state.links = new KeyLinks(readLinks(reader));
       refuseIf(reader.remaining !== 0, 'links of another length');
+    } else if (kind === CHUNK_TRANSACTION) {
+      this.state.transactions.load(copyBytes(chunk, 1, chunk.length));
     } else if (kind === CHUNK_WORK_DEBT) {
       this.state.debt.steps = reader.u64();
       refuseIf(reader.remaining !== 0, 'work debt of another length');
@@ -461,6 +466,10 @@ function encodeLinks({ links }: ShardState): Uint8Array[] {
   w.u8(CHUNK_LINKS);
   putLinks(w, links.list);
   return [w.take()];
+}
+
+function encodeTransactions({ transactions }: ShardState): Uint8Array[] {
+  return transactions.encode().map((record) => concatBytes([Uint8Array.of(CHUNK_TRANSACTION), record]));
 }
 
 function encodeWorkDebt({ debt }: ShardState): Uint8Array[] {

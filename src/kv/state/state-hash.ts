@@ -32,6 +32,11 @@ export function hashState(state: ShardState, digest: Digest): void {
     digest.word(state.links.digest.b);
   }
   if (state.debt.steps !== 0) digest.integer(state.debt.steps);
+  if (state.transactions.isUsed) {
+    digest.integer(state.transactions.floor);
+    digest.word(state.transactions.sumA);
+    digest.word(state.transactions.sumB);
+  }
   digest.end();
   digest.a = (digest.a + state.sessions.sumA + state.scripts.sumA) | 0;
   digest.b = (digest.b + state.sessions.sumB + state.scripts.sumB) | 0;

@@ -123,7 +123,7 @@ export class ForwardFrames {
     const { gossip, forwardServer, gateway, memory, shutdown, bus } = deps;
     this.visitor = {
       onRequests: (version) => gossip.onMapVersion(this.from, version),
-      onRequest: (id, shard, hops, remainingMs, bytes, start, end, context, witness, witnessTerm) => {
+      onRequest: (id, shard, hops, remainingMs, bytes, start, end, context, witness, witnessTerm, lane) => {
         forwardServer.onRequest(
           this.from,
           this.via,
@@ -137,6 +137,7 @@ export class ForwardFrames {
           context,
           witness,
           witnessTerm,
+          lane,
         );
       },
       onResponses: (version) => gossip.onMapVersion(this.from, version),

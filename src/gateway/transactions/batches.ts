@@ -1,0 +1,39 @@
+/**
+ * Lets the pipelined requests of a connection share one transaction across shards. Otherwise each would wait for the commit of the one
+ * before it. If the batch fails, nothing was applied, and its requests run one by one.
+ */
+import { ByteWriter, readU32 } from '../../base/index.js';
+import { COMMAND_HEADER_BYTES, commandOfCall, isCall, isTransaction, putArray } from '../../kv/index.js';
+import type { Round } from './plans.js';
+
+export const BATCH_REQUESTS_MAX = 256;
+export const BATCH_BYTES_MAX = 256 * 1024;
+
+/** Whether the plan needs the driver. Otherwise its only piece is the whole request. */
+export function isAcrossShards({ join, next }: Round): boolean {
+  return join !== null || next !== undefined;
+}
+
+/** Not so if it has several rounds, or is likely to fail, or is a pop that may have to be put back. */
+export function mayShareTransaction(request: Uint8Array, { pieces, next, ifChanged }: Round): boolean {
+  const [op = 0, headerFlags] = request;
+  if (next !== undefined || ifChanged !== undefined || pieces.length === 0 || headerFlags !== 0) return false;
+  if (isTransaction(op)) return readU32(request, COMMAND_HEADER_BYTES) === 0;
+  const command = isCall(op) ? commandOfCall(request, 0, request.length) : undefined;
+  return command !== undefined && command.keys.length > 0 && !command.isTaking;
+}
+
+/** The result is an array with that of each plan. */
+export function combine(plans: readonly Round[]): Round {
+  const joinAll = (results: readonly Uint8Array[]): Uint8Array => {
+    const w = new ByteWriter(1024);
+    putArray(w, plans.length);
+    let at = 0;
+    for (const { pieces, join } of plans) {
+      const own = results.slice(at, (at += pieces.length));
+      w.bytes(join?.(own) ?? (own[0] as Uint8Array));
+    }
+    return w.view();
+  };
+  return { pieces: plans.flatMap(({ pieces }) => pieces), join: joinAll };
+}

@@ -1,0 +1,397 @@
+/**
+ * Drives the transactions across shards of this node's clients (docs/decisions/0116-transactions-across-shards.md). It runs one attempt
+ * at a time; rerouting/rerouter.ts keeps the connection's order, and starts the next attempt.
+ *
+ * Invariant: the driver aborts a transaction only before it has sent `decide`, or after the home has definitely not committed. In every
+ * other case the participants find out by themselves (resolver.ts).
+ */
+import {
+  appendCommand,
+  ByteReader,
+  ByteWriter,
+  copyBytes,
+  ERROR_REASONS,
+  type ErrorReason,
+  type GroupId,
+  type MonoMs,
+} from '../../base/index.js';
+import {
+  beginCommand,
+  beginDecide,
+  beginPrepare,
+  encodeFinish,
+  encodeForget,
+  isLockedResult,
+  KvError,
+  Op,
+  PartFlag,
+  putFailed,
+  putRouteTag,
+  RESULT_BYTES_MAX,
+  Tag,
+  type PartHead,
+  type TransactionId,
+} from '../../kv/index.js';
+import type { Clock, Timers } from '../../ports/index.js';
+import type { ShardMap } from '../../topology/index.js';
+import type { AttemptOutcome, GatewayMetrics } from '../gateway-metrics.js';
+import { isDefiniteFailure, PendingCounts, type ResultSink } from '../pending-commands.js';
+import { elementsOf } from '../rerouting/joined-result.js';
+import type { Round } from './plans.js';
+
+/** The deadline of `finish` and `forget`. After it, the shards' leaders take over. */
+export const FINISH_MS = 2000;
+/** Commit records are dropped in batches, this often. */
+const FORGET_MS = 20;
+const BYTES_HEAD_BYTES = 5;
+const TOO_LARGE = Uint8Array.of(Tag.error, KvError.tooLarge);
+
+/** Sends a request to this shard, and never to another one. */
+export type SubmitStep = (
+  shard: GroupId,
+  request: Uint8Array,
+  deadline: MonoMs,
+  sink: ResultSink,
+  token: number,
+  flags: number,
+) => void;
+
+export interface DriverDeps {
+  readonly clock: Clock;
+  readonly timers: Timers;
+  readonly submit: SubmitStep;
+  readonly metrics: GatewayMetrics;
+  /** See `TransactionId.driver`. */
+  readonly driverId: number;
+}
+
+export interface Attempt {
+  readonly plan: Round;
+  /** The one by which the plan was made. */
+  readonly map: ShardMap;
+  /** The route tag of each shard of the plan. */
+  readonly tags: ReadonlyMap<GroupId, number>;
+  readonly isRead: boolean;
+  /** An earlier attempt had a conflict. This one takes locks, in the order of the shards, and waits for them. */
+  readonly isOrdered: boolean;
+  readonly deadline: MonoMs;
+  /** As for `CommandGateway.submit`. */
+  readonly flags: number;
+}
+
+/**
+ * `done`: the request's result, which may say that the outcome is unknown. The others mean that nothing was applied. `failed`: this is
+ * the reason. `conflict`: it may succeed if it is tried again. `stale`: this shard doesn't serve its keys.
+ */
+export type Outcome =
+  | { readonly kind: 'done' | 'failed'; readonly result: Uint8Array }
+  | { readonly kind: 'conflict' }
+  | { readonly kind: 'stale'; readonly shard: GroupId };
+
+const CONFLICT: Outcome = { kind: 'conflict' };
+
+interface Step {
+  readonly shard: GroupId;
+  readonly request: Uint8Array;
+  readonly flags: number;
+}
+
+/** Yields requests that are to be sent at the same time, and gets their results. */
+type Steps<T> = Generator<readonly Step[], T, readonly Uint8Array[]>;
+
+/** The pieces of a round that run in one shard, by their indexes. */
+interface Part {
+  readonly shard: GroupId;
+  readonly indexes: number[];
+}
+
+export class TransactionDriver {
+  private lastSequence = 0;
+  /** By home, the commits that all participants have finished. */
+  private readonly finished = new Map<GroupId, TransactionId[]>();
+
+  constructor(private readonly deps: DriverDeps) {}
+
+  /** `done` is never called from inside this call. */
+  run(attempt: Attempt, done: (outcome: Outcome) => void): void {
+    const { deps } = this;
+    const onOutcome = (outcome: Outcome): void => {
+      deps.metrics.transactions[labelOf(outcome, attempt.isRead)].inc();
+      done(outcome);
+    };
+    const steps = attempt.isRead && !attempt.isOrdered ? read(attempt) : this.commit(attempt);
+    new StepRunner(steps, attempt.deadline, deps.submit, onOutcome).advance([]);
+  }
+
+  private nextId(): TransactionId {
+    this.lastSequence = Math.max(this.lastSequence + 1, Math.floor(this.deps.clock.wallMs()) * 1000);
+    return { driver: this.deps.driverId, sequence: this.lastSequence };
+  }
+
+  private *commit(attempt: Attempt): Steps<Outcome> {
+    const { map, isRead } = attempt;
+    const id = this.nextId();
+    const home = (partsOf(attempt.plan, map).at(-1) as Part).shard;
+    /** The shards that may have locks. */
+    const locked = new Set<GroupId>();
+    for (let round = attempt.plan, tags = attempt.tags; ; tags = new Map()) {
+      const isFirst = round === attempt.plan;
+      const flags =
+        (isRead ? PartFlag.read : 0) |
+        (isFirst ? 0 : PartFlag.holdsLocks) |
+        (round.drains === true ? PartFlag.drains : 0);
+      const head = { id, flags, mapVersion: map.version };
+      const parts = partsOf(round, map);
+      const last = round.next === undefined && parts.at(-1)?.shard === home ? parts.pop() : undefined;
+      const results: Uint8Array[] = [];
+
+      const waits = isFirst && (attempt.isOrdered || parts.length === 1);
+      const prepareHead = waits ? { ...head, flags: flags | PartFlag.waits } : head;
+      for (const together of waits ? parts.map((part) => [part]) : parts.length > 0 ? [parts] : []) {
+        const answers = yield together.map((part) =>
+          stepOf(part, round, tags, 0, (w) => beginPrepare(w, prepareHead, home)),
+        );
+        for (const [at, { shard }] of together.entries())
+          if (mayHaveRun(answers[at] as Uint8Array)) locked.add(shard);
+        const failure = collect(together, answers, results, round, waits);
+        if (failure !== null) return this.abort(id, locked, failure);
+      }
+      if (round.next !== undefined) {
+        round = round.next(results);
+        continue;
+      }
+      const part = last ?? { shard: home, indexes: [] };
+      return yield* this.decide(head, part, round, results, locked, tags, isRead ? 0 : attempt.flags);
+    }
+  }
+
+  private *decide(
+    head: PartHead,
+    part: Part,
+    round: Round,
+    results: Uint8Array[],
+    locked: Set<GroupId>,
+    tags: Attempt['tags'],
+    flags: number,
+  ): Steps<Outcome> {
+    const { id } = head;
+    const isRead = (head.flags & PartFlag.read) !== 0;
+    const others = [...locked].filter((shard) => shard !== part.shard);
+    // A read needs no commit record: its locks go, whatever the outcome.
+    const [answer] = (yield [
+      stepOf(part, round, tags, flags, (w) => beginDecide(w, head, isRead ? [] : others)),
+    ]) as [Uint8Array];
+    if (answer[0] === Tag.int) {
+      this.lastSequence = Math.max(this.lastSequence, new ByteReader(answer, 1).u64());
+      return this.abort(id, locked, CONFLICT);
+    }
+    if (!isRead && answer[0] !== Tag.array && mayHaveRun(answer)) return { kind: 'done', result: answer };
+    const failure = collect([part], [answer], results, round, true, Infinity);
+    if (failure !== null) return this.abort(id, locked, failure);
+    this.finish(id, others, true, isRead ? null : part.shard);
+    return { kind: 'done', result: joined(round, results) };
+  }
+
+  private abort(id: TransactionId, locked: ReadonlySet<GroupId>, outcome: Outcome): Outcome {
+    this.finish(id, [...locked], false, null);
+    return outcome;
+  }
+
+  /** Nobody waits for this. `home` may forget the commit afterwards. */
+  private finish(
+    id: TransactionId,
+    shards: readonly GroupId[],
+    isCommitted: boolean,
+    home: GroupId | null,
+  ): void {
+    if (shards.length === 0) return;
+    const { clock, submit } = this.deps;
+    const w = new ByteWriter(32);
+    encodeFinish(w, id, isCommitted);
+    let missing = shards.length;
+    const sink: ResultSink = {
+      unanswered: new PendingCounts(),
+      onResult: (_token, bytes, start) => {
+        if (bytes[start] === Tag.ok && --missing === 0 && home !== null) this.forgetSoon(home, id);
+      },
+    };
+    for (const shard of shards) submit(shard, w.view(), clock.monoMs() + FINISH_MS, sink, 0, 0);
+  }
+
+  forgetSoon(home: GroupId, id: TransactionId): void {
+    const { finished } = this;
+    if (finished.size === 0) this.deps.timers.after(FORGET_MS, this.forgetAll);
+    const ids = finished.get(home);
+    if (ids === undefined) finished.set(home, [id]);
+    else ids.push(id);
+  }
+
+  private readonly forgetAll = (): void => {
+    const { clock, submit } = this.deps;
+    for (const [home, ids] of this.finished) {
+      const w = new ByteWriter(64);
+      encodeForget(w, ids);
+      submit(
+        home,
+        w.view(),
+        clock.monoMs() + FINISH_MS,
+        { unanswered: new PendingCounts(), onResult: () => undefined },
+        0,
+        0,
+      );
+    }
+    this.finished.clear();
+  };
+}
+
+/** Reads without locks, and then checks that no key has changed since it was first read. */
+function* read({ plan, map, tags, flags }: Attempt): Steps<Outcome> {
+  let validations: Step[] | null = null;
+  for (let round = plan; ;) {
+    const parts = partsOf(round, map);
+    const results: Uint8Array[] = [];
+    const pairs =
+      parts.length === 0
+        ? []
+        : yield parts.map((part) => stepOf(part, round, tags, flags, (w) => beginCommand(w, Op.readPart)));
+    const elements = pairs.map((pair) => (pair[0] === Tag.array ? elementsOf(pair) : [pair]));
+    const failure = collect(
+      parts,
+      elements.map(([result]) => result as Uint8Array),
+      results,
+      round,
+      true,
+    );
+    if (failure !== null) return failure;
+    validations ??= parts.map(({ shard }, at) => {
+      const w = new ByteWriter(64);
+      beginCommand(w, Op.validate);
+      putRouteTag(w.buffer, 0, tags.get(shard) ?? 0);
+      w.bytes((elements[at]?.[1] as Uint8Array).subarray(BYTES_HEAD_BYTES));
+      return { shard, request: w.view(), flags };
+    });
+    if (round.next !== undefined) {
+      round = round.next(results);
+      continue;
+    }
+    for (const [at, answer] of (yield validations).entries()) {
+      if (answer[0] !== Tag.int) return failureOf(answer, (validations[at] as Step).shard, round, true);
+      if (answer.at(-1) === 0) return CONFLICT;
+    }
+    return { kind: 'done', result: joined(round, results) };
+  }
+}
+
+/** Ascending by shard. */
+function partsOf({ pieces }: Round, map: ShardMap): Part[] {
+  const parts = new Map<GroupId, Part>();
+  pieces.forEach(({ slot }, index) => {
+    const shard = map.shardIdOfSlot(slot);
+    const part = parts.get(shard);
+    if (part === undefined) parts.set(shard, { shard, indexes: [index] });
+    else part.indexes.push(index);
+  });
+  return [...parts.values()].sort((a, b) => a.shard - b.shard);
+}
+
+function stepOf(
+  { shard, indexes }: Part,
+  { pieces }: Round,
+  tags: Attempt['tags'],
+  flags: number,
+  begin: (w: ByteWriter) => void,
+): Step {
+  const w = new ByteWriter(64);
+  begin(w);
+  putRouteTag(w.buffer, 0, tags.get(shard) ?? 0);
+  for (const index of indexes) {
+    const { request } = pieces[index] as Round['pieces'][number];
+    appendCommand(w, request, 0, request.length);
+  }
+  return { shard, request: w.view(), flags };
+}
+
+/** Puts the results of the parts' pieces into `results`. Returns why that isn't possible, or null. */
+function collect(
+  parts: readonly Part[],
+  answers: readonly Uint8Array[],
+  results: Uint8Array[],
+  round: Round,
+  hasWaited: boolean,
+  bytesMax = RESULT_BYTES_MAX,
+): Outcome | null {
+  let failure: Outcome | null = null;
+  for (const [at, { shard, indexes }] of parts.entries()) {
+    const answer = answers[at] as Uint8Array;
+    if (answer[0] === Tag.array)
+      elementsOf(answer).forEach((result, i) => (results[indexes[i] as number] = result));
+    else if (failure === null || failure.kind === 'conflict')
+      failure = failureOf(answer, shard, round, hasWaited);
+  }
+  const isTooLarge = results.reduce((sum, { length }) => sum + length, 0) > bytesMax;
+  return failure ?? (isTooLarge ? { kind: 'failed', result: TOO_LARGE } : null);
+}
+
+/** For an answer of a step that commits nothing. So even if the step's own outcome is unknown, the transaction's isn't. */
+function failureOf(answer: Uint8Array, shard: GroupId, round: Round, hasWaited: boolean): Outcome {
+  if (hasReason(answer, 'STALE_MAP')) return { kind: 'stale', shard };
+  if (isLockedResult(answer, 0) && !hasWaited) return CONFLICT;
+  if (answer[0] === Tag.nil) return { kind: 'failed', result: round.ifChanged ?? answer };
+  if (!mayHaveRun(answer) || hasReason(answer, 'INTERNAL')) return { kind: 'failed', result: answer };
+  const w = new ByteWriter(128);
+  putFailed(w, 'UNAVAILABLE', `shard ${shard} did not answer, and the transaction was aborted`, 0);
+  return { kind: 'failed', result: w.view() };
+}
+
+function hasReason([tag, number]: Uint8Array, reason: ErrorReason): boolean {
+  return tag === Tag.failed && number === ERROR_REASONS[reason].number;
+}
+
+/** Whether a step with this answer may have changed its shard. */
+function mayHaveRun(answer: Uint8Array): boolean {
+  const [tag, error] = answer;
+  if (tag === Tag.failed) return !isDefiniteFailure(answer, 0);
+  return (
+    tag === Tag.array ||
+    (tag === Tag.error && (error === KvError.replyNotKept || error === KvError.sequenceAnswered))
+  );
+}
+
+function joined({ join }: Round, results: readonly Uint8Array[]): Uint8Array {
+  return join?.(results) ?? (results[0] as Uint8Array);
+}
+
+function labelOf(outcome: Outcome, isRead: boolean): AttemptOutcome {
+  if (outcome.kind === 'done')
+    return isRead ? 'read' : outcome.result[0] === Tag.failed ? 'unknown' : 'committed';
+  return outcome.kind === 'failed' ? 'aborted' : outcome.kind === 'stale' ? 'rerouted' : 'conflict';
+}
+
+/** Sends the steps of one attempt. The token of a step is its index. */
+class StepRunner implements ResultSink {
+  readonly unanswered = new PendingCounts();
+  private answers: Uint8Array[] = [];
+  private missing = 0;
+
+  constructor(
+    private readonly steps: Steps<Outcome>,
+    private readonly deadline: MonoMs,
+    private readonly submit: SubmitStep,
+    private readonly done: (outcome: Outcome) => void,
+  ) {}
+
+  advance(answers: readonly Uint8Array[]): void {
+    const next = this.steps.next(answers);
+    if (next.done === true) return this.done(next.value);
+    this.answers = [];
+    this.missing = next.value.length;
+    next.value.forEach(({ shard, request, flags }, at) =>
+      this.submit(shard, request, this.deadline, this, at, flags),
+    );
+  }
+
+  onResult(at: number, bytes: Uint8Array, start: number, end: number): void {
+    this.answers[at] = copyBytes(bytes, start, end);
+    if (--this.missing === 0) this.advance(this.answers);
+  }
+}

@@ -1,0 +1,329 @@
+/**
+ * Turns a request whose keys are in several shards into the rounds of a transaction
+ * (docs/decisions/0116-transactions-across-shards.md). Pure functions of the request and the shard map.
+ *
+ * Invariant: the first round names every key of the request, so later rounds need no new locks.
+ */
+import {
+  appendCommand,
+  ByteReader,
+  ByteWriter,
+  decodeUtf8,
+  encodeUtf8,
+  equalBytes,
+  type Slot,
+} from '../../base/index.js';
+import {
+  beginCall,
+  beginWithGuests,
+  commandNamed,
+  encodeExportKey,
+  encodeImportKey,
+  GUEST_BYTES_MAX,
+  isScript,
+  isWriteOp,
+  KEY_BYTES_MAX,
+  KEY_TOO_LONG,
+  keyIdOf,
+  KvError,
+  putDatabase,
+  putErrorText,
+  putInt,
+  putText,
+  putValue,
+  Tag,
+} from '../../kv/index.js';
+import type { ShardMap } from '../../topology/index.js';
+import {
+  divideCommand,
+  divideStreamRead,
+  divideTransaction,
+  groupByShard,
+  parse,
+  piecesOfWatches,
+  slotsOf,
+  transactionOf,
+  withText,
+  type Division,
+  type Key,
+  type Origin,
+  type Parsed,
+  type Piece,
+} from '../rerouting/division.js';
+import { elementsOf } from '../rerouting/joined-result.js';
+
+/** A round of a transaction. Each piece is a request that its shard can run alone. */
+export interface Round extends Division {
+  /** Gets a result for each piece, none of them an error, and returns the next round. Absent in the last one, which has `join`. */
+  readonly next?: (results: readonly Uint8Array[]) => Round;
+  /** See `PartFlag.drains`. */
+  readonly drains?: true;
+  /** The request's result if a watched key has changed. Default: nil. */
+  readonly ifChanged?: Uint8Array;
+}
+
+/** The first round reads about this many bytes of values. Larger ones stay where they are, or are read in a second round. */
+const FIRST_READ_BYTES = 256 * 1024;
+const FIRST_READ_KEY_BYTES_MIN = 64;
+const BYTES_HEAD_BYTES = 5;
+
+const WHOLE_SHARDS_TOO =
+  'CROSSSLOT a transaction can not both use all keys, as FLUSHDB or KEYS does, and take values from one shard to another. ' +
+  'Nothing was applied';
+const TOO_LARGE = Uint8Array.of(Tag.error, KvError.tooLargeAcrossShards);
+const WRONG_TYPE = Uint8Array.of(Tag.error, KvError.wrongType);
+const NIL = Uint8Array.of(Tag.nil);
+const ZERO = resultOf((w) => putInt(w, 0));
+const ONE = resultOf((w) => putInt(w, 1));
+const NO_TYPE = resultOf((w) => putText(w, 'none'));
+
+function resultOf(put: (w: ByteWriter) => void): Uint8Array {
+  const w = new ByteWriter(16);
+  put(w);
+  return w.view();
+}
+
+/** A last round that writes nothing. */
+function answer(result: Uint8Array): Round {
+  return { pieces: [], join: () => result };
+}
+
+/** A round with one piece and no `join` is no transaction: the keys are in one shard. `otherKeys`: see `Indivisible`. */
+export function planOf(request: Uint8Array, origin: Origin, map: ShardMap): Round | 'otherKeys' {
+  const parsed = parse(request);
+  const { nested, command } = parsed;
+  const isTooLong = ({ keys }: Parsed): boolean => keys.some(({ bytes }) => bytes.length > KEY_BYTES_MAX);
+  if (isTooLong(parsed) || nested?.some(isTooLong) === true)
+    return answer(resultOf((w) => putErrorText(w, KEY_TOO_LONG)));
+  let division =
+    nested === undefined
+      ? divideCommand(parsed, origin, map)
+      : divideTransaction(parsed, nested, origin, map);
+  if (division === 'severalShards' && command?.name === 'xread')
+    division = divideStreamRead(parsed, command, map);
+  if (division === 'severalShards')
+    return planWithoutGuests(parsed, map) ?? planWithGuests(parsed, origin, map);
+  if (division === 'otherKeys' || !isScript(request[0] as number)) return division;
+  return {
+    pieces: division.pieces.map(({ slot }) => ({ slot, request: withText(request, origin) })),
+    join: null,
+  };
+}
+
+// Commands that can become plain writes, and so work with collections of any size.
+
+function planWithoutGuests(parsed: Parsed, map: ShardMap): Round | null {
+  const { command, args } = parsed;
+  if (command?.fitsArity(args.length + 1) !== true) return null;
+  const call = callsOf(parsed, map);
+  const [left, right] = [encodeUtf8('left'), encodeUtf8('right')];
+  switch (command.name) {
+    case 'msetnx':
+      return args.length % 2 === 0 ? planMsetnx(parsed, map) : null;
+    case 'rpoplpush':
+      return planListMove(call, right, left);
+    case 'lmove':
+      return planListMove(call, args[2] as Uint8Array, args[3] as Uint8Array);
+    case 'brpoplpush':
+      return isTimeout(args[2] as Uint8Array) ? planListMove(call, right, left) : null;
+    case 'blmove':
+      return isTimeout(args[4] as Uint8Array)
+        ? planListMove(call, args[2] as Uint8Array, args[3] as Uint8Array)
+        : null;
+    case 'smove':
+      return planSetMove(call, args[2] as Uint8Array);
+    case 'lmpop':
+    case 'zmpop':
+      return planFirstPop(parsed, call, map);
+    default:
+      return null;
+  }
+}
+
+/** Makes a piece that runs a command on the request's `keyIndex`-th key. */
+type Call = (name: string, keyIndex: number, ...args: (Uint8Array | string)[]) => Piece;
+
+function callsOf({ keys }: Parsed, map: ShardMap): Call {
+  return (name, keyIndex, ...args) =>
+    pieceOf(name, keys[keyIndex] as Key, [(keys[keyIndex] as Key).bytes, ...args], map);
+}
+
+function pieceOf(name: string, key: Key, args: readonly (Uint8Array | string)[], map: ShardMap): Piece {
+  const w = new ByteWriter(64);
+  beginCall(w, commandNamed(name));
+  putDatabase(w.buffer, 0, key.database);
+  for (const arg of args) putValue(w, typeof arg === 'string' ? encodeUtf8(arg) : arg);
+  return { slot: map.placements.slotOf(key.database, key.bytes), request: w.view() };
+}
+
+function wordOf(arg: Uint8Array): string {
+  return arg.length > 32 ? '' : decodeUtf8(arg, 0, arg.length).toLowerCase();
+}
+
+/** Only the plain forms. For all others the command itself finds out. */
+function isTimeout(arg: Uint8Array): boolean {
+  return /^\d{1,9}(\.\d*)?$/.test(wordOf(arg));
+}
+
+/** Whether a result of TYPE allows a write of this type. */
+function isTypeOrNone(result: Uint8Array, type: string): boolean {
+  return (
+    equalBytes(result, NO_TYPE) ||
+    equalBytes(
+      result,
+      resultOf((w) => putText(w, type)),
+    )
+  );
+}
+
+/** MSET, if all keys are still absent. */
+function planMsetnx({ keys, args }: Parsed, map: ShardMap): Round {
+  const { groupOf, groupSlots } = groupByShard(slotsOf(keys, map), map);
+  const groups = groupSlots.map(() => ({ watched: [] as Key[], args: [] as Uint8Array[] }));
+  keys.forEach((key, at) => {
+    const group = groups[groupOf[at] as number] as (typeof groups)[number];
+    group.watched.push({ ...key, version: 0 });
+    group.args.push(key.bytes, args[2 * at + 1] as Uint8Array);
+  });
+  const pieces = groups.map((group) => {
+    const mset = pieceOf('mset', group.watched[0] as Key, group.args, map);
+    return transactionOf(mset.slot, group.watched, [mset], null);
+  });
+  return { pieces, join: () => ONE, ifChanged: ZERO };
+}
+
+function planListMove(call: Call, from: Uint8Array, to: Uint8Array): Round | null {
+  const sides = [wordOf(from), wordOf(to)];
+  if (sides.some((side) => side !== 'left' && side !== 'right')) return null;
+  const [fromLeft, toLeft] = sides.map((side) => side === 'left');
+  const next = ([element = NIL, type = NIL]: readonly Uint8Array[]): Round => {
+    if (element[0] !== Tag.bytes) return answer(NIL);
+    if (!isTypeOrNone(type, 'list')) return answer(WRONG_TYPE);
+    const push = call(toLeft ? 'lpush' : 'rpush', 1, element.subarray(BYTES_HEAD_BYTES));
+    return { pieces: [call(fromLeft ? 'lpop' : 'rpop', 0), push], join: () => element, drains: true };
+  };
+  return { pieces: [call('lindex', 0, fromLeft ? '0' : '-1'), call('type', 1)], join: null, next };
+}
+
+function planSetMove(call: Call, member: Uint8Array): Round {
+  const next = ([exists = ZERO, isMember = ZERO, type = NIL]: readonly Uint8Array[]): Round => {
+    if (equalBytes(exists, ZERO)) return answer(ZERO);
+    if (!isTypeOrNone(type, 'set')) return answer(WRONG_TYPE);
+    if (equalBytes(isMember, ZERO)) return answer(ZERO);
+    return { pieces: [call('srem', 0, member), call('sadd', 1, member)], join: () => ONE, drains: true };
+  };
+  return { pieces: [call('exists', 0), call('sismember', 0, member), call('type', 1)], join: null, next };
+}
+
+/** Runs the pop on the first key that exists. */
+function planFirstPop({ command, keys, args }: Parsed, call: Call, map: ShardMap): Round | null {
+  if (wordOf(args[0] as Uint8Array) !== String(keys.length)) return null;
+  const next = (results: readonly Uint8Array[]): Round => {
+    const key = keys[
+      Math.max(
+        0,
+        results.findIndex((exists) => equalBytes(exists, ONE)),
+      )
+    ] as Key;
+    const pop = pieceOf(command?.name ?? '', key, ['1', key.bytes, ...args.slice(1 + keys.length)], map);
+    return { pieces: [pop], join: ([popped]) => popped as Uint8Array };
+  };
+  return { pieces: keys.map((_, at) => call('exists', at)), join: null, next };
+}
+
+// All other requests run in one shard, with the values of the others as guests.
+
+interface Guest extends Key {
+  readonly slot: Slot;
+  /** Null until it has been read. */
+  image: Uint8Array | null;
+  sizeBytes: number;
+}
+
+function planWithGuests(parsed: Parsed, origin: Origin, map: ShardMap): Round {
+  const { nested } = parsed;
+  if (nested?.some(({ command }) => command?.keys.length === 0) === true)
+    return answer(resultOf((w) => putErrorText(w, WHOLE_SHARDS_TOO)));
+  const request =
+    nested === undefined ? withText(parsed.request, origin) : transactionOf(0, [], nested, origin).request;
+  const byId = new Map<string, Guest>();
+  for (const { database, bytes } of nested?.flatMap(({ keys }) => keys) ?? parsed.keys) {
+    const slot = map.placements.slotOf(database, bytes);
+    byId.set(keyIdOf(database, bytes, 0, bytes.length), { database, bytes, slot, image: null, sizeBytes: 0 });
+  }
+  const keys = [...byId.values()];
+  const firstBytesMax = Math.max(FIRST_READ_KEY_BYTES_MIN, Math.floor(FIRST_READ_BYTES / keys.length));
+  const read = readImages(keys, firstBytesMax, () => {
+    const host = shardWithMostBytes(keys, map);
+    const guests = keys.filter(({ slot }) => map.shardIdOfSlot(slot) !== host);
+    const ownKeys = keys.filter(({ slot }) => map.shardIdOfSlot(slot) === host);
+    const run = (): Round =>
+      guests.some(({ image }) => image === null)
+        ? answer(TOO_LARGE)
+        : runWithGuests(request, guests, ownKeys, map);
+    if (guests.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0) > GUEST_BYTES_MAX) return answer(TOO_LARGE);
+    const unread = guests.filter(({ image }) => image === null);
+    return unread.length === 0 ? run() : readImages(unread, GUEST_BYTES_MAX, run);
+  });
+  return {
+    ...read,
+    pieces: [...read.pieces, ...(nested === undefined ? [] : piecesOfWatches(parsed.keys, map))],
+  };
+}
+
+function readImages(keys: readonly Guest[], bytesMax: number, then: () => Round): Round {
+  const pieces = keys.map(({ database, bytes, slot }) => ({
+    slot,
+    request: resultOf((w) => encodeExportKey(w, database, bytes, bytesMax)),
+  }));
+  const next = (results: readonly Uint8Array[]): Round => {
+    keys.forEach((key, at) => {
+      const result = results[at] as Uint8Array;
+      key.image = result[0] === Tag.bytes ? result.subarray(BYTES_HEAD_BYTES) : null;
+      key.sizeBytes = key.image?.length ?? new ByteReader(result, 1).u64();
+    });
+    return then();
+  };
+  return { pieces, join: null, next };
+}
+
+function shardWithMostBytes(keys: readonly Guest[], map: ShardMap): number {
+  const bytesOf = new Map<number, number>();
+  for (const { slot, sizeBytes } of keys) {
+    const shard = map.shardIdOfSlot(slot);
+    bytesOf.set(shard, (bytesOf.get(shard) ?? 0) + sizeBytes);
+  }
+  // Among equals the lowest, which is not the home. The home's writes can then go with the decision.
+  return [...bytesOf].reduce((a, b) => (b[1] > a[1] || (b[1] === a[1] && b[0] < a[0]) ? b : a))[0];
+}
+
+function runWithGuests(
+  request: Uint8Array,
+  guests: readonly Guest[],
+  ownKeys: readonly Guest[],
+  map: ShardMap,
+): Round {
+  const imports = new ByteWriter(256);
+  for (const { database, bytes, image } of guests) {
+    const call = resultOf((w) => encodeImportKey(w, database, bytes, image as Uint8Array));
+    appendCommand(imports, call, 0, call.length);
+  }
+  const isRead = !isWriteOp(request[0] as number);
+  const w = new ByteWriter(imports.length + request.length + 64);
+  beginWithGuests(w, isRead, imports.view(), ownKeys);
+  w.bytes(request);
+  const pieces = [{ slot: (ownKeys[0] as Guest).slot, request: w.view() }];
+  const firstOf = ([pair]: readonly Uint8Array[]): Uint8Array =>
+    elementsOf(pair as Uint8Array)[0] as Uint8Array;
+  if (isRead) return { pieces, join: firstOf };
+  const next = ([pair]: readonly Uint8Array[]): Round => {
+    const [result, writes] = elementsOf(pair as Uint8Array) as [Uint8Array, Uint8Array];
+    const changed: Piece[] = [];
+    for (const reader = new ByteReader(writes, BYTES_HEAD_BYTES); reader.remaining > 0;) {
+      const call = reader.view(reader.u32());
+      changed.push({ slot: slotsOf(parse(call).keys, map)[0] as Slot, request: call });
+    }
+    return { pieces: changed, join: () => result };
+  };
+  return { pieces, join: null, next };
+}

@@ -1,0 +1,153 @@
+/**
+ * Ends the transactions across shards that their drivers have left, in the shards that this node leads
+ * (docs/decisions/0116-transactions-across-shards.md). Time decides only when it asks: a lock goes when the home has answered.
+ */
+import { ByteWriter, type GroupId, type MapVersion, type MonoMs } from '../../base/index.js';
+import type { Replica } from '../../group/index.js';
+import {
+  encodeFinish,
+  encodeResolveTransaction,
+  Tag,
+  type CommitRecord,
+  type PreparedPart,
+  type ShardTransactions,
+} from '../../kv/index.js';
+import type { ShardMap } from '../../topology/index.js';
+import type { GatewayMetrics } from '../gateway-metrics.js';
+import { PendingCounts } from '../pending-commands.js';
+import { FINISH_MS, type SubmitStep, type TransactionDriver } from './driver.js';
+
+/** A leader leaves a transaction to its driver for this long. */
+export const RESOLVE_AFTER_MS = 1500;
+const POLL_MS = 100;
+/** A part that is twice as old has not been resolved at the first try. */
+const STUCK_AFTER_MS = 2 * RESOLVE_AFTER_MS;
+
+export interface ResolverDeps {
+  readonly replicas: () => Iterable<Pick<Replica, 'group' | 'serves' | 'machine'>>;
+  readonly map: () => ShardMap;
+  readonly now: () => MonoMs;
+  readonly submit: SubmitStep;
+  readonly driver: Pick<TransactionDriver, 'forgetSoon'>;
+  readonly metrics: GatewayMetrics;
+}
+
+/** A part whose home hasn't answered. */
+export interface StuckPart {
+  readonly shard: GroupId;
+  readonly part: PreparedPart;
+  /** For how long this leader has seen it. */
+  readonly ageMs: number;
+}
+
+/** A part or a commit record that a leader here has. */
+interface Watched {
+  readonly shard: GroupId;
+  readonly sinceMs: MonoMs;
+  part: PreparedPart | null;
+  isAsking: boolean;
+}
+
+export class TransactionResolver {
+  private watched = new Map<string, Watched>();
+  private polledAtMs: MonoMs = -Infinity;
+
+  constructor(private readonly deps: ResolverDeps) {}
+
+  stuck(): StuckPart[] {
+    const nowMs = this.deps.now();
+    return [...this.watched.values()].flatMap(({ shard, part, sinceMs }) =>
+      part !== null && nowMs - sinceMs >= STUCK_AFTER_MS ? [{ shard, part, ageMs: nowMs - sinceMs }] : [],
+    );
+  }
+
+  /** Also repeats what has failed. */
+  poll(): void {
+    const nowMs = this.deps.now();
+    if (nowMs - this.polledAtMs < POLL_MS) return;
+    this.polledAtMs = nowMs;
+    const former = this.watched;
+    if (former.size > 0) this.watched = new Map();
+    for (const { group, serves, machine } of this.deps.replicas())
+      if (machine.transactions?.isUsed === true && serves)
+        this.pollShard(group, machine.transactions, former, nowMs);
+  }
+
+  private pollShard(
+    shard: GroupId,
+    transactions: ShardTransactions,
+    former: ReadonlyMap<string, Watched>,
+    nowMs: MonoMs,
+  ): void {
+    const dueOf = (key: string, part: PreparedPart | null): Watched | null => {
+      const watched = former.get(key) ?? { shard, sinceMs: nowMs, part, isAsking: false };
+      this.watched.set(key, watched);
+      return watched.isAsking || nowMs - watched.sinceMs < RESOLVE_AFTER_MS ? null : watched;
+    };
+    for (const [key, part] of transactions.prepared) {
+      const watched = dueOf(`${shard} part ${key}`, part);
+      if (watched !== null) this.resolve(watched, part);
+    }
+    for (const [key, record] of transactions.commits) {
+      const watched = dueOf(`${shard} commit ${key}`, null);
+      if (watched !== null) this.finishAll(watched, record);
+    }
+  }
+
+  private resolve(watched: Watched, { id, home, mapVersion }: PreparedPart): void {
+    const finish = (isCommitted: boolean): void =>
+      this.ask(
+        watched,
+        [watched.shard],
+        (w) => encodeFinish(w, id, isCommitted),
+        Tag.ok,
+        () => this.deps.metrics.transactionsResolved(isCommitted ? 'committed' : 'aborted').inc(),
+      );
+    // A home is retired only when it has no commit record.
+    if (this.isRetired(home, mapVersion)) finish(false);
+    else
+      this.ask(
+        watched,
+        [home],
+        (w) => encodeResolveTransaction(w, id),
+        Tag.int,
+        (lastByte) => finish(lastByte === 1),
+      );
+  }
+
+  private finishAll(watched: Watched, { id, participants, mapVersion }: CommitRecord): void {
+    const forget = (): void => this.deps.driver.forgetSoon(watched.shard, id);
+    const shards = participants.filter((shard) => !this.isRetired(shard, mapVersion));
+    if (shards.length === 0) forget();
+    else this.ask(watched, shards, (w) => encodeFinish(w, id, true), Tag.ok, forget);
+  }
+
+  private isRetired(shard: GroupId, knownAt: MapVersion): boolean {
+    const map = this.deps.map();
+    return map.version >= knownAt && map.shard(shard) === null;
+  }
+
+  /** Calls `then` if all shards answer with this tag. It gets the last byte of the last answer. */
+  private ask(
+    watched: Watched,
+    shards: readonly GroupId[],
+    encode: (w: ByteWriter) => void,
+    tag: Tag,
+    then: (lastByte: number) => void,
+  ): void {
+    const { submit, now } = this.deps;
+    const w = new ByteWriter(32);
+    encode(w);
+    let missing = shards.length;
+    let hasFailed = false;
+    const onResult = (_token: number, bytes: Uint8Array, start: number, end: number): void => {
+      hasFailed ||= bytes[start] !== tag;
+      if (--missing > 0) return;
+      watched.isAsking = false;
+      if (!hasFailed) then(bytes[end - 1] as number);
+    };
+    watched.isAsking = true;
+    const sink = { unanswered: new PendingCounts(), onResult };
+    for (const shard of shards) submit(shard, w.view(), now() + FINISH_MS, sink, 0, 0);
+  }
+}

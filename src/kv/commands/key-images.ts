@@ -1,0 +1,168 @@
+/**
+ * The internal commands that take a key's value to another shard, within a transaction
+ * (docs/decisions/0116-transactions-across-shards.md).
+ *
+ *   image:  u8 form | u64 expiry by the wall clock, or 0 | the string, or (u32 length | piece)… of a collection
+ */
+import {
+  ByteReader,
+  ByteWriter,
+  elementsOfPiece,
+  typeOfPiece,
+  type CollectionType,
+} from '../../base/index.js';
+import { integerAt, lengthOf, type Arguments } from '../encoding/arguments.js';
+import { beginCall, malformed, putDatabase, putNumber, putValue } from '../encoding/command-encoding.js';
+import { OUT_OF_MEMORY, putBytes, putInt, putOk } from '../encoding/result.js';
+import { EventKind, EventName } from '../feed/feed-events.js';
+import { STRING_TYPE } from '../table/item.js';
+import type { Collection } from '../types/collection.js';
+import { readPiece } from '../types/kept-collections.js';
+import { valueTypeNamed } from '../types/value-types.js';
+import type { Pausable } from '../work-budget.js';
+import { key, type CommandDefinition, type Growth } from './command.js';
+import { NO_EXPIRY, type CommandContext } from './command-context.js';
+import { addElement, estimateCharge } from './copies.js';
+
+const EXPORT_KEY = { id: 500, isWrite: false };
+const IMPORT_KEY = { id: 501, isWrite: true };
+
+/** `expiry`: the value stays, and only gets the image's expiry. */
+const Form = { absent: 0, string: 1, collection: 2, expiry: 3 } as const;
+const IMAGE_HEAD_BYTES = 9;
+/** Encoding the elements of a piece, compared with copying its bytes. */
+const PIECE_COST_FACTOR = 8;
+const EVENT_NAMES: readonly number[] = Object.values(EventName);
+
+/** The result is the key's image, or its size as an int if that is over `bytesMax`. */
+export function encodeExportKey(w: ByteWriter, database: number, name: Uint8Array, bytesMax: number): void {
+  const start = w.length;
+  beginCall(w, EXPORT_KEY);
+  putDatabase(w.buffer, start, database);
+  putValue(w, name);
+  putNumber(w, bytesMax);
+}
+
+/** Makes the key as the image says. The change gets the name `event`. */
+export function encodeImportKey(
+  w: ByteWriter,
+  database: number,
+  name: Uint8Array,
+  image: Uint8Array,
+  event: EventName = EventName.ofKind,
+): void {
+  const start = w.length;
+  beginCall(w, IMPORT_KEY);
+  putDatabase(w.buffer, start, database);
+  putValue(w, name);
+  putValue(w, image);
+  putNumber(w, event);
+}
+
+/** The image of the key that was looked up last. Without `hasValue` it has only the expiry. */
+export function* imageOfFound(c: CommandContext, exists: boolean, hasValue = true): Pausable<Uint8Array> {
+  const { found } = c.state;
+  const isString = found.type === STRING_TYPE;
+  const w = new ByteWriter(IMAGE_HEAD_BYTES + (exists && hasValue && isString ? c.foundLength : 0));
+  w.u8(!exists ? Form.absent : !hasValue ? Form.expiry : isString ? Form.string : Form.collection);
+  w.u64(exists && found.expiryMs !== 0 ? Math.max(1, found.expiryMs - c.aheadOfWallMs) : 0);
+  if (!exists || !hasValue) return w.view();
+  c.work.allocate(c.foundLength);
+  if (isString) {
+    w.bytes(c.foundValue);
+    return w.view();
+  }
+  const { keyBytes, keyStart, keyEnd } = c;
+  for (let index = 0; ;) {
+    const { bytes, nextIndex } = readPiece(found, index, c);
+    c.chargeBytes(PIECE_COST_FACTOR * bytes.length);
+    putValue(w, bytes);
+    if ((index = nextIndex) === 0) return w.view();
+    if (!c.shouldPause()) continue;
+    yield;
+    // Not charged, since it depends on where the command pauses.
+    c.state.find(keyBytes, keyStart, keyEnd, c.nowMs);
+    c.state.loadFound();
+  }
+}
+
+function* runExportKey(c: CommandContext): Pausable<void> {
+  const bytesMax = integerAt(c.args, 2);
+  const exists = c.find(1);
+  if (exists && c.foundLength > bytesMax) putInt(c.out, c.foundLength);
+  else putBytes(c.out, yield* imageOfFound(c, exists));
+}
+
+function* runImportKey(c: CommandContext): Pausable<void> {
+  const { args, state } = c;
+  const event = integerAt(args, 3) as EventName;
+  const image = new ByteReader(args.bytes, args.start(2), args.end(2));
+  const [form, wallExpiryMs] = [image.u8(), image.u64()];
+  if (form > Form.expiry || !EVENT_NAMES.includes(event)) throw malformed('image of a key');
+  // The key was alive by the clock of the shard that it comes from, and this one's may be ahead.
+  const expiryMs = wallExpiryMs === 0 ? 0 : Math.max(state.timestampMs + 1, c.expiryOf(wallExpiryMs, true));
+  if (form === Form.collection) {
+    const collection = yield* collectionOf(c, image);
+    collection.expiryMs = expiryMs;
+    c.saveAs(collection, 1, event);
+    return putOk(c.out);
+  }
+  const exists = c.find(1);
+  if (form === Form.string) {
+    const addedBytes = image.remaining - (exists && !state.found.isCold ? c.foundLength : 0);
+    if (addedBytes > 0 && !state.rules.hasTier && !c.hasMemoryFor(addedBytes)) throw OUT_OF_MEMORY;
+    c.store(exists, expiryMs || NO_EXPIRY, args.bytes, image.position, image.end, event);
+  } else if (exists && form === Form.expiry) state.putFoundWithExpiry(expiryMs);
+  else if (exists) state.removeFound(EventKind.deleted, event);
+  putOk(c.out);
+}
+
+/** @throws ShortBytesError */
+function* collectionOf(c: CommandContext, image: ByteReader): Pausable<Collection> {
+  let collection: Collection | null = null;
+  let name: CollectionType | null = null;
+  do {
+    const piece = image.view(image.u32());
+    if (typeOfPiece(piece) !== (name ??= typeOfPiece(piece))) throw malformed('pieces of two types');
+    collection ??= c.create(valueTypeNamed(name));
+    for (const element of elementsOfPiece(piece)) {
+      if (!addElement(c, collection, element)) throw malformed('element of an image');
+      if (c.shouldPause()) yield;
+    }
+  } while (image.remaining > 0);
+  return collection;
+}
+
+function growthOfImage(growth: Growth, args: Arguments): void {
+  const form = args.bytes[args.start(2)];
+  const length = Math.max(0, lengthOf(args, 2) - IMAGE_HEAD_BYTES);
+  if (form === Form.string) growth.replace(1, length);
+  else if (form === Form.collection) growth.addElements(1, estimateCharge(undefined, length));
+}
+
+const INTERNAL = { group: 'generic', since: '2.6.0', isInternal: true } as const;
+
+export const KEY_IMAGE_COMMANDS: readonly CommandDefinition[] = [
+  {
+    ...INTERNAL,
+    id: EXPORT_KEY.id,
+    name: 'export-key',
+    arity: 3,
+    flags: ['readonly'],
+    keys: [key(1, 'RO access')],
+    summary: 'KEY BYTES: see encodeExportKey',
+    returnsValues: true,
+    run: runExportKey,
+  },
+  {
+    ...INTERNAL,
+    id: IMPORT_KEY.id,
+    name: 'import-key',
+    arity: 4,
+    flags: ['write', 'denyoom'],
+    keys: [key(1, 'OW update')],
+    summary: 'KEY IMAGE EVENT: see encodeImportKey',
+    growth: growthOfImage,
+    run: runImportKey,
+  },
+];

@@ -1,0 +1,190 @@
+/**
+ * The requests of a transaction across shards (docs/decisions/0116-transactions-across-shards.md). Operands by op:
+ *
+ *   prepare:             id | u8 flags | u64 map version | u32 home | part
+ *   decide:              id | u8 flags | u64 map version | u16 count | u32 participant… | part
+ *   finish:              id | u8 isCommitted
+ *   resolveTransaction:  id                         forget: id…
+ *   readPart:            part                       validate: stamp
+ *   withGuests, readWithGuests, only inside a part:
+ *                        value part of `import-key` calls | u32 count | (u8 database | key)… of the shard's own keys | request
+ *
+ *   id:     u64 driver | u64 sequence
+ *   part:   (u32 length | request)…                 calls, scripts and transactions without flags, up to the end
+ *   stamp:  u64 version | u64 untilMs | u8 isWholeShard | u32 lock…
+ *
+ * The result of a part is an array with the result of each request. If one is an error, or is the nil of a transaction whose watched
+ * key has changed, then that alone is the result, and the part has no effect.
+ */
+import {
+  readU32,
+  type ByteReader,
+  type ByteWriter,
+  type GroupId,
+  type MapVersion,
+} from '../../base/index.js';
+import {
+  beginCommand,
+  malformed,
+  NESTED_LENGTH_BYTES,
+  Op,
+  operandsAt,
+  putKey,
+  putValue,
+} from './command-encoding.js';
+
+export interface TransactionId {
+  /** Drawn at random by each process. */
+  readonly driver: number;
+  /** Increases with each attempt. It begins at the time in microseconds, so that those of different drivers are close. */
+  readonly sequence: number;
+}
+
+export const PartFlag = {
+  /** The whole transaction only reads. */
+  read: 1,
+  /** The leader holds the request while its keys are locked, instead of refusing it. */
+  waits: 2,
+  /** The transaction has locked the keys in an earlier round. */
+  holdsLocks: 4,
+  /** The part stores what was taken from a queue, so it may exceed memory limits as LMOVE does. */
+  drains: 8,
+} as const;
+
+export interface PartHead {
+  readonly id: TransactionId;
+  /** `PartFlag`s. */
+  readonly flags: number;
+  /** That of the driver's map. A shard that a map of at least this version lacks has been retired. */
+  readonly mapVersion: MapVersion;
+}
+
+/** The values that a command across shards reads from, or writes to, other shards than the one that runs it. */
+export const GUEST_BYTES_MAX = 16 * 1024 * 1024;
+
+const ID_BYTES = 16;
+const HEAD_BYTES = ID_BYTES + 9;
+
+export function putTransactionId(w: ByteWriter, { driver, sequence }: TransactionId): void {
+  w.u64(driver);
+  w.u64(sequence);
+}
+
+export function readTransactionId(reader: ByteReader): TransactionId {
+  return { driver: reader.u64(), sequence: reader.u64() };
+}
+
+function putPartHead(w: ByteWriter, { id, flags, mapVersion }: PartHead): void {
+  putTransactionId(w, id);
+  w.u8(flags);
+  w.u64(mapVersion);
+}
+
+export function readPartHead(reader: ByteReader): PartHead {
+  const head = { id: readTransactionId(reader), flags: reader.u8(), mapVersion: reader.u64() };
+  if (head.flags >= 2 * PartFlag.drains) throw malformed('flags of a part');
+  return head;
+}
+
+/** `appendCommand` follows for each request. The result is that of the part, or the error `locked`. */
+export function beginPrepare(w: ByteWriter, head: PartHead, home: GroupId): void {
+  beginCommand(w, Op.prepare);
+  putPartHead(w, head);
+  w.u32(home);
+}
+
+/**
+ * `appendCommand` follows for each request. Without any, the home commits the part that it has prepared. The result is that of the
+ * part, or the home's floor as an int if the transaction has been aborted. Only an array is a commit.
+ */
+export function beginDecide(w: ByteWriter, head: PartHead, participants: readonly GroupId[]): void {
+  beginCommand(w, Op.decide);
+  putPartHead(w, head);
+  putShards(w, participants);
+}
+
+export function putShards(w: ByteWriter, shards: readonly GroupId[]): void {
+  w.u16(shards.length);
+  for (const shard of shards) w.u32(shard);
+}
+
+export function readShards(reader: ByteReader): GroupId[] {
+  const shards: GroupId[] = [];
+  for (let left = reader.u16(); left > 0; left--) shards.push(reader.u32());
+  return shards;
+}
+
+/** The result is OK, also if the shard has no such part. */
+export function encodeFinish(w: ByteWriter, id: TransactionId, isCommitted: boolean): void {
+  beginCommand(w, Op.finish);
+  putTransactionId(w, id);
+  w.u8(isCommitted ? 1 : 0);
+}
+
+/** The result is 1 if the transaction is committed, or 0 if it never will be. */
+export function encodeResolveTransaction(w: ByteWriter, id: TransactionId): void {
+  beginCommand(w, Op.resolveTransaction);
+  putTransactionId(w, id);
+}
+
+/** Drops commit records. All their participants must have finished. */
+export function encodeForget(w: ByteWriter, ids: readonly TransactionId[]): void {
+  beginCommand(w, Op.forget);
+  for (const id of ids) putTransactionId(w, id);
+}
+
+/**
+ * `request` follows. The result is `array(2) [its result, bytes]`, where the bytes are a part that writes the changed guests.
+ * @param guests A part of `import-key` calls.
+ */
+export function beginWithGuests(
+  w: ByteWriter,
+  isRead: boolean,
+  guests: Uint8Array,
+  ownKeys: readonly { readonly database: number; readonly bytes: Uint8Array }[],
+): void {
+  beginCommand(w, isRead ? Op.readWithGuests : Op.withGuests);
+  putValue(w, guests);
+  w.u32(ownKeys.length);
+  for (const { database, bytes } of ownKeys) {
+    w.u8(database);
+    putKey(w, bytes);
+  }
+}
+
+/** The `PartFlag`s of a `prepare` or `decide`; 0 if it is cut off. */
+export function partFlagsOf(bytes: Uint8Array, start: number, end: number): number {
+  const at = operandsAt(bytes, start) + ID_BYTES;
+  return at < end ? (bytes[at] as number) : 0;
+}
+
+/** Where the part of a `prepare`, `decide` or `readPart` begins. It may be past `end` if the request is malformed. */
+export function partAt(bytes: Uint8Array, start: number, end: number): number {
+  const at = operandsAt(bytes, start);
+  if (bytes[start] === Op.readPart) return at;
+  const countAt = at + HEAD_BYTES;
+  if (bytes[start] === Op.prepare || countAt + 2 > end) return countAt + 4;
+  return countAt + 2 + 4 * (((bytes[countAt] as number) << 8) | (bytes[countAt + 1] as number));
+}
+
+/** Visits the requests of a part, or of a transaction, in `bytes[at, end)`. It stops at one that is cut off. */
+export function forEachNested(
+  bytes: Uint8Array,
+  at: number,
+  end: number,
+  visit: (bytes: Uint8Array, start: number, end: number) => void,
+): void {
+  while (at + NESTED_LENGTH_BYTES < end) {
+    const start = at + NESTED_LENGTH_BYTES;
+    at = start + readU32(bytes, at);
+    if (at <= end && at > start) visit(bytes, start, at);
+  }
+}
+
+/** Identifies a key of at most `KEY_BYTES_MAX` bytes, for a map. */
+export function keyIdOf(database: number, bytes: Uint8Array, start: number, end: number): string {
+  return (
+    String.fromCharCode(database) +
+    (Reflect.apply(String.fromCharCode, null, bytes.subarray(start, end)) as string)
+  );
+}

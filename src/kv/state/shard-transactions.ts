@@ -1,0 +1,238 @@
+/**
+ * A shard's share of the transactions across shards (docs/decisions/0116-transactions-across-shards.md): the parts that it has
+ * prepared, their locks, and the commits that it has decided as their home. All of it is replicated. In a snapshot:
+ *
+ *   u8 0 | u64 floor
+ *   u8 1 | id | u64 map version | u16 count | u32 participant…
+ *   u8 2 | id | u64 map version | u32 home | u8 isRead | u8 isWholeShard | u64 timeMs | u64 aheadOfWallMs | u64 version
+ *        | u64 reservedBytes | u32 count | u32 lock… | u8 count | key… | part
+ */
+import { ByteReader, ByteWriter, type GroupId, type MapVersion } from '../../base/index.js';
+import { expectEnd, malformed, putKey, readFlag, readKey } from '../encoding/command-encoding.js';
+import {
+  putShards,
+  putTransactionId,
+  readShards,
+  readTransactionId,
+  type TransactionId,
+} from '../encoding/transaction-encoding.js';
+import { Digest } from '../table/hashing.js';
+import { lockOf, LockTable, type LockSet } from '../transactions/lock-table.js';
+
+/** What a part's results depend on, besides its keys. */
+export interface PartMoment {
+  /** The log's time at the transaction's first `prepare` in this shard. */
+  readonly timeMs: number;
+  readonly aheadOfWallMs: number;
+  /** The shard's last version at that time, which seeds random numbers. */
+  readonly version: number;
+}
+
+export interface PreparedPart extends LockSet, PartMoment {
+  readonly id: TransactionId;
+  readonly mapVersion: MapVersion;
+  readonly home: GroupId;
+  /** What the part will add to the shard's charge. */
+  readonly reservedBytes: number;
+  /** The beginnings of its first few keys, for people. */
+  readonly keyNames: readonly Uint8Array[];
+  /** Its requests; empty if they change nothing. */
+  readonly part: Uint8Array;
+}
+
+export interface CommitRecord {
+  readonly id: TransactionId;
+  readonly mapVersion: MapVersion;
+  /** The other shards, which may not have finished yet. */
+  readonly participants: readonly GroupId[];
+}
+
+/** A record with its bytes in a snapshot, and their digest. */
+interface Encoded {
+  readonly bytes: Uint8Array;
+  readonly a: number;
+  readonly b: number;
+}
+
+const Kind = { floor: 0, commit: 1, prepared: 2 } as const;
+
+/** The key of a transaction in the maps below. */
+export function transactionKeyOf({ driver, sequence }: TransactionId): string {
+  return `${driver}-${sequence}`;
+}
+
+const digest = new Digest();
+const commitWriter = new ByteWriter(64);
+
+export class ShardTransactions {
+  /** Whether any part is prepared. Every lookup tests this. */
+  hasLocks = false;
+  /** Whether the shard has ever taken part in a transaction. */
+  isUsed = false;
+  /** No transaction with a sequence up to this one can commit here any more. */
+  floor = 0;
+  readonly locks = new LockTable();
+  /** The length of all prepared parts, and the sum of their `reservedBytes`. */
+  preparedBytes = 0;
+  reservedBytes = 0;
+  /** The sums of the digests of all records. */
+  sumA = 0;
+  sumB = 0;
+  private readonly parts = new Map<string, PreparedPart & Encoded>();
+  private readonly records = new Map<string, CommitRecord & Encoded>();
+
+  get prepared(): ReadonlyMap<string, PreparedPart> {
+    return this.parts;
+  }
+
+  get commits(): ReadonlyMap<string, CommitRecord> {
+    return this.records;
+  }
+
+  /** The answer is final only while a participant still has the part: the record is dropped after that. */
+  isCommitted(id: TransactionId): boolean {
+    return this.records.has(transactionKeyOf(id));
+  }
+
+  /** Whether the keys with this hash must stay as they are. */
+  isLocked(hash: number): boolean {
+    return this.hasLocks && this.locks.blocksKey(lockOf(hash), false);
+  }
+
+  /** Copies the part, and replaces an earlier one of the transaction. */
+  prepare(prepared: PreparedPart): void {
+    const { locks, keyNames, part } = prepared;
+    const w = new ByteWriter(128 + 4 * locks.length + part.length);
+    w.u8(Kind.prepared);
+    putTransactionId(w, prepared.id);
+    w.u64(prepared.mapVersion);
+    w.u32(prepared.home);
+    w.u8(prepared.isRead ? 1 : 0);
+    w.u8(prepared.isWholeShard ? 1 : 0);
+    w.u64(prepared.timeMs);
+    w.u64(prepared.aheadOfWallMs);
+    w.u64(prepared.version);
+    w.u64(prepared.reservedBytes);
+    w.u32(locks.length);
+    for (const lock of locks) w.u32(lock);
+    w.u8(keyNames.length);
+    for (const name of keyNames) putKey(w, name);
+    w.bytes(part);
+    this.load(w.view());
+  }
+
+  /** Unlocks the transaction's keys, and returns its part if there was one. */
+  release(key: string): PreparedPart | undefined {
+    const prepared = this.parts.get(key);
+    if (prepared === undefined) return undefined;
+    this.parts.delete(key);
+    this.locks.remove(prepared);
+    this.countPart(prepared, -1);
+    return prepared;
+  }
+
+  commit({ id, mapVersion, participants }: CommitRecord): void {
+    commitWriter.reset();
+    commitWriter.u8(Kind.commit);
+    putTransactionId(commitWriter, id);
+    commitWriter.u64(mapVersion);
+    putShards(commitWriter, participants);
+    this.load(commitWriter.take());
+  }
+
+  forget(key: string): void {
+    const record = this.records.get(key);
+    if (record === undefined) return;
+    this.records.delete(key);
+    this.sum(record, -1);
+  }
+
+  raiseFloor(sequence: number): void {
+    this.isUsed = true;
+    this.floor = Math.max(this.floor, sequence);
+  }
+
+  /** The records for a snapshot. */
+  encode(): Uint8Array[] {
+    if (!this.isUsed) return [];
+    const w = new ByteWriter(16);
+    w.u8(Kind.floor);
+    w.u64(this.floor);
+    return [w.view(), ...[...this.records.values(), ...this.parts.values()].map(({ bytes }) => bytes)];
+  }
+
+  /**
+   * Adds one such record, and keeps its bytes.
+   * @throws ShortBytesError
+   */
+  load(bytes: Uint8Array): void {
+    const r = new ByteReader(bytes);
+    const kind = r.u8();
+    this.isUsed = true;
+    if (kind === Kind.floor) {
+      this.floor = r.u64();
+      return expectEnd(r);
+    }
+    const [id, mapVersion] = [readTransactionId(r), r.u64()];
+    const key = transactionKeyOf(id);
+    digest.begin();
+    digest.bytes(bytes, 0, bytes.length);
+    digest.end();
+    digest.forget();
+    const { a, b } = digest;
+    if (kind === Kind.commit) {
+      const record = { id, mapVersion, participants: readShards(r), bytes, a, b };
+      expectEnd(r);
+      this.forget(key);
+      this.records.set(key, record);
+      return this.sum(record, 1);
+    }
+    if (kind !== Kind.prepared) throw malformed(`transaction record ${kind}`);
+    // The order of these fields is that of the bytes.
+    const prepared = {
+      id,
+      mapVersion,
+      home: r.u32(),
+      isRead: readFlag(r),
+      isWholeShard: readFlag(r),
+      timeMs: r.u64(),
+      aheadOfWallMs: r.u64(),
+      version: r.u64(),
+      reservedBytes: r.u64(),
+      locks: readLocks(r),
+      keyNames: readKeyNames(r),
+      part: r.view(r.remaining),
+      bytes,
+      a,
+      b,
+    };
+    this.release(key);
+    this.parts.set(key, prepared);
+    this.locks.add(prepared);
+    this.countPart(prepared, 1);
+  }
+
+  private countPart(prepared: PreparedPart & Encoded, sign: 1 | -1): void {
+    this.hasLocks = this.parts.size > 0;
+    this.preparedBytes += Math.imul(sign, prepared.bytes.length);
+    this.reservedBytes += sign > 0 ? prepared.reservedBytes : 0 - prepared.reservedBytes;
+    this.sum(prepared, sign);
+  }
+
+  private sum({ a, b }: Encoded, sign: 1 | -1): void {
+    this.sumA = (this.sumA + Math.imul(sign, a)) | 0;
+    this.sumB = (this.sumB + Math.imul(sign, b)) | 0;
+  }
+}
+
+function readLocks(r: ByteReader): number[] {
+  const locks: number[] = [];
+  for (let left = r.u32(); left > 0; left--) locks.push(r.u32());
+  return locks;
+}
+
+function readKeyNames(r: ByteReader): Uint8Array[] {
+  const names: Uint8Array[] = [];
+  for (let left = r.u8(); left > 0; left--) names.push(r.buffer.subarray(readKey(r), r.position));
+  return names;
+}

@@ -1,0 +1,206 @@
+/**
+ * Runs a request whose keys are in several shards (docs/decisions/0116-transactions-across-shards.md). It runs on a scratch state that has
+ * this shard's keys of the request and the *guests*, which are the other shards'. Large collections are shared with it, not copied.
+ * Afterwards the shard stores its own changed keys, and the result has the changed guests. Each changed key gets one event.
+ */
+import { appendCommand, ByteWriter, SLOT_COUNT } from '../../base/index.js';
+import { CommandContext, type KeyGuard } from '../commands/command-context.js';
+import { encodeImportKey, imageOfFound } from '../commands/key-images.js';
+import { reject } from '../encoding/arguments.js';
+import { DATABASE_COUNT, malformed, readKey } from '../encoding/command-encoding.js';
+import { OUT_OF_MEMORY, putArray, putBytes } from '../encoding/result.js';
+import { GUEST_BYTES_MAX, keyIdOf } from '../encoding/transaction-encoding.js';
+import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
+import { EventKind, EventName } from '../feed/feed-events.js';
+import { ChangeFeed, NO_FEED } from '../feed/feed.js';
+import { ShardState } from '../state/shard-state.js';
+import type { Item } from '../table/item.js';
+import type { Pausable } from '../work-budget.js';
+import { TOO_LARGE_ACROSS_SHARDS } from './key-guards.js';
+
+const UNDECLARED_KEY =
+  'ERR a script whose keys are in several shards can only use the keys that it declares. Declare this key, or see: quorate place --help';
+/** Setting up the scratch state. */
+const SCRATCH_STEPS = 2000;
+
+interface ScratchKey {
+  readonly database: number;
+  readonly name: Uint8Array;
+  readonly isGuest: boolean;
+  /** `expiry` if only that has changed; null if nothing has. */
+  change: 'value' | 'expiry' | null;
+  event: EventName;
+}
+
+/** The keys of the scratch state. It learns of their changes by being that state's feed. */
+class ScratchKeys extends ChangeFeed implements KeyGuard {
+  readonly keys = new Map<string, ScratchKey>();
+  /** While loading, every key that is used becomes one of the request's. */
+  loads: 'guests' | 'own' | null = 'guests';
+
+  constructor(private readonly state: ShardState) {
+    super(NO_FEED);
+  }
+
+  onKey(bytes: Uint8Array, start: number, end: number): void {
+    const { database } = this.state;
+    const id = keyIdOf(database, bytes, start, end);
+    if (this.keys.has(id)) return;
+    if (this.loads === null) reject(UNDECLARED_KEY);
+    const name = bytes.subarray(start, end);
+    this.keys.set(id, {
+      database,
+      name,
+      isGuest: this.loads === 'guests',
+      change: null,
+      event: EventName.ofKind,
+    });
+  }
+
+  onWholeShard(): void {
+    reject(UNDECLARED_KEY);
+  }
+
+  override record(
+    kind: EventKind,
+    _version: number,
+    database: number,
+    item: Item,
+    name: EventName = EventName.ofKind,
+  ): void {
+    const key = this.keys.get(keyIdOf(database, item.keyBytes, item.keyStart, item.keyEnd));
+    if (key === undefined || this.loads !== null) return;
+    if (kind === EventKind.expiry) key.change ??= 'expiry';
+    else [key.change, key.event] = ['value', name];
+  }
+}
+
+/** Runs the requests of a part, or the single request, that `c.reader` is at. */
+export interface NestedRunners {
+  part(c: CommandContext): Pausable<boolean>;
+  request(c: CommandContext): Pausable<void>;
+}
+
+/** Runs `withGuests` or `readWithGuests`, whose operands `c.reader` is at. The caller must have made a savepoint for a write. */
+export function* runWithGuests(c: CommandContext, state: ShardState, run: NestedRunners): Pausable<void> {
+  const { reader, out, isWrite } = c;
+  const { hashSeed, limits, work } = state;
+  work.charge(SCRATCH_STEPS);
+  const scratch = new ShardState(
+    { hashSeed, firstSlot: 0, lastSlot: SLOT_COUNT - 1 },
+    undefined,
+    limits,
+    work,
+  );
+  const keys = new ScratchKeys(scratch);
+  const inner = new CommandContext(scratch, null, c.valueBytesMax);
+  scratch.feed = keys;
+  scratch.clusterVersion = state.clusterVersion;
+  scratch.timestampMs = Math.max(state.timestampMs, c.nowMs);
+  scratch.lastVersion = c.seed;
+  inner.beginRequest(new ByteWriter(64), scratch.timestampMs);
+  inner.aheadOfWallMs = c.aheadOfWallMs;
+  inner.guard = keys;
+  c.onAbandoned = () => {
+    inner.closeCollections();
+    scratch.dropJournal();
+    scratch.databases.clear();
+    c.onAbandoned = null;
+  };
+  try {
+    inner.reader.reset(reader.view(reader.u32()));
+    if (!(yield* run.part(inner))) throw malformed('guests');
+    keys.loads = 'own';
+    for (let left = reader.u32(); left > 0; left--) {
+      shareOwnKey(c, inner);
+      if (c.shouldPause()) yield;
+    }
+    keys.loads = null;
+
+    putArray(out, 2);
+    inner.out = out;
+    inner.isWrite = isWrite;
+    inner.reader.reset(reader.buffer, reader.position, reader.end);
+    yield* run.request(inner);
+    while (!scratch.commit()) yield;
+    inner.closeCollections();
+    const writes = yield* storeChanges(c, inner, keys.keys.values());
+    putBytes(out, writes);
+  } finally {
+    c.onAbandoned?.();
+  }
+}
+
+/** Reads one of the shard's own keys from the request, and gives its item to the scratch state. */
+function shareOwnKey(c: CommandContext, inner: CommandContext): void {
+  const { reader, state } = c;
+  const database = reader.u8();
+  if (database >= DATABASE_COUNT) throw malformed('database of a key');
+  const name = reader.buffer.subarray(readKey(reader), reader.position);
+  inner.state.select(database);
+  inner.findKey(name, 0, name.length);
+  state.select(database, true);
+  if (!c.findKey(name, 0, name.length)) return;
+  if (state.found.forest === null) c.work.allocate(c.foundLength);
+  copyFound(c, inner, name, EventName.ofKind);
+}
+
+/** Both contexts have just looked up the key. */
+function copyFound(from: CommandContext, to: CommandContext, name: Uint8Array, event: EventName): void {
+  const { found } = from.state;
+  const { draft } = to.state;
+  draft.setKey(name, 0, name.length);
+  draft.setValueOf(found);
+  draft.expiryMs = found.expiryMs;
+  try {
+    to.state.putDraft(null, event);
+  } finally {
+    draft.release();
+  }
+}
+
+/** Returns the part that writes the changed guests. */
+function* storeChanges(
+  c: CommandContext,
+  inner: CommandContext,
+  keys: Iterable<ScratchKey>,
+): Pausable<Uint8Array> {
+  const writes = new ByteWriter(64);
+  const call = new ByteWriter(64);
+  for (const key of keys) {
+    const { database, name, change } = key;
+    if (change === null) continue;
+    inner.state.select(database, true);
+    const exists = inner.findKey(name, 0, name.length);
+    if (!key.isGuest) storeOwnKey(c, inner, key, exists);
+    else {
+      const hasValue = change === 'value';
+      if (writes.length + (exists && hasValue ? inner.foundLength : 0) > GUEST_BYTES_MAX)
+        throw TOO_LARGE_ACROSS_SHARDS;
+      call.reset();
+      encodeImportKey(call, database, name, yield* imageOfFound(inner, exists, hasValue), key.event);
+      appendCommand(writes, call.buffer, 0, call.length);
+    }
+    if (c.shouldPause()) yield;
+  }
+  return writes.view();
+}
+
+function storeOwnKey(c: CommandContext, inner: CommandContext, key: ScratchKey, exists: boolean): void {
+  const { state } = c;
+  const { name, event } = key;
+  state.select(key.database);
+  const existed = c.findKey(name, 0, name.length);
+  if (!exists) return existed ? state.removeFound(EventKind.deleted, event) : undefined;
+  if (existed && key.change === 'expiry') return state.putFoundWithExpiry(inner.state.found.expiryMs);
+  state.isDraining = inner.state.isDraining;
+  const addedBytes = inner.foundLength - (existed && !state.found.isCold ? c.foundLength : 0);
+  const mayGoToDisk = state.rules.hasTier && inner.state.found.forest === null;
+  if (
+    addedBytes > 0 &&
+    !mayGoToDisk &&
+    !c.hasMemoryFor(addedBytes - (state.isDraining ? DRAIN_OVERDRAFT_BYTES : 0))
+  )
+    throw OUT_OF_MEMORY;
+  copyFound(inner, c, name, event);
+}

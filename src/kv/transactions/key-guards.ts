@@ -1,0 +1,91 @@
+/** What a request in a transaction across shards does before it uses a key: see `CommandContext.guard`. */
+import { PlacementHint } from '../../base/index.js';
+import { WrongShardError, type CommandContext, type KeyGuard } from '../commands/command-context.js';
+import { KvError, Refusal } from '../encoding/result.js';
+import type { ShardState } from '../state/shard-state.js';
+import type { PreparedPart } from '../state/shard-transactions.js';
+import { LOCK_CONFLICT, lockOf } from './lock-table.js';
+
+/** A transaction may lock this many keys in one shard. */
+const LOCKS_MAX = 256 * 1024;
+const KEY_NAMES_MAX = 4;
+const KEY_NAME_BYTES_MAX = 128;
+/** Taking a lock and releasing it. */
+const LOCK_STEPS = 30;
+
+export const TOO_LARGE_ACROSS_SHARDS = new Refusal(KvError.tooLargeAcrossShards);
+
+/** Collects the locks that a part needs, and throws `LOCK_CONFLICT` if another transaction has one of them. */
+export class LockCollector implements KeyGuard {
+  readonly locks: Set<number>;
+  readonly keyNames: Uint8Array[];
+  isWholeShard: boolean;
+
+  constructor(
+    protected readonly state: ShardState,
+    private readonly isRead: boolean,
+    /** What the transaction has locked already. */
+    private readonly earlier: PreparedPart | null,
+  ) {
+    this.locks = new Set(earlier?.locks);
+    this.keyNames = [...(earlier?.keyNames ?? [])];
+    this.isWholeShard = earlier?.isWholeShard ?? false;
+  }
+
+  onKey(bytes: Uint8Array, start: number, end: number): void {
+    const { state, locks, keyNames } = this;
+    const lock = lockOf(state.hash(bytes, start, end));
+    if (this.isWholeShard || locks.has(lock)) return;
+    if (state.transactions.locks.blocksKey(lock, this.isRead)) throw LOCK_CONFLICT;
+    if (locks.size === LOCKS_MAX) throw TOO_LARGE_ACROSS_SHARDS;
+    state.work.spend(LOCK_STEPS);
+    locks.add(lock);
+    if (keyNames.length < KEY_NAMES_MAX)
+      keyNames.push(bytes.subarray(start, Math.min(end, start + KEY_NAME_BYTES_MAX)));
+  }
+
+  onWholeShard(): void {
+    if (this.state.transactions.locks.blocksWholeShard(this.isRead, this.earlier)) throw LOCK_CONFLICT;
+    this.isWholeShard = true;
+  }
+}
+
+/** For a read that takes no locks. It also notes when the first of its keys expires, since that makes no event. */
+export class ReadCollector extends LockCollector {
+  untilMs = Number.MAX_SAFE_INTEGER;
+
+  constructor(state: ShardState) {
+    super(state, true, null);
+  }
+
+  override onKey(bytes: Uint8Array, start: number, end: number): void {
+    const { state } = this;
+    super.onKey(bytes, start, end);
+    if (!state.findStored(state.database, state.hash(bytes, start, end), bytes, start, end)) return;
+    if (state.found.expiryMs > state.timestampMs) this.untilMs = Math.min(this.untilMs, state.found.expiryMs);
+  }
+}
+
+/**
+ * For the second run of a committed part. A key outside its locks belonged to another shard during the first run, so it must look
+ * like that now, even if this shard has gained it since.
+ */
+export class CommittedKeys implements KeyGuard {
+  private readonly locks: ReadonlySet<number>;
+
+  constructor(
+    private readonly c: CommandContext,
+    private readonly prepared: PreparedPart,
+  ) {
+    this.locks = new Set(prepared.locks);
+  }
+
+  onKey(bytes: Uint8Array, start: number, end: number): void {
+    if (!this.prepared.isWholeShard && !this.locks.has(lockOf(this.c.hash(bytes, start, end))))
+      throw new WrongShardError(new PlacementHint().add(bytes, start, end));
+  }
+
+  onWholeShard(): void {
+    if (!this.prepared.isWholeShard) throw new WrongShardError(new PlacementHint());
+  }
+}

@@ -1,0 +1,87 @@
+/** Locks on the keys of one shard (docs/decisions/0116-transactions-across-shards.md). */
+
+/** The keys that a request uses, or that a transaction has locked. */
+export interface LockSet {
+  /** See `lockOf`. */
+  readonly locks: readonly number[];
+  /** It uses every key, including those that don't exist. */
+  readonly isWholeShard: boolean;
+  /** Its locks are shared with other reads. */
+  readonly isRead: boolean;
+}
+
+/** The lock of the keys with this hash, in all databases. It has 30 bits, so that V8 needn't allocate it. */
+export function lockOf(hash: number): number {
+  return hash & 0x3fffffff;
+}
+
+/** The request has met a lock. Like `Refusal`, it has no stack trace. Scripts can't catch it. */
+export class LockConflict {}
+export const LOCK_CONFLICT = new LockConflict();
+
+/** A reader counts 1, and a writer more than all readers of a shard together. */
+const WRITER = 1 << 15;
+
+/** Counts the holders of each lock. It doesn't check that they are compatible. */
+export class LockTable {
+  private readonly holders = new Map<number, number>();
+  private wholeShardHolders = 0;
+  private allHolders = 0;
+
+  get isEmpty(): boolean {
+    return this.allHolders === 0;
+  }
+
+  get hasWholeShardLock(): boolean {
+    return this.wholeShardHolders > 0;
+  }
+
+  add(set: LockSet): void {
+    this.count(set, weightOf(set));
+  }
+
+  remove(set: LockSet): void {
+    this.count(set, -weightOf(set));
+  }
+
+  private count({ locks, isWholeShard }: LockSet, weight: number): void {
+    const { holders } = this;
+    this.allHolders += weight;
+    if (isWholeShard) this.wholeShardHolders += weight;
+    for (const lock of locks) {
+      const count = (holders.get(lock) ?? 0) + weight;
+      if (count === 0) holders.delete(lock);
+      else holders.set(lock, count);
+    }
+  }
+
+  clear(): void {
+    if (this.isEmpty) return;
+    this.holders.clear();
+    this.wholeShardHolders = this.allHolders = 0;
+  }
+
+  blocksKey(lock: number, isRead: boolean): boolean {
+    return blocks((this.holders.get(lock) ?? 0) + this.wholeShardHolders, isRead);
+  }
+
+  /** `own` is in the table, and doesn't count. */
+  blocksWholeShard(isRead: boolean, own: LockSet | null = null): boolean {
+    return blocks(this.allHolders - (own === null ? 0 : weightOf(own)), isRead);
+  }
+
+  blocks({ locks, isWholeShard, isRead }: LockSet): boolean {
+    if (this.isEmpty) return false;
+    if (isWholeShard) return this.blocksWholeShard(isRead);
+    for (let i = 0; i < locks.length; i++) if (this.blocksKey(locks[i] as number, isRead)) return true;
+    return false;
+  }
+}
+
+function weightOf({ isRead }: LockSet): number {
+  return isRead ? 1 : WRITER;
+}
+
+function blocks(holders: number, isRead: boolean): boolean {
+  return holders >= (isRead ? WRITER : 1);
+}

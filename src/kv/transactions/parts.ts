@@ -1,0 +1,328 @@
+/**
+ * A shard's ops in a transaction across shards (docs/decisions/0116-transactions-across-shards.md).
+ * encoding/transaction-encoding.ts has their bytes and results.
+ *
+ * Invariant: the second run of a part does what its first run did. Its keys are locked, it gets the same time and random numbers, and the
+ * first run is refused if a limit affects it, since the second ignores limits.
+ */
+import { ByteReader, ByteWriter, EMPTY_BYTES } from '../../base/index.js';
+import { WrongShardError, type CommandContext, type KeyGuard } from '../commands/command-context.js';
+import { beginNested, readCall, runCommand } from '../commands/registry.js';
+import {
+  databaseOf,
+  expectEnd,
+  isCall,
+  isClientWrite,
+  isScript,
+  isTransaction,
+  isWriteOp,
+  malformed,
+  Op,
+  readFlag,
+  readOp,
+  routeTagOf,
+} from '../encoding/command-encoding.js';
+import {
+  KvError,
+  putArray,
+  putBytes,
+  putInt,
+  putOk,
+  Refusal,
+  REPLY_TOO_LARGE,
+  RESULT_BYTES_MAX,
+  Tag,
+} from '../encoding/result.js';
+import { PartFlag, readPartHead, readShards, readTransactionId } from '../encoding/transaction-encoding.js';
+import { runTransaction } from '../requests/transaction.js';
+import { runEval, type ScriptRunner } from '../scripts/script-runner.js';
+import type { ShardState } from '../state/shard-state.js';
+import { transactionKeyOf, type PartMoment, type PreparedPart } from '../state/shard-transactions.js';
+import { NESTED_COMMAND_STEPS, stepsForBytes, type Pausable } from '../work-budget.js';
+import { runWithGuests } from './guests.js';
+import { CommittedKeys, LockCollector, ReadCollector, TOO_LARGE_ACROSS_SHARDS } from './key-guards.js';
+import { LOCK_CONFLICT, type LockSet } from './lock-table.js';
+
+// These limits decide results, so they belong to the cluster version.
+const PART_BYTES_MAX = 64 * 1024 * 1024;
+const PREPARED_BYTES_MAX = 2 * PART_BYTES_MAX;
+const PREPARED_MAX = 16_384;
+const COMMITS_MAX = 65_536;
+/** The budget of a second run, in steps and in bytes. It is several times that of the first, whose cost is about the same. */
+const SECOND_RUN_BUDGET = 2 ** 30 - 1;
+
+const BUSY = new Refusal(KvError.shardBusy);
+const READ_ONLY = new Refusal(KvError.readOnly);
+
+/** Runs the ops of one `RequestRunner`. */
+export class PartRunner {
+  /** The `PartFlag`s of the running part. */
+  private flags = 0;
+
+  constructor(
+    private readonly c: CommandContext,
+    private readonly state: ShardState,
+    private readonly scripts: ScriptRunner | null,
+  ) {}
+
+  *prepare(): Pausable<void> {
+    const { c, state } = this;
+    const { reader } = c;
+    const { transactions } = state;
+    const { id, flags, mapVersion } = readPartHead(reader);
+    const home = reader.u32();
+    const part = reader.buffer.subarray(reader.position, reader.end);
+    const earlier = this.earlierPart(transactionKeyOf(id), flags);
+    const isRead = (flags & PartFlag.read) !== 0;
+    if (part.length > PART_BYTES_MAX) throw TOO_LARGE_ACROSS_SHARDS;
+    if (transactions.preparedBytes + part.length > PREPARED_BYTES_MAX) throw BUSY;
+    if (earlier === null && transactions.prepared.size >= PREPARED_MAX) throw BUSY;
+    state.work.charge(2 * stepsForBytes(part.length));
+
+    const { timeMs, aheadOfWallMs, version } = earlier ?? this.now();
+    const keys = new LockCollector(state, isRead, earlier);
+    const { charge, lastVersion } = state;
+    const savepoint = state.savepoint();
+    const hasRun = yield* this.runAt({ timeMs, aheadOfWallMs, version }, keys, flags);
+    const hasChanges = state.lastVersion !== lastVersion;
+    const reservedBytes = Math.max(0, state.charge - charge);
+    yield* state.rollBack(savepoint);
+    if (!hasRun) return;
+    transactions.prepare({
+      id,
+      mapVersion,
+      home,
+      isRead,
+      isWholeShard: keys.isWholeShard,
+      timeMs,
+      aheadOfWallMs,
+      version,
+      reservedBytes,
+      locks: [...keys.locks],
+      keyNames: keys.keyNames,
+      part: hasChanges ? part : EMPTY_BYTES,
+    });
+  }
+
+  *decide(): Pausable<void> {
+    const { c, state } = this;
+    const { reader, out } = c;
+    const { transactions } = state;
+    const { id, flags, mapVersion } = readPartHead(reader);
+    const participants = readShards(reader);
+    const key = transactionKeyOf(id);
+    const earlier = this.earlierPart(key, flags);
+    if (transactions.isCommitted(id)) throw malformed('a second decision');
+    // A `finish` that took the home's own locks has aborted the transaction.
+    const hasLostLocks = earlier === null && (flags & PartFlag.holdsLocks) !== 0;
+    if (id.sequence <= transactions.floor || hasLostLocks) return putInt(out, transactions.floor);
+    if (transactions.commits.size >= COMMITS_MAX) throw BUSY;
+
+    if (reader.remaining > 0) {
+      const keys = new LockCollector(state, (flags & PartFlag.read) !== 0, earlier);
+      const savepoint = state.savepoint();
+      if (!(yield* this.runAt(earlier ?? this.now(), keys, flags))) return yield* state.rollBack(savepoint);
+    } else {
+      if (earlier !== null) yield* this.runAgain(earlier);
+      putArray(out, 0);
+    }
+    transactions.release(key);
+    if (participants.length > 0) transactions.commit({ id, mapVersion, participants });
+  }
+
+  *finish(): Pausable<void> {
+    const { reader, out } = this.c;
+    const [id, isCommitted] = [readTransactionId(reader), readFlag(reader)];
+    expectEnd(reader);
+    const prepared = this.state.transactions.release(transactionKeyOf(id));
+    if (prepared !== undefined && isCommitted) yield* this.runAgain(prepared);
+    putOk(out);
+  }
+
+  resolve(): void {
+    const { reader, out } = this.c;
+    const { transactions } = this.state;
+    const id = readTransactionId(reader);
+    expectEnd(reader);
+    const isCommitted = transactions.isCommitted(id);
+    if (!isCommitted) transactions.raiseFloor(id.sequence);
+    putInt(out, isCommitted ? 1 : 0);
+  }
+
+  forget(): void {
+    const { reader, out } = this.c;
+    const keys: string[] = [];
+    while (reader.remaining > 0) keys.push(transactionKeyOf(readTransactionId(reader)));
+    for (const key of keys) this.state.transactions.forget(key);
+    putOk(out);
+  }
+
+  /** The result is the part's failure, or `array(2) [its result, bytes of the stamp]`. */
+  *read(): Pausable<void> {
+    const { c, state } = this;
+    const { out } = c;
+    const mark = out.length;
+    const keys = new ReadCollector(state);
+    this.flags = PartFlag.read;
+    c.guard = keys;
+    try {
+      putArray(out, 2);
+      if (!(yield* this.runPart(c, mark))) return;
+    } finally {
+      c.guard = null;
+    }
+    const stamp = new ByteWriter(32 + 4 * keys.locks.size);
+    stamp.u64(state.lastVersion);
+    // Keys that are due and not reaped yet hide the next one to expire. So a read of all keys is only as exact as the reaper.
+    const dueMs = keys.isWholeShard ? state.databases.nextDueMs : Infinity;
+    stamp.u64(Math.min(keys.untilMs, dueMs > state.timestampMs ? dueMs : Infinity));
+    stamp.u8(keys.isWholeShard ? 1 : 0);
+    for (const lock of keys.locks) stamp.u32(lock);
+    putBytes(out, stamp.view());
+  }
+
+  /** The result is 1 if the read that gave the stamp would have had the same result at any time since, else 0. */
+  validate(): void {
+    const { c, state } = this;
+    const stamp = readStamp(c.reader);
+    if (state.transactions.locks.blocks(stamp)) throw LOCK_CONFLICT;
+    const hasExpired = stamp.untilMs <= Math.max(c.nowMs, state.timestampMs);
+    const hasChanged = stamp.isWholeShard
+      ? stamp.version !== state.lastVersion
+      : state.feed.mayHaveChanged(stamp.version, stamp.locks);
+    putInt(c.out, hasExpired || hasChanged ? 0 : 1);
+  }
+
+  private now(): PartMoment {
+    const { timestampMs, lastVersion } = this.state;
+    return { timeMs: timestampMs, aheadOfWallMs: this.c.aheadOfWallMs, version: lastVersion };
+  }
+
+  /** What the transaction has prepared here. A shard without slots is about to be retired, and takes part in no more. */
+  private earlierPart(key: string, flags: number): PreparedPart | null {
+    const earlier = this.state.transactions.prepared.get(key) ?? null;
+    if (earlier === null && !this.state.ownsAnySlot) throw new WrongShardError();
+    if (earlier?.isRead === ((flags & PartFlag.read) === 0)) throw malformed('a read that becomes a write');
+    return earlier;
+  }
+
+  /** Applies a committed part. Its results are dropped: the client has those of the first run. */
+  private *runAgain(prepared: PreparedPart): Pausable<void> {
+    if (prepared.part.length === 0) return;
+    const { c, state } = this;
+    const { out } = c;
+    const { work } = state;
+    const { length: mark } = out;
+    const { sliceStepsLeft } = work;
+    work.reset(SECOND_RUN_BUDGET, SECOND_RUN_BUDGET);
+    work.beginSlice(sliceStepsLeft);
+    c.reader.reset(prepared.part);
+    c.setIgnoresLimits(true);
+    try {
+      state.savepoint();
+      yield* this.runAt(prepared, new CommittedKeys(c, prepared), 0);
+    } finally {
+      c.setIgnoresLimits(false);
+    }
+    out.length = mark;
+  }
+
+  /** Runs the part that the reader is at as of `moment`. Whenever it pauses, the shard has its real time. */
+  private *runAt(moment: PartMoment, guard: KeyGuard, flags: number): Pausable<boolean> {
+    const { c, state } = this;
+    const { timestampMs } = state;
+    const { nowMs, aheadOfWallMs } = c;
+    this.flags = flags;
+    c.guard = guard;
+    c.nowMs = moment.timeMs;
+    c.aheadOfWallMs = moment.aheadOfWallMs;
+    c.versionsSinceSeed = state.lastVersion - moment.version;
+    try {
+      for (const rest = this.runPart(c); ; yield) {
+        state.timestampMs = moment.timeMs;
+        const { done, value } = rest.next();
+        state.timestampMs = timestampMs;
+        if (done === true) return value;
+      }
+    } finally {
+      state.timestampMs = timestampMs;
+      c.guard = null;
+      c.nowMs = nowMs;
+      c.aheadOfWallMs = aheadOfWallMs;
+      c.versionsSinceSeed = 0;
+    }
+  }
+
+  /** Returns false if a request failed. Its result then replaces all from `mark` on, and the caller must roll back. */
+  private *runPart(c: CommandContext, mark = c.out.length): Pausable<boolean> {
+    const { out, state } = c;
+    const requests = new ByteReader(c.reader.buffer, c.reader.position, c.reader.end);
+    putArray(out, 0);
+    const firstAt = out.length;
+    let count = 0;
+    for (; requests.remaining > 0; count++) {
+      const length = requests.u32();
+      requests.skip(length);
+      const start = requests.position - length;
+      const resultAt = out.length;
+      if (resultAt - firstAt > RESULT_BYTES_MAX) throw REPLY_TOO_LARGE;
+      state.work.charge(NESTED_COMMAND_STEPS + stepsForBytes(length));
+      c.reader.reset(requests.buffer, start, requests.position);
+      // The guests of a read are written too, but only to the scratch state.
+      c.isWrite = c !== this.c || (this.flags & PartFlag.read) === 0;
+      yield* this.runRequest(c);
+      c.out = out;
+      const tag = out.buffer[resultAt];
+      if (tag === Tag.error || (tag === Tag.nil && isTransaction(requests.buffer[start] as number))) {
+        out.buffer.copyWithin(mark, resultAt, out.length);
+        out.length -= resultAt - mark;
+        return false;
+      }
+      if (state.work.shouldPause) yield;
+    }
+    if (count > 1 && out.length - firstAt > RESULT_BYTES_MAX) throw REPLY_TOO_LARGE;
+    out.putU32(firstAt - 4, count);
+    return true;
+  }
+
+  /** Runs the request that the reader is at. It may write only if `c.isWrite` is set. */
+  private *runRequest(c: CommandContext): Pausable<void> {
+    const { reader, state } = c;
+    const { buffer, position: start, end } = reader;
+    const op = readOp(reader);
+    const isWrite = isWriteOp(op);
+    if (buffer[start + 1] !== 0 || routeTagOf(buffer, start) !== 0) throw malformed('flags in a part');
+    if (isWrite && !c.isWrite) throw malformed('a write in a transaction of reads');
+    if (state.readOnly.isOn && !c.ignoresLimits && isClientWrite(buffer, start, end)) throw READ_ONLY;
+    beginNested(c, databaseOf(buffer, start), isWrite);
+    if (isCall(op)) {
+      if ((this.flags & PartFlag.drains) !== 0) c.beginDraining();
+      state.isDraining = (this.flags & PartFlag.drains) !== 0;
+      const rest = runCommand(c, readCall(reader, op, c.decodedArgs), c.decodedArgs);
+      if (rest !== undefined) yield* rest;
+    } else if (isTransaction(op)) yield* runTransaction(c, !isWrite, this.scripts);
+    else if (isScript(op)) yield* runEval(c, !isWrite, this.scripts, null);
+    else if ((op === Op.withGuests || op === Op.readWithGuests) && c === this.c)
+      yield* runWithGuests(c, this.state, {
+        part: (inner) => this.runPart(inner),
+        request: (inner) => this.runRequest(inner),
+      });
+    else throw malformed(`op ${op} in a part`);
+    c.closeCollections();
+  }
+}
+
+/** The keys of a read without locks, and the state that it saw. */
+export interface ReadStamp extends LockSet {
+  readonly version: number;
+  /** When the first of its keys expires. */
+  readonly untilMs: number;
+}
+
+/** @throws ShortBytesError */
+export function readStamp(reader: ByteReader): ReadStamp {
+  const [version, untilMs, isWholeShard] = [reader.u64(), reader.u64(), readFlag(reader)];
+  const locks: number[] = [];
+  while (reader.remaining > 0) locks.push(reader.u32());
+  return { version, untilMs, isWholeShard, locks, isRead: true };
+}
