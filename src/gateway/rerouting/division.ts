@@ -324,10 +324,10 @@ export function transactionOf(
   beginTransaction(w, watched.length);
   for (const { database, version = 0, bytes } of watched) putWatchedKey(w, database, version, bytes);
   const commandsAt = beginNestedCommands(w);
-  let digests: Set<string> | null = null;
+  const digests = new Set<string>();
   for (let { request } of commands) {
-    if (origin !== null && isScript(request[0] as number) && digests?.has(digestOf(request)) !== true) {
-      (digests ??= new Set()).add(digestOf(request));
+    if (origin !== null && isScript(request[0] as number) && !digests.has(digestOf(request))) {
+      digests.add(digestOf(request));
       request = withText(request, origin);
     }
     appendCommand(w, request, 0, request.length);

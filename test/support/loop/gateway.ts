@@ -210,6 +210,7 @@ export class GatewayNode {
       },
       metrics,
       firstBatch: 0,
+      driverId: id,
       inflightBytesMax,
       writeRefusal: () => this.refusal,
       readOnlyReason: () => null,

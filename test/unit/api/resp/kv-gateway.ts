@@ -31,6 +31,7 @@ import { scriptRunner } from '../../../support/script-engine.js';
 import type { LeaderReplica } from '../../../../src/gateway/waiting/wait-queues.js';
 import type { Timers } from '../../../../src/ports/index.js';
 import { hashWithoutLinks } from '../../kv/kv-driver.js';
+import { DirectTransactions } from '../../../support/direct-transactions.js';
 
 interface Waiting {
   readonly shard: number;
@@ -132,14 +133,39 @@ export class KvGateway implements CommandGateway {
     this.flags.push(flags);
     this.submitted++;
     this.deadlines.push(deadline);
-    const failure = this.failing.get(shard);
-    const out = new ByteWriter();
-    if (failure) putFailed(out, failure.reason, failure.message, 0);
-    else this.run(shard, bytes.slice(start, end), out);
+    const result = this.resultOf(shard, bytes.slice(start, end));
     const asked = isWriteOp(bytes[start] as number) ? CommandFlag.write : flags;
     const isOrdered = isInLog(sink.unanswered.withOrder(asked, shard));
     sink.unanswered.add(shard, isOrdered);
-    this.waiting.push({ shard, sink, token, result: out.take(), isOrdered });
+    this.waiting.push({ shard, sink, token, result, isOrdered });
+  }
+
+  submitAtomic(
+    request: Uint8Array,
+    slots: readonly Slot[] | null,
+    deadline: MonoMs,
+    sink: ResultSink,
+    token: number,
+    flags = 0,
+  ): void {
+    this.flags.push(flags);
+    this.submitted++;
+    this.deadlines.push(deadline);
+    const transactions = new DirectTransactions(this.ranges, (shard, step) => this.resultOf(shard, step));
+    const result = transactions.run(request.slice(), this.placements, slots, (digest) =>
+      sink.scriptOf?.(digest),
+    );
+    const isOrdered = isWriteOp(request[0] as number);
+    sink.unanswered.add(1, isOrdered);
+    this.waiting.push({ shard: 1, sink, token, result, isOrdered });
+  }
+
+  private resultOf(shard: number, command: Uint8Array): Uint8Array {
+    const failure = this.failing.get(shard);
+    const out = new ByteWriter();
+    if (failure) putFailed(out, failure.reason, failure.message, 0);
+    else this.run(shard, command, out);
+    return out.take();
   }
 
   forget(sink: ResultSink): void {

@@ -1,0 +1,69 @@
+/** Runs the real plans and the real driver of transactions across shards on state machines in memory, one step after the other. */
+import { ALL_SLOTS, MetricsRegistry, type KeyPlacements, type Slot } from '../../src/base/index.js';
+import { createGatewayMetrics, type ResultSink, type ShardRange } from '../../src/gateway/index.js';
+import { isAcrossShards } from '../../src/gateway/transactions/batches.js';
+import { TransactionDriver, type Outcome } from '../../src/gateway/transactions/driver.js';
+import { planOf } from '../../src/gateway/transactions/plans.js';
+import { isWriteOp } from '../../src/kv/index.js';
+import type { Clock, Timers } from '../../src/ports/index.js';
+import { ShardMap, type ShardEntry } from '../../src/topology/index.js';
+
+export class DirectTransactions {
+  private readonly tasks: (() => void)[] = [];
+  private readonly driver: TransactionDriver;
+
+  /** @param runStep Returns the result of a request in a shard. */
+  constructor(
+    private readonly ranges: readonly ShardRange[],
+    private readonly runStep: (shard: number, request: Uint8Array) => Uint8Array,
+  ) {
+    const { tasks } = this;
+    this.driver = new TransactionDriver({
+      clock: { monoMs: () => 0, wallMs: () => 1 } as Clock,
+      timers: { after: (_ms: number, run: () => void) => void tasks.push(run) } as unknown as Timers,
+      metrics: createGatewayMetrics(new MetricsRegistry()),
+      driverId: 1,
+      submit: (shard, request, _deadline, sink, token) => {
+        const copy = request.slice();
+        tasks.push(() => {
+          const result = runStep(shard, copy);
+          sink.onResult(token, result, 0, result.length);
+        });
+      },
+    });
+  }
+
+  /** As `CommandGateway.submitAtomic`, but returns the result, after all shards have finished. */
+  run(
+    request: Uint8Array,
+    placements: KeyPlacements,
+    slots: readonly Slot[] | null = null,
+    scriptOf: ResultSink['scriptOf'] = () => undefined,
+  ): Uint8Array {
+    const shards = this.ranges.map(
+      ({ shard, ...range }) => ({ id: shard, replicas: [], ...range }) as unknown as ShardEntry,
+    );
+    const map = new ShardMap(1, [], shards, placements);
+    const keys = { ...ALL_SLOTS, placements };
+    const sink = { divides: 'atomic', scriptOf } as const;
+    const plan = planOf(
+      request,
+      { shard: 0, keys, slot: 0, sink, slots: slots ?? undefined, routingVersion: 0 },
+      map,
+    );
+    if (plan === 'otherKeys') throw new Error('the map has not changed');
+    const [first] = plan.pieces;
+    if (first === undefined) return plan.join?.([]) as Uint8Array;
+    if (!isAcrossShards(plan)) return this.runStep(map.shardIdOfSlot(first.slot), first.request);
+    for (const isOrdered of [false, true]) {
+      const outcomes: Outcome[] = [];
+      const isRead = !isWriteOp(request[0] as number);
+      const attempt = { plan, map, tags: new Map(), isRead, isOrdered, deadline: 0, flags: 0 };
+      this.driver.run(attempt, (outcome) => outcomes.push(outcome));
+      while (this.tasks.length > 0) this.tasks.shift()?.();
+      const [outcome] = outcomes;
+      if (outcome !== undefined && 'result' in outcome) return outcome.result;
+    }
+    throw new Error('the transaction has no result after two attempts');
+  }
+}

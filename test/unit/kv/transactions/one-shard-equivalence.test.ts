@@ -1,0 +1,145 @@
+/** A request across shards must do exactly what it does in one shard, whatever happens to the shards between its steps. */
+import { expect, test } from 'vitest';
+
+import { ByteReader, ByteWriter, NO_PLACEMENTS, Prng } from '../../../../src/base/index.js';
+import {
+  appendCommand,
+  beginNestedCommands,
+  beginTransaction,
+  createKv,
+  finishTransaction,
+  isWriteOp,
+  type Kv,
+} from '../../../../src/kv/index.js';
+import { slotRanges } from '../../../../src/topology/index.js';
+import { DirectTransactions } from '../../../support/direct-transactions.js';
+import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
+import { call, chunksOf, encodeEntry, loadedFrom, showResult, type Shown } from '../kv-driver.js';
+
+const OPTIONS = { hashSeed: 42, valueBytesMax: 1024 * 1024, scripts: scriptRunner };
+const KEYS = ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'];
+const SCRIPTS = [
+  "local v = redis.pcall('GET', KEYS[1]) if type(v) == 'string' then redis.call('SET', KEYS[2], v .. '+', 'PX', 90000) end return v",
+  "redis.pcall('RPUSH', KEYS[1], 'x') redis.pcall('PEXPIRE', KEYS[2], 80000) return redis.call('EXISTS', KEYS[1], KEYS[2])",
+  "redis.call('DEL', KEYS[1]) redis.call('HSET', KEYS[2], 'f', 'v') return redis.call('PTTL', KEYS[2])",
+];
+
+/** A leader, which pauses often, and a follower that is loaded from a snapshot again and again. */
+class Shard {
+  leader: Kv;
+  private follower: Kv;
+  private index = 0;
+
+  constructor(range: { firstSlot: number; lastSlot: number }) {
+    this.leader = createKv({ ...OPTIONS, ...range, sliceSteps: 300 });
+    this.follower = createKv({ ...OPTIONS, ...range });
+  }
+
+  run(request: Uint8Array, nowMs: number): Uint8Array {
+    const out = new ByteWriter();
+    const isWrite = isWriteOp(request[0] as number);
+    const entry = encodeEntry(nowMs, isWrite ? [request] : []);
+    this.leader.apply(++this.index, 1, entry, {
+      onResult: (_, bytes, start, end) => out.bytes(bytes, start, end),
+    });
+    while (this.leader.isApplying) this.leader.continueApply();
+    this.follower.apply(this.index, 1, entry, null);
+    if (this.follower.stateHash() !== this.leader.stateHash()) throw new Error('the replicas differ');
+    if (!isWrite)
+      for (let status = this.leader.read(request, 0, request.length, nowMs, out); status !== 'done';)
+        status = this.leader.continueRead();
+    return out.view();
+  }
+
+  reloadFollower(): void {
+    this.follower.close();
+    this.follower = loadedFrom(chunksOf(this.leader), OPTIONS);
+  }
+
+  close(): void {
+    for (const kv of [this.leader, this.follower]) kv.discardState();
+  }
+}
+
+function drawCommand(prng: Prng): Uint8Array {
+  const [a, b, c] = [prng.pick(KEYS), prng.pick(KEYS), prng.pick(KEYS)];
+  const member = `m${prng.below(4)}`;
+  const many = (count: number): string[] => Array.from({ length: count }, (_, i) => `m${i}`);
+  const side = (): string => prng.pick(['LEFT', 'RIGHT']);
+  const commands = [
+    () => call('set', a, member.repeat(prng.pick([1, 1, 1, 100_000]))),
+    () => call('pexpire', a, '70000'),
+    () => call('rpush', a, ...many(prng.pick([2, 2, 300]))),
+    () => call('sadd', a, ...many(prng.pick([2, 3, 300]))),
+    () => call('zadd', a, '1', member, '2.5', 'z'),
+    () => call('xadd', a, '*', 'field', member),
+    () => call('mset', a, '1', b, '2', c, '3'),
+    () => call('msetnx', a, '4', b, '5'),
+    () => call('mget', a, b, c),
+    () => call('del', a, b),
+    () => call('del', a, b, c),
+    () => call('exists', a, b, a),
+    () => call(prng.pick(['rename', 'renamenx', 'copy', 'rpoplpush', 'lcs']), a, prng.below(9) === 0 ? a : b),
+    () => call('copy', a, b, 'REPLACE'),
+    () => call('lmove', a, b, side(), side()),
+    () => call('blmove', a, b, side(), side(), prng.pick(['0', 'x'])),
+    () => call('smove', a, b, member),
+    () => call('lmpop', '2', a, b, side()),
+    () => call('zmpop', '2', a, b, 'MIN', 'COUNT', '2'),
+    () => call(prng.pick(['sunionstore', 'sinterstore', 'sdiffstore']), a, b, c),
+    () => call('sintercard', '2', a, b),
+    () => call(prng.pick(['zunionstore', 'zinterstore']), a, '2', b, c),
+    () => call('zunion', '2', a, b, 'WITHSCORES'),
+    () => call('xread', 'STREAMS', a, b, '0', '0'),
+    () => evalCommand(prng.pick(SCRIPTS), [a, b]),
+  ];
+  return prng.pick(commands)();
+}
+
+function drawRequest(prng: Prng): Uint8Array {
+  if (prng.below(4) > 0) return drawCommand(prng);
+  const commands = Array.from({ length: 1 + prng.below(4) }, () => drawCommand(prng));
+  const w = new ByteWriter();
+  beginTransaction(w, 0);
+  const commandsAt = beginNestedCommands(w);
+  for (const command of commands) appendCommand(w, command, 0, command.length);
+  finishTransaction(w, 0, commandsAt, commands.length, !commands.some(([op = 0]) => isWriteOp(op)));
+  return w.view();
+}
+
+const shown = (result: Uint8Array): Shown => showResult(new ByteReader(result));
+
+test.each([1, 2, 3])('four shards answer and store what one shard does (seed %i)', (seed) => {
+  const prng = new Prng(seed);
+  const ranges = slotRanges(4).map((range, i) => ({ shard: i + 1, ...range }));
+  const shards = ranges.map((range) => new Shard(range));
+  const single = new Shard({ firstSlot: 0, lastSlot: 16_383 });
+  let nowMs = 1_000_000;
+  const across = new DirectTransactions(ranges, (id, request) => {
+    const shard = shards[id - 1] as Shard;
+    if (prng.below(8) === 0) shard.reloadFollower();
+    return shard.run(request, nowMs);
+  });
+  const compare = (request: Uint8Array, what: string): void =>
+    expect(shown(across.run(request, NO_PLACEMENTS)), what).toEqual(shown(single.run(request, nowMs)));
+
+  for (let step = 0; step < 500; step++, nowMs += prng.below(2000)) {
+    const request = drawRequest(prng);
+    compare(request, `step ${step}: ${Buffer.from(request.subarray(0, 200)).toString('latin1')}`);
+    for (const key of KEYS) {
+      for (const words of [
+        ['type'],
+        ['pttl'],
+        ['strlen'],
+        ['lrange', '0', '9'],
+        ['scard'],
+        ['zrange', '0', '-1', 'WITHSCORES'],
+        ['xlen'],
+      ])
+        compare(call(words[0] as string, key, ...words.slice(1)), `after step ${step}: ${words[0]} ${key}`);
+    }
+    for (const { leader } of shards)
+      expect(leader.transactions.prepared.size + leader.transactions.commits.size).toBe(0);
+  }
+  for (const shard of [...shards, single]) shard.close();
+});
