@@ -3,7 +3,7 @@
  * and shard checks, error texts, and the records of who ran it.
  */
 import type { AccessControl, AuditTrail, Login } from '../access/index.js';
-import { decodeUtf8, PlacementHint, type MonoMs, type Slot } from '../base/index.js';
+import { decodeUtf8, PlacementHint, SLOT_COUNT, type MonoMs, type Slot } from '../base/index.js';
 import type { CommandGateway } from '../gateway/index.js';
 import {
   firstKeyAt,
@@ -14,6 +14,7 @@ import {
   Verdict,
   type Arguments,
   type Command,
+  type KeySpec,
 } from '../kv/index.js';
 
 /** Every argument may have this length, so that names and keys pass however small `limits.valueBytesMax` is. */
@@ -25,8 +26,18 @@ export function argumentBytesMaxOf(valueBytesMax: number): number {
   return Math.max(valueBytesMax + DUMP_OVERHEAD_BYTES, ARGUMENT_BYTES_FLOOR);
 }
 
+/** Stands for the slot of a request whose keys are in several shards. It goes to `CommandGateway.submitAtomic`. */
+export const ACROSS_SHARDS: Slot = SLOT_COUNT;
+
 export function slotAt(gateway: CommandGateway, database: number, args: Arguments, keyAt: number): Slot {
   return gateway.placements.slotOf(database, args.bytes, args.start(keyAt), args.end(keyAt));
+}
+
+export function countKeys(command: Command, args: Arguments): number {
+  let keys = 0;
+  for (const spec of command.keys)
+    keys += Math.max(0, Math.floor((lastKeyAt(spec, args) - firstKeyAt(spec, args)) / spec.step) + 1);
+  return keys;
 }
 
 /** The number of the command's keys if they are all in the shard of `slot`; else -1. */
@@ -44,6 +55,19 @@ export function countKeysInShard(
       if (gateway.shardOf(slotAt(gateway, database, args, at)) !== shard) return -1;
   }
   return keys;
+}
+
+/** Whether the command, a MOVE or a COPY, writes to a database in which its target is in another shard than its source. */
+export function writesToOtherShard(
+  gateway: CommandGateway,
+  database: number,
+  command: Command,
+  args: Arguments,
+): boolean {
+  const target = command.definition?.targetDatabaseOf?.(args) ?? -1;
+  if (target < 0) return false;
+  const targetSlot = slotAt(gateway, target, args, lastKeyAt(command.keys.at(-1) as KeySpec, args));
+  return gateway.shardOf(targetSlot) !== gateway.shardOf(slotAt(gateway, database, args, 1));
 }
 
 // Error texts. Each character is one byte.

@@ -53,7 +53,7 @@ type Awaitable<T> = T | Promise<T>;
 /** A connection to a cache. `close` it when done: until then its streams keep the process running. */
 export interface CacheClient extends KeyClient {
   /**
-   * Runs any Redis data command whose keys are in one shard, such as `call('SETRANGE', key, 5, 'x')`. The last argument may be
+   * Runs any Redis data command that has keys, such as `call('SETRANGE', key, 5, 'x')`. The last argument may be
    * options. A write is applied at most once. An error reply rejects with Redis' text as the message.
    */
   call<T = Reply<Uint8Array>>(
@@ -146,8 +146,8 @@ export interface CacheClient extends KeyClient {
     options?: UpdateOptions,
   ): Promise<T | null>;
   /**
-   * Applies the writes of `work` in one step, if no key that it read has changed; else runs it again, until the deadline. All keys
-   * must be in one shard, which a common hash tag ensures; otherwise it rejects with INVALID_ARGUMENT.
+   * Applies the writes of `work` in one step, if no key that it read has changed; else runs it again, until the deadline. The keys
+   * may be in any shards. If they are in several and the answer is lost, it rejects with OUTCOME_UNKNOWN instead of retrying.
    */
   transaction<T>(work: (transaction: Transaction) => Awaitable<T>, options?: CallOptions): Promise<T>;
 

@@ -453,7 +453,7 @@ export class ClusterNode {
     const cache = (this.cache = createCacheServer({ ...frontEnd, sessions, slowLog: resp.statistics }));
     const respListeners = settings.resp.map(({ address, routing, transactions }) => ({
       address,
-      accept: (stream: ByteStream) => resp.accept(stream, routing, transactions === 'strict'),
+      accept: (stream: ByteStream) => resp.accept(stream, routing, transactions === 'fast'),
     }));
     const listeners = (this.listeners = new Listeners(ports.streams, respListeners));
     const shutdown = (this.shutdown = new GracefulShutdown({

@@ -68,7 +68,7 @@ function isOneOf<T extends string>(words: readonly T[], word: string): word is T
 
 // ---- resp listeners ---------------------------------------------------------------------------------------------
 //
-// Parses RESP listeners: `HOST:PORT[,routing=forward|moved][,transactions=strict][,advertise=HOST:PORT][,tls=…]`,
+// Parses RESP listeners: `HOST:PORT[,routing=forward|moved][,transactions=atomic|fast][,advertise=HOST:PORT][,tls=…]`,
 // separated by blanks. In quorate.yaml they may also be a list of such strings, or of objects with `address`,
 // `routing`, `transactions`, `advertise` and `tls`.
 
@@ -83,20 +83,20 @@ export interface RespListener {
   /** HOST:PORT to listen on. */
   readonly address: string;
   readonly routing: RespRouting;
-  /** `strict`: a transaction with keys in several shards is refused. Otherwise each shard runs its part by itself. */
-  readonly transactions?: 'strict';
+  /** `fast`: each shard runs its part of a command or transaction by itself. Absent: they are atomic across shards. */
+  readonly transactions?: 'fast';
   /** HOST:PORT under which clients and other nodes reach it; empty: derived from `address` and `advertiseHost`. */
   readonly advertise: string;
   /** What it does otherwise than the settings `tls.*` say, such as `off`; absent: nothing. */
   readonly tls?: string;
 }
 
-const STRICT = { transactions: 'strict' } as const;
+const FAST = { transactions: 'fast' } as const;
 
 export const RESP_LISTENERS_MAX = 16;
 
 const FORM =
-  'HOST:PORT[,routing=forward|moved][,transactions=strict][,advertise=HOST:PORT][,tls=off|optional|required]';
+  'HOST:PORT[,routing=forward|moved][,transactions=atomic|fast][,advertise=HOST:PORT][,tls=off|optional|required]';
 const OPTIONS = new Set(['routing', 'transactions', 'advertise', 'tls']);
 
 export type ListenersResult =
@@ -165,19 +165,20 @@ function fromObject(value: unknown): RespListener | string {
     return `expected address, routing, transactions, advertise and tls, not "${unknown}"`;
   }
   const fields = value as Record<string, unknown>;
-  const { address, routing = 'forward', transactions, advertise = '', tls = '' } = fields;
+  const { address, routing = 'forward', transactions = 'atomic', advertise = '', tls = '' } = fields;
   const parsed = addressSchema.safeParse(address);
   if (!parsed.success) return `expected ${FORM}; ${reasonOf(parsed.error)}`;
   if (!isRouting(routing)) return `expected routing=forward or routing=moved, not ${JSON.stringify(routing)}`;
-  if (transactions !== undefined && transactions !== 'strict') {
-    return `expected transactions=strict, not ${JSON.stringify(transactions)}`;
-  }
+  if (transactions === 'strict')
+    return 'transactions=strict no longer exists, because transactions are atomic across shards by default; remove the option';
+  if (transactions !== 'atomic' && transactions !== 'fast')
+    return `expected transactions=atomic or transactions=fast, not ${JSON.stringify(transactions)}`;
   const override = typeof tls === 'string' ? readTlsOverride(tls) : 'expected a text such as off';
   if (typeof override === 'string') return `tls: ${override}`;
   const listener = {
     address: parsed.data,
     routing,
-    ...(transactions === undefined ? {} : STRICT),
+    ...(transactions === 'fast' ? FAST : {}),
     ...(typeof tls === 'string' && tls !== '' ? { tls } : {}),
   };
   if (advertise !== '') {

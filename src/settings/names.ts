@@ -56,7 +56,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     'listeners',
     'LISTENER',
     "Redis' protocol: HOST:PORT, and behind it ,routing=moved to redirect as Redis Cluster does, " +
-      ',transactions=strict to refuse transactions with keys in several shards, ' +
+      ',transactions=fast to give up atomicity across shards for speed, ' +
       ',advertise=HOST:PORT for the address that others use and ,tls=off for one without TLS; may be repeated ' +
       '(default: the gRPC port - 221)',
   ),

@@ -16,7 +16,8 @@ const CALL = 'EVAL|return redis.call(unpack(ARGV))|0';
 const array = (words: string): string => multibulk(...words.split(' '));
 
 it.each([
-  [8, 'RENAME|a|b', '+OK\r\n', CROSS_SLOT, Verdict.ends],
+  [8, 'RENAME|a|b', '+OK\r\n', CROSS_SLOT, Verdict.different],
+  [8, `${CALL.replace('|0', '|1|a')}|GET|a`, '$-1\r\n', NON_LOCAL, Verdict.different],
   [1, 'RENAME|a|b', '+OK\r\n', CROSS_SLOT, Verdict.different],
   [8, 'DEL|a|b', ':0\r\n', CROSS_SLOT, Verdict.different],
   [1, `${CALL}|FLUSHDB`, '+OK\r\n', NOT_IN_SCRIPT, Verdict.ends],

@@ -1,5 +1,5 @@
 /**
- * The generic call: any data command of the registry whose keys are in one shard (docs/decisions/0097-generic-call.md). It is
+ * The generic call: any data command of the registry that has keys (docs/decisions/0097-generic-call.md). It is
  * checked like a command of a Redis client, and its result becomes a `Reply`. Nothing here knows a particular command.
  */
 import type { AuditEvent } from '../../access/index.js';
@@ -50,19 +50,20 @@ import {
 } from '../../kv/index.js';
 import {
   argumentBytesMaxOf,
+  ACROSS_SHARDS,
+  countKeys,
   countKeysInShard,
   notServedYetText,
-  SEVERAL_SHARDS,
   unknownCommandText,
   unknownSubcommandText,
-  withPlacementHint,
+  writesToOtherShard,
 } from '../command-checks.js';
 import type { CacheUse } from '../front-end-metrics.js';
 import type { CallDeps } from './call-deps.js';
 import type { CallCounts } from './metrics.js';
 import type { OperationGuard } from './operation-guard.js';
 import { COMMAND_ERRORS, KV_REFUSALS, SEQUENCE_REUSED, UnexpectedResult } from './operation-outcome.js';
-import { invalid, type Refusal } from './operation.js';
+import { invalid, SESSION_ACROSS_SHARDS, type Refusal } from './operation.js';
 
 /** Longer than any command's name, and as much as an error quotes. */
 const NAME_LENGTH_MAX = 128;
@@ -81,7 +82,7 @@ export class CommandCall implements CallCounts {
   isWrite = false;
   /** The client has routed the operation by something else than `key`, so it must not be submitted. */
   isMisrouted = false;
-  /** The slot of the first key. */
+  /** The slot of the first key, or `ACROSS_SHARDS`. */
   slot: Slot = 0;
   /** Set if the reply is an error. */
   error: ErrorReason | null = null;
@@ -136,11 +137,13 @@ export class CommandCall implements CallCounts {
     this.keyAt = command.firstKeyIn(args);
     if (this.keyAt !== 0) this.key = copyBytes(args.bytes, args.start(this.keyAt), args.end(this.keyAt));
     this.slot = deps.gateway.placements.slotOf(call.database, this.key);
-    const keyCount = countKeysInShard(deps.gateway, call.database, this.slot, command, args);
-    if (keyCount < 0 && this.checksShards)
-      return invalid(withPlacementHint(SEVERAL_SHARDS, command, args, call.database));
+    const isAcrossShards =
+      countKeysInShard(deps.gateway, call.database, this.slot, command, args) < 0 ||
+      writesToOtherShard(deps.gateway, call.database, command, args);
+    if (isAcrossShards && this.checksShards) this.slot = ACROSS_SHARDS;
     this.isMisrouted = routedBy !== null && !equalBytes(routedBy, this.key);
     if (this.isMisrouted) return null;
+    if (this.slot === ACROSS_SHARDS && command.isWrite && headerFlags !== 0) return SESSION_ACROSS_SHARDS;
     const excess = guard.charge(bytes, nowMs);
     if (excess !== null) return excess;
 
@@ -148,7 +151,7 @@ export class CommandCall implements CallCounts {
     if (event !== null) this.audited.push(event);
     this.isWrite = command.isWrite;
     this.use = command.definition?.metric ?? 'none';
-    this.keyCount = Math.max(0, keyCount);
+    this.keyCount = countKeys(command, args);
     encodeCall(w, command, args, command.isWrite ? headerFlags : 0);
     putDatabase(w.buffer, 0, call.database);
     return null;

@@ -140,6 +140,12 @@ export function refusalOfHeader(header: RequestHeader, hasSequences: boolean): R
   }
 }
 
+/** Only the shard that applied a write recognizes its repetition, and a transaction across shards has no such shard. */
+export const SESSION_ACROSS_SHARDS: Refusal = {
+  reason: 'SEVERAL_SHARDS',
+  message: 'the keys are in several shards: send this write without a session',
+};
+
 const SESSION_OF_OTHER_ROUTING: Refusal = {
   reason: 'SESSION_EXPIRED',
   message:

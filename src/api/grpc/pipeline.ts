@@ -34,6 +34,7 @@ import {
   type TurnTaker,
 } from '../stream-flow-control.js';
 import { deadlineOf, MESSAGE_MARGIN_BYTES, RESPONSE_BYTES_FLUSH, type CallDeps } from './call-deps.js';
+import { ACROSS_SHARDS } from '../command-checks.js';
 import { CommandCall } from './command-call.js';
 import { OPERATION_NAMES } from './metrics.js';
 import type { OperationGuard } from './operation-guard.js';
@@ -88,6 +89,7 @@ type Phase = 'open' | 'stopping' | 'ended' | 'closed';
 export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   /** Kept by the gateway: operations of this stream without a result. They decide what has to wait for what. */
   readonly unanswered = new PendingCounts();
+  readonly divides = 'atomic';
   isTurnScheduled = false;
 
   private phase: Phase = 'open';
@@ -108,6 +110,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private readonly audited = new Map<number, readonly AuditEvent[]>();
   /** Transactions, scans, clears and generic calls without a result, by token. */
   private readonly shardOperations = new Map<number, ShardOperation | CommandCall>();
+  /** The sinks of the unanswered operations with keys in several shards. */
+  private readonly atomicSinks = new Set<ResultSink>();
   /** The keys of some unanswered operations, by token, while the slow log asks for them. */
   private readonly slowKeys = new Map<number, Uint8Array>();
   /** The spans of the operations that are traced, by token. */
@@ -313,7 +317,9 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     if (reader.isResolve) this.encodeResolve();
     let { shard } = reader;
     let slot = 0;
-    if (shard === 0) {
+    const isAcrossShards = ofShard?.slot === ACROSS_SHARDS;
+    if (isAcrossShards) shard = NO_SHARD;
+    else if (shard === 0) {
       slot = ofShard?.slot ?? gateway.placements.slotOf(0, reader.bytes, reader.keyStart, reader.keyEnd);
       shard = gateway.shardOf(slot);
     }
@@ -335,8 +341,27 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const parent = span ?? this.requestSpan;
     const { buffer, length } = scratch;
     const { deadline, readFlags } = this;
-    if (reader.shard === 0) gateway.submit(slot, buffer, 0, length, deadline, this, token, readFlags, parent);
+    if (isAcrossShards) this.submitAtomic(token, parent);
+    else if (reader.shard === 0)
+      gateway.submit(slot, buffer, 0, length, deadline, this, token, readFlags, parent);
     else gateway.submitToShard(shard, buffer, 0, length, deadline, this, token, readFlags, parent);
+  }
+
+  /**
+   * Gives the operation a sink of its own. The gateway would hold back all later operations of the stream until it is answered, and
+   * a stream serves all callers of an SDK client.
+   */
+  private submitAtomic(token: number, span: Span | null | undefined): void {
+    const { gateway, scratch } = this.deps;
+    const sink: ResultSink = {
+      unanswered: new PendingCounts(),
+      onResult: (_token, bytes, start, end) => {
+        this.atomicSinks.delete(sink);
+        this.onResult(token, bytes, start, end);
+      },
+    };
+    this.atomicSinks.add(sink);
+    gateway.submitAtomic(scratch.view(), null, this.deadline, sink, token, 0, span);
   }
 
   /** Whether this node's map can tell if the keys of the operation are in one shard. If not, the shard decides. */
@@ -537,7 +562,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     this.audited.clear();
     this.shardOperations.clear();
     this.guard.streams.delete(this.onLoginEnded);
-    this.deps.gateway.forget(this);
+    for (const sink of [this, ...this.atomicSinks]) this.deps.gateway.forget(sink);
+    this.atomicSinks.clear();
     for (const span of this.spans.values()) span.end('CANCELLED');
     this.spans.clear();
     this.traceParents.clear();

@@ -1,12 +1,11 @@
 /**
- * The operations of a stream that concern more than one key of a shard: transactions, pages of a scan, and clearing. This
+ * The operations of a stream that concern more than one key: transactions, pages of a scan, and clearing. This
  * file checks them, encodes their commands, and turns the results into the messages that clients get.
  */
 import { ACTS, KeyUse, type AuditEvent } from '../../access/index.js';
 import {
   ByteReader,
   ByteWriter,
-  EMPTY_BYTES,
   PieceKind,
   PlacementHint,
   SLOT_COUNT,
@@ -53,6 +52,7 @@ import {
   Tag,
   TRANSACTION_COMMANDS_MAX,
 } from '../../kv/index.js';
+import { ACROSS_SHARDS } from '../command-checks.js';
 import type { CallDeps } from './call-deps.js';
 import type { OperationGuard } from './operation-guard.js';
 import {
@@ -70,6 +70,7 @@ import {
   readOf,
   ResultFlag,
   resultFlags,
+  SESSION_ACROSS_SHARDS,
   type Refusal,
 } from './operation.js';
 
@@ -86,6 +87,9 @@ const STAR = 0x2a;
 const EMPTY_TRANSACTION = invalid('a transaction needs an operation or a comparison');
 const EMPTY_SCAN = invalid(`a scan needs first_slot < end_slot <= ${SLOT_COUNT}, and cursor < end_cursor`);
 const NO_READ = invalid('a transaction with is_read has only gets, and no writer');
+const VERSIONS_ACROSS_SHARDS = invalid(
+  'a transaction with keys in several shards has no compare_and_set or compare_and_delete: use its comparisons',
+);
 const NO_STAGING_KEY = invalid('a piece that is not the last needs a staging_key');
 const TOO_MANY_STEPS: Refusal = {
   reason: 'TOO_LARGE',
@@ -111,13 +115,15 @@ interface Step {
 export class ShardOperation {
   /** What the audit trail records once the operation has its result. */
   readonly audited: AuditEvent[] = [];
-  /** A slot of the shard that it is for. */
+  /** A slot of the shard that it is for, or `ACROSS_SHARDS`. */
   slot: Slot = 0;
   /** It stands for all keys of its shard: a clear, or a transaction that only compares the writer. */
   isOnAllKeys = false;
   private database = 0;
-  /** The key that a transaction is sent by; valid while it is encoded. */
-  private routedBy: Uint8Array = EMPTY_BYTES;
+  /** The key that a transaction is sent by, and all keys that it uses. */
+  private readonly keys: Uint8Array[] = [];
+  /** The results of this write have versions. */
+  private hasVersions = false;
   private readonly steps: Step[] = [];
   /** Each step is followed by a command that reads the expiry of its key. */
   private withExpiryTimes = false;
@@ -236,7 +242,7 @@ export class ShardOperation {
     if (comparisons.length + step.count === 0 && writer === 0) return EMPTY_TRANSACTION;
     if (Math.max(comparisons.length, step.count) > TRANSACTION_COMMANDS_MAX) return TOO_MANY_STEPS;
     this.database = database;
-    this.routedBy = routedBy;
+    this.keys.push(routedBy);
     this.isOnAllKeys = comparisons.length + step.count === 0;
     if (!this.isOnAllKeys) this.slot = deps.gateway.placements.slotOf(database, routedBy);
     const denial =
@@ -255,7 +261,7 @@ export class ShardOperation {
     if (writer !== 0) putWriter(w, writer);
     for (const { key, version } of comparisons) {
       if (key.length > KEY_BYTES_MAX) return KEY_TOO_LARGE;
-      if (!this.isInShard(key)) return this.otherShard(key);
+      this.keys.push(key);
       const refusal = guard.admit(this.request, readOf(key), key, nowMs);
       if (refusal !== null) return refusal;
       putWatchedKey(w, database, version, key);
@@ -272,7 +278,8 @@ export class ShardOperation {
       const { keyStart, keyEnd } = step;
       let { kind } = step;
       let flags = resultFlags(step);
-      if (!this.isInShard(body, keyStart, keyEnd)) return this.otherShard(body.subarray(keyStart, keyEnd));
+      this.keys.push(body.subarray(keyStart, keyEnd));
+      this.hasVersions ||= !isRead && (step.withMeta || comparesVersion(kind));
       const pieceKind =
         kind === OperationKind.set ? (pieceKinds[this.steps.length] ?? PieceKind.none) : PieceKind.none;
       const valueBytesMax = pieceKind === PieceKind.none ? deps.limits.valueBytesMax : Infinity;
@@ -315,6 +322,17 @@ export class ShardOperation {
       this.audit(guard.sample(this.request, step, body));
     }
     if (isRead && (writer !== 0 || this.steps.some(({ kind }) => kind !== OperationKind.get))) return NO_READ;
+    const otherKey = this.checksShards ? this.findKeyOfOtherShard() : undefined;
+    if (otherKey !== undefined) {
+      const isOfCopy = isPrivileged || fields.isBatch || stagingKey.length > 0 || this.isRangeRead;
+      if (isOfCopy) {
+        const hint = new PlacementHint().add(routedBy).add(otherKey).text(database);
+        return invalid(`the keys of this kind of transaction must be in one shard. ${hint}`);
+      }
+      if (this.steps.some(({ kind }) => comparesVersion(kind))) return VERSIONS_ACROSS_SHARDS;
+      if (!isRead && headerFlags !== 0) return SESSION_ACROSS_SHARDS;
+      this.slot = ACROSS_SHARDS;
+    }
     finishTransaction(w, start, commandsAt, this.commandCount, isRead);
     return w.length > deps.limits.commandBytesMax ? TRANSACTION_TOO_LARGE : null;
   }
@@ -327,7 +345,7 @@ export class ShardOperation {
   private checkRenamed(key: Uint8Array, nowMs: MonoMs): Refusal | null {
     const { guard, request } = this;
     if (key.length > KEY_BYTES_MAX) return KEY_TOO_LARGE;
-    if (!this.isInShard(key)) return this.otherShard(key);
+    this.keys.push(key);
     const deletion = { ...readOf(key), kind: OperationKind.delete };
     const refusal =
       guard.admit(request, readOf(key), key, nowMs) ?? guard.admit(request, deletion, key, nowMs);
@@ -341,6 +359,9 @@ export class ShardOperation {
     const outcome = new OperationOutcome();
     const results = new PipelineResponseWriter();
     results.begin();
+    // Across shards, results come from a trial run, whose versions the keys don't get. A hand-over may have just separated the keys.
+    const hidesVersions =
+      this.hasVersions && (this.slot === ACROSS_SHARDS || this.findKeyOfOtherShard() !== undefined);
     for (const { id, kind, flags } of this.steps) {
       const start = reader.position;
       skipResult(reader);
@@ -354,28 +375,27 @@ export class ShardOperation {
           outcome.ttlMs = Math.min(Math.max(0, Number(result.i64())), Number.MAX_SAFE_INTEGER);
         else if (outcome.failure === null) outcome.refuse(KV_REFUSALS[KvError.tooLarge]);
       }
+      if (hidesVersions) outcome.version = 0;
       this.deps.encoder.writeOutcome(results, id, outcome, NO_SHARD);
     }
     return results.finish(0);
   }
 
-  private isInShard(bytes: Uint8Array, start = 0, end = bytes.length): boolean {
+  private findKeyOfOtherShard(): Uint8Array | undefined {
     const { gateway } = this.deps;
-    return (
-      !this.checksShards ||
-      gateway.shardOf(gateway.placements.slotOf(this.database, bytes, start, end)) ===
-        gateway.shardOf(this.slot)
-    );
-  }
-
-  private otherShard(key: Uint8Array): Refusal {
-    const hint = new PlacementHint().add(this.routedBy).add(key);
-    return invalid(`the keys of a transaction must be in one shard. ${hint.text(this.database)}`);
+    const shardOf = (key: Uint8Array): number =>
+      gateway.shardOf(gateway.placements.slotOf(this.database, key));
+    const shard = shardOf(this.keys[0] as Uint8Array);
+    return this.keys.find((key, at) => at > 0 && shardOf(key) !== shard);
   }
 
   private audit(event: AuditEvent | null): void {
     if (event !== null) this.audited.push(event);
   }
+}
+
+function comparesVersion(kind: OperationKind): boolean {
+  return kind === OperationKind.compareAndSet || kind === OperationKind.compareAndDelete;
 }
 
 /** Encodes a set whose value is a piece of a collection. */

@@ -26,6 +26,7 @@ import { hasSession, HeaderFlag, putSessionFields } from '../../kv/index.js';
 import type { CacheFailure, CacheUnaryMethod, Span } from '../../ports/index.js';
 import { PendingCounts, type ResultSink } from '../../gateway/index.js';
 import { deadlineOf, MESSAGE_MARGIN_BYTES, type CallDeps } from './call-deps.js';
+import { ACROSS_SHARDS } from '../command-checks.js';
 import { CommandCall } from './command-call.js';
 import { OPERATION_NAMES } from './metrics.js';
 import { NO_SHARD, type OperationOutcome } from './operation-outcome.js';
@@ -160,6 +161,7 @@ function writeResponse(method: SingleMethod, outcome: OperationOutcome): Uint8Ar
 
 export class SingleCall implements ResultSink {
   readonly unanswered = new PendingCounts();
+  readonly divides = 'atomic';
   private startedMs: MonoMs = 0;
   private shard = NO_SHARD;
   private kind: OperationKind = OperationKind.none;
@@ -226,8 +228,10 @@ export class SingleCall implements ResultSink {
       putSessionFields(scratch, 0, { session, grantedMs, lifetimeMs, sequence, lowestUnanswered });
     }
     const slot = this.call?.slot ?? deps.gateway.placements.slotOf(0, this.key);
-    this.shard = deps.gateway.shardOf(slot);
     const deadline = deadlineOf(deps, header, this.startedMs, callMs);
+    if (slot === ACROSS_SHARDS)
+      return deps.gateway.submitAtomic(scratch.view(), null, deadline, this, 0, 0, this.span);
+    this.shard = deps.gateway.shardOf(slot);
     deps.gateway.submit(
       slot,
       scratch.buffer,

@@ -56,7 +56,13 @@ import {
   type Wait,
 } from '../../kv/index.js';
 import type { CancelTimer, Clock, Span, Timers } from '../../ports/index.js';
-import { countKeysInShard, SEVERAL_SHARDS, slotAt, withPlacementHint } from '../command-checks.js';
+import {
+  ACROSS_SHARDS,
+  countKeysInShard,
+  SEVERAL_SHARDS,
+  slotAt,
+  withPlacementHint,
+} from '../command-checks.js';
 import type { ClientPause } from './cluster-clients.js';
 import { BLOCKED_KEYS_MAX } from './limits.js';
 
@@ -115,6 +121,7 @@ export class BlockedClients {
 
 /** The connection of a blocking command. */
 export interface WaiterOwner {
+  readonly routing: { readonly isAtomic: boolean };
   /** The error if the user may no longer run the command; else ''. */
   denialOf(command: Command, args: Arguments): string;
   /**
@@ -149,17 +156,30 @@ interface Round {
   bytes: number;
 }
 
-/** Whether the command needs a `Waiter`: it may block, or it reads streams of several shards. */
-export function needsWaiter(
+/**
+ * Null unless the command needs a `Waiter`. It does if it may block, and also for keys in several shards if it is LMPOP or ZMPOP,
+ * whose elements a transaction couldn't put back, or XREAD on a listener that isn't atomic.
+ * @throws ArgumentError
+ */
+export function waitOf(
   gateway: CommandGateway,
   database: number,
   command: Command,
   args: Arguments,
-  wait: Wait,
-): boolean {
-  if (wait.timeoutMs !== null) return true;
-  const slot = slotAt(gateway, database, args, wait.firstAt);
-  return !command.isWrite && countKeysInShard(gateway, database, slot, command, args) < 0;
+  isAtomic: boolean,
+): Wait | null {
+  if (!command.flags.includes('blocking') && isInOneShard(gateway, database, command, args)) return null;
+  const wait = command.waitOf?.(args) ?? null;
+  if (wait?.timeoutMs !== null) return wait;
+  return (isAtomic && !command.isWrite) || isInOneShard(gateway, database, command, args) ? null : wait;
+}
+
+function isInOneShard(gateway: CommandGateway, database: number, command: Command, args: Arguments): boolean {
+  const firstAt = command.firstKeyIn(args);
+  return (
+    firstAt === 0 ||
+    countKeysInShard(gateway, database, slotAt(gateway, database, args, firstAt), command, args) >= 0
+  );
 }
 
 /** One blocking command, from its start to its reply. */
@@ -245,6 +265,7 @@ export class Waiter implements ResultSink, TicketHolder {
 
   /** The connection is ending. The command makes no further try, and ends without a reply unless it has one already. */
   stop(): void {
+    if (!this.mayBlock) return;
     this.ending = null;
     this.leave();
     // A read that hasn't had to block yet is answered like any other.
@@ -307,12 +328,16 @@ export class Waiter implements ResultSink, TicketHolder {
     // Without a shard map every request fails, and the keys are grouped again.
     this.routingVersion = byShard.has(-1) ? -1 : this.deps.blocked.routingVersion;
 
-    // A move has a second key, and a group read takes from all its streams at once.
-    const needsOneShard = command.keys.length > 1 || wait.condition === 'group';
-    const { slot } = this.parts[0] as Part;
-    if (!needsOneShard || countKeysInShard(gateway, database, slot, command, args) >= 0) return true;
+    if (this.owner.routing.isAtomic || !this.isTransaction) return true;
     this.finish(errorOf(withPlacementHint(SEVERAL_SHARDS, command, args, database)));
     return false;
+  }
+
+  /** Whether the command uses keys of several shards at once: a move has a second key, and a group read takes from all its streams. */
+  private get isTransaction(): boolean {
+    const { args, command, database, deps, wait } = this;
+    const usesAllKeys = command.keys.length > 1 || wait.condition === 'group';
+    return usesAllKeys && !isInOneShard(deps.gateway, database, command, args);
   }
 
   private get isPlanCurrent(): boolean {
@@ -323,12 +348,7 @@ export class Waiter implements ResultSink, TicketHolder {
       keys.every((at) => gateway.shardOf(slotAt(gateway, this.database, this.args, at)) === shard);
     if (this.routingVersion < 0 || !this.parts.every(isInPlace)) return false;
     // The second key of a move is in no part.
-    const { slot } = this.parts[0] as Part;
-    if (
-      this.command.keys.length > 1 &&
-      countKeysInShard(gateway, this.database, slot, this.command, this.args) < 0
-    )
-      return false;
+    if (!this.owner.routing.isAtomic && this.isTransaction) return false;
     this.routingVersion = blocked.routingVersion;
     return true;
   }
@@ -472,6 +492,11 @@ export class Waiter implements ResultSink, TicketHolder {
     if (denial !== '') return this.finish(errorOf(denial));
     if (this.isBlocked && deps.pause.holds(command.isWrite)) return this.block(true);
     const round = this.beginRound('try', keys?.length ?? 1, keys === null);
+    const usesSeveralKeys = keys === null || command.keys.length > 1;
+    if (usesSeveralKeys && this.owner.routing.isAtomic && this.isTransaction) {
+      this.submit(round, ACROSS_SHARDS, this.call, 0);
+      return this.setTimer();
+    }
     if (keys === null) this.submit(round, (this.parts[0] as Part).slot, this.call, 0);
     keys?.forEach((keyAt, index) => {
       const w = new ByteWriter(64);
@@ -493,18 +518,11 @@ export class Waiter implements ResultSink, TicketHolder {
     const { gateway, limits } = this.deps;
     const wantedMs = Math.max(this.endMs, startMs + FIRST_ANSWER_MS);
     const deadline = Math.min(wantedMs, startMs + limits.requestTimeoutMs);
-    const flags = this.isTaking ? AWAITS_OUTCOME : 0;
-    gateway.submit(
-      slot,
-      bytes,
-      0,
-      bytes.length,
-      deadline,
-      this,
-      firstToken + index,
-      flags,
-      this.isBlocked ? null : this.span,
-    );
+    const flags = this.isTaking && this.mayBlock ? AWAITS_OUTCOME : 0;
+    const token = firstToken + index;
+    const span = this.isBlocked ? null : this.span;
+    if (slot === ACROSS_SHARDS) gateway.submitAtomic(bytes, null, deadline, this, token, flags, span);
+    else gateway.submit(slot, bytes, 0, bytes.length, deadline, this, token, flags, span);
   }
 
   onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void {
@@ -535,7 +553,7 @@ export class Waiter implements ResultSink, TicketHolder {
         ? reasonFromNumber(result[1] as number) === 'OUTCOME_UNKNOWN'
         : result[1] === KvError.replyNotKept;
     // An error would end many workers. They reconnect after a closed connection, which also means an unknown outcome.
-    if (isUnknown && this.isTaking) return this.finish(null);
+    if (isUnknown && this.isTaking && this.mayBlock) return this.finish(null);
     if (!isPassing(result, 0) || !this.mayBlock) return this.finish(result);
     this.round = null;
     this.deps.gateway.forget(this);
@@ -577,7 +595,8 @@ export class Waiter implements ResultSink, TicketHolder {
     }
     if (missing > 0) this.deps.gateway.forget(this);
     ready.sort((a, b) => a - b);
-    if (this.parts.length === 1 && !this.hasSeenNothing && this.resolvedIds === null) this.try(null);
+    const canRunWhole = this.parts.length === 1 || this.wait.condition === 'group';
+    if (canRunWhole && !this.hasSeenNothing && this.resolvedIds === null) this.try(null);
     else this.try(this.command.isWrite ? ready.slice(0, 1) : ready);
   }
 
@@ -606,7 +625,7 @@ function isPassing(result: Uint8Array, start: number): boolean {
   const code = result[start + 1] as number;
   return result[start] === Tag.failed
     ? ERROR_REASONS[reasonFromNumber(code)].retry !== 'never'
-    : code === KvError.shardBusy;
+    : code === KvError.shardBusy || code === KvError.locked;
 }
 
 function errorOf(text: string): Uint8Array {

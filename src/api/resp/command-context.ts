@@ -102,7 +102,7 @@ export interface CommandContext {
   /** As `replyError`, for a text that quotes a client's bytes: each character is written as one byte. */
   replyErrorBytes(text: string): void;
   replyFailure(reason: ErrorReason): void;
-  /** Sends the command in `scratch`, which names `keys` keys, to the shard of `slot`. */
+  /** Sends the command in `scratch`, which names `keys` keys, to the shard of `slot`, which may be `ACROSS_SHARDS`. */
   submit(slot: Slot, keys: number): void;
   /**
    * Begins a command in `parts` parts whose results are joined into one reply. `partOfKey` gives the part of each key when
@@ -114,8 +114,8 @@ export interface CommandContext {
   /** Runs a command that sends one query after another until its reply is complete. */
   startScan(scan: QueryingCommand): void;
   /**
-   * Only in a transaction: notes that its part for the shard of `slot` needs the script. Returns whether an earlier command
-   * of that part has the text.
+   * Only in a transaction: notes that the shard of `slot` needs the script. Returns whether an earlier command
+   * for that shard has the text.
    */
   sharesScript?(slot: Slot, script: Script): boolean;
   /** Runs the commands that were queued since MULTI, and replies for them. */

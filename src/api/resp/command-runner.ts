@@ -20,19 +20,21 @@ import { readFlags } from '../../group/index.js';
 import type { Command, Script } from '../../kv/index.js';
 import {
   ArgumentError,
+  beginCall,
   findRow,
   isWord,
   Outcome,
   putDatabase,
+  putValue,
   Tag,
   writeSimple,
   type Arguments,
   type Join,
   type Wait,
 } from '../../kv/index.js';
-import { notServedYetText, unknownCommandText } from '../command-checks.js';
+import { ACROSS_SHARDS, notServedYetText, unknownCommandText } from '../command-checks.js';
 import { PendingCounts, type Pop, type ResultSink } from '../../gateway/index.js';
-import { needsWaiter, Waiter, type BlockingDeps, type WaiterOwner } from './blocking.js';
+import { Waiter, waitOf, type BlockingDeps, type WaiterOwner } from './blocking.js';
 import { ClientAccess } from './client-access.js';
 import type { CommandSpec } from './command-context.js';
 import { DirectReplies, ShardAccess, type NodeCommand } from './command-context.js';
@@ -164,7 +166,7 @@ export class CommandRunner
   }
 
   get divides(): ResultSink['divides'] {
-    return this.routing.isStrict ? 'commands' : 'transactions';
+    return this.routing.isAtomic ? 'atomic' : 'transactions';
   }
 
   scriptOf(digest: string): Script | undefined {
@@ -356,8 +358,9 @@ export class CommandRunner
   }
 
   private sendTransaction(builder: TransactionBuilder, sequence: number): void {
-    const { replies } = this;
+    const { replies, deadline, flags } = this;
     const { gateway, clock } = this.server;
+    const span = this.spans?.current;
     const { refusal, reply, parts, partCount, isBlocking } = builder;
     if (refusal !== '') {
       replies.answerError(sequence, refusal, clock.monoMs());
@@ -366,18 +369,11 @@ export class CommandRunner
     if (partCount > 1) this.server.metrics.crossShardTransactions.inc();
     replies.beginTransaction(sequence, reply, isBlocking);
     for (let i = 0; i < partCount; i++) {
-      const { slot, encoded } = parts[i] as TransactionPart;
-      gateway.submit(
-        slot,
-        encoded.buffer,
-        0,
-        encoded.length,
-        this.deadline,
-        this,
-        replies.addPart(),
-        this.flags,
-        this.spans?.current,
-      );
+      const { slot, slots, count, encoded } = parts[i] as TransactionPart;
+      const token = replies.addPart();
+      if (slot === ACROSS_SHARDS)
+        gateway.submitAtomic(encoded.view(), slots.slice(0, count), deadline, this, token, 0, span);
+      else gateway.submit(slot, encoded.buffer, 0, encoded.length, deadline, this, token, flags, span);
     }
     if (partCount === 0) this.onResult(replies.addPart(), OK_RESULT, 0, OK_RESULT.length);
   }
@@ -439,8 +435,7 @@ export class CommandRunner
   private waitOf(command: Command): Wait | ArgumentError | null {
     const { args, server, client } = this;
     try {
-      const wait = command.waitOf?.(args) ?? null;
-      return wait !== null && needsWaiter(server.gateway, client.database, command, args, wait) ? wait : null;
+      return waitOf(server.gateway, client.database, command, args, this.routing.isAtomic);
     } catch (error) {
       if (error instanceof ArgumentError) return error;
       throw error;
@@ -454,7 +449,7 @@ export class CommandRunner
     const span = this.spans?.current ?? null;
     const waiter = new Waiter(server, this, counts, command, args, wait, client.database, span);
     this.waiter = waiter;
-    if (this.replies.hasInputEnded && command.isWrite) waiter.stop();
+    if (this.replies.hasInputEnded && command.isWrite && waiter.mayBlock) waiter.stop();
     else waiter.start(this.isBusyWorker);
   }
 
@@ -518,27 +513,32 @@ export class CommandRunner
 
   private submitScratch(slot: Slot, token: number): void {
     const { gateway, scratch } = this.server;
-    gateway.submit(
-      slot,
-      scratch.buffer,
-      0,
-      scratch.length,
-      this.deadline,
-      this,
-      token,
-      this.flags,
-      this.spans?.current,
-    );
+    const span = this.spans?.current;
+    if (slot === ACROSS_SHARDS)
+      gateway.submitAtomic(scratch.view(), null, this.deadline, this, token, 0, span);
+    else
+      gateway.submit(slot, scratch.buffer, 0, scratch.length, this.deadline, this, token, this.flags, span);
   }
 
   resend(sequence: number, slot: Slot, bytes: Uint8Array, start: number, end: number): void {
-    this.server.gateway.submit(slot, bytes, start, end, this.deadline, this, sequence, this.flags);
+    const { gateway } = this.server;
+    if (slot === ACROSS_SHARDS)
+      gateway.submitAtomic(bytes.subarray(start, end), null, this.deadline, this, sequence);
+    else gateway.submit(slot, bytes, start, end, this.deadline, this, sequence, this.flags);
   }
 
   sendMgetPage(mget: PagedMget): void {
     const { gateway, splitter, scratch } = this.server;
     splitter.split(gateway, mget.database, mget, 0, 1);
     assert(splitter.partCount > 0, 'the shard map was known before, and is not now');
+    if (this.routing.isAtomic) {
+      this.replies.beginPage(mget, 1, new Int32Array(mget.count));
+      scratch.reset();
+      beginCall(scratch, mget.command);
+      for (let key = 0; key < mget.count; key++)
+        putValue(scratch, mget.bytes, mget.start(key), mget.end(key));
+      return this.submitPartOf(mget.database, splitter.wholeSlot);
+    }
     this.replies.beginPage(mget, splitter.partCount, splitter.takePartOfKey());
     for (let part = 0; part < splitter.partCount; part++) {
       scratch.reset();

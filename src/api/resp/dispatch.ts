@@ -1,6 +1,6 @@
 /**
  * Checks a command, and runs it. A data command is sent to the shards that it concerns, as its definition says: the shard of
- * its keys, one part for each shard of its keys, or every shard.
+ * its keys, or every shard. With keys in several shards it runs atomically, or on a `fast` listener in one part for each shard.
  */
 import { copyBytes, type ByteWriter } from '../../base/index.js';
 import type { Command } from '../../kv/index.js';
@@ -21,11 +21,14 @@ import {
   type KeySpec,
 } from '../../kv/index.js';
 import {
+  ACROSS_SHARDS,
+  countKeys,
   countKeysInShard,
   SEVERAL_SHARDS,
   slotAt,
   unknownSubcommandText,
   withPlacementHint,
+  writesToOtherShard,
 } from '../command-checks.js';
 import type { ClientState } from './client-state.js';
 import type { CommandSpec } from './command-context.js';
@@ -93,7 +96,7 @@ export function dispatch(c: CommandContext, spec: CommandSpec, command: Command)
 
 function sendToShards(c: CommandContext, command: Command): void {
   const { args, server } = c;
-  const { clusterModeError, acrossShards } = command.definition as CommandDefinition;
+  const { clusterModeError, acrossShards, targetDatabaseOf } = command.definition as CommandDefinition;
   const error =
     (c.routing.mode === 'moved' && clusterModeError?.(args)) ||
     (command.hasWholeKeys(args.count)
@@ -102,14 +105,20 @@ function sendToShards(c: CommandContext, command: Command): void {
   if (error !== '') return c.replyError(error);
   if (acrossShards !== undefined && command.keys.length > 0) return sendInParts(c, command, acrossShards);
   encodeCall(server.scratch, command, args);
-  if (command.onlyKeyAt !== 0)
+  if (
+    targetDatabaseOf !== undefined &&
+    c.routing.isAtomic &&
+    writesToOtherShard(server.gateway, c.client.database, command, args)
+  )
+    c.submit(ACROSS_SHARDS, countKeys(command, args));
+  else if (command.onlyKeyAt !== 0)
     c.submit(slotAt(server.gateway, c.client.database, args, command.onlyKeyAt), 1);
-  else if (acrossShards === undefined) sendToOneShard(c, command);
+  else if (acrossShards === undefined) sendWhole(c, command);
   else sendToAllShards(c, command, acrossShards);
 }
 
-/** Replies with an error, and sends nothing, if the keys are in several shards. Without keys it runs in the shard of slot 0. */
-function sendToOneShard(c: CommandContext, command: Command): void {
+/** For a command that can't be divided. Without keys it runs in the shard of slot 0. */
+function sendWhole(c: CommandContext, command: Command): void {
   const { args } = c;
   const { gateway } = c.server;
   const { database } = c.client;
@@ -117,8 +126,9 @@ function sendToOneShard(c: CommandContext, command: Command): void {
   const slot = firstAt === 0 ? 0 : slotAt(gateway, database, args, firstAt);
   if (gateway.shardOf(slot) < 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');
   const keys = countKeysInShard(gateway, database, slot, command, args);
-  if (keys < 0) c.replyError(withPlacementHint(SEVERAL_SHARDS, command, args, database));
-  else c.submit(slot, keys);
+  if (keys >= 0) c.submit(slot, keys);
+  else if (c.routing.isAtomic) c.submit(ACROSS_SHARDS, countKeys(command, args));
+  else c.replyError(withPlacementHint(SEVERAL_SHARDS, command, args, database));
 }
 
 /** All arguments of such a command are keys, each with the same number of arguments after it. */
@@ -128,8 +138,9 @@ function sendInParts(c: CommandContext, command: Command, join: Join): void {
   const { step } = command.keys[0] as KeySpec;
   splitter.split(server.gateway, c.client.database, args, 1, step);
   if (splitter.partCount === 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');
-  if (splitter.partCount === 1 || join === 'array') encodeCall(scratch, command, args);
-  if (splitter.partCount === 1) return c.submit(splitter.slotOf(0), splitter.keyCount);
+  const isWhole = splitter.partCount === 1 || c.routing.isAtomic;
+  if (isWhole || join === 'array') encodeCall(scratch, command, args);
+  if (isWhole) return c.submit(splitter.wholeSlot, splitter.keyCount);
   const partOfKey = join === 'array' ? splitter.takePartOfKey() : null;
   c.beginScatterGather(join, splitter.partCount, splitter.keyCount, partOfKey);
   for (let part = 0; part < splitter.partCount; part++) {

@@ -26,6 +26,11 @@ export type Scope = 'cluster' | 'node';
 const MAP_SPREAD_MS = 1000;
 
 export class ListenerRouting {
+  /**
+   * A request with keys in several shards runs as one transaction across them (docs/decisions/0116-transactions-across-shards.md).
+   * Otherwise each shard runs its part by itself, and a request that can't be divided is refused.
+   */
+  readonly isAtomic: boolean;
   /** The slots that have moved lately are those with another shard in one of these maps. */
   private formerMaps: { readonly map: ShardMap; readonly untilMs: MonoMs }[] = [];
   private map: ShardMap;
@@ -35,9 +40,10 @@ export class ListenerRouting {
     private readonly gateway: CommandGateway,
     private readonly directory: ClusterDirectory,
     private readonly clock: Pick<Clock, 'monoMs'>,
-    /** Transactions with keys of several shards are refused, since each shard would run its part by itself. */
-    readonly isStrict = false,
+    /** The listener has `transactions=fast`. */
+    readonly isFast = false,
   ) {
+    this.isAtomic = mode === 'forward' && !isFast;
     this.map = directory.map();
     if (mode === 'moved') directory.onChange(() => this.followMap());
   }

@@ -22,7 +22,7 @@ export class RespMetrics extends FrontEndMetrics {
     super(registry, PROTOCOL, (row) => rows[row - 1]?.name ?? 'unknown');
     this.crossShardTransactions = registry.counter(
       'cross_shard_transactions_total',
-      'MULTI transactions that spanned several shards, and so were not atomic',
+      'MULTI transactions that spanned several shards on a listener with transactions=fast, and so were not atomic',
     );
     registry.gaugeRow('connections', 'Open client connections', { protocol: PROTOCOL }, connections);
     registry.gaugeValue('cache_hit_ratio', 'Share of the keys read that were there, since the start', () => {

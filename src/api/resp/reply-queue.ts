@@ -463,7 +463,7 @@ export class ReplyQueue {
 
   private beginPages(resender: ReadResender, command: Command, resultBytes: number): void {
     const { keptBytesMax } = this.budget;
-    // If the whole reply can be kept, one page is enough, and the keys of a shard are read at one moment.
+    // If the whole reply can be kept, one page is enough, and it is as atomic as the first attempt.
     const pageBytes = resultBytes <= keptBytesMax ? keptBytesMax : Math.min(PAGE_BYTES, keptBytesMax / 2);
     let mget: PagedMget | null = null;
     this.pending.resendNext({

@@ -83,8 +83,8 @@ export interface RespServerDeps {
 }
 
 export interface RespServer {
-  /** Serves a new client of a listener of this kind. `isStrict`: the listener has `transactions=strict`. */
-  accept(stream: ByteStream, routing: RespRouting, isStrict?: boolean): StreamHandler;
+  /** Serves a new client of a listener of this kind. `isFast`: the listener has `transactions=fast`. */
+  accept(stream: ByteStream, routing: RespRouting, isFast?: boolean): StreamHandler;
   /** Accepts no new connection, and closes each one at the first moment at which no command of it is unanswered. */
   closeWhenIdle(): void;
   /**
@@ -224,15 +224,15 @@ class Server implements RespServer, ConnectionDeps {
     });
     this.redirects = new Redirects({ bus, timers, connections });
     this.routings = RESP_ROUTINGS.flatMap((mode) =>
-      [false, true].map((isStrict) => new ListenerRouting(mode, gateway, directory, clock, isStrict)),
+      [false, true].map((isFast) => new ListenerRouting(mode, gateway, directory, clock, isFast)),
     );
     this.sample();
   }
 
-  accept(stream: ByteStream, mode: RespRouting, isStrict = false): StreamHandler {
+  accept(stream: ByteStream, mode: RespRouting, isFast = false): StreamHandler {
     if (!this.acceptsClients) return this.reject(stream, 'stopping');
     if (this.connections.size >= this.settings.connectionsMax) return this.reject(stream, 'limit');
-    const routing = this.routings.find((known) => known.mode === mode && known.isStrict === isStrict);
+    const routing = this.routings.find((known) => known.mode === mode && known.isFast === isFast);
     assert(routing, `a listener with routing ${mode}`);
     const connection = new Connection(stream, this, routing);
     this.connections.set(connection.id, connection);

@@ -131,6 +131,8 @@ export const ERROR_REASONS = {
   },
   /** The answer to `resolve`: no attempt of the write was applied, and none with its sequence will be. */
   NOT_APPLIED: { number: 49, retry: 'backoff', definite: true, grpc: 'ABORTED', resp: 'TRYAGAIN' },
+  /** The write has a session, and keys in several shards. This attempt did not run; it can be sent without a session. */
+  SEVERAL_SHARDS: { number: 50, retry: 'never', definite: true, grpc: 'FAILED_PRECONDITION', resp: 'ERR' },
   /** The cluster is being restored from a backup, and has only some of its keys. */
   RESTORING: { number: 55, retry: 'backoff', definite: true, grpc: 'UNAVAILABLE', resp: 'LOADING' },
   /** Only from the command line: a file of a backup is missing or damaged. */

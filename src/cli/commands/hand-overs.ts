@@ -31,8 +31,8 @@ Only one split, merge or slot move runs at a time. \`quorate plan\` shows, pause
 With --dry-run, the exit code is 3 if the cluster would refuse the command. See docs/scaling.md.`;
 
 const SPLIT_HELP = `
-The shard keeps its lower slots, and a new shard gets the rest. Transactions, scripts and commands such as RENAME
-need their keys in one shard, so use hash tags or \`quorate place\` for those keys first.`;
+The shard keeps its lower slots, and a new shard gets the rest. Scripts that use keys without declaring them
+need those keys in one shard, so use hash tags or \`quorate place\` for them first.`;
 
 export function defineHandOvers(shard: Command, cluster: ClusterCommands): void {
   const withCommonFlags = (command: Command): Command =>

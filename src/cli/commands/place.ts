@@ -23,8 +23,8 @@ const CHANGE = { timeoutMs: 600_000 };
 const SHARD_HELP =
   'the shard to use (default: the one that has most of the keys, or else one with few placements)';
 const GROUP_HELP = `
-Scripts, transactions and commands with several keys need their keys in one shard. A placement puts all keys of a prefix
-or a database there, so programs that were written for a single Redis run unchanged.
+A placement puts all keys of a prefix or a database in one shard. Scripts that use keys without declaring them, as BullMQ's
+do, need that. Transactions and commands with several keys work across shards, but are faster within one.
 
 Existing keys are moved to that shard while clients keep writing, and the command shows the progress. A cluster with one
 shard needs no placements until you split it. Running the command again is harmless. See docs/placement.md.`;

@@ -45,7 +45,7 @@ export class ListMethods<T> {
     return this.pop('list.popRight', 'RPOP', options);
   }
 
-  /** LMOVE: moves one element to a list in the same shard, atomically. Returns it, or null if this list is empty. */
+  /** LMOVE: moves one element to another list, atomically. Returns it, or null if this list is empty. */
   move(destination: Key, options?: MoveOptions): Promise<T | null> {
     const { at } = this;
     return at.write({

@@ -1,6 +1,6 @@
 /**
- * Optimistic transactions on the keys of one shard. The program's function reads keys, and its writes are collected. Then the
- * shard applies all writes in one step, if no key that was read has changed. Otherwise the function runs again.
+ * Optimistic transactions. The program's function reads keys, and its writes are collected. Then the
+ * cluster applies all writes in one step, if no key that was read has changed. Otherwise the function runs again.
  */
 import { QuorateError, toHex } from '../../base/index.js';
 import type { Call } from '../calls/call.js';

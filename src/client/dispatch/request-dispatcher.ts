@@ -379,7 +379,8 @@ export class RequestDispatcher {
     const now = this.ports.clock.monoMs();
     const failure = queues.onRefused(row, reason, error, now);
     // An operation that goes to the shard's leader instead does not hold this queue up.
-    if (failure !== null || queues.queueOf(row) !== queue || reason === 'NOT_APPLIED') return failure;
+    const needsNoPause = reason === 'NOT_APPLIED' || reason === 'SEVERAL_SHARDS';
+    if (failure !== null || queues.queueOf(row) !== queue || needsNoPause) return failure;
     if (isMoving) this.pauseForMove(queue, now);
     else this.pause(queue, leaderNode !== 0, retryAfterMs, now);
     return null;

@@ -25,6 +25,7 @@
  *   (client-session.ts) are.
  * - A write that is sent again after an unknown outcome is in doubt: if no later attempt succeeds, its outcome stays unknown.
  * - A write without a session is never sent again once it may have arrived.
+ * - A write with keys in several shards can't have a session, and has no order. If only the server can tell, it refuses the first attempt.
  *
  * Reads that any replica may answer have a queue of their own for each shard: they are not ordered with the other operations.
  */
@@ -80,7 +81,7 @@ export interface ShardQueue<Stream> {
   readonly leaderQueue: ShardQueue<Stream> | null;
   /** The shard's queue for reads that any replica may answer, once there was such a read. */
   replicaQueue: ShardQueue<Stream> | null;
-  /** Operations that were never sent. */
+  /** Operations that were never sent, or were refused only because they can't have a session. */
   readonly fresh: OperationList;
   /** Operations that have to be sent again. */
   readonly refused: OperationList;
@@ -324,7 +325,7 @@ export class ShardQueues<Stream> {
   private isSuperseded(row: number): boolean {
     const { table } = this;
     const operation = table.operation(row);
-    if (isRead(operation)) return false;
+    if (isRead(operation) || table.refusalOf(row)?.code === 'SEVERAL_SHARDS') return false;
     const { lastDone, lastClear } = this.queueOf(row);
     const later = operation.kind === OperationKind.clear ? lastDone : lastClear;
     return later > table.numberOf(row) || table.isSuperseded(row);
@@ -338,7 +339,9 @@ export class ShardQueues<Stream> {
     const { table } = this;
     if (isRead(table.operation(row)) || table.sequenceOf(row) !== 0) return 'done';
     // The shard refused the write's session: the write goes without one.
-    if (table.refusalOf(row)?.code === 'SESSION_EXPIRED') return 'done';
+    const refusal = table.refusalOf(row)?.code;
+    if (refusal === 'SESSION_EXPIRED' || refusal === 'SEVERAL_SHARDS') return 'done';
+    if ((table.operation(row).otherKeys?.length ?? 0) > 0 && this.hasKeysOfOtherShards(row)) return 'done';
     const session = this.sessions.current(now);
     if (session === 'wait') return 'wait';
     if (session === null || session.isShardFull(table.queueOf(row), now)) return 'done';
@@ -348,6 +351,13 @@ export class ShardQueues<Stream> {
     window.add(sequence);
     table.setSession(row, session, sequence);
     return 'done';
+  }
+
+  private hasKeysOfOtherShards(row: number): boolean {
+    const { otherKeys = [], database = 0 } = this.table.operation(row);
+    return otherKeys.some(
+      (key) => this.queueOfSlot[this.placements.slotOf(database, key)] !== this.table.queueOf(row),
+    );
   }
 
   /** The lowest sequence of the write's session that has no answer from its shard; 0 without a session. */
@@ -408,6 +418,13 @@ export class ShardQueues<Stream> {
     const session = table.sessionOf(row);
     const doubt = this.doubtOf(row);
     if (reason === 'STALE_MAP' && queue.leaderQueue === null) queue.trialsUntil = now + TRIALS_MS;
+    if (reason === 'SEVERAL_SHARDS' && session !== null && doubt === null) {
+      this.leaveSession(row, queue);
+      table.setRefusal(row, error);
+      // Among the refused operations, it would hold up its queue until it is answered.
+      this.moveBack(row, queue, queue, queue.fresh);
+      return null;
+    }
     // The shard keeps this answer, so the next attempt needs another sequence.
     if (reason === 'NOT_APPLIED') this.leaveSession(row, queue);
     else if (session !== null && reason === 'SESSION_EXPIRED' && doubt === null) {
@@ -425,7 +442,7 @@ export class ShardQueues<Stream> {
     if (table.isInDoubt(row)) this.markSuperseded(row, queue);
     // A replica's state was too old for the read: the leader's is not.
     const next = reason === 'TOO_STALE' ? (queue.leaderQueue ?? queue) : queue;
-    this.moveToRefused(row, queue, next);
+    this.moveBack(row, queue, next);
     return null;
   }
 
@@ -451,7 +468,7 @@ export class ShardQueues<Stream> {
       table.setRefusal(row, lostWithStream(address, why));
       this.markSuperseded(row, queue);
     }
-    this.moveToRefused(row, queue, queue);
+    this.moveBack(row, queue, queue);
     return true;
   }
 
@@ -481,12 +498,12 @@ export class ShardQueues<Stream> {
   }
 
   /** The operation has another id from now on: late results of this attempt find nothing. */
-  private moveToRefused(row: number, from: ShardQueue<Stream>, to: ShardQueue<Stream>): void {
+  private moveBack(row: number, from: ShardQueue<Stream>, to: ShardQueue<Stream>, list = to.refused): void {
     const { table } = this;
     this.removeSent(row, from, table.operation(row));
     table.renew(row);
     table.setQueue(row, to.index);
-    table.insert(to.refused, row);
+    table.insert(list, row);
     this.markReady(to);
     if (from !== to && from.sent.count === 0 && hasWaiting(from)) this.markReady(from);
   }

@@ -32,11 +32,7 @@ import {
   isWriteOp,
   keyCountOfScriptAt,
   lastKeyAt,
-  DATABASE_COUNT,
-  isWord,
-  parseInteger,
   putWatchedKey,
-  type Arguments,
   putArray,
   putDatabase,
   putInt,
@@ -411,18 +407,9 @@ function parseCall(request: Uint8Array, reader: ByteReader, op: number): Parsed 
     for (let at = firstKeyAt(spec, encoded), last = lastKeyAt(spec, encoded); at <= last; at += spec.step)
       keys.push({ database, bytes: args[at - 1] as Uint8Array });
   }
-  const target = command === undefined ? -1 : targetDatabaseOf(command, encoded);
+  const target = command?.definition?.targetDatabaseOf?.(encoded) ?? -1;
   if (target >= 0 && keys.length > 0) keys[1] = { database: target, bytes: (keys.at(-1) as Key).bytes };
   return { request, keys, command, args };
-}
-
-/** The database to which MOVE or COPY writes, if it names a valid one; else -1. */
-function targetDatabaseOf({ name }: Command, args: Arguments): number {
-  let at = name === 'move' && args.count === 3 ? 2 : 0;
-  for (let option = 3; name === 'copy' && option + 1 < args.count; option++)
-    if (isWord(args, option, 'db')) at = ++option;
-  const database = at === 0 ? -1 : parseInteger(args.bytes, args.start(at), args.end(at));
-  return database >= 0 && database < DATABASE_COUNT ? database : -1;
 }
 
 /** Empty keys don't count, unless there is no other: BullMQ passes them for unused ones. */

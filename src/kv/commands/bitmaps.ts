@@ -277,7 +277,7 @@ export const BITMAP_COMMANDS: readonly CommandDefinition[] = [
     arity: -4,
     flags: ['write', 'denyoom'],
     keys: [key(TARGET_AT, 'OW update'), keysFrom(TARGET_AT + 1, 'RO access')],
-    summary: 'Combine values of one shard bit by bit, and store the result',
+    summary: 'Combine values bit by bit, and store the result',
     growth: growthOfBitop,
     run: runBitop,
   },

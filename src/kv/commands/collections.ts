@@ -166,14 +166,15 @@ export function waitsForOne(condition: Wait['condition'], keyCount = Infinity): 
   };
 }
 
-/** `waitOf` for BLMPOP and BZMPOP. */
+/** `waitOf` for LMPOP and ZMPOP, and for their blocking forms. */
 export function waitsForMany(
   condition: Wait['condition'],
   ends: readonly [string, string],
+  isBlocking: boolean,
 ): (args: Arguments) => Wait {
   return (args) => {
-    const { firstAt, endAt, count } = multiPopOf(args, 2, ends);
-    return { timeoutMs: timeoutMsAt(args, 1), condition, firstAt, endAt, count };
+    const { firstAt, endAt, count } = multiPopOf(args, isBlocking ? 2 : 1, ends);
+    return { timeoutMs: isBlocking ? timeoutMsAt(args, 1) : null, condition, firstAt, endAt, count };
   };
 }
 

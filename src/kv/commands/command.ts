@@ -52,10 +52,12 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
    */
   readonly growth?: ((growth: Growth, args: Arguments, keyAt: number) => void) | null;
   /**
-   * Splits the command by shard, or sends it to all shards if it has no keys, and joins the results: as the sum of integers,
-   * as OK, or as an array in the order of the keys. Default: all keys must be in one shard, or the reply is CROSSSLOT.
+   * The command can be split by shard, or goes to all shards if it has no keys, and its results joined: as the sum of integers,
+   * as OK, or as an array in the order of the keys. Default: one shard has to run it with the values of all keys.
    */
   readonly acrossShards?: Join;
+  /** For a command that may write its last key to another database: that database, or -1 if the arguments name no valid one. */
+  readonly targetDatabaseOf?: (args: Arguments) => number;
   /** The error for clients of Redis Cluster, or '' if they may send these arguments. */
   readonly clusterModeError?: (args: Arguments) => string;
   /** The error for a script, or '' if it may call the command with these arguments. */
@@ -80,7 +82,7 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
   readonly putBack?: Push | ((args: Arguments) => Push);
   /**
    * For a blocking command: what a Redis client's node waits for before it sends the command; null if these arguments never
-   * wait. `run` must then give nil or a null array, and change nothing, while no key is ready.
+   * wait. LMPOP and ZMPOP have it too, for keys in several shards. `run` must then give nil or a null array, and change nothing, while no key is ready.
    * @throws ArgumentError
    */
   readonly waitOf?: (args: Arguments) => Wait | null;

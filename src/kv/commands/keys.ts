@@ -249,6 +249,17 @@ function clusterModeErrorOfCopy(args: Arguments): string {
   return '';
 }
 
+function databaseAt(args: Arguments, at: number): number {
+  const database = at < args.count ? parseInteger(args.bytes, args.start(at), args.end(at)) : -1;
+  return database >= 0 && database < DATABASE_COUNT ? database : -1;
+}
+
+function targetDatabaseOfCopy(args: Arguments): number {
+  let database = -1;
+  for (let at = 3; at < args.count; at++) if (isWord(args, at, 'db')) database = databaseAt(args, ++at);
+  return database;
+}
+
 function runMove(c: CommandContext): void {
   const database = checkDatabase(int32At(c.args, 2));
   if (database === c.state.database) reject(SAME_OBJECT);
@@ -382,7 +393,7 @@ const OBJECT = {
 } as const;
 
 export const KEY_COMMANDS: readonly CommandDefinition[] = [
-  { ...DEL, id: 100, name: 'del', flags: ['write'], summary: 'Delete keys; atomic within each shard' },
+  { ...DEL, id: 100, name: 'del', flags: ['write'], summary: 'Delete keys' },
   { ...DEL, id: 101, name: 'unlink', flags: ['write', 'fast'], since: '4.0.0', summary: 'The same as DEL' },
   { ...EXISTS, id: 102, name: 'exists', summary: 'Count the keys that exist' },
   { ...EXISTS, id: 103, name: 'touch', since: '3.2.1', summary: 'The same as EXISTS' },
@@ -492,8 +503,9 @@ export const KEY_COMMANDS: readonly CommandDefinition[] = [
     flags: ['write', 'denyoom'],
     keys: [key(1, 'RO access'), key(2, 'OW update')],
     since: '6.2.0',
-    summary: 'Copy a value to another key in the same shard',
+    summary: 'Copy a value to another key',
     growth: (growth, args) => growth.copy(1, 2, false, copyOptionsOf(args).database),
+    targetDatabaseOf: targetDatabaseOfCopy,
     clusterModeError: clusterModeErrorOfCopy,
     run: runCopy,
   },
@@ -504,6 +516,7 @@ export const KEY_COMMANDS: readonly CommandDefinition[] = [
     keys: [key(1, 'RW access update')],
     summary: 'Move a key to another database',
     growth: (growth, args) => growth.copy(1, 1, true, checkDatabase(int32At(args, 2))),
+    targetDatabaseOf: (args) => (args.count === 3 ? databaseAt(args, 2) : -1),
     clusterModeError: () => 'ERR MOVE is not allowed in cluster mode',
     movesValues: true,
     isDeleting: true,

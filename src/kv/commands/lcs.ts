@@ -28,7 +28,7 @@ export const LCS_COMMAND: CommandDefinition = {
   group: 'string',
   since: '7.0.0',
   complexity: 'O(N*M) for values of N and M bytes',
-  summary: 'Find the longest common subsequence of two values in one shard',
+  summary: 'Find the longest common subsequence of two values',
   returnsValues: true,
   run: runLcs,
 };

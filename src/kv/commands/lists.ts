@@ -366,6 +366,7 @@ export const LIST_COMMANDS: readonly CommandDefinition[] = [
     flags: ['write', 'movablekeys'],
     keys: [countedKeys(1, 'RW access delete')],
     summary: 'Remove and get elements of the first list that has any',
+    waitOf: waitsForMany('list', ENDS, false),
     run: (c) => runMultiPop(c, false),
   },
   {
@@ -377,7 +378,7 @@ export const LIST_COMMANDS: readonly CommandDefinition[] = [
     flags: ['write', 'blocking', 'movablekeys'],
     keys: [countedKeys(2, 'RW access delete')],
     summary: 'Remove and get elements of the first list that has any, or wait for one',
-    waitOf: waitsForMany('list', ENDS),
+    waitOf: waitsForMany('list', ENDS, true),
     run: (c) => runMultiPop(c, true),
   },
   {

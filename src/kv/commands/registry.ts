@@ -198,10 +198,15 @@ export function runCommand(c: CommandContext, command: Command | undefined, args
 
 /** @throws WrongShardError, ArgumentError */
 export function checkKeys(c: CommandContext, command: Command, args: Arguments): void {
-  for (const spec of command.keys) {
+  for (const spec of keysInOwnDatabase(command, args)) {
     for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step)
       c.checkKey(args.bytes, args.start(at), args.end(at));
   }
+}
+
+/** A key in another database may have another slot there. The command checks it when it looks it up. */
+function keysInOwnDatabase({ keys, definition }: Command, args: Arguments): Command['keys'] {
+  return (definition?.targetDatabaseOf?.(args) ?? -1) < 0 ? keys : keys.slice(0, 1);
 }
 
 function* runWithManyKeys(
@@ -210,7 +215,7 @@ function* runWithManyKeys(
   run: CommandDefinition['run'],
 ): Pausable<void> {
   const { args, state } = c;
-  for (const spec of command.keys) {
+  for (const spec of keysInOwnDatabase(command, args)) {
     for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
       c.checkKey(args.bytes, args.start(at), args.end(at));
       if (c.shouldPause()) yield;

@@ -652,6 +652,7 @@ export const SORTED_SET_COMMANDS: readonly CommandDefinition[] = [
     flags: ['write', 'movablekeys'],
     keys: [countedKeys(1, 'RW access delete')],
     summary: 'Remove and get members of the first sorted set that has any',
+    waitOf: waitsForMany('zset', ['min', 'max'], false),
     run: (c) => runMultiPop(c, false),
   },
   {
@@ -662,7 +663,7 @@ export const SORTED_SET_COMMANDS: readonly CommandDefinition[] = [
     flags: ['write', 'blocking', 'movablekeys'],
     keys: [countedKeys(2, 'RW access delete')],
     summary: 'Remove and get members of the first sorted set that has any, or wait for one',
-    waitOf: waitsForMany('zset', ['min', 'max']),
+    waitOf: waitsForMany('zset', ['min', 'max'], true),
     run: (c) => runMultiPop(c, true),
   },
   {

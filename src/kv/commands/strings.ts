@@ -577,7 +577,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     keys: [keysFrom(1, 'RO access')],
     tips: ['request_policy:multi_shard'],
     complexity: 'O(N) for N keys',
-    summary: 'Get the values of several keys; the keys of one shard are read at the same moment',
+    summary: 'Get the values of several keys at one moment',
     acrossShards: 'array',
     metric: 'get',
     returnsValues: true,
@@ -600,7 +600,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     name: 'msetnx',
     keys: [keysFrom(1, 'OW insert', 2)],
     tips: ['request_policy:multi_shard', 'response_policy:agg_min'],
-    summary: 'Set several keys of one shard unless any of them exists',
+    summary: 'Set several keys unless any of them exists',
     run: (c) => setAll(c, 1, c.args.count, 'nx', NO_EXPIRY),
   },
   {
@@ -747,7 +747,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     keys: [countedKeys(1, 'OW update', 2)],
     tips: ['request_policy:multi_shard', 'response_policy:all_succeeded'],
     since: '8.4.0',
-    summary: 'Set several keys of one shard, with a common expiry or condition',
+    summary: 'Set several keys, with a common expiry or condition',
     run(c) {
       const count = int32At(c.args, 1, 'ERR invalid numkeys value');
       if (count <= 0) reject('ERR invalid numkeys value');

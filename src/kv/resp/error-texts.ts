@@ -45,6 +45,7 @@ export const FAILURE_TEXTS: Readonly<Record<ErrorReason, string>> = {
   UNAUTHENTICATED: 'NOAUTH the client has not logged in; nothing was applied',
   PERMISSION_DENIED: 'NOPERM the user may not do that; nothing was applied',
   NOT_APPLIED: 'TRYAGAIN the write did not run; nothing was applied',
+  SEVERAL_SHARDS: 'ERR a write in a session needs its keys in one shard; nothing was applied',
   SESSIONS_FULL: 'TRYAGAIN the shard has no room for more writes in sessions; nothing was applied',
   QUOTA_EXCEEDED: 'TRYAGAIN a quota of the user is used up; nothing was applied',
   READ_ONLY: 'READONLY the cluster is read-only; nothing was applied',

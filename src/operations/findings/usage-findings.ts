@@ -120,7 +120,7 @@ export function findFullPrefixes({ nodes }: Facts): Finding[] {
   });
 }
 
-/** Reports `MULTI` transactions that spanned several shards, since their clients probably expect them to be atomic. */
+/** Reports `MULTI` transactions that spanned several shards on `fast` listeners, since their clients probably expect them to be atomic. */
 export function findCrossShardTransactions({ nodes }: Facts): Finding[] {
   const total = nodes.reduce(
     (sum, { metrics }) => sum + (metrics?.sum('cross_shard_transactions_total') ?? 0),
@@ -128,11 +128,10 @@ export function findCrossShardTransactions({ nodes }: Facts): Finding[] {
   );
   if (total === 0) return [];
   const what =
-    `${count(total, 'MULTI transaction')} spanned several shards since the nodes started. These are not atomic: ` +
+    `${count(total, 'MULTI transaction')} spanned several shards on a listener with transactions=fast since the nodes started. These are not atomic: ` +
     'other clients and backups can see a part of one';
   const next =
-    'give the keys of a transaction a common hash tag, as in {user1}:name, or reject such transactions with ' +
-    'the listener option transactions=strict (docs/redis.md)';
+    'remove that option from the listener, or give the keys of a transaction a common hash tag, as in {user1}:name (docs/redis.md)';
   return [notice('transactions_cross_shard', what, next)];
 }
 

@@ -45,9 +45,17 @@ test('finding restore_unfinished: the cluster stays closed over a restart, and t
   expect(world.contents(keys)).toBe(source.contents(keys));
 });
 
-test('finding transactions_cross_shard: they are counted, and those with a common hash tag are not', async () => {
+test('finding transactions_cross_shard: those of a fast listener are counted, unless they have a common hash tag', async () => {
   const world = new BackupWorld(2, 4, undefined, { nodes: 1 });
   const transfer = (tag: string) => world.ask(['MULTI'], ['INCR', `${tag}a`], ['DECR', `${tag}b`], ['EXEC']);
+  const [machine] = world.three;
+  transfer('');
+  expect(world.pageAt(machine.settings.http)).toContain('\nquorate_cross_shard_transactions_total 0\n');
+  world.cluster.crash(machine, 'kill');
+  const resp = machine.settings.resp.map((listener) => ({ ...listener, transactions: 'fast' as const }));
+  machine.settings = { ...machine.settings, resp };
+  world.cluster.start(machine);
+  world.run(3_000);
   transfer('');
   const finding = await world.find('transactions_cross_shard');
   expect(finding).toMatchObject({

@@ -50,7 +50,9 @@ test('presets place their keys, protect them, and can be run again', async () =>
   expect((await world.quorate('place remove bullmq')).out).toMatch(/^prefix bull: is no longer placed\n/);
   expect(await world.json('place remove bullmq')).toMatchObject({ changed: false });
   expect(world.number('DEL', ...keys)).toBe(89);
-  expect(world.ask(['RENAME', 'bull:1', 'bull:2'])[0]).toContain('CROSSSLOT');
+  expect(world.ask(['EVAL', "return redis.call('GET', 'bull:2')", '1', 'bull:1'])[0]).toContain(
+    'non local key',
+  );
   expect((await world.quorate('events')).out).toContain('prefix bull: is placed in shard 1');
   for (const words of [
     'prefix q',

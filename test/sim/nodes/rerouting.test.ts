@@ -289,7 +289,7 @@ test.each(['merge', 'split'] as const)(
       expect(world.reply(waiter, promptMs)).toBe(`[{a}q job${i}]`);
     }
     producer.send(['RPUSH', '{d}from', 'job']);
-    expect(world.reply(mover, promptMs)).toMatch(kind === 'merge' ? /^job$/ : /^CROSSSLOT/);
+    expect(world.reply(mover, promptMs)).toBe('job');
     expect(askRedis(world, first, ['LLEN', '{a}q'])).toBe('0');
   },
 );

@@ -317,7 +317,7 @@ describe('a transaction', () => {
   );
 
   test(
-    'reads its own writes, and writes nothing if it throws or has keys in two shards',
+    'reads its own writes, and writes nothing if it throws',
     playing(async (cache) => {
       const thrown = cache.transaction(async (tx) => {
         tx.set('a', 1);
@@ -328,9 +328,6 @@ describe('a transaction', () => {
         throw new Error('no');
       });
       await expect(thrown).rejects.toThrow(/^no$/);
-      await expect(cache.transaction((tx) => ['a', 'b'].forEach((key) => tx.set(key, 1)))).rejects.toThrow(
-        'hash tag',
-      );
       expect(await cache.getMany(['a', 'b'])).toEqual([null, null]);
     }),
   );

@@ -13,7 +13,6 @@ test(
     const refused = [
       [cache.call('INCR', 'n'), /^ERR increment or decrement would overflow/],
       [cache.call('NOPE'), /^ERR unknown command/],
-      [cache.call('DEL', 'a', 'b', 'c', 'd'), /^CROSSSLOT/],
       [cache.call('SET', 'k', NaN), /^args\[1\]/],
       [cache.call('SET', 'k', { json: true } as never), /^options/],
     ] as const;

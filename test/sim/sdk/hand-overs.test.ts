@@ -151,6 +151,23 @@ describe('calls', () => {
   );
 
   test(
+    'with several keys stay atomic, whether or not their keys share a shard',
+    playing(async (cache, world) => {
+      const keys = KEYS.slice(0, 6);
+      let round = 0;
+      await duringChanges(
+        world,
+        async () => void (await cache.call('MSET', ...keys.flatMap((key) => [key, round]))),
+        async () => {
+          round++;
+          await cache.transaction((tx) => keys.forEach((key) => tx.set(key, round)));
+        },
+        async () => expect(new Set(await cache.call<string[]>('MGET', ...keys)).size).toBe(1),
+      );
+    }, ONE_SHARD),
+  );
+
+  test(
     'of the bulk client are divided again',
     playing(async (cache, world) => {
       const bulk = new BulkClient(cache);

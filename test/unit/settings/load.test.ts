@@ -190,11 +190,11 @@ describe('RESP listeners', () => {
     expect(load({ yaml: 'resp: 127.0.0.1:1\n' }).settings.resp).toEqual([PLAIN]);
   });
 
-  it('may refuse transactions over several shards', () => {
-    const strict = { address: '127.0.0.1:1', routing: 'forward', transactions: 'strict', advertise: '' };
-    const first = load({ flags: { resp: '127.0.0.1:1,transactions=strict' } });
-    expect(first.settings.resp).toEqual([strict]);
-    expect(load({ stored: first.toStore }).settings.resp).toEqual([strict]);
+  it('may give up atomicity across shards', () => {
+    const fast = { address: '127.0.0.1:1', routing: 'forward', transactions: 'fast', advertise: '' };
+    const first = load({ flags: { resp: '127.0.0.1:1,transactions=fast' } });
+    expect(first.settings.resp).toEqual([fast]);
+    expect(load({ stored: first.toStore }).settings.resp).toEqual([fast]);
   });
 
   it('are stored and read back; the one address that earlier versions stored still loads', () => {
@@ -214,8 +214,9 @@ describe('RESP listeners', () => {
     ['127.0.0.1:1,advertise=a:0', 'advertise: expected a port from 1'],
     ['127.0.0.1:70000', 'expected a port from 0 to 65535'],
     ['7379', 'expected HOST:PORT'],
-    ['127.0.0.1:1,transactions=loose', 'expected transactions=strict, not "loose"'],
-    [' ', 'expected HOST:PORT[,routing=forward|moved][,transactions=strict][,advertise=HOST:PORT]'],
+    ['127.0.0.1:1,transactions=loose', 'expected transactions=atomic or transactions=fast, not "loose"'],
+    ['127.0.0.1:1,transactions=strict', 'atomic across shards by default; remove the option'],
+    [' ', 'expected HOST:PORT[,routing=forward|moved][,transactions=atomic|fast][,advertise=HOST:PORT]'],
     ['127.0.0.1:1 127.0.0.1:1,routing=moved', '127.0.0.1:1 is used by resp already'],
     ['127.0.0.1:7600', '127.0.0.1:7600 is used by grpc already'],
     ['127.0.0.1:1,advertise=0.0.0.0:1', 'a host in advertise= that others can reach'],
@@ -319,7 +320,7 @@ describe('values', () => {
   it('as they are described make the same settings again', () => {
     const flags = {
       grpc: '[::1]:7600',
-      resp: '[::1]:1,transactions=strict [::1]:2,routing=moved',
+      resp: '[::1]:1,transactions=fast [::1]:2,routing=moved',
       label: 'zone=a,host=h1',
     } as const;
     const first = load({ flags, environment: { QUORATE_LOG_LEVEL: 'warn' } });

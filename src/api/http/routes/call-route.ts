@@ -57,7 +57,7 @@ export const callRoute = (): Route =>
     tag: 'Keys',
     summary: 'Run a Redis command',
     description:
-      "Runs any data command whose keys are in one shard. An error reply is a failure with Redis' text as its message.",
+      "Runs any data command that has keys, atomically. An error reply is a failure with Redis' text as its message.",
     body: object(
       { command: text('The name of the command, such as `SETRANGE`.') },
       {

@@ -1,6 +1,6 @@
 /**
  * EVAL and its relatives, and SCRIPT. A script is one command for the shard of its keys, which runs it when the entry is
- * applied (docs/decisions/0041-scripts.md).
+ * applied (docs/decisions/0041-scripts.md). With declared keys in several shards it is a transaction across them.
  */
 import { assert } from '../../../base/index.js';
 import {
@@ -22,7 +22,7 @@ import {
   writeSimple,
   type Arguments,
 } from '../../../kv/index.js';
-import { SEVERAL_SLOTS, slotAt, withPlacementHint } from '../../command-checks.js';
+import { ACROSS_SHARDS, SEVERAL_SLOTS, slotAt, withPlacementHint } from '../../command-checks.js';
 import type { CommandContext, CommandServer, NodeCommand, Subcommand } from '../command-context.js';
 import type { StoredScript } from '../script-store.js';
 
@@ -74,7 +74,9 @@ function submitScript(c: CommandContext, script: StoredScript, keyCount: number,
   if (slot < 0) return;
   const { scratch } = server;
   const argumentCount = args.count - firstArgument;
-  const isKnown = server.shardScripts.use(script, slot, c.nowMs) || c.sharesScript?.(slot, script) === true;
+  // Across shards, it isn't known yet which one will run the script.
+  const isStored = slot !== ACROSS_SHARDS && server.shardScripts.use(script, slot, c.nowMs);
+  const isKnown = isStored || c.sharesScript?.(slot, script) === true;
   beginScript(scratch, isReadOnly || script.writesNothing, keyCount, argumentCount, script, !isKnown);
   for (let i = FIRST_KEY; i < args.count; i++) putValue(scratch, args.bytes, args.start(i), args.end(i));
   const { user } = c.client;
@@ -83,7 +85,7 @@ function submitScript(c: CommandContext, script: StoredScript, keyCount: number,
   c.submit(slot, keyCount);
 }
 
-/** A slot of the shard that runs the script; -1 after an error. Empty keys don't count: BullMQ passes them for unused ones. */
+/** A slot of the shard that runs the script, or `ACROSS_SHARDS`; -1 after an error. Empty keys don't count: BullMQ passes them for unused ones. */
 function slotOfScript(c: CommandContext, firstArgument: number): number {
   const { args } = c;
   const { gateway } = c.server;
@@ -94,6 +96,7 @@ function slotOfScript(c: CommandContext, firstArgument: number): number {
     const next = slotAt(gateway, database, args, at);
     if (slot < 0) slot = next;
     if (gateway.shardOf(next) === gateway.shardOf(slot)) continue;
+    if (c.routing.isAtomic) return ACROSS_SHARDS;
     c.replyError(withPlacementHint(OTHER_SHARDS, commandNamed('eval'), args, database));
     return -1;
   }

@@ -147,7 +147,7 @@ export const TRANSACTION_COMMANDS: readonly NodeCommand[] = [
     runsCommands: true,
     returnsValues: true,
     complexity: 'that of the queued commands',
-    summary: 'Run the queued commands; atomic among keys of one shard',
+    summary: 'Run the queued commands atomically',
     run: runExec,
   },
   {

@@ -1,7 +1,7 @@
 /**
  * An MGET whose reply is too large to be kept for one client. It reads the keys in pages, and sends the values of a
- * page before it reads the next page, so its reply may have any size. The keys of a page that belong to the same shard
- * are read at one moment.
+ * page before it reads the next page, so its reply may have any size. The keys of a page are read at one moment; on a `fast`
+ * listener only those of each shard.
  *
  * It runs alone: it is the first command without a reply, and no command behind it is sent meanwhile. Once the reply
  * has begun, a failure can't be reported except by closing the connection. So a page that fails is read again first.

@@ -1,5 +1,5 @@
 /**
- * A command over several shards: each shard gets a part, which is atomic by itself, and the results are joined into one
+ * A command on all keys, or one with keys in several shards on a `transactions=fast` listener: each shard gets a part, which is atomic by itself, and the results are joined into one
  * reply.
  *
  * If a part fails, the command has failed, and the reply names the worst failure. If some parts of a write were applied
@@ -35,6 +35,7 @@ import {
   type RespVersion,
   type ResultEncoder,
 } from '../../../kv/index.js';
+import { ACROSS_SHARDS } from '../../command-checks.js';
 import type { MultiShardCommand } from './multi-shard-command.js';
 
 export class ScatterGather implements MultiShardCommand {
@@ -219,6 +220,11 @@ export class KeySplitter {
       }
       this.add(key, shard, slot);
     }
+  }
+
+  /** Where the command goes if it is not divided. */
+  get wholeSlot(): Slot {
+    return this.partCount === 1 ? this.slotOf(0) : ACROSS_SHARDS;
   }
 
   /** A slot of the part's shard. */

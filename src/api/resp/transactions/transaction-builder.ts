@@ -1,6 +1,6 @@
 /**
- * Makes a transaction for each shard out of the commands that a client queued, and the reply that waits for their
- * results. One builder serves all connections: it holds the transaction that was built last. A transaction that takes
+ * Encodes the commands that a client queued as one transaction, or on a `fast` listener as one for each shard, and makes the
+ * reply that waits for the results. One builder serves all connections: it holds the transaction that was built last. A transaction that takes
  * more than one turn keeps its builder, and the server gets a new one.
  *
  * Data commands are encoded from the registry, as outside a transaction, and become parts of it. Commands that need no shard
@@ -19,7 +19,7 @@ import {
   type Join,
   type Script,
 } from '../../../kv/index.js';
-import { addKeys, SEVERAL_SLOTS } from '../../command-checks.js';
+import { ACROSS_SHARDS, addKeys, SEVERAL_SLOTS } from '../../command-checks.js';
 import type { CommandSpec } from '../command-context.js';
 import { ShardAccess, type CommandContext } from '../command-context.js';
 import { dispatch, scriptRefusalOf } from '../dispatch.js';
@@ -38,6 +38,8 @@ const RIGHTS_CHANGED = "EXECABORT Transaction discarded because the user's permi
 const SMALL_REPLY_ELEMENTS_MAX = 1024;
 const HINT_ARGUMENTS_MAX = 4096;
 const NO_SLOT = -1;
+/** The shard of the slot `ACROSS_SHARDS`. No shard has this id. */
+const SEVERAL = 0;
 /** The sequence of a command that is not in the order of replies by itself. */
 const NO_SEQUENCE = -1;
 /** Parts, and with them their buffers, that are kept for the next transaction. */
@@ -67,6 +69,8 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   /** That of the map by which the parts are made. */
   private routingVersion = 0;
   private late: LateCommands | null = null;
+  /** For each script, the shards that get its text. */
+  private readonly scripts = new Map<Script, Set<number>>();
   /** The command whose parts are being submitted. */
   private joined: JoinedReply | null = null;
 
@@ -83,6 +87,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.partCount = this.encodedBytes = this.replyElements = 0;
     this.commandsLeft = commands.length;
     this.late = null;
+    if (this.scripts.size > 0) this.scripts.clear();
     this.routingVersion = this.server.directory.map().routingVersion;
     watched?.forEach((database, key) => this.partAt(this.server.gateway.placements.slotOf(database, key)));
     commands.rewind();
@@ -177,6 +182,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
       writes.push(part.isWrite);
     }
     this.reply.expect(writes);
+    if (this.scripts.size > 0) this.scripts.clear();
   }
 
   /** Gives large buffers back, after the parts were sent. */
@@ -196,9 +202,10 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   }
 
   sharesScript(slot: Slot, script: Script): boolean {
-    const { scripts } = this.parts[this.partAt(slot)] as TransactionPart;
-    const isShared = scripts.has(script);
-    scripts.add(script);
+    const shard = this.shardOf(slot);
+    const shards = this.scripts.get(script) ?? new Set<number>();
+    const isShared = shards.has(shard);
+    this.scripts.set(script, shards.add(shard));
     return isShared;
   }
 
@@ -247,17 +254,25 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.replyElements++;
     this.encodedBytes += scratch.length;
     if (this.encodedBytes > this.server.limits.commandBytesMax) this.refusal = TOO_LARGE;
-    else (this.parts[number] as TransactionPart).add(scratch);
+    else (this.parts[number] as TransactionPart).add(scratch, slot);
     return number;
   }
 
-  /** The number of the part for the shard of `slot`, which begins now if there is none. */
+  private shardOf(slot: Slot): number {
+    return slot === ACROSS_SHARDS ? SEVERAL : this.server.gateway.shardOf(slot);
+  }
+
+  /** The number of the part for the shard of `slot`, which begins now if there is none. An atomic transaction has only one. */
   private partAt(slot: Slot): number {
     const { parts, partCount, watched } = this;
-    const shard = this.server.gateway.shardOf(slot);
+    const shard = this.shardOf(slot);
     for (let i = 0; i < partCount; i++) if ((parts[i] as TransactionPart).shard === shard) return i;
     if (shard < 0) this.refusal = failureText('SHARD_LEADER_UNKNOWN', '');
-    if (partCount > 0 && (watched !== null || this.routing.isStrict)) this.refusal = SEVERAL_SHARDS;
+    if (partCount > 0 && this.routing.isAtomic) {
+      (parts[0] as TransactionPart).slot = ACROSS_SHARDS;
+      return 0;
+    }
+    if (partCount > 0 && watched !== null) this.refusal = SEVERAL_SHARDS;
     const part = (parts[partCount] ??= new TransactionPart());
     part.begin(shard, slot, watched);
     return this.partCount++;
@@ -266,43 +281,43 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
 
 const BUFFER_INITIAL = 256;
 
-/** The commands of a transaction for one shard, as the transaction that this shard gets. */
+/** The encoded transaction that one shard gets, or that runs across shards. */
 export class TransactionPart {
-  /** A slot of the shard. */
+  /** A slot of the shard, or `ACROSS_SHARDS`. */
   slot: Slot = 0;
+  /** The slot of each command, which says where one without keys runs. */
+  slots: Slot[] = [];
   shard = 0;
   /** Whether a command of it may change something. */
   isWrite = false;
   encoded = new ByteWriter(BUFFER_INITIAL);
-  /** The scripts whose text is in it. */
-  readonly scripts = new Set<Script>();
+  count = 0;
   private commandsAt = 0;
-  private count = 0;
 
   begin(shard: number, slot: Slot, watched: WatchedKeys | null): void {
     this.shard = shard;
     this.slot = slot;
     this.isWrite = false;
     this.count = 0;
-    if (this.scripts.size > 0) this.scripts.clear();
     this.encoded.reset();
     beginTransaction(this.encoded, watched === null ? 0 : watched.count);
     watched?.writeTo(this.encoded);
     this.commandsAt = beginNestedCommands(this.encoded);
   }
 
-  add({ buffer, length }: ByteWriter): void {
+  add({ buffer, length }: ByteWriter, slot: Slot): void {
     appendCommand(this.encoded, buffer, 0, length);
-    this.count++;
+    this.slots[this.count++] = slot;
     this.isWrite ||= isWriteOp(buffer[0] as number);
   }
 
   finish(): void {
-    if (this.scripts.size > 0) this.scripts.clear();
     finishTransaction(this.encoded, 0, this.commandsAt, this.count, !this.isWrite);
   }
 
   shrink(): void {
-    if (this.encoded.buffer.length > SCRATCH_BYTES_KEPT_MAX) this.encoded = new ByteWriter(BUFFER_INITIAL);
+    if (this.encoded.buffer.length <= SCRATCH_BYTES_KEPT_MAX) return;
+    this.encoded = new ByteWriter(BUFFER_INITIAL);
+    this.slots = [];
   }
 }

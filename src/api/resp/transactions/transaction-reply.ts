@@ -1,7 +1,8 @@
 /**
  * The reply to EXEC: an array with the reply to each queued command, made of the results of one or more shards.
  *
- * In each shard all commands took effect, or none. If a shard failed, the reply is an error for the whole transaction;
+ * An atomic transaction has one part, however many shards it uses. On a `fast` listener each shard has a part.
+ * In each part all commands took effect, or none. If a shard failed, the reply is an error for the whole transaction;
  * if another shard had applied its part by then, the error says that the outcome is unknown.
  */
 import {
@@ -19,11 +20,13 @@ import {
   Outcome,
   outcomeOf,
   PARTLY_APPLIED_TEXT,
+  readErrorText,
   skipResult,
   Tag,
   worseFailure,
   writeArray,
   writeError,
+  writeErrorBytes,
   writeNullArray,
   type RespVersion,
   type ResultEncoder,
@@ -59,6 +62,8 @@ export class TransactionReply implements MultiShardCommand {
   private failure: ErrorReason | null = null;
   private detail = '';
   private refusal: number | null = null;
+  /** The text that came with `KvError.other`. */
+  private errorText = '';
   /** The elements that `encodeAhead` has encoded. */
   private ahead: ByteWriter | null = null;
   private encodedCount = 0;
@@ -126,7 +131,7 @@ export class TransactionReply implements MultiShardCommand {
     const start = reader.position;
     const tag = reader.u8();
     if (tag === Tag.failed) this.takeFailure(reader);
-    else if (tag === Tag.error) this.refusal ??= reader.u8();
+    else if (tag === Tag.error) this.takeRefusal(reader);
     else if (tag === Tag.nil) this.isAborted = true;
     else if (tag === Tag.array) this.keep(part, reader, start, bytesMax);
     if (this.remaining > 0) return false;
@@ -154,6 +159,12 @@ export class TransactionReply implements MultiShardCommand {
       this.results[part] = new ByteReader(copyBytes(reader.buffer, start, reader.end), RESULTS_AT);
       this.keptBytes += size;
     }
+  }
+
+  private takeRefusal(reader: ByteReader): void {
+    if (this.refusal !== null) return;
+    this.refusal = reader.u8();
+    if (this.refusal === KvError.other) this.errorText = readErrorText(reader);
   }
 
   private takeFailure(reader: ByteReader): void {
@@ -201,9 +212,11 @@ export class TransactionReply implements MultiShardCommand {
   }
 
   private encodeRefusal(w: ByteWriter, encoder: ResultEncoder, refusal: number): Outcome {
-    const text = kvErrorText(refusal, 'exec');
+    const text = this.errorText || kvErrorText(refusal, 'exec');
     if (this.hasWritten && refusal !== KvError.transactionTooLarge) return encodePartly(w, encoder, text);
-    return encoder.encodeError(w, refusal, 'exec');
+    if (this.errorText === '') return encoder.encodeError(w, refusal, 'exec');
+    writeErrorBytes(w, text);
+    return Outcome.error;
   }
 
   private encodeNext(w: ByteWriter, firstVersion: RespVersion, encoder: ResultEncoder): void {

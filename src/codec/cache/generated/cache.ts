@@ -163,7 +163,7 @@ export const TouchOperationTag = { expiry: 10, fieldMax: 1 } as const;
 
 export const PersistOperationTag = { fieldMax: 0 } as const;
 
-/** Runs its operations one after the other, with nothing between them, if all comparisons hold; else it runs none. All keys must be in one shard. An operation that fails has its error in its result, and the others run all the same. */
+/** Runs its operations one after the other, with nothing between them, if all comparisons hold; else it runs none. An operation that fails has its error in its result, and the others run all the same. The keys may be in several shards. Such a transaction has no session, no compare-and-set or compare-and-delete and none of the fields for copies, and unless it `is_read` its results have no versions. */
 export interface TransactionComparisons {
   readonly comparisons: readonly Comparison[];
   /** The database of all keys, as Redis' SELECT names it: 0 to 15. */
@@ -1132,7 +1132,7 @@ export const MAP_SHARD_MESSAGE: pb.MessageType<MapShardMessage> = /* @__PURE__ *
 });
 
 /** Reasons of failure. What a caller may do about each is in docs/grpc.md. */
-export const Reason = { none: 0, outcomeUnknown: 1, notLeader: 2, shardNotLocal: 3, shardLeaderUnknown: 4, staleMap: 5, overloaded: 6, outOfMemory: 7, diskFull: 8, deadlineExceeded: 9, tooManyHops: 10, invalidArgument: 11, tooLarge: 12, notInitialised: 13, alreadyInitialised: 14, wrongCluster: 15, replicaRemoved: 16, sessionExpired: 17, staleCoordinator: 18, oldDataDirectory: 19, unavailable: 20, internal: 21, notANumber: 22, overflow: 23, wrongType: 24, tooStale: 30, unsupportedVersion: 31, refused: 32, nodeRemoved: 33, targetTooSlow: 34, prefixFull: 40, unauthenticated: 45, permissionDenied: 46, quotaExceeded: 47, sessionsFull: 48, notApplied: 49, restoring: 55, badBackup: 56, readOnly: 57 } as const;
+export const Reason = { none: 0, outcomeUnknown: 1, notLeader: 2, shardNotLocal: 3, shardLeaderUnknown: 4, staleMap: 5, overloaded: 6, outOfMemory: 7, diskFull: 8, deadlineExceeded: 9, tooManyHops: 10, invalidArgument: 11, tooLarge: 12, notInitialised: 13, alreadyInitialised: 14, wrongCluster: 15, replicaRemoved: 16, sessionExpired: 17, staleCoordinator: 18, oldDataDirectory: 19, unavailable: 20, internal: 21, notANumber: 22, overflow: 23, wrongType: 24, tooStale: 30, unsupportedVersion: 31, refused: 32, nodeRemoved: 33, targetTooSlow: 34, prefixFull: 40, unauthenticated: 45, permissionDenied: 46, quotaExceeded: 47, sessionsFull: 48, notApplied: 49, severalShards: 50, restoring: 55, badBackup: 56, readOnly: 57 } as const;
 export type Reason = (typeof Reason)[keyof typeof Reason];
 
 export interface ErrorMessage {
@@ -1240,7 +1240,7 @@ export const CACHE_SERVICE = {
   touch: { path: '/quorate.v1.Cache/Touch', request: TOUCH_REQUEST, response: TOUCH_RESPONSE },
   /** Takes a key's time to live away. */
   persist: { path: '/quorate.v1.Cache/Persist', request: PERSIST_REQUEST, response: PERSIST_RESPONSE },
-  /** Runs any Redis data command whose keys are in one shard. */
+  /** Runs any Redis data command, atomically also if its keys are in several shards. */
   call: { path: '/quorate.v1.Cache/Call', request: CALL_REQUEST },
   /** Keys of one shard are read at one moment; keys of several shards are not, nor are any with `with_meta`. */
   batchGet: { path: '/quorate.v1.Cache/BatchGet', request: BATCH_GET_REQUEST },
@@ -1251,7 +1251,7 @@ export const CACHE_SERVICE = {
   watchShardMap: { path: '/quorate.v1.Cache/WatchShardMap', request: GET_SHARD_MAP_REQUEST, response: MAP_MESSAGE },
   /** A session, under which writes may be sent again without being applied again. */
   openSession: { path: '/quorate.v1.Cache/OpenSession', request: OPEN_SESSION_REQUEST, response: SESSION_MESSAGE },
-  /** Operations in, results out, as they are ready: a result names its operation by `id`. Operations of one stream on one shard take effect in the order sent (FOLLOWER and STALE reads: see there). */
+  /** Operations in, results out, as they are ready: a result names its operation by `id`. Operations of one stream on one shard take effect in the order sent (FOLLOWER and STALE reads: see there). One with keys in several shards has no order. */
   pipeline: { path: '/quorate.v1.Cache/Pipeline' },
   /** Changes of keys, from all shards, for as long as the call lasts. The first request says which keys, and from where on. Each shard's changes come in their order, without a gap or a repeat unless `resync` says so. */
   watch: { path: '/quorate.v1.Cache/Watch', request: WATCH_REQUEST, response: WATCH_RESPONSE },

@@ -276,7 +276,6 @@ it.for<[readonly string[], RegExp]>([
   [['MULTI'], /'multi' use the transaction operation/],
   [['EVAL', 'return 1', '1', 'k'], /'eval' use a Redis client/],
   [['CONFIG', 'SET', 'a', 'b'], /'config\|set' use a Redis client/],
-  [['MGET', 'a', 'b', 'c', 'd'], /^INVALID_ARGUMENT: CROSSSLOT/],
   [['GET', 'k'.repeat(65_536)], /^TOO_LARGE: ERR key/],
   [['SET', 'k', 'v'.repeat(1001)], /^TOO_LARGE: ERR value is longer than 1000/],
   [['SETRANGE', 'k', '1000', 'v'], /^TOO_LARGE: ERR string exceeds/],
@@ -372,4 +371,17 @@ it('never reports a write as failed because its reply does not fit into a messag
     expect(send('GETDEL k')).toMatch(/^-OUTCOMEUNKNOWN the command was applied/);
     expect(send('GET k')).toBe('_\r\n');
   }
+});
+
+it('a command with keys in several shards is atomic, and a write of that kind has no session', () => {
+  const harness = new GrpcHarness();
+  const header = { session: 7, sessionGrantedMs: harness.gateway.nowMs, sessionLifetimeMs: 60_000 };
+  const inSession = { header: { ...header, sequence: 1 } };
+  expect(call(harness, 'MSET a 1 b 2', inSession)).toMatch(/^SEVERAL_SHARDS: .*without a session/);
+  expect(stream(harness, 'a', 'MSET a 1 b 2', header)).toMatch(/^SEVERAL_SHARDS/);
+  expect(call(harness, 'EXISTS a b', inSession)).toBe(':0\r\n');
+  expect(call(harness, 'MSET a 1 b 2')).toBe('+OK\r\n');
+  expect(stream(harness, 'a', 'RENAME a c')).toBe('+OK\r\n');
+  expect(call(harness, 'MGET a b c')).toBe('*3\r\n_\r\n$1\r\n2\r\n$1\r\n1\r\n');
+  expect(harness.gateway.atomicCount).toBe(4);
 });

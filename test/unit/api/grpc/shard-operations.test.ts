@@ -93,8 +93,8 @@ describe('a transaction', () => {
     const harness = new GrpcHarness({ commandBytesMax: 1000, valueBytesMax: 600 });
     expect(run(harness, transaction([set(A)], [{ key: B, version: 1 }]))).toEqual({});
     const refused = [
-      transaction([set(A), set(utf8('b'))]),
-      transaction([set(A)], [{ key: utf8('b') }]),
+      { key: A, transaction: { operations: [set(A), set(utf8('b'))], isBatch: true } },
+      transaction([set(A), { key: utf8('b'), compareAndDelete: { expectedVersion: 1 } }]),
       transaction([set(A), transaction([])]),
       transaction([set(A), { key: A, clear: {} }]),
       transaction([set(A), { key: A }]),
@@ -107,6 +107,23 @@ describe('a transaction', () => {
       'TOO_LARGE',
     ]);
     expect(run(harness, { key: A, get: {} })).toEqual({});
+  });
+
+  it('may have keys in several shards, and then has no session, and no versions if it writes', () => {
+    const harness = new GrpcHarness();
+    const other = utf8('b');
+    const get = { key: other, get: { withMeta: true } };
+    const both = transaction([set(A), set(other), get], [{ key: other }]);
+    const header = { session: 7, sessionGrantedMs: harness.gateway.nowMs, sessionLifetimeMs: 60_000 };
+    expect(reasonOf(run(harness, { ...both, sequence: 1 }, header))).toBe('SEVERAL_SHARDS');
+    const found = { found: true, value: Buffer.from('v') };
+    expect(run(harness, both).transaction?.results).toEqual([{ applied: true }, { applied: true }, found]);
+    expect(run(harness, both)).toEqual({});
+    const read = { key: A, transaction: { operations: [{ key: A, get: {} }, get], isRead: true } };
+    expect(run(harness, read).transaction?.results).toEqual([
+      found,
+      { ...found, version: expect.any(String) },
+    ]);
   });
 
   it('is applied once in a session, and gets all its results again', () => {

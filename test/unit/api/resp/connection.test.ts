@@ -57,10 +57,10 @@ describe('order', () => {
   });
 });
 
-describe('many keys over shards', () => {
+describe('many keys over shards, on a fast listener', () => {
   it('MGET keeps the order of its keys', () => {
     const harness = new RespHarness({}, new KvGateway(16));
-    const client = harness.connect();
+    const client = harness.connect(true, 'forward', true);
     const keys = Array.from({ length: 100 }, (_, i) => `key:${i}`);
     harness.ask(client, multibulk('MSET', ...keys.flatMap((key, i) => (i % 3 ? [key, `${i}`] : []))));
     const expected = keys.map((_, i) => (i % 3 ? `$${`${i}`.length}\r\n${i}\r\n` : '$-1\r\n')).join('');
@@ -72,7 +72,7 @@ describe('many keys over shards', () => {
 
   it('keys with one hash tag are one command', () => {
     const harness = new RespHarness({}, new KvGateway(16));
-    const client = harness.connect();
+    const client = harness.connect(true, 'forward', true);
     harness.ask(client, multibulk('MSET', '{t}a', '1', '{t}b', '2', '{t}c', '3'));
     expect(harness.gateway.submitted).toBe(1);
   });
@@ -97,7 +97,7 @@ describe('many keys over shards', () => {
     const harness = new RespHarness();
     for (const { shard } of harness.gateway.shards())
       harness.gateway.failing.set(shard, { reason: 'DISK_FULL', message: '' });
-    expect(harness.ask(harness.connect(), 'FLUSHALL\r\n')).toBe(
+    expect(harness.ask(harness.connect(true, 'forward', true), 'FLUSHALL\r\n')).toBe(
       '-MISCONF the disk is nearly full, writes are refused; nothing was applied\r\n',
     );
   });
@@ -105,7 +105,7 @@ describe('many keys over shards', () => {
   it('of two failures the unknown outcome is reported, in whichever order they come', () => {
     for (const pick of [LAST, () => 0]) {
       const harness = new RespHarness();
-      const client = harness.connect();
+      const client = harness.connect(true, 'forward', true);
       harness.gateway.shards().forEach(({ shard }, i) => {
         harness.gateway.failing.set(shard, {
           reason: i === 1 ? 'OUTCOME_UNKNOWN' : 'OVERLOADED',
@@ -122,7 +122,7 @@ describe('many keys over shards', () => {
     const harness = new RespHarness();
     harness.gateway.mapKnown = false;
     const text = '-CLUSTERDOWN the shard has no known leader; nothing was applied\r\n';
-    expect(harness.ask(harness.connect(), 'MGET a b\r\nDBSIZE\r\n')).toBe(text + text);
+    expect(harness.ask(harness.connect(true, 'forward', true), 'MGET a b\r\nDBSIZE\r\n')).toBe(text + text);
   });
 });
 
@@ -136,7 +136,7 @@ function withFailingShard(reason: 'OVERLOADED'): {
   const harness = new RespHarness();
   const shard = (harness.gateway.shards()[1] as { shard: number }).shard;
   harness.gateway.failing.set(shard, { reason, message: 'full' });
-  return { harness, client: harness.connect(), shard };
+  return { harness, client: harness.connect(true, 'forward', true), shard };
 }
 
 /** What is kept for a client, as another one sees it. */

@@ -50,6 +50,8 @@ export class KvGateway implements CommandGateway {
   /** Of each command. */
   readonly flags: number[] = [];
   submitted = 0;
+  /** How many of them came through `submitAtomic`. */
+  atomicCount = 0;
   readonly deadlines: MonoMs[] = [];
   readonly forgotten = new Set<ResultSink>();
   /** The next commands for a shard fail like this, without being run. */
@@ -150,6 +152,7 @@ export class KvGateway implements CommandGateway {
   ): void {
     this.flags.push(flags);
     this.submitted++;
+    this.atomicCount++;
     this.deadlines.push(deadline);
     const transactions = new DirectTransactions(this.ranges, (shard, step) => this.resultOf(shard, step));
     const result = transactions.run(request.slice(), this.placements, slots, (digest) =>

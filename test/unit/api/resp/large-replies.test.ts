@@ -18,9 +18,13 @@ function bulkOf(value: string): string {
 }
 
 /** A server with keys `k0` to `k<count - 1>`, and a client that takes nothing by itself. */
-function withValues(count: number, shards = 16): { harness: RespHarness; client: FakeStream } {
+function withValues(
+  count: number,
+  shards = 16,
+  isFast = false,
+): { harness: RespHarness; client: FakeStream } {
   const harness = new RespHarness({ outputBytesMax: LIMIT_BYTES }, new KvGateway(shards));
-  const client = harness.connect();
+  const client = harness.connect(true, 'forward', isFast);
   for (let i = 0; i < count; i++) harness.ask(client, multibulk('SET', `k${i}`, valueOf(i)));
   client.writes = [];
   client.takes = false;
@@ -99,8 +103,12 @@ describe('E138 a client that reads gets all that it asked for', () => {
 describe('E139 an MGET may have a reply of any size', () => {
   const keys = Array.from({ length: 1_000 }, (_, i) => `k${i}`);
 
-  it.each([1, 16])('over %i shards, with commands before and behind it', (shards) => {
-    const { harness, client } = withValues(900, shards);
+  it.each([
+    [1, false],
+    [16, false],
+    [16, true],
+  ])('over %i shards (fast: %s), with commands before and behind it', (shards, isFast) => {
+    const { harness, client } = withValues(900, shards, isFast);
     harness.send(client, multibulk('GET', 'k0') + multibulk('MGET', ...keys));
     harness.send(client, multibulk('SET', 'k5', 'new') + multibulk('GET', 'k5'));
     expect(readAll(harness, client)).toBeLessThan(LIMIT_BYTES);

@@ -1,4 +1,4 @@
-/** Redis commands on placed keys, over 16 shards. */
+/** Redis commands on placed keys, over 16 shards. The listener is `fast`, so that keys in several shards show as errors. */
 import { expect, test } from 'vitest';
 
 import { KeyPlacements, NO_PLACEMENTS, type KeyPlacement } from '../../../../src/base/index.js';
@@ -14,12 +14,12 @@ const database = (number: number, slot: number): KeyPlacement => ({
   isQueue: false,
 });
 
-function placed(list: readonly KeyPlacement[], routing: RespRouting = 'forward', shards = 16) {
+function placed(list: readonly KeyPlacement[], routing: RespRouting = 'forward', shards = 16, isFast = true) {
   const gateway = new KvGateway(shards);
   gateway.placements = new KeyPlacements(list);
   gateway.placeInShards(gateway.placements);
   const harness = new RespHarness({}, gateway);
-  const client = harness.connect(true, routing, true);
+  const client = harness.connect(true, routing, isFast);
   /** Commands are separated by `;`, and arguments by a space. */
   const ask = (text: string): string =>
     harness
@@ -45,7 +45,7 @@ test('without a placement, each error names the command that adds one', () => {
     /^-ERR Script attempted to access a non local key.*: quorate place bee-queue/,
   );
   expect(ask(`EVAL ${SCAN} 1 bull:a bull:*`)).toMatch(/^-ERR 'scan' in a script.*: quorate place bullmq/);
-  expect(ask('MULTI; SET app:a 1; SET app:b 1; EXEC')).toMatch(/-CROSSSLOT .*: quorate place prefix app:\|$/);
+  expect(ask('WATCH app:a; MULTI; SET app:b 1; EXEC')).toMatch(/-CROSSSLOT .*: quorate place prefix app:\|$/);
   expect(ask('SELECT 2; WATCH unacked; MULTI; SET app:a 1; EXEC')).toMatch(
     /-CROSSSLOT .*: quorate place database 2\|$/,
   );
@@ -103,4 +103,17 @@ test('E219 SWAPDB, MOVE and COPY strand no key between databases with different 
   );
   expect(ask('SWAPDB 0 4; SELECT 4; MOVE bull:a 5; EXISTS a b')).toBe('+OK|+OK|:1|:2|');
   expect(placed([database(1, 0)], 'forward', 1).ask('SWAPDB 0 1')).toBe('+OK|');
+});
+
+test('E219 on an ordinary listener, MOVE and COPY take a key to the shard that it has in the other database', () => {
+  const { ask } = placed([database(1, 0), database(3, 9000)], 'forward', 16, false);
+  ask('MSET a 0 b 0 c 0');
+  expect(ask('MOVE a 1; COPY b b DB 3; MULTI; MOVE c 3; EXEC; EXISTS a b c')).toBe(
+    ':1|:1|+OK|+QUEUED|*1|:1|:1|',
+  );
+  // The target is in the source's shard, but only in the other database.
+  expect(ask('SET {06S} 1; COPY {06S} d DB 1')).toBe('+OK|:1|');
+  expect(ask('SELECT 1; MOVE a 3; SELECT 3; EXISTS a b c; MOVE a 16')).toBe(
+    '+OK|:1|+OK|:3|-ERR DB index is out of range|',
+  );
 });

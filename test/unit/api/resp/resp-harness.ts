@@ -353,10 +353,10 @@ export class RespHarness {
     });
   }
 
-  connect(takes = true, routing: RespRouting = 'forward', isStrict = false): FakeStream {
+  connect(takes = true, routing: RespRouting = 'forward', isFast = false): FakeStream {
     const stream = new FakeStream(this.nextId++);
     stream.takes = takes;
-    const handler = this.server.accept(stream, routing, isStrict);
+    const handler = this.server.accept(stream, routing, isFast);
     if (stream.ended && takes) handler.onClose();
     else stream.handler = handler;
     return stream;

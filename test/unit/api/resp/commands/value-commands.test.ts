@@ -3,14 +3,14 @@ import { expect, it } from 'vitest';
 import { KvGateway } from '../kv-gateway.js';
 import { multibulk, RespHarness } from '../resp-harness.js';
 
-const client = (harness: RespHarness) => {
-  const stream = harness.connect();
+const client = (harness: RespHarness, isFast = false) => {
+  const stream = harness.connect(true, 'forward', isFast);
   return (...words: string[]): string => harness.ask(stream, multibulk(...words));
 };
 
-it('commands whose keys are in several shards say so, and change nothing', () => {
+it('on a fast listener, commands whose keys are in several shards say so, and change nothing', () => {
   const harness = new RespHarness({}, new KvGateway(16));
-  const ask = client(harness);
+  const ask = client(harness, true);
   ask('MSET', 'a', '1', 'b', '2');
   const commands = [
     ['RENAME', 'a', 'b'],

@@ -218,11 +218,11 @@ describe('WATCH', () => {
   });
 });
 
-describe('with keys in several shards', () => {
+describe('with keys in several shards, on a fast listener', () => {
   // Of four shards: a is in the last one, b in the first, c in the second.
   it('each shard runs its part by itself, and the replies are one array in the order of the commands', () => {
     const harness = new RespHarness();
-    const client = harness.connect();
+    const client = harness.connect(true, 'forward', true);
     const queued = ['SET a 1', 'SET b 2', 'MGET b c a', 'INCR a', 'DEL a b c', 'DBSIZE', 'EXISTS a'];
     const replies = `+OK|${'+QUEUED|'.repeat(7)}*7|+OK|+OK|*3|$1|2|$-1|$1|1|:2|:2|:0|:0|`;
     expect(ask(harness, client, 'MULTI', ...queued, 'EXEC')).toBe(replies);
@@ -234,7 +234,7 @@ describe('with keys in several shards', () => {
 
   it('KEYS and RANDOMKEY read all shards in one step, however many there are', () => {
     const harness = new RespHarness({}, new KvGateway(12));
-    const client = harness.connect();
+    const client = harness.connect(true, 'forward', true);
     const lines = ['MULTI', 'KEYS *', 'RANDOMKEY', 'EXEC'];
     expect(ask(harness, client, ...lines)).toBe('+OK|+QUEUED|+QUEUED|*2|*0|$-1|');
     ask(harness, client, 'SET a 1');
@@ -245,7 +245,7 @@ describe('with keys in several shards', () => {
 
   it('the outcome is unknown when one shard applied its part and another did not', () => {
     const harness = new RespHarness();
-    const client = harness.connect();
+    const client = harness.connect(true, 'forward', true);
     harness.gateway.failing.set(1, { reason: 'UNAVAILABLE', message: '' });
     expect(ask(harness, client, 'MULTI', 'SET a 1', 'SET b 2', 'EXEC')).toMatch(
       /\|-OUTCOMEUNKNOWN a part of the command was applied, another was not: /,
@@ -260,7 +260,7 @@ describe('with keys in several shards', () => {
 
   it('E182 is refused before anything is applied when keys are watched', () => {
     const harness = new RespHarness();
-    const client = harness.connect();
+    const client = harness.connect(true, 'forward', true);
     const refusal = /\|-CROSSSLOT [^|]*nothing was applied[^|]*hash tag[^|]*quorate place [^|]*\|$/;
     expect(ask(harness, client, 'WATCH a', 'MULTI', 'SET a 1', 'SET b 1', 'EXEC')).toMatch(refusal);
     expect(ask(harness, client, 'WATCH a b', 'MULTI', 'SET a 1', 'EXEC')).toMatch(refusal);
@@ -269,15 +269,6 @@ describe('with keys in several shards', () => {
       /\*2\|\+OK\|\+OK\|$/,
     );
   });
-});
-
-it('a listener with transactions=strict refuses keys in several shards without a WATCH, too', () => {
-  const harness = new RespHarness();
-  const client = harness.connect(true, 'forward', true);
-  expect(ask(harness, client, 'MULTI', 'SET a 1', 'SET b 1', 'EXEC', 'MGET a b')).toMatch(
-    /\|-CROSSSLOT [^|]*nothing was applied[^|]*\|\*2\|\$-1\|\$-1\|$/,
-  );
-  expect(ask(harness, client, 'MULTI', 'SET {x}a 1', 'SET {x}b 1', 'EXEC')).toMatch(/\*2\|\+OK\|\+OK\|$/);
 });
 
 describe('on a listener that redirects', () => {

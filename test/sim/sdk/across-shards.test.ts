@@ -1,0 +1,88 @@
+/** The SDK's transactions and calls with keys in several shards. Of four shards, b, c, d and a are in the first to the last. */
+import { expect, test } from 'vitest';
+
+import { QuorateError } from '../../../src/base/index.js';
+import type { CacheClient } from '../../../src/client/index.js';
+import { playing } from '../worlds/cache-world.js';
+
+const JSON_FORM = { as: 'json' } as const;
+const KEYS = ['a', 'b', 'c', 'd'];
+
+function transfer(cache: CacheClient, from: string, to: string): Promise<void> {
+  return cache.transaction(
+    async (tx) => {
+      const [source, target] = await Promise.all([from, to].map((key) => tx.get<number>(key, JSON_FORM)));
+      tx.set(from, (source ?? 0) - 1);
+      tx.set(to, (target ?? 0) + 1);
+    },
+    { deadline: '1m' },
+  );
+}
+
+test(
+  'concurrent transactions of one client all take effect, and no MGET sees half of one',
+  playing(async (cache, world) => {
+    expect(new Set(KEYS.map((key) => world.shardOfKey(key))).size).toBe(4);
+    const move = async (from: string, to: string, times: number): Promise<void> => {
+      for (let left = times; left > 0; left--) {
+        await transfer(cache, from, to);
+        const values = await cache.call<(string | null)[]>('MGET', ...KEYS);
+        expect(values.reduce((sum, value) => sum + Number(value), 0)).toBe(0);
+      }
+    };
+    await Promise.all([move('a', 'b', 4), move('b', 'c', 3), move('c', 'a', 2), move('d', 'a', 1)]);
+    expect(await cache.getMany(KEYS, JSON_FORM)).toEqual([-1, 1, 1, -1]);
+  }),
+);
+
+test(
+  'a transaction runs again if a key that it only read has changed in another shard',
+  playing(async (cache) => {
+    let runs = 0;
+    await cache.transaction(async (tx) => {
+      tx.set('b', (await tx.get<number>('a', JSON_FORM)) ?? 0);
+      if (++runs === 1) await cache.set('a', 7);
+    });
+    expect([runs, await cache.get('b', JSON_FORM)]).toEqual([2, 7]);
+  }),
+);
+
+test(
+  'a call is not given up because a later one on its key was answered first',
+  playing(async (cache) => {
+    const [reply] = await Promise.all([cache.call('MSET', 'a', 1, 'b', 2), cache.get('a')]);
+    expect([reply, await cache.call('RENAME', 'a', 'c')]).toEqual(['OK', 'OK']);
+    await cache.list('d').pushRight(['x']);
+    expect(await cache.list('d').move('a')).toBe('x');
+    expect(await cache.call('DEL', ...KEYS)).toBe(3);
+  }),
+);
+
+test.each([
+  ['a move', (cache: CacheClient) => cache.list('a').move('b')],
+  ['a generic call', (cache: CacheClient) => cache.call('RPOPLPUSH', 'a', 'b')],
+])('%s whose answer is lost has an unknown outcome, and is not sent again', (_, move) =>
+  playing(async (other, world) => {
+    const cache = await world.connect({ deadline: '1m', breaker: false });
+    const seen = new Set<string>();
+    // The client is cut off a little later in each round, until it gets its answer.
+    for (let delayMs = 0; !seen.has('answered'); delayMs++) {
+      await other.call('DEL', 'a', 'b');
+      await cache.call('RPUSH', 'a', 1, 2, 3);
+      const outcome = move(cache).then(
+        () => 'answered',
+        (error: unknown) => (QuorateError.is(error) ? error.code : String(error)),
+      );
+      await world.sleep(delayMs);
+      world.network.hideClient(world.ownerOf(cache));
+      await world.sleep(100);
+      const wasApplied = (await other.call('LLEN', 'b')) === 1;
+      world.network.showClient(world.ownerOf(cache), 1);
+      const result = await outcome;
+      if (wasApplied) seen.add(result);
+      const [left, moved] = [await other.call('LLEN', 'a'), await other.call('LLEN', 'b')];
+      expect(result === 'answered' ? ['2 1'] : ['2 1', '3 0']).toContain(`${Number(left)} ${Number(moved)}`);
+    }
+    expect([...seen]).toEqual(['OUTCOME_UNKNOWN', 'answered']);
+  })(),
+);
