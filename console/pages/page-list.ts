@@ -14,6 +14,7 @@ import { OverviewPage } from './overview.js';
 import { SettingsPage } from './settings.js';
 import { ShardsPage } from './shards.js';
 import { SlowCommandsPage } from './slow-commands.js';
+import { TransactionsPage } from './transactions.js';
 import { UsersPage } from './users.js';
 
 export interface Page {
@@ -71,6 +72,14 @@ export const PAGES: readonly Page[] = [
     letter: 'l',
     right: 'client|list',
     View: SlowCommandsPage,
+  },
+  {
+    id: 'transactions',
+    title: 'Transactions',
+    section: 'Data',
+    letter: 'x',
+    right: 'quorate|metrics',
+    View: TransactionsPage,
   },
   { id: 'clients', title: 'Clients', section: 'Data', letter: 'c', right: 'client|list', View: ClientsPage },
   {

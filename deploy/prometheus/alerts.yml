@@ -154,6 +154,14 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: `log.sync` is false: a power loss loses acknowledged writes"
           description: "Next: start the node with `--log-sync true`."
+      - alert: QuorateTransactionsStuck
+        expr: quorate_cross_shard_stuck > 0
+        for: 30s
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.node }}: keys stay locked, because the shard that decides their transaction doesn't answer"
+          description: "Next: `quorate doctor` names the keys, that shard, and the nodes to start."
       - alert: QuorateHandOverStuck
         expr: quorate_hand_over_stalled_seconds > 300
         for: 1m

@@ -171,6 +171,14 @@ export const ALERTS: readonly Alert[] = [
     todo: 'start the node with `--log-sync true`',
   },
   {
+    name: 'QuorateTransactionsStuck',
+    expr: 'quorate_cross_shard_stuck > 0',
+    holds: '30s',
+    severity: 'page',
+    means: "keys stay locked, because the shard that decides their transaction doesn't answer",
+    todo: '`quorate doctor` names the keys, that shard, and the nodes to start',
+  },
+  {
     name: 'QuorateHandOverStuck',
     expr: 'quorate_hand_over_stalled_seconds > 300',
     holds: '1m',

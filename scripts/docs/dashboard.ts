@@ -59,6 +59,9 @@ const PANELS: readonly Panel[] = [
     },
   },
   { title: 'Forwarded to another node', unit: 'ops', queries: { '{{node}}': rate('forward_total', 'node') } },
+  { title: 'Attempts of transactions across shards', unit: 'ops', queries: { '{{outcome}}': rate('cross_shard_attempts_total', 'outcome') } },
+  { title: 'Lock conflicts', unit: 'ops', queries: { '{{node}}': rate('lock_conflicts_total', 'node') } },
+  { title: 'Stuck transactions', unit: 'short', queries: { '{{node}}': 'quorate_cross_shard_stuck' } },
   { title: 'Moves of replicas under way', unit: 'short', queries: { moves: 'sum(quorate_migration_active)' } },
   {
     title: 'Event loop delay, 99th percentile',

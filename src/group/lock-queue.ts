@@ -13,6 +13,7 @@ import {
   Footprint,
   isLockedResult,
   KvError,
+  LOCKED_KEY_NAME_BYTES_MAX,
   LockTable,
   Op,
   PartFlag,
@@ -33,7 +34,6 @@ const STUCK_AFTER_MS = 500;
 /** A lane with this many commands behind a script waits for all locks to go, so that they can leave together. */
 const BACKLOG_MAX = 8;
 const RECENT_KEYS_MAX = 64;
-const RECENT_KEY_BYTES_MAX = 128;
 
 const NO_LANE = 0;
 const NO_LOCKS: LockSet = { locks: [], isWholeShard: false, isRead: true };
@@ -101,8 +101,9 @@ class QueuedCommand implements CommandSink {
 }
 
 export class LockQueue {
-  /** The beginnings of the last keys for which commands had to wait. */
-  readonly recentKeys: Uint8Array[] = [];
+  /** How many commands have met a locked key since `takeConflicts`, and the beginnings of the last of these keys. */
+  private conflictCount = 0;
+  private readonly recentKeys: Uint8Array[] = [];
 
   private waiting: QueuedCommand[] = [];
   /** Those that are not to wait. They are answered in the next turn. */
@@ -269,8 +270,17 @@ export class LockQueue {
       command.length,
       isContended,
     );
-    if (wantedKey !== null && recentKeys.push(wantedKey.slice(0, RECENT_KEY_BYTES_MAX)) > RECENT_KEYS_MAX)
-      recentKeys.shift();
+    if (wantedKey === null) return;
+    this.conflictCount++;
+    const name = copyBytes(wantedKey, 0, Math.min(wantedKey.length, LOCKED_KEY_NAME_BYTES_MAX));
+    if (recentKeys.push(name) > RECENT_KEYS_MAX) recentKeys.shift();
+  }
+
+  /** Null if there were none since the last call. */
+  takeConflicts(): { readonly count: number; readonly keys: readonly Uint8Array[] } | null {
+    const { conflictCount: count } = this;
+    this.conflictCount = 0;
+    return count === 0 ? null : { count, keys: this.recentKeys.splice(0) };
   }
 
   /** After entries were applied: sends the commands that needn't wait any more. */

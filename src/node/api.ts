@@ -103,6 +103,8 @@ export interface ReplicaStatus {
   readonly firstIndex: number;
   readonly hash: string;
   readonly suspect: string | null;
+  /** Its prepared parts and commit records; absent if it has never taken part in a transaction across shards. */
+  readonly transactions?: { readonly prepared: number; readonly commits: number } | undefined;
   /** Absent unless apply threw. */
   readonly halt?: HaltReport | undefined;
   /** The boot ids of the power losses after which the replica continued (replicas/power-loss.ts). */

@@ -53,6 +53,7 @@ export function clusterNodeStatus(clusterNode: ClusterNode): NodeStatus {
       firstIndex: replica.raft.status().firstIndex,
       hash: replica.stateHash,
       suspect: replica.suspect,
+      transactions: transactionsIn(replica),
       halt: clusterNode.halted.reportOf(replica),
       resumedAfter: clusterNode.powerLoss.resumedAfter(replica.group),
       snapshotsOut: replica.checkpoints.streams.status(),
@@ -133,4 +134,9 @@ function statusJson(clusterNode: ClusterNode | null, status: NodeStatus): string
       replicas: shard.replicas,
     })),
   });
+}
+
+function transactionsIn({ machine: { transactions } }: Replica): ReplicaStatus['transactions'] {
+  if (transactions?.isUsed !== true) return undefined;
+  return { prepared: transactions.prepared.size, commits: transactions.commits.size };
 }

@@ -180,9 +180,16 @@ function isReadOnly(method: ControlMethod, request: object): boolean {
   const { action = '' } = request as { action?: string };
   return (
     ['status', 'cluster', 'canStop', 'verify', 'traceKey'].includes(method) ||
-    ['events', 'topKeys', 'slowCommands', 'clients', 'advice', 'traceClient', 'nodeReport'].includes(
-      method,
-    ) ||
+    [
+      'events',
+      'topKeys',
+      'slowCommands',
+      'clients',
+      'transactions',
+      'advice',
+      'traceClient',
+      'nodeReport',
+    ].includes(method) ||
     ['get', 'list', 'status'].includes(action)
   );
 }

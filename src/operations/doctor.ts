@@ -10,6 +10,7 @@ import {
   findFullPrefixes,
   findInAccess,
   findInBackups,
+  findStuckTransactions,
 } from './findings/usage-findings.js';
 import { outageOf, outageOfCluster, type Outage } from './health.js';
 import { parseStatus, type Member } from './node-status.js';
@@ -58,6 +59,7 @@ export function diagnose(facts: Facts): Finding[] {
   const found = [
     ...findInCluster(facts),
     ...findCoordinators(facts),
+    ...findStuckTransactions(facts),
     ...findInBackups(facts),
     ...findInAccess(facts),
     ...findUnequalSettings(facts),

@@ -11,6 +11,7 @@ import { askInTurns, orFailure, withCache, type AdminClient } from './cluster.js
 import { membersOf, type Member } from './node-status.js';
 
 const REQUESTS_SHOWN_MAX = 5;
+const LOCK_FAILURES: readonly string[] = ['UNAVAILABLE', 'OVERLOADED', 'DEADLINE_EXCEEDED'];
 
 export interface Explanation {
   readonly key: string;
@@ -83,7 +84,7 @@ export async function explainKey(admin: AdminClient, options: ExplainOptions): P
   const { key, withEntry = true } = options;
   const { slot, shard, leader, replicas, stored, entry, removal } = await withCache(admin, (cache) =>
     inspectKey(cache, key, { withHistory: true, withEntry }),
-  );
+  ).catch((error: unknown) => blameLock(admin, key, error));
   const calls = new OptionalCalls(admin, options.lacks);
   const [nodes, rules] = await Promise.all([options.nodes ?? calls.nodes(), calls.rules()]);
   const placementOf = (address: string): Placement => ({
@@ -129,6 +130,17 @@ export async function explainKey(admin: AdminClient, options: ExplainOptions): P
     gone,
     notes: [...calls.notes].sort(),
   };
+}
+
+/** A key that a stuck transaction has locked can't be read. Throws an error that says so, or else the given one. */
+async function blameLock(admin: AdminClient, key: Uint8Array, error: unknown): Promise<never> {
+  if (!QuorateError.is(error) || !LOCK_FAILURES.includes(error.code)) throw error;
+  const answer = await orFailure(admin.call('transactions', { forwarded: false }));
+  const stuck = QuorateError.is(answer) ? [] : answer.stuck;
+  const part = stuck.find(({ keys }) => keys.some((name) => Buffer.from(name).equals(key)));
+  if (part === undefined) throw error;
+  const message = `the key is locked in shard ${part.shard} by a transaction that waits for shard ${part.home}`;
+  throw new QuorateError('UNAVAILABLE', message, { next: '`quorate doctor` says how to release it' });
 }
 
 /** Control calls without which the explanation is only shorter. */

@@ -23,6 +23,7 @@ export const EVENT_SEVERITIES = {
   hand_over: 'info',
   hand_over_aborted: 'warning',
   shard_retired: 'info',
+  transactions_resolved: 'warning',
   checkpoint: 'info',
   disk_full: 'error',
   disk_freed: 'info',

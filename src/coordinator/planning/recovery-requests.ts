@@ -30,6 +30,8 @@ export interface ReplicaReport {
   readonly suspect: string | null;
   /** Absent unless apply threw. */
   readonly halt?: HaltReport | undefined;
+  /** How many transactions across shards hold locks in its state. */
+  readonly preparedParts?: number;
   /** The version of the configuration in force at the replica. */
   readonly version: number;
   readonly voters: readonly ReplicaId[];
@@ -65,10 +67,22 @@ export function planToRecover(
   const { report, node } = chosen;
   if (report === null) return refuse(`${chosen.name} does not answer; those that do: ${choice}`);
   const losses = lossesOf(`shard ${group}`, all, report.lastIndex);
+  if (state.shards.length > 1) losses.push(...tornTransactionsOf(group, report));
   const note = `shard ${group} goes on from ${chosen.name}`;
   const add = [{ node, replica: 0 }];
   const move = { group, add, drop: [{ node, replica }], staysLearner: false };
   return { plan: { id: 0, kind: 'recover', node: 0, note, moves: [move] }, losses };
+}
+
+/** Only the lost entries knew their transactions, so the first warning holds for every shard that isn't alone. */
+function tornTransactionsOf(group: GroupId, { preparedParts = 0 }: ReplicaReport): string[] {
+  const lost =
+    `transactions across shards in the lost entries may be left half applied: shard ${group} loses its part, while other shards keep theirs. ` +
+    `Shards that still wait for a lost decision of shard ${group} abort; quorate doctor names their keys, so run it first`;
+  const prepared =
+    `transactions with locks in this replica: ${preparedParts}. ` +
+    'Each is applied only if its home still has the commit, and is otherwise dropped here, even if other shards have applied it';
+  return preparedParts === 0 ? [lost] : [lost, prepared];
 }
 
 export interface Member {

@@ -50,6 +50,7 @@ interface Watched {
 
 export class TransactionResolver {
   private watched = new Map<string, Watched>();
+  private resolved = { committed: 0, aborted: 0 };
   private polledAtMs: MonoMs = -Infinity;
 
   constructor(private readonly deps: ResolverDeps) {}
@@ -59,6 +60,13 @@ export class TransactionResolver {
     return [...this.watched.values()].flatMap(({ shard, part, sinceMs }) =>
       part !== null && nowMs - sinceMs >= STUCK_AFTER_MS ? [{ shard, part, ageMs: nowMs - sinceMs }] : [],
     );
+  }
+
+  /** How many parts were ended here since the last call. */
+  takeResolved(): { readonly committed: number; readonly aborted: number } {
+    const { resolved } = this;
+    this.resolved = { committed: 0, aborted: 0 };
+    return resolved;
   }
 
   /** Also repeats what has failed. */
@@ -101,7 +109,11 @@ export class TransactionResolver {
         [watched.shard],
         (w) => encodeFinish(w, id, isCommitted),
         Tag.ok,
-        () => this.deps.metrics.transactionsResolved(isCommitted ? 'committed' : 'aborted').inc(),
+        () => {
+          const outcome = isCommitted ? 'committed' : 'aborted';
+          this.deps.metrics.transactionsResolved(outcome).inc();
+          this.resolved[outcome]++;
+        },
       );
     // A home is retired only when it has no commit record.
     if (this.isRetired(home, mapVersion)) finish(false);

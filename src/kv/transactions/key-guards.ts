@@ -1,15 +1,14 @@
 /** What a request in a transaction across shards does before it uses a key: see `CommandContext.guard`. */
-import { PlacementHint } from '../../base/index.js';
+import { copyBytes, PlacementHint } from '../../base/index.js';
 import { WrongShardError, type CommandContext, type KeyGuard } from '../commands/command-context.js';
 import { KvError, Refusal } from '../encoding/result.js';
 import type { ShardState } from '../state/shard-state.js';
 import type { PreparedPart } from '../state/shard-transactions.js';
-import { LOCK_CONFLICT, lockOf } from './lock-table.js';
+import { LOCK_CONFLICT, LOCKED_KEY_NAME_BYTES_MAX, lockOf } from './lock-table.js';
 
 /** A transaction may lock this many keys in one shard. */
 const LOCKS_MAX = 256 * 1024;
 const KEY_NAMES_MAX = 4;
-const KEY_NAME_BYTES_MAX = 128;
 /** Taking a lock and releasing it. */
 const LOCK_STEPS = 30;
 
@@ -40,8 +39,9 @@ export class LockCollector implements KeyGuard {
     if (locks.size === LOCKS_MAX) throw TOO_LARGE_ACROSS_SHARDS;
     state.work.spend(LOCK_STEPS);
     locks.add(lock);
+    // A script's commands share one buffer, whose later contents differ between replicas.
     if (keyNames.length < KEY_NAMES_MAX)
-      keyNames.push(bytes.subarray(start, Math.min(end, start + KEY_NAME_BYTES_MAX)));
+      keyNames.push(copyBytes(bytes, start, Math.min(end, start + LOCKED_KEY_NAME_BYTES_MAX)));
   }
 
   onWholeShard(): void {

@@ -1,5 +1,8 @@
 /** Locks on the keys of one shard (docs/decisions/0116-transactions-across-shards.md). */
 
+/** People are shown this much of a locked key. */
+export const LOCKED_KEY_NAME_BYTES_MAX = 128;
+
 /** The keys that a request uses, or that a transaction has locked. */
 export interface LockSet {
   /** See `lockOf`. */

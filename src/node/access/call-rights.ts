@@ -1,7 +1,7 @@
 /** Which right each control call needs at the port for clients, and how the audit trail names it. A missing row does not compile. */
 import { ACTS, auditedRule, KeyUse, type Act, type Permissions } from '../../access/index.js';
 import { EMPTY_BYTES, encodeUtf8, hideLinkedPrefix } from '../../base/index.js';
-import { commandNamed } from '../../kv/index.js';
+import { commandNamed, LOCKED_KEY_NAME_BYTES_MAX } from '../../kv/index.js';
 import type { BigKey, ControlFailure, ControlMethod, ControlMethods, HotKey } from '../../ports/index.js';
 
 export interface CallRight {
@@ -32,6 +32,7 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
     events: () => toRead(ACTS.events),
     // `hideKeys` takes the names of keys out of the answers to these.
     topKeys: () => toRead(ACTS.metrics),
+    transactions: () => toRead(ACTS.metrics),
     advice: () => toRead(ACTS.metrics),
     slowCommands: () => onKeys(ACTS.listClients),
     slotLoad: () => toRead(ACTS.metrics),
@@ -130,6 +131,16 @@ const HIDERS: { readonly [M in ControlMethod]?: (response: Response<M>, user: Pe
         mayReadAll(traced.key, user) ? traced : { ...traced, key: EMPTY_BYTES, isHidden: true },
       ),
     }),
+    transactions: (response, user) => ({
+      ...response,
+      stuck: response.stuck.map((part) => ({
+        ...part,
+        keys: part.keys.filter((key) => mayReadLocked(key, user)),
+      })),
+      contended: response.contended.map((row) =>
+        mayReadLocked(row.key, user) ? row : { ...row, key: EMPTY_BYTES, isHidden: true },
+      ),
+    }),
     manage: (response, user) => ({
       ...response,
       refusals: response.refusals?.map((text) => withoutPrefix(text, user)),
@@ -162,14 +173,22 @@ function withoutPrefix(text: string, user: Permissions): string {
   return hideLinkedPrefix(text, (prefix) => mayReadAll(encodeUtf8(prefix), user));
 }
 
-/** A long key is cut short, so the user must be allowed to read every key that begins like it. */
 function withoutKey<Row extends HotKey | BigKey>(row: Row, user: Permissions): Row {
   const { key, keyBytes } = row;
-  const isWhole = key.length === keyBytes;
-  const mayRead = isWhole
+  return mayRead(key, key.length === keyBytes, user)
+    ? row
+    : { ...row, key: EMPTY_BYTES, keyBytes: 0, isHidden: true };
+}
+
+function mayReadLocked(key: Uint8Array, user: Permissions): boolean {
+  return mayRead(key, key.length < LOCKED_KEY_NAME_BYTES_MAX, user);
+}
+
+/** For a key that was cut short, the user must be allowed to read every key that begins like it. */
+function mayRead(key: Uint8Array, isWhole: boolean, user: Permissions): boolean {
+  return isWhole
     ? user.allowsOnKey(commandNamed('get'), KeyUse.read, key, 0, key.length)
     : mayReadAll(key, user);
-  return mayRead ? row : { ...row, key: EMPTY_BYTES, keyBytes: 0, isHidden: true };
 }
 
 function mayReadAll(prefix: Uint8Array, user: Permissions): boolean {

@@ -275,7 +275,7 @@ export function askStatuses(
 }
 
 function reportOf(replica: NodeStatus['replicas'][number]): ReplicaReport {
-  const { role, applied, commit, lastIndex, suspect, halt, configuration } = replica;
+  const { role, applied, commit, lastIndex, suspect, halt, transactions, configuration } = replica;
   const { version, voters, outgoing } = configuration;
   return {
     isLeading: role === 'leader',
@@ -284,6 +284,7 @@ function reportOf(replica: NodeStatus['replicas'][number]): ReplicaReport {
     lastIndex,
     suspect,
     halt,
+    preparedParts: transactions?.prepared ?? 0,
     version,
     voters,
     outgoing,

@@ -7,12 +7,14 @@ import {
   describeLink,
   EMPTY_BYTES,
   encodeUtf8,
+  placeCommandOf,
   placeCommandsOf,
+  placementProblem,
   segmentOf,
   widestLink,
 } from '../../base/index.js';
 import { MEMORY_FACTORS, sumByPrefix, type PrefixCounts } from '../../kv/index.js';
-import { shardWithId, wantedReplicas, type MetaState } from '../../meta/index.js';
+import { placementsOf, shardWithId, wantedReplicas, type MetaState } from '../../meta/index.js';
 import type { Advice, AdviceResponse, ShardUsage, UsageResponse } from '../../ports/index.js';
 import {
   clusterSettingsOf,
@@ -30,6 +32,7 @@ import {
   tooLargeBytes,
 } from '../../coordinator/index.js';
 import { shardAdvice } from './shard-advice.js';
+import { mostConflicts } from './transaction-watch.js';
 
 const READS_MIN = 1000;
 /** Shares of the reads: the least gain of more memory, and the fewest misses of a prefix that are worth a word. */
@@ -42,6 +45,9 @@ const ENOUGH_GAIN = 0.8;
 const TTL_FACTOR = 4;
 const TTL_SAVING_MIN = 0.5;
 const EVICTED_KEYS_MIN = 100;
+/** Fewer lock conflicts than this, in all or per second, cost too little to mention. */
+const CONFLICTS_MIN = 100;
+const CONFLICTS_PER_SECOND_MIN = 1;
 const PREFIXES_NAMED_MAX = 3;
 const SHARDS_NAMED_MAX = 5;
 const HOUR_MS = 3_600_000;
@@ -65,6 +71,7 @@ export function adviceFor(
   const advisers = [
     unsplitShards,
     splitsAndMerges,
+    mostConflicting,
     fillingDisks,
     moreMemory,
     mostMisses,
@@ -117,6 +124,29 @@ function splitsAndMerges({ nodes, state, windowMs }: Facts): Advice[] {
     windowMs,
     sizeText,
   });
+}
+
+/** Transactions within one shard take no locks, so a placement ends the conflicts of those that stay within the prefix. */
+function mostConflicting({ nodes, state }: Facts): Advice[] {
+  const usages = nodes.flatMap(({ conflicts }) => conflicts ?? []);
+  const total = usages.reduce((all, usage) => all + usage.total, 0);
+  const windowMs = Math.max(0, ...usages.map((usage) => usage.windowMs));
+  const [most] = mostConflicts(
+    usages.flatMap(({ prefixes }) => prefixes),
+    ({ prefix }) => prefix,
+  );
+  const conflictsMin = Math.max(CONFLICTS_MIN, (CONFLICTS_PER_SECOND_MIN * windowMs) / 1000);
+  if (most === undefined || most.conflicts < conflictsMin || most.conflicts <= total / 2) return [];
+  const prefix = encodeUtf8(most.prefix);
+  const isPlaceable = placementProblem({ prefix: most.prefix }) === null;
+  if (!isPlaceable || placementsOf(state).list.some((placed) => placed.prefix === most.prefix)) return [];
+  const what =
+    `about ${most.conflicts} commands met its keys locked by a transaction across shards in the last ${timeText(windowMs)}, ` +
+    `which is ${percent(most.conflicts, total)} of all lock conflicts`;
+  const next =
+    'transactions within one shard take no locks. If these keys and their load fit in one shard, place them; otherwise give the keys of each transaction a common hash tag';
+  const advice = about('prefix_conflicts', patternOf(prefix), what, next, [placeCommandOf(most.prefix, 0)]);
+  return [{ ...advice, prefix }];
 }
 
 function fillingDisks({ nodes }: Facts): Advice[] {

@@ -172,6 +172,7 @@ export const NODE_ALERTS: Readonly<Record<string, NodeAlert>> = {
   QuorateWritesRefused: alert('shards_out_of_memory', 60, 'memory is full, and writes are refused'),
   QuoratePrefixFull: alert('rule_full_shards', 60, 'a prefix is full, and writes to it are refused'),
   QuorateShardTooLarge: alert('shards_too_large', 300, 'a shard is on its way to the size limit, and has not been split'),
+  QuorateTransactionsStuck: alert('cross_shard_stuck', 30, 'keys stay locked by transactions across shards'),
   QuorateLogStalled: alert('log_write_stalled', 15, 'a write to its log does not end'),
   QuorateLogNotSynced: alert('log_sync_disabled', 60, 'a power loss would lose acknowledged writes'),
   QuorateReplicasSuspect: alert('suspect_replicas', 600, 'suspect replicas have not been replaced'),

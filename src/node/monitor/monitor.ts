@@ -31,6 +31,7 @@ import {
 } from './event-sources.js';
 import { answerEvents, EventSender, type EventReaderDeps, type EventSenderDeps } from './event-log.js';
 import { linksOf, ShardMeter, type ShardUsageDeps } from './shard-usage.js';
+import { joinTransactions, TransactionWatch, type TransactionWatchDeps } from './transaction-watch.js';
 
 const CALL_MS = 3000;
 
@@ -41,9 +42,10 @@ export type MonitorDeps = EventSenderDeps &
   AlertEventsDeps &
   BigKeysDeps &
   ShardUsageDeps &
-  Omit<NodeFiguresDeps, 'sampling' | 'bigKeys' | 'diskTrend' | 'shards'>;
+  TransactionWatchDeps &
+  Omit<NodeFiguresDeps, 'sampling' | 'bigKeys' | 'diskTrend' | 'shards' | 'transactions'>;
 
-type Surveyed = 'topKeys' | 'slowCommands' | 'clients' | 'slotLoad' | 'usage';
+type Surveyed = 'topKeys' | 'slowCommands' | 'clients' | 'slotLoad' | 'transactions' | 'usage';
 type Request<M extends Surveyed> = ControlMethods[M]['request'];
 type Response<M extends Surveyed> = ControlMethods[M]['response'];
 
@@ -54,6 +56,7 @@ export class Monitor implements NodeService {
   private readonly nodeEvents: NodeEvents;
   private readonly sampling: KeySampling;
   private readonly bigKeys: BigKeys;
+  private readonly transactionWatch: TransactionWatch;
   private readonly polled: readonly { poll(nowMs: MonoMs): void }[];
 
   constructor(private readonly deps: MonitorDeps) {
@@ -61,11 +64,12 @@ export class Monitor implements NodeService {
     const sampling = (this.sampling = new KeySampling(deps));
     const bigKeys = (this.bigKeys = new BigKeys(deps));
     const shards = (this.shards = new ShardMeter(deps, sampling.sampler));
-    this.figures = new NodeFigures({ ...deps, sampling, bigKeys, diskTrend, shards });
+    const transactions = (this.transactionWatch = new TransactionWatch(deps));
+    this.figures = new NodeFigures({ ...deps, sampling, bigKeys, diskTrend, shards, transactions });
     this.nodeEvents = new NodeEvents(deps);
     this.sender = new EventSender(deps);
     const watchers = [this.nodeEvents, new MemberEvents(deps), new AlertEvents(deps)];
-    this.polled = [sampling, shards, diskTrend, ...watchers, this.sender];
+    this.polled = [sampling, shards, diskTrend, transactions, ...watchers, this.sender];
     deps.access.control.onLoginRefused = (user, { protocol, address }) => {
       const who = user === '' ? 'an unknown user' : `user ${user}`;
       deps.events.record('login_refused', `a login of ${who} from ${address} (${protocol}) was refused`);
@@ -133,6 +137,15 @@ export class Monitor implements NodeService {
       forwarded ? null : { sinceMs, forwarded: true },
       (done) => done(this.figures.slotLoad(sinceMs)),
       (all) => reply(null, joinSlotLoads(all)),
+    );
+  }
+
+  transactions({ forwarded }: Request<'transactions'>, reply: Answered<'transactions'>): void {
+    this.survey(
+      'transactions',
+      forwarded ? null : { forwarded: true },
+      (done) => done(this.transactionWatch.answer()),
+      (all) => reply(null, joinTransactions(all)),
     );
   }
 

@@ -19,6 +19,7 @@ import { clusterSettingsOf } from '../../settings/index.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
 import { TOP_KEYS_MAX, type BigKeys, type BigKeysResult } from './big-keys.js';
 import type { ShardMeter } from './shard-usage.js';
+import type { TransactionWatch } from './transaction-watch.js';
 
 const NO_BIG_KEYS: BigKeysResult = { big: [], searchedKeys: 0, totalKeys: 0 };
 /** A client chooses its name, and may make it very long. */
@@ -38,6 +39,7 @@ export interface NodeFiguresDeps {
   readonly bigKeys: BigKeys;
   readonly diskTrend: DiskTrend;
   readonly shards: ShardMeter;
+  readonly transactions: TransactionWatch;
 }
 
 export class NodeFigures {
@@ -101,7 +103,7 @@ export class NodeFigures {
   }
 
   usage(shardsOnly = false): UsageResponse {
-    const { nodeId: node, sampling, limits, diskTrend, shards } = this.deps;
+    const { nodeId: node, sampling, limits, diskTrend, shards, transactions } = this.deps;
     const { prefixes } = sampling.sampler;
     const { bytesMax: memoryBytesMax, itemsMax: memoryItemsMax } = limits;
     const { spareBytes: diskSpareBytes, bytesPerHour: diskBytesPerHour } = diskTrend;
@@ -111,6 +113,7 @@ export class NodeFigures {
       windowMs: prefixes.windowMs,
       prefixes: shardsOnly ? [] : prefixes.all(),
       shards: shards.usage(),
+      conflicts: shardsOnly ? undefined : transactions.usage(),
       ...space,
     };
   }

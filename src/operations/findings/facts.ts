@@ -1,6 +1,6 @@
 /** Collects the facts that the doctor judges: the coordinator's answer, and every node's status and metrics. */
 import { QuorateError, type NodeId, type SlotRange } from '../../base/index.js';
-import type { Advice, ClusterResponse, StatusResponse } from '../../ports/index.js';
+import type { Advice, ClusterResponse, StatusResponse, StuckTransaction } from '../../ports/index.js';
 import { orFailure, type AdminClient } from '../cluster.js';
 import { MetricsPage } from '../metrics-page.js';
 import {
@@ -30,6 +30,7 @@ export interface Facts {
   /** Settings of the cluster by name; none without a coordinator. */
   readonly settings: ReadonlyMap<string, string>;
   readonly advice: readonly Advice[];
+  readonly stuck: readonly StuckTransaction[];
 }
 
 /** Where the facts come from: the command line asks over the network, and a node asks for a client of its HTTP API. */
@@ -50,15 +51,17 @@ export async function collectFacts(sources: FactSources): Promise<Facts> {
   const cluster = await orNull(sources.call('cluster', { forwarded: false }));
   const config = cluster && (await orNull(sources.call('config', { action: 'list', name: '', value: '' })));
   const members = cluster === null ? membersKnownTo(asked) : membersOf(cluster);
-  const [nodes, advised] = await Promise.all([
+  const [nodes, advised, transactions] = await Promise.all([
     Promise.all(members.map((member) => askNode(sources, member))),
     orNull(sources.call('advice', {})),
+    orNull(sources.call('transactions', { forwarded: false })),
   ]);
   return {
     clusterId: asked.clusterId,
     cluster,
     nodes,
     advice: advised?.advice ?? [],
+    stuck: transactions?.stuck ?? [],
     settings: new Map(config?.settings.map(({ name, value }) => [name, value])),
   };
 }

@@ -70,6 +70,8 @@ export const FINDING_KINDS = [
   'split_blocked',
   'shard_too_large',
   'transactions_cross_shard',
+  'transactions_stuck',
+  'prefix_conflicts',
   'backup_old',
   'restore_unfinished',
   'certificate_expires',

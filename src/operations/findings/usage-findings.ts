@@ -1,4 +1,6 @@
 /** Findings about how the cluster is used: access, backups, prefix rules and transactions. */
+import type { StuckTransaction } from '../../ports/index.js';
+import { lineOf } from '../bytes-text.js';
 import { continueRestore, describeRestore, DOWNLOADED } from '../health.js';
 import { parseStatus, ruleArguments, ruleReportsOf, usageOf } from '../node-status.js';
 import { bytesText, count, durationText, shellWord } from '../text.js';
@@ -133,6 +135,44 @@ export function findCrossShardTransactions({ nodes }: Facts): Finding[] {
   const next =
     'remove that option from the listener, or give the keys of a transaction a common hash tag, as in {user1}:name (docs/redis.md)';
   return [notice('transactions_cross_shard', what, next)];
+}
+
+const KEYS_NAMED_MAX = 8;
+
+/** One finding for each home that other shards are waiting for. */
+export function findStuckTransactions({ stuck, cluster }: Facts): Finding[] {
+  return [...new Set(stuck.map(({ home }) => home))].map((home) => {
+    const parts = stuck.filter((part) => part.home === home);
+    const shards = [...new Set(parts.map(({ shard }) => shard))].sort((a, b) => a - b);
+    const voters =
+      cluster?.shards.find(({ id }) => id === home)?.replicas.filter(({ isLearner }) => !isLearner) ?? [];
+    const away = voters
+      .map(({ node }) => node)
+      .filter((node) => cluster?.nodes.find(({ id }) => id === node)?.isAlive !== true);
+    const isLost = away.length > 0 && 2 * away.length >= voters.length;
+    const what =
+      `transactions have kept keys of shard ${shards.join(', ')} locked for ${durationText(Math.max(...parts.map(({ ageMs }) => ageMs)))}, ` +
+      `and commands on them fail with TRYAGAIN: ${lockedKeysText(parts)}. ` +
+      `Only shard ${home} knows whether they committed, and ${isLost ? 'it has no majority' : "it doesn't answer"}`;
+    const next = isLost
+      ? `start ${nodesText(away)} again, which releases the locks and loses nothing. If that is impossible, \`quorate shard recover\` of shard ${home} releases them too, but may leave a transaction half applied`
+      : `the locks are released as soon as shard ${home} has a leader that the other nodes can reach. Fix the other findings, and check that shard`;
+    return wrong('transactions_stuck', what, next, `quorate shard show ${home}`);
+  });
+}
+
+function lockedKeysText(parts: readonly StuckTransaction[]): string {
+  const whole = new Set(parts.filter(({ isWholeShard }) => isWholeShard).map(({ shard }) => shard));
+  const rest = parts.filter(({ shard }) => !whole.has(shard));
+  const names = rest.flatMap(({ keys }) => keys).slice(0, KEYS_NAMED_MAX);
+  const unnamed = rest.reduce((sum, { keyCount }) => sum + keyCount, 0) - names.length;
+  return [
+    ...[...whole].map((shard) => `all keys of shard ${shard}`),
+    ...new Set(names.map((name) => lineOf(name))),
+    ...(unnamed === 0
+      ? []
+      : [names.length === 0 ? `${count(unnamed, 'key')} that you may not read` : `and ${unnamed} more`]),
+  ].join(', ');
 }
 
 /** The cluster's advice (node/monitor/advice.ts) as findings. Kinds that only a newer build knows are left out. */

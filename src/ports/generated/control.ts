@@ -3592,6 +3592,123 @@ export const LOAD_STEP: pb.JsonMessageType<LoadStep> = /* @__PURE__ */ pb.messag
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { atMs: pb.SCALAR_SCHEMAS.uint64, reads: pb.listSchema(pb.SCALAR_SCHEMAS.uint32), writes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32) }, [], []),
 });
 
+export interface TransactionsRequest {
+  readonly forwarded: boolean;
+}
+export const TRANSACTIONS_REQUEST: pb.JsonMessageType<TransactionsRequest> = /* @__PURE__ */ pb.messageType({
+  create: (): TransactionsRequest => ({ forwarded: false }),
+  readField(m: pb.Draft<TransactionsRequest>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.forwarded = r.expect(tag, 0).bool(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<TransactionsRequest>) {
+    pb.writeBool(w, 1, m.forwarded);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { forwarded: pb.SCALAR_SCHEMAS.bool }, [], []),
+});
+
+export interface TransactionsResponse {
+  /** The oldest 100. */
+  readonly stuck: readonly StuckTransaction[];
+  /** Also counts those beyond the limit. */
+  readonly stuckTotal: number;
+  /** The commands that met a locked key in the last `window_ms`, and the 20 keys that they met most often. */
+  readonly conflicts: number;
+  readonly windowMs: number;
+  readonly contended: readonly ContendedKey[];
+  readonly silentNodes: readonly number[];
+}
+export const TRANSACTIONS_RESPONSE: pb.JsonMessageType<TransactionsResponse> = /* @__PURE__ */ pb.messageType({
+  create: (): TransactionsResponse => ({ stuck: [], stuckTotal: 0, conflicts: 0, windowMs: 0, contended: [], silentNodes: [] }),
+  readField(m: pb.Draft<TransactionsResponse>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.stuck = pb.append(m.stuck, pb.readMessage(r, tag, STUCK_TRANSACTION)); return;
+      case 2: m.stuckTotal = r.expect(tag, 0).uint32(); return;
+      case 3: m.conflicts = r.expect(tag, 0).uint64(); return;
+      case 4: m.windowMs = r.expect(tag, 0).uint64(); return;
+      case 5: m.contended = pb.append(m.contended, pb.readMessage(r, tag, CONTENDED_KEY)); return;
+      case 6: m.silentNodes = pb.readUint32List(r, tag, m.silentNodes); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<TransactionsResponse>) {
+    pb.writeMessages(w, 1, STUCK_TRANSACTION, m.stuck);
+    pb.writeUint32(w, 2, pb.clamp32(m.stuckTotal));
+    pb.writeUint64(w, 3, pb.clamp64(m.conflicts));
+    pb.writeUint64(w, 4, pb.clamp64(m.windowMs));
+    pb.writeMessages(w, 5, CONTENDED_KEY, m.contended);
+    pb.writeUint32List(w, 6, m.silentNodes);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { stuck: pb.listSchema(STUCK_TRANSACTION.schema(use)), stuckTotal: pb.SCALAR_SCHEMAS.uint32, conflicts: pb.SCALAR_SCHEMAS.uint64, windowMs: pb.SCALAR_SCHEMAS.uint64, contended: pb.listSchema(CONTENDED_KEY.schema(use)), silentNodes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32) }, [], []),
+});
+
+/** A transaction's part in one shard. Its keys stay locked until the shard learns the outcome from the transaction's home. */
+export interface StuckTransaction {
+  readonly shard: number;
+  readonly home: number;
+  /** For how long the shard's present leader has seen it. */
+  readonly ageMs: number;
+  /** It locks every key of the shard, as FLUSHALL does. */
+  readonly isWholeShard: boolean;
+  readonly keyCount: number;
+  /** The first 128 bytes of the first few keys, without those that the user may not read. */
+  readonly keys: readonly Uint8Array[];
+}
+export const STUCK_TRANSACTION: pb.JsonMessageType<StuckTransaction> = /* @__PURE__ */ pb.messageType({
+  create: (): StuckTransaction => ({ shard: 0, home: 0, ageMs: 0, isWholeShard: false, keyCount: 0, keys: [] }),
+  readField(m: pb.Draft<StuckTransaction>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.shard = r.expect(tag, 0).uint32(); return;
+      case 2: m.home = r.expect(tag, 0).uint32(); return;
+      case 3: m.ageMs = r.expect(tag, 0).uint64(); return;
+      case 4: m.isWholeShard = r.expect(tag, 0).bool(); return;
+      case 5: m.keyCount = r.expect(tag, 0).uint32(); return;
+      case 6: m.keys = pb.append(m.keys, r.expect(tag, 2).view()); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<StuckTransaction>) {
+    pb.writeUint32(w, 1, pb.clamp32(m.shard));
+    pb.writeUint32(w, 2, pb.clamp32(m.home));
+    pb.writeUint64(w, 3, pb.clamp64(m.ageMs));
+    pb.writeBool(w, 4, m.isWholeShard);
+    pb.writeUint32(w, 5, pb.clamp32(m.keyCount));
+    pb.writeBytesList(w, 6, m.keys);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { shard: pb.SCALAR_SCHEMAS.uint32, home: pb.SCALAR_SCHEMAS.uint32, ageMs: pb.SCALAR_SCHEMAS.uint64, isWholeShard: pb.SCALAR_SCHEMAS.bool, keyCount: pb.SCALAR_SCHEMAS.uint32, keys: pb.listSchema(pb.SCALAR_SCHEMAS.bytes) }, [], []),
+});
+
+export interface ContendedKey {
+  /** Its first 128 bytes; empty if hidden. */
+  readonly key: Uint8Array;
+  /** The user may not read this key. */
+  readonly isHidden: boolean;
+  readonly shard: number;
+  /** An estimate. */
+  readonly conflicts: number;
+}
+export const CONTENDED_KEY: pb.JsonMessageType<ContendedKey> = /* @__PURE__ */ pb.messageType({
+  create: (): ContendedKey => ({ key: pb.EMPTY_BYTES, isHidden: false, shard: 0, conflicts: 0 }),
+  readField(m: pb.Draft<ContendedKey>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.key = r.expect(tag, 2).view(); return;
+      case 2: m.isHidden = r.expect(tag, 0).bool(); return;
+      case 3: m.shard = r.expect(tag, 0).uint32(); return;
+      case 4: m.conflicts = r.expect(tag, 0).uint64(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<ContendedKey>) {
+    pb.writeBytes(w, 1, m.key);
+    pb.writeBool(w, 2, m.isHidden);
+    pb.writeUint32(w, 3, pb.clamp32(m.shard));
+    pb.writeUint64(w, 4, pb.clamp64(m.conflicts));
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { key: pb.SCALAR_SCHEMAS.bytes, isHidden: pb.SCALAR_SCHEMAS.bool, shard: pb.SCALAR_SCHEMAS.uint32, conflicts: pb.SCALAR_SCHEMAS.uint64 }, [], []),
+});
+
 export interface AdviceRequest {
 }
 export const ADVICE_REQUEST: pb.JsonMessageType<AdviceRequest> = /* @__PURE__ */ pb.messageType({
@@ -3631,7 +3748,7 @@ export const ADVICE_RESPONSE: pb.JsonMessageType<AdviceResponse> = /* @__PURE__ 
 });
 
 export interface Advice {
-  /** `more_memory`, `prefix_misses`, `ttl_short`, `prefix_evicted`, `disk_filling`, `split_shard`, `merge_shards`, `one_shard`, `split_blocked` or `shard_too_large`. */
+  /** `more_memory`, `prefix_misses`, `ttl_short`, `prefix_evicted`, `disk_filling`, `split_shard`, `merge_shards`, `one_shard`, `split_blocked`, `shard_too_large` or `prefix_conflicts`. */
   readonly kind: string;
   /** Empty if the advice is about no prefix, or if it is hidden. */
   readonly prefix: Uint8Array;
@@ -3731,9 +3848,11 @@ export interface UsageResponse {
   readonly diskBytesPerHour: number;
   /** The shards with slots that the node leads. */
   readonly shards: readonly ShardUsage[];
+  /** Absent if there were none lately. */
+  readonly conflicts?: ConflictUsage | undefined;
 }
 export const USAGE_RESPONSE: pb.JsonMessageType<UsageResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): UsageResponse => ({ node: 0, windowMs: 0, prefixes: [], memoryBytesMax: 0, memoryItemsMax: 0, diskSpareBytes: 0, diskBytesPerHour: 0, shards: [] }),
+  create: (): UsageResponse => ({ node: 0, windowMs: 0, prefixes: [], memoryBytesMax: 0, memoryItemsMax: 0, diskSpareBytes: 0, diskBytesPerHour: 0, shards: [], conflicts: undefined }),
   readField(m: pb.Draft<UsageResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.node = r.expect(tag, 0).uint32(); return;
@@ -3744,6 +3863,7 @@ export const USAGE_RESPONSE: pb.JsonMessageType<UsageResponse> = /* @__PURE__ */
       case 6: m.diskSpareBytes = r.expect(tag, 0).uint64(); return;
       case 7: m.diskBytesPerHour = r.expect(tag, 0).uint64(); return;
       case 8: m.shards = pb.append(m.shards, pb.readMessage(r, tag, SHARD_USAGE)); return;
+      case 9: m.conflicts = pb.readMessage(r, tag, CONFLICT_USAGE, m.conflicts); return;
       default: r.skip(tag);
     }
   },
@@ -3756,8 +3876,54 @@ export const USAGE_RESPONSE: pb.JsonMessageType<UsageResponse> = /* @__PURE__ */
     pb.writeUint64(w, 6, pb.clamp64(m.diskSpareBytes));
     pb.writeUint64(w, 7, pb.clamp64(m.diskBytesPerHour));
     pb.writeMessages(w, 8, SHARD_USAGE, m.shards);
+    pb.writeMessage(w, 9, CONFLICT_USAGE, m.conflicts, false);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { node: pb.SCALAR_SCHEMAS.uint32, windowMs: pb.SCALAR_SCHEMAS.uint64, prefixes: pb.listSchema(PREFIX_USAGE_INFO.schema(use)), memoryBytesMax: pb.SCALAR_SCHEMAS.uint64, memoryItemsMax: pb.SCALAR_SCHEMAS.uint64, diskSpareBytes: pb.SCALAR_SCHEMAS.uint64, diskBytesPerHour: pb.SCALAR_SCHEMAS.uint64, shards: pb.listSchema(SHARD_USAGE.schema(use)) }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { node: pb.SCALAR_SCHEMAS.uint32, windowMs: pb.SCALAR_SCHEMAS.uint64, prefixes: pb.listSchema(PREFIX_USAGE_INFO.schema(use)), memoryBytesMax: pb.SCALAR_SCHEMAS.uint64, memoryItemsMax: pb.SCALAR_SCHEMAS.uint64, diskSpareBytes: pb.SCALAR_SCHEMAS.uint64, diskBytesPerHour: pb.SCALAR_SCHEMAS.uint64, shards: pb.listSchema(SHARD_USAGE.schema(use)), conflicts: CONFLICT_USAGE.schema(use) }, [], ['conflicts']),
+});
+
+/** The commands that met a locked key at this node. */
+export interface ConflictUsage {
+  readonly total: number;
+  readonly windowMs: number;
+  readonly prefixes: readonly PrefixConflicts[];
+}
+export const CONFLICT_USAGE: pb.JsonMessageType<ConflictUsage> = /* @__PURE__ */ pb.messageType({
+  create: (): ConflictUsage => ({ total: 0, windowMs: 0, prefixes: [] }),
+  readField(m: pb.Draft<ConflictUsage>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.total = r.expect(tag, 0).uint64(); return;
+      case 2: m.windowMs = r.expect(tag, 0).uint64(); return;
+      case 3: m.prefixes = pb.append(m.prefixes, pb.readMessage(r, tag, PREFIX_CONFLICTS)); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<ConflictUsage>) {
+    pb.writeUint64(w, 1, pb.clamp64(m.total));
+    pb.writeUint64(w, 2, pb.clamp64(m.windowMs));
+    pb.writeMessages(w, 3, PREFIX_CONFLICTS, m.prefixes);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { total: pb.SCALAR_SCHEMAS.uint64, windowMs: pb.SCALAR_SCHEMAS.uint64, prefixes: pb.listSchema(PREFIX_CONFLICTS.schema(use)) }, [], []),
+});
+
+export interface PrefixConflicts {
+  /** Up to the first colon. */
+  readonly prefix: string;
+  readonly conflicts: number;
+}
+export const PREFIX_CONFLICTS: pb.JsonMessageType<PrefixConflicts> = /* @__PURE__ */ pb.messageType({
+  create: (): PrefixConflicts => ({ prefix: '', conflicts: 0 }),
+  readField(m: pb.Draft<PrefixConflicts>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.prefix = r.expect(tag, 2).text(); return;
+      case 2: m.conflicts = r.expect(tag, 0).uint64(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<PrefixConflicts>) {
+    pb.writeString(w, 1, m.prefix);
+    pb.writeUint64(w, 2, pb.clamp64(m.conflicts));
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { prefix: pb.SCALAR_SCHEMAS.string, conflicts: pb.SCALAR_SCHEMAS.uint64 }, [], []),
 });
 
 export interface ShardUsage {
@@ -4311,6 +4477,8 @@ export const MONITOR_SERVICE = {
   clients: { path: '/quorate.v1.Monitor/Clients', request: LIST_REQUEST, response: CLIENTS_RESPONSE },
   /** Reads and writes by range of slots, for the last hour. */
   slotLoad: { path: '/quorate.v1.Monitor/SlotLoad', request: SLOT_LOAD_REQUEST, response: SLOT_LOAD_RESPONSE },
+  /** Transactions across shards that are stuck, and the keys with the most lock conflicts. */
+  transactions: { path: '/quorate.v1.Monitor/Transactions', request: TRANSACTIONS_REQUEST, response: TRANSACTIONS_RESPONSE },
   /** What would give more hits, and when disks will be full. */
   advice: { path: '/quorate.v1.Monitor/Advice', request: ADVICE_REQUEST, response: ADVICE_RESPONSE },
   /** These look into the process of the member that `node` names; 0 is the member that is asked (docs/logs.md). */

@@ -150,7 +150,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
   it('has every page within the width of a phone, and goes there by the keyboard', async () => {
     await page.setViewportSize({ width: 375, height: 700 });
     const links = await page.getByRole('navigation').getByRole('link').all();
-    expect(links).toHaveLength(13);
+    expect(links).toHaveLength(14);
     for (const link of links) {
       const href = await link.getAttribute('href');
       await link.press('Enter');

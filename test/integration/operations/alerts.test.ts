@@ -108,6 +108,7 @@ const CASES: Readonly<Record<string, Case>> = {
     well: { quorate_log_corrupt_records_total: flat(3) },
   },
   QuorateLogNotSynced: gauge('quorate_log_sync_disabled', 1, 0),
+  QuorateTransactionsStuck: gauge('quorate_cross_shard_stuck', 1, 0),
   QuorateHandOverStuck: gauge('quorate_hand_over_stalled_seconds', 301, 300),
   QuorateReplicasSuspect: gauge('quorate_suspect_replicas', 1, 0),
   QuorateReplicaFenced: {

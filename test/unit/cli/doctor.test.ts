@@ -32,7 +32,15 @@ function makeFacts(page = '', more: Partial<Facts> = {}): Facts {
     status: makeStatus(id),
     metrics: new MetricsPage(id === 2 ? `${SOUND_PAGE}${page}` : SOUND_PAGE),
   }));
-  return { clusterId: 'c1', cluster: makeCluster(), nodes, advice: [], settings: new Map(), ...more };
+  return {
+    clusterId: 'c1',
+    cluster: makeCluster(),
+    nodes,
+    advice: [],
+    stuck: [],
+    settings: new Map(),
+    ...more,
+  };
 }
 
 /** What is said, and the commands behind it. */

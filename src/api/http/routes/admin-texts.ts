@@ -40,6 +40,7 @@ export const ADMIN_SUMMARIES: Readonly<Record<string, string>> = {
   profile: "Record a profile of a node's processor time or heap",
   'trace-client': "Record a client's commands for ten seconds, and fetch those since the last call",
   'trace-key': 'Read what one node remembers of requests to delete a key',
+  transactions: 'List stuck transactions across shards, and the keys with the most lock conflicts',
   transfer: 'Transfer the leadership of a shard',
   'upgrade/status': 'Read the cluster version, and the versions that the nodes know',
   'upgrade/finish': 'Raise the cluster version',

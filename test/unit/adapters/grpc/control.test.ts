@@ -110,6 +110,14 @@ const SAMPLES: {
   traceClient: { request: { node: 2, address: 'a' }, response: { commands: [], skipped: 3 } },
   profile: { request: { node: 2, isOfHeap: true, durationMs: 3 }, response: { gzip: Uint8Array.of(1) } },
   nodeReport: { request: { node: 2 }, response: { facts: '{}', metricsPage: 'a 1', logLines: ['{}'] } },
+  transactions: {
+    request: { forwarded: true },
+    response: {
+      stuck: [{ shard: 1, home: 2, ageMs: 3, isWholeShard: true, keyCount: 4, keys: [Uint8Array.of(5)] }],
+      contended: [{ key: Uint8Array.of(6), isHidden: true, shard: 7, conflicts: 8 }],
+      ...{ stuckTotal: 9, conflicts: 10, windowMs: 11, silentNodes: [2] },
+    },
+  },
   advice: { request: {}, response: { advice: [], windowMs: 1, silentNodes: [2] } },
   usage: {
     request: { shardsOnly: true },

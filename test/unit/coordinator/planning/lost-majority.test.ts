@@ -35,6 +35,13 @@ describe('E124 a shard', () => {
     expect(text).toMatch(/acknowledged behind entry 9 /);
   });
 
+  it('warns of half-applied transactions, unless it is the only shard', () => {
+    expect(ask(A, { [A]: report() })).toMatch(/may be left half applied[^\n]*$/);
+    expect(ask(A, { [A]: report({ preparedParts: 2 }) })).toMatch(/locks in this replica: 2\./);
+    const alone = planToRecover(makeState(3, 1), 1, 1, (_, id) => (id === 1 ? report() : null));
+    expect(JSON.stringify(alone)).toMatch(/^(?!.*transaction).*is gone/);
+  });
+
   it('does not while a quorum answers, or there is a leader', () => {
     expect(ask(A, { [A]: report(), [B]: report() })).toMatch(/has not lost its majority: replica/);
     expect(ask(A, { [A]: report(), [B]: report({ isLeading: true }) })).toMatch(/not lost/);

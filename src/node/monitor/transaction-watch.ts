@@ -1,0 +1,186 @@
+/**
+ * What people can see of the transactions across shards in the shards that this node leads (docs/monitoring.md): those that are stuck,
+ * those that were resolved without their driver, and the keys with the most lock conflicts.
+ */
+import { type GroupId, type MetricsRegistry, type MonoMs, type NodeId } from '../../base/index.js';
+import type { Gateway } from '../../gateway/index.js';
+import type { Host } from '../../host/index.js';
+import type {
+  Clock,
+  ConflictUsage,
+  ContendedKey,
+  EventRecorder,
+  TransactionsResponse,
+} from '../../ports/index.js';
+import { textOfBytes, type ShardTransactions } from '../../kv/index.js';
+import type { Answers } from './cluster-figures.js';
+
+const STUCK_MAX = 100;
+const CONTENDED_MAX = 20;
+/** Conflicts are counted for the current period and the one before. */
+const PERIOD_MS = 120_000;
+const COUNTED_MAX = 256;
+const RECORD_MS = 1000;
+/** Only prefixes that `quorate place` accepts without quotes, and that can't control a terminal. */
+const PREFIX = /^\w[\w.@/-]{0,46}:/;
+
+export interface TransactionWatchDeps {
+  readonly nodeId: NodeId;
+  readonly host: Pick<Host, 'all'>;
+  readonly gateway: Pick<Gateway, 'transactions'>;
+  readonly clock: Clock;
+  readonly metrics: MetricsRegistry;
+  readonly events: EventRecorder;
+}
+
+type Counted<Row> = Row & { readonly conflicts: number };
+
+/** The conflicts of one period. */
+interface Period {
+  readonly sinceMs: MonoMs;
+  total: number;
+  readonly keys: Map<string, ContendedKey>;
+  readonly prefixes: Map<string, Counted<{ prefix: string }>>;
+}
+
+export class TransactionWatch {
+  /** Newest first. */
+  private periods: readonly [Period, ...Period[]];
+  private recordedAtMs: MonoMs = 0;
+
+  constructor(private readonly deps: TransactionWatchDeps) {
+    const { metrics, gateway, host, clock } = deps;
+    this.periods = [periodFrom(clock.monoMs())];
+    const sumOf = (count: (transactions: ShardTransactions) => number) => (): number =>
+      [...host.all()].reduce(
+        (sum, { machine }) => sum + (machine.transactions ? count(machine.transactions) : 0),
+        0,
+      );
+    metrics.gaugeValue(
+      'cross_shard_prepared',
+      'Parts of transactions across shards that hold locks, in all replicas on this node',
+      sumOf(({ prepared }) => prepared.size),
+    );
+    metrics.gaugeValue(
+      'cross_shard_commit_records',
+      'Commits that other shards may not have applied yet, in all replicas on this node',
+      sumOf(({ commits }) => commits.size),
+    );
+    metrics.gaugeValue(
+      'cross_shard_stuck',
+      'Parts of transactions across shards whose locks a leader here has failed to release',
+      () => gateway.transactions.stuck().length,
+    );
+  }
+
+  poll(nowMs: MonoMs): void {
+    if (nowMs - this.periods[0].sinceMs >= PERIOD_MS) this.periods = [periodFrom(nowMs), this.periods[0]];
+    for (const { group, locks } of this.deps.host.all()) {
+      const sample = locks.takeConflicts();
+      if (sample !== null) this.count(group, sample.keys, sample.count);
+    }
+    if (nowMs - this.recordedAtMs < RECORD_MS) return;
+    this.recordedAtMs = nowMs;
+    const { nodeId, gateway, events } = this.deps;
+    const { committed, aborted } = gateway.transactions.takeResolved();
+    if (committed + aborted === 0) return;
+    const text = `node ${nodeId} released the locks of transactions that their driver did not finish: ${committed} committed, ${aborted} aborted`;
+    events.record('transactions_resolved', text);
+  }
+
+  /** This node's own answer. Key names are hidden later, for each user. */
+  answer(): TransactionsResponse {
+    const stuck = this.deps.gateway.transactions.stuck().map(({ shard, part, ageMs }) => {
+      const { home, isWholeShard, locks, keyNames: keys } = part;
+      return { shard, home, ageMs: Math.floor(ageMs), isWholeShard, keyCount: locks.length, keys };
+    });
+    const contended = this.periods.flatMap(({ keys }) => [...keys.values()]);
+    const own = {
+      stuck,
+      stuckTotal: stuck.length,
+      conflicts: this.total,
+      windowMs: this.windowMs,
+      contended,
+      silentNodes: [],
+    };
+    return joinTransactions({ answers: [own], silentNodes: [] });
+  }
+
+  usage(): ConflictUsage | undefined {
+    const { total, windowMs } = this;
+    const prefixes = this.periods.flatMap((period) => [...period.prefixes.values()]);
+    return total === 0
+      ? undefined
+      : { total, windowMs, prefixes: mostConflicts(prefixes, ({ prefix }) => prefix) };
+  }
+
+  private get total(): number {
+    return this.periods.reduce((sum, { total }) => sum + total, 0);
+  }
+
+  private get windowMs(): number {
+    return Math.floor(this.deps.clock.monoMs() - Math.min(...this.periods.map(({ sinceMs }) => sinceMs)));
+  }
+
+  /** `keys` are those of the last few of `count` conflicts. */
+  private count(shard: GroupId, keys: readonly Uint8Array[], count: number): void {
+    const [period] = this.periods;
+    const conflicts = count / keys.length;
+    period.total += count;
+    for (const key of keys) {
+      const row = { key, isHidden: false, shard, conflicts };
+      addBounded(period.keys, nameOf(row), row);
+      const [prefix] = PREFIX.exec(textOfBytes(key)) ?? [];
+      if (prefix !== undefined) addBounded(period.prefixes, prefix, { prefix, conflicts });
+    }
+  }
+}
+
+export function joinTransactions({
+  answers,
+  silentNodes,
+}: Answers<TransactionsResponse>): TransactionsResponse {
+  const stuck = answers.flatMap((answer) => answer.stuck).sort((a, b) => b.ageMs - a.ageMs);
+  return {
+    stuck: stuck.slice(0, STUCK_MAX),
+    stuckTotal: answers.reduce((sum, { stuckTotal }) => sum + stuckTotal, 0),
+    conflicts: answers.reduce((sum, { conflicts }) => sum + conflicts, 0),
+    windowMs: Math.max(...answers.map(({ windowMs }) => windowMs)),
+    contended: mostConflicts(
+      answers.flatMap(({ contended }) => contended),
+      nameOf,
+    ),
+    silentNodes,
+  };
+}
+
+/** Adds up the rows with the same name, and returns those with the most conflicts first. */
+export function mostConflicts<Row extends Counted<object>>(
+  rows: readonly Row[],
+  name: (row: Row) => string,
+): Row[] {
+  const sums = new Map<string, Row>();
+  for (const row of rows) add(sums, name(row), row);
+  const most = [...sums.values()].sort((a, b) => b.conflicts - a.conflicts).slice(0, CONTENDED_MAX);
+  return most.map((row) => ({ ...row, conflicts: Math.round(row.conflicts) }));
+}
+
+function add<Row extends Counted<object>>(rows: Map<string, Row>, name: string, row: Row): void {
+  rows.set(name, { ...row, conflicts: row.conflicts + (rows.get(name)?.conflicts ?? 0) });
+}
+
+/** A full map forgets the half with the fewest conflicts. */
+function addBounded<Row extends Counted<object>>(rows: Map<string, Row>, name: string, row: Row): void {
+  add(rows, name, row);
+  if (rows.size <= COUNTED_MAX) return;
+  const fewestFirst = [...rows].sort(([, a], [, b]) => a.conflicts - b.conflicts);
+  for (const [rare] of fewestFirst.slice(0, COUNTED_MAX / 2)) rows.delete(rare);
+}
+
+function nameOf({ shard, key }: ContendedKey): string {
+  return `${shard} ${textOfBytes(key)}`;
+}
+
+function periodFrom(sinceMs: MonoMs): Period {
+  return { sinceMs, total: 0, keys: new Map(), prefixes: new Map() };
+}

@@ -1,0 +1,96 @@
+/** What operators see of transactions across shards that are stuck or conflict, and whether following the advice helps. */
+import { afterEach, expect, test, vi } from 'vitest';
+import { encodeRequest } from '../clients/resp-replies.js';
+import { hasSlot, must, slotOfKey } from '../../../src/base/index.js';
+import type { TransactionsResponse } from '../../../src/ports/index.js';
+import type { Machine } from '../world/cluster.js';
+import { DoctorWorld } from '../worlds/doctor-world.js';
+
+afterEach(() => void vi.unstubAllEnvs());
+
+function keyIn(world: DoctorWorld, shard: number, prefix: string): string {
+  const slots = world.shard(shard);
+  const keys = Array.from({ length: 100 }, (_, i) => `${prefix}${i}`);
+  return must(
+    keys.find((key) => hasSlot(slots, slotOfKey(Buffer.from(key)))),
+    'a key',
+  );
+}
+
+/** Sends a command on a new connection, and ignores its reply. */
+function send(world: DoctorWorld, { settings }: Machine, command: string[]): void {
+  const ignored = { onData: () => undefined, onDrain: () => undefined, onClose: () => undefined };
+  world.network
+    .connectStream(world.loop.owner(), settings.resp[0]?.address ?? '', ignored)
+    .write(encodeRequest(command));
+}
+
+function logIn(world: DoctorWorld, user: string, keys: string): void {
+  world.ask(['ACL', 'SETUSER', user, 'on', '>pw', keys, '+@all']);
+  world.run(1000);
+  vi.stubEnv('QUORATE_USER', user);
+  vi.stubEnv('QUORATE_PASSWORD', 'pw');
+}
+
+test('finding transactions_stuck: the locked keys and their home are named, and the locks go when it is back', async () => {
+  const world = new DoctorWorld(2, 1, { replicas: 1 });
+  world.run(5000);
+  const [locked, other] = [keyIn(world, 1, 'acme:'), keyIn(world, 2, 'acme:')];
+  const [participant, home] = [world.leaderOf(1), world.leaderOf(2)];
+  const prepared = (): number => participant.life?.metrics.gaugeValues('cross_shard_prepared')[0] ?? 0;
+  send(world, home, ['MSET', locked, 'v', other, 'v']);
+  world.stepUntil('prepared', 1000, () => prepared() === 1);
+  world.cluster.crash(home, 'kill');
+  world.run(40_000);
+
+  const finding = await world.find('transactions_stuck');
+  expect(finding.what).toMatch(
+    new RegExp(`keys of shard 1 locked for .*: ${locked}\\. Only shard 2 .* no majority$`),
+  );
+  expect(finding.next).toContain(`start node ${home.nodeId} again`);
+  expect((await world.type(must(finding.commands[0], 'a command'))).out).toContain('shard 2');
+  expect((await world.quorate('events --kind alert')).out).toContain('QuorateTransactionsStuck');
+  logIn(world, 'eve', '~other:*');
+  expect((await world.find('transactions_stuck')).what).toMatch(/^(?!.*acme).*: 1 key that you may not read/);
+  vi.unstubAllEnvs();
+
+  world.cluster.start(home);
+  await world.untilGone('transactions_stuck');
+  world.run(3000);
+  expect(prepared()).toBe(0);
+  expect(world.number('EXISTS', locked, other)).toBe(0);
+  expect((await world.quorate('events --kind transactions_resolved')).out).toContain(
+    '0 committed, 1 aborted',
+  );
+});
+
+test('finding prefix_conflicts: the prefix with most lock conflicts is placed, and has no more of them', async () => {
+  const world = await DoctorWorld.settled(2, 2);
+  const [first, second] = [keyIn(world, 1, 'stock:'), keyIn(world, 2, 'stock:')];
+  const contend = (): TransactionsResponse => {
+    for (let round = 0; round < 15; round++, world.run(500))
+      for (const machine of world.three)
+        for (let client = 0; client < 3; client++) send(world, machine, ['MSET', first, 'v', second, 'v']);
+    let answer: TransactionsResponse | null = null;
+    world.cluster.call(
+      world.three[0],
+      'transactions',
+      { forwarded: false },
+      (_, response) => (answer = response),
+    );
+    world.run(100);
+    return must<TransactionsResponse>(answer, 'an answer');
+  };
+  const { conflicts, contended, stuck } = contend();
+  expect(stuck).toEqual([]);
+  expect(contended).toMatchObject([{ key: new Uint8Array(Buffer.from(first)), shard: 1, conflicts }]);
+  const finding = await world.find('prefix_conflicts');
+  expect(finding.what).toMatch(/^stock:\*: about \d+ commands .* 100 % of all/);
+  logIn(world, 'eve', '~other:*');
+  expect(JSON.stringify(await world.find('prefix_conflicts'))).not.toContain('stock');
+  vi.unstubAllEnvs();
+
+  await world.follow(finding);
+  await world.untilGone('prefix_conflicts');
+  expect(contend().conflicts).toBe(conflicts);
+});
