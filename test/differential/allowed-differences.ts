@@ -50,7 +50,11 @@ type Comparison = keyof typeof COMPARISONS;
 
 /** What the table of refusals may say in its second column, and the error that Quorate then answers. */
 const REFUSALS = {
-  'with several shards': { error: /^-CROSSSLOT /, needsScript: false, needsShards: true },
+  'with several shards': {
+    error: /^-CROSSSLOT a transaction can not both use all keys/,
+    needsScript: false,
+    needsShards: true,
+  },
   'in scripts': {
     error: /^-ERR This Redis command is not allowed from script/,
     needsScript: true,
@@ -81,7 +85,8 @@ const ROUNDING_MS = 1000;
 const CALL = /^return redis\.p?call\(unpack\(ARGV\)\)$/;
 const LOADS_SCRIPTS = /^(script|eval|eval_ro)$/i;
 /** A script has used a key that it didn't name, and that is in another shard. */
-const KEY_OF_OTHER_SHARD = /^-ERR Script attempted to access a non local key/;
+const KEY_OF_OTHER_SHARD =
+  /^-ERR (Script attempted to access a non local key|a script whose keys are in several shards)/;
 
 export class AllowedDifferences {
   private readonly comparisons = new Map<string, Comparison>();
@@ -89,7 +94,7 @@ export class AllowedDifferences {
 
   /** `shards`: how many Quorate has. */
   constructor(
-    private readonly shards: number,
+    readonly shards: number,
     page = readFileSync('docs/redis.md', 'utf8'),
   ) {
     const [, section = ''] = page.split('\n## Compared with Redis\n');
@@ -121,6 +126,8 @@ export class AllowedDifferences {
         ? Verdict.ends
         : Verdict.same;
     }
+    if (KEY_OF_OTHER_SHARD.test(quorate) && this.shards > 1 && mayUseUndeclaredKeys(command))
+      return Verdict.ends;
     if (this.mayRefuse(name, subcommand, quorate, isInScript)) return Verdict.ends;
     if (name === 'exec' && !NOTHING.test(redis)) return this.compareEach(exchange, queued);
     if (CALL.test(command[1] ?? ''))
@@ -132,7 +139,6 @@ export class AllowedDifferences {
   }
 
   private mayRefuse(name: string, subcommand: string, reply: string, isInScript: boolean): boolean {
-    if (KEY_OF_OTHER_SHARD.test(reply)) return this.shards > 1 && name.startsWith('eval');
     const refusal = this.refusals.get(`${name}|${subcommand}`) ?? this.refusals.get(name);
     if (refusal === undefined) return false;
     const { error, needsScript, needsShards } = REFUSALS[refusal];
@@ -147,6 +153,11 @@ export class AllowedDifferences {
     );
     return verdicts.find((verdict) => verdict !== Verdict.same) ?? Verdict.same;
   }
+}
+
+/** A script that runs the command in its arguments declares all its keys or none. An empty key doesn't count as declared. */
+function mayUseUndeclaredKeys([name = '', script = '', count, ...rest]: Command): boolean {
+  return /^eval/i.test(name) && (!CALL.test(script) || count === '0' || rest.includes(''));
 }
 
 function isKeyOf<T extends object>(table: T, text: string): text is string & keyof T {

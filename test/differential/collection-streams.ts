@@ -47,12 +47,35 @@ const READS_WHOLE: Readonly<Record<TypeName, (key: string) => Command[]>> = {
   stream: (key) => [['XINFO', 'STREAM', key, 'FULL', 'COUNT', '0']],
 };
 
+/** The prefix of the keys whose events are compared, and that of the others. Without a hash tag, the keys are spread over the shards. */
+export const EVENTS_PREFIX = 'c:';
+const QUIET_PREFIX = 'q:';
+
+function withPrefix(commands: readonly Command[], prefix: string): Command[] {
+  return commands.map((command) => command.map((word) => word.replace(KEY_PREFIX, prefix)));
+}
+
 function drawn<T>(draw: (prng: Prng) => T): fc.Arbitrary<T> {
   return fc.noShrink(fc.noBias(fc.nat())).map((seed) => draw(new Prng(seed)));
 }
 
-/** One for each type that has some of these commands. */
-export function collectionStreamsOf(names: ReadonlySet<string>): fc.Arbitrary<Stream>[] {
+/**
+ * One for each type that has some of these commands. A script or transaction that copies values between shards has only one event
+ * for each key, so with several shards events are compared in other streams, which have none.
+ */
+export function collectionStreamsOf(names: ReadonlySet<string>, shards: number): fc.Arbitrary<Stream>[] {
+  if (shards === 1) return streamsByType(names, true, true);
+  const plain = streamsByType(names, false, true);
+  return streamsByType(names, true, false).map((nesting, i) =>
+    fc.oneof(nesting, plain[i] as fc.Arbitrary<Stream>),
+  );
+}
+
+function streamsByType(
+  names: ReadonlySet<string>,
+  nests: boolean,
+  comparesEvents: boolean,
+): fc.Arbitrary<Stream>[] {
   return TYPE_NAMES.flatMap((type) => {
     const generators = [...generatorsOf(type)].filter(([name]) => names.has(name));
     if (generators.length === 0) return [];
@@ -63,7 +86,7 @@ export function collectionStreamsOf(names: ReadonlySet<string>): fc.Arbitrary<St
     // Stores and removals would soon leave nothing to work on.
     const refill = drawn((prng) => (type === 'stream' ? [] : drawFill(prng, type)));
     const list = fc.oneof(
-      { weight: 15, arbitrary: commandListsOf(one, true, true, [KEY_PREFIX]) },
+      { weight: 15, arbitrary: commandListsOf(one, nests, nests, (word) => word.startsWith(KEY_PREFIX)) },
       { weight: 1, arbitrary: refill },
     );
     const lists = fc.noBias(fc.array(list, { maxLength: 4 * generators.length + 20, size: 'max' }));
@@ -79,8 +102,10 @@ export function collectionStreamsOf(names: ReadonlySet<string>): fc.Arbitrary<St
       .map(([other, fill, work]) => [...other.flat(), ...fill, ...work.flat(), ...last]);
     return fc.record({
       version: fc.constantFrom(2, 3),
-      batches: commands.map((all) => [{ commands: all, ending: [] }]),
-      comparesEvents: fc.constant(true),
+      batches: commands.map((all) => [
+        { commands: withPrefix(all, comparesEvents ? EVENTS_PREFIX : QUIET_PREFIX), ending: [] },
+      ]),
+      comparesEvents: fc.constant(comparesEvents),
     });
   });
 

@@ -1,6 +1,8 @@
 /** Sends a stream of commands to Redis and to Quorate, and returns the first reply that differs. */
-import { KEY_PREFIX } from '../support/collection-commands.js';
+import { hashTagOf } from '../../src/client/keys-and-values.js';
+import { slotRanges } from '../../src/topology/index.js';
 import { Verdict, type AllowedDifferences } from './allowed-differences.js';
+import { EVENTS_PREFIX } from './collection-streams.js';
 import type { Command } from './raw-client.js';
 import { elementsOf, RawClient } from './raw-client.js';
 import type { Stream } from './streams.js';
@@ -15,8 +17,8 @@ export interface Difference {
 const ENDS_MS = 5;
 const ENDED_MS = 25;
 
-/** The notification about this key follows all others of a stream. */
-const LAST_KEY = `${KEY_PREFIX}last`;
+/** Each shard has a key with this prefix, whose notification follows all others of that shard. */
+const LAST_KEY = `${EVENTS_PREFIX}last`;
 /** Notifications about collections, and generic ones. Those of strings have other names in Quorate. */
 const EVENT_CLASSES = 'Kglshzt';
 /** An error, null, or an empty aggregate. */
@@ -45,7 +47,9 @@ export class Comparison {
     if (this.subscribers.length === 0) await this.subscribe();
     const difference = await this.playCommands(stream);
     const [redis = [], quorate = []] = await Promise.all(
-      [this.redis, this.quorate].map((port, i) => takeEvents(port, this.subscribers[i] as RawClient)),
+      [this.redis, this.quorate].map((port, i) =>
+        takeEvents(port, this.subscribers[i] as RawClient, this.allowed.shards),
+      ),
     );
     if (difference !== null) return difference === Verdict.ends ? null : difference;
     const at = [...redis, ''].findIndex((event, i) => event !== (quorate[i] ?? ''));
@@ -58,7 +62,7 @@ export class Comparison {
     this.subscribers = await Promise.all([this.redis, this.quorate].map((port) => RawClient.connect(port)));
     for (const subscriber of this.subscribers) {
       await subscriber.ask([['CONFIG', 'SET', 'notify-keyspace-events', EVENT_CLASSES]]);
-      await subscriber.ask([['PSUBSCRIBE', `__keyspace@0__:${KEY_PREFIX}*`]]);
+      await subscriber.ask([['PSUBSCRIBE', `__keyspace@0__:${EVENTS_PREFIX}*`]]);
     }
   }
 
@@ -121,20 +125,23 @@ export class Comparison {
 }
 
 /** The notifications since the last call, as `key event`, by key: RENAME reports its two keys in another order than Redis. */
-async function takeEvents(port: number, subscriber: RawClient): Promise<string[]> {
+async function takeEvents(port: number, subscriber: RawClient, shards: number): Promise<string[]> {
   const client = await RawClient.connect(port);
-  await client.ask([['LPUSH', LAST_KEY, 'x']]);
+  await client.ask(
+    slotRanges(shards).map(({ firstSlot }) => ['LPUSH', LAST_KEY + hashTagOf(firstSlot), 'x']),
+  );
   client.close();
   const events: string[] = [];
   const keyOf = (event: string): string => event.slice(0, event.lastIndexOf(' '));
-  for (;;) {
+  for (let left = shards; left > 0;) {
     const message = await subscriber.nextMessage();
     if (message === undefined) return [...events, 'closed'];
     const [channel = '', name = ''] = elementsOf(message)
       .slice(2)
       .map((bulk) => bulk.split('\r\n')[1]);
-    if (channel.endsWith(LAST_KEY)) return events.sort((a, b) => keyOf(a).localeCompare(keyOf(b)));
+    if (channel.includes(LAST_KEY)) left--;
     // Quorate reports PERSIST as `expire`.
-    events.push(`${channel.slice(channel.indexOf(':') + 1)} ${name === 'persist' ? 'expire' : name}`);
+    else events.push(`${channel.slice(channel.indexOf(':') + 1)} ${name === 'persist' ? 'expire' : name}`);
   }
+  return events.sort((a, b) => keyOf(a).localeCompare(keyOf(b)));
 }

@@ -26,9 +26,10 @@ let streams = 0;
 try {
   const { comparison, streamsWithout } = await startServers(sandbox, Number(values.shards), values.only);
   for (let seed = Number(values.seed); performance.now() < endMs; seed++) {
+    let playing: Promise<unknown> = Promise.resolve();
     const property = fc.asyncProperty(streamsWithout(left), async (stream) => {
       streams++;
-      const difference = await comparison.play(stream);
+      const difference = await (playing = comparison.play(stream));
       if (difference !== null) throw new Error(JSON.stringify(difference));
     });
     const result = await fc.check(property, {
@@ -36,6 +37,8 @@ try {
       numRuns: 200,
       interruptAfterTimeLimit: endMs - performance.now(),
     });
+    // At the time limit a stream may still be running, and would disturb the next one.
+    await playing;
     if (!result.failed || result.counterexample === null) continue;
     const [stream] = result.counterexample;
     const difference = await comparison.play(stream);

@@ -21,7 +21,7 @@ interface Argument {
 /** The words of an argument, or of several. */
 type Words = fc.Arbitrary<readonly string[]>;
 
-const KEYS = ['a', 'b', 'c', '{t}1', '{t}2', ''];
+export const KEYS = ['a', 'b', 'c', '{t}1', '{t}2', ''];
 const INTEGERS = [
   '0',
   '1',

@@ -89,7 +89,7 @@ export async function startServers(sandbox: Sandbox, shards: number, only = ''):
         }));
       return fc.oneof(
         ...mixes,
-        ...collectionStreamsOf(new Set(kept)).map((arbitrary) => ({ weight: 1, arbitrary })),
+        ...collectionStreamsOf(new Set(kept), shards).map((arbitrary) => ({ weight: 1, arbitrary })),
       );
     },
   };

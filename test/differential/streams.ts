@@ -3,7 +3,7 @@ import fc from 'fast-check';
 
 import { LEX_KEY, withShortTimeout } from '../support/collection-commands.js';
 import type { Command } from './raw-client.js';
-import { ANY_WORD } from './redis-syntax.js';
+import { ANY_WORD, KEYS } from './redis-syntax.js';
 
 /** Commands that are sent at once. */
 export interface Batch {
@@ -50,26 +50,21 @@ export function streamsOf(commands: ReadonlyMap<string, fc.Arbitrary<Command>>):
   });
 }
 
-/** A command as it is, with a wrong word, or in a script; or a transaction of those. */
+/** A command as it is, with a wrong word, or in a script; or a transaction of those. Most scripts declare their keys. */
 export function commandListsOf(
   given: fc.Arbitrary<Command>,
   hasScripts: boolean,
   hasTransactions: boolean,
-  scriptKeys: readonly string[] = [],
+  isKey = (word: string): boolean => KEYS.includes(word),
 ): fc.Arbitrary<Command[]> {
   const one = given.map(withFirmReply);
   const changed = fc
     .tuple(one, fc.nat(), fc.constantFrom('drop', 'add', 'replace'), ANY_WORD)
     .map(([words, at, change, word]) => withFirmReply(changeWord(words, at, change, word)));
-  const script = fc
-    .tuple(fc.constantFrom('call', 'pcall'), one)
-    .map(([call, words]) => [
-      'EVAL',
-      `return redis.${call}(unpack(ARGV))`,
-      String(scriptKeys.length),
-      ...scriptKeys,
-      ...words,
-    ]);
+  const script = fc.tuple(fc.constantFrom('call', 'pcall'), one, fc.nat(7)).map(([call, words, die]) => {
+    const keys = die === 0 ? [] : words.filter(isKey);
+    return ['EVAL', `return redis.${call}(unpack(ARGV))`, String(keys.length), ...keys, ...words];
+  });
   const plain = fc.oneof(
     { weight: 12, arbitrary: one },
     { weight: 2, arbitrary: changed },

@@ -32,8 +32,12 @@ declare module 'vitest' {
   }
 }
 
-/** One `quorate place` command for each library that needs one. Bull has the same prefix as BullMQ, and bottleneck's is `b_`. */
-const PLACEMENTS = [...Object.values(QUEUE_LIBRARIES).map(({ place }) => place), ['prefix', 'b_']];
+/**
+ * One `quorate place` command for each library with a key prefix. Bull has the same prefix as BullMQ, and bottleneck's
+ * is `b_`. Celery and Sidekiq run without a placement, so their transactions span shards.
+ */
+const { bullmq, bull, 'bee-queue': beeQueue, rq } = QUEUE_LIBRARIES;
+const PLACEMENTS = [...[bullmq, bull, beeQueue, rq].map(({ place }) => place), ['prefix', 'b_']];
 
 function addressesOf(nodes: readonly ServerNode[]): Address[] {
   return nodes.map(({ ports, resp }) => ({ host: '127.0.0.1', port: ports.resp, url: `redis://${resp}` }));

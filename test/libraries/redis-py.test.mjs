@@ -1,4 +1,4 @@
-/** redis-py (Debian's python3-redis): its lock, its default pipeline, which is a transaction, and its messages. */
+/** redis-py (Debian's python3-redis): its lock, its default pipeline, which is a transaction, WATCH across shards, and its messages. */
 import { spawnSync } from 'node:child_process';
 import { expect, inject, it } from 'vitest';
 
@@ -7,6 +7,7 @@ const isInstalled = spawnSync(PYTHON, ['-c', 'import redis']).status === 0;
 
 const PROGRAM = `
 import sys
+from concurrent.futures import ThreadPoolExecutor
 import redis
 
 first, second = (redis.Redis(port=int(port), decode_responses=True) for port in sys.argv[1:3])
@@ -18,14 +19,24 @@ with first.lock("py:lock", timeout=600) as lock:
 assert second.lock("py:lock", timeout=600, blocking=False).acquire()
 
 pipe = first.pipeline()
-assert pipe.set("py:{t}", 1).incr("py:{t}").get("py:{t}").execute() == [True, 2, "2"]
+assert pipe.set("py:a", 1).incr("py:b").mget("py:a", "py:b").execute() == [True, 1, ["1", "1"]]
 
-def double(pipe):
-    value = int(pipe.get("py:{t}"))
-    pipe.multi()
-    pipe.set("py:{t}", value * 2)
-assert first.transaction(double, "py:{t}") == [True]
-assert second.get("py:{t}") == "4"
+accounts = [f"py:account:{i}" for i in range(4)]
+first.mset({account: 100 for account in accounts})
+
+def transfer(i):
+    source, target = accounts[i % 4], accounts[(i + 1) % 4]
+    def move(pipe):
+        left, right = int(pipe.get(source)), int(pipe.get(target))
+        pipe.multi()
+        pipe.set(source, left - i).set(target, right + i)
+    client = (first, second)[i % 2]
+    assert client.transaction(move, source, target) == [True, True]
+    assert sum(map(int, client.mget(accounts))) == 400
+
+with ThreadPoolExecutor(4) as pool:
+    list(pool.map(transfer, range(20)))
+assert second.mget(accounts) == ["115", "95", "95", "95"]
 
 with second.pubsub() as messages:
     messages.subscribe("py:news")

@@ -1,4 +1,4 @@
-/** Runs a library's tests on both clusters: one shard without any setup, and 16 shards with the placement rules of ../cluster.ts. */
+/** Runs a library's tests on both clusters: one shard without any setup, and 16 shards with the placements of ../cluster.ts (none for Celery and Sidekiq). */
 import { spawn } from 'node:child_process';
 import { describe, inject } from 'vitest';
 
