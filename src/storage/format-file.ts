@@ -2,7 +2,7 @@
  * The FORMAT file of a data folder. It is read before anything else is opened, so that a build never touches a folder
  * that it doesn't know. It is created under another name and renamed, so that it exists completely or not at all.
  *
- *   quorate format 7
+ *   quorate format 8
  *   cluster version 7
  *
  * The first line is the layout of the folder. In every format it is the first line, so that every build can recognise
@@ -21,7 +21,7 @@ import type { Done, Files } from '../ports/index.js';
 import { StorageError } from './errors.js';
 import { writeAtomically } from './atomic-file.js';
 
-export const FORMAT_NUMBER = 7;
+export const FORMAT_NUMBER = 8;
 const FIRST_LINE = /^quorate format (\d{1,9})(?:\n|$)/;
 const SECOND_LINE = /^.*\ncluster version (\d{1,9})\n$/;
 

@@ -19,7 +19,7 @@ import { SECRET_STAGES, type SecretStage } from '../../ports/index.js';
  * As the beginning of a frame these bytes would be a length of 1.4 GB, which no build accepts. The digit is the format
  * (docs/formats.md), so builds with different formats can't connect to each other.
  */
-export const OFFER_MAGIC = encodeUtf8('QNA7');
+export const OFFER_MAGIC = encodeUtf8('QNA8');
 export const NAME_DIGEST_BYTES = 16;
 export const CHALLENGE_BYTES = 32;
 export const OFFER_BYTES = 114;

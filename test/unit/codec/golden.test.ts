@@ -239,11 +239,11 @@ describe('version 1 on the wire', () => {
     for (const name of names) decodeForwardFrame(fromGolden(name), visitor);
     expect(heard).toEqual([
       ['requests', 9, 1],
-      [0xffffffff, 16, 2, 4999, Uint8Array.of(1, 2, 3), '', 0, 0],
+      [0xffffffff, 16, 2, 4999, Uint8Array.of(1, 2, 3), '', 0, 0, 0],
       ['requests', 9, 1],
-      [7, 16, 1, 4999, Uint8Array.of(1, 2), 'abc', 0, 0],
+      [7, 16, 1, 4999, Uint8Array.of(1, 2), 'abc', 0, 0, 0],
       ['requests', 9, 1],
-      [7, 16, 1, 4999, Uint8Array.of(1, 2), '', 3, 5],
+      [7, 16, 1, 4999, Uint8Array.of(1, 2), '', 3, 5, 0],
       ['responses', 10, 1],
       [5, Uint8Array.of(9, 8)],
       ['gossip', 2, 11],

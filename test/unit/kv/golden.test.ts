@@ -30,6 +30,7 @@ import { evalCommand, scriptOf, scriptRunner } from '../../support/script-engine
 import { call, chunksOf, cmd, DEFAULTS, encodeEntry, loadedFrom } from './kv-driver.js';
 import { encoded, RuleDriver, SCAN_FOR_RULES, setRules } from './rules/rule-driver.js';
 import { ofNode } from './sessions/node-requests.js';
+import { step } from './transactions/part-requests.js';
 
 const NOW_MS = 1_700_000_000_000;
 const NOW_S = NOW_MS / 1000;
@@ -218,7 +219,42 @@ function readOnly(): Uint8Array[] {
   ];
 }
 
-const LOGS = { commands, transactions, scripts, sessions, pops, rules, 'read-only': readOnly };
+/** One part is finished and one stays prepared. One commit is forgotten and one stays. */
+function acrossShards(): Uint8Array[] {
+  const copy = step.withGuests({ guest: 'value' }, ['b'], call('rename', 'guest', 'b'));
+  const compare = step.withGuests({ guest: 'value' }, ['b'], call('lcs', 'guest', 'b'));
+  return [
+    encodeEntry(NOW_MS, [
+      step.prepare(1, calls('rpush list x y, export-key list 100')),
+      step.prepare(2, calls('set a 1 px 9000')),
+    ]),
+    encodeEntry(NOW_MS + 1000, [
+      cmd.get('a'),
+      step.finish(1),
+      step.decide(3, [copy]),
+      step.decide(4, calls('incr n')),
+    ]),
+    encodeEntry(NOW_MS + 2000, [
+      step.forget(3),
+      step.resolve(5),
+      step.read([compare]),
+      step.validate(new Uint8Array(21)),
+    ]),
+    // These two are valid only inside a part.
+    encodeEntry(NOW_MS + 3000, [copy, compare]),
+  ];
+}
+
+const LOGS = {
+  commands,
+  transactions,
+  scripts,
+  sessions,
+  pops,
+  rules,
+  'read-only': readOnly,
+  'across-shards': acrossShards,
+};
 
 interface Sample {
   readonly entries: readonly string[];

@@ -7,7 +7,7 @@ import { checkFormat, writeFormat } from '../../../src/storage/format-file.js';
 import { FOLDER, StorageWorld } from './harness.js';
 
 const golden = JSON.parse(
-  readFileSync(new URL('../../golden/folder-v7.json', import.meta.url), 'utf8'),
+  readFileSync(new URL('../../golden/folder-v8.json', import.meta.url), 'utf8'),
 ) as Record<string, string>;
 
 const BOTH: VersionRange = { min: 1, max: 2 };
@@ -84,6 +84,7 @@ it('a folder of an older format is refused, and the error names export and impor
     'quorate format 4\ncluster version 7\n',
     'quorate format 5\ncluster version 7\n',
     'quorate format 6\ncluster version 7\n',
+    'quorate format 7\ncluster version 7\n',
     'quorate format 2\ncluster version 6\n',
     'quorate format 1\n',
     'quorate format 0',
@@ -95,11 +96,11 @@ it('a folder of an older format is refused, and the error names export and impor
 
 it('a folder of a later format is refused with an error code, whatever else its file says', () => {
   const folder = new Folder();
-  for (const text of ['quorate format 8\n', 'quorate format 77\nsomething\nnew']) {
+  for (const text of ['quorate format 9\n', 'quorate format 77\nsomething\nnew']) {
     folder.write(text);
-    expect(folder.check()).toMatch(/^NEWER_FORMAT: .*format 7: use a newer version/);
+    expect(folder.check()).toMatch(/^NEWER_FORMAT: .*format 8: use a newer version/);
   }
-  for (const text of ['quorate format\n', 'quorate format 7\n']) {
+  for (const text of ['quorate format\n', 'quorate format 8\n']) {
     folder.write(text);
     expect(folder.check()).toMatch(/^UNKNOWN_FORMAT/);
   }
@@ -128,7 +129,7 @@ it('E125 after a power loss at any step of a raise the file is complete, with th
         folder.world.disk.files(folder.world.owner).readAll(`${FOLDER}/FORMAT`, done),
       ) as Uint8Array,
     );
-    expect(['1', '2'].map((v) => `quorate format 7\ncluster version ${v}\n`)).toContain(text);
+    expect(['1', '2'].map((v) => `quorate format 8\ncluster version ${v}\n`)).toContain(text);
     if (isDone) expect(text).toBe(golden['FORMAT']);
   }
 });

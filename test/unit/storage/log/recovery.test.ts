@@ -496,11 +496,11 @@ describe('what recovery concludes', () => {
         }),
       );
     };
-    write('quorate format 8\n');
+    write('quorate format 9\n');
     const writes = world.disk.storeWrites;
     const { error } = world.openOutcome();
     expect(error?.code).toBe('NEWER_FORMAT');
-    expect(error?.message).toContain('format 7');
+    expect(error?.message).toContain('format 8');
     expect(world.disk.storeWrites).toBe(writes);
     write('something else\n');
     expect(world.openOutcome().error?.code).toBe('UNKNOWN_FORMAT');

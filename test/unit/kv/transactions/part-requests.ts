@@ -1,0 +1,52 @@
+/** The requests of transactions across shards, for tests. A transaction is named by its sequence. */
+import { appendCommand, ByteWriter } from '../../../../src/base/index.js';
+import {
+  beginCommand,
+  beginDecide,
+  beginPrepare,
+  beginWithGuests,
+  encodeFinish,
+  encodeForget,
+  encodeImportKey,
+  encodeResolveTransaction,
+  isWriteOp,
+  Op,
+} from '../../../../src/kv/index.js';
+
+function requestOf(begin: (w: ByteWriter) => void, part: readonly Uint8Array[] = []): Uint8Array {
+  const w = new ByteWriter();
+  begin(w);
+  for (const request of part) appendCommand(w, request, 0, request.length);
+  return w.take();
+}
+
+const idOf = (sequence: number): { driver: number; sequence: number } => ({ driver: 7, sequence });
+
+export const step = {
+  prepare: (sequence: number, part: readonly Uint8Array[], flags = 0): Uint8Array =>
+    requestOf((w) => beginPrepare(w, { id: idOf(sequence), flags, mapVersion: 3 }, 9), part),
+  decide: (sequence: number, part: readonly Uint8Array[], flags = 0): Uint8Array =>
+    requestOf((w) => beginDecide(w, { id: idOf(sequence), flags, mapVersion: 3 }, [2, 5]), part),
+  finish: (sequence: number, isCommitted = true): Uint8Array =>
+    requestOf((w) => encodeFinish(w, idOf(sequence), isCommitted)),
+  resolve: (sequence: number): Uint8Array => requestOf((w) => encodeResolveTransaction(w, idOf(sequence))),
+  forget: (sequence: number): Uint8Array => requestOf((w) => encodeForget(w, [idOf(sequence)])),
+  read: (part: readonly Uint8Array[]): Uint8Array => requestOf((w) => beginCommand(w, Op.readPart), part),
+  validate: (stamp: Uint8Array): Uint8Array => Uint8Array.of(Op.validate, 0, 0, 0, ...stamp),
+  /** The guests are strings without an expiry. */
+  withGuests(guests: Record<string, string>, ownKeys: readonly string[], request: Uint8Array): Uint8Array {
+    const imports = Object.entries(guests).map(([key, value]) =>
+      requestOf((w) => encodeImportKey(w, 0, Buffer.from(key), Buffer.from(`\x01${'\0'.repeat(8)}${value}`))),
+    );
+    const keys = ownKeys.map((key) => ({ database: 0, bytes: Buffer.from(key) }));
+    return requestOf((w) => {
+      beginWithGuests(
+        w,
+        !isWriteOp(request[0] as number),
+        requestOf(() => undefined, imports),
+        keys,
+      );
+      w.bytes(request);
+    });
+  },
+};

@@ -1,0 +1,198 @@
+/** A shard's steps in a transaction across shards. */
+import { expect, test } from 'vitest';
+
+import { ByteWriter, Prng } from '../../../../src/base/index.js';
+import {
+  encodeEvict,
+  encodeSetBudget,
+  encodeSetReadOnly,
+  Footprint,
+  growthOf,
+  PartFlag,
+} from '../../../../src/kv/index.js';
+import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
+import { encoded, setRules } from '../rules/rule-driver.js';
+import { call, chunksOf, cmd, encodeEntry, KvDriver, loadedFrom, type Shown } from '../kv-driver.js';
+import { step } from './part-requests.js';
+
+const newShard = (): KvDriver => new KvDriver({ scripts: scriptRunner });
+
+test('a prepared part changes nothing, and locks the keys that it touched', () => {
+  const shard = newShard();
+  shard.run(cmd.set('a', '1'));
+  const script = evalCommand("return redis.call('INCR', ARGV[1])", [], ['undeclared']);
+  expect(shard.run(step.prepare(1, [call('incr', 'a'), script]))).toEqual([2n, '=:1\r\n']);
+  expect(shard.kv.lastVersion).toBe(1);
+  for (const write of [
+    cmd.set('a', 'x'),
+    call('mset', 'b', 1, 'undeclared', 2),
+    call('flushall'),
+    step.prepare(2, [cmd.get('a')]),
+    step.decide(3, [call('del', 'a')]),
+    evalCommand("redis.call('SET', 'b', 1) return redis.pcall('GET', 'a')"),
+  ])
+    expect(shard.run(write)).toBe('-locked');
+  expect([shard.read(cmd.get('a')), shard.read(call('dbsize')), shard.read(cmd.get('b'))]).toEqual([
+    '-locked',
+    '-locked',
+    null,
+  ]);
+  expect(shard.apply(step.finish(1), step.finish(1), cmd.get('a'), cmd.get('undeclared'))).toEqual([
+    'OK',
+    'OK',
+    '$2',
+    '$1',
+  ]);
+});
+
+test('reads share their locks', () => {
+  const shard = newShard();
+  const read = (sequence: number): Uint8Array => step.prepare(sequence, [cmd.get('a')], PartFlag.read);
+  expect(shard.apply(read(1), read(2), cmd.get('a'), step.finish(1), cmd.set('a', 'x'))).toEqual([
+    [null],
+    [null],
+    null,
+    'OK',
+    '-locked',
+  ]);
+  expect(shard.run(step.prepare(3, [cmd.set('b', 'x')], PartFlag.read))).toBe('-malformed');
+});
+
+test('a part that fails takes no lock and has no effect', () => {
+  const shard = newShard();
+  shard.apply(cmd.set('text', 'x'), setRules(1, { 'full:': { bytesMax: 1 } }));
+  const failures: [Uint8Array, Shown][] = [
+    [call('incr', 'text'), '-notInteger'],
+    [cmd.transaction([cmd.set('b', '1')], [['text', 99]]), null],
+    [evalCommand("return redis.pcall('SET', 'full:1', string.rep('x', 500))"), '-prefixFull'],
+    [evalCommand('return 1', [], [], { withText: false }), '-scriptMissing'],
+  ];
+  for (const [request, result] of failures) {
+    for (const make of [step.prepare, step.decide])
+      expect(shard.run(make(5, [cmd.set('a', '1'), request]))).toBe(result);
+  }
+  expect([
+    shard.read(cmd.get('a')),
+    shard.kv.transactions.hasLocks,
+    shard.kv.transactions.commits.size,
+  ]).toEqual([null, false, 0]);
+});
+
+test('the second run has the time and the random numbers of the first, and no limit refuses it', () => {
+  const shard = newShard();
+  const members = Array.from({ length: 50 }, (_, i) => `m${i}`);
+  shard.apply(call('sadd', 'set', ...members), call('set', 'short', 'v', 'px', 100));
+  const part = [
+    call('spop', 'set'),
+    call('persist', 'short'),
+    call('xadd', 'stream', '*', 'f', 'v'),
+    evalCommand("redis.call('SET', 'full:1', string.rep('x', 900))"),
+  ];
+  const [popped, persisted, id] = shard.run(step.prepare(1, part)) as string[];
+  expect(persisted).toBe(1n);
+  shard.nowMs += 60_000;
+  expect(shard.kv.encodeReap(shard.nowMs, 10, new ByteWriter())).toBe(0);
+  shard.apply(
+    cmd.set('other', 'write'),
+    encoded((w) => encodeEvict(w, [{ hash: shard.kv.hash(Buffer.from('set'), 0, 3), version: 1 }])),
+    setRules(1, { 'full:': { bytesMax: 1 } }),
+    encoded((w) => encodeSetBudget(w, { version: 1, bytesMax: 1, itemsMax: 1 })),
+    encoded((w) => encodeSetReadOnly(w, { version: 1, isOn: true, writer: 0 })),
+  );
+  shard.kv = loadedFrom(chunksOf(shard.kv), { scripts: scriptRunner });
+  expect(shard.run(step.finish(1))).toBe('OK');
+  const reads = [
+    call('sismember', 'set', popped?.slice(1) ?? ''),
+    call('scard', 'set'),
+    cmd.get('short'),
+    call('xrange', 'stream', '-', '+'),
+    call('strlen', 'full:1'),
+  ];
+  expect(reads.map((read) => shard.read(read))).toEqual([0n, 49n, '$v', [[id, ['$f', '$v']]], 900n]);
+});
+
+test('a prepared part has its memory reserved', () => {
+  const shard = newShard();
+  shard.run(step.prepare(1, [cmd.set('a', 'x'.repeat(1000))]));
+  const { charge } = shard.kv;
+  shard.run(step.finish(1));
+  expect([charge > 1000, shard.kv.charge]).toEqual([true, charge]);
+});
+
+test('whichever of resolve and decide comes first settles the outcome', () => {
+  const home = newShard();
+  expect(home.apply(step.decide(5, [call('incr', 'n')]), step.resolve(5))).toEqual([[1n], 1n]);
+  expect(home.apply(step.resolve(8), step.decide(8, [call('incr', 'n')]), step.resolve(8))).toEqual([
+    0n,
+    8n,
+    0n,
+  ]);
+  // The floor doesn't touch earlier commits.
+  expect(home.apply(step.resolve(5), step.decide(9, [call('incr', 'n')]))).toEqual([1n, [2n]]);
+  home.apply(step.forget(5), step.forget(9));
+  expect(home.kv.transactions.commits.size).toBe(0);
+});
+
+test('a read is valid until one of its keys changes, expires or is locked', () => {
+  const outcomeAfter = (change: (shard: KvDriver) => unknown): Shown => {
+    const shard = newShard();
+    shard.run(call('set', 'a', '1', 'px', 500));
+    const [, stamp] = shard.read(step.read([call('mget', 'a', 'absent')])) as string[];
+    change(shard);
+    return shard.read(step.validate(Buffer.from(stamp?.slice(1) ?? '', 'latin1')));
+  };
+  expect(outcomeAfter((shard) => shard.run(cmd.set('other', '1')))).toBe(1n);
+  expect(outcomeAfter((shard) => shard.apply(cmd.set('absent', '1'), call('del', 'absent')))).toBe(0n);
+  expect(outcomeAfter((shard) => shard.run(call('swapdb', 0, 1)))).toBe(0n);
+  expect(outcomeAfter((shard) => (shard.nowMs += 500))).toBe(0n);
+  expect(outcomeAfter((shard) => shard.run(step.prepare(1, [call('del', 'a')])))).toBe('-locked');
+});
+
+test('a script with guests may use only its declared keys', () => {
+  const shard = newShard();
+  const script = evalCommand("redis.call('SET', KEYS[1], 1) return redis.call('GET', 'other')", [
+    'own',
+    'guest',
+  ]);
+  expect(String(shard.run(step.decide(1, [step.withGuests({ guest: 'v' }, ['own'], script)])))).toContain(
+    'only use the keys that it declares',
+  );
+  expect(shard.read(call('dbsize'))).toBe(0n);
+});
+
+test('damaged steps neither throw nor make replicas differ', () => {
+  const prng = new Prng(1);
+  const moved = step.withGuests({ guest: 'value' }, ['list'], call('rename', 'list', 'guest'));
+  const samples = [
+    step.prepare(1, [
+      call('rpush', 'list', 'a', 'b'),
+      cmd.transaction([call('incr', 'n'), call('dbsize')], [['w', 0]]),
+    ]),
+    step.prepare(1, [moved], PartFlag.holdsLocks),
+    step.decide(2, [
+      call('rpush', 'list', 'c'),
+      moved,
+      evalCommand("return redis.call('GET', KEYS[1])", ['n']),
+    ]),
+    step.decide(1, []),
+    step.read([step.withGuests({ guest: 'value' }, ['n'], call('lcs', 'n', 'guest'))]),
+    step.validate(new Uint8Array(25)),
+    ...[step.finish(1), step.finish(1, false), step.forget(1), step.forget(2), step.resolve(1)],
+  ];
+  for (let round = 0; round < 150; round++) {
+    const [leader, follower] = [newShard(), newShard()];
+    for (let index = 1; index <= 40; index++) {
+      let request = prng.pick(samples).slice();
+      if (prng.below(8) === 0) request = request.subarray(0, 1 + prng.below(request.length));
+      else if (prng.below(2) === 0)
+        request[1 + prng.below(request.length - 1)] = prng.pick([0, 1, 2, 255, prng.below(256)]);
+      growthOf(request, 0, request.length);
+      new Footprint().read(leader.kv, request, 0, request.length);
+      const entry = encodeEntry(leader.nowMs + index, [request]);
+      leader.kv.apply(index, 1, entry, { onResult: () => undefined });
+      follower.kv.apply(index, 1, entry, null);
+      leader.kv.read(request, 0, request.length, 0, new ByteWriter());
+    }
+    expect(loadedFrom(chunksOf(follower.kv)).stateHash()).toBe(leader.kv.stateHash());
+  }
+});
