@@ -8,6 +8,7 @@
  * The model leaves out the comparison of counts and versions before the commit. With one key it would hide every mistake in
  * the copy, and the protocol must be correct without it.
  */
+import { searchStates, type SearchResult } from '../checks/state-search.js';
 
 export const RULES = {
   seal: 'a sealed source refuses the key',
@@ -40,12 +41,9 @@ export interface Bounds {
   readonly leaderChanges: number;
 }
 
-export interface Verdict {
-  readonly states: number;
+export interface Verdict extends SearchResult {
   /** The most hand-overs that were committed on any path. */
   readonly commits: number;
-  /** With a shortest path to it. */
-  readonly violation: { readonly what: string; readonly steps: readonly string[] } | null;
 }
 
 type Side = 0 | 1;
@@ -128,31 +126,18 @@ const INITIAL: State = {
 /** Visits every state within the bounds, breadth first. */
 export function checkModel(bounds: Bounds, without: Rule | null = null): Verdict {
   const model = new Model(bounds, without);
-  interface Path {
-    readonly step: string;
-    readonly before: Path | null;
-  }
-  const seen = new Set([keyOf(INITIAL)]);
   let commits = 0;
-  for (let level: [State, Path | null][] = [[INITIAL, null]]; level.length > 0;) {
-    const nextLevel: typeof level = [];
-    for (const [state, path] of level) {
-      const what = model.violationIn(state);
-      if (what !== null) {
-        const steps: string[] = [];
-        for (let at = path; at !== null; at = at.before) steps.unshift(at.step);
-        return { states: seen.size, commits, violation: { what, steps } };
-      }
+  const result = searchStates({
+    initial: INITIAL,
+    keyOf,
+    visit(state, emit) {
       const owners = state.epochs.map(({ owner }) => owner);
       commits = Math.max(commits, owners.filter((owner, i) => owner !== (owners[i - 1] ?? 0)).length);
-      model.successors(state, (step, next) => {
-        const { size } = seen;
-        if (seen.add(keyOf(next)).size > size) nextLevel.push([next, { step, before: path }]);
-      });
-    }
-    level = nextLevel;
-  }
-  return { states: seen.size, commits, violation: null };
+      model.successors(state, emit);
+      return model.violationIn(state);
+    },
+  });
+  return { ...result, commits };
 }
 
 /** All numbers are small, so each takes one character. */
