@@ -23,6 +23,7 @@ import { nodeUnderTest } from './worlds/node-under-test.js';
 import { runSimulation, type RunOptions, type RunReport } from './random-runs/run.js';
 import { shrink } from './random-runs/shrink.js';
 import { describeSwarm } from './random-runs/swarm.js';
+import { TRANSACTION_RUNS } from './transactions/runs.js';
 import { traceCommand } from './trace/command.js';
 
 const STEPS_DEFAULT = 600;
@@ -37,6 +38,7 @@ const HELP = `npm run sim -- [options]
   --steps M         operations acknowledged before the faults of a run end (default ${STEPS_DEFAULT}, at least 200)
   --kinds LIST      only these kinds of fault: ${FAULT_KINDS.join(' ')}
   --hand-overs KIND runs that are full of hand-overs: ${Object.keys(HAND_OVER_RUNS).join(' ')}
+  --transactions KIND  runs that are full of transactions across shards: ${Object.keys(TRANSACTION_RUNS).join(' ')}
   --faults LIST     of the faults that a seed plans only these numbers
   --shrink SECONDS  how long to look for the few faults that a failure takes (default ${SHRINK_SECONDS_DEFAULT}, 0: not at all)
   --break RULE      plant a bug on purpose: ${[...BREAK_RULES, ...KV_BUGS, ...CLIENT_BUGS].join(' ')}
@@ -53,6 +55,7 @@ interface Options {
   readonly kinds: readonly FaultKind[] | null;
   readonly faults: ReadonlySet<number> | null;
   readonly handOvers: keyof typeof HAND_OVER_RUNS | null;
+  readonly transactions: keyof typeof TRANSACTION_RUNS | null;
   readonly shrinkSeconds: number;
   readonly breakRule: BreakRule | KvBug | ClientBug | null;
   readonly historyFile: string | null;
@@ -77,7 +80,9 @@ function main(): number {
   const batch = new Batch();
   playAll(options, batch);
   // A batch of a few kinds, or of planted bugs, need not have seen everything.
-  const isWhole = (options.kinds ?? options.faults ?? options.breakRule ?? options.handOvers) === null;
+  const isWhole =
+    (options.kinds ?? options.faults ?? options.breakRule ?? options.handOvers ?? options.transactions) ===
+    null;
   const shortcomings = isWhole ? batch.shortcomings() : [];
   for (const line of shortcomings) console.log(`batch: ${line}`);
   console.log(batch.totalsLine());
@@ -121,6 +126,7 @@ function runOptions(options: Options, seed: number, faults: ReadonlySet<number> 
   const tested = {
     ...whatIsTested(options.breakRule),
     ...(options.handOvers && HAND_OVER_RUNS[options.handOvers]),
+    ...(options.transactions && TRANSACTION_RUNS[options.transactions]),
   };
   return {
     seed,
@@ -179,6 +185,7 @@ function repeatLine(seed: number, options: Options, faults: ReadonlySet<number> 
   const words = ['npm run sim --', `--seed ${seed}`, '--runs 1', `--steps ${steps}`];
   if (kinds !== null) words.push(`--kinds ${kinds.join(',')}`);
   if (options.handOvers !== null) words.push(`--hand-overs ${options.handOvers}`);
+  if (options.transactions !== null) words.push(`--transactions ${options.transactions}`);
   if (breakRule !== null) words.push(`--break ${breakRule}`);
   if (faults !== null) words.push(`--faults ${faults.size === 0 ? 'none' : [...faults].join(',')}`);
   return words.join(' ');
@@ -194,6 +201,7 @@ function parseOptions(): Options | null {
       kinds: { type: 'string' },
       faults: { type: 'string' },
       'hand-overs': { type: 'string' },
+      transactions: { type: 'string' },
       shrink: { type: 'string' },
       break: { type: 'string' },
       history: { type: 'string' },
@@ -214,7 +222,8 @@ function parseOptions(): Options | null {
     minutes: values.minutes === undefined ? 0 : integer('--minutes', values.minutes, 1),
     kinds: values.kinds === undefined ? null : values.kinds.split(',').map(faultKind),
     faults: values.faults === undefined ? null : faultNumbers(values.faults),
-    handOvers: values['hand-overs'] === undefined ? null : handOverRun(values['hand-overs']),
+    handOvers: kindOfRun('--hand-overs', values['hand-overs'], HAND_OVER_RUNS),
+    transactions: kindOfRun('--transactions', values.transactions, TRANSACTION_RUNS),
     shrinkSeconds: integer('--shrink', values.shrink ?? String(SHRINK_SECONDS_DEFAULT), 0),
     breakRule,
     historyFile: values.history ?? null,
@@ -227,9 +236,14 @@ function faultKind(name: string): FaultKind {
   throw new Error(`--kinds: expected some of ${FAULT_KINDS.join(',')}, not ${name}`);
 }
 
-function handOverRun(name: string): keyof typeof HAND_OVER_RUNS {
-  if (Object.hasOwn(HAND_OVER_RUNS, name)) return name as keyof typeof HAND_OVER_RUNS;
-  throw new Error(`--hand-overs: expected one of ${Object.keys(HAND_OVER_RUNS).join(', ')}, not ${name}`);
+function kindOfRun<Runs extends object>(
+  option: string,
+  name: string | undefined,
+  runs: Runs,
+): keyof Runs | null {
+  if (name === undefined) return null;
+  if (Object.hasOwn(runs, name)) return name as keyof Runs;
+  throw new Error(`${option}: expected one of ${Object.keys(runs).join(', ')}, not ${name}`);
 }
 
 function faultNumbers(text: string): Set<number> {

@@ -26,6 +26,9 @@ export interface ShardFacts {
   readonly isPrepared: boolean;
   readonly hasReceived: boolean;
   readonly hasStrays: boolean;
+  /** Of transactions across shards. */
+  readonly preparedParts: number;
+  readonly commitRecords: number;
 }
 
 export function factsOf(machine: object): ShardFacts | null {
@@ -38,6 +41,8 @@ export function factsOf(machine: object): ShardFacts | null {
     isPrepared,
     hasReceived: receivedCount > 0,
     hasStrays: strays.keyCount > 0,
+    preparedParts: state.transactions.prepared.size,
+    commitRecords: state.transactions.commits.size,
   };
 }
 

@@ -68,6 +68,7 @@ export const MARKS = [
   'collection_checked',
   'collection_scan_continued',
   'database_flushed',
+  'cross_shard_request',
   ...STEPS.map((step) => `hand_over_${step}` as const),
   ...STEPS.map((step) => `struck_${step}` as const),
 ] as const;

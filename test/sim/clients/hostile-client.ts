@@ -29,12 +29,19 @@ interface SentRequest extends HostileRequest {
   missingReplies: number;
 }
 
-export function createHostileClients(world: ClientWorld, prng: Prng, marks: Marks): SimHostileClient[] {
+/** `spansShards`: the keys of one set are in two shards. */
+export function createHostileClients(
+  world: ClientWorld,
+  prng: Prng,
+  marks: Marks,
+  spansShards: boolean,
+): SimHostileClient[] {
   return Array.from({ length: KEY_SETS }, (_, set) => {
     const increments = new Increments();
+    const keys = keySet(set, spansShards && set === 0);
     return Array.from(
       { length: CLIENTS_PER_KEY_SET },
-      (_, i) => new SimHostileClient(world, prng.stream(`${set} ${i}`), marks, keySet(set), increments),
+      (_, i) => new SimHostileClient(world, prng.stream(`${set} ${i}`), marks, keys, increments),
     );
   }).flat();
 }

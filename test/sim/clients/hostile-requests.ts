@@ -1,5 +1,5 @@
 /**
- * What hostile clients send (hostile-client.ts). Each set of keys has a hash tag and two databases of its own, and holds:
+ * What hostile clients send (hostile-client.ts). Each set of keys has two databases of its own, and holds:
  *
  * - two counters. Every request that succeeds increments both or neither, with a long computation in between.
  * - a value that is large enough to be edited in place. Only requests that must fail set any of its bits.
@@ -32,13 +32,14 @@ export interface HostileRequest {
   readonly expected: 'increment' | 'read' | RegExp;
 }
 
-export function keySet(number: number): KeySet {
+/** `spansShards`: the second counter has another hash tag than the other keys. */
+export function keySet(number: number, spansShards: boolean): KeySet {
   const tag = `{hostile${number}}`;
   return {
     database: 2 + 2 * number,
     spareDatabase: 3 + 2 * number,
     first: `${tag}first`,
-    second: `${tag}second`,
+    second: spansShards ? 'second' : `${tag}second`,
     large: `${tag}large`,
     poison: `${tag}poison`,
     expiring: `${tag}expiring`,
@@ -158,7 +159,6 @@ export function drawRequest(prng: Prng, keys: KeySet): HostileRequest {
       expected: OVER_BUDGET,
     }),
     () => ({
-      // The other shards run their parts, on databases that are empty there.
       name: 'transaction over budget that flushes and swaps',
       commands: multi(
         ...damage,
@@ -166,7 +166,8 @@ export function drawRequest(prng: Prng, keys: KeySet): HostileRequest {
         ...damage,
         script(ENDLESS),
       ),
-      expected: ANY_ERROR,
+      // A command on all keys can't share a transaction with a script across shards.
+      expected: second.startsWith('{') ? ANY_ERROR : /^(ERR|CROSSSLOT) /,
     }),
   ])();
 }

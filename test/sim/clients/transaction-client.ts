@@ -23,9 +23,9 @@ const AFTER_FAILURE_MS = 120;
 /** Nothing was applied after these; `ERR` is what a cluster answers that is too old for transactions. */
 const DEFINITE = /^(TRYAGAIN|CLUSTERDOWN|LOADING|OOM|MISCONF|EXECABORT|ERR '[a-z]+' is served once) ?/;
 
-/** Whether a key belongs to these clients. */
+/** Whether a key belongs to these clients, or to those across shards (transactions/). */
 export function isTransactionKey(key: string): boolean {
-  return key.startsWith('{transactions}');
+  return key.startsWith('{transactions}') || key.startsWith('tx:');
 }
 
 export class TransactionViolation extends Error {

@@ -33,17 +33,13 @@ export class LateCommands {
     const plan = state === null ? undefined : openHandOver(state);
     if (plan?.handOver.phase !== 'copying' || !this.prng.chance(CHANCE)) return;
     const handOver = { ...plan.handOver, epoch: plan.handOver.epoch - 1 };
-    this.submitTo(META_GROUP, encodeHandOverStep({ ...plan, handOver }, 'commit'));
+    submitTo(this.world, META_GROUP, encodeHandOverStep({ ...plan, handOver }, 'commit'));
   }
 
   private onEntry(group: GroupId, data: Uint8Array): void {
-    if (group === META_GROUP || data.length === 0) return;
+    if (group === META_GROUP) return;
     const { prng } = this;
-    const entry = new ByteReader(data);
-    // The entry's version and time.
-    entry.skip(9);
-    for (let left = entry.u32(); left > 0; left--) {
-      const command = entry.view(entry.u32());
+    for (const command of commandsOf(data)) {
       if (!OPS.includes(command[0])) continue;
       const known = this.applied.get(group) ?? [];
       if (known.some((each) => equalBytes(each, command))) continue;
@@ -52,20 +48,31 @@ export class LateCommands {
       if (!prng.chance(CHANCE)) continue;
       // The oldest comes last, so that no newer one could repair its damage.
       for (const late of recent.toReversed())
-        this.world.loop.schedule(WORLD, 0, () => this.submitTo(group, late));
+        this.world.loop.schedule(WORLD, 0, () => submitTo(this.world, group, late));
     }
   }
+}
 
-  private submitTo(group: GroupId, command: Uint8Array): void {
-    const { cluster, loop } = this.world;
-    for (const { life } of cluster.leaders(group)) {
-      if (life === null) continue;
-      const { clusterNode } = life.node as unknown as { readonly clusterNode: { readonly host: Host } };
-      loop.schedule(life.owner, 0, () =>
-        clusterNode.host
-          .replica(group)
-          ?.submitWrite(command, 0, command.length, IGNORE, 0, CommandFlag.alone),
-      );
-    }
+/** The commands of a shard's log entry. */
+export function commandsOf(data: Uint8Array): Uint8Array[] {
+  if (data.length === 0) return [];
+  const entry = new ByteReader(data);
+  // The entry's version and time.
+  entry.skip(9);
+  return Array.from({ length: entry.u32() }, () => entry.view(entry.u32()));
+}
+
+/** Gives a command directly to the group's leader, and ignores its result. */
+export function submitTo(
+  { cluster, loop }: Pick<FaultWorld, 'cluster' | 'loop'>,
+  group: GroupId,
+  command: Uint8Array,
+): void {
+  for (const { life } of cluster.leaders(group)) {
+    if (life === null) continue;
+    const { clusterNode } = life.node as unknown as { readonly clusterNode: { readonly host: Host } };
+    loop.schedule(life.owner, 0, () =>
+      clusterNode.host.replica(group)?.submitWrite(command, 0, command.length, IGNORE, 0, CommandFlag.alone),
+    );
   }
 }

@@ -24,7 +24,7 @@ const UPGRADE_STEPS = 300;
 const CORE_STEPS = 20_000;
 const FAILURE_SHOWN_MAX = 200;
 
-type Play = (seed: number) => Played;
+type Play = (seed: number) => Played | Promise<Played>;
 
 /** Only what the arena needs is loaded: most of them need little of the tree, and loading takes longer than a run. */
 async function open(arena: ArenaOptions): Promise<Play> {
@@ -62,6 +62,10 @@ async function open(arena: ArenaOptions): Promise<Play> {
       const { WITNESS_SCENARIOS } = await import('./witness-arena.js');
       return throwing(WITNESS_SCENARIOS[arena.scenario]);
     }
+    case 'transaction': {
+      const { TRANSACTION_SCENARIOS } = await import('../transactions/scenarios.js');
+      return throwing(TRANSACTION_SCENARIOS[arena.scenario]);
+    }
     case 'births': {
       const { runBirthsArena } = await import('./births-arena.js');
       return throwing(runBirthsArena);
@@ -73,10 +77,10 @@ async function open(arena: ArenaOptions): Promise<Play> {
   }
 }
 
-function throwing(run: (seed: number) => void): Play {
-  return (seed) => {
+function throwing(run: (seed: number) => void | Promise<void>): Play {
+  return async (seed) => {
     try {
-      run(seed);
+      await run(seed);
       return { seed, caught: null, failure: null };
     } catch (error) {
       return { seed, caught: judgeThrown(error), failure: String(error) };
@@ -88,7 +92,7 @@ async function main(): Promise<void> {
   const attempt = JSON.parse(process.argv[2] ?? '') as Attempt;
   const play = await open(attempt.arena);
   for (const seed of attempt.seeds) {
-    const played = play(seed);
+    const played = await play(seed);
     const failure = played.failure?.slice(0, FAILURE_SHOWN_MAX) ?? null;
     process.stdout.write(`${JSON.stringify({ ...played, failure })}\n`);
     if (played.caught !== null && !attempt.all) return;

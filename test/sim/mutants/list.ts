@@ -9,6 +9,7 @@ import { HAND_OVER_MUTANTS } from './hand-over-mutants.js';
 import type { Mutant } from './mutant.js';
 import { NODE_MUTANTS } from './node-mutants.js';
 import { TIER_MUTANTS } from './tier-mutants.js';
+import { TRANSACTION_MUTANTS } from './transaction-mutants.js';
 import { UPGRADE_MUTANTS } from './upgrade-mutants.js';
 import { WITNESS_MUTANTS } from './witness-mutants.js';
 import { WORK_MUTANTS } from './work-mutants.js';
@@ -23,6 +24,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...NODE_MUTANTS,
   ...FEED_MUTANTS,
   ...TIER_MUTANTS,
+  ...TRANSACTION_MUTANTS,
   ...UPGRADE_MUTANTS,
   ...WITNESS_MUTANTS,
   ...WORK_MUTANTS,

@@ -13,11 +13,13 @@
  *   births replicas of one node that come and go, with restarts (`births-arena.ts`)
  *   disk   the log store alone on a lying disk (`disk-arena.ts`)
  *   witness whole nodes in directed scenarios, in which a read is forwarded to a deposed leader (`witness-arena.ts`)
+ *   transaction whole nodes in directed scenarios, with a fault at one step of a transaction across shards (`transactions/scenarios.ts`)
  */
 import type { FaultKind } from '../faults/fault-plan.js';
 import type { Swarm } from '../random-runs/swarm.js';
 import type { GroupProfile } from '../../support/loop/group-chaos.js';
 import type { ChaosProfile } from '../../support/raft/chaos-schedules.js';
+import type { TRANSACTION_SCENARIOS } from '../transactions/scenarios.js';
 import type { WitnessScenario } from './witness-arena.js';
 
 export type ArenaOptions =
@@ -31,6 +33,7 @@ export type ArenaOptions =
   | { readonly kind: 'group'; readonly profile: GroupProfile }
   | { readonly kind: 'upgrade' }
   | { readonly kind: 'witness'; readonly scenario: WitnessScenario }
+  | { readonly kind: 'transaction'; readonly scenario: keyof typeof TRANSACTION_SCENARIOS }
   | { readonly kind: 'births' }
   | { readonly kind: 'disk' };
 

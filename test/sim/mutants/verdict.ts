@@ -62,6 +62,10 @@ const RULES_BROKEN = [
 /** The same for the arenas whose checkers throw a rule. */
 export function judgeThrown(error: unknown): Catch | null {
   if (!(error instanceof Error)) return null;
+  // A scenario's own expectation. The product's assertions are InvariantErrors.
+  if (error.name === 'AssertionError')
+    return { checker: 'scenario', what: error.message.replace(/\s+/g, ' ').slice(0, WHAT_SHOWN_MAX) };
+  if (error.name === 'TransactionViolation') return judgeNodeRun(String(error));
   if (!RULES_BROKEN.includes(error.name)) return null;
   const { rule } = error as Error & { readonly rule: string };
   return { checker: rule, what: error.message.slice(0, WHAT_SHOWN_MAX) };

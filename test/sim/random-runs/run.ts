@@ -35,6 +35,8 @@ import { SdkCounters, SimSdkClient, type CreateEngine, type SdkWorld } from '../
 import { drawSwarm, isHandOver, NETWORK_PROFILES, type Swarm } from './swarm.js';
 import { ShardVerification } from '../checks/verify-shards.js';
 import { ALL_KEYS, PROBES } from '../clients/workload.js';
+import type { SimWorkloadClient } from '../transactions/client.js';
+import { CrossShardClients, whatIsUnfinished } from '../transactions/cross-shard-clients.js';
 import { SimCluster, type CreateSimNode } from '../world/cluster.js';
 import { SimLoop } from '../world/loop.js';
 import { SimNetwork } from '../world/network.js';
@@ -175,6 +177,7 @@ class Run {
   private readonly hostileClients: SimHostileClient[] = [];
   private readonly collectionClients: SimCollectionClient[] = [];
   private readonly keyspaceClients: SimKeyspaceClient[] = [];
+  private crossShard: CrossShardClients | null = null;
   private readonly tally = new TransactionTally();
   private readonly sdk = new SdkCounters();
   private readonly marks = new Marks();
@@ -263,13 +266,17 @@ class Run {
     if (this.swarm.hasRules)
       this.ruleClients.push(new SimRuleClient(world, this.cluster, prng.stream('rules'), this.swarm.hasTier));
     if (this.swarm.hasHostileClients)
-      this.hostileClients.push(...createHostileClients(world, prng.stream('hostile'), this.marks));
+      this.hostileClients.push(
+        ...createHostileClients(world, prng.stream('hostile'), this.marks, this.swarm.hasCrossShardClients),
+      );
     for (const name of this.swarm.hasCollections ? ['collections0', 'collections1'] : [])
       this.collectionClients.push(
         new SimCollectionClient(world, prng.stream(name), this.marks, name, !this.swarm.hasTier),
       );
     if (this.swarm.kinds.some(isHandOver) && this.swarm.memory === null)
       this.keyspaceClients.push(new SimKeyspaceClient(world, prng.stream('keyspace'), this.marks));
+    if (this.swarm.hasCrossShardClients)
+      this.crossShard = new CrossShardClients(world, prng.stream('cross-shard'), this.swarm.memory !== null);
   }
 
   play(): void {
@@ -283,12 +290,14 @@ class Run {
     this.until(RECOVERY_MS_MAX, () => verification.missing());
     this.until(RECOVERY_MS_MAX, () => whatIsMissing(this.cluster));
     this.until(RECOVERY_MS_MAX, () => this.feeds.missing());
+    this.crossShard?.lists.check();
     this.checkHistory();
   }
 
   report(failure: string | null, checker: string): RunReport {
     this.cluster.endRun();
     this.marks.hit('outcome_unknown', this.history.unknown);
+    this.marks.hit('cross_shard_request', this.crossShard?.acknowledged ?? 0);
     this.marks.hit('stale_frame', this.network.counters.framesStale);
     for (const [code, count] of this.sdk.codes)
       if (code.endsWith('OVERLOADED')) this.marks.hit('overloaded', count);
@@ -378,6 +387,7 @@ class Run {
     this.until(PLANS_MS_MAX, () => whatIsPlanned(this.cluster) ?? this.whoIsRemoved());
     this.until(PLANS_MS_MAX, () => whatIsLeftOver(this.checkers));
     this.until(RECOVERY_MS_MAX, () => this.orphans.missing());
+    this.until(RECOVERY_MS_MAX, () => whatIsUnfinished(this.checkers));
     this.until(RECOVERY_MS_MAX, () => whatIsMissing(this.cluster));
     this.until(RECOVERY_MS_MAX, () => whatIsAwake(this.cluster));
     this.expectRest();
@@ -445,6 +455,7 @@ class Run {
     | SimHostileClient
     | SimCollectionClient
     | SimKeyspaceClient
+    | SimWorkloadClient
   )[] {
     return [
       ...this.scanners,
@@ -453,6 +464,7 @@ class Run {
       ...this.hostileClients,
       ...this.collectionClients,
       ...this.keyspaceClients,
+      ...(this.crossShard?.clients ?? []),
     ];
   }
 

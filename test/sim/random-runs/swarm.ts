@@ -32,6 +32,8 @@ export interface Swarm {
   readonly hasHostileClients: boolean;
   /** Whether more clients work on lists, hashes, sets, sorted sets and streams. */
   readonly hasCollections: boolean;
+  /** Whether more clients send transactions across shards. */
+  readonly hasCrossShardClients: boolean;
   /** Longest pause of a client between two requests. */
   readonly thinkMsMax: number;
   readonly network: NetworkProfile;
@@ -86,6 +88,7 @@ const TIER_ON = 0.2;
 const PAUSES_ON = 0.3;
 const HOSTILE_ON = 0.4;
 const COLLECTIONS_ON = 0.3;
+const CROSS_SHARD_ON = 0.3;
 const UNSYNCED = 0.1;
 /** How early a key may go says less in such runs. */
 const CLOCKS_STEP_ON = 0.2;
@@ -148,6 +151,7 @@ export function drawSwarm(prng: Prng, only: readonly FaultKind[] | null, fixed: 
     hasPauses: only === null && prng.chance(PAUSES_ON),
     hasHostileClients: only === null && prng.chance(HOSTILE_ON),
     hasCollections: only === null && prng.chance(COLLECTIONS_ON),
+    hasCrossShardClients: only === null && prng.stream('cross-shard').chance(CROSS_SHARD_ON),
     copySpeed: prng.stream('copy speed').pick(['40kb', '200kb', '32mb']),
     ...fixed,
   };
@@ -234,6 +238,7 @@ export function describeSwarm(swarm: Swarm): string {
     ...(swarm.hasPauses ? ['requests pause'] : []),
     ...(swarm.hasHostileClients ? ['hostile clients'] : []),
     ...(swarm.hasCollections ? ['collections'] : []),
+    ...(swarm.hasCrossShardClients ? ['transactions across shards'] : []),
     ...(swarm.kinds.some(isHandOver) ? [`hand-overs copy ${swarm.copySpeed}/s`] : []),
     ...(swarm.sync ? [] : ['without fsync']),
     `weak disk ${weak}${swarm.isWeakLeftOut ? ' (left out at the end)' : ''}`,

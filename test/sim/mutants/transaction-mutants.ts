@@ -1,0 +1,215 @@
+/** The rules of transactions across shards (docs/decisions/0116-transactions-across-shards.md), each broken in one place. */
+import { TRANSACTION_RUNS } from '../transactions/runs.js';
+import type { TRANSACTION_SCENARIOS } from '../transactions/scenarios.js';
+import type { ArenaOptions, Edit, Mutant } from './mutant.js';
+
+/** Many conflicts, and hardly any other client. */
+const BUSY = {
+  kind: 'node',
+  faults: ['transfer'],
+  swarm: {
+    ...TRANSACTION_RUNS.crashes.swarm,
+    shards: 4,
+    clients: { resp: 1, sdk: 0, scanners: 0 },
+    network: 'uneven',
+    thinkMsMax: 40,
+    faultsPerSecond: 0.5,
+  },
+} satisfies ArenaOptions;
+const CRASHES: ArenaOptions = {
+  ...BUSY,
+  faults: ['crash', 'one_way', 'pause'],
+  swarm: { ...BUSY.swarm, faultsPerSecond: 2 },
+};
+
+function scenario(name: keyof typeof TRANSACTION_SCENARIOS): ArenaOptions {
+  return { kind: 'transaction', scenario: name };
+}
+
+const LOCK_TABLE = 'src/kv/transactions/lock-table.ts';
+const PARTS = 'src/kv/transactions/parts.ts';
+const FOOTPRINT = 'src/kv/transactions/footprint.ts';
+const DRIVER = 'src/gateway/transactions/driver.ts';
+const RESOLVER = 'src/gateway/transactions/resolver.ts';
+const HAND_OVER_COMMANDS = 'src/kv/requests/hand-over-commands.ts';
+const BLOCKS = { file: LOCK_TABLE, find: 'return holders >= (isRead ? WRITER : 1);' };
+
+/** No outcome may depend on when a leader resolves a lock. Doing it at once makes the race with the driver common. */
+const EAGER_RESOLVE: Edit = {
+  file: RESOLVER,
+  find: 'RESOLVE_AFTER_MS = 1500;',
+  replace: 'RESOLVE_AFTER_MS = 0;',
+};
+
+export const TRANSACTION_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'reads-ignore-locks',
+    rule: 'a read waits for a write lock',
+    arena: BUSY,
+    ...BLOCKS,
+    replace: 'return !isRead && holders >= 1;',
+  },
+  {
+    name: 'writes-ignore-locks',
+    rule: 'a write waits for a lock',
+    arena: BUSY,
+    ...BLOCKS,
+    replace: 'return isRead && holders >= WRITER;',
+  },
+  {
+    name: 'no-shared-locks',
+    rule: 'a read that locks keeps writers out',
+    arena: BUSY,
+    ...BLOCKS,
+    replace: 'return holders >= WRITER;',
+  },
+  {
+    name: 'apply-ignores-locks',
+    rule: "apply checks locks, for the keys that a script doesn't declare",
+    arena: BUSY,
+    file: 'src/kv/commands/command-context.ts',
+    find: 'else if (state.transactions.hasLocks) this.checkLock(bytes, start, end);',
+    replace: '',
+  },
+  {
+    name: 'lane-overtakes',
+    rule: 'a command that waits for a lock holds up the later ones of its connection',
+    arena: scenario('othersPass'),
+    file: 'src/group/lock-queue.ts',
+    find: 'if (lane !== NO_LANE) backlogs.set(lane, 1);',
+    replace: '',
+  },
+  {
+    name: 'no-validation',
+    rule: 'a read without locks checks that its keys have not changed',
+    arena: BUSY,
+    file: PARTS,
+    find: 'hasExpired || hasChanged ? 0 : 1',
+    replace: 'hasExpired ? 0 : 1',
+  },
+  {
+    name: 'no-floor',
+    rule: 'the home refuses a decide after it has answered a resolve',
+    arena: BUSY,
+    file: PARTS,
+    find: 'if (!isCommitted) transactions.raiseFloor(id.sequence);',
+    replace: '',
+    without: [EAGER_RESOLVE],
+  },
+  {
+    name: 'resolve-misses-commit',
+    rule: 'resolve finds the commit',
+    arena: BUSY,
+    file: PARTS,
+    find: 'putInt(out, isCommitted ? 1 : 0);',
+    replace: 'putInt(out, 0);',
+    without: [EAGER_RESOLVE],
+  },
+  {
+    name: 'abort-applies',
+    rule: 'an aborted part has no effect',
+    arena: BUSY,
+    file: PARTS,
+    find: 'if (prepared !== undefined && isCommitted)',
+    replace: 'if (prepared !== undefined)',
+  },
+  {
+    name: 'time-releases-lock',
+    rule: 'time alone never releases a lock',
+    arena: scenario('homeLosesMajority'),
+    file: RESOLVER,
+    find: 'if (this.isRetired(home, mapVersion)) finish(false);',
+    replace:
+      'if (this.isRetired(home, mapVersion) || this.deps.now() > watched.sinceMs + 30_000) finish(false);',
+  },
+  {
+    name: 'nobody-resolves',
+    rule: 'a participant resolves the locks of a dead driver',
+    arena: scenario('driverDies'),
+    file: RESOLVER,
+    find: 'if (watched !== null) this.resolve(watched, part);',
+    replace: '',
+  },
+  {
+    name: 'home-never-finishes',
+    rule: "the home completes a dead driver's commit",
+    arena: scenario('driverDies'),
+    file: RESOLVER,
+    find: 'if (watched !== null) this.finishAll(watched, record);',
+    replace: '',
+  },
+  {
+    name: 'forget-early',
+    rule: 'the home forgets a commit only after all participants have finished',
+    arena: scenario('homeMerges'),
+    file: RESOLVER,
+    find: 'if (shards.length === 0) forget();',
+    replace: 'if (shards.length >= 0) forget();',
+  },
+  {
+    name: 'unknown-aborts',
+    rule: "a driver doesn't abort while its decide may have been applied",
+    arena: CRASHES,
+    file: DRIVER,
+    find: "mayHaveRun(answer)) return { kind: 'done', result: answer };",
+    replace: "mayHaveRun(answer)) return this.abort(id, locked, { kind: 'done', result: answer });",
+  },
+  {
+    name: 'parallel-attempt-waits',
+    rule: 'only an attempt that goes by ascending shard id waits',
+    arena: scenario('oppositeOrders'),
+    file: DRIVER,
+    find: 'const prepareHead = waits ?',
+    replace: 'const prepareHead = isFirst ?',
+  },
+  {
+    name: 'finish-at-present-time',
+    rule: 'a part runs again at the time of its prepare',
+    arena: scenario('readOnly'),
+    file: PARTS,
+    find: 'yield* this.runAt(prepared, new CommittedKeys',
+    replace: 'yield* this.runAt(this.now(), new CommittedKeys',
+  },
+  {
+    name: 'finish-refused',
+    rule: 'no limit refuses a committed part',
+    arena: scenario('readOnly'),
+    file: PARTS,
+    find: 'state.readOnly.isOn && !c.ignoresLimits && ',
+    replace: 'state.readOnly.isOn && ',
+  },
+  {
+    name: 'locked-key-evicted',
+    rule: 'expiry and eviction skip locked keys',
+    arena: { kind: 'node', ...TRANSACTION_RUNS.full },
+    file: 'src/kv/state/shard-state.ts',
+    find: 'if (this.transactions.isLocked(item.hash)) return false;',
+    replace: '',
+    without: [
+      {
+        file: 'src/kv/requests/internal-commands.ts',
+        find: '!state.transactions.isLocked(found.hash) &&',
+        replace: '',
+      },
+    ],
+  },
+  {
+    name: 'seal-ignores-locks',
+    rule: 'a seal waits for all locks',
+    arena: scenario('participantMerges'),
+    file: HAND_OVER_COMMANDS,
+    find: 'if (!handOver.isSealed && state.transactions.hasLocks) throw LOCK_CONFLICT;',
+    replace: '',
+    without: [
+      { file: FOOTPRINT, find: 'this.isWholeShard = op === Op.seal;', replace: 'this.isWholeShard = false;' },
+    ],
+  },
+  {
+    name: 'retire-with-commits',
+    rule: 'a merged home is retired only without commit records',
+    arena: scenario('homeMerges'),
+    file: HAND_OVER_COMMANDS,
+    find: 'prepared.size + commits.size',
+    replace: 'prepared.size',
+  },
+];

@@ -1,0 +1,22 @@
+/** Transactions across shards under random faults and hand-overs, with all checks of a run (transactions/runs.ts). */
+import { expect, test } from 'vitest';
+import { seedsToPlay } from '../../support/runner/run-length.js';
+import { TRANSACTION_RUNS } from '../transactions/runs.js';
+import { nodeUnderTest } from '../worlds/node-under-test.js';
+import { runSimulation } from './run.js';
+
+test.each(['crashes', 'moving', 'full'] as const)(
+  'E230 transactions across shards keep their sums, form no cycle, and leave no lock: %s',
+  (name) => {
+    for (let seed = 1; seed <= seedsToPlay(1, 60); seed++) {
+      const report = runSimulation({
+        seed,
+        steps: 200,
+        createNode: nodeUnderTest(null),
+        ...TRANSACTION_RUNS[name],
+      });
+      expect(report.failure, `npm run sim -- --transactions ${name} --seed ${seed} --steps 200`).toBe(null);
+      expect(report.marks.get('cross_shard_request')).toBeGreaterThan(0);
+    }
+  },
+);

@@ -1,0 +1,42 @@
+/** Kinds of random run that are full of transactions across shards. `npm run sim -- --transactions NAME` plays them. */
+import type { FaultKind } from '../faults/fault-plan.js';
+import type { Swarm } from '../random-runs/swarm.js';
+
+interface TransactionRun {
+  /** null draws from all kinds. */
+  readonly faults: readonly FaultKind[] | null;
+  readonly swarm: Partial<Swarm>;
+}
+
+const BUSY = {
+  hasCrossShardClients: true,
+  clients: { resp: 1, sdk: 2, scanners: 0 },
+  transactionClients: 0,
+  hasCollections: false,
+  thinkMsMax: 60,
+  memory: null,
+} as const;
+
+export const TRANSACTION_RUNS = {
+  any: { faults: null, swarm: { hasCrossShardClients: true } },
+  /** Drivers and leaders die, stall and are cut off. */
+  crashes: {
+    faults: ['crash', 'crash', 'pause', 'isolate_leader', 'one_way', 'transfer', 'bad_network'],
+    swarm: { ...BUSY, nodes: 3, faultsPerSecond: 2.5 },
+  },
+  /** Shards split and merge all the time. */
+  moving: {
+    faults: ['hand_over', 'hand_over', 'hand_over', 'hand_over', 'strike_hand_over', 'transfer'],
+    swarm: { ...BUSY, faultsPerSecond: 5 },
+  },
+  /** Parts pause, exceed their budgets, and use keys that are on disk or under rules. */
+  hostile: {
+    faults: ['crash', 'long_crash', 'transfer', 'hand_over'],
+    swarm: { ...BUSY, faultsPerSecond: 1, hasHostileClients: true, hasRules: true, hasTier: true },
+  },
+  /** Locked keys are candidates for eviction. */
+  full: {
+    faults: ['crash', 'pause', 'transfer', 'clock'],
+    swarm: { ...BUSY, shards: 3, thinkMsMax: 40, faultsPerSecond: 1, memory: { bytesMax: 0, itemsMax: 9 } },
+  },
+} as const satisfies Record<string, TransactionRun>;

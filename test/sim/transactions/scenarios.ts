@@ -1,0 +1,332 @@
+/**
+ * Transactions across shards on whole nodes, with a fault at one chosen step (docs/decisions/0116-transactions-across-shards.md).
+ * scenarios.test.ts plays them on the unchanged source, and the mutants' arena `transaction` on broken ones.
+ */
+import assert from 'node:assert/strict';
+import { must } from '../../../src/base/index.js';
+import { Op } from '../../../src/kv/index.js';
+import { askRedis, sendRedis } from '../clients/resp-call.js';
+import { keysOf } from '../clients/shard-keys.js';
+import { commandsOf, submitTo } from '../faults/late-commands.js';
+import { merging } from '../hand-overs/requests.js';
+import type { Machine } from '../world/cluster.js';
+import { CacheWorld } from '../worlds/cache-world.js';
+import { multi, script, type Request } from './client.js';
+import { whatIsUnfinished } from './cross-shard-clients.js';
+
+const SHARDS = 3;
+const [PARTICIPANT, HOME] = [1, 3];
+const [A, NEAR_A] = keysOf(PARTICIPANT, SHARDS, 2) as [string, string];
+const [B] = keysOf(2, SHARDS, 1) as [string];
+const [C] = keysOf(HOME, SHARDS, 1) as [string];
+const INCREMENT_ALL = "for _, key in ipairs(KEYS) do redis.call('INCR', key) end";
+const INCREMENT = multi(['INCR', A], ['INCR', C]);
+/** The script takes a round more, in which the home has locks too. */
+const BOTH_FORMS = [INCREMENT, [script(INCREMENT_ALL, [A, C])]];
+const STEPS = ['prepared', 'decided', 'finished'] as const;
+const RESOLVED_MS = 5_000;
+
+class TransactionWorld extends CacheWorld {
+  constructor(seed: number, nodes = 3) {
+    super({ shards: SHARDS, seed, nodes });
+  }
+
+  /** A node that leads neither the participant nor the home. */
+  get bystander(): Machine {
+    const leaders = [PARTICIPANT, HOME].map((group) => this.leaderOf(group));
+    return must(
+      this.cluster.machines.find((machine) => machine.life !== null && !leaders.includes(machine)),
+      'bystander',
+    );
+  }
+
+  get isLocked(): boolean {
+    return (this.checkers.owners.of(PARTICIPANT)?.preparedParts ?? 0) > 0;
+  }
+
+  /** Sends the request, and runs until the first replica has applied this step. Returns a function that waits for the replies. */
+  sendUntil(driver: Machine, request: Request, step: (typeof STEPS)[number]): () => string[] {
+    const replies = sendRedis(this, driver, request);
+    const isDecided = (): boolean => (this.checkers.owners.of(HOME)?.commitRecords ?? 0) > 0;
+    this.stepUntil('prepared', 1_000, () => this.isLocked);
+    if (step !== 'prepared') this.stepUntil('decided', 1_000, isDecided);
+    if (step === 'finished') this.stepUntil('finished', 1_000, () => !this.isLocked);
+    return replies;
+  }
+
+  /** On five nodes: leaves the participant one node in common with the other shards. Returns the other nodes of each side. */
+  separate(): { participantOnly: Machine[]; homeOnly: Machine[] } {
+    const nodesOf = (group: number): number[] => this.shard(group).replicas.map(({ node }) => node);
+    this.set('rebalance', 'manual');
+    this.settle(({ shards }) => shards[0]?.replicas.length === 5);
+    const [common = 0, ...own] = nodesOf(PARTICIPANT);
+    const others = [1, 2, 3, 4, 5].filter((node) => node !== common && !own.includes(node));
+    for (const group of [2, HOME]) {
+      for (const from of nodesOf(group).filter((node) => own.includes(node))) {
+        const to = must(
+          [common, ...others].find((node) => !nodesOf(group).includes(node)),
+          'node',
+        );
+        this.manage({ action: 'migrate', group, from, to });
+        this.settle(() => true);
+      }
+    }
+    const machinesOf = (nodes: number[]): Machine[] => nodes.map((node) => this.machineOf(node));
+    return { participantOnly: machinesOf(own), homeOnly: machinesOf(others) };
+  }
+
+  untilFinished(msMax = 30_000): void {
+    const endMs = this.loop.now() + msMax;
+    while (this.loop.now() < endMs && whatIsUnfinished(this.checkers) !== null) this.run(20);
+    assert.equal(whatIsUnfinished(this.checkers), null);
+  }
+
+  restart(...machines: Machine[]): void {
+    for (const machine of machines) this.cluster.start(machine);
+    this.until('ready', 30_000, () => (this.cluster.ready ? null : 'not ready'));
+  }
+
+  /** Reads A and C with a command each, so that no transaction hides a difference. */
+  counts(): number[] {
+    return [A, C].map((key) => Number(askRedis(this, this.leaderOf(PARTICIPANT), ['INCRBY', key, '0'])));
+  }
+
+  /** Whether any transaction was aborted by a `resolve`. */
+  get hasRaisedFloor(): boolean {
+    return this.cluster.machines.some(({ life }) => life?.kvs.some((kv) => kv.transactions.floor > 0));
+  }
+}
+
+function driverDies(seed: number): void {
+  const world = new TransactionWorld(seed);
+  // The driver's node may also be the leader of either shard.
+  const drivers = [() => world.bystander, () => world.leaderOf(PARTICIPANT), () => world.leaderOf(HOME)];
+  let count = 0;
+  for (const request of BOTH_FORMS) {
+    for (const step of STEPS) {
+      for (const choose of drivers) {
+        const driver = choose();
+        world.sendUntil(driver, request, step);
+        world.cluster.crash(driver, 'kill');
+        world.run(RESOLVED_MS);
+        for (const shard of [PARTICIPANT, HOME])
+          assert.equal(world.checkers.owners.of(shard)?.preparedParts, 0);
+        if (step !== 'prepared') count++;
+        assert.deepEqual(world.counts(), [count, count]);
+        world.untilFinished();
+        world.restart(driver);
+      }
+    }
+  }
+}
+
+function homeLosesMajority(seed: number): void {
+  const world = new TransactionWorld(seed, 5);
+  const lost = world.separate().homeOnly;
+  world.sendUntil(lost[0]!, INCREMENT, 'decided');
+  for (const machine of lost) world.cluster.crash(machine, 'kill');
+  world.run(60_000);
+  const via = world.leaderOf(PARTICIPANT);
+  assert.match(askRedis(world, via, ['GET', A]), /^TRYAGAIN /);
+  assert.equal(askRedis(world, via, ['SET', NEAR_A, 'x']), 'OK');
+  assert.ok(world.isLocked);
+
+  world.restart(...lost);
+  world.untilFinished();
+  assert.deepEqual(world.counts(), [1, 1]);
+}
+
+function othersPass(seed: number): void {
+  const world = new TransactionWorld(seed);
+  const driver = world.bystander;
+  world.sendUntil(driver, INCREMENT, 'decided');
+  world.cluster.pause(driver);
+  // Through the leader's own node, and forwarded.
+  const nodes = world.cluster.machines.filter((machine) => machine !== driver);
+  const waiting = nodes.map((via) =>
+    sendRedis(world, via, [
+      ['GET', A],
+      ['APPEND', NEAR_A, 'x'],
+    ]),
+  );
+  world.run(100);
+  for (const via of nodes) {
+    assert.equal(askRedis(world, via, ['GET', NEAR_A]), '(nil)');
+    assert.equal(askRedis(world, via, ['DEL', NEAR_A]), '0');
+    assert.equal(askRedis(world, via, ['DEL', NEAR_A, C]), via === nodes[0] ? '1' : '0');
+  }
+  assert.ok(world.isLocked);
+  assert.deepEqual(
+    waiting.map((replies) => replies()[0]),
+    ['1', '1'],
+  );
+  assert.equal(askRedis(world, nodes[0]!, ['GET', NEAR_A]), 'xx');
+}
+
+function homeMerges(seed: number): void {
+  const world = new TransactionWorld(seed, 5);
+  const lost = world.separate().participantOnly;
+  world.set('shards.retireAfterMs', '100ms');
+  world.sendUntil(lost[0]!, INCREMENT, 'decided');
+  for (const machine of lost) world.cluster.crash(machine, 'kill');
+  world.run(3_000);
+  world.merge(2, HOME);
+  world.run(20_000);
+  world.restart(...lost);
+  world.untilFinished();
+  world.until('retired', 60_000, () => (world.cluster.shardIds.includes(HOME) ? 'not yet' : null));
+  assert.deepEqual(world.counts(), [1, 1]);
+}
+
+function participantMerges(seed: number): void {
+  const world = new TransactionWorld(seed);
+  world.set('shards.retireAfterMs', '100ms');
+  const driver = world.bystander;
+  world.sendUntil(driver, INCREMENT, 'decided');
+  world.cluster.crash(driver, 'kill');
+  world.cluster.start(driver);
+  world.until('a coordinator', 5_000, () => (world.look() === null ? 'none' : null));
+  const plan = world.beginHandOver(merging(2, PARTICIPANT));
+  assert.ok(world.isLocked);
+  assert.equal(world.finish(plan).state, 'done');
+  world.untilFinished();
+  assert.deepEqual(world.ask(['GET', A]), world.ask(['GET', C]));
+}
+
+function resolveRacesDecide(seed: number): void {
+  for (const request of BOTH_FORMS) {
+    const world = new TransactionWorld(seed);
+    const outcomes = new Set<boolean>();
+    let count = 0;
+    for (let pauseMs = 1_300; pauseMs < 2_100; pauseMs += 100) {
+      const driver = world.bystander;
+      const replies = world.sendUntil(driver, request, 'prepared');
+      world.cluster.pause(driver);
+      world.run(pauseMs);
+      world.cluster.resume(driver);
+      const reply = must(replies().at(-1), 'reply');
+      world.untilFinished();
+      const counts = world.counts();
+      if (reply.startsWith('OUTCOMEUNKNOWN ')) count = counts[0] === count ? count : count + 1;
+      else if (!/^(TRYAGAIN|CLUSTERDOWN) /.test(reply)) count++;
+      assert.deepEqual(
+        counts,
+        [count, count],
+        `${reply} after ${pauseMs} ms, and the counts are ${counts.join()}`,
+      );
+      outcomes.add(world.hasRaisedFloor);
+    }
+    if (outcomes.size < 2) throw new Error('one side has won every race');
+  }
+}
+
+function latePrepare(seed: number): void {
+  const world = new TransactionWorld(seed);
+  let prepare: Uint8Array | undefined;
+  world.checkers.onEntry = (group, data) => {
+    if (group === PARTICIPANT)
+      prepare ??= commandsOf(Uint8Array.from(data)).find(([op]) => op === Op.prepare);
+  };
+  sendRedis(world, world.leaderOf(PARTICIPANT), INCREMENT)();
+  world.untilFinished();
+  submitTo(world, PARTICIPANT, must(prepare, 'prepare'));
+  world.stepUntil('locked again', 1_000, () => world.isLocked);
+  world.untilFinished(RESOLVED_MS);
+  assert.deepEqual(world.counts(), [1, 1]);
+}
+
+/** The setting makes the participant refuse writes while it has a committed part, whose key would have expired by then. */
+function finishDespite(seed: number, name: string, value: string): void {
+  const world = new TransactionWorld(seed);
+  const via = world.leaderOf(PARTICIPANT);
+  const driver = world.bystander;
+  askRedis(world, via, ['SET', NEAR_A, 'x'.repeat(2_000)]);
+  askRedis(world, via, ['SET', A, 'old', 'PX', '300']);
+  world.sendUntil(driver, multi(['APPEND', A, 'y'.repeat(2_000)], ['PERSIST', A], ['INCR', C]), 'decided');
+  world.cluster.crash(driver, 'kill');
+  world.cluster.start(driver);
+  world.run(200);
+  world.cluster.set(name, value, () => undefined);
+  world.run(1_000);
+  assert.match(askRedis(world, via, ['APPEND', NEAR_A, 'more']), /^(READONLY|OOM) /);
+  assert.ok(world.isLocked);
+  world.untilFinished();
+  assert.deepEqual(
+    sendRedis(world, via, [
+      ['STRLEN', A],
+      ['PTTL', A],
+      ['GET', C],
+    ])(),
+    ['2003', '-1', '1'],
+  );
+}
+
+function oppositeOrders(seed: number): void {
+  const world = new TransactionWorld(seed);
+  const orders = [
+    [A, B, C],
+    [C, B, A],
+    [B, A],
+    [C, A],
+    [B, C],
+  ];
+  const requests: Request[] = [
+    ...orders.map((keys) => multi(...keys.map((key) => ['INCR', key]))),
+    ...orders.map((keys) => [script(INCREMENT_ALL, keys)]),
+    [script("redis.call('INCR', ARGV[1])", [NEAR_A], A)],
+    [['INCR', B]],
+    [['MGET', C, B, A]],
+  ];
+  const rounds = 10;
+  const connections = requests.map((request, i) =>
+    sendRedis(world, world.cluster.machines[i % 3]!, Array.from({ length: rounds }, () => request).flat()),
+  );
+  const errors = connections
+    .flatMap((replies) => replies())
+    .filter((reply) => /TRYAGAIN|UNKNOWN|ERR/.test(reply));
+  assert.deepEqual(errors, []);
+  assert.equal(
+    askRedis(world, world.bystander, ['MGET', A, B, C]),
+    `[${9 * rounds} ${9 * rounds} ${8 * rounds}]`,
+  );
+  assert.ok(!world.hasRaisedFloor, 'a deadlock was broken by a resolve');
+}
+
+async function readsAfterCommit(seed: number): Promise<void> {
+  const world = new TransactionWorld(seed);
+  const driver = world.bystander;
+  const others = world.cluster.machines.filter((machine) => machine !== driver);
+  const cache = await world.play(() =>
+    world.connect({ endpoints: others.map(({ settings }) => settings.grpc) }),
+  );
+  await world.play(() => Promise.all([cache.set(A, 'old'), cache.set(C, 'old')]));
+  world.sendUntil(driver, multi(['DEL', A], ['DEL', C]), 'decided');
+  world.cluster.crash(driver, 'kill');
+  assert.equal(askRedis(world, others[0]!, ['GET', C]), '(nil)');
+  assert.ok(world.isLocked);
+  const reads = [
+    ['GET', A],
+    ['MGET', A, C],
+    ['EVAL_RO', "return redis.call('GET', ARGV[1])", '1', NEAR_A, A],
+  ];
+  const replies = others.flatMap((via) => reads.map((read) => sendRedis(world, via, [read])));
+  const fromFollowers = await world.play(() =>
+    Promise.all(Array.from({ length: 8 }, () => cache.get(A, { consistency: 'follower' }))),
+  );
+  assert.deepEqual(new Set(fromFollowers), new Set([null]));
+  assert.deepEqual(new Set(replies.flatMap((each) => each())), new Set(['(nil)', '[(nil) (nil)]']));
+}
+
+export const TRANSACTION_SCENARIOS = {
+  driverDies,
+  homeLosesMajority,
+  othersPass,
+  homeMerges,
+  participantMerges,
+  resolveRacesDecide,
+  latePrepare,
+  readOnly: (seed: number) => finishDespite(seed, 'readOnly', 'maintenance'),
+  memoryFull: (seed: number) => finishDespite(seed, 'rule:k*', 'max-memory=1kb evict=never'),
+  oppositeOrders,
+  readsAfterCommit,
+} as const;
