@@ -361,7 +361,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
       },
     };
     this.atomicSinks.add(sink);
-    gateway.submitAtomic(scratch.view(), null, this.deadline, sink, token, 0, span);
+    gateway.submitAtomic(scratch.view(), null, this.deadline, sink, token, this.readFlags, span);
   }
 
   /** Whether this node's map can tell if the keys of the operation are in one shard. If not, the shard decides. */

@@ -330,7 +330,7 @@ export class ShardOperation {
         return invalid(`the keys of this kind of transaction must be in one shard. ${hint}`);
       }
       if (this.steps.some(({ kind }) => comparesVersion(kind))) return VERSIONS_ACROSS_SHARDS;
-      if (!isRead && headerFlags !== 0) return SESSION_ACROSS_SHARDS;
+      if (headerFlags !== 0) return SESSION_ACROSS_SHARDS;
       this.slot = ACROSS_SHARDS;
     }
     finishTransaction(w, start, commandsAt, this.commandCount, isRead);

@@ -230,7 +230,15 @@ export class SingleCall implements ResultSink {
     const slot = this.call?.slot ?? deps.gateway.placements.slotOf(0, this.key);
     const deadline = deadlineOf(deps, header, this.startedMs, callMs);
     if (slot === ACROSS_SHARDS)
-      return deps.gateway.submitAtomic(scratch.view(), null, deadline, this, 0, 0, this.span);
+      return deps.gateway.submitAtomic(
+        scratch.view(),
+        null,
+        deadline,
+        this,
+        0,
+        readFlagsOf(header),
+        this.span,
+      );
     this.shard = deps.gateway.shardOf(slot);
     deps.gateway.submit(
       slot,
