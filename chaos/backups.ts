@@ -13,7 +13,6 @@ import type { Floor } from './clients/workers.js';
 const PAUSE_MS = [2_000, 6_000] as const;
 const KILLED_AFTER_MS = [300, 2_500] as const;
 const KILLED_SHARE = 0.25;
-const INCREMENTAL_SHARE = 0.7;
 /** The last backup is restored, and so many others. */
 const OTHERS_RESTORED = 2;
 const PAGE_KEYS = 500;
@@ -66,9 +65,8 @@ export class Backups {
   /** Returns why it failed; empty if it didn't. */
   private async create(isKilled: boolean): Promise<string> {
     const { sandbox, floor, prng } = this;
-    const kind = prng.chance(INCREMENTAL_SHARE) ? ['--incremental'] : [];
     const callNs = floor.nowNs();
-    const running = sandbox.start(['backup', 'create', 'backups', '--json', ...kind, ...this.flags()]);
+    const running = sandbox.start(['backup', 'create', 'backups', '--json', ...this.flags()]);
     if (isKilled) await Promise.race([running.ended, sleep(prng.between(...KILLED_AFTER_MS))]);
     const { code, out, err } = await (isKilled ? running.kill() : running.ended);
     if (code !== 0) {

@@ -99,6 +99,7 @@ const exitCode = await runCommandLine(process.argv.slice(2), {
   hasReader: () => hasReader,
   printError: (line) => void process.stderr.write(`${line}\n`),
   tty: ttyOfProcess(),
+  entropy: { bytes: (count) => crypto.getRandomValues(new Uint8Array(count)) },
   readPage,
   readSettings: async (request) => {
     const { certificateProblem, readSettings } = await import('./adapters/index.js');

@@ -266,6 +266,14 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: the last whole backup is older than `backup.ageMsMax` allows"
           description: "Next: `quorate doctor` names the backup and its target; the output of `quorate backup create` says why it fails."
+      - alert: QuorateArchiveBehind
+        expr: time() - quorate_archive_last_cut_timestamp_seconds > quorate_archive_lag_limit_seconds and quorate_archive_lag_limit_seconds > 0
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.node }}: the archive's newest cut is older than `archive.lagMsMax` allows"
+          description: "Next: check that `quorate backup archive` is running; its output says whether the target is full or slow."
       - alert: QuorateCertificateExpires
         expr: quorate_tls_certificate_seconds_left < 14 * 86400
         for: 0s

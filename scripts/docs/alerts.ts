@@ -287,6 +287,16 @@ export const ALERTS: readonly Alert[] = [
     todo: '`quorate doctor` names the backup and its target; the output of `quorate backup create` says why it fails',
   },
   {
+    name: 'QuorateArchiveBehind',
+    expr:
+      'time() - quorate_archive_last_cut_timestamp_seconds > quorate_archive_lag_limit_seconds ' +
+      'and quorate_archive_lag_limit_seconds > 0',
+    holds: '1m',
+    severity: 'ticket',
+    means: "the archive's newest cut is older than `archive.lagMsMax` allows",
+    todo: 'check that `quorate backup archive` is running; its output says whether the target is full or slow',
+  },
+  {
     name: 'QuorateCertificateExpires',
     expr: 'quorate_tls_certificate_seconds_left < 14 * 86400',
     holds: '0s',

@@ -1,21 +1,42 @@
 /**
- * Records of keys, as backups have them for changes, and as a restore sends them to a shard:
+ * Records of log entries, as backups store them, and of keys, as a restore sends them to a shard:
  *
- *   record   u8 kind | u8 database | u64 milliseconds | u16 key length | u32 value length | key | value
+ *   entry   u64 index | u64 term | u32 length | data
+ *   key     u8 kind | u8 database | u64 milliseconds | u16 key length | u32 value length | key | value
  *
- * With the top bit of its kind set, the value is a piece of a collection (base/elements.ts).
+ * An entry that isn't for the state machine has no data. With the top bit of a key's kind set, the value is a piece of a collection
+ * (base/elements.ts).
  */
-import { ByteReader, EMPTY_BYTES, ShortBytesError, type ByteWriter } from '../base/index.js';
+import { ByteReader, ShortBytesError, type ByteWriter, type LogIndex, type Term } from '../base/index.js';
+
+/** Length of an entry's record without its data. */
+export const ENTRY_RECORD_HEAD_BYTES = 20;
+
+/** The data from `end` on is left for the caller to add. */
+export function putEntryRecord(
+  w: ByteWriter,
+  index: LogIndex,
+  term: Term,
+  data: Uint8Array,
+  end = data.length,
+): void {
+  w.u64(index);
+  w.u64(term);
+  w.u32(data.length);
+  w.bytes(data, 0, end);
+}
+
+/** @throws ShortBytesError */
+export function readEntryRecordHead(head: Uint8Array): { index: LogIndex; term: Term; length: number } {
+  const r = new ByteReader(head);
+  return { index: r.u64(), term: r.u64(), length: r.u32() };
+}
 
 export const KeyRecordKind = {
   /** The milliseconds are the time at which the key expires; 0: never. */
   put: 1,
-  /** The milliseconds are the key's time to live. Only in a restore. */
+  /** The milliseconds are the key's time to live. */
   putWithTtl: 2,
-  /** The key is gone. Only among changes. */
-  delete: 3,
-  /** The key was written, and a later record says what became of it. Only among changes that a node sends. */
-  superseded: 4,
 } as const;
 export type KeyRecordKind = (typeof KeyRecordKind)[keyof typeof KeyRecordKind];
 
@@ -41,8 +62,6 @@ export interface ValueView {
 export function viewOfPiece(piece: Uint8Array): ValueView {
   return { valueBytes: piece, valueStart: 0, valueEnd: piece.length, isPiece: true };
 }
-
-export const NO_VALUE: ValueView = { valueBytes: EMPTY_BYTES, valueStart: 0, valueEnd: 0 };
 
 export function putKeyRecord(
   w: ByteWriter,
@@ -87,7 +106,7 @@ export class KeyRecordReader implements KeyView, ValueView {
     const first = reader.u8();
     const kind = first & ~IS_PIECE;
     this.isPiece = kind !== first;
-    if (kind < KeyRecordKind.put || kind > KeyRecordKind.superseded)
+    if (kind < KeyRecordKind.put || kind > KeyRecordKind.putWithTtl)
       throw new ShortBytesError(`a record of kind ${kind}`);
     this.kind = kind as KeyRecordKind;
     this.database = reader.u8();
@@ -99,10 +118,5 @@ export class KeyRecordReader implements KeyView, ValueView {
     reader.skip(keyLength + valueLength);
     this.valueEnd = reader.position;
     return true;
-  }
-
-  /** The whole present record, as a view. */
-  get bytes(): Uint8Array {
-    return this.keyBytes.subarray(this.keyStart - KEY_RECORD_HEAD_BYTES, this.valueEnd);
   }
 }

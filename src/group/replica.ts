@@ -285,6 +285,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   private get hasWork(): boolean {
     return (
       this.hasClientWork ||
+      this.writes.isPaused ||
       this.reads.hasAny ||
       this.applier.hasEntries ||
       this.reaper.isBusy ||
@@ -384,6 +385,12 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   ): void {
     this.reads.add(command, start, end, sink, token, this.readIndex.sourceOf(flags), isWitnessed);
     this.markDirty();
+  }
+
+  /** While paused, writes wait instead of being proposed, including the leader's own. */
+  pauseWrites(isPaused: boolean): void {
+    this.writes.isPaused = isPaused;
+    if (this.hasClientWork) this.markDirty();
   }
 
   /** Changes the members of the group, if this replica leads it: see `Raft.proposeChange`. */

@@ -12,6 +12,7 @@ export {
   encodeReap,
   encodeRecovered,
   encodeSetBudget,
+  encodeSkipVersions,
 } from './requests/internal-commands.js';
 export { EXPIRY_MS_MAX, KEY_TOO_LONG } from './commands/command-context.js';
 export * from './commands/command.js';
@@ -98,7 +99,7 @@ export {
 export type { SessionPops } from './state/unsettled-pops.js';
 export { encodeSetReadOnly, type ReadOnlyMode } from './state/read-only.js';
 export { databaseOfCursor, firstCursorOf, type DatabaseFigures } from './state/databases.js';
-export { SnapshotReader, type SnapshotHeader } from './state/snapshot.js';
+export { SnapshotReader } from './state/snapshot.js';
 export { Item, STRING_TYPE } from './table/item.js';
 export { typeNameOf } from './types/value-types.js';
 export type { ItemRef } from './table/table.js';

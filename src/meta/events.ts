@@ -191,6 +191,7 @@ export function eventText(text: string): string {
 const READ_ONLY = 'readOnly';
 /** Entries in which backups and restores keep their state. They may name places and prefixes, so no event shows them. */
 const LAST_BACKUP = 'backup:last';
+const ARCHIVE = 'backup:archive';
 const RESTORE = 'restore:state';
 const NOT_SET = 'not set';
 
@@ -261,7 +262,7 @@ function addOfSettings(before: MetaState, after: MetaState, add: AddEvent): void
     const [was, is] = [valueOf(before, name), valueOf(after, name)];
     // The program that follows another cluster stores its progress in a setting, again and again.
     if (was === is || name === LEADERS_BY_LOAD_ENTRY || name.startsWith(`${READ_ONLY}.`)) continue;
-    if (name.startsWith(HOLD_PREFIX)) continue;
+    if (name.startsWith(HOLD_PREFIX) || name === ARCHIVE) continue;
     if (name === LAST_BACKUP) add('backup', 'a backup was finished');
     else if (name === RESTORE) addOfRestore(was, is, add);
     else if (name !== READ_ONLY) add('setting', `${name} is ${is} now, and was ${was}`);

@@ -1,5 +1,5 @@
 /**
- * Holds, by which backups and restores make hand-overs wait (docs/decisions/0115-changing-shards.md). Each is an entry among the
+ * Holds, by which restores make hand-overs wait (docs/decisions/0115-changing-shards.md). Each is an entry among the
  * settings:
  *
  *   hold:PURPOSE:ID = the time at which it expires, in milliseconds since 1970
@@ -25,7 +25,7 @@ export const HOLD_MS = 60_000;
 export interface Hold {
   /** The name of its entry. */
   readonly name: string;
-  /** `backup` or `restore`. */
+  /** Such as `restore`. */
   readonly purpose: string;
   readonly untilMs: WallMs;
 }
@@ -43,7 +43,7 @@ export function isOwnershipUnconfirmed({ settings }: Pick<MemoryState, 'settings
   return settings.some(({ name }) => name === RECOVERY_HOLD);
 }
 
-/** Those of backups and restores. */
+/** Those of restores. */
 export function holdsOf({ settings }: Pick<MemoryState, 'settings'>): Hold[] {
   return settings
     .filter(({ name }) => name.startsWith(HOLD_PREFIX) && name !== RECOVERY_HOLD)

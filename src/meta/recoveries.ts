@@ -89,7 +89,7 @@ export function applyRecovered(state: MetaState, r: ByteReader): MetaOutcome {
 
 // ---- hand-overs that the recovered state lacks (docs/decisions/0115-changing-shards.md) --------------------------------
 
-/** It takes the place of the other holds, whose backups and restores then fail. */
+/** It takes the place of the other holds, whose restores then fail. */
 function withRecoveryHold(settings: MetaState['settings']): MetaState['settings'] {
   const others = settings.filter(({ name }) => !name.startsWith(HOLD_PREFIX));
   return [...others, { name: RECOVERY_HOLD, value: 'on' }].sort((a, b) => (a.name < b.name ? -1 : 1));

@@ -4,7 +4,13 @@
  */
 import { QuorateError, type ErrorReason, type NodeId } from '../base/index.js';
 import type { CacheClient, ConnectOptions } from '../client/index.js';
-import type { ControlClient, ControlMethod, ControlMethods, StatusResponse } from '../ports/index.js';
+import type {
+  ControlClient,
+  ControlMethod,
+  ControlMethods,
+  Entropy,
+  StatusResponse,
+} from '../ports/index.js';
 
 /** Default timeouts. For backups and restores: how long to retry without progress. For copies: one call, which outlasts an election. */
 export const TIMEOUTS_MS = { backup: 60_000, copy: 30_000, promotion: 30_000 } as const;
@@ -38,6 +44,7 @@ export interface AdminPorts {
   connect(options: ConnectOptions): Promise<CacheClient>;
   /** gRPC addresses to try if the caller has named none. */
   defaultEndpoints(): Promise<readonly string[]>;
+  readonly entropy: Pick<Entropy, 'bytes'>;
   monoMs(): number;
   sleep(ms: number): Promise<void>;
   /** Called before a step that is hard to undo; rejects to prevent it. Without this port, the step is taken. */

@@ -9,6 +9,7 @@ import {
   findCrossShardTransactions,
   findFullPrefixes,
   findInAccess,
+  findInArchive,
   findInBackups,
   findStuckTransactions,
 } from './findings/usage-findings.js';
@@ -61,6 +62,7 @@ export function diagnose(facts: Facts): Finding[] {
     ...findCoordinators(facts),
     ...findStuckTransactions(facts),
     ...findInBackups(facts),
+    ...findInArchive(facts),
     ...findInAccess(facts),
     ...findUnequalSettings(facts),
     ...findInNodes(facts),

@@ -5,9 +5,14 @@ import { bytesText, count, durationText, keysText, rateText } from './text.js';
 /** Rate limits of backups and restores, in bytes a second. */
 export const RATE_MIN = 1024;
 export const BACKUP_RATE = 32 * 1024 * 1024;
+/** Defaults of an archive: the time between its cuts, and between its full backups. */
+export const ARCHIVE_DEFAULTS_MS = { interval: 10_000, every: 6 * 3_600_000 } as const;
+/** By default a cut pauses writes for less than this, even if the node that takes it dies. */
+export const CUT_PAUSE_MS = 200;
 /** After a pause, work may exceed its rate limit for this long. */
 const BURST_MS = 100;
 const REPORT_MS = 500;
+const YIELD_MS = 10;
 
 interface Copied {
   readonly keys: number;
@@ -98,6 +103,7 @@ export class Pace {
   private current: Step | null = null;
   private readonly beganMs: number;
   private allowedAtMs = 0;
+  private yieldedAtMs = 0;
 
   constructor(
     private readonly clock: Pick<AdminPorts, 'monoMs' | 'sleep'>,
@@ -129,6 +135,13 @@ export class Pace {
   async throttle(): Promise<void> {
     const aheadMs = this.allowedAtMs - this.clock.monoMs();
     if (aheadMs >= 1) await this.clock.sleep(aheadMs);
+  }
+
+  /** For work that only computes: lets the process do other things now and then. It may be a node's. */
+  async yieldIfDue(): Promise<void> {
+    if (this.clock.monoMs() - this.yieldedAtMs < YIELD_MS) return;
+    await this.clock.sleep(0);
+    this.yieldedAtMs = this.clock.monoMs();
   }
 
   during<T>(work: () => Promise<T>): Promise<T> {

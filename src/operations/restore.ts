@@ -7,22 +7,32 @@ import { EMPTY_BYTES } from '../base/index.js';
 import type { ControlMethods, MetaBackup, RestoreState } from '../ports/index.js';
 import { RULE_SETTING } from '../settings/rules/index.js';
 import { ClusterCalls } from './backups/cluster-calls.js';
+import { chooseCut, highestVersionIn, namingIntactCuts, openCut, type CutChoice } from './backups/cuts.js';
 import type { BackupKey } from './backups/encryption.js';
 import { HandOverHold } from './backups/hold.js';
-import { filesOf, keysOf, type Manifest, type ShardBackup } from './backups/manifest.js';
+import { cutIdOf, filesOf, keysOf, type Manifest, type ShardBackup } from './backups/manifest.js';
 import { BatchWriter, KeySelection, type SelectionOptions } from './backups/restore-keys.js';
-import { clearShards, clusterTimeMs, countKeys, RestoreRecord } from './backups/restore-record.js';
+import {
+  clearShards,
+  clusterTimeMs,
+  countKeys,
+  RestoreRecord,
+  skipVersions,
+} from './backups/restore-record.js';
 import { readShard } from './backups/shard-content.js';
-import { checkFile, chooseManifest, keyFor, missingFiles, readMeta, type Target } from './backups/target.js';
+import { checkFile, keyFor, missingFiles, readMeta, type Catalogue, type Target } from './backups/target.js';
 import { unlessInterrupted, usageError, type AdminClient } from './cluster.js';
 import { continueRestore, describeRestore } from './health.js';
 import { notesTo, Pace, type OnProgress } from './progress.js';
-import { count, shellWord } from './text.js';
+import { count, shellWord, timeText } from './text.js';
 
 /** Progress is recorded at most this often, since all nodes are told of it. */
 const RECORD_MS = 1000;
 /** Keys that expire within this time may already be gone at a leader whose clock is ahead. */
 const CLOCK_MARGIN_MS = 60_000;
+
+/** The old cluster may have gone on after its last cut. */
+const VERSION_MARGIN = 1_000_000_000;
 
 /** What has to be done before the restore can go on. */
 const REMEDIES: Partial<Record<ErrorReason, string>> = {
@@ -32,8 +42,7 @@ const REMEDIES: Partial<Record<ErrorReason, string>> = {
   DISK_FULL: 'free or add disk space; then ',
 };
 
-export interface RestoreOptions extends SelectionOptions {
-  readonly backup?: string;
+export interface RestoreOptions extends SelectionOptions, CutChoice {
   readonly replace?: boolean;
   readonly settings: boolean;
   readonly users: boolean;
@@ -55,6 +64,8 @@ export interface RestoreSource {
 export interface RestoreResult {
   readonly summary: {
     readonly backup: string;
+    /** The moment that was restored. */
+    readonly cutMs: number;
     readonly clusterId: string;
     readonly dryRun: boolean;
     /** Keys that this run has written. */
@@ -76,6 +87,7 @@ interface Job {
   readonly sourceWords: string;
   readonly calls: ClusterCalls;
   readonly target: Target;
+  readonly catalogue: Catalogue;
   readonly manifest: Manifest;
   readonly key: BackupKey | null;
   readonly options: RestoreOptions;
@@ -100,7 +112,15 @@ export async function restoreBackup(
   options: RestoreOptions & RestoreSource,
   onProgress: OnProgress,
 ): Promise<RestoreResult> {
-  const job = await prepare(admin, options, onProgress);
+  const catalogue = await options.target.catalogue();
+  return namingIntactCuts(catalogue, async () =>
+    checkAndRestore(await prepare(admin, options, catalogue, onProgress)),
+  );
+}
+
+async function checkAndRestore(job: Job): Promise<RestoreResult> {
+  const { options } = job;
+  const { admin } = job.calls;
   if (options.dryRun === true) return dryRun(job);
   if (options.replace === true)
     await admin.ports.confirm?.(`keys that begin with "${options.into}" will be overwritten`);
@@ -115,17 +135,18 @@ export async function restoreBackup(
 async function prepare(
   admin: AdminClient,
   options: RestoreOptions & RestoreSource,
+  catalogue: Catalogue,
   onProgress: OnProgress,
 ): Promise<Job> {
   const { target, secret, words } = options;
   const note = notesTo(onProgress);
-  const catalogue = await target.catalogue();
   const calls = await ClusterCalls.connect(admin);
   const former = unfinishedRestore(calls, options);
-  const id = options.backup ?? former?.backup;
-  const manifest = chooseManifest(target, catalogue, id, note);
-  if (id === undefined) requireObviousChoice(calls, catalogue.manifests, manifest, options, note);
-  const key = keyFor(manifest, secret);
+  const choice = former === null ? options : { backup: former.backup };
+  const cut = chooseCut(target, catalogue, choice, note);
+  const key = keyFor(cut.backup, secret);
+  const manifest = await openCut(target, catalogue, cut, key);
+  if (choice.backup === undefined) requireObviousChoice(calls, catalogue.manifests, manifest, options, note);
   const [missing] = missingFiles(filesOf(manifest), catalogue.sizes);
   if (missing !== undefined) throw missing;
   await requireReady(calls, former, options);
@@ -138,6 +159,7 @@ async function prepare(
     sourceWords: words,
     calls,
     target,
+    catalogue,
     manifest,
     key,
     options,
@@ -158,8 +180,9 @@ export function checkRestoreOptions({ replace, into }: RestoreOptions): void {
 function unfinishedRestore({ cluster }: ClusterCalls, options: RestoreOptions): RestoreState | null {
   const former = cluster.restore ?? null;
   if (former === null) return null;
-  if ((options.backup ?? former.backup) === former.backup && optionWords(options) === former.options)
-    return former;
+  // With --at, the backup only names the cluster.
+  const isSame = options.at !== undefined || (options.backup ?? former.backup) === former.backup;
+  if (isSame && optionWords(options) === former.options) return former;
   throw new QuorateError('REFUSED', describeRestore(former), { next: waysOn(former) });
 }
 
@@ -177,25 +200,27 @@ function requireObviousChoice(
   { cluster }: ClusterCalls,
   manifests: readonly Manifest[],
   newest: Manifest,
-  { into }: RestoreOptions,
+  { into, at }: RestoreOptions,
   note: (line: string) => void,
 ): void {
+  const subject = `the ${at === undefined ? 'newest backup' : 'cut at that time'}, ${cutIdOf(newest)}`;
   const refuse = (why: string, others: readonly Manifest[]): never => {
     const choices = [...others, newest].map(
-      (each) => `--backup ${each.id} (${count(keysOf(each), 'key')} of cluster ${each.clusterId})`,
+      (each) => `--backup ${cutIdOf(each)} (${count(keysOf(each), 'key')} of cluster ${each.clusterId})`,
     );
-    throw new QuorateError('REFUSED', `the newest backup, ${newest.id}, ${why}: nothing was restored`, {
+    throw new QuorateError('REFUSED', `${subject}, ${why}: nothing was restored`, {
       next: `choose one: ${choices.join(', or ')}; \`quorate backup list\` shows all`,
     });
   };
   const filled = manifests.findLast((each) => keysOf(each) > 0);
-  if (keysOf(newest) === 0 && filled !== undefined) refuse(`is empty, but ${filled.id} is not`, [filled]);
+  if (at === undefined && keysOf(newest) === 0 && filled !== undefined)
+    refuse(`is empty, but ${filled.id} is not`, [filled]);
   const ofOthers = manifests.filter(({ clusterId }) => clusterId !== newest.clusterId);
   const others = [...new Map(ofOthers.map((each) => [each.clusterId, each])).values()];
   if (others.length === 0) return;
   const why = `is of cluster ${newest.clusterId}, and there are also backups of other clusters`;
   if (into === undefined || newest.clusterId !== cluster.clusterId) refuse(why, others);
-  note(`the newest backup, ${newest.id}, ${why}, which --backup ID chooses`);
+  note(`${subject}, ${why}, which --backup ID chooses`);
 }
 
 function requireWritable({ cluster }: ClusterCalls): void {
@@ -218,7 +243,9 @@ function requireEmpty({ cluster }: ClusterCalls, keys: number): void {
 
 async function checkFiles({ calls, target, manifest, key, former, onProgress }: Job): Promise<void> {
   const pace = new Pace(calls.admin.ports, onProgress);
-  const files = manifest.shards.slice(former?.shardsDone ?? 0).flatMap((shard) => shard.files);
+  const files = manifest.shards
+    .slice(former?.shardsDone ?? 0)
+    .flatMap(({ checkpoint, log }) => [checkpoint, ...log]);
   await pace.during(async () => {
     for (const [done, file] of files.entries()) {
       pace.step('checking', 'file', done, files.length);
@@ -243,7 +270,7 @@ async function dryRun(job: Job): Promise<RestoreResult> {
 async function restore(job: Job): Promise<RestoreResult> {
   // A placement is a hand-over, so it would wait for the hold.
   if (job.former === null) await restorePlacements(job);
-  return HandOverHold.during(job.calls, 'restore', job.onProgress, (hold) => restoreHeld(job, hold));
+  return HandOverHold.during(job.calls, job.onProgress, (hold) => restoreHeld(job, hold));
 }
 
 async function restoreHeld(job: Job, hold: HandOverHold): Promise<RestoreResult> {
@@ -257,6 +284,10 @@ async function restoreHeld(job: Job, hold: HandOverHold): Promise<RestoreResult>
   const selection = new KeySelection(options, nowMs, writer.add);
   try {
     await writeSettings(calls, tierRules(job.settings.restored));
+    if (record.state.closesCluster) {
+      const version = await highestVersionIn(job.target, job.catalogue, manifest);
+      await skipVersions(calls, record.state.id, version + VERSION_MARGIN);
+    }
     await pace.during(() => writeKeys(job, record, selection, writer, pace));
     if (record.state.closesCluster && !record.state.isFinishing) {
       await hold.confirm();
@@ -269,7 +300,7 @@ async function restoreHeld(job: Job, hold: HandOverHold): Promise<RestoreResult>
     await record.remove(job.users);
   } catch (error) {
     if (!QuorateError.is(error)) throw error;
-    const message = `the restore of backup ${manifest.id} is unfinished: ${error.message}`;
+    const message = `the restore of backup ${cutIdOf(manifest)} is unfinished: ${error.message}`;
     throw new QuorateError(error.code, message, {
       next: (REMEDIES[error.code] ?? '') + waysOn(record.state),
     });
@@ -300,7 +331,7 @@ async function begin({
   onProgress,
 }: Job): Promise<RestoreRecord> {
   const record = await RestoreRecord.take(calls, former, {
-    backup: manifest.id,
+    backup: cutIdOf(manifest),
     options: optionWords(options),
     closesCluster: options.into === undefined,
     shardsDone: 0,
@@ -342,18 +373,18 @@ async function writeKeys(
 }
 
 async function select(
-  { target, key, options }: Job,
+  { target, key }: Job,
   shard: ShardBackup,
   selection: KeySelection,
   pace: Pace,
   onPause: () => Promise<void>,
 ): Promise<void> {
-  const pause = (): Promise<void> => {
+  const pause = async (): Promise<void> => {
     pace.add(selection.bytes - pace.bytes);
-    return onPause();
+    await onPause();
+    await pace.yieldIfDue();
   };
   await readShard(target, shard, key, {
-    needsElements: options.dryRun !== true,
     onKey: (database, expiryMs, item) => selection.offer(shard.timeMs, database, expiryMs, item),
     onPause: pause,
   });
@@ -386,9 +417,9 @@ function requireMatch({ manifest, options: { prefix } }: Job, { keys, expiredKey
   if (prefix === undefined || keys + expiredKeys > 0) return;
   throw new QuorateError(
     'REFUSED',
-    `backup ${manifest.id} has no key that begins with "${prefix}": nothing was restored`,
+    `backup ${cutIdOf(manifest)} has no key that begins with "${prefix}": nothing was restored`,
     {
-      next: 'check the prefix, or choose an older backup with --backup ID; `quorate backup list` shows them',
+      next: 'check the prefix, or choose an earlier moment with --at TIME or --backup ID; `quorate backup list` shows them',
     },
   );
 }
@@ -400,7 +431,8 @@ function resultOf(
   pace: Pace,
 ): RestoreResult {
   const summary = {
-    backup: job.manifest.id,
+    backup: cutIdOf(job.manifest),
+    cutMs: job.manifest.cutMs,
     clusterId: job.calls.cluster.clusterId,
     dryRun: job.options.dryRun === true,
     keys: writtenKeys,
@@ -437,7 +469,6 @@ export async function abortRestore(
   if (former.closesCluster) {
     await HandOverHold.during(
       calls,
-      'restore',
       () => undefined,
       async (hold) => {
         await clearShards(calls, record.state.id);
@@ -450,8 +481,9 @@ export async function abortRestore(
 }
 
 /** The options that decide what is written, as words of a command line. A restore goes on only with the same ones. */
-function optionWords({ prefix, into, replace, ttl, settings, users }: RestoreOptions): string {
+function optionWords({ at, prefix, into, replace, ttl, settings, users }: RestoreOptions): string {
   return [
+    ...(at === undefined ? [] : [`--at ${timeText(at)}`]),
     ...(prefix === undefined ? [] : [`--prefix ${shellWord(prefix)}`]),
     ...(into === undefined ? [] : [`--into ${shellWord(into)}`]),
     ...(replace === true ? ['--replace'] : []),

@@ -49,3 +49,8 @@ export function rateText(bytes: number, elapsedMs: number): string {
 export function keysText({ keys, bytes }: { readonly keys: number; readonly bytes: number }): string {
   return `${count(keys, 'key')} (${bytesText(bytes)})`;
 }
+
+/** In UTC, with milliseconds, as `quorate restore --at` takes it. */
+export function timeText(wallMs: number): string {
+  return new Date(wallMs).toISOString();
+}

@@ -16,6 +16,8 @@ import type { Caller, CloseListener } from './listeners.js';
 
 export const LOG_LEVEL_MS_MAX = 24 * 3_600_000;
 export const PROFILE_MS_MAX = 300_000;
+/** The longest pause of writes that a cut may ask for. */
+export const CUT_PAUSE_MS_MAX = 5000;
 export const SPLIT_PARTS_MAX = 64;
 
 /** All calls except `manage`, whose request depends on its action. */
@@ -48,11 +50,14 @@ export type AdminRequest = {
 
 /** The individual steps of `quorate backup` and `quorate restore`. Each goes to a specific node, and is never forwarded. */
 export const BACKUP_METHODS: readonly ControlMethod[] = [
-  'backupMeta',
+  'backupBegin',
   'backupCut',
+  'backupCheckpoint',
   'backupRead',
-  'backupChanges',
+  'backupLog',
+  'backupKeep',
   'backupDone',
+  'archiveProgress',
   'holdHandOvers',
   'restoreState',
   'restoreShard',

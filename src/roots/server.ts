@@ -272,7 +272,7 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
 async function jobAdaptersOf({ storage, data }: NodeSettings): Promise<JobAdapters> {
   const adapters = await import('../adapters/disk/backup/index.js');
   const openScratchFile = storage === 'disk' ? () => adapters.ScratchFile.open(`${data}/upload.tmp`) : null;
-  return { ...adapters, openScratchFile };
+  return { ...adapters, openScratchFile, openColdStore: () => new adapters.ScratchColdStore(data) };
 }
 
 /** `quorate recover-meta`, on the data directory of a node that does not run. */

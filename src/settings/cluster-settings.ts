@@ -73,6 +73,8 @@ export interface ClusterSettings {
   readonly verifyRehashMs: number;
   /** The age from which the last backup counts as old; 0: never; null: it follows from the backup's schedule. */
   readonly backupAgeMsMax: number | null;
+  /** The lag from which an archive counts as behind; 0: never. */
+  readonly archiveLagMsMax: number;
   /** Which keyspace notifications Redis clients get (cluster-values.ts); empty: none. */
   readonly keyspaceEvents: string;
   /** Whether nodes sample the use of keys, for hot keys, the load of slots and advice. */
@@ -145,6 +147,8 @@ const OPERATIONS_PER_SECOND: Pick<Row, 'accepts' | 'read'> = {
   read: wholeNumber(1, 100_000_000),
 };
 
+/** An archive reports its progress once a minute. */
+const archiveLagMs = timeBetween(180_000, 31_536_000_000);
 const backupAgeMs = timeBetween(1000, 31_536_000_000);
 
 export const CLUSTER_SETTINGS = {
@@ -281,6 +285,12 @@ export const CLUSTER_SETTINGS = {
     accepts: `a time such as 26h, ${OFF}, or ${AUTO} (2.5 intervals of the last backup's schedule; 48h without one)`,
     read: (text) => [AUTO, OFF].find((word) => word === text.toLowerCase()) ?? backupAgeMs(text),
   },
+  'archive.lagMsMax': {
+    help: 'the age of its newest cut from which doctor and the alert report the archive, if there ever was one',
+    fallback: '300000',
+    accepts: `a time of at least 3m, or ${OFF}`,
+    read: (text) => (text.toLowerCase() === OFF ? OFF : archiveLagMs(text)),
+  },
   'notify.keyspaceEvents': {
     help: 'which keyspace notifications Redis clients get, in the letters of notify-keyspace-events',
     fallback: OFF,
@@ -411,6 +421,7 @@ function readSettings({ settings }: SettingsState): ClusterSettings {
     verifyRehashMs: Number(textOf('verify.rehashMs').replace(OFF, 'Infinity')),
     backupAgeMsMax:
       textOf('backup.ageMsMax') === AUTO ? null : Number(textOf('backup.ageMsMax').replace(OFF, '0')),
+    archiveLagMsMax: Number(textOf('archive.lagMsMax').replace(OFF, '0')),
     keyspaceEvents: textOf('notify.keyspaceEvents').replace(OFF, ''),
     samplesKeys: textOf('keys.sampling') !== OFF,
     scriptsEnabled: textOf('scripts.enabled') === 'true',

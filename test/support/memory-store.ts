@@ -13,11 +13,11 @@ export class MemoryStore implements BackupStore {
     return new Map([...this.files].map(([name, bytes]) => [name, bytes.length]));
   }
 
-  async *read(name: string): AsyncIterable<Uint8Array> {
+  async *read(name: string, length: number, offset?: number): AsyncIterable<Uint8Array> {
     await this.step('read', name);
     const bytes = this.files.get(name);
     if (bytes === undefined) throw Object.assign(new Error('no such file'), { code: 'ENOENT' });
-    yield bytes;
+    yield offset === undefined ? bytes : bytes.subarray(offset, offset + length);
   }
 
   async write(name: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {

@@ -137,6 +137,7 @@ function adminOf(job: HttpJob, timeoutMs: number): AdminClient {
       return client;
     },
     defaultEndpoints: () => Promise.resolve([job.endpoint]),
+    entropy,
     monoMs: () => clock.monoMs(),
     sleep: (ms) => job.sleep(ms),
   };

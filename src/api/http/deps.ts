@@ -50,7 +50,7 @@ export interface ScratchFile {
 }
 
 /** What jobs need beyond the node's own ports. */
-export interface JobAdapters extends Tar, Pick<BackupAdapters, 'crc32' | 'compressor'> {
+export interface JobAdapters extends Tar, Omit<BackupAdapters, 'openStore'> {
   /** Resolves to a .tar.gz with these texts, by their paths. */
   packArchive(files: ReadonlyMap<string, string>): Promise<Uint8Array>;
   /** Null at a node without a disk. */

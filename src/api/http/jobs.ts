@@ -149,12 +149,17 @@ export class HttpJob {
           null,
         ),
       );
-      const isRelease = method === 'backupRead' && 'release' in request && request.release === true;
+      const isRelease =
+        (method === 'backupRead' && 'release' in request && request.release === true) ||
+        (method === 'backupKeep' &&
+          'logs' in request &&
+          Array.isArray(request.logs) &&
+          request.logs.length === 0);
       timers.soon(() => this.handlerAt(address, isRelease)(method, request, finish));
     },
   };
 
-  /** The job's own cut is released in the name of the node, since the login has ended with the client's connection. */
+  /** The job's own checkpoint and logs are released in the name of the node, since the login has ended with the client's connection. */
   private handlerAt(address: string, isRelease: boolean): ControlHandler {
     const { deps, session } = this.caller;
     const node = address === this.endpoint ? deps.nodeId() : deps.memberAt(address);

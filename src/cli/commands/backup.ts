@@ -3,7 +3,14 @@ import path from 'node:path';
 import { InvalidArgumentError, Option, type Command } from 'commander';
 
 import { QuorateError } from '../../base/index.js';
-import type { BackupListing, BackupOptions } from '../../operations/backup.js';
+import type {
+  ArchiveOptions,
+  BackupListing,
+  BackupOptions,
+  BackupResult,
+  Period,
+  TargetListing,
+} from '../../operations/backup.js';
 import {
   Interrupt,
   isAccessError,
@@ -11,9 +18,10 @@ import {
   unlessInterrupted,
   usageError,
 } from '../../operations/cluster.js';
-import { BACKUP_RATE, RATE_MIN } from '../../operations/progress.js';
+import { ARCHIVE_DEFAULTS_MS, BACKUP_RATE, CUT_PAUSE_MS, RATE_MIN } from '../../operations/progress.js';
 import type { RestoreOptions, RestoreResult } from '../../operations/restore.js';
-import { bytesText, count, durationText, rateText, shellWord } from '../../operations/text.js';
+import { bytesText, count, durationText, rateText, shellWord, timeText } from '../../operations/text.js';
+import { CUT_PAUSE_MS_MAX } from '../../ports/index.js';
 import { parseByteSize } from '../../settings/flags/index.js';
 import { alignColumns } from '../output/tables.js';
 import { countBetween, durationMs } from '../runtime/arguments.js';
@@ -38,7 +46,52 @@ function keyFileOption(help: string): Option {
 }
 
 function backupOption(): Option {
-  return new Option('--backup <ID>', 'which backup (default: the newest)');
+  return new Option(
+    '--backup <ID>',
+    'which backup (default: the newest moment); with --at, a backup of the cluster that is meant',
+  );
+}
+
+function atOption(): Option {
+  return new Option(
+    '--at <TIME>',
+    "the archive's last cut up to this time, such as 2027-01-15T08:30:00Z",
+  ).argParser(moment);
+}
+
+/** A time without a zone is refused, since it would mean another moment on another machine. */
+function moment(text: string): number {
+  const hasZone = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d(\.\d+)?)? ?(Z|[+-]\d\d:?\d\d)$/.test(text);
+  const ms = /^\d{12,14}$/.test(text) ? Number(text) : hasZone ? Date.parse(text) : NaN;
+  if (!Number.isNaN(ms)) return ms;
+  throw new InvalidArgumentError(
+    'Expected a time with its zone, such as 2027-01-15T08:30:00Z or 2027-01-15T09:30+01:00, or milliseconds since 1970.',
+  );
+}
+
+function durationBetween(minMs: number, maxMs: number): (text: string) => number {
+  return (text) => {
+    const ms = durationMs(text);
+    if (ms >= minMs && ms <= maxMs) return ms;
+    throw new InvalidArgumentError(
+      `Expected a duration from ${durationText(minMs)} to ${durationText(maxMs)}.`,
+    );
+  };
+}
+
+function keepOption(): Option {
+  return new Option('--keep <N>', 'after each backup, remove all but the newest N of this cluster').argParser(
+    countBetween(1, 100_000),
+  );
+}
+
+function maxPauseOption(): Option {
+  return new Option(
+    '--max-pause <DURATION>',
+    'how long a cut may pause writes; raise it if nodes are far apart',
+  )
+    .argParser(durationBetween(10, CUT_PAUSE_MS_MAX))
+    .default(CUT_PAUSE_MS, `${CUT_PAUSE_MS}ms`);
 }
 
 /** Its value is in bytes a second. */
@@ -56,35 +109,46 @@ export function bytesPerSecond(text: string): number {
 }
 
 const EVERY_MS_MIN = 1000;
+/** The cluster calls an archive behind after a few minutes. */
+const INTERVAL_MS_MAX = 60_000;
 
 const CREATE_HELP = `
-Clients go on reading and writing. Each shard is copied as it is at one position of its log, with every write that was
-acknowledged before the backup began; so are the users, rules and settings. This machine has to reach every node.
+Clients go on reading and writing. The backup is one moment of the whole cluster, shortly before the command ends, with
+the users, rules and settings of that moment. This machine has to reach every node.
 For S3, set AWS_REGION and the credentials as for other programs; for other stores also AWS_ENDPOINT_URL.
 With users it needs the rights +quorate|backup and +quorate|status. docs/backups.md tells more.`;
 
+const ARCHIVE_HELP = `
+It makes a backup, and then copies the shards' logs until Ctrl-C; run it as a service. Each cut is a moment of the whole
+cluster that \`quorate restore --at TIME\` can restore. A slow or full target never holds up writes: it leaves a gap, and
+raises the alert QuorateArchiveBehind. With --json it prints a line for each cut. docs/backups.md tells more.`;
+
 const LIST_HELP = `
+Below the backups are the periods that \`quorate restore --at TIME\` can restore, and the gaps between them.
 States: complete (all files are there; \`quorate backup verify\` reads them), damaged (a file is missing or has another size),
 unreadable (the manifest is damaged, or of another version), unfinished (it is being written, or was interrupted).
 Exit codes: 0 done; 1 a backup is damaged or unreadable; 2 usage; 5 the target can't be read.`;
 
 const VERIFY_HELP = `
-It reads every file and every key, and needs no cluster. Of an encrypted backup without its key it checks sizes and CRCs.
+It rebuilds each shard in memory, compares its state with the cluster's at the cut, and needs no cluster.
+Of an encrypted backup without its key it checks sizes and CRCs.
 Exit codes: 0 the backup is good; 1 it is damaged; 2 usage; 3 wrong key or another version; 5 the target can't be read.`;
 
 /** After a failure a schedule tries again this soon. It also looks at the time this often, since timers have a limit. */
 const RETRY_MS = 60_000;
 
 type CreateFlags = Omit<BackupOptions, 'target' | 'secret'> & { readonly keyFile?: string };
+type ArchiveFlags = Omit<ArchiveOptions, 'target' | 'secret'> & { readonly keyFile?: string };
 type RestoreFlags = RestoreOptions & { readonly keyFile?: string; readonly abort?: boolean };
 
 interface VerifyFlags {
   readonly backup?: string;
+  readonly at?: number;
   readonly keyFile?: string;
   readonly json?: boolean;
 }
 
-/** `quorate backup`: creates, lists and verifies backups. The code that does so is loaded when it is needed. */
+/** `quorate backup`: creates, lists and verifies backups and archives. The code that does so is loaded when it is needed. */
 export function defineBackup(backup: Command, { cluster, deps, setExitCode }: CommandSetup): void {
   cluster
     .define(
@@ -93,28 +157,50 @@ export function defineBackup(backup: Command, { cluster, deps, setExitCode }: Co
       {
         ...PERSISTENT,
         examples: [
-          'quorate backup create s3://backups/shop --every 1h --incremental --keep 48 --key-file backup.key',
+          'quorate backup create s3://backups/shop --every 1h --keep 48 --key-file backup.key',
           'quorate backup create ./backups',
         ],
       },
     )
     .argument('<TARGET>', TARGET_HELP)
-    .option(
-      '--incremental',
-      'copy only the changes since the newest backup there, for shards where that is cheap',
-    )
     .option('--every <DURATION>', 'make a backup now, and then at this interval, until Ctrl-C', interval)
-    .option(
-      '--keep <N>',
-      'afterwards remove all but the newest N backups of this cluster',
-      countBetween(1, 100_000),
-    )
+    .addOption(keepOption())
+    .addOption(maxPauseOption())
     .addOption(rateOption(`${BACKUP_RATE / 2 ** 20}mb`))
     .addOption(keyFileOption('encrypt with the key in this file; without it nothing can be restored'))
     .addHelpText('after', CREATE_HELP);
 
+  cluster
+    .define(
+      backup.command('archive').description('copy all writes continuously, for restores to a point in time'),
+      archive,
+      {
+        ...PERSISTENT,
+        examples: ['quorate backup archive s3://backups/shop --keep 28 --key-file backup.key'],
+      },
+    )
+    .argument('<TARGET>', TARGET_HELP)
+    .addOption(
+      new Option('--interval <DURATION>', 'the time between cuts')
+        .argParser(durationBetween(EVERY_MS_MIN, INTERVAL_MS_MAX))
+        .default(ARCHIVE_DEFAULTS_MS.interval, '10s'),
+    )
+    .addOption(
+      new Option(
+        '--every <DURATION>',
+        'the time between full backups; a restore replays the logs since the last one',
+      )
+        .argParser(interval)
+        .default(ARCHIVE_DEFAULTS_MS.every, '6h'),
+    )
+    .addOption(keepOption())
+    .addOption(maxPauseOption())
+    .addOption(rateOption(`${BACKUP_RATE / 2 ** 20}mb`))
+    .addOption(keyFileOption('encrypt with the key in this file; without it nothing can be restored'))
+    .addHelpText('after', ARCHIVE_HELP);
+
   withExamples(ignoringConnectionOptions(backup.command('list')), 'quorate backup list ./backups')
-    .description('show the backups in a folder or in S3')
+    .description('show the backups and the restorable periods in a folder or in S3')
     .argument('<TARGET>', TARGET_HELP)
     .option('--json', 'print as JSON')
     .addHelpText('after', LIST_HELP)
@@ -126,6 +212,7 @@ export function defineBackup(backup: Command, { cluster, deps, setExitCode }: Co
     .description('check that a backup can be restored')
     .argument('<TARGET>', TARGET_HELP)
     .addOption(backupOption())
+    .addOption(atOption())
     .addOption(keyFileOption('the key of an encrypted backup'))
     .option('--json', 'print as JSON')
     .addHelpText('after', VERIFY_HELP)
@@ -176,7 +263,7 @@ async function create(run: CommandRun, name: string, flags: CreateFlags): Promis
     return onSchedule(run, options.every, () => createOne(each, options));
   }
   return unlessInterrupted(run.deps.tty, createOne(run, options), () => {
-    const next = 'repeat the command; --keep removes unfinished backups together with the old ones';
+    const next = 'repeat the command; --keep removes unfinished backups after a day';
     return new QuorateError('OUTCOME_UNKNOWN', 'interrupted: the backup is unfinished', { next });
   });
 }
@@ -184,16 +271,41 @@ async function create(run: CommandRun, name: string, flags: CreateFlags): Promis
 async function createOne(run: CommandRun, options: BackupOptions): Promise<number> {
   const { createBackup } = await import('../../operations/backup.js');
   const { summary, readBytes, elapsedMs } = await createBackup(run, options, progressPrinter(run.deps));
-  const { id, target, keys, shards, base, writtenBytes, encrypted, removed, troubles } = summary;
-  const kind = base === null ? '' : `incremental after ${base}, `;
-  run.print(summary, [
-    `backup ${id} in ${target}: ${count(keys, 'key')} of ${count(shards, 'shard')}, ${kind}` +
-      `${bytesText(writtenBytes)} ${encrypted ? 'encrypted and ' : ''}written ` +
+  run.print(summary, describeCreated({ summary, readBytes, elapsedMs }));
+  return summary.troubles.length === 0 ? EXIT.done : EXIT.failed;
+}
+
+function describeCreated({ summary, readBytes, elapsedMs }: BackupResult): string[] {
+  const { id, target, keys, shards, cutMs, bytes, encrypted, removed, troubles } = summary;
+  return [
+    `backup ${id} in ${target}: ${count(keys, 'key')} of ${count(shards, 'shard')} as of ${timeText(cutMs)}, ` +
+      `${bytesText(bytes)} ${encrypted ? 'encrypted and ' : ''}written ` +
       `in ${durationText(elapsedMs)}, read at ${rateText(readBytes, elapsedMs)}`,
     ...(removed.length === 0 ? [] : [`removed ${count(removed.length, 'old backup')}`]),
     ...troubles.map((problem) => `! ${problem}`),
-  ]);
-  return troubles.length === 0 ? EXIT.done : EXIT.failed;
+  ];
+}
+
+async function archive(run: CommandRun, name: string, flags: ArchiveFlags): Promise<number> {
+  const { deps } = run;
+  const options = { ...flags, ...(await open(deps, name, flags.keyFile)) };
+  const { runArchive } = await import('../../operations/backup.js');
+  const interrupt = new Interrupt(deps.tty);
+  const archiving = runArchive(run, options, {
+    isStopped: () => interrupt.hasCome,
+    onProgress: progressPrinter(deps),
+    onCut(cut, backup) {
+      if (run.options.json === true)
+        deps.print(JSON.stringify({ kind: backup === null ? 'cut' : 'backup', ...backup?.summary, ...cut }));
+      else if (backup !== null) for (const line of describeCreated(backup)) deps.print(line);
+    },
+    onFailure(error) {
+      run.printNote(`quorate: the archive is falling behind: ${error.message} (${error.code})`);
+      run.printNote(`  next: ${nextStepOf(error)}; the command keeps trying`);
+    },
+  });
+  await Promise.race([archiving, interrupt.came]).finally(interrupt.forget);
+  return EXIT.done;
 }
 
 /** Runs until Ctrl-C. It also ends if the user is refused at the first backup, since the command is most likely wrong. */
@@ -238,23 +350,41 @@ async function unlessEnded(run: CommandRun, work: Promise<unknown>): Promise<voi
 
 async function list(deps: CliDeps, name: string, isJson: boolean): Promise<number> {
   const { target } = await open(deps, name);
-  const backups = await (await import('../../operations/backup.js')).listBackups(target);
-  if (isJson) deps.print(JSON.stringify({ target: target.name, backups }, null, 2));
+  const listing = await (await import('../../operations/backup.js')).listBackups(target);
+  const { backups } = listing;
+  if (isJson) deps.print(JSON.stringify({ target: target.name, ...listing }, null, 2));
   else if (backups.length === 0) deps.print(`there is no backup in ${target.name}`);
-  else for (const line of describeBackups(backups)) deps.print(line);
+  else for (const line of [...describeBackups(backups), ...describePeriods(listing)]) deps.print(line);
   return backups.some(({ problem }) => problem !== null) ? EXIT.failed : EXIT.done;
 }
 
 function describeBackups(rows: readonly BackupListing[]): string[] {
-  const cells = rows.map(({ id, state, clusterId, base, encrypted, keys, bytes = 0, writtenBytes = 0 }) => {
+  const cells = rows.map(({ id, state, clusterId, cutMs = 0, cuts = 0, encrypted, keys, bytes = 0 }) => {
     if (clusterId === undefined) return [id, state];
-    const kind = `${base === null ? 'full' : 'incremental'}${encrypted === true ? ', encrypted' : ''}`;
-    return [id, state, kind, String(keys), bytesText(bytes), bytesText(writtenBytes), clusterId];
+    const condition = encrypted === true ? `${state}, encrypted` : state;
+    return [id, condition, timeText(cutMs), String(keys), String(cuts), bytesText(bytes), clusterId];
   });
   return [
-    ...alignColumns([['backup', 'state', 'kind', 'keys', 'size', 'written', 'cluster'], ...cells]),
+    ...alignColumns([['backup', 'state', 'as of', 'keys', 'later cuts', 'size', 'cluster'], ...cells]),
     ...rows.flatMap(({ id, problem }) => (problem === null ? [] : `! backup ${id}: ${problem}`)),
   ];
+}
+
+function describePeriods({ windows, gaps }: TargetListing): string[] {
+  if (windows.length === 0) return [];
+  const rowOf = (kind: string, { clusterId, fromMs, toMs }: Period): string[] => [
+    kind,
+    timeText(fromMs),
+    timeText(toMs),
+    clusterId,
+  ];
+  const rows = windows.flatMap((window) => {
+    const gap = gaps.find(
+      ({ clusterId, fromMs }) => clusterId === window.clusterId && fromMs === window.toMs,
+    );
+    return [rowOf('restorable', window), ...(gap === undefined ? [] : [rowOf('gap', gap)])];
+  });
+  return ['', ...alignColumns([['period', 'from', 'to', 'cluster'], ...rows])];
 }
 
 async function verify(deps: CliDeps, name: string, flags: VerifyFlags): Promise<number> {
@@ -266,7 +396,7 @@ async function verify(deps: CliDeps, name: string, flags: VerifyFlags): Promise<
   );
   const { id, keys, shards, bytes, good, keysRead, troubles } = result;
   const verdict = keysRead
-    ? `is good: ${count(keys, 'key')} of ${count(shards, 'shard')} in ${bytesText(bytes)}`
+    ? `is good: ${count(keys, 'key')} of ${count(shards, 'shard')} as of ${timeText(result.cutMs)}, in ${bytesText(bytes)}`
     : 'has all its files, with the right CRCs; with --key-file its keys are read too';
   if (flags.json === true) deps.print(JSON.stringify(result, null, 2));
   else {
@@ -292,12 +422,14 @@ export function defineRestore(restore: Command, { cluster }: CommandSetup): void
       examples: [
         'quorate restore ./backups --dry-run                        # what would be written',
         'quorate restore ./backups                                  # the newest backup, into a new cluster',
+        'quorate restore ./backups --at 2027-01-15T08:30:00Z        # as it was then, from an archive',
         'quorate restore ./backups --prefix cart: --into cart:      # bring back the keys that are gone',
         'quorate restore ./backups --prefix cart: --into old-cart:  # beside the present ones',
       ],
     })
     .argument('[TARGET]', TARGET_HELP)
     .addOption(backupOption())
+    .addOption(atOption())
     .option('--prefix <PREFIX>', 'only the keys that begin with this')
     .option(
       '--into <PREFIX>',
@@ -349,6 +481,7 @@ async function restoreOrAbort(run: CommandRun, name: string | undefined, flags: 
 function describeRestored({ summary, isResumed, elapsedMs }: RestoreResult, { ttl }: RestoreFlags): string[] {
   const {
     backup,
+    cutMs,
     clusterId,
     dryRun,
     keys,
@@ -364,6 +497,7 @@ function describeRestored({ summary, isResumed, elapsedMs }: RestoreResult, { tt
     dryRun
       ? `would restore ${what}; nothing was changed`
       : `restored ${what} in ${durationText(elapsedMs)}, at ${rateText(bytes, elapsedMs)}`,
+    `the keys are as of ${timeText(cutMs)}`,
     existingKeys > 0 && `${count(existingKeys, 'key')} existed, and stayed; --replace overwrites such keys`,
     expiredKeys > 0 &&
       `left out: ${count(expiredKeys, 'expired key')}${ttl === 'keep' ? '; see --ttl rebase' : ''}`,

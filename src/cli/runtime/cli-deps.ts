@@ -5,7 +5,7 @@
 import type { NodeId } from '../../base/index.js';
 import type { CacheClient, ConnectOptions } from '../../client/index.js';
 import type { BackupAdapters } from '../../operations/backup.js';
-import type { ControlClient, LoginOptions } from '../../ports/index.js';
+import type { ControlClient, Entropy, LoginOptions } from '../../ports/index.js';
 import type { LoadResult, SettingName } from '../../settings/index.js';
 
 /** What `quorate server` was given on the command line. */
@@ -45,6 +45,7 @@ export interface CliDeps {
   /** Writes a line to standard error. */
   printError(line: string): void;
   readonly tty: Tty;
+  readonly entropy: Pick<Entropy, 'bytes'>;
   /** A page of a node's HTTP listener; null: there was no answer. */
   readPage(address: string, path: string): Promise<string | null>;
   /** The settings with which such a server would run. */

@@ -39,6 +39,7 @@ export class CommandRun extends AdminClient {
         control: deps.control,
         connect: (settings) => deps.connect(settings),
         defaultEndpoints: () => deps.defaultEndpoints(),
+        entropy: deps.entropy,
         monoMs: () => deps.tty.monoMs(),
         sleep: (ms) => deps.tty.sleep(ms),
         onInterrupt: (listener) => deps.tty.onInterrupt(listener),

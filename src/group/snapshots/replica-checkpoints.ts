@@ -24,7 +24,7 @@ import { SnapshotStreams, type CheckpointSource } from './snapshot-sender.js';
 export interface CheckpointLimits {
   readonly bytes: number;
   readonly entries: number;
-  /** How much of the log is kept for slow receivers of snapshots, besides the entries behind the older checkpoint. */
+  /** How much of the log is kept for slow receivers of snapshots and for backups, besides the entries behind the older checkpoint. */
   readonly logBytesMax: number;
 }
 
@@ -39,6 +39,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
   /** Newest first; at most two. */
   pointers: readonly CheckpointPointer[] = [];
   private readonly limits: DueLimits;
+  private readonly logBytesMax: number;
   private readonly due = new CheckpointDue();
   private readonly requests = new CheckpointRequests();
   /** When the newest checkpoint was begun, or the replica started. */
@@ -49,6 +50,8 @@ export class ReplicaCheckpoints implements CheckpointSource {
   /** Nothing waits for the checkpoint that is being written, and the log is still short. */
   private isRoutine = false;
   private stopped = false;
+  /** A backup has yet to read the entries after this index. */
+  private keptAfter = Infinity;
   /** Complete files of received snapshots, for `loadReceived`. */
   private received: { readonly meta: CheckpointMeta; readonly pointer: CheckpointPointer }[] = [];
   written = 0;
@@ -60,6 +63,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
     limits: CheckpointLimits,
   ) {
     this.limits = { bytes: limits.bytes, entries: staggered(limits.entries, replica.group, replica.id) };
+    this.logBytesMax = limits.logBytesMax;
     this.streams = new SnapshotStreams(replica, host, logger, this, limits.logBytesMax);
     this.newestAtMs = host.clock.monoMs();
   }
@@ -222,17 +226,29 @@ export class ReplicaCheckpoints implements CheckpointSource {
     return index > newest.index || (index === newest.index && this.streams.isBad(newest));
   }
 
-  /** Truncates the log to the older checkpoint, unless a snapshot stream needs more of it. */
+  /** Truncates the log to the older checkpoint, unless a snapshot stream or a backup needs more of it. */
   truncate(): void {
     const older = this.pointers[1];
     if (older === undefined || this.stopped) return;
     const { replica, host } = this;
     if (replica.raft.status().firstIndex > older.index) return;
-    // Entries before the older checkpoint are kept for streams alone.
+    // Entries before the older checkpoint are kept only for streams and backups.
     const bytesForStreams = host.store.logBytes(replica.group) - this.bytesBetween - this.due.bytes;
     if (this.streams.holdsLog(older.index, bytesForStreams)) return;
-    host.store.truncatePrefix(replica.group, older.index, older.term);
-    replica.raft.onCompacted(older.index);
+    const isKept = this.keptAfter < older.index && bytesForStreams <= this.logBytesMax;
+    const index = isKept ? this.keptAfter : older.index;
+    if (index < replica.raft.status().firstIndex) return;
+    host.store.truncatePrefix(replica.group, index, isKept ? replica.raft.termAt(index) : older.term);
+    replica.raft.onCompacted(index);
+  }
+
+  /** Keeps the entries after this index for a backup, as long as they fit into `logBytesMax`. Infinity ends that. */
+  keepLogAfter(index: LogIndex): void {
+    const isReleased = index > this.keptAfter;
+    this.keptAfter = index;
+    if (!isReleased || this.replica.isInstalling) return;
+    this.truncate();
+    this.replica.markDirty();
   }
 
   /** Removes all other files, once the new pointers are durable: after a crash before that, the old ones are needed. */

@@ -64,6 +64,8 @@ export class WriteQueue {
   private heldSinceMs: MonoMs | null = null;
   /** The present hold has passed one of its limits. */
   private isHoldGivenUp = false;
+  /** A cut is being taken, and nothing is proposed (docs/decisions/0117-cuts.md). Its owner limits the time. */
+  isPaused = false;
 
   constructor(
     private readonly replica: ReplicaContext,
@@ -80,6 +82,7 @@ export class WriteQueue {
 
   /** Whether the next turn has commands to propose or to refuse. */
   get isDue(): boolean {
+    if (this.isPaused) return false;
     return this.hasAny && (!this.isHeld || this.isHoldGivenUp || this.sealed.length > HELD_BATCHES_MAX);
   }
 

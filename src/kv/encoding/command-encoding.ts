@@ -94,6 +94,8 @@ export const Op = {
   demote: 230,
   /** int: items that came back into memory. */
   promote: 231,
+  /** OK. The shard's next versions are above the given one. */
+  skipVersions: 232,
   /** These four: see hand-over-encoding.ts. */
   setOwnership: 240,
   seal: 241,

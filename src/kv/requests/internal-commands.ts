@@ -12,6 +12,7 @@
  * - `mark` changes nothing: it gives replicas an index at which they compare their states.
  * - `raiseVersion` raises the cluster version of the shard's log (docs/decisions/0015-cluster-version.md). A build that
  *   doesn't know that version stops before it applies the entry, and so never applies what comes after it.
+ * - `skipVersions` lets a restored cluster continue above the versions of the old one, so that fencing tokens still increase.
  * - `recovered` is the first command of a shard that went on from one replica after it lost its majority
  *   (docs/decisions/0018-lost-majority.md). Writes that other replicas had acknowledged may be gone, so sessions and
  *   feed readers must get an error instead of an answer that looks right.
@@ -161,6 +162,25 @@ export function runRecovered(context: CommandContext): void {
   expectEnd(reader);
   state.beginNewHistory(state.timestampMs + CLOCK_SKEW_MS);
   putInt(context.out, context.index);
+}
+
+/** Leaves room for as many changes again. */
+const SKIPPED_VERSION_MAX = 2 ** 52;
+
+export function encodeSkipVersions(w: ByteWriter, version: number): void {
+  beginCommand(w, Op.skipVersions);
+  w.u64(version);
+}
+
+/** The change feed has no holes, so it begins again. */
+export function runSkipVersions({ reader, out }: CommandContext, state: ShardState): void {
+  const version = Math.min(reader.u64(), SKIPPED_VERSION_MAX);
+  expectEnd(reader);
+  if (version > state.lastVersion) {
+    state.lastVersion = version;
+    state.feed.restartAt(state.feed.index, state.feed.term, version);
+  }
+  putOk(out);
 }
 
 export function encodeAddLinks(w: ByteWriter, links: readonly LinkedKeys[]): void {

@@ -54,6 +54,7 @@ import {
   runRemoveItems,
   runSetBudget,
   runSetReadOnly,
+  runSkipVersions,
 } from './internal-commands.js';
 import { recordPop, runPutBack, runRedeliver, runSettle, Taking, takingOf } from './pops.js';
 import { runScanForRules, runSetRules } from './rule-commands.js';
@@ -256,6 +257,8 @@ export class RequestRunner {
         return this.parts.read();
       case Op.validate:
         return this.parts.validate();
+      case Op.skipVersions:
+        return runSkipVersions(context, state);
       case Op.resolve:
         // The session has no reply with this sequence. It keeps this one, so the write can't be applied later.
         expectEnd(context.reader);

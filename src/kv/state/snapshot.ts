@@ -522,13 +522,6 @@ function refuseIf(condition: boolean, what: string): void {
   if (condition) throw new RangeError(`snapshot: ${what}`);
 }
 
-export interface SnapshotHeader {
-  readonly timestampMs: number;
-  readonly lastVersion: number;
-  /** Including items that have expired and are not reaped yet. */
-  readonly itemCount: number;
-}
-
 /** Reads the items of a snapshot without keeping them, for backups. The loader does the decoding. */
 export class SnapshotReader extends KvSnapshotLoader {
   private itemsRead = 0;
@@ -541,16 +534,10 @@ export class SnapshotReader extends KvSnapshotLoader {
     super(KNOWN_VERSIONS, () => undefined);
   }
 
-  /** Known once the first chunk was pushed. */
-  get header(): SnapshotHeader {
-    if (this.state === null) throw new RangeError('snapshot: empty');
-    const { timestampMs, lastVersion } = this.state;
-    return { timestampMs, lastVersion, itemCount: this.expected.itemCount };
-  }
-
   /** Throws a `RangeError` if items are missing. */
   override finish(): void {
-    const { itemCount } = this.header;
+    refuseIf(this.state === null, 'empty');
+    const { itemCount } = this.expected;
     this.drop();
     if (this.itemsRead !== itemCount)
       throw new RangeError(`snapshot: ${this.itemsRead} items instead of ${itemCount}`);

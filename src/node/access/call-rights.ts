@@ -63,12 +63,16 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
     verify: () => toChange(ACTS.manage),
     checkpoint: () => toChange(ACTS.manage),
     // Each backup is recorded once when it begins, and each restore by the changes of its state.
-    backupMeta: () => toChange(ACTS.backup),
-    backupCut: () => onKeys(ACTS.backup),
+    backupBegin: () => toChange(ACTS.backup),
+    backupCut: () => toRead(ACTS.backup),
+    backupCheckpoint: () => onKeys(ACTS.backup),
     backupRead: () => onKeys(ACTS.backup),
-    backupChanges: () => onKeys(ACTS.backup),
+    backupLog: () => onKeys(ACTS.backup),
+    backupKeep: () => toRead(ACTS.backup),
     backupDone: () => toChange(ACTS.backup),
-    holdHandOvers: ({ purpose }) => onKeys(purpose === 'backup' ? ACTS.backup : ACTS.restore),
+    archiveProgress: () => toRead(ACTS.backup),
+    cutStep: ofNodes,
+    holdHandOvers: () => onKeys(ACTS.restore),
     restoreState: ({ action, users }) => {
       if (action === 'get') return toRead(ACTS.restore);
       return toChange(users.length > 0 ? ACTS.changeAccess : ACTS.restore);

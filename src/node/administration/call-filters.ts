@@ -30,6 +30,7 @@ export const OF_NODES: ReadonlySet<ControlMethod> = new Set([
   'audit',
   'fence',
   'writeCheckpoint',
+  'cutStep',
   'storeUsers',
 ]);
 

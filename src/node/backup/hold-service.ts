@@ -1,5 +1,5 @@
 /**
- * Keeps the holds of backups and restores, on the leader of the meta group, and removes those whose command has died
+ * Keeps the holds of restores, on the leader of the meta group, and removes those whose command has died
  * (docs/decisions/0115-changing-shards.md).
  */
 import { META_GROUP } from '../../base/index.js';
@@ -36,12 +36,9 @@ export class HoldService {
 
   constructor(private readonly deps: HoldServiceDeps) {}
 
-  answer(
-    { action, purpose, id }: ControlMethods['holdHandOvers']['request'],
-    reply: Answered<'holdHandOvers'>,
-  ): void {
+  answer({ action, id }: ControlMethods['holdHandOvers']['request'], reply: Answered<'holdHandOvers'>): void {
     const { meta, clock } = this.deps;
-    const name = holdName(purpose, id);
+    const name = holdName('restore', id);
     if (name.length > SETTING_NAME_MAX)
       return reply({ code: 'INVALID_ARGUMENT', message: 'the id of the hold is too long' }, null);
     const before = this.deps.state();
@@ -53,27 +50,25 @@ export class HoldService {
       if (result === null) return reply(failure, null);
       const { state } = result;
       if (action !== 'release' && find(state) === undefined) {
-        const message = `keys may have moved to other shards: the ${purpose} stalled for over ${HOLD_MS / 1000} s, or the meta group was recovered`;
+        const message = `keys may have moved to other shards: the restore stalled for over ${HOLD_MS / 1000} s, or the meta group was recovered`;
         return reply({ code: action === 'renew' ? 'REFUSED' : 'UNAVAILABLE', message }, null);
       }
       const plan = openHandOver(state);
       reply(null, {
         runningPlan: plan === undefined || plan.handOver.phase === 'waiting' ? 0 : plan.id,
         mapVersion: state.mapVersion,
-        routingVersion: state.routingVersion ?? 0,
       });
     };
     const known = find(before);
     const open = openHandOver(before);
-    // Otherwise backups that overlap would keep the hand-over waiting forever.
+    // Otherwise restores that overlap would keep the hand-over waiting forever.
     if (
       known === undefined &&
       action === 'take' &&
       open?.handOver.phase === 'waiting' &&
       open.state === 'running'
     ) {
-      const { mapVersion, routingVersion = 0 } = before;
-      return reply(null, { runningPlan: open.id, mapVersion, routingVersion });
+      return reply(null, { runningPlan: open.id, mapVersion: before.mapVersion });
     }
     const untilMs = Math.floor(clock.wallMs()) + HOLD_MS;
     if (action === 'release') meta.set(name, '', done);
@@ -83,7 +78,7 @@ export class HoldService {
     else meta.set(name, String(untilMs), done, String(known.untilMs));
   }
 
-  /** An expired hold stays until it is in the way, so a stalled backup fails only if a hand-over really begins. */
+  /** An expired hold stays until it is in the way, so a stalled restore fails only if a hand-over really begins. */
   poll(): void {
     const { meta, clock } = this.deps;
     const state = this.isRemoving ? null : this.deps.state();

@@ -1,5 +1,5 @@
 /** Runs commands of backups and restores at a replica of this node. They don't pass the gateway, which refuses clients during a restore. */
-import { beginCall, commandNamed, Tag } from '../../kv/index.js';
+import { encodeRouteStatus, Tag } from '../../kv/index.js';
 import { ByteReader, ByteWriter, Consistency, reasonFromNumber, type ErrorReason } from '../../base/index.js';
 import { readFlags, type CommandSink, type Replica } from '../../group/index.js';
 import type { ControlFailure, Timers } from '../../ports/index.js';
@@ -19,10 +19,10 @@ export function catchUp(
   done: (failure: ControlFailure | null) => void,
 ): void {
   const w = new ByteWriter(8);
-  beginCall(w, commandNamed('dbsize'));
+  // This read names no key, so it waits for no lock.
+  encodeRouteStatus(w);
   const sink: CommandSink = {
     ...sinkFor(replica, (failure) => timers.soon(() => done(failure))),
-    // Any result will do, also that of a shard that is sealed.
     onResult: () => timers.soon(() => done(null)),
   };
   const consistency = replica.accepts ? Consistency.quorum : Consistency.follower;

@@ -22,6 +22,7 @@ import {
   beginTransaction,
   commandNamed,
   encodeLoadPiece,
+  encodeSkipVersions,
   encodeStagePiece,
   EXPIRY_MS_MAX,
   finishTransaction,
@@ -172,9 +173,9 @@ export class RestoreService {
     const refusal = writeRefusal();
     if (refusal !== null)
       return reply({ code: refusal, message: `node ${host.nodeId} takes no writes` }, null);
-    if (action !== 'clear') this.writeRecords(replica, request, reply);
-    else if (restore?.closesCluster === true) clear(replica, reply);
-    else reply({ code: 'REFUSED', message: 'only the restore of a whole cluster removes keys' }, null);
+    if (action === 'add' || action === 'put') this.writeRecords(replica, request, reply);
+    else if (restore?.closesCluster === true) changeWholeShard(replica, request, reply);
+    else reply({ code: 'REFUSED', message: 'only the restore of a whole cluster may do that' }, null);
   }
 
   private writeRecords(
@@ -250,9 +251,10 @@ function countKeys({ machine }: Replica, withExpiring: boolean): number {
   );
 }
 
-function clear(replica: Replica, reply: Reply): void {
+function changeWholeShard(replica: Replica, { action, version = 0 }: ShardRequest, reply: Reply): void {
   const command = new ByteWriter(8);
-  beginCall(command, commandNamed('flushall'));
+  if (action === 'clear') beginCall(command, commandNamed('flushall'));
+  else encodeSkipVersions(command, version);
   write(replica, command, (failure, result) => {
     if (result?.u8() === Tag.ok) reply(null, { keys: 0 });
     else reply(result === null ? failure : failureOf(result.u8()), null);
@@ -271,7 +273,7 @@ function encodeBatch(
   let count = 0;
   try {
     for (const record = new KeyRecordReader(bytes); record.next(); count++) {
-      if (record.kind > KeyRecordKind.putWithTtl || count === TRANSACTION_COMMANDS_MAX) return null;
+      if (count === TRANSACTION_COMMANDS_MAX) return null;
       if (staging !== undefined && (count > 0 || !record.isPiece)) return null;
       w.u32(0);
       const start = w.length;

@@ -1,13 +1,14 @@
 /**
- * What the meta group remembers of backups and restores. Both are JSON in entries among its settings, under names that no setting
+ * What the meta group remembers of backups, archives and restores. All are JSON in entries among its settings, under names that no setting
  * can have. Pure.
  */
 import type { WallMs } from '../../base/index.js';
 import type { MetaState } from '../../meta/index.js';
-import type { BackupStatus, LastBackup, RestoreState } from '../../ports/index.js';
+import type { ArchivedCut, BackupStatus, LastBackup, RestoreState } from '../../ports/index.js';
 import { clusterSettingsOf } from '../../settings/index.js';
 
 export const LAST_BACKUP_ENTRY = 'backup:last';
+export const ARCHIVE_ENTRY = 'backup:archive';
 export const RESTORE_ENTRY = 'restore:state';
 
 /** With `backup.ageMsMax` at `auto`: for a backup without a schedule, and the least for one with a schedule. */
@@ -16,6 +17,10 @@ const SCHEDULED_AGE_MS_MIN = 600_000;
 
 export function lastBackupOf(state: MetaState): LastBackup | null {
   return entryOf(state, LAST_BACKUP_ENTRY) as LastBackup | null;
+}
+
+export function archivedCutOf(state: MetaState): ArchivedCut | null {
+  return entryOf(state, ARCHIVE_ENTRY) as ArchivedCut | null;
 }
 
 /** Takes the place of a restore that was finished or aborted. */
@@ -36,10 +41,14 @@ export function restoreOf(state: MetaState): RestoreState | null {
 
 export function backupStatusOf(state: MetaState, nowMs: WallMs): BackupStatus {
   const last = lastBackupOf(state);
+  const archive = archivedCutOf(state);
   return {
     last,
     ageMs: last === null ? 0 : Math.max(0, nowMs - last.beganMs),
     ageMsMax: clusterSettingsOf(state).backupAgeMsMax ?? automaticAgeMsMax(last),
+    archive,
+    archiveLagMs: archive === null ? 0 : Math.max(0, nowMs - archive.cutMs),
+    archiveLagMsMax: archive === null ? 0 : clusterSettingsOf(state).archiveLagMsMax,
   };
 }
 

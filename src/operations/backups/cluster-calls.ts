@@ -3,7 +3,7 @@
  * map, until it has made no progress for the client's timeout.
  */
 import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
-import { KeyPlacements, META_GROUP, hasSlots, type GroupId } from '../../base/index.js';
+import { KeyPlacements, META_GROUP, hasSlots, toHex, type GroupId, type NodeId } from '../../base/index.js';
 import type { ClusterResponse, ControlMethod, ControlMethods, ShardInfo } from '../../ports/index.js';
 import { callControl, type AdminClient } from '../cluster.js';
 import { TargetError } from './errors.js';
@@ -72,17 +72,32 @@ export class ClusterCalls {
     });
   }
 
-  /** Followers are asked first, since they have less to do. After a failure it is the next replica's turn. */
-  atReplica<T>(group: GroupId, work: (address: string) => Promise<T>): Promise<T> {
+  /**
+   * Followers are asked first, since they have less to do. After a failure it is the next replica's turn. Null if the shard has
+   * been retired.
+   */
+  atReplica<T>(group: GroupId, work: (address: string) => Promise<T>): Promise<T | null> {
     return this.persist((attempt) => {
-      const { replicas = [], leader = 0 } = this.shardOf(group) ?? {};
-      const alive = new Set(this.cluster.nodes.filter(({ isAlive }) => isAlive).map(({ id }) => id));
-      const followers = replicas.filter(
-        ({ node, isLearner }) => !isLearner && node !== leader && alive.has(node),
-      );
-      const nodes = [...followers.map(({ node }) => node), leader];
+      if (attempt > 0 && this.shardOf(group) === undefined) return Promise.resolve(null);
+      const nodes = this.nodesOf(group);
       return work(this.addressOf(nodes[attempt % nodes.length], group));
     });
+  }
+
+  /** The nodes of the shard's followers that are alive, and then that of its leader. Empty for an unknown shard. */
+  nodesOf(group: GroupId): NodeId[] {
+    const shard = this.shardOf(group);
+    if (shard === undefined) return [];
+    const alive = new Set(this.cluster.nodes.filter(({ isAlive }) => isAlive).map(({ id }) => id));
+    const followers = shard.replicas.filter(
+      ({ node, isLearner }) => !isLearner && node !== shard.leader && alive.has(node),
+    );
+    return [...followers.map(({ node }) => node), shard.leader];
+  }
+
+  /** Hexadecimal digits. */
+  randomId(bytes = 16): string {
+    return toHex(this.admin.ports.entropy.bytes(bytes));
   }
 
   async placements(): Promise<KeyPlacements> {
@@ -124,7 +139,7 @@ export class ClusterCalls {
     return this.cluster.shards.find(({ id }) => id === group);
   }
 
-  private addressOf(node: number | undefined, group: GroupId): string {
+  addressOf(node: number | undefined, group: GroupId): string {
     const address = this.cluster.nodes.find(({ id }) => id === node)?.addresses.grpc;
     if (address === undefined) throw new QuorateError('SHARD_LEADER_UNKNOWN', `shard ${group} has no leader`);
     return address;
@@ -154,6 +169,6 @@ async function persist<T>(
   }
 }
 
-function isPassing(error: unknown): boolean {
+export function isPassing(error: unknown): boolean {
   return QuorateError.is(error) && !(error instanceof TargetError) && PASSING.has(error.code);
 }

@@ -14,11 +14,21 @@ export class TargetError extends QuorateError {
   }
 }
 
+/** Damage in one file. */
+export class DamageError extends TargetError {
+  constructor(
+    readonly file: string,
+    what: string,
+  ) {
+    super('BAD_BACKUP', `${file} ${what}`, USE_ANOTHER);
+  }
+}
+
 const USE_ANOTHER = 'use another backup: quorate backup list shows them, and --backup ID chooses one';
 
 /** `what` continues the name of the file, as in "is missing". */
 export function damaged(file: string, what: string): TargetError {
-  return new TargetError('BAD_BACKUP', `${file} ${what}`, USE_ANOTHER);
+  return new DamageError(file, what);
 }
 
 export function ofNewerProgram(file: string, what: string): TargetError {

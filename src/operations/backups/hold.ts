@@ -1,9 +1,7 @@
 /**
- * Keeps keys in their shards while a backup or a restore runs: later hand-overs wait for it, and it waits for one that was requested
+ * Keeps keys in their shards while a restore runs: later hand-overs wait for it, and it waits for one that was requested
  * before it (docs/decisions/0115-changing-shards.md).
  */
-import { randomUUID } from 'node:crypto';
-
 import { META_GROUP, QuorateError } from '../../base/index.js';
 import type { ControlMethods } from '../../ports/index.js';
 import type { OnProgress } from '../progress.js';
@@ -17,26 +15,24 @@ const WAIT_MS_MAX = 600_000;
 type Call = ControlMethods['holdHandOvers'];
 
 export class HandOverHold {
-  /** The map version at which keys last changed their shard. */
-  routingVersion = 0;
-  private readonly id = randomUUID();
+  private readonly id: string;
   private renewedAtMs = Infinity;
   private refusal: QuorateError | null = null;
 
   private constructor(
     private readonly calls: ClusterCalls,
-    private readonly purpose: Call['request']['purpose'],
     private readonly report: OnProgress,
-  ) {}
+  ) {
+    this.id = calls.randomId();
+  }
 
   /** `calls.shards` is right for all of `work`, if `confirm` succeeds at its end. */
   static async during<T>(
     calls: ClusterCalls,
-    purpose: Call['request']['purpose'],
     onProgress: OnProgress,
     work: (hold: HandOverHold) => Promise<T>,
   ): Promise<T> {
-    const hold = new HandOverHold(calls, purpose, onProgress);
+    const hold = new HandOverHold(calls, onProgress);
     try {
       await hold.take();
       calls.onCall = () => hold.renewIfDue();
@@ -63,25 +59,24 @@ export class HandOverHold {
 
   /** Tries once. After a failure the hold expires. */
   async release(): Promise<void> {
-    const { calls, purpose, id } = this;
+    const { calls, id } = this;
     if (this.renewedAtMs === Infinity) return;
     this.renewedAtMs = Infinity;
     const leader = calls.cluster.nodes.find((node) => node.id === calls.cluster.coordinator);
     await calls
-      .ask(leader?.addresses.grpc ?? '', 'holdHandOvers', { action: 'release', purpose, id })
+      .ask(leader?.addresses.grpc ?? '', 'holdHandOvers', { action: 'release', id })
       .catch((error: unknown) => {
         if (!QuorateError.is(error)) throw error;
       });
   }
 
   private async take(): Promise<void> {
-    const { calls, purpose } = this;
+    const { calls } = this;
     const { ports } = calls.admin;
     const endMs = ports.monoMs() + WAIT_MS_MAX;
     for (let isFirst = true; ; isFirst = false) {
-      const { runningPlan, mapVersion, routingVersion } = await this.ask('take');
+      const { runningPlan, mapVersion } = await this.ask('take');
       this.renewedAtMs = ports.monoMs();
-      this.routingVersion = routingVersion;
       await calls.reload(mapVersion);
       if (runningPlan === 0) return;
       const plan = calls.cluster.plans.find(({ id }) => id === runningPlan);
@@ -92,13 +87,13 @@ export class HandOverHold {
         const end = isPaused ? `\`quorate plan resume ${runningPlan}\`` : 'wait for it';
         throw new QuorateError(
           'REFUSED',
-          `the ${purpose} can't begin: ${what}${isPaused ? ', and is paused' : ''}`,
+          `the restore can't begin: ${what}${isPaused ? ', and is paused' : ''}`,
           {
             next: `${end}, or \`quorate plan abort ${runningPlan}\`; then repeat the command`,
           },
         );
       }
-      if (isFirst) this.report({ kind: 'note', text: `${what}: the ${purpose} begins when it ends` });
+      if (isFirst) this.report({ kind: 'note', text: `${what}: the restore begins when it ends` });
       await ports.sleep(POLL_MS);
     }
   }
@@ -112,6 +107,6 @@ export class HandOverHold {
   }
 
   private ask(action: Call['request']['action']): Promise<Call['response']> {
-    return this.calls.askLeader(META_GROUP, 'holdHandOvers', { action, purpose: this.purpose, id: this.id });
+    return this.calls.askLeader(META_GROUP, 'holdHandOvers', { action, id: this.id });
   }
 }

@@ -1,67 +1,80 @@
 /**
- * The manifest of a backup: JSON that names every file that a restore needs. A backup exists once its manifest does. In every format
- * the last field is the CRC of the bytes before it, so damage is not taken for another format.
+ * Manifests, and the names of files (docs/formats.md). A backup exists once its `manifest.json` does, which describes its first cut.
+ * An archive adds a manifest for each later cut, which lists only the new parts of the logs. In every format the last field is the CRC
+ * of the bytes before it, so damage is not taken for another format.
  */
 import { SLOT_COUNT } from '../../base/index.js';
-import type { Crc32 } from '../../ports/index.js';
+import type { Crc32, CutShard, LogPosition, ShardPosition } from '../../ports/index.js';
 import { CIPHER, type BackupKey } from './encryption.js';
 import { damaged, ofNewerProgram, ofOlderFormat } from './errors.js';
 
-export const MANIFEST_FORMAT = 2;
+export const MANIFEST_FORMAT = 3;
+export const LOG_PART_BYTES_MAX = 8 * 1024 * 1024;
 
-const ID = String.raw`\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}Z`;
+/** Older formats had no random suffix. */
+const ID = String.raw`\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}Z(?:-[0-9a-f]{8})?`;
+const DATA = String.raw`(?:\d+-\d+\.)?(?:meta|log|shard-\d+\.ckpt)`;
 /** Files with other names are not ours, and are never read or removed. */
-const FILE_NAME = new RegExp(String.raw`^(${ID})/(manifest\.json|meta|shard-\d+\.(ckpt|changes))(\.tmp)?$`);
+const FILE_NAME = new RegExp(String.raw`^(${ID})/(?:manifest\.json|\d+\.\d+\.\d+\.cut|${DATA})(?:\.tmp)?$`);
+const CUT_NAME = /\/(\d+)\.(\d+)\.(\d+)\.cut$/;
 const CRC_FIELD = /,\n {2}"crc32": (\d+)\n\}\n$/;
 
 export interface BackupFile {
-  /** Within the target. It begins with the id of the backup that wrote it. */
+  /** Within the target. It begins with the id of the backup. */
   readonly name: string;
   /** Both are of the bytes as they are stored. */
   readonly bytes: number;
   readonly crc32: number;
+  /** Set if these bytes are only a part of the file. */
+  readonly offset?: number;
 }
 
-export interface ShardBackup {
-  readonly id: number;
-  readonly firstSlot: number;
-  readonly lastSlot: number;
-  /** The position of the cut: an entry of the shard's log, and the number of its last change. */
-  readonly index: number;
-  readonly term: number;
-  readonly version: number;
-  /** The time of the cut. Keys that had expired by then may still be in the files, and count in `keys`. */
-  readonly timeMs: number;
-  readonly keys: number;
-  /** A checkpoint, and then changes, oldest first. */
-  readonly files: readonly BackupFile[];
+/** Records of one shard's log, compressed and encrypted by themselves. A record may continue in the shard's next part. */
+export interface LogPart extends BackupFile {
+  readonly offset: number;
+  readonly plainBytes: number;
+}
+
+/** A shard at the cut. Keys that had expired by its `timeMs` may still be in the files, and count in `keys`. */
+export interface ShardBackup extends ShardPosition, Pick<CutShard, 'committed' | 'skipped'> {
+  readonly checkpoint: BackupFile & LogPosition;
+  /** The entries from the checkpoint to the cut. If the cut before has the same checkpoint, a stored manifest omits its parts. */
+  readonly log: readonly LogPart[];
 }
 
 export interface Manifest {
   readonly format: number;
   readonly id: string;
+  /** 0 for the backup itself; an archive counts on from there. */
+  readonly cut: number;
   readonly clusterId: string;
   readonly clusterVersion: number;
   readonly programVersion: string;
-  /** The backup has every write that was acknowledged before `beganMs`. */
+  /** When the backup began, and the moment that this manifest describes. */
   readonly beganMs: number;
-  readonly endedMs: number;
-  /** The backup whose files this one shares; null for a full one. */
-  readonly base: string | null;
-  /** The map version at which keys last changed their shard; absent if they never did. */
-  readonly routingVersion?: number;
-  readonly meta: { readonly index: number; readonly file: BackupFile };
+  readonly cutMs: number;
+  /** The time between the cuts of an archive; 0 if none follow. */
+  readonly intervalMs: number;
+  readonly meta: BackupFile;
+  /** The files that hold parts of logs. A stored manifest omits those of earlier cuts. */
+  readonly logs: readonly BackupFile[];
+  /** Those that have slots, in the order of their slots. */
   readonly shards: readonly ShardBackup[];
   /** `hmac` is that of the manifest without this field, as JSON without blanks. */
   readonly encryption?: { readonly cipher: string; readonly salt: string; readonly hmac: string };
 }
 
-/** Ids sort by time. */
-export function backupIdAt(wallMs: number): string {
-  return new Date(wallMs).toISOString().replaceAll(':', '-');
+/** Ids sort by time. The random suffix gives each writer a folder of its own. */
+export function backupIdAt(wallMs: number, suffix: string): string {
+  return `${new Date(wallMs).toISOString().replaceAll(':', '-')}-${suffix}`;
 }
 
-/** The id of the backup that wrote the file; null if no backup has such a file. */
+/** What `--backup` takes to name exactly this cut. */
+export function cutIdOf({ id, cut }: Pick<Manifest, 'id' | 'cut'>): string {
+  return cut === 0 ? id : `${id}@${cut}`;
+}
+
+/** The id of the backup that has the file; null if no backup has such a file. */
 export function backupIdOf(file: string): string | null {
   return FILE_NAME.exec(file)?.[1] ?? null;
 }
@@ -70,15 +83,30 @@ export function manifestName(id: string): string {
   return `${id}/manifest.json`;
 }
 
-export function filesOf({ meta, shards }: Manifest): BackupFile[] {
-  return [meta.file, ...shards.flatMap(({ files }) => files)];
+const padded = (cut: number): string => String(cut).padStart(6, '0');
+
+/** `serial` is never used again, so a write that failed can't arrive late and replace a good file. */
+export function dataName(id: string, cut: number, serial: number, kind: string): string {
+  return cut === 0 && kind !== 'log' ? `${id}/${kind}` : `${id}/${padded(cut)}-${serial}.${kind}`;
 }
 
-/** The names of these manifests, and of all their files. */
-export function namesIn(manifests: readonly Manifest[]): Set<string> {
-  return new Set(
-    manifests.flatMap((each) => [manifestName(each.id), ...filesOf(each).map(({ name }) => name)]),
-  );
+/** The name has all that a listing needs. `fileCount` files were written for the cut. */
+export function cutName({ id, cut, cutMs }: Manifest, fileCount: number): string {
+  return cut === 0 ? manifestName(id) : `${id}/${padded(cut)}.${cutMs}.${fileCount}.cut`;
+}
+
+export function parseCutName(name: string): { cut: number; cutMs: number; fileCount: number } | null {
+  const [, cut, cutMs, fileCount] = CUT_NAME.exec(name) ?? [];
+  return cut === undefined ? null : { cut: Number(cut), cutMs: Number(cutMs), fileCount: Number(fileCount) };
+}
+
+/** The number of the cut for which a file was written. */
+export function cutNumberOf(name: string): number {
+  return Number(/\/(\d+)[-.]/.exec(name)?.[1] ?? 0);
+}
+
+export function filesOf({ meta, shards, logs }: Manifest): BackupFile[] {
+  return [meta, ...shards.map(({ checkpoint }) => checkpoint), ...logs];
 }
 
 export function bytesOf(files: readonly BackupFile[]): number {
@@ -108,8 +136,7 @@ export function encodeManifest(manifest: Manifest, crc32: Crc32): Uint8Array {
 }
 
 /** Throws `BAD_BACKUP`, or `UNSUPPORTED_VERSION` for an undamaged manifest of another format. */
-export function decodeManifest(id: string, bytes: Uint8Array, crc32: Crc32): Manifest {
-  const name = manifestName(id);
+export function decodeManifest(name: string, bytes: Uint8Array, crc32: Crc32): Manifest {
   // In this encoding a character is a byte.
   const end = CRC_FIELD.exec(Buffer.from(bytes).toString('latin1'));
   const fields = bytes.subarray(0, end?.index ?? 0);
@@ -123,7 +150,8 @@ export function decodeManifest(id: string, bytes: Uint8Array, crc32: Crc32): Man
       `has format ${manifest.format}, and this program knows format ${MANIFEST_FORMAT}`,
     );
   if (manifest === null || !isWellFormed(manifest)) throw damaged(name, 'is no manifest of a backup');
-  if (manifest.id !== id) throw damaged(name, `is that of backup ${manifest.id}`);
+  if (cutName(manifest, parseCutName(name)?.fileCount ?? 0) !== name)
+    throw damaged(name, `is that of backup ${cutIdOf(manifest)}`);
   return manifest;
 }
 
@@ -141,15 +169,28 @@ function isWellFormed(manifest: Manifest): boolean {
     numbers.every((n) => Number.isSafeInteger(n) && n >= 0);
   const { shards, encryption } = manifest;
   try {
+    const parts = shards.flatMap(({ log }) => log);
     return (
-      areCounts(manifest.clusterVersion, manifest.beganMs, manifest.endedMs) &&
+      areCounts(
+        manifest.cut,
+        manifest.clusterVersion,
+        manifest.beganMs,
+        manifest.cutMs,
+        manifest.intervalMs,
+      ) &&
       (encryption === undefined || (encryption.cipher === CIPHER && encryption.salt.length > 0)) &&
-      filesOf(manifest).every(
-        ({ name, bytes, crc32 }) => backupIdOf(name) !== null && areCounts(bytes, crc32),
+      [...filesOf(manifest), ...parts].every(
+        ({ name, bytes, crc32, offset = 0 }) =>
+          backupIdOf(name) === manifest.id && areCounts(bytes, crc32, offset),
       ) &&
-      shards.every(
-        (s) => s.files.length > 0 && areCounts(s.id, s.index, s.term, s.version, s.timeMs, s.keys),
+      parts.every(
+        ({ offset, bytes, plainBytes }) =>
+          areCounts(offset, bytes - 1, plainBytes) && Math.max(bytes / 2, plainBytes) <= LOG_PART_BYTES_MAX,
       ) &&
+      shards.every((s) =>
+        areCounts(s.id, s.index, s.term, s.version, s.timeMs, s.keys, s.checkpoint.index),
+      ) &&
+      shards.every(({ committed, skipped }) => Array.isArray(committed) && Array.isArray(skipped)) &&
       shards.every(({ firstSlot }, i) => firstSlot === (shards[i - 1]?.lastSlot ?? -1) + 1) &&
       shards.at(-1)?.lastSlot === SLOT_COUNT - 1
     );

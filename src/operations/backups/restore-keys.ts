@@ -1,5 +1,4 @@
 /** Selects the keys that a restore writes, with their names and times to live, and sends them to the leaders in batches. */
-import { randomUUID } from 'node:crypto';
 import { QuorateError } from '../../base/errors/index.js';
 import {
   ByteWriter,
@@ -66,7 +65,7 @@ export class KeySelection {
     this.isRebased = ttl === 'rebase';
   }
 
-  /** `cutMs` is the time at which the key's shard was copied. */
+  /** `cutMs` is the time of the key's shard at the cut. */
   offer(cutMs: number, database: number, expiryMs: number, item: KeyView & ValueView): void {
     const { prefix, isRebased } = this;
     const prefixEnd = item.keyStart + prefix.length;
@@ -278,7 +277,7 @@ export class BatchWriter {
     const { calls, restore, action } = this;
     const totalBytes = records.length;
     const response = await calls.atLeader(shard, async (address) => {
-      const id = totalBytes > PIECE_BYTES ? randomUUID() : '';
+      const id = totalBytes > PIECE_BYTES ? calls.randomId() : '';
       let last: ShardCall['response'] = { keys: 0 };
       for (let offset = 0; offset < totalBytes && this.failure === null; offset += PIECE_BYTES) {
         const piece = id === '' ? null : { id, offset, totalBytes };

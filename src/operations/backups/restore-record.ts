@@ -1,6 +1,4 @@
 /** The cluster's record of a restore, as one run of the command holds it (docs/decisions/0056-restores.md). */
-import { randomUUID } from 'node:crypto';
-
 import { QuorateError } from '../../base/errors/index.js';
 import { EMPTY_BYTES, META_GROUP } from '../../base/index.js';
 import type { RestoreState } from '../../ports/index.js';
@@ -23,7 +21,7 @@ export class RestoreRecord {
     former: RestoreState | null,
     state: Omit<RestoreState, 'id'>,
   ): Promise<RestoreRecord> {
-    const record = new RestoreRecord(calls, { ...state, id: randomUUID() });
+    const record = new RestoreRecord(calls, { ...state, id: calls.randomId() });
     await record.store(former?.id ?? '', record.state);
     await record.untilNodesSee((id) => id === record.state.id);
     return record;
@@ -98,4 +96,12 @@ export async function clearShards(calls: ClusterCalls, restore: string): Promise
       records: EMPTY_BYTES,
       piece: null,
     });
+}
+
+/** From then on every shard uses only versions above `version`. */
+export async function skipVersions(calls: ClusterCalls, restore: string, version: number): Promise<void> {
+  for (const { id: shard } of calls.shards) {
+    const request = { action: 'skip_versions', shard, restore, records: EMPTY_BYTES, piece: null } as const;
+    await calls.askLeader(shard, 'restoreShard', { ...request, version });
+  }
 }

@@ -1,99 +1,183 @@
-/** Reads the keys of one shard from its files: those of the checkpoint, as far as no later change replaces them, and then the changes. */
+/** Rebuilds one shard from its files, with the state machine that the nodes use, and reads its keys (docs/decisions/0117-cuts.md). */
+import {
+  appendCommand,
+  APPENDED_ENTRY_BYTES_MAX,
+  beginEntry,
+  ByteWriter,
+  copyBytes,
+  finishEntry,
+} from '../../base/index.js';
 import {
   decodeCheckpointHeader,
   decodeFrameOrFooter,
+  ENTRY_RECORD_HEAD_BYTES,
   HEADER_SECTION_BYTES_MAX,
   isFooter,
   isFrameWhole,
-  KeyRecordKind,
-  KeyRecordReader,
+  readEntryRecordHead,
   readSectionHead,
   SECTION_HEAD_BYTES,
   type KeyView,
   type ValueView,
 } from '../../codec/index.js';
-import { SnapshotReader } from '../../kv/index.js';
+import {
+  APPLY_VALUE_BYTES_MAX,
+  CompiledScripts,
+  createKv,
+  encodeFinish,
+  NO_FEED,
+  ScriptRunner,
+  SLICE_STEPS,
+  SnapshotReader,
+  type Kv,
+} from '../../kv/index.js';
+import type { SnapshotLoader } from '../../ports/index.js';
 import { ChunkReader, joinChunks } from './chunk-reader.js';
 import type { BackupKey } from './encryption.js';
 import { asDamage, damaged, decoding } from './errors.js';
-import type { BackupFile, ShardBackup } from './manifest.js';
+import { backupIdOf, manifestName, type BackupFile, type ShardBackup } from './manifest.js';
 import type { BackupAdapters, Target } from './target.js';
 
 export interface KeyVisitor {
-  /** Whether large collections are built in memory. If not, they have only their sizes. */
-  readonly needsElements: boolean;
-  /** `expiryMs` is 0 for a key that never expires. The views are valid during the call. A checkpoint's key is an `Item`. */
+  /** `expiryMs` is 0 for a key that never expires. The views are valid during the call. */
   onKey(database: number, expiryMs: number, item: KeyView & ValueView): void;
-  /** Called after some thousand keys. Reading waits for it. */
+  /** Called every few milliseconds. Reading waits for it. */
   onPause(): Promise<void> | void;
 }
 
-const CHANGES_PER_PAUSE = 2000;
+const CHUNK_BYTES = 128 * 1024;
 
-/** The last record of each key that has changed. */
-export class ChangedKeys {
-  readonly records = new Map<string, Uint8Array>();
-
-  /** The bytes must not change afterwards. */
-  add(bytes: Uint8Array): void {
-    for (const record = new KeyRecordReader(bytes); record.next();)
-      this.records.set(nameOf(record.database, record), record.bytes);
-  }
-
-  has(database: number, key: KeyView): boolean {
-    return this.records.size > 0 && this.records.has(nameOf(database, key));
-  }
-}
-
-function nameOf(database: number, { keyBytes, keyStart, keyEnd }: KeyView): string {
-  const key = Buffer.from(keyBytes.buffer, keyBytes.byteOffset + keyStart, keyEnd - keyStart);
-  return `${database} ${key.toString('latin1')}`;
-}
-
-/** Rejects with `BAD_BACKUP` if a file is damaged, or if the keys are not as many as the manifest says. */
+/** Takes the memory of the shard. Rejects with `BAD_BACKUP`, before the first key, unless the state is the one noted at the cut. */
 export async function readShard(
   target: Target,
   shard: ShardBackup,
   key: BackupKey | null,
   visitor: KeyVisitor,
 ): Promise<void> {
-  const [checkpoint, ...later] = shard.files as [BackupFile, ...BackupFile[]];
-  const changed = new ChangedKeys();
-  for (const file of later) {
-    const bytes = await joinChunks(target.read(file, key));
-    decoding(file.name, () => changed.add(bytes));
-  }
-  let keys = 0;
-  const snapshot = new SnapshotReader((database, item) => {
-    if (changed.has(database, item)) return;
-    keys++;
-    visitor.onKey(database, item.expiryMs, item);
-  }, visitor.needsElements);
+  const { adapters } = target;
+  const store = adapters.openColdStore();
+  // The checkpoint replaces the seed and the slots.
+  const kv = createKv({
+    ...{ hashSeed: 0, firstSlot: 0, lastSlot: 0 },
+    valueBytesMax: APPLY_VALUE_BYTES_MAX,
+    feed: NO_FEED,
+    scripts: new ScriptRunner(new CompiledScripts(adapters.createSha1)),
+    cold: { store },
+    sliceSteps: SLICE_STEPS,
+    skippedIn: (index, term) =>
+      shard.skipped.filter((one) => one.index === index && one.term === term).map(({ position }) => position),
+  });
+  const pause = (): Promise<void> | void => visitor.onPause();
   try {
-    for await (const chunk of snapshotChunks(
-      checkpoint.name,
-      target.read(checkpoint, key),
-      target.adapters,
-    )) {
-      decoding(checkpoint.name, () => snapshot.push(chunk));
+    await load(target, shard.checkpoint, key, kv.loader(), pause);
+    await replay(target, shard, key, kv, pause);
+    if (kv.stateHash() !== shard.stateHash) {
+      const name = manifestName(backupIdOf(shard.checkpoint.name) ?? '');
+      throw damaged(name, `has files that give shard ${shard.id} another state than it had at the cut`);
+    }
+    await finishTransactions(shard, kv, pause);
+    await visitKeys(kv, visitor);
+  } finally {
+    kv.close();
+    store.close();
+  }
+}
+
+/** Decodes every key of a checkpoint without keeping any. */
+export function checkCheckpoint(
+  target: Target,
+  file: BackupFile,
+  key: BackupKey | null,
+  onPause: KeyVisitor['onPause'],
+): Promise<void> {
+  return load(target, file, key, new SnapshotReader(() => undefined, false), onPause);
+}
+
+async function load(
+  target: Target,
+  file: BackupFile,
+  key: BackupKey | null,
+  loader: SnapshotLoader,
+  onPause: KeyVisitor['onPause'],
+): Promise<void> {
+  try {
+    for await (const chunk of snapshotChunks(file.name, target.read(file, key), target.adapters)) {
+      decoding(file.name, () => loader.push(chunk));
+      await onPause();
+    }
+    decoding(file.name, () => loader.finish());
+  } finally {
+    loader.drop();
+  }
+}
+
+async function replay(
+  target: Target,
+  shard: ShardBackup,
+  key: BackupKey | null,
+  kv: Kv,
+  onPause: KeyVisitor['onPause'],
+): Promise<void> {
+  let { name } = shard.checkpoint;
+  async function* parts(): AsyncIterable<Uint8Array> {
+    for (const part of shard.log) {
+      name = part.name;
+      const packed = await joinChunks(target.read(part, key));
+      // The state machine may keep an entry's bytes, and the compressor reuses its memory.
+      yield decoding(name, () => copyBytes(target.adapters.compressor.decompress(packed, part.plainBytes)));
+    }
+  }
+  const input = new ChunkReader(parts());
+  let bytes = 0;
+  for (let next = shard.checkpoint.index + 1; next <= shard.index; next++) {
+    const head = await input.take(ENTRY_RECORD_HEAD_BYTES);
+    const { index, term, length } = decoding(name, () => readEntryRecordHead(head));
+    const data = await input.take(Math.min(length, APPENDED_ENTRY_BYTES_MAX));
+    if (index !== next || data.length !== length)
+      throw damaged(name, `lacks entry ${next} of shard ${shard.id}`);
+    decoding(name, () => kv.apply(index, term, data, null));
+    for (; kv.isApplying; await onPause()) decoding(name, () => kv.continueApply());
+    bytes += ENTRY_RECORD_HEAD_BYTES + length;
+    if (bytes < CHUNK_BYTES) continue;
+    bytes = 0;
+    await onPause();
+  }
+}
+
+/** A prepared part has changed nothing yet. It counts if its home had committed the transaction at the cut. */
+async function finishTransactions(shard: ShardBackup, kv: Kv, onPause: KeyVisitor['onPause']): Promise<void> {
+  let { index } = shard;
+  for (const name of shard.committed) {
+    const part = kv.transactions.prepared.get(name);
+    if (part === undefined) throw damaged(`shard ${shard.id}`, `lacks the prepared transaction ${name}`);
+    const [command, entry] = [new ByteWriter(32), new ByteWriter(64)];
+    encodeFinish(command, part.id, true);
+    beginEntry(entry);
+    appendCommand(entry, command.buffer, 0, command.length);
+    finishEntry(entry, kv.timestampMs(), 1);
+    kv.apply(++index, shard.term, entry.view(), null);
+    for (; kv.isApplying; await onPause()) kv.continueApply();
+  }
+}
+
+/** A snapshot has the keys of all databases and tiers, and its reader leaves out the strays of a hand-over. */
+async function visitKeys(kv: Kv, visitor: KeyVisitor): Promise<void> {
+  const source = kv.snapshot();
+  const reader = new SnapshotReader((database, item) => visitor.onKey(database, item.expiryMs, item));
+  try {
+    for (let chunk = source.next(CHUNK_BYTES); chunk !== null; chunk = source.next(CHUNK_BYTES)) {
+      reader.push(chunk);
       await visitor.onPause();
     }
-    decoding(checkpoint.name, () => snapshot.finish());
+    reader.finish();
   } finally {
-    snapshot.drop();
+    reader.drop();
+    source.release();
   }
-  for (const bytes of changed.records.values()) {
-    const record = new KeyRecordReader(bytes);
-    if (!record.next() || record.kind !== KeyRecordKind.put) continue;
-    visitor.onKey(record.database, record.ms, record);
-    if (++keys % CHANGES_PER_PAUSE === 0) await visitor.onPause();
-  }
-  if (keys !== shard.keys)
-    throw damaged(`shard ${shard.id}`, `has ${keys} keys in its files instead of ${shard.keys}`);
 }
 
 /** The plain chunks of a checkpoint file. Each is checked before it is yielded, and valid until the next one. */
-export async function* snapshotChunks(
+async function* snapshotChunks(
   name: string,
   bytes: AsyncIterable<Uint8Array>,
   { crc32, compressor }: Pick<BackupAdapters, 'crc32' | 'compressor'>,

@@ -1,7 +1,14 @@
 /** The place where backups are kept: finds them, chooses one, and writes and reads their files with CRCs and encryption. */
 import { QuorateError } from '../../base/errors/index.js';
 import { KNOWN_VERSIONS } from '../../base/index.js';
-import { META_BACKUP, type Compressor, type Crc32, type MetaBackup } from '../../ports/index.js';
+import {
+  META_BACKUP,
+  type ColdStore,
+  type Compressor,
+  type Crc32,
+  type CreateSha1,
+  type MetaBackup,
+} from '../../ports/index.js';
 import { asChunks, joinChunks } from './chunk-reader.js';
 import { BackupKey } from './encryption.js';
 import { asTargetError, damaged, decoding, ofNewerProgram, TargetError } from './errors.js';
@@ -11,7 +18,6 @@ import {
   encodeManifest,
   isSignedBy,
   manifestName,
-  namesIn,
   type BackupFile,
   type Manifest,
 } from './manifest.js';
@@ -24,6 +30,9 @@ export interface BackupAdapters {
   openStore(target: string): Promise<BackupStore>;
   readonly crc32: Crc32;
   readonly compressor: Compressor;
+  /** These two are for replaying a log: its scripts, and the cold keys of one shard. */
+  readonly createSha1: CreateSha1;
+  openColdStore(): ColdStore & { close(): void };
 }
 
 /** The files of backups, with names such as `ID/meta`. Errors are those of the system, or of the store's library. */
@@ -34,8 +43,8 @@ export interface BackupStore {
   readonly isWriteOnly?: boolean;
   /** The size of each file, by its name. */
   list(): Promise<ReadonlyMap<string, number>>;
-  /** `bytes` is the size that the file should have. */
-  read(name: string, bytes: number): AsyncIterable<Uint8Array>;
+  /** `bytes` is the size that the file should have, or with an `offset` the size of the part to read. */
+  read(name: string, bytes: number, offset?: number): AsyncIterable<Uint8Array>;
   /** The file appears whole and durable, or not at all. The chunks must not change afterwards. `bytes`: its size, if that is known. */
   write(name: string, chunks: AsyncIterable<Uint8Array>, bytes?: number): Promise<void>;
   /** A file that is not there is no error. */
@@ -46,7 +55,9 @@ export interface BackupStore {
 export interface Catalogue {
   /** The sizes of the files of backups, by name. */
   readonly sizes: ReadonlyMap<string, number>;
-  /** Oldest first. */
+  /** Their names, by the id of the backup. */
+  readonly folders: ReadonlyMap<string, readonly string[]>;
+  /** Those of the backups themselves, oldest first. */
   readonly manifests: readonly Manifest[];
   /** By id: why a manifest can't be used. */
   readonly unreadable: ReadonlyMap<string, QuorateError>;
@@ -55,7 +66,7 @@ export interface Catalogue {
 export class Target {
   constructor(
     private readonly store: BackupStore,
-    readonly adapters: Pick<BackupAdapters, 'crc32' | 'compressor'>,
+    readonly adapters: Omit<BackupAdapters, 'openStore'>,
   ) {}
 
   static async open(deps: { loadBackupAdapters(): Promise<BackupAdapters> }, name: string): Promise<Target> {
@@ -82,24 +93,26 @@ export class Target {
 
   async catalogue(): Promise<Catalogue> {
     const sizes = await this.sizes();
+    const folders = new Map<string, string[]>();
     const manifests: Manifest[] = [];
     const unreadable = new Map<string, QuorateError>();
     for (const name of [...sizes.keys()].sort()) {
       const id = backupIdOf(name) ?? '';
+      if (!folders.has(id)) folders.set(id, []);
+      folders.get(id)?.push(name);
       if (name !== manifestName(id)) continue;
-      const manifest = await this.readManifest(id, sizes.get(name) ?? 0);
+      const manifest = await this.readManifest(name, sizes.get(name) ?? 0);
       if (QuorateError.is(manifest)) unreadable.set(id, manifest);
       else if (manifest !== null) manifests.push(manifest);
     }
-    return { sizes, manifests, unreadable };
+    return { sizes, folders, manifests, unreadable };
   }
 
   /** Null: another process has just removed it. */
-  private async readManifest(id: string, size: number): Promise<Manifest | QuorateError | null> {
-    const name = manifestName(id);
+  async readManifest(name: string, size: number): Promise<Manifest | QuorateError | null> {
     if (size > MANIFEST_BYTES_MAX) return damaged(name, 'is too large for a manifest');
     try {
-      return decodeManifest(id, await joinChunks(this.store.read(name, size)), this.adapters.crc32);
+      return decodeManifest(name, await joinChunks(this.store.read(name, size)), this.adapters.crc32);
     } catch (error) {
       if (QuorateError.is(error)) return error;
       if (isMissing(error)) return null;
@@ -107,12 +120,8 @@ export class Target {
     }
   }
 
-  writeManifest(manifest: Manifest): Promise<BackupFile> {
-    return this.write(
-      manifestName(manifest.id),
-      asChunks(encodeManifest(manifest, this.adapters.crc32)),
-      null,
-    );
+  writeManifest(name: string, manifest: Manifest): Promise<BackupFile> {
+    return this.write(name, asChunks(encodeManifest(manifest, this.adapters.crc32)), null);
   }
 
   /** `plainBytes`: what the chunks will have together, if that is known. */
@@ -133,13 +142,13 @@ export class Target {
 
   /** The content of a file; without a key, its stored bytes. Its size and CRC are checked after the last chunk. */
   read(file: BackupFile, key: BackupKey | null): AsyncIterable<Uint8Array> {
-    return key?.decrypt(file.name, this.readStored(file)) ?? this.readStored(file);
+    return key?.decrypt(cipherNameOf(file), this.readStored(file)) ?? this.readStored(file);
   }
 
-  private async *readStored({ name, bytes, crc32 }: BackupFile): AsyncIterable<Uint8Array> {
+  private async *readStored({ name, bytes, crc32, offset }: BackupFile): AsyncIterable<Uint8Array> {
     const found = { bytes: 0, crc32: 0 };
     try {
-      yield* this.counted(this.store.read(name, bytes), found);
+      yield* this.counted(this.store.read(name, bytes, offset), found);
     } catch (error) {
       throw isMissing(error)
         ? damaged(name, 'is missing')
@@ -173,6 +182,11 @@ export class Target {
   }
 }
 
+/** Each part of a file has a key of its own. */
+export function cipherNameOf({ name, offset }: Pick<BackupFile, 'name' | 'offset'>): string {
+  return offset === undefined ? name : `${name}@${offset}`;
+}
+
 function isMissing(error: unknown): boolean {
   const { code, name } = error as NodeJS.ErrnoException;
   return code === 'ENOENT' || name === 'NoSuchKey';
@@ -188,12 +202,8 @@ export function missingFiles(files: readonly BackupFile[], sizes: Catalogue['siz
 }
 
 /** Ids of backups that have files and no manifest: they are being written, were interrupted, or have lost their manifest. */
-export function unfinishedIds({ sizes, manifests }: Catalogue): string[] {
-  const named = namesIn(manifests);
-  const ids = new Set(
-    [...sizes.keys()].filter((name) => !named.has(name)).map((name) => backupIdOf(name) ?? ''),
-  );
-  return [...ids].filter((id) => !sizes.has(manifestName(id))).sort();
+export function unfinishedIds({ sizes, folders }: Catalogue): string[] {
+  return [...folders.keys()].filter((id) => !sizes.has(manifestName(id)));
 }
 
 /**
@@ -222,9 +232,15 @@ export function chooseManifest(
   }
   for (const newer of unfinished.filter((each) => id === undefined && each > wanted))
     note(`the newer backup ${newer} is unfinished: it has no manifest`);
-  if (manifest.clusterVersion <= KNOWN_VERSIONS.max) return manifest;
-  const what = `is of cluster version ${manifest.clusterVersion}, and this program knows up to ${KNOWN_VERSIONS.max}`;
-  throw ofNewerProgram(manifestName(wanted), what);
+  return manifest;
+}
+
+export function requireKnownVersion(name: string, { clusterVersion }: Manifest): void {
+  if (clusterVersion <= KNOWN_VERSIONS.max) return;
+  throw ofNewerProgram(
+    name,
+    `is of cluster version ${clusterVersion}, and this program knows up to ${KNOWN_VERSIONS.max}`,
+  );
 }
 
 /** Null for a backup that is not encrypted. With a secret the backup has to be encrypted: else anyone could have put it there. */
@@ -257,6 +273,6 @@ export async function readMeta(
   { meta }: Manifest,
   key: BackupKey | null,
 ): Promise<MetaBackup> {
-  const bytes = await joinChunks(target.read(meta.file, key));
-  return decoding(meta.file.name, () => META_BACKUP.decode(bytes));
+  const bytes = await joinChunks(target.read(meta, key));
+  return decoding(meta.name, () => META_BACKUP.decode(bytes));
 }

@@ -73,6 +73,7 @@ export const FINDING_KINDS = [
   'transactions_stuck',
   'prefix_conflicts',
   'backup_old',
+  'archive_behind',
   'restore_unfinished',
   'certificate_expires',
   'certificates_unusable',

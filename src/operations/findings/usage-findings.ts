@@ -96,6 +96,20 @@ export function findInBackups({ cluster }: Facts): Finding[] {
   ];
 }
 
+/** An archive that has stopped, or can't keep up. */
+export function findInArchive({ cluster }: Facts): Finding[] {
+  const { archive = null, archiveLagMs = 0, archiveLagMsMax = 0 } = cluster?.backup ?? {};
+  if (archive === null || archiveLagMsMax === 0 || archiveLagMs <= archiveLagMsMax) return [];
+  return [
+    wrong(
+      'archive_behind',
+      `the archive in ${archive.target} has had no cut for ${durationText(archiveLagMs)}, so that time can't be restored`,
+      'check that `quorate backup archive` is running, and what it prints: the target may be full or slow. ' +
+        'If no archive is expected: quorate config set archive.lagMsMax off',
+    ),
+  ];
+}
+
 /** Prefixes that have reached the memory limit of their rule, and refuse writes. */
 export function findFullPrefixes({ nodes }: Facts): Finding[] {
   const reports = ruleReportsOf(nodes.map(({ status }) => status));

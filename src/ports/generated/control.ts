@@ -1709,11 +1709,11 @@ export const DELETION_REQUEST: pb.JsonMessageType<DeletionRequest> = /* @__PURE_
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { user: pb.SCALAR_SCHEMAS.string, address: pb.SCALAR_SCHEMAS.string, protocol: pb.SCALAR_SCHEMAS.string, command: pb.SCALAR_SCHEMAS.string, ageMs: pb.SCALAR_SCHEMAS.uint64, isOfAllKeys: pb.SCALAR_SCHEMAS.bool }, [], []),
 });
 
-export interface BackupMetaRequest {
+export interface BackupBeginRequest {
 }
-export const BACKUP_META_REQUEST: pb.JsonMessageType<BackupMetaRequest> = /* @__PURE__ */ pb.messageType({
-  create: (): BackupMetaRequest => ({}),
-  readField(_m: pb.Draft<BackupMetaRequest>, r: pb.WireReader, tag: number) {
+export const BACKUP_BEGIN_REQUEST: pb.JsonMessageType<BackupBeginRequest> = /* @__PURE__ */ pb.messageType({
+  create: (): BackupBeginRequest => ({}),
+  readField(_m: pb.Draft<BackupBeginRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       default: r.skip(tag);
     }
@@ -1723,34 +1723,256 @@ export const BACKUP_META_REQUEST: pb.JsonMessageType<BackupMetaRequest> = /* @__
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, {}, [], []),
 });
 
-export interface BackupMetaResponse {
+export interface BackupBeginResponse {
   readonly clusterId: string;
-  readonly clusterVersion: number;
-  /** The position in the meta group's log at which this was read. */
-  readonly index: number;
   readonly nowMs: number;
-  readonly content: MetaBackup;
 }
-export const BACKUP_META_RESPONSE: pb.JsonMessageType<BackupMetaResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): BackupMetaResponse => ({ clusterId: '', clusterVersion: 0, index: 0, nowMs: 0, content: META_BACKUP.create() }),
-  readField(m: pb.Draft<BackupMetaResponse>, r: pb.WireReader, tag: number) {
+export const BACKUP_BEGIN_RESPONSE: pb.JsonMessageType<BackupBeginResponse> = /* @__PURE__ */ pb.messageType({
+  create: (): BackupBeginResponse => ({ clusterId: '', nowMs: 0 }),
+  readField(m: pb.Draft<BackupBeginResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.clusterId = r.expect(tag, 2).text(); return;
-      case 2: m.clusterVersion = r.expect(tag, 0).uint32(); return;
-      case 3: m.index = r.expect(tag, 0).uint64(); return;
-      case 4: m.nowMs = r.expect(tag, 0).uint64(); return;
-      case 5: m.content = pb.readMessage(r, tag, META_BACKUP, m.content); return;
+      case 2: m.nowMs = r.expect(tag, 0).uint64(); return;
       default: r.skip(tag);
     }
   },
-  writeFields(w: pb.WireWriter, m: Partial<BackupMetaResponse>) {
+  writeFields(w: pb.WireWriter, m: Partial<BackupBeginResponse>) {
     pb.writeString(w, 1, m.clusterId);
-    pb.writeUint32(w, 2, pb.clamp32(m.clusterVersion));
-    pb.writeUint64(w, 3, pb.clamp64(m.index));
-    pb.writeUint64(w, 4, pb.clamp64(m.nowMs));
-    pb.writeMessage(w, 5, META_BACKUP, m.content, false);
+    pb.writeUint64(w, 2, pb.clamp64(m.nowMs));
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { clusterId: pb.SCALAR_SCHEMAS.string, clusterVersion: pb.SCALAR_SCHEMAS.uint32, index: pb.SCALAR_SCHEMAS.uint64, nowMs: pb.SCALAR_SCHEMAS.uint64, content: META_BACKUP.schema(use) }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { clusterId: pb.SCALAR_SCHEMAS.string, nowMs: pb.SCALAR_SCHEMAS.uint64 }, [], []),
+});
+
+export interface BackupCutRequest {
+  readonly clusterId: string;
+  /** The leaders resume their writes after this time, whatever happens. */
+  readonly pauseMsMax: number;
+}
+export const BACKUP_CUT_REQUEST: pb.JsonMessageType<BackupCutRequest> = /* @__PURE__ */ pb.messageType({
+  create: (): BackupCutRequest => ({ clusterId: '', pauseMsMax: 0 }),
+  readField(m: pb.Draft<BackupCutRequest>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.clusterId = r.expect(tag, 2).text(); return;
+      case 2: m.pauseMsMax = r.expect(tag, 0).uint32(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<BackupCutRequest>) {
+    pb.writeString(w, 1, m.clusterId);
+    pb.writeUint32(w, 2, pb.clamp32(m.pauseMsMax));
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { clusterId: pb.SCALAR_SCHEMAS.string, pauseMsMax: pb.SCALAR_SCHEMAS.uint32 }, [], []),
+});
+
+export interface BackupCutResponse {
+  readonly clusterVersion: number;
+  /** The moment of the cut, by the clock of the node that took it. */
+  readonly timeMs: number;
+  /** The longest pause of writes on any node, rounded up. */
+  readonly pauseMs: number;
+  readonly content: MetaBackup;
+  readonly shards: readonly CutShard[];
+}
+export const BACKUP_CUT_RESPONSE: pb.JsonMessageType<BackupCutResponse> = /* @__PURE__ */ pb.messageType({
+  create: (): BackupCutResponse => ({ clusterVersion: 0, timeMs: 0, pauseMs: 0, content: META_BACKUP.create(), shards: [] }),
+  readField(m: pb.Draft<BackupCutResponse>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.clusterVersion = r.expect(tag, 0).uint32(); return;
+      case 2: m.timeMs = r.expect(tag, 0).uint64(); return;
+      case 3: m.pauseMs = r.expect(tag, 0).uint32(); return;
+      case 4: m.content = pb.readMessage(r, tag, META_BACKUP, m.content); return;
+      case 5: m.shards = pb.append(m.shards, pb.readMessage(r, tag, CUT_SHARD)); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<BackupCutResponse>) {
+    pb.writeUint32(w, 1, pb.clamp32(m.clusterVersion));
+    pb.writeUint64(w, 2, pb.clamp64(m.timeMs));
+    pb.writeUint32(w, 3, pb.clamp32(m.pauseMs));
+    pb.writeMessage(w, 4, META_BACKUP, m.content, false);
+    pb.writeMessages(w, 5, CUT_SHARD, m.shards);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { clusterVersion: pb.SCALAR_SCHEMAS.uint32, timeMs: pb.SCALAR_SCHEMAS.uint64, pauseMs: pb.SCALAR_SCHEMAS.uint32, content: META_BACKUP.schema(use), shards: pb.listSchema(CUT_SHARD.schema(use)) }, [], []),
+});
+
+export interface CutShard {
+  readonly position: ShardPosition;
+  /** The node that led the shard. */
+  readonly leader: number;
+  /** A running hand-over is about to give it its first slots. */
+  readonly isFilling: boolean;
+  /** Its prepared transactions that their homes had committed, each as DRIVER-SEQUENCE. */
+  readonly committed: readonly string[];
+  readonly skipped: readonly CutSkipped[];
+}
+export const CUT_SHARD: pb.JsonMessageType<CutShard> = /* @__PURE__ */ pb.messageType({
+  create: (): CutShard => ({ position: SHARD_POSITION.create(), leader: 0, isFilling: false, committed: [], skipped: [] }),
+  readField(m: pb.Draft<CutShard>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.position = pb.readMessage(r, tag, SHARD_POSITION, m.position); return;
+      case 2: m.leader = r.expect(tag, 0).uint32(); return;
+      case 3: m.isFilling = r.expect(tag, 0).bool(); return;
+      case 4: m.committed = pb.append(m.committed, r.expect(tag, 2).text()); return;
+      case 5: m.skipped = pb.append(m.skipped, pb.readMessage(r, tag, CUT_SKIPPED)); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<CutShard>) {
+    pb.writeMessage(w, 1, SHARD_POSITION, m.position, false);
+    pb.writeUint32(w, 2, pb.clamp32(m.leader));
+    pb.writeBool(w, 3, m.isFilling);
+    pb.writeStringList(w, 4, m.committed);
+    pb.writeMessages(w, 5, CUT_SKIPPED, m.skipped);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { position: SHARD_POSITION.schema(use), leader: pb.SCALAR_SCHEMAS.uint32, isFilling: pb.SCALAR_SCHEMAS.bool, committed: pb.listSchema(pb.SCALAR_SCHEMAS.string), skipped: pb.listSchema(CUT_SKIPPED.schema(use)) }, [], []),
+});
+
+/** A request that an operator turned into an error. */
+export interface CutSkipped {
+  readonly index: number;
+  readonly term: number;
+  readonly position: number;
+}
+export const CUT_SKIPPED: pb.JsonMessageType<CutSkipped> = /* @__PURE__ */ pb.messageType({
+  create: (): CutSkipped => ({ index: 0, term: 0, position: 0 }),
+  readField(m: pb.Draft<CutSkipped>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.index = r.expect(tag, 0).uint64(); return;
+      case 2: m.term = r.expect(tag, 0).uint64(); return;
+      case 3: m.position = r.expect(tag, 0).uint32(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<CutSkipped>) {
+    pb.writeUint64(w, 1, pb.clamp64(m.index));
+    pb.writeUint64(w, 2, pb.clamp64(m.term));
+    pb.writeUint32(w, 3, pb.clamp32(m.position));
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { index: pb.SCALAR_SCHEMAS.uint64, term: pb.SCALAR_SCHEMAS.uint64, position: pb.SCALAR_SCHEMAS.uint32 }, [], []),
+});
+
+/** The last entry of a shard's log, and the state after it. */
+export interface ShardPosition {
+  readonly id: number;
+  readonly firstSlot: number;
+  readonly lastSlot: number;
+  readonly index: number;
+  readonly term: number;
+  /** The version of its last change. */
+  readonly version: number;
+  /** Keys that expire up to this time are gone. */
+  readonly timeMs: number;
+  readonly keys: number;
+  readonly stateHash: string;
+}
+export const SHARD_POSITION: pb.JsonMessageType<ShardPosition> = /* @__PURE__ */ pb.messageType({
+  create: (): ShardPosition => ({ id: 0, firstSlot: 0, lastSlot: 0, index: 0, term: 0, version: 0, timeMs: 0, keys: 0, stateHash: '' }),
+  readField(m: pb.Draft<ShardPosition>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.id = r.expect(tag, 0).uint32(); return;
+      case 2: m.firstSlot = r.expect(tag, 0).uint32(); return;
+      case 3: m.lastSlot = r.expect(tag, 0).uint32(); return;
+      case 4: m.index = r.expect(tag, 0).uint64(); return;
+      case 5: m.term = r.expect(tag, 0).uint64(); return;
+      case 6: m.version = r.expect(tag, 0).uint64(); return;
+      case 7: m.timeMs = r.expect(tag, 0).uint64(); return;
+      case 8: m.keys = r.expect(tag, 0).uint64(); return;
+      case 9: m.stateHash = r.expect(tag, 2).text(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<ShardPosition>) {
+    pb.writeUint32(w, 1, pb.clamp32(m.id));
+    pb.writeUint32(w, 2, pb.clamp32(m.firstSlot));
+    pb.writeUint32(w, 3, pb.clamp32(m.lastSlot));
+    pb.writeUint64(w, 4, pb.clamp64(m.index));
+    pb.writeUint64(w, 5, pb.clamp64(m.term));
+    pb.writeUint64(w, 6, pb.clamp64(m.version));
+    pb.writeUint64(w, 7, pb.clamp64(m.timeMs));
+    pb.writeUint64(w, 8, pb.clamp64(m.keys));
+    pb.writeString(w, 9, m.stateHash);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { id: pb.SCALAR_SCHEMAS.uint32, firstSlot: pb.SCALAR_SCHEMAS.uint32, lastSlot: pb.SCALAR_SCHEMAS.uint32, index: pb.SCALAR_SCHEMAS.uint64, term: pb.SCALAR_SCHEMAS.uint64, version: pb.SCALAR_SCHEMAS.uint64, timeMs: pb.SCALAR_SCHEMAS.uint64, keys: pb.SCALAR_SCHEMAS.uint64, stateHash: pb.SCALAR_SCHEMAS.string }, [], []),
+});
+
+const CUT_STEP_KIND = { check: 1, pause: 2, resume: 3 } as const;
+export type CutStepKind = keyof typeof CUT_STEP_KIND;
+
+export interface CutStepRequest {
+  readonly step: CutStepKind;
+  readonly shards: readonly number[];
+  readonly pauseMsMax: number;
+}
+export const CUT_STEP_REQUEST: pb.JsonMessageType<CutStepRequest> = /* @__PURE__ */ pb.messageType({
+  required: ['step'],
+  create: (): CutStepRequest => ({ step: undefined as never, shards: [], pauseMsMax: 0 }),
+  readField(m: pb.Draft<CutStepRequest>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.step = pb.readEnum(r, tag, CUT_STEP_KIND); return;
+      case 2: m.shards = pb.readUint32List(r, tag, m.shards); return;
+      case 3: m.pauseMsMax = r.expect(tag, 0).uint32(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<CutStepRequest>) {
+    pb.writeEnum(w, 1, CUT_STEP_KIND, m.step);
+    pb.writeUint32List(w, 2, m.shards);
+    pb.writeUint32(w, 3, pb.clamp32(m.pauseMsMax));
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { step: { type: 'string', enum: Object.keys(CUT_STEP_KIND) }, shards: pb.listSchema(pb.SCALAR_SCHEMAS.uint32), pauseMsMax: pb.SCALAR_SCHEMAS.uint32 }, ['step'], []),
+});
+
+export interface CutStepResponse {
+  readonly shards: readonly ShardAtRest[];
+  /** After RESUME. */
+  readonly pauseMs: number;
+}
+export const CUT_STEP_RESPONSE: pb.JsonMessageType<CutStepResponse> = /* @__PURE__ */ pb.messageType({
+  create: (): CutStepResponse => ({ shards: [], pauseMs: 0 }),
+  readField(m: pb.Draft<CutStepResponse>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.shards = pb.append(m.shards, pb.readMessage(r, tag, SHARD_AT_REST)); return;
+      case 2: m.pauseMs = r.expect(tag, 0).uint32(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<CutStepResponse>) {
+    pb.writeMessages(w, 1, SHARD_AT_REST, m.shards);
+    pb.writeUint32(w, 2, pb.clamp32(m.pauseMs));
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { shards: pb.listSchema(SHARD_AT_REST.schema(use)), pauseMs: pb.SCALAR_SCHEMAS.uint32 }, [], []),
+});
+
+export interface ShardAtRest {
+  readonly position: ShardPosition;
+  /** See base/ownership.ts. */
+  readonly ownership: Uint8Array;
+  /** The transactions that are prepared here, and those whose commit is recorded here, each as DRIVER-SEQUENCE. */
+  readonly prepared: readonly string[];
+  readonly commits: readonly string[];
+  /** The homes of the prepared ones. */
+  readonly homes: readonly number[];
+}
+export const SHARD_AT_REST: pb.JsonMessageType<ShardAtRest> = /* @__PURE__ */ pb.messageType({
+  create: (): ShardAtRest => ({ position: SHARD_POSITION.create(), ownership: pb.EMPTY_BYTES, prepared: [], commits: [], homes: [] }),
+  readField(m: pb.Draft<ShardAtRest>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.position = pb.readMessage(r, tag, SHARD_POSITION, m.position); return;
+      case 2: m.ownership = r.expect(tag, 2).view(); return;
+      case 3: m.prepared = pb.append(m.prepared, r.expect(tag, 2).text()); return;
+      case 4: m.commits = pb.append(m.commits, r.expect(tag, 2).text()); return;
+      case 5: m.homes = pb.readUint32List(r, tag, m.homes); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<ShardAtRest>) {
+    pb.writeMessage(w, 1, SHARD_POSITION, m.position, false);
+    pb.writeBytes(w, 2, m.ownership);
+    pb.writeStringList(w, 3, m.prepared);
+    pb.writeStringList(w, 4, m.commits);
+    pb.writeUint32List(w, 5, m.homes);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { position: SHARD_POSITION.schema(use), ownership: pb.SCALAR_SCHEMAS.bytes, prepared: pb.listSchema(pb.SCALAR_SCHEMAS.string), commits: pb.listSchema(pb.SCALAR_SCHEMAS.string), homes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32) }, [], []),
 });
 
 /** Also the bytes of a backup's file `meta`. */
@@ -1827,65 +2049,65 @@ export const META_BACKUP_SETTING: pb.JsonMessageType<MetaBackupSetting> = /* @__
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { name: pb.SCALAR_SCHEMAS.string, value: pb.SCALAR_SCHEMAS.string }, [], []),
 });
 
-export interface BackupCutRequest {
+export interface BackupCheckpointRequest {
   readonly clusterId: string;
   readonly shard: number;
 }
-export const BACKUP_CUT_REQUEST: pb.JsonMessageType<BackupCutRequest> = /* @__PURE__ */ pb.messageType({
-  create: (): BackupCutRequest => ({ clusterId: '', shard: 0 }),
-  readField(m: pb.Draft<BackupCutRequest>, r: pb.WireReader, tag: number) {
+export const BACKUP_CHECKPOINT_REQUEST: pb.JsonMessageType<BackupCheckpointRequest> = /* @__PURE__ */ pb.messageType({
+  create: (): BackupCheckpointRequest => ({ clusterId: '', shard: 0 }),
+  readField(m: pb.Draft<BackupCheckpointRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.clusterId = r.expect(tag, 2).text(); return;
       case 2: m.shard = r.expect(tag, 0).uint32(); return;
       default: r.skip(tag);
     }
   },
-  writeFields(w: pb.WireWriter, m: Partial<BackupCutRequest>) {
+  writeFields(w: pb.WireWriter, m: Partial<BackupCheckpointRequest>) {
     pb.writeString(w, 1, m.clusterId);
     pb.writeUint32(w, 2, pb.clamp32(m.shard));
   },
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { clusterId: pb.SCALAR_SCHEMAS.string, shard: pb.SCALAR_SCHEMAS.uint32 }, [], []),
 });
 
-export interface BackupCutResponse {
-  readonly cut: number;
+export interface BackupCheckpointResponse {
+  readonly handle: number;
 }
-export const BACKUP_CUT_RESPONSE: pb.JsonMessageType<BackupCutResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): BackupCutResponse => ({ cut: 0 }),
-  readField(m: pb.Draft<BackupCutResponse>, r: pb.WireReader, tag: number) {
+export const BACKUP_CHECKPOINT_RESPONSE: pb.JsonMessageType<BackupCheckpointResponse> = /* @__PURE__ */ pb.messageType({
+  create: (): BackupCheckpointResponse => ({ handle: 0 }),
+  readField(m: pb.Draft<BackupCheckpointResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
-      case 1: m.cut = r.expect(tag, 0).uint64(); return;
+      case 1: m.handle = r.expect(tag, 0).uint64(); return;
       default: r.skip(tag);
     }
   },
-  writeFields(w: pb.WireWriter, m: Partial<BackupCutResponse>) {
-    pb.writeUint64(w, 1, pb.clamp64(m.cut));
+  writeFields(w: pb.WireWriter, m: Partial<BackupCheckpointResponse>) {
+    pb.writeUint64(w, 1, pb.clamp64(m.handle));
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { cut: pb.SCALAR_SCHEMAS.uint64 }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { handle: pb.SCALAR_SCHEMAS.uint64 }, [], []),
 });
 
 export interface BackupReadRequest {
-  readonly cut: number;
+  readonly handle: number;
   readonly offset: number;
-  /** Nothing is read, and the node forgets the cut. */
+  /** Nothing is read, and the node closes the checkpoint. */
   readonly release: boolean;
 }
 export const BACKUP_READ_REQUEST: pb.JsonMessageType<BackupReadRequest> = /* @__PURE__ */ pb.messageType({
-  create: (): BackupReadRequest => ({ cut: 0, offset: 0, release: false }),
+  create: (): BackupReadRequest => ({ handle: 0, offset: 0, release: false }),
   readField(m: pb.Draft<BackupReadRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
-      case 1: m.cut = r.expect(tag, 0).uint64(); return;
+      case 1: m.handle = r.expect(tag, 0).uint64(); return;
       case 2: m.offset = r.expect(tag, 0).uint64(); return;
       case 3: m.release = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
   writeFields(w: pb.WireWriter, m: Partial<BackupReadRequest>) {
-    pb.writeUint64(w, 1, pb.clamp64(m.cut));
+    pb.writeUint64(w, 1, pb.clamp64(m.handle));
     pb.writeUint64(w, 2, pb.clamp64(m.offset));
     pb.writeBool(w, 3, m.release);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { cut: pb.SCALAR_SCHEMAS.uint64, offset: pb.SCALAR_SCHEMAS.uint64, release: pb.SCALAR_SCHEMAS.bool }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { handle: pb.SCALAR_SCHEMAS.uint64, offset: pb.SCALAR_SCHEMAS.uint64, release: pb.SCALAR_SCHEMAS.bool }, [], []),
 });
 
 export interface BackupReadResponse {
@@ -1893,7 +2115,6 @@ export interface BackupReadResponse {
   readonly isReady: boolean;
   readonly index: number;
   readonly term: number;
-  readonly timeMs: number;
   /** Size and CRC-32 of the whole file. */
   readonly fileBytes: number;
   readonly crc: number;
@@ -1902,13 +2123,12 @@ export interface BackupReadResponse {
   readonly page: Uint8Array;
 }
 export const BACKUP_READ_RESPONSE: pb.JsonMessageType<BackupReadResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): BackupReadResponse => ({ isReady: false, index: 0, term: 0, timeMs: 0, fileBytes: 0, crc: 0, dataBytes: 0, page: pb.EMPTY_BYTES }),
+  create: (): BackupReadResponse => ({ isReady: false, index: 0, term: 0, fileBytes: 0, crc: 0, dataBytes: 0, page: pb.EMPTY_BYTES }),
   readField(m: pb.Draft<BackupReadResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.isReady = r.expect(tag, 0).bool(); return;
       case 2: m.index = r.expect(tag, 0).uint64(); return;
       case 3: m.term = r.expect(tag, 0).uint64(); return;
-      case 4: m.timeMs = r.expect(tag, 0).uint64(); return;
       case 5: m.fileBytes = r.expect(tag, 0).uint64(); return;
       case 6: m.crc = r.expect(tag, 0).uint32(); return;
       case 7: m.dataBytes = r.expect(tag, 0).uint64(); return;
@@ -1920,95 +2140,172 @@ export const BACKUP_READ_RESPONSE: pb.JsonMessageType<BackupReadResponse> = /* @
     pb.writeBool(w, 1, m.isReady);
     pb.writeUint64(w, 2, pb.clamp64(m.index));
     pb.writeUint64(w, 3, pb.clamp64(m.term));
-    pb.writeUint64(w, 4, pb.clamp64(m.timeMs));
     pb.writeUint64(w, 5, pb.clamp64(m.fileBytes));
     pb.writeUint32(w, 6, pb.clamp32(m.crc));
     pb.writeUint64(w, 7, pb.clamp64(m.dataBytes));
     pb.writeBytes(w, 8, m.page);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { isReady: pb.SCALAR_SCHEMAS.bool, index: pb.SCALAR_SCHEMAS.uint64, term: pb.SCALAR_SCHEMAS.uint64, timeMs: pb.SCALAR_SCHEMAS.uint64, fileBytes: pb.SCALAR_SCHEMAS.uint64, crc: pb.SCALAR_SCHEMAS.uint32, dataBytes: pb.SCALAR_SCHEMAS.uint64, page: pb.SCALAR_SCHEMAS.bytes }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { isReady: pb.SCALAR_SCHEMAS.bool, index: pb.SCALAR_SCHEMAS.uint64, term: pb.SCALAR_SCHEMAS.uint64, fileBytes: pb.SCALAR_SCHEMAS.uint64, crc: pb.SCALAR_SCHEMAS.uint32, dataBytes: pb.SCALAR_SCHEMAS.uint64, page: pb.SCALAR_SCHEMAS.bytes }, [], []),
 });
 
-/** A position in a shard's change feed. */
-export interface BackupPosition {
+export interface LogPosition {
   readonly index: number;
   readonly term: number;
-  readonly version: number;
 }
-export const BACKUP_POSITION: pb.JsonMessageType<BackupPosition> = /* @__PURE__ */ pb.messageType({
-  create: (): BackupPosition => ({ index: 0, term: 0, version: 0 }),
-  readField(m: pb.Draft<BackupPosition>, r: pb.WireReader, tag: number) {
+export const LOG_POSITION: pb.JsonMessageType<LogPosition> = /* @__PURE__ */ pb.messageType({
+  create: (): LogPosition => ({ index: 0, term: 0 }),
+  readField(m: pb.Draft<LogPosition>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.index = r.expect(tag, 0).uint64(); return;
       case 2: m.term = r.expect(tag, 0).uint64(); return;
-      case 3: m.version = r.expect(tag, 0).uint64(); return;
       default: r.skip(tag);
     }
   },
-  writeFields(w: pb.WireWriter, m: Partial<BackupPosition>) {
+  writeFields(w: pb.WireWriter, m: Partial<LogPosition>) {
     pb.writeUint64(w, 1, pb.clamp64(m.index));
     pb.writeUint64(w, 2, pb.clamp64(m.term));
-    pb.writeUint64(w, 3, pb.clamp64(m.version));
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { index: pb.SCALAR_SCHEMAS.uint64, term: pb.SCALAR_SCHEMAS.uint64, version: pb.SCALAR_SCHEMAS.uint64 }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { index: pb.SCALAR_SCHEMAS.uint64, term: pb.SCALAR_SCHEMAS.uint64 }, [], []),
 });
 
-export interface BackupChangesRequest {
+export interface BackupLogRequest {
   readonly clusterId: string;
   readonly shard: number;
-  readonly after: BackupPosition;
+  /** The last entry that the caller has whole, and how many bytes it has of the next record. */
+  readonly after: LogPosition;
+  readonly offset: number;
+  /** A committed entry. Nothing after it is returned. */
+  readonly until: LogPosition;
 }
-export const BACKUP_CHANGES_REQUEST: pb.JsonMessageType<BackupChangesRequest> = /* @__PURE__ */ pb.messageType({
-  create: (): BackupChangesRequest => ({ clusterId: '', shard: 0, after: BACKUP_POSITION.create() }),
-  readField(m: pb.Draft<BackupChangesRequest>, r: pb.WireReader, tag: number) {
+export const BACKUP_LOG_REQUEST: pb.JsonMessageType<BackupLogRequest> = /* @__PURE__ */ pb.messageType({
+  create: (): BackupLogRequest => ({ clusterId: '', shard: 0, after: LOG_POSITION.create(), offset: 0, until: LOG_POSITION.create() }),
+  readField(m: pb.Draft<BackupLogRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.clusterId = r.expect(tag, 2).text(); return;
       case 2: m.shard = r.expect(tag, 0).uint32(); return;
-      case 3: m.after = pb.readMessage(r, tag, BACKUP_POSITION, m.after); return;
+      case 3: m.after = pb.readMessage(r, tag, LOG_POSITION, m.after); return;
+      case 4: m.offset = r.expect(tag, 0).uint32(); return;
+      case 5: m.until = pb.readMessage(r, tag, LOG_POSITION, m.until); return;
       default: r.skip(tag);
     }
   },
-  writeFields(w: pb.WireWriter, m: Partial<BackupChangesRequest>) {
+  writeFields(w: pb.WireWriter, m: Partial<BackupLogRequest>) {
     pb.writeString(w, 1, m.clusterId);
     pb.writeUint32(w, 2, pb.clamp32(m.shard));
-    pb.writeMessage(w, 3, BACKUP_POSITION, m.after, false);
+    pb.writeMessage(w, 3, LOG_POSITION, m.after, false);
+    pb.writeUint32(w, 4, pb.clamp32(m.offset));
+    pb.writeMessage(w, 5, LOG_POSITION, m.until, false);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { clusterId: pb.SCALAR_SCHEMAS.string, shard: pb.SCALAR_SCHEMAS.uint32, after: BACKUP_POSITION.schema(use) }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { clusterId: pb.SCALAR_SCHEMAS.string, shard: pb.SCALAR_SCHEMAS.uint32, after: LOG_POSITION.schema(use), offset: pb.SCALAR_SCHEMAS.uint32, until: LOG_POSITION.schema(use) }, [], []),
 });
 
-const BACKUP_CHANGES_STATUS = { more: 1, end: 2, unknown: 3 } as const;
-export type BackupChangesStatus = keyof typeof BACKUP_CHANGES_STATUS;
-
-export interface BackupChangesResponse {
-  readonly status: BackupChangesStatus;
+export interface BackupLogResponse {
+  /** The replica's log doesn't lead from `after` to `until`: no other field is set. */
+  readonly isGone: boolean;
   /** See "Backups" in docs/formats.md. */
   readonly records: Uint8Array;
-  readonly next: BackupPosition;
-  /** The shard's time and its number of keys, when the page was read. */
-  readonly timeMs: number;
-  /** In the shard, when the page was read. */
-  readonly keys: number;
+  /** For the next request. */
+  readonly after: LogPosition;
+  readonly offset: number;
 }
-export const BACKUP_CHANGES_RESPONSE: pb.JsonMessageType<BackupChangesResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): BackupChangesResponse => ({ status: 'unknown', records: pb.EMPTY_BYTES, next: BACKUP_POSITION.create(), timeMs: 0, keys: 0 }),
-  readField(m: pb.Draft<BackupChangesResponse>, r: pb.WireReader, tag: number) {
+export const BACKUP_LOG_RESPONSE: pb.JsonMessageType<BackupLogResponse> = /* @__PURE__ */ pb.messageType({
+  create: (): BackupLogResponse => ({ isGone: false, records: pb.EMPTY_BYTES, after: LOG_POSITION.create(), offset: 0 }),
+  readField(m: pb.Draft<BackupLogResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
-      case 1: m.status = pb.readEnum(r, tag, BACKUP_CHANGES_STATUS, 'unknown'); return;
+      case 1: m.isGone = r.expect(tag, 0).bool(); return;
       case 2: m.records = r.expect(tag, 2).view(); return;
-      case 3: m.next = pb.readMessage(r, tag, BACKUP_POSITION, m.next); return;
-      case 4: m.timeMs = r.expect(tag, 0).uint64(); return;
-      case 5: m.keys = r.expect(tag, 0).uint64(); return;
+      case 3: m.after = pb.readMessage(r, tag, LOG_POSITION, m.after); return;
+      case 4: m.offset = r.expect(tag, 0).uint32(); return;
       default: r.skip(tag);
     }
   },
-  writeFields(w: pb.WireWriter, m: Partial<BackupChangesResponse>) {
-    pb.writeEnum(w, 1, BACKUP_CHANGES_STATUS, m.status);
+  writeFields(w: pb.WireWriter, m: Partial<BackupLogResponse>) {
+    pb.writeBool(w, 1, m.isGone);
     pb.writeBytes(w, 2, m.records);
-    pb.writeMessage(w, 3, BACKUP_POSITION, m.next, false);
-    pb.writeUint64(w, 4, pb.clamp64(m.timeMs));
-    pb.writeUint64(w, 5, pb.clamp64(m.keys));
+    pb.writeMessage(w, 3, LOG_POSITION, m.after, false);
+    pb.writeUint32(w, 4, pb.clamp32(m.offset));
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { status: { type: 'string', enum: Object.keys(BACKUP_CHANGES_STATUS) }, records: pb.SCALAR_SCHEMAS.bytes, next: BACKUP_POSITION.schema(use), timeMs: pb.SCALAR_SCHEMAS.uint64, keys: pb.SCALAR_SCHEMAS.uint64 }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { isGone: pb.SCALAR_SCHEMAS.bool, records: pb.SCALAR_SCHEMAS.bytes, after: LOG_POSITION.schema(use), offset: pb.SCALAR_SCHEMAS.uint32 }, [], []),
+});
+
+export interface BackupKeepRequest {
+  /** The id of the backup. The request replaces its earlier ones, and holds for five minutes. */
+  readonly reader: string;
+  readonly logs: readonly KeptLog[];
+}
+export const BACKUP_KEEP_REQUEST: pb.JsonMessageType<BackupKeepRequest> = /* @__PURE__ */ pb.messageType({
+  create: (): BackupKeepRequest => ({ reader: '', logs: [] }),
+  readField(m: pb.Draft<BackupKeepRequest>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.reader = r.expect(tag, 2).text(); return;
+      case 2: m.logs = pb.append(m.logs, pb.readMessage(r, tag, KEPT_LOG)); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<BackupKeepRequest>) {
+    pb.writeString(w, 1, m.reader);
+    pb.writeMessages(w, 2, KEPT_LOG, m.logs);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { reader: pb.SCALAR_SCHEMAS.string, logs: pb.listSchema(KEPT_LOG.schema(use)) }, [], []),
+});
+
+export interface KeptLog {
+  readonly shard: number;
+  /** Entries after this index are kept. */
+  readonly after: number;
+}
+export const KEPT_LOG: pb.JsonMessageType<KeptLog> = /* @__PURE__ */ pb.messageType({
+  create: (): KeptLog => ({ shard: 0, after: 0 }),
+  readField(m: pb.Draft<KeptLog>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.shard = r.expect(tag, 0).uint32(); return;
+      case 2: m.after = r.expect(tag, 0).uint64(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<KeptLog>) {
+    pb.writeUint32(w, 1, pb.clamp32(m.shard));
+    pb.writeUint64(w, 2, pb.clamp64(m.after));
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { shard: pb.SCALAR_SCHEMAS.uint32, after: pb.SCALAR_SCHEMAS.uint64 }, [], []),
+});
+
+export interface BackupKeepResponse {
+}
+export const BACKUP_KEEP_RESPONSE: pb.JsonMessageType<BackupKeepResponse> = /* @__PURE__ */ pb.messageType({
+  create: (): BackupKeepResponse => ({}),
+  readField(_m: pb.Draft<BackupKeepResponse>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      default: r.skip(tag);
+    }
+  },
+  writeFields() {
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, {}, [], []),
+});
+
+export interface ArchivedCut {
+  /** Empty while the archive has no cut; the time is then that of its start. */
+  readonly id: string;
+  readonly target: string;
+  readonly cutMs: number;
+}
+export const ARCHIVED_CUT: pb.JsonMessageType<ArchivedCut> = /* @__PURE__ */ pb.messageType({
+  create: (): ArchivedCut => ({ id: '', target: '', cutMs: 0 }),
+  readField(m: pb.Draft<ArchivedCut>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.id = r.expect(tag, 2).text(); return;
+      case 2: m.target = r.expect(tag, 2).text(); return;
+      case 3: m.cutMs = r.expect(tag, 0).uint64(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<ArchivedCut>) {
+    pb.writeString(w, 1, m.id);
+    pb.writeString(w, 2, m.target);
+    pb.writeUint64(w, 3, pb.clamp64(m.cutMs));
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { id: pb.SCALAR_SCHEMAS.string, target: pb.SCALAR_SCHEMAS.string, cutMs: pb.SCALAR_SCHEMAS.uint64 }, [], []),
 });
 
 export interface LastBackup {
@@ -2056,57 +2353,47 @@ export const BACKUP_DONE_RESPONSE: pb.JsonMessageType<BackupDoneResponse> = /* @
 const HOLD_ACTION = { take: 1, renew: 2, release: 3 } as const;
 export type HoldAction = keyof typeof HOLD_ACTION;
 
-const HOLD_PURPOSE = { backup: 1, restore: 2 } as const;
-export type HoldPurpose = keyof typeof HOLD_PURPOSE;
-
 export interface HoldRequest {
   readonly action: HoldAction;
-  readonly purpose: HoldPurpose;
   /** Drawn by the caller. */
   readonly id: string;
 }
 export const HOLD_REQUEST: pb.JsonMessageType<HoldRequest> = /* @__PURE__ */ pb.messageType({
-  required: ['action', 'purpose'],
-  create: (): HoldRequest => ({ action: undefined as never, purpose: undefined as never, id: '' }),
+  required: ['action'],
+  create: (): HoldRequest => ({ action: undefined as never, id: '' }),
   readField(m: pb.Draft<HoldRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.action = pb.readEnum(r, tag, HOLD_ACTION); return;
-      case 2: m.purpose = pb.readEnum(r, tag, HOLD_PURPOSE); return;
-      case 3: m.id = r.expect(tag, 2).text(); return;
+      case 2: m.id = r.expect(tag, 2).text(); return;
       default: r.skip(tag);
     }
   },
   writeFields(w: pb.WireWriter, m: Partial<HoldRequest>) {
     pb.writeEnum(w, 1, HOLD_ACTION, m.action);
-    pb.writeEnum(w, 2, HOLD_PURPOSE, m.purpose);
-    pb.writeString(w, 3, m.id);
+    pb.writeString(w, 2, m.id);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { action: { type: 'string', enum: Object.keys(HOLD_ACTION) }, purpose: { type: 'string', enum: Object.keys(HOLD_PURPOSE) }, id: pb.SCALAR_SCHEMAS.string }, ['action', 'purpose'], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { action: { type: 'string', enum: Object.keys(HOLD_ACTION) }, id: pb.SCALAR_SCHEMAS.string }, ['action'], []),
 });
 
 export interface HoldResponse {
   /** The plan of a hand-over that has to end first; 0: none. While it is waiting, no hold is taken. */
   readonly runningPlan: number;
   readonly mapVersion: number;
-  /** The map version at which keys last changed their shard. */
-  readonly routingVersion: number;
 }
 export const HOLD_RESPONSE: pb.JsonMessageType<HoldResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): HoldResponse => ({ runningPlan: 0, mapVersion: 0, routingVersion: 0 }),
+  create: (): HoldResponse => ({ runningPlan: 0, mapVersion: 0 }),
   readField(m: pb.Draft<HoldResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.runningPlan = r.expect(tag, 0).uint32(); return;
       case 2: m.mapVersion = r.expect(tag, 0).uint64(); return;
-      case 3: m.routingVersion = r.expect(tag, 0).uint64(); return;
       default: r.skip(tag);
     }
   },
   writeFields(w: pb.WireWriter, m: Partial<HoldResponse>) {
     pb.writeUint32(w, 1, pb.clamp32(m.runningPlan));
     pb.writeUint64(w, 2, pb.clamp64(m.mapVersion));
-    pb.writeUint64(w, 3, pb.clamp64(m.routingVersion));
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { runningPlan: pb.SCALAR_SCHEMAS.uint32, mapVersion: pb.SCALAR_SCHEMAS.uint64, routingVersion: pb.SCALAR_SCHEMAS.uint64 }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { runningPlan: pb.SCALAR_SCHEMAS.uint32, mapVersion: pb.SCALAR_SCHEMAS.uint64 }, [], []),
 });
 
 export interface BackupStatus {
@@ -2116,14 +2403,22 @@ export interface BackupStatus {
   readonly ageMs: number;
   /** The age from which a backup counts as old; 0: none does. */
   readonly ageMsMax: number;
+  /** The newest cut that an archive has reported. Unset: there was no archive. */
+  readonly archive: ArchivedCut | null;
+  /** Time since that cut, and the time from which the archive counts as behind; 0: it never does. */
+  readonly archiveLagMs: number;
+  readonly archiveLagMsMax: number;
 }
 export const BACKUP_STATUS: pb.JsonMessageType<BackupStatus> = /* @__PURE__ */ pb.messageType({
-  create: (): BackupStatus => ({ last: null, ageMs: 0, ageMsMax: 0 }),
+  create: (): BackupStatus => ({ last: null, ageMs: 0, ageMsMax: 0, archive: null, archiveLagMs: 0, archiveLagMsMax: 0 }),
   readField(m: pb.Draft<BackupStatus>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.last = pb.readMessage(r, tag, LAST_BACKUP, m.last); return;
       case 2: m.ageMs = r.expect(tag, 0).uint64(); return;
       case 3: m.ageMsMax = r.expect(tag, 0).uint64(); return;
+      case 4: m.archive = pb.readMessage(r, tag, ARCHIVED_CUT, m.archive); return;
+      case 5: m.archiveLagMs = r.expect(tag, 0).uint64(); return;
+      case 6: m.archiveLagMsMax = r.expect(tag, 0).uint64(); return;
       default: r.skip(tag);
     }
   },
@@ -2131,8 +2426,11 @@ export const BACKUP_STATUS: pb.JsonMessageType<BackupStatus> = /* @__PURE__ */ p
     pb.writeMessage(w, 1, LAST_BACKUP, m.last, true);
     pb.writeUint64(w, 2, pb.clamp64(m.ageMs));
     pb.writeUint64(w, 3, pb.clamp64(m.ageMsMax));
+    pb.writeMessage(w, 4, ARCHIVED_CUT, m.archive, true);
+    pb.writeUint64(w, 5, pb.clamp64(m.archiveLagMs));
+    pb.writeUint64(w, 6, pb.clamp64(m.archiveLagMsMax));
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { last: { ...LAST_BACKUP.schema(use), nullable: true }, ageMs: pb.SCALAR_SCHEMAS.uint64, ageMsMax: pb.SCALAR_SCHEMAS.uint64 }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { last: { ...LAST_BACKUP.schema(use), nullable: true }, ageMs: pb.SCALAR_SCHEMAS.uint64, ageMsMax: pb.SCALAR_SCHEMAS.uint64, archive: { ...ARCHIVED_CUT.schema(use), nullable: true }, archiveLagMs: pb.SCALAR_SCHEMAS.uint64, archiveLagMsMax: pb.SCALAR_SCHEMAS.uint64 }, [], []),
 });
 
 /** A restore that has begun, and has not finished. */
@@ -2236,7 +2534,7 @@ export const RESTORE_STATE_RESPONSE: pb.JsonMessageType<RestoreStateResponse> = 
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { restore: { ...RESTORE_STATE.schema(use), nullable: true }, nowMs: pb.SCALAR_SCHEMAS.uint64 }, [], []),
 });
 
-const RESTORE_SHARD_ACTION = { count: 1, add: 2, put: 3, clear: 4, count_lasting: 5 } as const;
+const RESTORE_SHARD_ACTION = { count: 1, add: 2, put: 3, clear: 4, count_lasting: 5, skip_versions: 6 } as const;
 export type RestoreShardAction = keyof typeof RESTORE_SHARD_ACTION;
 
 export interface RestoreShardRequest {
@@ -2250,10 +2548,11 @@ export interface RestoreShardRequest {
   readonly piece: RestoreShardRequestPiece | null;
   /** Set if the one record is a part of a large collection, which is built under another key. */
   readonly staging?: RestoreShardRequestStaging | undefined;
+  readonly version?: number | undefined;
 }
 export const RESTORE_SHARD_REQUEST: pb.JsonMessageType<RestoreShardRequest> = /* @__PURE__ */ pb.messageType({
   required: ['action'],
-  create: (): RestoreShardRequest => ({ action: undefined as never, shard: 0, restore: '', records: pb.EMPTY_BYTES, piece: null, staging: undefined }),
+  create: (): RestoreShardRequest => ({ action: undefined as never, shard: 0, restore: '', records: pb.EMPTY_BYTES, piece: null, staging: undefined, version: undefined }),
   readField(m: pb.Draft<RestoreShardRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.action = pb.readEnum(r, tag, RESTORE_SHARD_ACTION); return;
@@ -2262,6 +2561,7 @@ export const RESTORE_SHARD_REQUEST: pb.JsonMessageType<RestoreShardRequest> = /*
       case 4: m.records = r.expect(tag, 2).view(); return;
       case 5: m.piece = pb.readMessage(r, tag, RESTORE_SHARD_REQUEST_PIECE, m.piece); return;
       case 6: m.staging = pb.readMessage(r, tag, RESTORE_SHARD_REQUEST_STAGING, m.staging); return;
+      case 7: m.version = r.expect(tag, 0).uint64(); return;
       default: r.skip(tag);
     }
   },
@@ -2272,8 +2572,9 @@ export const RESTORE_SHARD_REQUEST: pb.JsonMessageType<RestoreShardRequest> = /*
     pb.writeBytes(w, 4, m.records);
     pb.writeMessage(w, 5, RESTORE_SHARD_REQUEST_PIECE, m.piece, true);
     pb.writeMessage(w, 6, RESTORE_SHARD_REQUEST_STAGING, m.staging, false);
+    pb.writeUint64(w, 7, pb.clamp64(m.version));
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { action: { type: 'string', enum: Object.keys(RESTORE_SHARD_ACTION) }, shard: pb.SCALAR_SCHEMAS.uint32, restore: pb.SCALAR_SCHEMAS.string, records: pb.SCALAR_SCHEMAS.bytes, piece: { ...RESTORE_SHARD_REQUEST_PIECE.schema(use), nullable: true }, staging: RESTORE_SHARD_REQUEST_STAGING.schema(use) }, ['action'], ['staging']),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { action: { type: 'string', enum: Object.keys(RESTORE_SHARD_ACTION) }, shard: pb.SCALAR_SCHEMAS.uint32, restore: pb.SCALAR_SCHEMAS.string, records: pb.SCALAR_SCHEMAS.bytes, piece: { ...RESTORE_SHARD_REQUEST_PIECE.schema(use), nullable: true }, staging: RESTORE_SHARD_REQUEST_STAGING.schema(use), version: pb.SCALAR_SCHEMAS.uint64 }, ['action'], ['staging', 'version']),
 });
 
 export interface RestoreShardRequestStaging {
@@ -4411,15 +4712,22 @@ export const CONTROL_SERVICE = {
   writeCheckpoint: { path: '/quorate.v1.Control/WriteCheckpoint', request: WRITE_CHECKPOINT_REQUEST, response: WRITE_CHECKPOINT_RESPONSE },
   /** Nodes only. From the coordinator to the leader of a group; docs/decisions/0016-coordinator.md. */
   order: { path: '/quorate.v1.Control/Order', request: ORDER_REQUEST, response: ORDER_RESPONSE },
-  /** The calls of `quorate backup create` and `quorate restore`; docs/decisions/0055-backups.md and 0056-restores.md. No node passes them on. To the leader of the meta group: its settings and users. */
-  backupMeta: { path: '/quorate.v1.Control/BackupMeta', request: BACKUP_META_REQUEST, response: BACKUP_META_RESPONSE },
-  /** To the node of any replica: begins a checkpoint with all acknowledged writes, reads it, or reads changes. */
+  /** Nodes only, for BackupCut: to each node that leads shards. */
+  cutStep: { path: '/quorate.v1.Control/CutStep', request: CUT_STEP_REQUEST, response: CUT_STEP_RESPONSE },
+  /** The calls of `quorate backup` and `quorate restore`; docs/decisions/0117-cuts.md and 0056-restores.md. No node passes them on. To the leader of the meta group: refuses a backup, or returns the time that names it. */
+  backupBegin: { path: '/quorate.v1.Control/BackupBegin', request: BACKUP_BEGIN_REQUEST, response: BACKUP_BEGIN_RESPONSE },
+  /** To the leader of the meta group: finds the positions of all shards at one moment. */
   backupCut: { path: '/quorate.v1.Control/BackupCut', request: BACKUP_CUT_REQUEST, response: BACKUP_CUT_RESPONSE },
+  /** To the node of any replica: begins a checkpoint, reads it, or reads the log. */
+  backupCheckpoint: { path: '/quorate.v1.Control/BackupCheckpoint', request: BACKUP_CHECKPOINT_REQUEST, response: BACKUP_CHECKPOINT_RESPONSE },
   backupRead: { path: '/quorate.v1.Control/BackupRead', request: BACKUP_READ_REQUEST, response: BACKUP_READ_RESPONSE },
-  backupChanges: { path: '/quorate.v1.Control/BackupChanges', request: BACKUP_CHANGES_REQUEST, response: BACKUP_CHANGES_RESPONSE },
-  /** To the leader of the meta group: records a backup that is whole. */
+  backupLog: { path: '/quorate.v1.Control/BackupLog', request: BACKUP_LOG_REQUEST, response: BACKUP_LOG_RESPONSE },
+  /** To every node: keeps the log entries that a backup has yet to read. */
+  backupKeep: { path: '/quorate.v1.Control/BackupKeep', request: BACKUP_KEEP_REQUEST, response: BACKUP_KEEP_RESPONSE },
+  /** To the leader of the meta group: records a complete backup, or the newest cut of an archive. */
   backupDone: { path: '/quorate.v1.Control/BackupDone', request: LAST_BACKUP, response: BACKUP_DONE_RESPONSE },
-  /** To the leader of the meta group: makes splits, merges and other hand-overs wait; docs/decisions/0115-changing-shards.md. */
+  archiveProgress: { path: '/quorate.v1.Control/ArchiveProgress', request: ARCHIVED_CUT, response: BACKUP_DONE_RESPONSE },
+  /** To the leader of the meta group: makes splits, merges and other hand-overs wait for a restore; docs/decisions/0115-changing-shards.md. */
   holdHandOvers: { path: '/quorate.v1.Control/HoldHandOvers', request: HOLD_REQUEST, response: HOLD_RESPONSE },
   /** Any node returns the restore that it knows of; the leader of the meta group changes it. */
   restoreState: { path: '/quorate.v1.Control/RestoreState', request: RESTORE_STATE_REQUEST, response: RESTORE_STATE_RESPONSE },

@@ -1,4 +1,4 @@
-/** The recipe "Backups" of docs/operations.md, line by line with real processes; and a restore that is killed. */
+/** The recipes "Backups" and "Undo a FLUSHALL" of docs/operations.md, line by line with real processes; and a restore that is killed. */
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { afterAll, expect, it } from 'vitest';
@@ -18,12 +18,12 @@ const valueOf = (key: string): string => key.padEnd(200, '.');
 const sandbox = new Sandbox();
 afterAll(() => sandbox.close());
 
-function recipeLines(): string[] {
-  const [, block = ''] =
-    /\n## Backups\n[^]*?```\n([^]*?)```/.exec(readFileSync('docs/operations.md', 'utf8')) ?? [];
-  return block
-    .trimEnd()
-    .split('\n')
+/** The commands in all blocks of a section. */
+function recipeLines(heading: string): string[] {
+  const [, section = ''] =
+    new RegExp(`\n## ${heading}\n([^]*?)\n## `).exec(readFileSync('docs/operations.md', 'utf8')) ?? [];
+  return [...section.matchAll(/```\n([^]*?)```/g)]
+    .flatMap(([, block = '']) => block.trimEnd().split('\n'))
     .map((line) => line.replace(/\s+#.*$/, ''));
 }
 
@@ -34,7 +34,7 @@ async function singleNode(name: string, shards: number): Promise<ServerNode> {
 }
 
 it('the recipe brings back a prefix and a whole cluster; a restore that is killed closes the cluster, and goes on', async () => {
-  const lines = recipeLines();
+  const lines = recipeLines('Backups');
   expect(lines).toHaveLength(10);
   const [old, fresh] = await Promise.all([singleNode('old', 4), singleNode('new', 3)]);
   const [source, copy] = await Promise.all([RespClient.connect(old.resp), RespClient.connect(fresh.resp)]);
@@ -60,7 +60,7 @@ it('the recipe brings back a prefix and a whole cluster; a restore that is kille
     }
     const running = sandbox.start(words);
     if (words.includes('--every')) {
-      await running.untilPrinted('incremental after');
+      await running.untilPrinted('keys of 4 shards');
       running.process.kill('SIGINT');
     }
     const { code, out, err } = await running.ended;
@@ -74,4 +74,38 @@ it('the recipe brings back a prefix and a whole cluster; a restore that is kille
     expect(await client.call('MGET', ...KEYS)).toEqual(KEYS.map(valueOf));
     client.close();
   }
+});
+
+it('E239 the recipe undoes a FLUSHALL', async () => {
+  const [archive = '', ...lines] = recipeLines('Undo a FLUSHALL');
+  expect(lines).toHaveLength(3);
+  const node = await singleNode('flushed', 4);
+  const client = await RespClient.connect(node.resp);
+  const wordsOf = (line: string): string[] => [
+    ...line.replace("''", '').split(' ').slice(1),
+    '--endpoint',
+    node.grpc,
+  ];
+  const archiving = sandbox.start([...wordsOf(archive), '--interval', '1s', '--json']);
+  await archiving.untilPrinted('"keys":0');
+  await client.call('MSET', ...KEYS.flatMap((key) => [key, valueOf(key)]));
+  await archiving.untilPrinted(`"keys":${KEYS.length}`);
+  const beforeFlush = new Date().toISOString();
+  await client.call('FLUSHALL');
+  await client.call('SET', 'cart:0', 'newer');
+  await archiving.untilPrinted('"keys":1}');
+
+  const outputs: string[] = [];
+  for (const line of lines) {
+    const { code, out, err } = await sandbox.run(...wordsOf(line.replace(/\S+Z/, beforeFlush)));
+    expect(code, `${line}: ${out}${err}`).toBe(0);
+    outputs.push(out);
+  }
+  expect(outputs.join('')).toMatch(
+    /restorable[^]*would restore 2000 keys[^]*restored 1999 keys.*\nthe keys are as of \S+Z/,
+  );
+  expect(await client.call('MGET', ...KEYS)).toEqual(['newer', ...KEYS.slice(1).map(valueOf)]);
+  archiving.process.kill('SIGINT');
+  expect((await archiving.ended).code).toBe(0);
+  client.close();
 });

@@ -154,6 +154,16 @@ const CASES: Readonly<Record<string, Case>> = {
       quorate_backup_age_limit_seconds: flat(0),
     },
   },
+  QuorateArchiveBehind: {
+    ill: {
+      quorate_archive_last_cut_timestamp_seconds: flat(-301),
+      quorate_archive_lag_limit_seconds: flat(300),
+    },
+    well: {
+      quorate_archive_last_cut_timestamp_seconds: flat(-301),
+      quorate_archive_lag_limit_seconds: flat(0),
+    },
+  },
   QuorateCertificateExpires: {
     ...gauge('quorate_tls_certificate_seconds_left{file="n.crt"}', 1_209_599, 1_209_600),
     labels: { file: 'n.crt' },

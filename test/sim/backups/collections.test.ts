@@ -19,7 +19,7 @@ function isLaterPiece(method: string, request: unknown): boolean {
   );
 }
 
-test('all types come back in a cluster with other shards, from whole and incremental backups', async () => {
+test('all types come back in a cluster with other shards, from checkpoints and logs', async () => {
   const source = new BackupWorld(2, 1, undefined, { nodes: 1 });
   source.ask(
     ['RPUSH', 'list', ...LARGE],
@@ -35,15 +35,11 @@ test('all types come back in a cluster with other shards, from whole and increme
       'DBSIZE, LRANGE list 0 -1, HLEN hash, HGET hash 8998, PEXPIRETIME hash, ZRANGE zset 0 -1 WITHSCORES, SCARD set, ' +
         'SISMEMBER set 4321, HGETALL small, PEXPIRETIME small, XINFO STREAM stream FULL',
     );
-  const checkpoints = async (): Promise<number> => {
-    await source.json('backup create backups --incremental');
-    return [...source.store.files.keys()].filter((name) => name.endsWith('.ckpt')).length;
+  source.beforeCall = (method) => {
+    if (method === 'backupCut')
+      asked(source, 'LPOP list, HSET small b 2, PEXPIREAT small 4102444800000, XACK stream g 1-1');
   };
-  expect(await checkpoints()).toBe(2);
-  asked(source, 'LPOP list');
-  expect(await checkpoints()).toBe(3);
-  asked(source, 'HSET small b 2, PEXPIREAT small 4102444800000, XACK stream g 1-1');
-  expect(await checkpoints()).toBe(3);
+  await source.json('backup create backups');
   expect((await source.quorate('backup verify backups')).code).toBe(0);
 
   const copy = new BackupWorld(3, 2, source.store, { nodes: 1 });

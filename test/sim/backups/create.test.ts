@@ -1,19 +1,12 @@
-/** `quorate backup` against a simulated cluster: cuts, increments, schedules, and targets and clusters that fail meanwhile. */
+/** `quorate backup` against a simulated cluster: schedules, and targets and clusters that fail meanwhile. */
 import { expect, test } from 'vitest';
 
-import type { Manifest } from '../../../src/operations/backups/manifest.js';
-import type { MemoryStore } from '../../support/memory-store.js';
+import { crc32 } from '../../../src/adapters/hashes.js';
+import { decodeManifest, encodeManifest } from '../../../src/operations/backups/manifest.js';
 import { IncrementingWriter } from '../clients/incrementing-writer.js';
 import { BackupWorld } from '../worlds/backup-world.js';
 
 const CREATE = 'backup create backups';
-
-function newestManifest(store: MemoryStore): Manifest {
-  return JSON.parse(Buffer.from(store.files.get(store.find('manifest.json')) ?? []).toString()) as Manifest;
-}
-
-const fileCounts = (store: MemoryStore): number[] =>
-  newestManifest(store).shards.map(({ files }) => files.length);
 
 async function states(world: BackupWorld): Promise<string[]> {
   const { backups } = JSON.parse((await world.quorate('backup list backups --json')).out) as {
@@ -33,14 +26,14 @@ test('H1 a backup under load has every write that was acknowledged before it', a
   const world = new BackupWorld(2, 1);
   const writer = new IncrementingWriter(world, world.three[0].settings.resp[0]?.address ?? '', 'counter');
   const copy = new BackupWorld(1, 2, world.store, { nodes: 1 });
-  for (const flags of ['', ' --incremental']) {
+  for (let run = 0; run < 2; run++) {
     let before = 0;
     world.beforeCall = (method) => {
-      if (method !== 'backupCut' && method !== 'backupChanges') return;
+      if (method !== 'backupCut') return;
       before ||= writer.answers.at(-1) ?? 0;
     };
     world.run(200);
-    await world.json(CREATE + flags);
+    await world.json(CREATE);
     const after = (writer.answers.at(-1) ?? 0) + 1;
     copy.ask(['FLUSHALL']);
     await copy.json('restore backups');
@@ -60,7 +53,7 @@ test('H1 a replica that has missed writes gives no old state for a new one', asy
     world.shard(1).replicas.find(({ node }) => node !== leader.nodeId)?.node ?? 0,
   );
   world.beforeCall = (method) => {
-    if (method !== 'backupCut') return;
+    if (method !== 'backupCheckpoint') return;
     world.beforeCall = () => undefined;
     world.cluster.crash(asked, 'kill');
     keys.push(...world.fill('new:', 5));
@@ -70,41 +63,46 @@ test('H1 a replica that has missed writes gives no old state for a new one', asy
   expect((await restored(world)).contents(keys)).toBe(world.contents(keys));
 });
 
-test('H2 an incremental backup stores only changes, and a checkpoint where the feed does not tell them', async () => {
-  const world = new BackupWorld(2, 4, undefined, { feed: { bytesMax: 1 << 20, eventsMax: 4000 } });
-  const keys = world.fill('key:', 2000, 100);
-  const full = await world.json<{ id: string; writtenBytes: number }>(`${CREATE} --incremental`);
-  expect(full).toMatchObject({ base: null, keys: 2000 });
-  expect(await world.json(`${CREATE} --incremental`)).toMatchObject({ base: full.id, writtenBytes: 0 });
-
-  world.ask(
-    ['DEL', 'key:1', 'key:2'],
-    ['SET', 'key:3', 'a'],
-    ['APPEND', 'key:3', 'b'],
-    ['SET', 'key:2', 'back'],
-  );
-  world.ask(
-    ['EXPIRE', 'key:4', '5000'],
-    ['PEXPIRE', 'key:5', '1'],
-    ['SELECT', '7'],
-    ['SET', 'key:6', 'seven'],
-  );
-  keys.push(...world.fill('{a}', 1300, 1));
-  const changes = await world.json<{ writtenBytes: number }>(`${CREATE} --incremental --keep 1`);
-  expect(changes.writtenBytes).toBeLessThan(full.writtenBytes / 4);
-  expect(fileCounts(world.store)).toEqual([2, 2]);
-  expect(await states(world)).toEqual(['complete']);
+test('H2 a backup replays the writes between its checkpoints and its cut: scripts, large values, databases and expiries', async () => {
+  const world = new BackupWorld(2, 4);
+  const keys = [...world.fill('key:', 200, 100), 'random'];
+  world.beforeCall = (method) => {
+    if (method !== 'backupCut') return;
+    world.beforeCall = () => undefined;
+    world.ask(
+      ['DEL', 'key:1'],
+      ['APPEND', 'key:3', 'b'],
+      ['EXPIRE', 'key:4', '5000'],
+      ['PEXPIRE', 'key:5', '1'],
+    );
+    world.ask([
+      'EVAL',
+      "return redis.call('SET', KEYS[1], math.random(1e9) .. redis.call('TIME')[1])",
+      '1',
+      'random',
+    ]);
+    world.ask(['SET', 'large', 'x'.repeat(1 << 20)], ['SELECT', '7'], ['SET', 'key:6', 'seven']);
+    keys.push(...world.fill('{a}', 1300, 1));
+  };
+  await world.json(CREATE);
   const copy = await restored(world);
   expect(copy.contents(keys)).toBe(world.contents(keys));
-  expect(copy.number('TTL', 'key:4')).toBeGreaterThan(4000);
+  expect([copy.number('TTL', 'key:4') > 4000, copy.number('STRLEN', 'large')]).toEqual([true, 1 << 20]);
   expect(copy.ask(['SELECT', '7'], ['GET', 'key:6']).join()).toContain('seven');
+});
 
-  world.fill('{a}', 4001, 1);
-  await world.json(`${CREATE} --incremental`);
-  expect(fileCounts(world.store).sort()).toEqual([1, 2]);
-  world.ask(['FLUSHALL']);
-  expect(await world.json(`${CREATE} --incremental --keep 1`)).toMatchObject({ base: null, keys: 0 });
-  expect(world.store.files.size).toBe(4);
+test('H2 a backup whose files give another state than the cluster had is refused', async () => {
+  const world = new BackupWorld(1, 4, undefined, { nodes: 1 });
+  world.fill('key:', 5);
+  await world.json(CREATE);
+  const name = world.store.find('manifest.json');
+  const manifest = decodeManifest(name, world.store.files.get(name) ?? new Uint8Array(), crc32);
+  const shards = manifest.shards.map((shard) => ({ ...shard, stateHash: '0'.repeat(16) }));
+  world.store.files.set(name, encodeManifest({ ...manifest, shards }, crc32));
+  expect((await world.quorate('backup verify backups')).out).toContain(
+    'another state than it had at the cut',
+  );
+  expect([(await world.quorate('restore backups --into a:')).code, world.number('DBSIZE')]).toEqual([1, 5]);
 });
 
 test('a schedule keeps its number of backups, and goes on after a failure', async () => {
@@ -128,7 +126,7 @@ test('a schedule keeps its number of backups, and goes on after a failure', asyn
   expect(await states(world)).toEqual(['complete', 'complete']);
 });
 
-test('--keep leaves the backup alone that another cluster is still writing', async () => {
+test('--keep leaves the backup alone that another command is still writing, and removes one that was abandoned', async () => {
   const world = new BackupWorld(1, 12, undefined, { nodes: 1 });
   const { store } = world;
   const other = new BackupWorld(1, 13, store, { nodes: 1 });
@@ -170,8 +168,7 @@ test('H3 a full target, and one that loses a file, end the backup with a message
   expect(full.err).toMatch(/shard-2.ckpt in backups failed: no space left.*\n.*the target is full/);
   expect([full.code, store.files.size]).toEqual([1, 0]);
 
-  store.onStep = (_, name) =>
-    void (name.includes('shard-2') && store.files.delete(store.find('shard-1.ckpt')));
+  store.onStep = (_, name) => void (name.endsWith('/meta') && store.files.delete(store.find('shard-1.ckpt')));
   const lossy = await world.quorate(CREATE);
   expect(lossy.err).toMatch(/backups has lost a file: .*shard-1.ckpt is missing/);
   expect([lossy.code, store.files.size]).toEqual([1, 0]);
@@ -180,23 +177,24 @@ test('H3 a full target, and one that loses a file, end the backup with a message
   store.onStep = () => undefined;
   await world.json(CREATE);
   store.files.delete(store.find('shard-1.ckpt'));
-  await world.json(`${CREATE} --incremental`);
+  await world.json(CREATE);
   expect(await states(world)).toEqual(['damaged', 'complete']);
   expect(await world.json('backup verify backups')).toMatchObject({ good: true, keys: 100 });
 });
 
-test('H4 a slow target holds up no client, and the cut stays while newer checkpoints are written', async () => {
-  const world = new BackupWorld(1, 8);
+test('H4 a slow target holds up no client, and the log is kept while newer checkpoints are written', async () => {
+  const world = new BackupWorld(1, 8, undefined, { checkpointEntries: 16 });
   const keys = world.fill('key:', 600, 1000);
-  const before = world.contents(keys);
+  let checkpoints = 0;
+  world.beforeCall = (method) => void (method === 'backupCheckpoint' && checkpoints++);
   world.store.onStep = (operation, name) => {
     if (operation !== 'chunk' || !name.includes('shard')) return;
-    world.fill('key:', 600, 2000);
+    for (const key of keys.slice(0, 40)) world.ask(['APPEND', key, 'x']);
     world.run(20_000);
   };
   await world.json(CREATE);
   world.store.onStep = () => undefined;
-  expect((await restored(world)).contents(keys)).toBe(before);
+  expect([checkpoints, (await restored(world)).contents(keys)]).toEqual([1, world.contents(keys)]);
 });
 
 test('H4 a backup goes on while its node is killed, a node joins and replicas move', async () => {
@@ -233,21 +231,20 @@ test('a node that is short of disk space writes no checkpoint for a backup, and 
   for (const { disk } of followers) disk.freeBytes = reserve + 50_000;
   world.run(3_000);
   const asked: string[] = [];
-  world.beforeCall = (method, address) => void (method === 'backupCut' && asked.push(address));
+  world.beforeCall = (method, address) => void (method === 'backupCheckpoint' && asked.push(address));
   expect(await world.json(CREATE)).toMatchObject({ keys: 100 });
   expect(asked.slice(2)).toEqual([leader.settings.grpc]);
 });
 
 test('H3 killed at any step, a backup is whole or unfinished, and no older one is harmed', async () => {
   const world = new BackupWorld(2, 10);
-  const command = `${CREATE} --incremental --keep 1`;
   let steps = 0;
   for (let isKilled = true; isKilled; steps++) {
     world.fill('key:', 20);
     await world.json(`${CREATE} --keep 1`);
-    expect([await states(world), world.store.files.size]).toEqual([['complete'], 4]);
+    expect((await states(world)).filter((state) => state !== 'unfinished')).toEqual(['complete']);
     world.ask(['SET', 'key:1', 'changed']);
-    isKilled = await world.kill(steps % 2 === 0 ? command : `${CREATE} --keep 1`, Math.floor(steps / 2));
+    isKilled = await world.kill(`${CREATE} --keep 1`, steps);
     expect((await states(world)).filter((state) => state !== 'unfinished').join()).toMatch(
       /^complete(,complete)?$/,
     );
@@ -272,18 +269,6 @@ test.each(['shard-1.ckpt', 'meta', 'manifest.json'])(
     expect([code, err, store.files.size]).toEqual([1, expect.stringContaining(`${ending} is damaged`), 0]);
   },
 );
-
-test('an incremental backup does not build on a damaged file', async () => {
-  const world = new BackupWorld(1, 1, undefined, { nodes: 1 });
-  const { store } = world;
-  world.fill('key:', 20);
-  await world.json('backup create backups');
-  const name = store.find('shard-1.ckpt');
-  store.files.set(name, (store.files.get(name) ?? new Uint8Array()).toReversed());
-  world.fill('more:', 1);
-  expect(await world.json('backup create backups --incremental')).toMatchObject({ base: null });
-  expect(await world.json('backup verify backups')).toMatchObject({ good: true, keys: 21 });
-});
 
 test('list and verify accept the connection options of the other commands', async () => {
   const world = new BackupWorld(1, 1, undefined, { nodes: 1 });

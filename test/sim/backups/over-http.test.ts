@@ -63,7 +63,13 @@ test('G8 H4 a download goes on when the node that serves a shard is killed, and 
   await source.runUntil(() => call.outcome !== 'open');
   const archive = call.received.view();
   expect(call.outcome).toBe('whole');
-  expect(namesIn(archive)).toEqual(['meta', 'shard-1.ckpt', 'shard-1.ckpt', 'shard-2.ckpt', 'manifest.json']);
+  expect(namesIn(archive).filter((name) => !name.endsWith('.log'))).toEqual([
+    'shard-1.ckpt',
+    'shard-1.ckpt',
+    'shard-2.ckpt',
+    'meta',
+    'manifest.json',
+  ]);
 
   const copy = new HttpWorld(3, 2);
   expect((await copy.request('PUT restore?dryRun=true', archive)).json).toMatchObject({
@@ -79,7 +85,7 @@ test('G8 H4 a download goes on when the node that serves a shard is killed, and 
 });
 
 test.each(['leaves', 'stalls'])(
-  'G8 G9 a client that %s frees the node and the cut, and has no manifest',
+  'G8 G9 a client that %s frees the node and the checkpoint, and has no manifest',
   async (how) => {
     const world = new HttpWorld(2, 3);
     world.fill('key:', 1500, 1000);
@@ -91,7 +97,7 @@ test.each(['leaves', 'stalls'])(
     if (how === 'leaves') call.leave();
     else world.run(STALL_MS_MAX);
     await world.runFor(500);
-    expect([call.outcome, namesIn(call.received.view())]).toEqual(['cut off', ['meta', 'shard-1.ckpt']]);
+    expect([call.outcome, namesIn(call.received.view())]).toEqual(['cut off', ['shard-1.ckpt']]);
     expect((await world.request('GET backup/last')).json).toMatchObject({ last: null });
     let answer = '';
     const { client } = world.network.control(world.loop.owner());
@@ -103,7 +109,7 @@ test.each(['leaves', 'stalls'])(
       (failure) => (answer = failure?.message ?? 'a page'),
     );
     world.run(1_000);
-    expect(answer).toContain('has given up the cut');
+    expect(answer).toContain('has closed the checkpoint');
     expect((await world.request('POST backup', {}, asked)).outcome).toBe('whole');
     expect((await world.request('GET backup/last')).json).toMatchObject({
       last: { target: 'POST /v1/admin/backup' },
@@ -126,7 +132,7 @@ test('G10 H6 nothing is restored from a body that is cut off, damaged, no archiv
     [archive.subarray(0, 500_000), /is cut off/],
     [archive.subarray(0, manifestAt), /has no manifest/],
     [flipped(manifestAt + 5), /damaged or cut off at byte/],
-    [flipped(manifestAt - 2 * BLOCK_BYTES), /shard-2.ckpt is damaged/],
+    [flipped(manifestAt - 100 * BLOCK_BYTES), /shard-2.ckpt is damaged/],
   ];
   for (const [body, why] of bodies) {
     const call = await copy.request('PUT restore', body);

@@ -50,7 +50,9 @@ test('H5 a new cluster of another shape gets keys, databases, settings, rules an
   expect(await copy.json(`${RESTORE} --dry-run`)).toMatchObject({ keys: 506, dryRun: true, users: true });
   expect(copy.number('DBSIZE')).toBe(0);
   const { out } = await copy.quorate(RESTORE);
-  expect(out).toMatch(/^restored 506 keys.*\nwith the settings and rules: eviction.policy, rule:key:\*\n/);
+  expect(out).toMatch(
+    /^restored 506 keys.*\nthe keys are as of \S+Z\nwith the settings and rules: eviction.policy, rule:key:\*\n/,
+  );
   expect(out).toMatch(/left out: memory.max, which was 1gb.*\nleft out: rebalance/);
   expect(copy.contents(keys)).toBe(source.contents(keys));
   expect(copy.ask(['SELECT', '15'], ['GET', 'far']).join()).toContain('away');
@@ -100,8 +102,9 @@ test('a prefix comes back into a running cluster, with times to live kept or reb
 
 test('H6 a flipped bit, a lost file and a manifest of another version are named, and nothing is written', async () => {
   const { source, store, copy } = await backedUp(40, 10, 1, 1);
-  source.fill('key:', 10, 20);
-  await source.json('backup create backups --incremental --keep 1');
+  source.beforeCall = (method) => void (method === 'backupCut' && source.fill('key:', 10, 20));
+  await source.json('backup create backups --keep 1');
+  source.beforeCall = () => undefined;
   const refusal = async (): Promise<string> => {
     const [verified, restored] = [await copy.quorate('backup verify backups'), await copy.quorate(RESTORE)];
     expect([verified.code, restored.code]).not.toContain(0);
@@ -112,7 +115,7 @@ test('H6 a flipped bit, a lost file and a manifest of another version are named,
     const { action = '' } = request as { action?: string };
     if (['set', 'put', 'add'].includes(action)) changing.add(method);
   };
-  expect(store.files.size).toBe(6);
+  expect(store.files.size).toBe(5);
   for (const [name, bytes] of [...store.files]) {
     for (const at of [0, bytes.length >> 1, bytes.length - 1]) {
       store.files.set(name, bytes.with(at, (bytes[at] ?? 0) ^ 4));
@@ -125,13 +128,13 @@ test('H6 a flipped bit, a lost file and a manifest of another version are named,
     store.files.set(name, bytes);
   }
   const name = store.find('manifest.json');
-  const manifest = decodeManifest(path.dirname(name), store.files.get(name) ?? new Uint8Array(), crc32);
+  const manifest = decodeManifest(name, store.files.get(name) ?? new Uint8Array(), crc32);
   store.files.set(name, encodeManifest({ ...manifest, clusterVersion: 99 }, crc32));
   expect(await refusal()).toMatch(
     /is of cluster version 99.*\n.*use the version of quorate that made the backup/,
   );
-  store.files.set(name, encodeManifest({ ...manifest, format: 3 }, crc32));
-  expect(await refusal()).toContain('has format 3, and this program knows format 2');
+  store.files.set(name, encodeManifest({ ...manifest, format: 4 }, crc32));
+  expect(await refusal()).toContain('has format 4, and this program knows format 3');
   expect([...changing]).toEqual([]);
 
   // Nothing is removed while a manifest can't be read.
@@ -139,7 +142,7 @@ test('H6 a flipped bit, a lost file and a manifest of another version are named,
   expect([code, out, store.files.size]).toEqual([
     1,
     expect.stringContaining('old backups are still there'),
-    10,
+    9,
   ]);
 });
 
@@ -231,9 +234,9 @@ test('H7 a cluster that is too small stays closed, whether it refuses keys or ev
 
 test('H7 keys with an expiry do not make up for evicted ones, and a rule that gives keys an expiry is no loss', async () => {
   const source = new BackupWorld(1, 6, undefined, { nodes: 1 });
-  // These are restored first, and so are evicted first.
-  source.fill('key:', 1500);
+  // The keys that were written last are restored first, and so are evicted first.
   source.ask(...Array.from({ length: 1500 }, (_, i) => ['SET', `short:${i}`, 'v', 'EX', '100000']));
+  source.fill('key:', 1500);
   await source.json('backup create backups');
   const copy = new BackupWorld(1, 7, source.store, { nodes: 1 });
   for (const setting of ['memory.maxItems 2500', 'eviction.policy lru'])
@@ -361,9 +364,9 @@ test('keys of the cold tier are in a backup, and a restore needs no more memory 
   await source.json("rules set 'key:*' --max-disk 100mb --yes");
   for (const world of [source, copy]) world.run(5_000);
   const keys = [...'abcdefgh'].flatMap((letter) => source.fill(`key:${letter}`, 500));
+  source.beforeCall = (method) =>
+    void (method === 'backupCut' && source.ask(['APPEND', 'key:a1', 'more'], ['DEL', 'key:a2']));
   await source.json('backup create backups');
-  source.ask(['APPEND', 'key:a1', 'more'], ['DEL', 'key:a2']);
-  await source.json('backup create backups --incremental');
   expect(await copy.json(RESTORE)).toMatchObject({ keys: 3999 });
   expect(copy.contents(keys)).toBe(source.contents(keys));
 });
@@ -387,10 +390,9 @@ test('H8 an encrypted backup shows no key, and needs its key for everything but 
   const { source, store, copy, keys } = await backedUp(50, 10, 1, 1);
   expect((await copy.quorate(`${RESTORE} ${right}`)).err).toContain('is not encrypted');
   expect((await source.quorate(`backup create backups ${short}`)).err).toContain('at least 16 characters');
-  const create = `backup create backups --incremental --keep 1 ${right}`;
-  expect(await source.json(create)).toMatchObject({ base: null, encrypted: true });
-  source.fill('key:', 5, 20);
-  expect(await source.json(create)).toMatchObject({ base: expect.any(String) as string });
+  source.beforeCall = (method) => void (method === 'backupCut' && source.fill('key:', 5, 20));
+  expect(await source.json(`backup create backups --keep 1 ${right}`)).toMatchObject({ encrypted: true });
+  expect(store.find('.log')).not.toBe('');
   expect(Buffer.concat([...store.files.values()]).toString()).not.toMatch(/key:\d|rebalance/);
   expect(await copy.json('backup verify backups')).toMatchObject({ good: true, keysRead: false });
   expect((await copy.quorate(RESTORE)).err).toMatch(/is encrypted.*\n.*--key-file/);

@@ -217,11 +217,11 @@ test('after an operator aborts an automatic split, the next one waits ten minute
   expect(model.run(2)).toHaveLength(1);
 });
 
-test('a split waits for a running backup, but not for one that was killed', () => {
+test('a split waits for a running restore, but not for one that was killed', () => {
   const model = new LoadModel({ nodes: 3, shards: 1, settings: AUTO });
   model.setBytes(() => 0.1 * MIB);
   for (let renewal = 0; renewal < 10; renewal++) {
-    model.apply(encodeSetting(holdName('backup', 'b'), String(model.nowMs + 60_000)));
+    model.apply(encodeSetting(holdName('restore', 'b'), String(model.nowMs + 60_000)));
     expect(model.run(0.5)).toEqual([]);
   }
   expect(model.run(1)).toEqual([expect.stringMatching(/^splitting shard 1/)]);

@@ -1,6 +1,7 @@
 /** Backups and restores in a cluster whose shards split and merge (docs/decisions/0115-changing-shards.md). */
 import { expect, test } from 'vitest';
 
+import type { RestoreState } from '../../../src/ports/index.js';
 import type { Manifest } from '../../../src/operations/backups/manifest.js';
 import { ReshardingWorld } from '../worlds/resharding-world.js';
 import { merging, splitting } from './requests.js';
@@ -20,45 +21,41 @@ function before(world: ReshardingWorld, method: string, act: () => void): void {
   };
 }
 
-test('a backup and a hand-over wait for each other, and the first backup after one is full', async () => {
+test('a merge and a split run during a backup, which has the shards of its cut', async () => {
   const world = new ReshardingWorld(2, 1);
   const keys = world.fill('key:', 300);
-  let id = 0;
   before(world, 'backupCut', () => {
-    id = world.beginHandOver(merging(2, 1));
-    world.run(3000);
-    expect(world.look()?.plans.at(-1)?.handOver).toMatchObject({
-      phase: 'waiting',
-      note: 'a backup is running',
-    });
+    expect(world.finish(world.beginHandOver(merging(2, 1))).state).toBe('done');
+    expect(world.finish(world.beginHandOver(splitting(2, 100))).state).toBe('done');
   });
-  await world.json(CREATE);
-  expect(world.finish(id).state).toBe('done');
-
-  id = world.beginHandOver(splitting(2, 100));
-  world.stepTo('copying');
-  expect((await world.quorate(`${CREATE} --incremental`)).err).toContain(
-    `plan ${id} is moving keys between shards`,
-  );
-  const { base, shards } = newestManifest(world);
-  expect([base, shards.map((shard) => shard.id)]).toEqual([null, [2, 3]]);
-  expect(await world.json(`${CREATE} --incremental`)).toMatchObject({
-    base: expect.any(String) as string,
-    keys: 300,
-  });
-
+  expect(await world.json(CREATE)).toMatchObject({ keys: 300 });
+  expect(newestManifest(world).shards.map((shard) => shard.id)).toEqual([2, 3]);
   const copy = new ReshardingWorld(3, 2, world.store, { nodes: 1 });
   copy.merge(3, 2);
   await copy.json('restore backups');
   expect(copy.contents(keys)).toBe(world.contents(keys));
 });
 
-test('a new backup queues behind a hand-over that waits for another backup', async () => {
+test('E238 a backup inside a paused hand-over has each key once', async () => {
+  const world = new ReshardingWorld(2, 3, undefined, { nodes: 1 });
+  const keys = world.fill('key:', 300, 1000);
+  world.set('shards.copyBytesPerSecondMax', '20kb');
+  const id = world.beginHandOver(merging(2, 1));
+  world.stepTo('copying');
+  world.run(3000);
+  world.manage({ action: 'pause', plan: id });
+  await world.json(CREATE);
+  const copy = new ReshardingWorld(1, 2, world.store, { nodes: 1 });
+  expect(await copy.json('restore backups')).toMatchObject({ keys: 300 });
+  expect(copy.contents(keys)).toBe(world.contents(keys));
+});
+
+test('a new restore queues behind a hand-over that waits for another one', async () => {
   const world = new ReshardingWorld(1, 6, undefined, { nodes: 1 });
   world.fill('key:', 30);
+  await world.json(CREATE);
   const askForOther = (action: 'take' | 'release'): void => {
-    const request = { action, purpose: 'backup', id: 'other' } as const;
-    world.cluster.call(world.leaderOf(0), 'holdHandOvers', request, () => undefined);
+    world.cluster.call(world.leaderOf(0), 'holdHandOvers', { action, id: 'other' }, () => undefined);
     world.run(200);
   };
   askForOther('take');
@@ -67,28 +64,33 @@ test('a new backup queues behind a hand-over that waits for another backup', asy
   world.beforeCall = (method) => {
     if (method === 'holdHandOvers' && ++asks === 3) askForOther('release');
   };
-  expect((await world.quorate(CREATE)).err).toContain(`plan ${id} is waiting to move keys`);
-  expect(newestManifest(world).shards.map((shard) => shard.id)).toEqual([1, 2]);
+  expect((await world.quorate('restore backups --into old:')).err).toContain(
+    `plan ${id} is waiting to move keys`,
+  );
+  expect(world.number('DBSIZE')).toBe(60);
 });
 
-test('a paused hand-over refuses a backup, and a backup that stalls loses its hold and fails', async () => {
+test('a paused hand-over refuses a restore, and a restore that stalls loses its hold and fails', async () => {
   const world = new ReshardingWorld(1, 3);
   world.fill('key:', 300);
+  await world.json(CREATE);
   world.set('shards.copyBytesPerSecondMax', '1kb');
   const id = world.beginHandOver(splitting(1));
   world.stepTo('copying');
   world.manage({ action: 'pause', plan: id });
-  expect((await world.quorate(CREATE)).err).toContain(`quorate plan resume ${id}`);
-  world.manage({ action: 'abort', plan: id });
-  world.finish(id);
-
-  before(world, 'backupCut', () => {
-    const waiting = world.beginHandOver(splitting(1));
-    world.run(50_000);
-    world.finish(waiting);
-  });
-  expect((await world.quorate(CREATE)).err).toContain('keys may have moved to other shards');
-  expect(world.store.files.size).toBe(0);
+  expect((await world.quorate('restore backups --into old:')).err).toContain(`quorate plan resume ${id}`);
+  const copy = new ReshardingWorld(1, 7, world.store, { nodes: 1 });
+  copy.beforeCall = (method, _address, request) => {
+    if (method !== 'restoreState' || (request as { restore?: RestoreState }).restore?.shardsDone !== 1)
+      return;
+    copy.beforeCall = () => undefined;
+    const waiting = copy.beginHandOver(splitting(1));
+    copy.run(50_000);
+    copy.finish(waiting);
+  };
+  expect((await copy.quorate('restore backups --no-settings')).err).toContain(
+    'keys may have moved to other shards',
+  );
 });
 
 test('a hand-over waits for a restore, and an interrupted restore goes on after one', async () => {

@@ -199,15 +199,17 @@ test('a restore brings the placements back before the keys, with any number of s
   });
 });
 
-test('a placement waits for a backup', async () => {
+test('a placement does not wait for a backup, which then has it', async () => {
   const world = new BackupWorld(2, 9, undefined, { nodes: 1 });
+  const keys = world.fill('rq:', 20);
   world.beforeCall = (method) => {
     if (method !== 'backupCut' || stateOf(world).plans.length > 0) return;
     begin(world, { action: 'add', prefix: 'rq:' });
     world.run(2000);
+    expect(stateOf(world).plans[0]?.handOver?.isCommitted).toBe(true);
   };
   await world.json('backup create backups');
-  const [plan] = stateOf(world).plans;
-  expect(plan?.handOver?.isCommitted).toBe(false);
-  expect(world.finish(plan?.id ?? 0).state).toBe('done');
+  const copy = new BackupWorld(3, 10, world.store, { nodes: 1 });
+  expect(await copy.json('restore backups')).toMatchObject({ keys: 20 });
+  expect([copy.contents(keys), stateOf(copy).placements?.list.length]).toEqual([world.contents(keys), 1]);
 });

@@ -1,10 +1,15 @@
 /** A simulated cluster whose command line keeps backups in memory. A test can break the target, and kill the command at any step. */
-import { crc32 } from '../../../src/adapters/hashes.js';
+import { createSha1, crc32, openColdStore } from '../../../src/adapters/disk/backup/index.js';
+import { Prng } from '../../../src/base/index.js';
+import type { ArchivedCutSummary } from '../../../src/operations/backup.js';
 import { MemoryStore } from '../../support/memory-store.js';
-import { plainCompressor } from '../world/ports.js';
+import { plainCompressor, SeededEntropy } from '../world/ports.js';
 import { DoctorWorld } from './doctor-world.js';
 
 const KILLED = new Error('the command was killed');
+
+/** What a `Target` needs to read the checkpoints of simulated nodes. */
+export const BACKUP_ADAPTERS = { crc32, compressor: plainCompressor, createSha1, openColdStore };
 
 export class BackupWorld extends DoctorWorld {
   constructor(
@@ -14,10 +19,33 @@ export class BackupWorld extends DoctorWorld {
     options: ConstructorParameters<typeof DoctorWorld>[2] = {},
   ) {
     super(shards, seed, options);
-    const adapters = { openStore: () => Promise.resolve(store), crc32, compressor: plainCompressor };
-    this.deps = { loadBackupAdapters: () => Promise.resolve(adapters) };
+    const adapters = { openStore: () => Promise.resolve(store), ...BACKUP_ADAPTERS };
+    this.deps = {
+      loadBackupAdapters: () => Promise.resolve(adapters),
+      entropy: new SeededEntropy(new Prng(seed).stream('commands')),
+    };
     // The meta group applies its first state.
     this.run(1_000);
+  }
+
+  /** Runs `backup archive` with a cut each second. After each cut the next step runs, and after the last one the command is stopped. */
+  async archive(
+    flags: string,
+    steps: readonly (() => unknown)[],
+  ): Promise<{ cuts: ArchivedCutSummary[]; err: string }> {
+    const cuts: ArchivedCutSummary[] = [];
+    const { deps, tty } = this;
+    let interrupt = (): void => undefined;
+    this.tty = { ...tty, onInterrupt: (listener) => ((interrupt = listener), () => undefined) };
+    const print = (line: string): void => {
+      cuts.push(JSON.parse(line) as ArchivedCutSummary);
+      (steps[cuts.length - 1] ?? interrupt)();
+    };
+    this.deps = { ...deps, print };
+    const { code, err } = await this.quorate(`backup archive backups --json --interval 1s${flags}`);
+    if (code !== 0) throw new Error(`the archive ended with ${code}: ${err}`);
+    Object.assign(this, { deps, tty });
+    return { cuts, err };
   }
 
   /** The command reaches neither the cluster nor the target after so many steps. False: it ended before. */

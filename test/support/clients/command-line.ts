@@ -1,4 +1,6 @@
 /** Runs a command line with the control client of a test, and returns what it printed. */
+import { randomBytes } from 'node:crypto';
+
 import { runCommandLine, type Tty, type CliDeps } from '../../../src/cli/index.js';
 import type { ControlClient } from '../../../src/ports/index.js';
 import { loadSettings } from '../../../src/settings/index.js';
@@ -43,6 +45,7 @@ export async function runCommand(
     useLogin: () => Promise.reject(new Error('no test of this asks for it')),
     defaultEndpoints: () => Promise.resolve(['127.0.0.1:7600']),
     tty: { ...noTty(), ...tty },
+    entropy: { bytes: (count) => randomBytes(count) },
     print: (line) => (ran.out += `${line}\n`),
     printError: (line) => (ran.err += `${line}\n`),
     write: (data) => {

@@ -242,7 +242,7 @@ it('scans and watches are audited if their prefix overlaps that of a rule, and s
   );
   expect(audited).toEqual(['', 'pay', 'payment:', 'payment:1']);
   expect(guard.sampleKey(request, commandNamed('get'), encodeUtf8('pay'))).toBeNull();
-  control('backupCut', { clusterId: 'c', shard: 1 }, () => undefined);
-  control('backupRead', { cut: 1, offset: 0, release: false }, () => undefined);
-  expect(proxy.auditFiles.lines.data.map(({ act }) => act)).toEqual(['backupCut', 'backupRead']);
+  control('backupCheckpoint', { clusterId: 'c', shard: 1 }, () => undefined);
+  control('backupRead', { handle: 1, offset: 0, release: false }, () => undefined);
+  expect(proxy.auditFiles.lines.data.map(({ act }) => act)).toEqual(['backupCheckpoint', 'backupRead']);
 });

@@ -90,6 +90,7 @@ describe('settings of the cluster', () => {
       readOnly: null,
       copiedUpToMs: 0,
       backupAgeMsMax: null,
+      archiveLagMsMax: 300_000,
     };
     expect(clusterSettingsOf({ settings: [] })).toEqual(defaults);
     const newer = [{ name: 'eviction.policy', value: 'newer' }];
@@ -111,6 +112,7 @@ describe('settings of the cluster', () => {
       readOnly: null,
       copiedUpToMs: 0,
       backupAgeMsMax: null,
+      archiveLagMsMax: 300_000,
       evictionPolicy: 'lru',
       memoryBytesMax: 1024 ** 3,
       memoryItemsMax: 7,

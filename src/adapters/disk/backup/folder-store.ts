@@ -30,8 +30,9 @@ export class FolderStore {
     return sizes;
   }
 
-  read(name: string): AsyncIterable<Uint8Array> {
-    return createReadStream(this.pathOf(name), { highWaterMark: READ_BYTES });
+  read(name: string, bytes: number, offset?: number): AsyncIterable<Uint8Array> {
+    const range = offset === undefined ? {} : { start: offset, end: offset + bytes - 1 };
+    return createReadStream(this.pathOf(name), { highWaterMark: READ_BYTES, ...range });
   }
 
   async write(name: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {

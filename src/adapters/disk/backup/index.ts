@@ -4,7 +4,8 @@ import type { S3Store } from './s3-store.js';
 
 export { createTarWriter, packArchive, readTarEntry } from './archive.js';
 export { ScratchFile } from './scratch-file.js';
-export { crc32 } from '../../hashes.js';
+export { openColdStore, ScratchColdStore } from './scratch-cold-store.js';
+export { crc32, createSha1 } from '../../hashes.js';
 export { lz4Compressor as compressor } from '../lz4.js';
 
 /** `target` is `s3://BUCKET/PATH`, or the path of a folder. Nothing is read or written yet. */

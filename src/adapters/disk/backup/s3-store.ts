@@ -76,14 +76,13 @@ export class S3Store {
     return sizes;
   }
 
-  async *read(name: string, bytes: number): AsyncIterable<Uint8Array> {
-    for (let offset = 0; offset < bytes;) {
-      const piece = await this.persist(() =>
-        this.readFrom(name, offset, Math.min(bytes, offset + PART_BYTES)),
-      );
+  async *read(name: string, bytes: number, start = 0): AsyncIterable<Uint8Array> {
+    const end = start + bytes;
+    for (let offset = start; offset < end;) {
+      const piece = await this.persist(() => this.readFrom(name, offset, Math.min(end, offset + PART_BYTES)));
       if (piece.length === 0) return;
+      yield piece.subarray(0, end - offset);
       offset += piece.length;
-      yield piece;
     }
   }
 

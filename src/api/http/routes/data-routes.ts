@@ -29,6 +29,7 @@ const settingSchema = () =>
 const restoredSchema = () =>
   object({
     backup: text('The id of the backup.'),
+    cutMs: integer('The moment that was restored, in milliseconds since 1970.'),
     clusterId: text('The cluster that got it.'),
     dryRun: flag('Nothing was changed.'),
     keys: integer('Keys that this request has written.'),

@@ -16,6 +16,11 @@ import type {
 } from '../../../../src/ports/index.js';
 import { grpcServer, onlyControl } from '../../../support/clients/rpc-handlers.js';
 
+const POSITION = {
+  ...{ id: 3, firstSlot: 1, lastSlot: 9, index: 9, term: 2 },
+  ...{ version: 2 ** 33, timeMs: 2 ** 41, keys: 5, stateHash: 'ab' },
+};
+
 const ADDRESSES = { grpc: 'h:1', peer: 'h:2', resp: '[::1]:3', respMoved: '[::1]:5', http: 'h:4' };
 const PROFILE = { weight: 50, labels: ['zone=a', 'host=h1'], bootNumber: 2 ** 40, nonce: 'n' };
 const INSTANCE = {
@@ -137,36 +142,60 @@ const SAMPLES: {
     request: { group: 3 },
     response: { slots: [{ slot: 7, keys: 2, memoryBytes: 2 ** 33 }], slotUses: [0, 5], links: [] },
   },
-  backupMeta: {
-    request: {},
+  backupBegin: { request: {}, response: { clusterId: 'c', nowMs: 2 ** 41 } },
+  backupCut: {
+    request: { clusterId: 'c', pauseMsMax: 45 },
     response: {
-      ...{ clusterId: 'c', clusterVersion: 6, index: 9, nowMs: 2 ** 41 },
+      ...{ clusterVersion: 6, timeMs: 2 ** 41, pauseMs: 4 },
       content: {
         placements: [{ database: 0, prefix: '', slot: 9, isQueue: true }],
         settings: [{ name: 'rebalance', value: 'manual' }],
         users: Uint8Array.of(1),
       },
+      shards: [
+        {
+          position: POSITION,
+          leader: 2,
+          isFilling: true,
+          committed: ['1-2'],
+          skipped: [{ index: 8, term: 2, position: 1 }],
+        },
+      ],
     },
   },
-  backupCut: { request: { clusterId: 'c', shard: 3 }, response: { cut: 2 ** 33 } },
-  backupRead: {
-    request: { cut: 2 ** 33, offset: 2 ** 32, release: true },
+  cutStep: {
+    request: { step: 'pause', shards: [3, 4], pauseMsMax: 45 },
     response: {
-      ...{ isReady: true, index: 9, term: 2, timeMs: 2 ** 41 },
+      shards: [
+        { position: POSITION, ownership: Uint8Array.of(1), prepared: ['1-2'], commits: ['3-4'], homes: [4] },
+      ],
+      pauseMs: 4,
+    },
+  },
+  backupCheckpoint: { request: { clusterId: 'c', shard: 3 }, response: { handle: 2 ** 33 } },
+  backupRead: {
+    request: { handle: 2 ** 33, offset: 2 ** 32, release: true },
+    response: {
+      ...{ isReady: true, index: 9, term: 2 },
       ...{ fileBytes: 2 ** 33, crc: 2 ** 31, dataBytes: 2 ** 34, page: Uint8Array.of(1) },
     },
   },
-  backupChanges: {
-    request: { clusterId: 'c', shard: 3, after: { index: 9, term: 2, version: 7 } },
-    response: {
-      ...{ status: 'end', records: Uint8Array.of(1), timeMs: 2 ** 41, keys: 5 },
-      next: { index: 10, term: 2, version: 8 },
+  backupLog: {
+    request: {
+      clusterId: 'c',
+      shard: 3,
+      after: { index: 9, term: 2 },
+      offset: 7,
+      until: { index: 11, term: 3 },
     },
+    response: { isGone: true, records: Uint8Array.of(1), after: { index: 10, term: 2 }, offset: 8 },
   },
+  backupKeep: { request: { reader: 'b', logs: [{ shard: 3, after: 2 ** 33 }] }, response: {} },
+  archiveProgress: { request: { id: 'b@1', target: '/b', cutMs: 2 ** 41 }, response: {} },
   backupDone: { request: { id: 'b', target: '/b', beganMs: 2 ** 41, everyMs: 1000 }, response: {} },
   holdHandOvers: {
-    request: { action: 'renew', purpose: 'restore', id: 'r' },
-    response: { runningPlan: 3, mapVersion: 2 ** 40, routingVersion: 7 },
+    request: { action: 'renew', id: 'r' },
+    response: { runningPlan: 3, mapVersion: 2 ** 40 },
   },
   restoreState: {
     request: { action: 'set', expected: 'r', restore: null, users: Uint8Array.of(1) },
@@ -183,6 +212,7 @@ const SAMPLES: {
       ...{ action: 'put', shard: 3, restore: 'r', records: Uint8Array.of(1) },
       piece: { id: 'p', offset: 4, totalBytes: 5 },
       staging: { key: Uint8Array.of(2), version: 6, isLast: true },
+      version: 2 ** 33,
     },
     response: { keys: 5, stagedVersion: 7, isStagingLost: true },
   },

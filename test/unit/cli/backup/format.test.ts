@@ -1,23 +1,28 @@
 /**
  * The files of backups: the golden sample is readable, and no flipped bit goes unnoticed. The sample is an encrypted and a plain
- * incremental backup of one shard, with all their files.
+ * archive of one shard with one later cut, with all their files.
  */
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 
-import { compressor, crc32 } from '../../../../src/adapters/disk/backup/index.js';
+import { compressor, crc32, createSha1, openColdStore } from '../../../../src/adapters/disk/backup/index.js';
 import { ByteWriter } from '../../../../src/base/index.js';
 import { asChunks, joinChunks } from '../../../../src/operations/backups/chunk-reader.js';
+import { chooseCut, openCut } from '../../../../src/operations/backups/cuts.js';
 import { BackupKey } from '../../../../src/operations/backups/encryption.js';
-import { encodeManifest, filesOf, type Manifest } from '../../../../src/operations/backups/manifest.js';
+import {
+  decodeManifest,
+  encodeManifest,
+  type Manifest,
+} from '../../../../src/operations/backups/manifest.js';
 import { readShard } from '../../../../src/operations/backups/shard-content.js';
 import { chooseManifest, keyFor, readMeta, Target } from '../../../../src/operations/backups/target.js';
-import { KeyRecordReader, putKeyRecord } from '../../../../src/codec/index.js';
+import { ENTRY_RECORD_HEAD_BYTES, putEntryRecord, readEntryRecordHead } from '../../../../src/codec/index.js';
 import { META_BACKUP } from '../../../../src/ports/index.js';
 import { MemoryStore } from '../../../support/memory-store.js';
 
 const SECRET = 'the key of the sample';
-const GOLDEN = JSON.parse(readFileSync('test/golden/backup-v2.json', 'utf8')) as Record<
+const GOLDEN = JSON.parse(readFileSync('test/golden/backup-v3.json', 'utf8')) as Record<
   'plain' | 'encrypted',
   Record<string, string>
 >;
@@ -30,13 +35,20 @@ function storeOf(sample: keyof typeof GOLDEN): MemoryStore {
 }
 
 async function open(store: MemoryStore): Promise<{ target: Target; manifest: Manifest }> {
-  const adapters = { openStore: () => Promise.resolve(store), crc32, compressor };
+  const adapters = { openStore: () => Promise.resolve(store), crc32, compressor, createSha1, openColdStore };
   const target = await Target.open({ loadBackupAdapters: () => Promise.resolve(adapters) }, 'backups');
   return { target, manifest: chooseManifest(target, await target.catalogue(), undefined, () => undefined) };
 }
 
 async function contentOf(store: MemoryStore, key: BackupKey | null): Promise<string[]> {
-  const { target, manifest } = await open(store);
+  const { target } = await open(store);
+  const catalogue = await target.catalogue();
+  const manifest = await openCut(
+    target,
+    catalogue,
+    chooseCut(target, catalogue, {}, () => undefined),
+    key,
+  );
   const { settings } = await readMeta(target, manifest, key);
   const lines = settings.map(({ name, value }) => `${name} ${value}`);
   const text = (bytes: Uint8Array, start: number, end: number): string =>
@@ -49,7 +61,6 @@ async function contentOf(store: MemoryStore, key: BackupKey | null): Promise<str
           `${database} ${text(keyBytes, keyStart, keyEnd)} ${text(valueBytes, valueStart, valueEnd)}${until}`,
         );
       },
-      needsElements: true,
       onPause: () => undefined,
     });
   }
@@ -84,16 +95,22 @@ it('this build writes the bytes of the sample', async () => {
   const stored = (ending: string): Buffer => Buffer.from(store.files.get(store.find(ending)) ?? []);
   expect(Buffer.from(encodeManifest(manifest, crc32))).toEqual(stored('manifest.json'));
   expect(Buffer.from(META_BACKUP.encode(await readMeta(target, manifest, null)))).toEqual(stored('meta'));
+  const cut = decodeManifest(store.find('.cut'), stored('.cut'), crc32);
+  expect(Buffer.from(encodeManifest(cut, crc32))).toEqual(stored('.cut'));
+  const records = compressor.decompress(stored('.log'), cut.shards[0]?.log[0]?.plainBytes ?? 0);
   const w = new ByteWriter();
-  for (const record = new KeyRecordReader(stored('.changes')); record.next();)
-    putKeyRecord(w, record.kind, record.database, record.ms, record, record);
-  expect(Buffer.from(w.view())).toEqual(stored('.changes'));
+  while (w.length < records.length) {
+    const { index, term, length } = readEntryRecordHead(records.subarray(w.length));
+    const start = w.length + ENTRY_RECORD_HEAD_BYTES;
+    putEntryRecord(w, index, term, records.subarray(start, start + length));
+  }
+  expect(Buffer.from(w.view())).toEqual(Buffer.from(records));
 });
 
 it('a backup of an older format is refused with advice to export and import, and stays as it is', async () => {
   const store = storeOf('plain');
   const { manifest } = await open(store);
-  store.files.set(store.find('manifest.json'), encodeManifest({ ...manifest, format: 1 }, crc32));
+  store.files.set(store.find('manifest.json'), encodeManifest({ ...manifest, format: 2 }, crc32));
   const before = structuredClone(store.files);
   await expect(open(store)).rejects.toMatchObject({
     code: 'UNSUPPORTED_VERSION',
@@ -105,16 +122,19 @@ it('a backup of an older format is refused with advice to export and import, and
 it('a manifest that names a file outside of its target is refused', async () => {
   const store = storeOf('plain');
   const { manifest } = await open(store);
-  const meta = { ...manifest.meta, file: { ...manifest.meta.file, name: '../../etc/passwd' } };
+  const meta = { ...manifest.meta, name: '../../etc/passwd' };
   store.files.set(store.find('manifest.json'), encodeManifest({ ...manifest, meta }, crc32));
   await expect(open(store)).rejects.toThrow('is no manifest of a backup');
 });
 
 it('H8 an encrypted backup that was changed is refused, also with CRCs that fit', async () => {
   const { manifest } = await open(storeOf('encrypted'));
-  const withoutChanges = manifest.shards.map((shard) => ({ ...shard, files: shard.files.slice(0, 1) }));
-  expect(filesOf(manifest)).toHaveLength(3);
-  expect(() => keyFor({ ...manifest, shards: withoutChanges }, SECRET)).toThrow('its manifest was changed');
+  expect(() => keyFor({ ...manifest, cutMs: 1 }, SECRET)).toThrow('its manifest was changed');
+  const store = storeOf('encrypted');
+  const name = store.find('.cut');
+  const cut = decodeManifest(name, store.files.get(name) ?? new Uint8Array(), crc32);
+  store.files.set(name, encodeManifest({ ...cut, shards: manifest.shards }, crc32));
+  await expect(contentOf(store, keyFor(manifest, SECRET))).rejects.toThrow('is not what was signed');
 
   const key = new BackupKey(SECRET);
   const segment = 65_536 + 16;

@@ -9,7 +9,7 @@ const BLOCK_BYTES = 512;
 /** Room for the header of an entry, with the extended headers that some programs put before it. */
 const HEADERS_BYTES_MAX = 16 * 1024;
 
-/** A restore reads these files whole: each of `meta`, all manifests together, and the changes of each shard together. */
+/** A restore reads these files whole: each of `meta`, and the manifests of one name together. */
 const HELD_BYTES_MAX = 32 * 1024 * 1024;
 const ENTRIES_MAX = 200_000;
 
@@ -94,7 +94,7 @@ export class UploadedArchive implements BackupStore {
     for (const [name, { bytes }] of files) {
       const kind = name.endsWith('/meta') ? name : name.slice(name.indexOf('/') + 1);
       held.set(kind, (held.get(kind) ?? 0) + bytes);
-      if (!kind.includes('.ckpt') && (held.get(kind) ?? 0) > HELD_BYTES_MAX)
+      if (!/\.(ckpt|log)/.test(kind) && (held.get(kind) ?? 0) > HELD_BYTES_MAX)
         throw unusable(`has more in files such as ${name} than a node reads into its memory`);
     }
     return new UploadedArchive(content, files);
@@ -104,9 +104,10 @@ export class UploadedArchive implements BackupStore {
     return Promise.resolve(new Map([...this.files].map(([name, { bytes }]) => [name, bytes])));
   }
 
-  read(name: string): AsyncIterable<Uint8Array> {
+  read(name: string, partBytes: number, partOffset?: number): AsyncIterable<Uint8Array> {
     const { offset = 0, bytes = 0 } = this.files.get(name) ?? {};
-    return this.content.read(offset, offset + bytes);
+    if (partOffset === undefined) return this.content.read(offset, offset + bytes);
+    return this.content.read(offset + partOffset, offset + Math.min(bytes, partOffset + partBytes));
   }
 
   write(name: string): Promise<never> {

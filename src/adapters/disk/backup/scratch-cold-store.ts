@@ -1,0 +1,87 @@
+/**
+ * The cold tier of a shard that a restore replays: one file that is only appended to. It is created by the first record and has no
+ * name, so the system also frees it after a crash.
+ */
+import { randomUUID } from 'node:crypto';
+import { closeSync, openSync, readSync, unlinkSync, writeSync } from 'node:fs';
+import os from 'node:os';
+import path from 'node:path';
+
+import { QuorateError, readU32, writeU32 } from '../../../base/index.js';
+import type { ColdSpace, ColdStore } from '../../../ports/index.js';
+
+/** One `Map` holds only 2^24 entries. */
+const MAP_COUNT = 64;
+const LENGTH_BYTES = 4;
+
+export function openColdStore(): ScratchColdStore {
+  return new ScratchColdStore(os.tmpdir());
+}
+
+export class ScratchColdStore implements ColdStore {
+  private file: number | null = null;
+  private bytes = 0;
+  private readonly length = new Uint8Array(LENGTH_BYTES);
+
+  constructor(private readonly folder: string) {}
+
+  createSpace(): ColdSpace {
+    let maps: (Map<number, number> | undefined)[] = [];
+    const offsetsOf = (id: number): Map<number, number> => (maps[id % MAP_COUNT] ??= new Map());
+    return {
+      get: (id) => this.read(offsetsOf(id).get(id) ?? this.fail('a record is missing')),
+      put: (id, bytes) => void offsetsOf(id).set(id, this.append(bytes)),
+      delete: (id) => void offsetsOf(id).delete(id),
+      drop: () => void (maps = []),
+      reportDamage: (what) => this.fail(what),
+    };
+  }
+
+  mustWait(): boolean {
+    return false;
+  }
+
+  close(): void {
+    if (this.file !== null) closeSync(this.file);
+    this.file = null;
+  }
+
+  /** Returns the record's offset. */
+  private append(record: Uint8Array): number {
+    const offset = this.bytes;
+    writeU32(this.length, 0, record.length);
+    const bytes = Buffer.concat([this.length, record]);
+    try {
+      this.file ??= this.create();
+      for (let at = 0; at < bytes.length;)
+        at += writeSync(this.file, bytes, at, bytes.length - at, offset + at);
+    } catch (error) {
+      this.fail((error as Error).message);
+    }
+    this.bytes += bytes.length;
+    return offset;
+  }
+
+  private create(): number {
+    const name = path.join(this.folder, `quorate-cold-${randomUUID()}.tmp`);
+    const file = openSync(name, 'wx+', 0o600);
+    unlinkSync(name);
+    return file;
+  }
+
+  private read(offset: number): Uint8Array {
+    const length = readU32(this.fill(this.length, offset), 0);
+    return this.fill(new Uint8Array(length), offset + LENGTH_BYTES);
+  }
+
+  private fill(into: Uint8Array, offset: number): Uint8Array {
+    if (readSync(this.file ?? -1, into, 0, into.length, offset) < into.length) this.fail('it is too short');
+    return into;
+  }
+
+  private fail(what: string): never {
+    throw new QuorateError('REFUSED', `the temporary file for cold keys in ${this.folder} failed: ${what}`, {
+      next: 'make room there for the cold keys of one shard; on the command line, TMPDIR chooses the folder',
+    });
+  }
+}

@@ -1,0 +1,236 @@
+/**
+ * Takes a cut: the positions of all shards at one moment, with the cluster's settings (docs/decisions/0117-cuts.md). It asks the
+ * leaders twice. If no position has changed in between, all shards were there at the same time. The pause of writes only makes
+ * that likely, so any failure just means another attempt.
+ */
+import {
+  ByteReader,
+  EMPTY_BYTES,
+  equalBytes,
+  hasSlots,
+  readOwnership,
+  SLOT_COUNT,
+  type GroupId,
+  type NodeId,
+  type Ownership,
+} from '../../base/index.js';
+import type { Host } from '../../host/index.js';
+import {
+  HOLD_PREFIX,
+  LEADERS_BY_LOAD_ENTRY,
+  openHandOver,
+  placementsOf,
+  shardWithId,
+  type MetaState,
+} from '../../meta/index.js';
+import {
+  META_BACKUP,
+  type Clock,
+  type ControlFailure,
+  type ControlMethods,
+  type CutShard,
+  type MetaBackup,
+  type ShardAtRest,
+} from '../../ports/index.js';
+import type { ClusterView } from '../cluster/cluster-view.js';
+import type { MetaClient } from '../cluster/meta-client.js';
+import { noLeaderOf, type Answered, type NodeCalls } from '../cluster/node-calls.js';
+import { ARCHIVE_ENTRY, LAST_BACKUP_ENTRY, RESTORE_ENTRY } from './stored-state.js';
+import type { WritePauses } from './write-pauses.js';
+
+/** What a step may take besides the pause. */
+const STEP_MS = 2000;
+const NOT_SETTINGS = [LEADERS_BY_LOAD_ENTRY, LAST_BACKUP_ENTRY, ARCHIVE_ENTRY, RESTORE_ENTRY];
+
+type Step = ControlMethods['cutStep'];
+type Leaders = ReadonlyMap<NodeId, GroupId[]>;
+
+/** The answers of all leaders to one step. */
+interface Round {
+  readonly shards: Map<GroupId, ShardAtRest & { readonly leader: NodeId }>;
+  pauseMs: number;
+}
+
+export interface CutTakerDeps {
+  readonly host: Host;
+  readonly view: ClusterView;
+  readonly meta: MetaClient;
+  readonly calls: NodeCalls;
+  readonly clock: Clock;
+  readonly leaderOf: (group: GroupId) => NodeId;
+}
+
+export class CutTaker {
+  /** Two cuts at once would end each other's pauses. */
+  private isPausing = false;
+  /** Shards without slots that the last attempt needed as the homes of transactions. Others may well be unavailable. */
+  private mergedHomes: readonly GroupId[] = [];
+
+  constructor(
+    private readonly deps: CutTakerDeps,
+    private readonly own: WritePauses,
+  ) {}
+
+  /** `DEADLINE_EXCEEDED` means that the pause was too short. `refusalIn` judges the cluster's state after the cut. */
+  take(
+    pauseMsMax: number,
+    refusalIn: (state: MetaState) => ControlFailure | null,
+    reply: Answered<'backupCut'>,
+  ): void {
+    const { view, meta, leaderOf } = this.deps;
+    const before = view.state;
+    const leaders = new Map<NodeId, GroupId[]>();
+    const homes = this.mergedHomes.filter((id) => shardWithId(before, id) !== undefined);
+    this.mergedHomes = [];
+    for (const shard of new Set([...shardsToCut(before), ...homes])) {
+      const leader = leaderOf(shard);
+      if (leader === 0) return reply(noLeaderOf(shard), null);
+      if (!leaders.has(leader)) leaders.set(leader, []);
+      leaders.get(leader)?.push(shard);
+    }
+    const fail = (failure: ControlFailure | null): void => reply(failure, null);
+    // Nobody pauses while a shard is unavailable. This also opens the connections, and wakes idle groups.
+    this.askAll(leaders, 'check', 0, fail, () =>
+      this.pauseAll(leaders, pauseMsMax, fail, (round, timeMs) =>
+        meta.read((failure, result) => {
+          if (result === null) return fail(failure);
+          const { state } = result;
+          const refusal = refusalIn(state) ?? changeBetween(before, state) ?? this.missingHome(round, before);
+          const shards = refusal ?? settle(round, state);
+          if ('code' in shards) return fail(shards);
+          const { clusterVersion } = state;
+          reply(null, { clusterVersion, timeMs, pauseMs: round.pauseMs, content: contentOf(state), shards });
+        }),
+      ),
+    );
+  }
+
+  /** A home that was retired before the cut had no commit record left, so its prepared parts are aborted. */
+  private missingHome({ shards }: Round, before: MetaState): ControlFailure | null {
+    const homes = new Set([...shards.values()].flatMap((shard) => shard.homes));
+    const missing = [...homes].find((id) => !shards.has(id) && shardWithId(before, id) !== undefined);
+    if (missing === undefined) return null;
+    this.mergedHomes = [...homes];
+    return { code: 'UNAVAILABLE', message: `a transaction waits for shard ${missing}, which was merged` };
+  }
+
+  private pauseAll(
+    leaders: Leaders,
+    pauseMsMax: number,
+    fail: (failure: ControlFailure) => void,
+    next: (round: Round, timeMs: number) => void,
+  ): void {
+    if (this.isPausing) return fail({ code: 'OVERLOADED', message: 'another cut is being taken' });
+    this.isPausing = true;
+    const resume = (failed: typeof fail, done: (round: Round) => void): void => {
+      this.isPausing = false;
+      this.askAll(leaders, 'resume', 0, failed, done);
+    };
+    const giveUp = (failure: ControlFailure): void => {
+      resume(
+        () => undefined,
+        () => undefined,
+      );
+      fail(failure);
+    };
+    this.askAll(leaders, 'pause', pauseMsMax, giveUp, (first) => {
+      const timeMs = Math.ceil(this.deps.clock.wallMs());
+      resume(fail, (second) => {
+        for (const [id, { position }] of first.shards) {
+          const now = second.shards.get(id)?.position;
+          if (now?.index !== position.index || now.term !== position.term)
+            return fail({ code: 'DEADLINE_EXCEEDED', message: `shard ${id} resumed its writes too early` });
+        }
+        next(second, timeMs);
+      });
+    });
+  }
+
+  /** Calls `fail` at the first failure, or else `next` after the last answer. */
+  private askAll(
+    leaders: Leaders,
+    step: Step['request']['step'],
+    pauseMsMax: number,
+    fail: (failure: ControlFailure) => void,
+    next: (round: Round) => void,
+  ): void {
+    const { host, calls } = this.deps;
+    const round: Round = { shards: new Map(), pauseMs: 0 };
+    let waiting = leaders.size;
+    let hasFailed = false;
+    for (const [leader, shards] of leaders) {
+      const done: Answered<'cutStep'> = (failure, response) => {
+        if (hasFailed) return;
+        if (response === null) {
+          hasFailed = true;
+          const code = failure?.code === 'DEADLINE_EXCEEDED' ? failure.code : 'UNAVAILABLE';
+          return fail({ code, message: failure?.message ?? `node ${leader} does not answer` });
+        }
+        for (const shard of response.shards) round.shards.set(shard.position.id, { ...shard, leader });
+        round.pauseMs = Math.max(round.pauseMs, response.pauseMs);
+        if (--waiting === 0) next(round);
+      };
+      // A pause that began after the attempt was given up would last for its whole time.
+      if (step === 'pause' && hasFailed) return;
+      const request = { step, shards, pauseMsMax };
+      if (leader === host.nodeId) this.own.answer(request, done);
+      else calls.ask(leader, 'cutStep', request, STEP_MS + pauseMsMax, done);
+    }
+  }
+}
+
+/** Those that have keys or are getting some. */
+function shardsToCut(state: MetaState): GroupId[] {
+  const handOver = openHandOver(state)?.handOver;
+  const filling = handOver?.phase === 'copying' ? handOver.target : 0;
+  return state.shards.filter((shard) => hasSlots(shard) || shard.id === filling).map(({ id }) => id);
+}
+
+function contentOf(state: MetaState): MetaBackup {
+  return {
+    settings: state.settings.filter(
+      ({ name }) => !NOT_SETTINGS.includes(name) && !name.startsWith(HOLD_PREFIX),
+    ),
+    users: state.users?.table ?? EMPTY_BYTES,
+    placements: placementsOf(state).list,
+  };
+}
+
+function changeBetween(before: MetaState, after: MetaState): ControlFailure | null {
+  const isSame =
+    before.routingVersion === after.routingVersion &&
+    shardsToCut(before).join() === shardsToCut(after).join() &&
+    equalBytes(META_BACKUP.encode(contentOf(before)), META_BACKUP.encode(contentOf(after)));
+  return isSame
+    ? null
+    : { code: 'UNAVAILABLE', message: "the cluster's shards or settings changed meanwhile" };
+}
+
+/** Checks that each key has exactly one owner, and looks up the outcomes of prepared transactions. */
+function settle(round: Round, { skipped = [] }: MetaState): CutShard[] | ControlFailure {
+  const shards = [...round.shards.values()]
+    .map((shard) => ({ ...shard, keys: readOwnership(new ByteReader(shard.ownership)) }))
+    .sort((a, b) => a.keys.firstSlot - b.keys.firstSlot || a.position.id - b.position.id);
+  if (!coverEachKeyOnce(shards.map(({ keys }) => keys).filter(hasSlots)))
+    return { code: 'UNAVAILABLE', message: 'only some shards have applied the last hand-over' };
+  const commits = new Set(shards.flatMap((shard) => shard.commits));
+  return shards.map(({ position, leader, keys, prepared }) => ({
+    position,
+    leader,
+    isFilling: !hasSlots(keys) && keys.next !== null && hasSlots(keys.next),
+    committed: prepared.filter((id) => commits.has(id)),
+    skipped: skipped
+      .filter(({ group }) => group === position.id)
+      .map(({ index, term, position }) => ({ index, term, position })),
+  }));
+}
+
+/** `owners` are sorted by their slots. */
+function coverEachKeyOnce(owners: readonly Ownership[]): boolean {
+  const followsOn = ({ firstSlot, placements }: Ownership, i: number): boolean => {
+    const before = owners[i - 1];
+    if (before === undefined) return firstSlot === 0;
+    return firstSlot === before.lastSlot + 1 && placements.hasSlotsOf(before.placements);
+  };
+  return owners.every(followsOn) && owners.at(-1)?.lastSlot === SLOT_COUNT - 1;
+}

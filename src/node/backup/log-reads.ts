@@ -1,0 +1,136 @@
+/** Serves the committed entries of this node's replicas to backups, and keeps those that they have yet to read (docs/decisions/0117-cuts.md). */
+import {
+  ByteWriter,
+  EMPTY_BYTES,
+  META_GROUP,
+  type GroupId,
+  type LogIndex,
+  type MonoMs,
+} from '../../base/index.js';
+import { ENTRY_RECORD_HEAD_BYTES, putEntryRecord } from '../../codec/index.js';
+import type { Replica } from '../../group/index.js';
+import type { Host } from '../../host/index.js';
+import type { Clock, ControlMethods, KeptLog } from '../../ports/index.js';
+import { EntryKind, type Entry } from '../../raft/index.js';
+import type { Answered } from '../cluster/node-calls.js';
+
+const PAGE_BYTES = 512 * 1024;
+const KEEP_MS = 300_000;
+/** Beyond this the oldest one is forgotten: most likely its command was killed. */
+const READERS_MAX = 16;
+const LARGE_ENTRY_KEPT_MS = 10_000;
+const REVIEW_MS = 1000;
+
+type Request = ControlMethods['backupLog']['request'];
+type Page = ControlMethods['backupLog']['response'];
+
+const GONE: Page = { isGone: true, records: EMPTY_BYTES, after: { index: 0, term: 0 }, offset: 0 };
+
+export interface LogReadsDeps {
+  readonly host: Host;
+  readonly clock: Clock;
+  readonly hasRoomFor: (bytes: number) => boolean;
+}
+
+export class LogReads {
+  private readonly readers = new Map<string, { logs: readonly KeptLog[]; untilMs: MonoMs }>();
+  private keptShards: readonly GroupId[] = [];
+  private reviewedAtMs: MonoMs = 0;
+  /** An entry of several pages is read from the disk only once. */
+  private large: { replica: Replica; entry: Entry; untilMs: MonoMs } | null = null;
+
+  constructor(private readonly deps: LogReadsDeps) {}
+
+  /** If a log has both entries with their terms, it has the same entries between them as any other log that does. */
+  read(replica: Replica, request: Request, reply: Answered<'backupLog'>): void {
+    const { host, clock } = this.deps;
+    const { group, raft } = replica;
+    const { after, until } = request;
+    if (after.index >= until.index || after.term === 0 || until.term === 0)
+      return reply({ code: 'INVALID_ARGUMENT', message: 'no entries are between these positions' }, null);
+    // After `shard recover` the leader may never get to that entry.
+    const isLost = replica.serves && raft.term > until.term && raft.termAt(until.index) !== until.term;
+    if (replica.appliedIndex < until.index && !isLost)
+      return reply({ code: 'UNAVAILABLE', message: `shard ${group} is behind on node ${host.nodeId}` }, null);
+    if (raft.termAt(after.index) !== after.term || raft.termAt(until.index) !== until.term)
+      return reply(null, GONE);
+    const answer = (entries: readonly Entry[]): void => {
+      const page = pageOf(entries, request);
+      const [entry] = entries;
+      if (entry !== undefined && page.offset > 0)
+        this.large = { replica, entry, untilMs: clock.monoMs() + LARGE_ENTRY_KEPT_MS };
+      reply(null, page);
+    };
+    if (this.large?.replica === replica && this.large.entry.index === after.index + 1)
+      return answer([this.large.entry]);
+    host.store.fetch(group, after.index + 1, until.index + 1, PAGE_BYTES, (error, entries) => {
+      if (error !== null)
+        reply(
+          { code: 'UNAVAILABLE', message: `the log of shard ${group} can't be read: ${error.message}` },
+          null,
+        );
+      else if (entries === null) reply(null, GONE);
+      else answer(entries);
+    });
+  }
+
+  keep({ reader, logs }: ControlMethods['backupKeep']['request'], reply: Answered<'backupKeep'>): void {
+    const { readers } = this;
+    const nowMs = this.deps.clock.monoMs();
+    readers.delete(reader);
+    if (logs.length > 0) readers.set(reader, { logs, untilMs: nowMs + KEEP_MS });
+    const [oldest = ''] = readers.keys();
+    if (readers.size > READERS_MAX) readers.delete(oldest);
+    this.review(nowMs);
+    reply(null, {});
+  }
+
+  poll(nowMs: MonoMs): void {
+    if (this.large !== null && nowMs > this.large.untilMs) this.large = null;
+    if (this.readers.size > 0 && nowMs - this.reviewedAtMs >= REVIEW_MS) this.review(nowMs);
+  }
+
+  /** Tells each replica what to keep: nothing, once the free space on the disk is less than the size of the kept logs. */
+  private review(nowMs: MonoMs): void {
+    const { host, hasRoomFor } = this.deps;
+    this.reviewedAtMs = nowMs;
+    const kept = new Map<GroupId, LogIndex>();
+    for (const [reader, { logs, untilMs }] of this.readers) {
+      if (nowMs > untilMs) this.readers.delete(reader);
+      else for (const { shard, after } of logs) kept.set(shard, Math.min(after, kept.get(shard) ?? Infinity));
+    }
+    kept.delete(META_GROUP);
+    if (!hasRoomFor([...kept.keys()].reduce((sum, shard) => sum + host.store.logBytes(shard), 0)))
+      kept.clear();
+    for (const shard of new Set([...this.keptShards, ...kept.keys()]))
+      host.replica(shard)?.checkpoints.keepLogAfter(kept.get(shard) ?? Infinity);
+    this.keptShards = [...kept.keys()];
+  }
+}
+
+/** Whole records, or else a piece of the first one. */
+function pageOf(entries: readonly Entry[], { after, offset }: Request): Page {
+  const w = new ByteWriter(4096);
+  let last = after;
+  for (const { index, term, kind, data: stored } of entries) {
+    const data = kind === EntryKind.normal ? stored : EMPTY_BYTES;
+    if (offset === 0 && w.length + ENTRY_RECORD_HEAD_BYTES + data.length <= PAGE_BYTES) {
+      putEntryRecord(w, index, term, data);
+      last = { index, term };
+      continue;
+    }
+    if (w.length > 0) break;
+    const start = Math.max(0, offset - ENTRY_RECORD_HEAD_BYTES);
+    const end = Math.min(data.length, start + PAGE_BYTES);
+    if (offset === 0) putEntryRecord(w, index, term, data, end);
+    else w.bytes(data.subarray(start, end));
+    const isWhole = end === data.length;
+    return {
+      isGone: false,
+      records: w.view(),
+      after: isWhole ? { index, term } : after,
+      offset: isWhole ? 0 : ENTRY_RECORD_HEAD_BYTES + end,
+    };
+  }
+  return { isGone: false, records: w.view(), after: last, offset: 0 };
+}

@@ -1,0 +1,150 @@
+/** Runs a continuous archive: a backup, then a cut at each interval, and from time to time a new backup (docs/decisions/0118-archive.md). */
+import { QuorateError } from '../../base/errors/index.js';
+import { META_GROUP } from '../../base/index.js';
+import { isAccessError, orFailure, type AdminClient } from '../cluster.js';
+import type { OnProgress } from '../progress.js';
+import { lostFile, type BackupWriter } from './backup-writer.js';
+import { ClusterCalls } from './cluster-calls.js';
+import { beginBackup, TARGET_LENGTH_MAX, type BackupOptions, type BackupResult } from './create.js';
+import { cutIdOf, keysOf } from './manifest.js';
+
+/** Every change of the cluster's record is sent to all nodes. */
+const REPORT_MS = 60_000;
+/** The pause after a failed backup doubles up to this. */
+const RETRY_MS_MAX = 60_000;
+
+export interface ArchiveOptions extends BackupOptions {
+  /** Milliseconds between cuts, and between backups. */
+  readonly interval: number;
+  readonly every: number;
+}
+
+export interface ArchivedCutSummary {
+  readonly id: string;
+  readonly cutMs: number;
+  readonly pauseMs: number;
+  readonly keys: number;
+}
+
+export interface ArchiveListener {
+  isStopped(): boolean;
+  readonly onProgress: OnProgress;
+  /** The cut can be restored now. `backup` is set if it begins a new backup. */
+  onCut(cut: ArchivedCutSummary, backup: BackupResult | null): void;
+  /** The archive tries again. */
+  onFailure(error: QuorateError): void;
+}
+
+/** Runs until it is stopped. It rejects only if the user is refused at the start, since the command is most likely wrong. */
+export function runArchive(
+  admin: AdminClient,
+  options: ArchiveOptions,
+  listener: ArchiveListener,
+): Promise<void> {
+  return new Archiver(admin, options, listener).run();
+}
+
+/** A backup to which cuts are added. */
+interface OpenBackup {
+  readonly calls: ClusterCalls;
+  readonly writer: BackupWriter;
+}
+
+class Archiver {
+  private current: OpenBackup | null = null;
+  /** The next backup is written while the current one still gets cuts, so that there is no gap between them. */
+  private renewal: Promise<OpenBackup | null> | null = null;
+  private isRenewalOver = false;
+  private backupDueMs = 0;
+  private reportDueMs = 0;
+  private failures = 0;
+  private isFirst = true;
+
+  constructor(
+    private readonly admin: AdminClient,
+    private readonly options: ArchiveOptions,
+    private readonly listener: ArchiveListener,
+  ) {}
+
+  async run(): Promise<void> {
+    const { ports } = this.admin;
+    while (!this.listener.isStopped()) {
+      const nextMs = ports.monoMs() + this.options.interval;
+      const hadBackup = this.current !== null;
+      await this.renew();
+      if (hadBackup && this.current !== null) await this.attempt(this.addCut(this.current));
+      await ports.sleep(Math.max(0, nextMs - ports.monoMs()));
+    }
+    await (await this.renewal)?.writer.close();
+    await this.current?.writer.close();
+  }
+
+  private async renew(): Promise<void> {
+    if (this.renewal === null && this.admin.ports.monoMs() >= this.backupDueMs) {
+      this.isRenewalOver = false;
+      this.renewal = this.attempt(this.begin());
+      const onOver = (): void => void (this.isRenewalOver = true);
+      void this.renewal.then(onOver, onOver);
+    }
+    if (this.renewal === null || (this.current !== null && !this.isRenewalOver)) return;
+    const next = await this.renewal;
+    this.renewal = null;
+    this.isFirst = false;
+    if (next === null) return;
+    await this.current?.writer.close();
+    this.current = next;
+  }
+
+  private async begin(): Promise<OpenBackup> {
+    const { admin, options, listener } = this;
+    const beganMs = admin.ports.monoMs();
+    try {
+      const calls = await ClusterCalls.connect(admin);
+      // From now on the cluster expects an archive, and raises its alert if no cut follows.
+      if (this.current === null)
+        await this.report(calls, '', (await calls.askLeader(META_GROUP, 'backupBegin', {})).nowMs);
+      const { writer, result } = await beginBackup(calls, options, options.interval, listener.onProgress);
+      const { id, cutMs, pauseMs, keys } = result.summary;
+      this.failures = 0;
+      this.backupDueMs = beganMs + options.every;
+      listener.onCut({ id, cutMs, pauseMs, keys }, result);
+      return { calls, writer };
+    } catch (error) {
+      this.backupDueMs =
+        admin.ports.monoMs() + Math.min(RETRY_MS_MAX, options.interval * 2 ** this.failures++);
+      throw error;
+    }
+  }
+
+  private async addCut({ calls, writer }: OpenBackup): Promise<void> {
+    const { manifest, pauseMs } = await writer.addCut();
+    const isReportDue = this.admin.ports.monoMs() >= this.reportDueMs;
+    if (isReportDue && !(await writer.isStillThere())) {
+      await writer.close();
+      this.current = null;
+      this.backupDueMs = 0;
+      throw lostFile(this.options.target, {
+        message: `backup ${manifest.id} was removed, so a new one begins`,
+      });
+    }
+    const id = cutIdOf(manifest);
+    this.listener.onCut({ id, cutMs: manifest.cutMs, pauseMs, keys: keysOf(manifest) }, null);
+    if (!isReportDue) return;
+    await this.report(calls, id, manifest.cutMs);
+    this.reportDueMs = this.admin.ports.monoMs() + REPORT_MS;
+  }
+
+  private async report(calls: ClusterCalls, id: string, cutMs: number): Promise<void> {
+    const target = this.options.target.name.slice(0, TARGET_LENGTH_MAX);
+    await calls.askLeader(META_GROUP, 'archiveProgress', { id, target, cutMs });
+  }
+
+  /** Null after a failure. */
+  private async attempt<T>(work: Promise<T>): Promise<T | null> {
+    const outcome = await orFailure(work);
+    if (!QuorateError.is(outcome)) return outcome;
+    if (this.isFirst && isAccessError(outcome)) throw outcome;
+    this.listener.onFailure(outcome);
+    return null;
+  }
+}

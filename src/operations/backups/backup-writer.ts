@@ -1,0 +1,342 @@
+/**
+ * Writes one backup's folder: a checkpoint of each shard, the logs from there to a cut, and last the cut's manifest. An archive then
+ * adds cut after cut (docs/decisions/0117-cuts.md and 0118-archive.md). No other writer ever adds to the same folder.
+ */
+import { QuorateError } from '../../base/errors/index.js';
+import {
+  concatBytes,
+  copyBytes,
+  equalBytes,
+  hasSlots,
+  META_GROUP,
+  VERSION,
+  type GroupId,
+} from '../../base/index.js';
+import { META_BACKUP, type ControlMethods, type LogPosition } from '../../ports/index.js';
+import { callControl } from '../cluster.js';
+import type { Pace } from '../progress.js';
+import { asChunks, joinChunks } from './chunk-reader.js';
+import type { ClusterCalls } from './cluster-calls.js';
+import { copyCheckpoint, copyLog, type CopyDeps } from './copy-shard.js';
+import type { BackupKey } from './encryption.js';
+import { TargetError } from './errors.js';
+import {
+  cutName,
+  dataName,
+  LOG_PART_BYTES_MAX,
+  MANIFEST_FORMAT,
+  signed,
+  type BackupFile,
+  type LogPart,
+  type Manifest,
+  type ShardBackup,
+} from './manifest.js';
+import { checkCheckpoint } from './shard-content.js';
+import { checkFile, cipherNameOf, type Target } from './target.js';
+
+/** The first attempt at a cut gives up within the 50 ms that a pause should take at most. Later ones get longer. */
+const FIRST_PAUSE_MS = 45;
+/** A node's timer may be late, so it gets only this share of the longest pause. */
+const TIMER_SHARE = 0.9;
+/** Copying checkpoints is interrupted this often to fetch the logs, so that the nodes needn't keep much of them. */
+const CATCH_UP_MS = 30_000;
+/** A tenth of the time for which nodes keep logs. */
+const RENEW_MS = 30_000;
+const KEEP_CALL_MS = 2000;
+/** How often one cut may lose the log of the same shard. */
+const LOSSES_MAX = 3;
+const PART_BYTES = LOG_PART_BYTES_MAX / 2;
+const LOG_FILE_BYTES = 8 * 1024 * 1024;
+
+type Cut = ControlMethods['backupCut']['response'];
+
+/** What the folder has of one shard. */
+interface Chain {
+  readonly checkpoint: ShardBackup['checkpoint'];
+  readonly end: LogPosition;
+  /** The parts that no manifest lists yet. */
+  readonly log: readonly LogPart[];
+}
+
+export interface WriterOptions extends CopyDeps, Pick<Manifest, 'id' | 'beganMs' | 'intervalMs'> {
+  readonly pauseMsMax: number;
+}
+
+export interface WrittenCut {
+  readonly manifest: Manifest;
+  readonly pauseMs: number;
+}
+
+export class BackupWriter {
+  private readonly calls: ClusterCalls;
+  private readonly target: Target;
+  private readonly pace: Pace;
+  private readonly key: BackupKey | null;
+  private chains = new Map<GroupId, Chain>();
+  /** The shards that need a chain. */
+  private wanted: readonly GroupId[];
+  /** The shard whose checkpoint is being copied. */
+  private copying: GroupId | null = null;
+  /** These three are of the next manifest. */
+  private cut = 0;
+  private logs: BackupFile[] = [];
+  private fileCount = 0;
+  private serial = 0;
+  private lastCutMs = 0;
+  private meta: { readonly bytes: Uint8Array; readonly file: BackupFile } | null = null;
+  /** A manifest whose write has failed. It may exist all the same, so its number can't be used for another one. */
+  private unwritten: (WrittenCut & { readonly name: string }) | null = null;
+  private firstManifest: BackupFile | null = null;
+  private pauseMs = FIRST_PAUSE_MS;
+  private renewedAtMs = 0;
+
+  constructor(private readonly options: WriterOptions) {
+    ({ calls: this.calls, target: this.target, pace: this.pace, key: this.key } = options);
+    this.wanted = this.calls.shards.toSorted((a, b) => a.firstSlot - b.firstSlot).map(({ id }) => id);
+    this.calls.onCall = () => {
+      if (this.nowMs - this.renewedAtMs >= RENEW_MS) void this.keepLogs();
+    };
+  }
+
+  /** After a failure it may be called again, and goes on. `check` sees the manifest before it is written. */
+  async addCut(check?: (manifest: Manifest) => Promise<void>): Promise<WrittenCut> {
+    const { target } = this;
+    const written = (this.unwritten ??= await this.prepareCut());
+    await check?.(written.manifest);
+    const file = await target.writeManifest(written.name, written.manifest);
+    await this.readBack(file);
+    this.firstManifest ??= file;
+    this.unwritten = null;
+    return written;
+  }
+
+  /** False if the backup's own manifest is gone or damaged, so that no later cut can be restored. */
+  async isStillThere(): Promise<boolean> {
+    const { name = '', bytes = 0 } = this.firstManifest ?? {};
+    const manifest = await this.target.readManifest(name, bytes);
+    return manifest !== null && !QuorateError.is(manifest);
+  }
+
+  /** Lets the nodes drop the logs. */
+  close(): Promise<void> {
+    this.chains.clear();
+    this.copying = null;
+    return this.keepLogs();
+  }
+
+  private get nowMs(): number {
+    return this.calls.admin.ports.monoMs();
+  }
+
+  private async prepareCut(): Promise<WrittenCut & { readonly name: string }> {
+    const losses = new Map<GroupId, number>();
+    for (;;) {
+      await this.copyCheckpoints();
+      const cut = await this.takeCut();
+      for (const shard of await this.copyLogs(cut)) {
+        losses.set(shard, (losses.get(shard) ?? 0) + 1);
+        if (losses.get(shard) === LOSSES_MAX) throw tooSlow(shard);
+      }
+      if (cut.shards.every(({ position }) => !hasSlots(position) || this.chains.has(position.id)))
+        return this.describe(cut, await this.copyMeta(cut));
+    }
+  }
+
+  private async copyCheckpoints(): Promise<void> {
+    const { target, key, pace, wanted, chains } = this;
+    const endMs = this.nowMs + CATCH_UP_MS;
+    for (const shard of wanted) {
+      if (chains.has(shard)) continue;
+      if (this.nowMs >= endMs) return;
+      if (this.cut === 0) pace.step('copying', 'shard', chains.size, wanted.length);
+      this.copying = shard;
+      void this.keepLogs();
+      const checkpoint = await copyCheckpoint(this.options, shard, () => this.newName(`shard-${shard}.ckpt`));
+      if (checkpoint === null) continue;
+      if (!target.isWriteOnly)
+        await lostIfDamaged(
+          target,
+          checkCheckpoint(target, checkpoint, key, () => pace.yieldIfDue()),
+        );
+      chains.set(shard, { checkpoint, end: checkpoint, log: [] });
+      this.fileCount++;
+    }
+  }
+
+  private takeCut(): Promise<Cut> {
+    const { calls } = this;
+    const limitMs = Math.floor(TIMER_SHARE * this.options.pauseMsMax);
+    return calls.atLeader(META_GROUP, async (address) => {
+      const pauseMsMax = Math.min(this.pauseMs, limitMs);
+      try {
+        const cut = await calls.ask(address, 'backupCut', { clusterId: calls.cluster.clusterId, pauseMsMax });
+        this.pauseMs = Math.max(FIRST_PAUSE_MS, 2 * cut.pauseMs);
+        return cut;
+      } catch (error) {
+        if (!QuorateError.is(error) || error.code !== 'DEADLINE_EXCEEDED') throw error;
+        this.pauseMs = 2 * pauseMsMax;
+        throw new QuorateError(error.code, `no cut could be taken: ${error.message}`, {
+          next: '`quorate doctor` looks for slow nodes and disks; if nodes are far apart, raise --max-pause',
+        });
+      }
+    });
+  }
+
+  /** Extends the chains to the cut, but only if all files could be written. Returns the shards whose logs were gone. */
+  private async copyLogs(cut: Cut): Promise<GroupId[]> {
+    // An archive begins early with the target of a split, so that it has no gap at the commit.
+    const shards = cut.shards.filter(
+      ({ position, isFilling }) => hasSlots(position) || (isFilling && this.options.intervalMs > 0),
+    );
+    const files = new LogFiles(this.options, () => this.newName('log'));
+    const chains = new Map<GroupId, Chain>();
+    const lost: GroupId[] = [];
+    for (const shard of shards) {
+      const { id, index, term } = shard.position;
+      const chain = this.chains.get(id);
+      if (chain === undefined) continue;
+      const isCopied = await copyLog(this.calls, shard, chain.end, (records) => files.add(records));
+      const parts = await files.endShard();
+      if (isCopied) chains.set(id, { ...chain, end: { index, term }, log: [...chain.log, ...parts] });
+      else lost.push(id);
+    }
+    await files.flush();
+    for (const file of files.written) await this.readBack(file);
+    this.logs.push(...files.written);
+    this.fileCount += files.written.length;
+    this.chains = chains;
+    this.wanted = shards.map(({ position }) => position.id);
+    this.copying = null;
+    void this.keepLogs();
+    return lost;
+  }
+
+  private async copyMeta({ content }: Cut): Promise<BackupFile> {
+    const bytes = META_BACKUP.encode(content);
+    if (this.meta !== null && equalBytes(this.meta.bytes, bytes)) return this.meta.file;
+    const file = await this.target.write(this.newName('meta'), asChunks(bytes), this.key);
+    await this.readBack(file);
+    this.meta = { bytes, file };
+    this.fileCount++;
+    return file;
+  }
+
+  private describe(cut: Cut, meta: BackupFile): WrittenCut & { readonly name: string } {
+    const { id, beganMs, intervalMs } = this.options;
+    const shards = cut.shards.flatMap(({ position, committed, skipped }): ShardBackup[] => {
+      const chain = this.chains.get(position.id);
+      if (chain === undefined || !hasSlots(position)) return [];
+      this.chains.set(position.id, { ...chain, log: [] });
+      return [{ ...position, committed, skipped, checkpoint: chain.checkpoint, log: chain.log }];
+    });
+    // Another node, with a slower clock, may have taken this cut.
+    this.lastCutMs = Math.max(cut.timeMs, this.lastCutMs + 1);
+    const manifest: Manifest = {
+      ...{ format: MANIFEST_FORMAT, id, cut: this.cut++, clusterId: this.calls.cluster.clusterId },
+      ...{ clusterVersion: cut.clusterVersion, programVersion: VERSION },
+      ...{ beganMs, cutMs: this.lastCutMs, intervalMs, meta, logs: this.logs, shards },
+    };
+    const name = cutName(manifest, this.fileCount);
+    this.logs = [];
+    this.fileCount = 0;
+    return { name, manifest: signed(manifest, this.key), pauseMs: cut.pauseMs };
+  }
+
+  private newName(kind: string): string {
+    return dataName(this.options.id, this.cut, ++this.serial, kind);
+  }
+
+  private async readBack(file: BackupFile): Promise<void> {
+    const { target } = this;
+    if (!target.isWriteOnly)
+      await lostIfDamaged(
+        target,
+        checkFile(target, file, null, () => undefined),
+      );
+  }
+
+  /** Tells all nodes, since any replica may have to serve the log. A node that misses this costs at most another checkpoint. */
+  private async keepLogs(): Promise<void> {
+    const { calls, chains, copying } = this;
+    this.renewedAtMs = this.nowMs;
+    const logs = [...chains].map(([shard, { end }]) => ({ shard, after: end.index }));
+    if (copying !== null && !chains.has(copying)) logs.push({ shard: copying, after: 0 });
+    const request = { reader: this.options.id, logs };
+    await Promise.allSettled(
+      calls.cluster.nodes
+        .filter(({ isAlive }) => isAlive)
+        .map(({ addresses }) =>
+          callControl(calls.admin.ports.control, addresses.grpc, 'backupKeep', request, KEEP_CALL_MS),
+        ),
+    );
+  }
+}
+
+/** Packs the records of one shard after the other into parts, and the parts into few files. */
+class LogFiles {
+  readonly written: BackupFile[] = [];
+  private name: string | null = null;
+  private packed: Uint8Array[] = [];
+  private packedBytes = 0;
+  private records: Uint8Array[] = [];
+  private plainBytes = 0;
+  private parts: LogPart[] = [];
+
+  constructor(
+    private readonly deps: CopyDeps,
+    private readonly newName: () => string,
+  ) {}
+
+  async add(records: Uint8Array): Promise<void> {
+    this.records.push(records);
+    this.plainBytes += records.length;
+    if (this.plainBytes >= PART_BYTES) await this.endPart();
+  }
+
+  /** Returns the shard's parts. They are in the target only after `flush`. */
+  async endShard(): Promise<LogPart[]> {
+    await this.endPart();
+    return this.parts.splice(0);
+  }
+
+  async flush(): Promise<void> {
+    if (this.name === null) return;
+    const bytes = concatBytes(this.packed);
+    this.written.push(await this.deps.target.write(this.name, asChunks(bytes), null, bytes.length));
+    this.name = null;
+    this.packed = [];
+    this.packedBytes = 0;
+  }
+
+  private async endPart(): Promise<void> {
+    const { key, target } = this.deps;
+    const { plainBytes } = this;
+    if (plainBytes === 0) return;
+    const place = { name: (this.name ??= this.newName()), offset: this.packedBytes };
+    const frame = copyBytes(target.adapters.compressor.compress(concatBytes(this.records)));
+    const stored = key === null ? frame : await joinChunks(key.encrypt(cipherNameOf(place), asChunks(frame)));
+    this.parts.push({ ...place, bytes: stored.length, crc32: target.adapters.crc32(stored), plainBytes });
+    this.packed.push(stored);
+    this.packedBytes += stored.length;
+    this.records = [];
+    this.plainBytes = 0;
+    if (this.packedBytes >= LOG_FILE_BYTES) await this.flush();
+  }
+}
+
+async function lostIfDamaged(target: Target, reading: Promise<void>): Promise<void> {
+  await reading.catch((error: unknown) => {
+    throw QuorateError.is(error) && error.code === 'BAD_BACKUP' ? lostFile(target, error) : error;
+  });
+}
+
+export function lostFile(target: Target, { message }: { readonly message: string }): TargetError {
+  const next = 'find out what removes or changes files there, and repeat the command';
+  return new TargetError('BAD_BACKUP', `${target.name} has lost a file: ${message}`, next);
+}
+
+function tooSlow(shard: GroupId): QuorateError {
+  return new QuorateError('UNAVAILABLE', `shard ${shard} drops its log faster than it is copied`, {
+    next: "raise --rate or the nodes' log.bytesMax, and check that their disks have room",
+  });
+}

@@ -1,0 +1,178 @@
+/** Makes one backup, records it in the cluster, and removes old ones (docs/decisions/0055-backups.md). */
+import { QuorateError } from '../../base/errors/index.js';
+import { META_GROUP } from '../../base/index.js';
+import type { AdminClient } from '../cluster.js';
+import { CUT_PAUSE_MS, Pace, type OnProgress } from '../progress.js';
+import { BackupWriter, lostFile, type WrittenCut } from './backup-writer.js';
+import { ClusterCalls } from './cluster-calls.js';
+import { cutsOf } from './cuts.js';
+import { BackupKey } from './encryption.js';
+import {
+  backupIdAt,
+  backupIdOf,
+  bytesOf,
+  cutIdOf,
+  filesOf,
+  keysOf,
+  manifestName,
+  type Manifest,
+} from './manifest.js';
+import { missingFiles, unfinishedIds, type Target } from './target.js';
+
+/** The cluster's record of the target is for people, and has little room. */
+export const TARGET_LENGTH_MAX = 400;
+const ID_SUFFIX_BYTES = 4;
+/** A younger backup without a manifest may be one that another command is still writing. */
+const WRITING_MS_MAX = 24 * 3_600_000;
+
+export interface BackupOptions {
+  readonly target: Target;
+  /** Null: the backup is not encrypted. */
+  readonly secret: string | null;
+  /** Bytes a second, for checkpoints. */
+  readonly rate: number;
+  /** The interval of the caller's schedule in milliseconds. The cluster uses it to tell when a backup is overdue. */
+  readonly every?: number;
+  /** Afterwards, remove all but this many backups. */
+  readonly keep?: number;
+  /** How many milliseconds a cut may pause writes. */
+  readonly maxPause?: number;
+}
+
+export interface BackupSummary {
+  readonly id: string;
+  readonly clusterId: string;
+  readonly beganMs: number;
+  /** The moment that the backup holds. */
+  readonly cutMs: number;
+  readonly encrypted: boolean;
+  readonly shards: number;
+  readonly keys: number;
+  readonly bytes: number;
+}
+
+export interface BackupResult {
+  /** `pauseMs` is how long the cut paused writes. `troubles` are failures after the backup was complete. */
+  readonly summary: BackupSummary & {
+    readonly pauseMs: number;
+    readonly target: string;
+    readonly removed: readonly string[];
+    readonly troubles: readonly string[];
+  };
+  readonly readBytes: number;
+  readonly elapsedMs: number;
+}
+
+export function summaryOf(manifest: Manifest): BackupSummary {
+  const { clusterId, beganMs, cutMs } = manifest;
+  return {
+    ...{ id: cutIdOf(manifest), clusterId, beganMs, cutMs },
+    encrypted: manifest.encryption !== undefined,
+    shards: manifest.shards.length,
+    keys: keysOf(manifest),
+    bytes: bytesOf(filesOf(manifest)),
+  };
+}
+
+export async function createBackup(
+  admin: AdminClient,
+  options: BackupOptions,
+  onProgress: OnProgress,
+): Promise<BackupResult> {
+  return (await beginBackup(await ClusterCalls.connect(admin), options, 0, onProgress)).result;
+}
+
+/** With an `intervalMs` the writer stays open for more cuts. After a failure nothing is left, if the target lets files be removed. */
+export async function beginBackup(
+  calls: ClusterCalls,
+  { target, secret, rate, every = 0, keep, maxPause = CUT_PAUSE_MS }: BackupOptions,
+  intervalMs: number,
+  onProgress: OnProgress,
+): Promise<{ writer: BackupWriter; result: BackupResult }> {
+  // A target that can't be reached costs the cluster nothing.
+  await target.sizes();
+  const { nowMs: beganMs } = await calls.askLeader(META_GROUP, 'backupBegin', {});
+  const id = backupIdAt(beganMs, calls.randomId(ID_SUFFIX_BYTES));
+  const key = secret === null ? null : new BackupKey(secret);
+  const pace = new Pace(calls.admin.ports, onProgress, rate);
+  const writer = new BackupWriter({
+    calls,
+    target,
+    pace,
+    key,
+    id,
+    beganMs,
+    intervalMs,
+    pauseMsMax: maxPause,
+  });
+  const requireFiles = async (manifest: Manifest): Promise<void> => {
+    const [lost] = missingFiles(filesOf(manifest), await target.sizes());
+    if (lost !== undefined) throw lostFile(target, lost);
+  };
+  let written: WrittenCut;
+  try {
+    written = await pace.during(() => writer.addCut(requireFiles));
+  } catch (error) {
+    await Promise.all([removeFilesOf(target, id), writer.close()]);
+    throw error;
+  }
+  const { manifest, pauseMs } = written;
+  const { bytes: readBytes, elapsedMs } = pace;
+  if (intervalMs === 0) await writer.close();
+
+  // From here on the backup is whole, whatever fails.
+  const troubles: string[] = [];
+  const noting = (what: string) => (error: unknown) => {
+    if (!QuorateError.is(error)) throw error;
+    troubles.push(`${what}: ${error.message}`);
+    return [];
+  };
+  const last = { id, target: target.name.slice(0, TARGET_LENGTH_MAX), beganMs, everyMs: every };
+  await calls
+    .askLeader(META_GROUP, 'backupDone', last)
+    .catch(noting('the cluster does not know of the backup'));
+  const removed =
+    keep === undefined
+      ? []
+      : await removeOldBackups(target, manifest, keep).catch(noting('old backups are still there'));
+  const summary = { ...summaryOf(manifest), pauseMs, target: target.name, removed, troubles };
+  return { writer, result: { summary, readBytes, elapsedMs } };
+}
+
+async function removeFilesOf(target: Target, id: string): Promise<void> {
+  try {
+    await target.remove(manifestName(id));
+    for (const name of (await target.sizes()).keys()) if (backupIdOf(name) === id) await target.remove(name);
+  } catch (error) {
+    // The failure of the backup is the one to report. Files without a manifest do no harm.
+    if (!QuorateError.is(error)) throw error;
+  }
+}
+
+/**
+ * Keeps the newest `keep` backups of this cluster that have all their files, any backup with a cut after the oldest of those, and all
+ * backups of other clusters. So an archive that is still running stays. `newest` was just made, and stays even if a wrong clock has
+ * given it an early time. A manifest is removed first, so no cut is ever listed without its files. Returns the removed ids.
+ */
+async function removeOldBackups(target: Target, newest: Manifest, keep: number): Promise<string[]> {
+  const catalogue = await target.catalogue();
+  const [failure] = catalogue.unreadable.values();
+  if (failure !== undefined)
+    throw new QuorateError(failure.code, `${failure.message}; remove that file, or repair it`);
+  const own = catalogue.manifests
+    .filter(({ clusterId }) => clusterId === newest.clusterId)
+    .map((backup) => ({ backup, last: cutsOf(catalogue, backup).cuts.at(-1) }));
+  const times = own
+    .flatMap(({ backup, last }) => (last === undefined ? [] : backup.cutMs))
+    .sort((a, b) => a - b);
+  const firstKeptMs = Math.min(newest.cutMs, times.slice(-keep)[0] ?? Infinity);
+  const old = own
+    .filter(({ backup, last }) => (last ?? backup).cutMs < firstKeptMs)
+    .map(({ backup }) => backup.id);
+  for (const id of old) await target.remove(manifestName(id));
+  const firstWriting = backupIdAt(newest.beganMs - WRITING_MS_MAX, '');
+  for (const id of [...old, ...unfinishedIds(catalogue).filter((each) => each < firstWriting)])
+    for (const name of catalogue.folders.get(id) ?? [])
+      if (name !== manifestName(id)) await target.remove(name);
+  return old;
+}

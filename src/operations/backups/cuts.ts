@@ -1,0 +1,224 @@
+/** The cuts in a target: which moments can be restored, which cut is meant, and what it consists of (docs/decisions/0118-archive.md). */
+import { QuorateError } from '../../base/errors/index.js';
+import { askInTurns } from '../cluster.js';
+import { timeText } from '../text.js';
+import type { BackupKey } from './encryption.js';
+import { damaged, DamageError, TargetError } from './errors.js';
+import {
+  cutIdOf,
+  cutNumberOf,
+  filesOf,
+  isSignedBy,
+  manifestName,
+  parseCutName,
+  type LogPart,
+  type Manifest,
+} from './manifest.js';
+import { chooseManifest, missingFiles, requireKnownVersion, type Catalogue, type Target } from './target.js';
+
+/** Two cuts have a gap between them if they are more than this many intervals apart, and more than this time. */
+const GAP_INTERVALS = 3;
+const GAP_MS_MIN = 10_000;
+
+export interface CutChoice {
+  /** The id of a backup, or of one of its cuts. With `at`, any backup of the cluster that is meant. */
+  readonly backup?: string;
+  /** In milliseconds since 1970. */
+  readonly at?: number;
+}
+
+/** A cut, as far as the names of the files tell. */
+export interface ListedCut extends Pick<Manifest, 'id' | 'cut' | 'cutMs'> {
+  /** The name of its manifest. */
+  readonly name: string;
+  readonly backup: Manifest;
+}
+
+export interface Period {
+  readonly clusterId: string;
+  readonly fromMs: number;
+  readonly toMs: number;
+}
+
+/** A backup's cuts, oldest first. Each builds on the one before, so they end where a file is missing; `problem` then says so. */
+export function cutsOf(
+  catalogue: Catalogue,
+  backup: Manifest,
+): { cuts: ListedCut[]; problem: TargetError | null } {
+  const { id } = backup;
+  const [missing] = missingFiles(filesOf(backup), catalogue.sizes);
+  if (missing !== undefined) return { cuts: [], problem: missing };
+  const names = (catalogue.folders.get(id) ?? []).filter((name) => !name.endsWith('.tmp'));
+  const fileCounts = new Map<number, number>();
+  const later = names.flatMap((name) => {
+    const listed = parseCutName(name);
+    if (listed === null) fileCounts.set(cutNumberOf(name), (fileCounts.get(cutNumberOf(name)) ?? 0) + 1);
+    return listed === null ? [] : [{ ...listed, name }];
+  });
+  const cuts: ListedCut[] = [{ id, cut: 0, cutMs: backup.cutMs, name: manifestName(id), backup }];
+  for (const { cut, cutMs, fileCount, name } of later.sort((a, b) => a.cut - b.cut)) {
+    if (cut !== cuts.length || (fileCounts.get(cut) ?? 0) < fileCount)
+      return {
+        cuts,
+        problem: damaged(`${id}/${cuts.length}.*`, 'is incomplete: a file of that cut is missing'),
+      };
+    cuts.push({ id, cut, cutMs, name, backup });
+  }
+  return { cuts, problem: null };
+}
+
+function cutsOfCluster(catalogue: Catalogue, clusterId: string): ListedCut[] {
+  return catalogue.manifests
+    .filter((backup) => backup.clusterId === clusterId)
+    .flatMap((backup) => cutsOf(catalogue, backup).cuts)
+    .sort((a, b) => a.cutMs - b.cutMs);
+}
+
+/** For how long after it a cut stands for the cluster's state. A backup without an archive stands only for its own moment. */
+function reachMsOf({ backup: { intervalMs } }: ListedCut): number {
+  return intervalMs === 0 ? 0 : Math.max(GAP_MS_MIN, GAP_INTERVALS * intervalMs);
+}
+
+function windowsOf(cuts: readonly ListedCut[]): Period[] {
+  const windows: { clusterId: string; fromMs: number; toMs: number }[] = [];
+  let reachedMs = -Infinity;
+  for (const cut of cuts) {
+    const last = windows.at(-1);
+    if (last !== undefined && cut.cutMs <= reachedMs) last.toMs = cut.cutMs;
+    else if (reachMsOf(cut) > 0)
+      windows.push({ clusterId: cut.backup.clusterId, fromMs: cut.cutMs, toMs: cut.cutMs });
+    if (reachMsOf(cut) > 0) reachedMs = Math.max(reachedMs, cut.cutMs + reachMsOf(cut));
+  }
+  return windows;
+}
+
+/** What the archives in a target can restore, and the gaps in between; by cluster, and oldest first. */
+export function periodsIn(catalogue: Catalogue): { windows: Period[]; gaps: Period[] } {
+  const clusterIds = new Set(catalogue.manifests.map(({ clusterId }) => clusterId));
+  const windows = [...clusterIds].flatMap((clusterId) => windowsOf(cutsOfCluster(catalogue, clusterId)));
+  const gaps = windows.flatMap(({ clusterId, toMs }, i) => {
+    const next = windows[i + 1];
+    return next?.clusterId === clusterId ? [{ clusterId, fromMs: toMs, toMs: next.fromMs }] : [];
+  });
+  return { windows, gaps };
+}
+
+/** Without a choice it is the newest cut. If that is damaged, an older one must not take its place unnoticed. */
+export function chooseCut(
+  target: Target,
+  catalogue: Catalogue,
+  { backup: wanted, at }: CutChoice,
+  note: (line: string) => void,
+): ListedCut {
+  const [id, number = '0'] = wanted?.split('@') ?? [];
+  const backup = chooseManifest(target, catalogue, id, note);
+  if (at !== undefined) return cutAt(cutsOfCluster(catalogue, backup.clusterId), at, target);
+  const { cuts, problem } = cutsOf(catalogue, backup);
+  if (id === undefined && problem !== null) throw problem;
+  const cut = id === undefined ? cutsOfCluster(catalogue, backup.clusterId).at(-1) : cuts[Number(number)];
+  if (cut !== undefined) return cut;
+  throw (
+    problem ??
+    new TargetError('INVALID_ARGUMENT', `backup ${backup.id} has no cut ${number}`, seeList(target))
+  );
+}
+
+function cutAt(cuts: readonly ListedCut[], atMs: number, target: Target): ListedCut {
+  const before = cuts.findLast(({ cutMs }) => cutMs <= atMs);
+  const after = cuts.find(({ cutMs }) => cutMs > atMs);
+  const isCovered =
+    before !== undefined &&
+    (atMs <= before.cutMs + (after === undefined ? reachMsOf(before) : 0) ||
+      windowsOf(cuts).some(({ fromMs, toMs }) => fromMs <= atMs && atMs <= toMs));
+  if (isCovered) return before;
+  const where =
+    before === undefined
+      ? 'before the first cut'
+      : after === undefined
+        ? 'after the last cut'
+        : 'in a gap of the archive';
+  throw new TargetError(
+    'REFUSED',
+    `${timeText(atMs)} is ${where}`,
+    nearest(before, after) ?? seeList(target),
+  );
+}
+
+function nearest(before: ListedCut | undefined, after: ListedCut | undefined): string | null {
+  const choices = [before, after].flatMap((cut) =>
+    cut === undefined ? [] : `--backup ${cutIdOf(cut)} (${timeText(cut.cutMs)})`,
+  );
+  return choices.length === 0 ? null : `choose the nearest cut, without --at: ${choices.join(', or ')}`;
+}
+
+function seeList(target: Target): string {
+  return `quorate backup list ${target.name} shows what is there`;
+}
+
+/** If the work finds a damaged file, its error names the nearest cuts that don't need that file. */
+export async function namingIntactCuts<T>(catalogue: Catalogue, work: () => Promise<T>): Promise<T> {
+  try {
+    return await work();
+  } catch (error) {
+    if (!(error instanceof DamageError)) throw error;
+    const [id] = error.file.split('/');
+    const backup = catalogue.manifests.find((each) => each.id === id);
+    if (backup === undefined) throw error;
+    const cuts = cutsOfCluster(catalogue, backup.clusterId);
+    const firstBad = cutNumberOf(error.file);
+    const lastGood = cuts.find((cut) => cut.id === id && cut.cut === firstBad - 1);
+    const before = lastGood ?? cuts.findLast((cut) => cut.id !== id && cut.cutMs <= backup.cutMs);
+    const next = nearest(
+      before,
+      cuts.find((cut) => cut.id !== id && cut.cutMs > (lastGood ?? backup).cutMs),
+    );
+    throw next === null ? error : new TargetError(error.code, error.message, next);
+  }
+}
+
+/** The cut's manifest, completed from those before it: each shard has its whole log. With a key, all of them must be authentic. */
+export async function openCut(
+  target: Target,
+  catalogue: Catalogue,
+  { backup, cut }: ListedCut,
+  key: BackupKey | null,
+): Promise<Manifest> {
+  const later = await askInTurns(cutsOf(catalogue, backup).cuts.slice(1, cut + 1), async ({ name }) => {
+    const manifest = await target.readManifest(name, catalogue.sizes.get(name) ?? 0);
+    if (manifest === null || QuorateError.is(manifest)) throw manifest ?? damaged(name, 'is missing');
+    if (key !== null && !isSignedBy(manifest, key)) throw damaged(name, 'is not what was signed');
+    return manifest;
+  });
+  const all = [backup, ...later];
+  const logs = new Map<string, LogPart[]>();
+  for (const { checkpoint, log } of all.flatMap(({ shards }) => shards)) {
+    if (!logs.has(checkpoint.name)) logs.set(checkpoint.name, []);
+    for (const part of log) logs.get(checkpoint.name)?.push(part);
+  }
+  const last = later.at(-1) ?? backup;
+  requireKnownVersion(`backup ${cutIdOf(last)}`, last);
+  const shards = last.shards.map((shard) => ({ ...shard, log: logs.get(shard.checkpoint.name) ?? [] }));
+  const used = new Set(shards.flatMap(({ log }) => log.map(({ name }) => name)));
+  return { ...last, shards, logs: all.flatMap((each) => each.logs).filter(({ name }) => used.has(name)) };
+}
+
+/** The highest version that any backup or archive of the cluster has, also after this cut. */
+export async function highestVersionIn(
+  target: Target,
+  catalogue: Catalogue,
+  chosen: Manifest,
+): Promise<number> {
+  const backups = catalogue.manifests.filter(({ clusterId }) => clusterId === chosen.clusterId);
+  const newest = await askInTurns(backups, async (backup) => {
+    // Names sort by the number of the cut. A damaged one doesn't hide those after it.
+    for (const name of (catalogue.folders.get(backup.id) ?? []).toReversed()) {
+      if (parseCutName(name) === null) continue;
+      const manifest = await target.readManifest(name, catalogue.sizes.get(name) ?? 0);
+      if (manifest !== null && !QuorateError.is(manifest)) return manifest;
+    }
+    return backup;
+  });
+  return [chosen, ...newest]
+    .flatMap(({ shards }) => shards)
+    .reduce((max, { version }) => Math.max(max, version), 0);
+}

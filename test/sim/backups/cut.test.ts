@@ -1,0 +1,203 @@
+/** The cut: one moment of all shards, whatever clocks, leaders, transactions and hand-overs do (docs/decisions/0117-cuts.md). */
+import { expect, onTestFinished, test } from 'vitest';
+
+import { must } from '../../../src/base/index.js';
+import { Target, verifyBackup } from '../../../src/operations/backup.js';
+import type { Manifest } from '../../../src/operations/backups/manifest.js';
+import type { ControlFailure, ControlMethods } from '../../../src/ports/index.js';
+import { PoisonedKey } from '../bugs/poisoned-key.js';
+import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
+import { merging, splitting } from '../hand-overs/requests.js';
+import type { Machine } from '../world/cluster.js';
+import { BACKUP_ADAPTERS, BackupWorld } from '../worlds/backup-world.js';
+import {
+  expectSkipped,
+  sendPoisonedEntry,
+  skip,
+  untilHalted,
+  untilHealthy,
+} from '../worlds/halting-world.js';
+
+type Cut = ControlMethods['backupCut']['response'];
+
+/** Asks for a cut. The returned function waits for the outcome. */
+function beginCut(world: BackupWorld, clusterId: string): () => Cut | ControlFailure {
+  let outcome: Cut | ControlFailure | null = null;
+  world.cluster.call(
+    world.leaderOf(0),
+    'backupCut',
+    { clusterId, pauseMsMax: 180 },
+    (failure, cut) => (outcome = cut ?? failure),
+  );
+  return () => {
+    world.stepUntil('a cut', 60_000, () => outcome !== null);
+    return must<Cut | ControlFailure>(outcome, 'an outcome');
+  };
+}
+
+/** Sends each command when the one before it is answered, for ever. Returns the number of answers so far. */
+function keepWriting(world: BackupWorld, via: Machine, commandOf: (n: number) => string[]): () => number {
+  const replies = new RespReplies();
+  let count = 0;
+  const stream = world.network.connectStream(world.loop.owner(), via.settings.resp[0]?.address ?? '', {
+    onData: (bytes) => replies.push(bytes).forEach(() => stream.write(encodeRequest(commandOf(++count)))),
+    onDrain: () => undefined,
+    onClose: () => undefined,
+  });
+  stream.write(encodeRequest(commandOf(0)));
+  return () => count;
+}
+
+/** The values of a backup as numbers, by their keys. */
+async function numbersIn({ store }: BackupWorld, backup: string): Promise<Record<string, number>> {
+  const numbers: Record<string, number> = {};
+  const text = (bytes: Uint8Array, start: number, end: number): string =>
+    Buffer.from(bytes.subarray(start, end)).toString();
+  const { troubles } = await verifyBackup(
+    { monoMs: () => 0, sleep: () => Promise.resolve() },
+    {
+      ...{ target: new Target(store, BACKUP_ADAPTERS), secret: null, backup },
+      onKey: (_database, _expiryMs, item) =>
+        void (numbers[text(item.keyBytes, item.keyStart, item.keyEnd)] = Number(
+          text(item.valueBytes, item.valueStart, item.valueEnd),
+        )),
+    },
+    () => undefined,
+  );
+  expect(troubles).toEqual([]);
+  return numbers;
+}
+
+const backUp = async (world: BackupWorld): Promise<{ id: string; pauseMs: number }> =>
+  world.json('backup create backups');
+
+test('E236 H1 no cut has a write without the one that was acknowledged before it, although a clock is behind', async () => {
+  const world = new BackupWorld(2, 1);
+  world.run(5_000);
+  // `{b}` is in shard 1, and `{a}` in shard 2.
+  expect(world.leaderOf(2)).not.toBe(world.leaderOf(1));
+  world.leaderOf(2).clock.wallOffsetMs = -400;
+  keepWriting(world, world.three[0], (n) => ['SET', n % 2 === 0 ? '{b}cause' : '{a}effect', String(n)]);
+  world.run(50);
+  for (let run = 0; run < 8; run++) {
+    const { id, pauseMs } = await backUp(world);
+    const { '{b}cause': cause = NaN, '{a}effect': effect = NaN } = await numbersIn(world, id);
+    expect([Math.abs(cause - effect), pauseMs <= 50]).toEqual([1, true]);
+  }
+});
+
+test('E237 H13 if the node that takes a cut dies between the rounds, reads go on, and writes do within 200 ms', () => {
+  const world = new BackupWorld(3, 2);
+  world.run(5_000);
+  const taker = world.leaderOf(0);
+  const shard = must(
+    [1, 2, 3].find((id) => world.leaderOf(id) !== taker),
+    'a shard that another node leads',
+  );
+  const [leader, key] = [world.leaderOf(shard), ['{b}', '{c}', '{a}'][shard - 1] ?? ''];
+  const writes = keepWriting(world, leader, () => ['INCR', key]);
+  const reads = keepWriting(world, leader, () => ['GET', key]);
+  const pause = { step: 'pause', shards: [shard], pauseMsMax: 180 } as const;
+  let isPaused = false;
+  const { client } = world.network.control(world.loop.owner());
+  client.call(leader.settings.peer, 'cutStep', pause, 1000, (failure) => (isPaused = failure === null));
+  const beganMs = world.loop.now();
+  world.stepUntil('paused', 1000, () => isPaused);
+  world.cluster.crash(taker, 'kill');
+  world.run(20);
+  const before = [writes(), reads()] as const;
+  world.run(100);
+  expect([writes(), reads() > before[1]]).toEqual([before[0], true]);
+  world.run(beganMs + 200 - world.loop.now());
+  expect(writes()).toBeGreaterThan(before[0]);
+});
+
+test('E237 a leader that was replaced without knowing it gives no cut', () => {
+  const world = new BackupWorld(3, 3);
+  world.run(5_000);
+  const shard = must(
+    [1, 2, 3].find((id) => world.leaderOf(id) !== world.leaderOf(0)),
+    'a shard that another node leads',
+  );
+  const leader = world.leaderOf(shard);
+  const { client } = world.network.control(world.loop.owner());
+  const ask = (step: 'pause' | 'resume'): string => {
+    let answer = '';
+    client.call(
+      leader.settings.peer,
+      'cutStep',
+      { step, shards: [shard], pauseMsMax: 180 },
+      20_000,
+      (failure) => (answer = failure?.code ?? 'ok'),
+    );
+    world.stepUntil('answered', 30_000, () => answer !== '');
+    return answer;
+  };
+  expect([ask('pause'), ask('resume'), ask('pause')]).toEqual(['ok', 'ok', 'ok']);
+  for (const { nodeId } of world.three)
+    if (nodeId !== leader.nodeId) world.network.cut(nodeId, leader.nodeId);
+  expect(ask('resume')).toBe('NOT_LEADER');
+});
+
+test('E238 cuts throughout a split, a merge and a placement have each key once, or are refused', () => {
+  const world = new BackupWorld(2, 4);
+  world.fill('key:', 300);
+  const clusterId = world.look()?.clusterId ?? '';
+  const outcomes = new Set<string | number>();
+  const place = { action: 'add', prefix: 'key:1' } as const;
+  for (const begin of [
+    () => world.beginHandOver(splitting(1)),
+    () => world.beginHandOver(merging(3, 1)),
+    () => world.cluster.call(world.leaderOf(0), 'place', place, () => undefined),
+  ]) {
+    begin();
+    for (const endMs = world.loop.now() + 2500; world.loop.now() < endMs;) {
+      const cut = beginCut(world, clusterId)();
+      outcomes.add(
+        'code' in cut ? 'refused' : cut.shards.reduce((sum, { position }) => sum + position.keys, 0),
+      );
+    }
+    expect(world.look()?.plans.at(-1)?.handOver?.isCommitted).toBe(true);
+  }
+  expect(outcomes).toEqual(new Set([300, 'refused']));
+});
+
+test('E238 a backup inside transactions across shards has all of each, or nothing', async () => {
+  const world = new BackupWorld(2, 5);
+  world.run(5_000);
+  for (const [i, via] of world.three.entries())
+    keepWriting(world, via, (n) => ['MSET', `{a}${i}`, String(n), `{b}${i}`, String(n)]);
+  world.run(100);
+  let finished = 0;
+  for (let run = 0; run < 8; run++) {
+    const { id } = await backUp(world);
+    const numbers = await numbersIn(world, id);
+    for (const i of [0, 1, 2]) expect(numbers[`{a}${i}`]).toBe(numbers[`{b}${i}`] ?? NaN);
+    const { shards } = JSON.parse(
+      Buffer.from(world.store.files.get(`${id}/manifest.json`) ?? []).toString(),
+    ) as Manifest;
+    finished += shards.flatMap(({ committed }) => committed).length;
+  }
+  expect(finished).toBeGreaterThan(0);
+});
+
+test('H2 a request that an operator has skipped is skipped in a restore too', async () => {
+  const bug = new PoisonedKey();
+  onTestFinished(() => bug.remove());
+  const world = new BackupWorld(2, 6, undefined, { createNode: bug.createNode });
+  world.checkers.allowsMachineFailures = true;
+  world.ask(['SET', '{b}old', 'kept']);
+  world.beforeCall = (method) => {
+    if (method !== 'backupCut') return;
+    world.beforeCall = () => undefined;
+    bug.plantOn(...world.three);
+    sendPoisonedEntry(world);
+    expect(skip(world, untilHalted(world, world.three))()).toBe('skipped');
+    untilHealthy(world);
+    bug.plantOn();
+  };
+  await backUp(world);
+  const copy = new BackupWorld(2, 7, world.store, { nodes: 1 });
+  await copy.json('restore backups');
+  expectSkipped(copy, copy.three[0]);
+});
