@@ -141,4 +141,4 @@ export {
   type ShardTransactions,
 } from './state/shard-transactions.js';
 export { Footprint, type KeyHasher } from './transactions/footprint.js';
-export { LOCKED_KEY_NAME_BYTES_MAX, LockTable, type LockSet } from './transactions/lock-table.js';
+export { LOCKED_KEY_NAME_BYTES_MAX, LockTable, type LockSet } from './lock-table.js';

@@ -1,8 +1,8 @@
 /** Waits for the pieces of a divided request (division.ts), and gives its sink one result. */
-import { ByteReader, ByteWriter, copyBytes, reasonFromNumber, type ErrorReason } from '../../base/index.js';
-import { isWriteOp, KvError, putFailed, skipResult, Tag, worseFailure, type Script } from '../../kv/index.js';
+import { ByteWriter, copyBytes, reasonFromNumber, type ErrorReason } from '../../base/index.js';
+import { isWriteOp, KvError, putFailed, Tag, worseFailure, type Script } from '../../kv/index.js';
 import type { PendingCounts, ResultSink } from '../pending-commands.js';
-import { ARRAY_HEAD_BYTES, type Division } from './division.js';
+import type { Division } from '../division.js';
 
 /** The token of a piece is its index. */
 export class JoinedResult implements ResultSink {
@@ -60,15 +60,4 @@ function hasRun([tag, error]: Uint8Array): boolean {
 
 function reasonOf([tag, number = 0]: Uint8Array): ErrorReason {
   return tag === Tag.failed ? reasonFromNumber(number) : 'REFUSED';
-}
-
-/** The results in an array, as views of it. */
-export function elementsOf(array: Uint8Array): Uint8Array[] {
-  const elements: Uint8Array[] = [];
-  for (const reader = new ByteReader(array, ARRAY_HEAD_BYTES); reader.remaining > 0;) {
-    const start = reader.position;
-    skipResult(reader);
-    elements.push(array.subarray(start, reader.position));
-  }
-  return elements;
 }

@@ -52,8 +52,8 @@ import {
   type PendingTable,
   type ResultSink,
 } from '../pending-commands.js';
-import { divide, sealVerdictOf, type Indivisible, type Origin } from './division.js';
-import { elementsOf, JoinedResult } from './joined-result.js';
+import { divide, elementsOf, sealVerdictOf, type Indivisible, type Origin } from '../division.js';
+import { JoinedResult } from './joined-result.js';
 import { AWAITS_OUTCOME } from '../gateway-port.js';
 import {
   BATCH_BYTES_MAX,

@@ -36,7 +36,7 @@ import type { Clock, Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { AttemptOutcome, GatewayMetrics } from '../gateway-metrics.js';
 import { isDefiniteFailure, PendingCounts, type ResultSink } from '../pending-commands.js';
-import { elementsOf } from '../rerouting/joined-result.js';
+import { elementsOf } from '../division.js';
 import type { Round } from './plans.js';
 
 /** The deadline of `finish` and `forget`. After it, the shards' leaders take over. */

@@ -38,6 +38,7 @@ import {
   divideCommand,
   divideStreamRead,
   divideTransaction,
+  elementsOf,
   groupByShard,
   parse,
   piecesOfWatches,
@@ -49,8 +50,7 @@ import {
   type Origin,
   type Parsed,
   type Piece,
-} from '../rerouting/division.js';
-import { elementsOf } from '../rerouting/joined-result.js';
+} from '../division.js';
 
 /** A round of a transaction. Each piece is a request that its shard can run alone. */
 export interface Round extends Division {

@@ -28,7 +28,7 @@ import {
   type WorkBudget,
 } from '../work-budget.js';
 import { UsedKeys } from '../state/key-links.js';
-import { LOCK_CONFLICT, lockOf } from '../transactions/lock-table.js';
+import { LOCK_CONFLICT, lockOf } from '../lock-table.js';
 
 /** A larger scratch buffer isn't kept between commands, since there may be thousands of shards. */
 const SCRATCH_KEPT_MAX = 16 * 1024;

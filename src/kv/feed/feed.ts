@@ -17,7 +17,7 @@ import {
 } from '../../base/index.js';
 import { Item } from '../table/item.js';
 import { EVENT_HEAD_BYTES, EventKind, EventName } from './feed-events.js';
-import { lockOf } from '../transactions/lock-table.js';
+import { lockOf } from '../lock-table.js';
 
 /**
  * A position in the feed: the reader has seen all events up to `version`, and all entries before `index`. `term` is

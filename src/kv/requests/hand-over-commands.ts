@@ -32,7 +32,7 @@ import { Forest, Tree } from '../table/tree.js';
 import { PACKED_BYTES_MAX } from '../types/records.js';
 import { valueTypeWithCode } from '../types/value-types.js';
 import { stepsForBytes, stepsForRemoval, stepsForWrite, type Pausable } from '../work-budget.js';
-import { LOCK_CONFLICT } from '../transactions/lock-table.js';
+import { LOCK_CONFLICT } from '../lock-table.js';
 
 /** One `dropStrays` visits this many items, and fewer cold ones. Both decide the state, so they belong to the cluster version. */
 const DROP_ITEMS_MAX = 256;

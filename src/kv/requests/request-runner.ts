@@ -59,9 +59,9 @@ import {
 import { recordPop, runPutBack, runRedeliver, runSettle, Taking, takingOf } from './pops.js';
 import { runScanForRules, runSetRules } from './rule-commands.js';
 import { runRouteStatus } from './route-status.js';
-import { runTransaction } from './transaction.js';
+import { runTransaction } from '../transactions/transaction.js';
 import { NO_LINKS } from '../state/key-links.js';
-import { LockConflict } from '../transactions/lock-table.js';
+import { LockConflict } from '../lock-table.js';
 import { PartRunner } from '../transactions/parts.js';
 
 const ARRAY_HEAD_BYTES = 5;

@@ -17,7 +17,7 @@ import {
   type TransactionId,
 } from '../encoding/transaction-encoding.js';
 import { Digest } from '../table/hashing.js';
-import { lockOf, LockTable, type LockSet } from '../transactions/lock-table.js';
+import { lockOf, LockTable, type LockSet } from '../lock-table.js';
 
 /** What a part's results depend on, besides its keys. */
 export interface PartMoment {

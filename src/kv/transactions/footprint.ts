@@ -16,7 +16,7 @@ import {
   WRITER_DATABASE,
 } from '../encoding/command-encoding.js';
 import { forEachNested, partAt, partFlagsOf, PartFlag } from '../encoding/transaction-encoding.js';
-import { lockOf, type LockSet } from './lock-table.js';
+import { lockOf, type LockSet } from '../lock-table.js';
 import { readStamp } from './parts.js';
 
 export interface KeyHasher {

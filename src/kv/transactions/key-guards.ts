@@ -4,7 +4,7 @@ import { WrongShardError, type CommandContext, type KeyGuard } from '../commands
 import { KvError, Refusal } from '../encoding/result.js';
 import type { ShardState } from '../state/shard-state.js';
 import type { PreparedPart } from '../state/shard-transactions.js';
-import { LOCK_CONFLICT, LOCKED_KEY_NAME_BYTES_MAX, lockOf } from './lock-table.js';
+import { LOCK_CONFLICT, LOCKED_KEY_NAME_BYTES_MAX, lockOf } from '../lock-table.js';
 
 /** A transaction may lock this many keys in one shard. */
 const LOCKS_MAX = 256 * 1024;

@@ -34,14 +34,14 @@ import {
   Tag,
 } from '../encoding/result.js';
 import { PartFlag, readPartHead, readShards, readTransactionId } from '../encoding/transaction-encoding.js';
-import { runTransaction } from '../requests/transaction.js';
+import { runTransaction } from './transaction.js';
 import { runEval, type ScriptRunner } from '../scripts/script-runner.js';
 import type { ShardState } from '../state/shard-state.js';
 import { transactionKeyOf, type PartMoment, type PreparedPart } from '../state/shard-transactions.js';
 import { NESTED_COMMAND_STEPS, stepsForBytes, type Pausable } from '../work-budget.js';
 import { runWithGuests } from './guests.js';
 import { CommittedKeys, LockCollector, ReadCollector, TOO_LARGE_ACROSS_SHARDS } from './key-guards.js';
-import { LOCK_CONFLICT, type LockSet } from './lock-table.js';
+import { LOCK_CONFLICT, type LockSet } from '../lock-table.js';
 
 // These limits decide results, so they belong to the cluster version.
 const PART_BYTES_MAX = 64 * 1024 * 1024;

@@ -143,7 +143,7 @@ const TRANSACTION_MUTANTS: readonly Mutant[] = [
     name: 'watched-keys-not-compared',
     rule: 'a transaction runs nothing when a watched key has changed',
     arena: { kind: 'node', faults: ['transfer'], swarm: { nodes: 3, replicas: 3, memory: null } },
-    file: 'src/kv/requests/transaction.ts',
+    file: 'src/kv/transactions/transaction.ts',
     find: 'state.found.version : ABSENT) === expected;',
     replace: 'state.found.version : ABSENT) >= 0;',
   },
@@ -155,7 +155,7 @@ const TRANSACTION_MUTANTS: readonly Mutant[] = [
       faults: ['isolate_leader', 'crash'],
       swarm: { nodes: 3, replicas: 3, memory: null },
     },
-    file: 'src/kv/requests/transaction.ts',
+    file: 'src/kv/transactions/transaction.ts',
     find: '    if (!isFull || isWriteOp(buffer[start] as number)) {',
     replace: `    if (at === end && context.index % 50 === 0) context.putNil();
     else if (!isFull || isWriteOp(buffer[start] as number)) {`,

@@ -26,7 +26,7 @@ function scenario(name: keyof typeof TRANSACTION_SCENARIOS): ArenaOptions {
   return { kind: 'transaction', scenario: name };
 }
 
-const LOCK_TABLE = 'src/kv/transactions/lock-table.ts';
+const LOCK_TABLE = 'src/kv/lock-table.ts';
 const PARTS = 'src/kv/transactions/parts.ts';
 const FOOTPRINT = 'src/kv/transactions/footprint.ts';
 const DRIVER = 'src/gateway/transactions/driver.ts';

@@ -15,7 +15,7 @@ import {
   type GroupId,
   type OwnedKeys,
   type Slot,
-} from '../../base/index.js';
+} from '../base/index.js';
 import {
   appendCommand,
   beginNestedCommands,
@@ -49,12 +49,12 @@ import {
   type Command,
   type Join,
   type Wait,
-} from '../../kv/index.js';
-import type { ShardMap } from '../../topology/index.js';
-import type { ResultSink } from '../pending-commands.js';
+} from '../kv/index.js';
+import type { ShardMap } from '../topology/index.js';
+import type { ResultSink } from './pending-commands.js';
 
 /** Tag and count of an array or a table. */
-export const ARRAY_HEAD_BYTES = 5;
+const ARRAY_HEAD_BYTES = 5;
 /** Each piece of an XREAD repeats its options. This is enough for the 4,096 streams that a new one may read across shards. */
 const STREAM_ARGUMENTS_MAX = 4 * 4096;
 
@@ -374,13 +374,19 @@ function joinResults(
 }
 
 function elementsInOrder(arrays: readonly Uint8Array[], arrayOfElement: readonly number[]): Uint8Array[] {
-  const readers = arrays.map((array) => new ByteReader(array, ARRAY_HEAD_BYTES));
-  return arrayOfElement.map((index) => {
-    const reader = readers[index] as ByteReader;
+  const elements = arrays.map((array) => elementsOf(array).values());
+  return arrayOfElement.map((index) => elements[index]?.next().value as Uint8Array);
+}
+
+/** The results in an array, as views of it. */
+export function elementsOf(array: Uint8Array): Uint8Array[] {
+  const elements: Uint8Array[] = [];
+  for (const reader = new ByteReader(array, ARRAY_HEAD_BYTES); reader.remaining > 0;) {
     const start = reader.position;
     skipResult(reader);
-    return reader.buffer.subarray(start, reader.position);
-  });
+    elements.push(array.subarray(start, reader.position));
+  }
+  return elements;
 }
 
 /** A malformed request has no keys. Its shard will say what is wrong with it. */
