@@ -28,7 +28,7 @@ function lockedKeysOf({ isWholeShard, keyCount, keys }: Transactions['stuck'][nu
 export function TransactionsPage(): VNode {
   return (
     <Loaded from={useFollowed<Transactions>('transactions')}>
-      {({ stuck, stuckTotal, conflicts, windowMs, contended, silentNodes }) => (
+      {({ stuck, stuckTotal, conflicts, windowMs, contended }) => (
         <>
           {stuckTotal > 0 && (
             <Notice tone="bad">
@@ -36,7 +36,6 @@ export function TransactionsPage(): VNode {
               deciding shard answers. <a href={linkTo('overview')}>The doctor</a> has the next step.
             </Notice>
           )}
-          {silentNodes.length > 0 && <p class="muted">No answer from node {silentNodes.join(', ')}.</p>}
           <Card
             title="Stuck transactions"
             hint="Transactions across shards that have held their locks for seconds"

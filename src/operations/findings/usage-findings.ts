@@ -169,7 +169,7 @@ export function findStuckTransactions({ stuck, cluster }: Facts): Finding[] {
       `and commands on them fail with TRYAGAIN: ${lockedKeysText(parts)}. ` +
       `Only shard ${home} knows whether they committed, and ${isLost ? 'it has no majority' : "it doesn't answer"}`;
     const next = isLost
-      ? `start ${nodesText(away)} again, which releases the locks and loses nothing. If that is impossible, \`quorate shard recover\` of shard ${home} releases them too, but may leave a transaction half applied`
+      ? `start ${nodesText(away)} again, which releases the locks and loses nothing. If that is impossible, \`quorate shard recover\` of shard ${home} releases them too, but may leave a transaction half applied. To see its replicas`
       : `the locks are released as soon as shard ${home} has a leader that the other nodes can reach. Fix the other findings, and check that shard`;
     return wrong('transactions_stuck', what, next, `quorate shard show ${home}`);
   });
