@@ -5,6 +5,7 @@ import { hasSlot, must, slotOfKey } from '../../../src/base/index.js';
 import type { TransactionsResponse } from '../../../src/ports/index.js';
 import type { Machine } from '../world/cluster.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
+import { HttpWorld } from '../worlds/http-world.js';
 
 afterEach(() => void vi.unstubAllEnvs());
 
@@ -33,7 +34,7 @@ function logIn(world: DoctorWorld, user: string, keys: string): void {
 }
 
 test('finding transactions_stuck: the locked keys and their home are named, and the locks go when it is back', async () => {
-  const world = new DoctorWorld(2, 1, { replicas: 1 });
+  const world = new HttpWorld(2, 1, 3, { replicas: 1 });
   world.run(5000);
   const [locked, other] = [keyIn(world, 1, 'acme:'), keyIn(world, 2, 'acme:')];
   const [participant, home] = [world.leaderOf(1), world.leaderOf(2)];
@@ -50,6 +51,10 @@ test('finding transactions_stuck: the locked keys and their home are named, and 
   expect(finding.next).toContain(`start node ${home.nodeId} again`);
   expect((await world.type(must(finding.commands[0], 'a command'))).out).toContain('shard 2');
   expect((await world.quorate('events --kind alert')).out).toContain('QuorateTransactionsStuck');
+  const explained = await world.request(`GET /v1/explain/${locked}`, {}, participant);
+  expect(JSON.stringify(explained.json)).toContain(
+    'locked in shard 1 by a transaction that waits for shard 2',
+  );
   logIn(world, 'eve', '~other:*');
   expect((await world.find('transactions_stuck')).what).toMatch(/^(?!.*acme).*: 1 key that you may not read/);
   vi.unstubAllEnvs();

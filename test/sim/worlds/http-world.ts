@@ -97,9 +97,10 @@ export class HttpWorld extends DoctorWorld {
     shards: number,
     seed: number,
     nodes = 3,
+    options: ConstructorParameters<typeof DoctorWorld>[2] = {},
     readonly nodesOutside = new Outside(),
   ) {
-    super(shards, seed, { nodes, createNode: nodesOutside.createNode });
+    super(shards, seed, { ...options, nodes, createNode: nodesOutside.createNode });
     // The meta group applies its first state.
     this.run(1_000);
   }
