@@ -65,7 +65,6 @@ export function* runTransaction(
     if (work.shouldPause) yield;
   }
   expectEnd(reader);
-  c.usedKeys.isTracking &&= isUnchanged;
   if (!isUnchanged) return putNil(out);
   if (!isRead && state.rules.hasLimits && !(yield* commandsFit(c, buffer, commandsAt, end)))
     return putError(out, KvError.prefixFull);
