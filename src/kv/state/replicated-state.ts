@@ -41,6 +41,7 @@ type Fields =
   | 'budget'
   | 'readOnly'
   | 'scripts'
+  | 'links'
   | 'transactions';
 type Ownership =
   | 'ownership'

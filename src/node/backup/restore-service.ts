@@ -26,7 +26,6 @@ import {
   encodeStagePiece,
   EXPIRY_MS_MAX,
   finishTransaction,
-  HeaderFlag,
   KvError,
   putDatabase,
   putNumber,
@@ -268,7 +267,7 @@ function encodeBatch(
   staging: ShardRequest['staging'],
 ): ByteWriter | null {
   const w = new ByteWriter(bytes.length + 64 * 1024);
-  beginTransaction(w, 0, HeaderFlag.batch);
+  beginTransaction(w, 0);
   const commandsAt = beginNestedCommands(w);
   let count = 0;
   try {
