@@ -1,62 +1,74 @@
 /**
- * The workload `backup`: `quorate backup create` runs again and again while the cluster is hurt, and some runs are killed. In the end
- * backups are restored into a cluster of another shape, whose keys chaos/verdict/check-backups.ts compares with the history.
+ * The workload `backup`: while the cluster is hurt, `quorate backup create` runs again and again, and `quorate backup archive` runs all the
+ * time. Both are killed now and then. In the end every backup and several points in time are restored into a cluster of another shape,
+ * whose keys chaos/verdict/check-backups.ts compares with the histories.
  */
+import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { Prng } from '../src/base/index.js';
-import { RespClient } from './clients/resp-client.js';
-import { nodePorts, ServerNode, untilReady, type Ports, type Sandbox } from './processes/process-cluster.js';
-import { toldValue } from './clients/values.js';
-import type { Floor } from './clients/workers.js';
+import { ReplyError, RespClient } from './clients/resp-client.js';
+import { rest, type Floor } from './clients/workers.js';
+import {
+  nodePorts,
+  ServerNode,
+  until,
+  untilReady,
+  type Ports,
+  type Sandbox,
+} from './processes/process-cluster.js';
+import { LIST_KEYS } from './verdict/check-appends.js';
+import type { BackupFindings, RestoredCut } from './verdict/check-backups.js';
+import { PURSE_KEYS } from './verdict/check-bank.js';
 
+const TARGET = 'backups';
 const PAUSE_MS = [2_000, 6_000] as const;
+/** A longer run pauses longer between backups, since it has to restore all of them. */
+const FULL_PACE_SECONDS = 120;
 const KILLED_AFTER_MS = [300, 2_500] as const;
 const KILLED_SHARE = 0.25;
-/** The last backup is restored, and so many others. */
-const OTHERS_RESTORED = 2;
+const ARCHIVER_LIFE_MS = [20_000, 90_000] as const;
+const LOOK_AGAIN_MS = 100;
+/** How many of the archive's cuts are restored: one for each so many seconds of the run, within these bounds. */
+const POINTS = { seconds: 15, min: 2, max: 20 };
+/** Of this many backups, and as many points in time, all keys are compared. Of the others, only `ATOMIC_KEYS` are. */
+const COMPARED_IN_FULL = 2;
+const ATOMIC_KEYS = /^(bank|append|transaction|twin):/;
 const PAGE_KEYS = 500;
 
-/** A backup that the command has called whole, and when the command began and ended. */
-interface MadeBackup {
+/** A cut that a command has reported. It was taken between the two times. */
+interface Cut {
   readonly id: string;
+  readonly cutMs: number;
   readonly callNs: number;
   readonly returnNs: number;
 }
 
-export interface RestoredBackup extends MadeBackup {
-  /** All keys of the restored cluster, with their values as a history has them. */
-  readonly values: ReadonlyMap<string, string>;
-}
-
-export interface BackupFindings {
-  readonly made: number;
-  /** Runs that were killed, or gave up. */
-  readonly unfinished: number;
-  readonly restored: readonly RestoredBackup[];
-}
-
 export class Backups {
-  private readonly made: MadeBackup[] = [];
+  private readonly backups: Cut[] = [];
+  private readonly points: Cut[] = [];
   private unfinished = 0;
+  private archivers = 0;
 
   constructor(
     private readonly sandbox: Sandbox,
-    private readonly floor: Pick<Floor, 'nowNs' | 'isOver'>,
+    private readonly floor: Floor,
     /** Where the cluster is now, and how to log in. */
     private readonly flags: () => readonly string[],
     private readonly prng: Prng,
-    /** No backup starts meanwhile: a killed one delays hand-overs for a minute, so a series of them would delay them forever. */
-    private readonly isHandOverWaiting: () => boolean,
+    private readonly runSeconds: number,
   ) {}
 
-  /** The last one begins when everything is healed, and has to succeed. */
+  /** When everything is healed, there must be one more backup, and one more cut in the archive. */
   async run(): Promise<void> {
+    await Promise.all([this.keepCreating(), this.keepArchiving()]);
+  }
+
+  private async keepCreating(): Promise<void> {
     const { floor, prng } = this;
     while (!floor.isOver) {
       await this.create(prng.chance(KILLED_SHARE));
-      const endMs = performance.now() + prng.between(...PAUSE_MS);
-      while (!this.floor.isOver && (performance.now() < endMs || this.isHandOverWaiting())) await sleep(100);
+      await rest(floor, prng.between(...PAUSE_MS) * Math.max(1, this.runSeconds / FULL_PACE_SECONDS));
     }
     const failure = await this.create(false);
     if (failure !== '') throw new Error(`no backup of the healed cluster: ${failure}`);
@@ -66,51 +78,130 @@ export class Backups {
   private async create(isKilled: boolean): Promise<string> {
     const { sandbox, floor, prng } = this;
     const callNs = floor.nowNs();
-    const running = sandbox.start(['backup', 'create', 'backups', '--json', ...this.flags()]);
+    const running = sandbox.start(['backup', 'create', TARGET, '--json', ...this.flags()]);
     if (isKilled) await Promise.race([running.ended, sleep(prng.between(...KILLED_AFTER_MS))]);
     const { code, out, err } = await (isKilled ? running.kill() : running.ended);
     if (code !== 0) {
       this.unfinished++;
       return `${out}${err} (${code})`;
     }
-    this.made.push({ id: (JSON.parse(out) as { id: string }).id, callNs, returnNs: floor.nowNs() });
+    const { id, cutMs } = JSON.parse(out) as Cut;
+    this.backups.push({ id, cutMs, callNs, returnNs: floor.nowNs() });
     return '';
   }
 
+  private async keepArchiving(): Promise<void> {
+    const { sandbox, floor, points } = this;
+    const prng = this.prng.stream('archive');
+    while (!floor.isOver || points.length === 0) {
+      const log = new ArchiverLog(sandbox.path(`archiver-${++this.archivers}.log`), floor.nowNs);
+      const words = ['backup', 'archive', TARGET, '--interval', '1s', '--json', ...this.flags()];
+      const running = sandbox.start(words, { logTo: log.file });
+      const collect = (): number => {
+        if (running.isEnded) throw new Error(`the archiver exited: ${log.tail()}`);
+        return points.push(...log.newCuts());
+      };
+      try {
+        const endMs = performance.now() + prng.between(...ARCHIVER_LIFE_MS);
+        for (; !floor.isOver && performance.now() < endMs; await sleep(LOOK_AGAIN_MS)) collect();
+        if (!floor.isOver) continue;
+        const count = points.length;
+        await until(() => collect() > count, 'the archiver takes a cut of the healed cluster');
+      } finally {
+        await running.kill();
+      }
+    }
+  }
+
   async restore(): Promise<BackupFindings> {
-    const { sandbox, made, unfinished } = this;
-    const others = made.slice(0, -1);
-    while (others.length > OTHERS_RESTORED) others.splice(this.prng.below(others.length), 1);
+    const { sandbox, backups, points, prng, unfinished } = this;
     const [ports] = await nodePorts(1);
     const node = new ServerNode(sandbox, 0, ports as Ports, [], ['--single', '--shards', '3'], 'restored');
     node.start();
     await untilReady(node, 'the node for restores is ready');
     const client = await RespClient.connect(node.resp);
-    const restored: RestoredBackup[] = [];
-    for (const backup of [...others, ...made.slice(-1)]) {
+    const restoreOne = async (cut: Cut, flag: string, value: string, place: number): Promise<RestoredCut> => {
+      const name = `restore ${flag} ${value}`;
       await client.call('FLUSHALL');
-      const words = ['restore', 'backups', '--backup', backup.id, '--no-users', '--no-settings'];
-      const { code, err } = await sandbox.run(...words, '--endpoint', node.grpc);
-      if (code !== 0) throw new Error(`backup ${backup.id} can't be restored: ${err}`);
-      restored.push({ ...backup, values: await readAll(client) });
-    }
+      const words = ['restore', TARGET, flag, value, '--no-users', '--no-settings', '--json'];
+      const { code, out, err } = await sandbox.run(...words, '--endpoint', node.grpc);
+      if (code !== 0) throw new Error(`${name} failed: ${out}${err}`);
+      const { cutMs } = JSON.parse(out) as Cut;
+      if (cutMs !== cut.cutMs) throw new Error(`${name} chose the cut at ${cutMs} instead of ${cut.cutMs}`);
+      const isComplete = place < COMPARED_IN_FULL;
+      const values = await readKeys(client, (key) =>
+        isComplete ? !key.startsWith('queue:') : ATOMIC_KEYS.test(key),
+      );
+      return { name, callNs: cut.callNs, returnNs: cut.returnNs, isComplete, values };
+    };
+    const lastFirst = (cuts: readonly Cut[]): Cut[] => [
+      ...cuts.slice(-1),
+      ...prng.shuffle(cuts.slice(0, -1)),
+    ];
+    const pointCount = Math.min(POINTS.max, Math.max(POINTS.min, this.runSeconds / POINTS.seconds));
+    const restored: RestoredCut[] = [];
+    for (const [i, cut] of lastFirst(backups).entries())
+      restored.push(await restoreOne(cut, '--backup', cut.id, i));
+    for (const [i, cut] of lastFirst(points).slice(0, pointCount).entries())
+      restored.push(await restoreOne(cut, '--at', new Date(cut.cutMs).toISOString(), i));
     client.close();
     await node.kill();
-    return { made: made.length, unfinished, restored };
+    return { made: backups.length, unfinished, cuts: points.length, restored };
   }
 }
 
-async function readAll(client: RespClient): Promise<Map<string, string>> {
-  const values = new Map<string, string>();
+/**
+ * Finds out when an archiver took its cuts, without trusting the nodes' clocks. It asks for a cut only after it has printed the one
+ * before. So a cut is later than the last look that didn't find the previous line, and earlier than the first look that finds its own.
+ */
+class ArchiverLog {
+  private count = 0;
+  private lastLookNs: number;
+  private earliestNs: number;
+
+  constructor(
+    readonly file: string,
+    private readonly nowNs: () => number,
+  ) {
+    this.earliestNs = this.lastLookNs = nowNs();
+  }
+
+  newCuts(): Cut[] {
+    const lookNs = this.nowNs();
+    const lines = (readFileSync(this.file, 'utf8').match(/^\{.*"cutMs".*\}$/gm) ?? []).slice(this.count);
+    const cuts = lines.map((line) => {
+      const { id, cutMs } = JSON.parse(line) as Cut;
+      const cut = { id, cutMs, callNs: this.earliestNs, returnNs: this.nowNs() };
+      this.earliestNs = this.lastLookNs;
+      return cut;
+    });
+    this.count += cuts.length;
+    this.lastLookNs = lookNs;
+    return cuts;
+  }
+
+  tail(): string {
+    return readFileSync(this.file, 'utf8').slice(-500);
+  }
+}
+
+async function readKeys(
+  client: RespClient,
+  isWanted: (key: string) => boolean,
+): Promise<RestoredCut['values']> {
+  const values = new Map<string, string | string[]>();
+  const read = async (key: string): Promise<void> => {
+    const isList = key.startsWith(LIST_KEYS) || key.startsWith(PURSE_KEYS);
+    const reply = await (isList ? client.call('LRANGE', key, 0, -1) : client.call('GET', key));
+    if (reply instanceof ReplyError) throw new Error(`the restored ${key}: ${reply.text}`);
+    if (reply !== null) values.set(key, reply as string | string[]);
+  };
   let cursor = '0';
   do {
     const reply = await client.call('SCAN', cursor, 'COUNT', PAGE_KEYS);
     if (!Array.isArray(reply) || !Array.isArray(reply[1])) throw new Error(`SCAN: ${JSON.stringify(reply)}`);
     cursor = String(reply[0]);
-    const keys = reply[1].map(String);
-    const found = await Promise.all(keys.map((key) => client.call('GET', key)));
-    for (const [i, key] of keys.entries())
-      if (found[i] !== null) values.set(key, toldValue(String(found[i])));
+    await Promise.all(reply[1].map(String).filter(isWanted).map(read));
   } while (cursor !== '0');
   return values;
 }

@@ -3,7 +3,6 @@ import type { Watch } from './watch.js';
 import type { SlotRange } from '../src/base/index.js';
 import type { ClusterResponse } from '../src/ports/index.js';
 import type { History, RecordedOperation } from './history/history-record.js';
-import type { BackupFindings } from './backups.js';
 import type { BugName } from './bugs/planted-bugs.js';
 import type { WatchFindings } from './clients/key-watcher.js';
 import type { LastReads } from './clients/last-reads.js';
@@ -12,6 +11,9 @@ import type { WorkloadName } from './clients/workloads.js';
 import type { FaultName } from './faults.js';
 import type { FeedFindings } from './feeds/feed-readers.js';
 import type { ReportedFault } from './report/reported-outages.js';
+import type { AppendFindings } from './verdict/check-appends.js';
+import type { BackupFindings } from './verdict/check-backups.js';
+import type { BankFindings } from './verdict/check-bank.js';
 import type { DiskContents } from './verdict/check-disks.js';
 import type { QueueFindings } from './verdict/check-queues.js';
 
@@ -55,6 +57,9 @@ export interface Evidence {
   readonly feeds: FeedFindings | null;
   /** Null, too, without the workload `queue`. */
   readonly queues: readonly QueueFindings[] | null;
+  /** Null, too, without the workloads of these names. */
+  readonly bank: BankFindings | null;
+  readonly appends: AppendFindings | null;
   /** The nodes' metrics after the last reads; only with a cold tier. */
   readonly metrics?: readonly string[] | null;
   /** Null, too, where none were to be made. */
@@ -63,6 +68,8 @@ export interface Evidence {
   readonly cluster: ClusterResponse | null;
   /** What nodes still believed when they should have known better, in words. */
   readonly zombies: readonly string[] | null;
+  /** What was left of transactions across shards, in words. */
+  readonly locks: readonly string[] | null;
   /** Replicas that differ, in words. */
   readonly differences: readonly string[] | null;
   readonly sockets: readonly { readonly node: number; readonly before: number; readonly after: number }[];

@@ -8,13 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { META_GROUP, type Prng, type SlotRange } from '../src/base/index.js';
 import type { Ailments } from './cluster/ailments.js';
 import type { ChaosCluster } from './cluster/cluster.js';
-import {
-  chooseHandOver,
-  followPlan,
-  HAND_OVER_FAULTS,
-  isWaitingHandOver,
-  type HandOverFault,
-} from './cluster/hand-overs.js';
+import { chooseHandOver, followPlan, HAND_OVER_FAULTS, type HandOverFault } from './cluster/hand-overs.js';
 import { losePackets } from './cluster/packet-loss.js';
 
 export const FAULTS = [
@@ -344,8 +338,6 @@ export class Nemesis {
       plan,
       ({ handOver }) => this.isHealing || phases.includes(handOver?.phase ?? ''),
     );
-    // The end of the run doesn't wait for a killed backup's hold to expire.
-    if (seen !== null && isWaitingHandOver(seen)) return void (await cluster.wish({ action: 'abort', plan }));
     const handOver = seen?.handOver;
     if (!handOver || this.isHealing) return;
     const place = await cluster.leaderOf(prng.pick([META_GROUP, handOver.source, handOver.target]));

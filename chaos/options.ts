@@ -3,7 +3,7 @@ import path from 'node:path';
 import { parseArgs } from 'node:util';
 
 import { BUGS, PLANTED_BUGS, type BugName } from './bugs/planted-bugs.js';
-import { WORKLOADS, type WorkloadName } from './clients/workloads.js';
+import { ATOMIC_WORKLOADS, WORKLOADS, type WorkloadName } from './clients/workloads.js';
 import { FAULTS, type FaultName } from './faults.js';
 import { whyNoPacketLoss } from './cluster/packet-loss.js';
 import type { ChaosOptions } from './evidence.js';
@@ -47,9 +47,9 @@ export function readCommandLine(args: readonly string[], drawSeed: () => number)
   const usual = bug === null ? { faults: possible, workloads: USUAL_WORKLOADS } : PLANTED_BUGS[bug];
   const evicts = values.evict || (bug !== null && PLANTED_BUGS[bug].evicts === true);
   if (evicts && values.tier) throw new UsageError('--tier: not with --evict, since no key would be evicted');
-  // Where one of two keys may be evicted alone, a pair proves nothing. A long list never moves to the cold tier.
+  // A long list never moves to the cold tier.
   const possibleWorkloads = WORKLOADS.filter(
-    (name) => !(evicts && name === 'transaction') && !(values.tier && name === 'queue'),
+    (name) => !(evicts && ATOMIC_WORKLOADS.includes(name)) && !(values.tier && name === 'queue'),
   );
   const usualWorkloads = usual.workloads.filter((name) => possibleWorkloads.includes(name));
   const workloads = listOf<WorkloadName>(values.workload, possibleWorkloads, 'workload', usualWorkloads);

@@ -13,6 +13,8 @@ import { History } from './history/history-record.js';
 import { until, type Sandbox } from './processes/process-cluster.js';
 import { Attempts } from './attempts.js';
 import { Backups } from './backups.js';
+import { AppendClients } from './clients/appends.js';
+import { Bank } from './clients/bank.js';
 import { readLastly } from './clients/last-reads.js';
 import { ImpatientReader } from './clients/impatient-reader.js';
 import { beginWatch, KeyWatcher } from './clients/key-watcher.js';
@@ -36,7 +38,7 @@ import { readEvictions } from './cluster/evictions.js';
 import { FeedReaders } from './feeds/feed-readers.js';
 import { Nemesis } from './faults.js';
 import { isEnded } from './report/story.js';
-import { isHandOverFault, isWaitingHandOver } from './cluster/hand-overs.js';
+import { isHandOverFault } from './cluster/hand-overs.js';
 import { rangesOf, shardsWithSlots, tagsOf } from './slot-ranges.js';
 import { serversFor } from './cluster/servers.js';
 import type { DiskContents } from './verdict/check-disks.js';
@@ -51,6 +53,8 @@ const SDK_WORKERS = 24;
 const NEAR_READERS = 2;
 /** After the healing, nobody may believe for longer what is no longer true. */
 const ZOMBIE_MS = 10_000;
+/** Twice the time in which the locks of a dead driver must be resolved. */
+const LOCKS_MS = 10_000;
 /** A merged shard answers for writes in doubt until it is retired. That is longer than any fault keeps a client away. */
 const RETIRE_AFTER_MS = 40_000;
 /** Once the clients are done, nothing is in doubt. */
@@ -67,6 +71,8 @@ const BROKEN_REST_MS_MAX = 30_000;
 /** For each look at a cluster after it was healed, and at one that could not be. */
 const LOOK_MS = 240_000;
 const HOPELESS_MS = 15_000;
+/** For restoring all backups of a run. */
+const RESTORES_MS = 1_800_000;
 
 export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise<Evidence> {
   const { note } = options;
@@ -112,6 +118,8 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   };
   const attempts = new Attempts();
   const prng = new Prng(options.seed);
+  const bank = options.workloads.includes('bank') ? new Bank(floor, prng.stream('bank')) : null;
+  await bank?.open();
   const watch = new Watch(
     { addresses: () => cluster.grpcAddresses, pids: () => cluster.pids(), nowMs },
     access.createControl(),
@@ -123,18 +131,15 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const watcher = new KeyWatcher(floor, watched, prng.stream('watcher'));
   const backupFlags = (): string[] => ['--endpoint', cluster.grpcAddresses.join(','), ...access.commandFlags];
   const backups = options.workloads.includes('backup')
-    ? new Backups(
-        sandbox,
-        floor,
-        backupFlags,
-        prng.stream('backups'),
-        () => watch.latest?.plans.some(isWaitingHandOver) === true,
-      )
+    ? new Backups(sandbox, floor, backupFlags, prng.stream('backups'), options.seconds)
     : null;
   const backingUp = backups && attempts.run('making backups', backups.run());
   const queueClients = hasQueues ? new QueueClients(floor, prng.stream('queues')) : null;
+  const appendClients = options.workloads.includes('append')
+    ? new AppendClients(floor, prng.stream('appends'))
+    : null;
   const clients = [
-    ...(queueClients === null ? [] : [queueClients.run()]),
+    ...[queueClients, bank, appendClients].flatMap((own) => (own === null ? [] : [own.run()])),
     near.run(),
     watcher.run(),
     ...workersOf(floor, prng, options).map((worker) => worker.run()),
@@ -165,9 +170,12 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   const lookMs = isHealed === null ? HOPELESS_MS : LOOK_MS;
   const look = <T>(what: string, work: Promise<T>): Promise<T | null> => attempts.run(what, work, lookMs);
   const zombies = await look('looking for zombies', cluster.zombies(ZOMBIE_MS));
+  const locks = await look('looking for locks', cluster.locks(LOCKS_MS));
   note('reading once more');
   const lastReads = await look('the last reads', readLastly(floor));
   const queues = queueClients && (await look('reading the queues', queueClients.finish()));
+  const audited = bank && (await look('auditing the bank', bank.finish()));
+  const appends = appendClients && (await look('reading the appended keys', appendClients.finish()));
   const keyWatch = await look('catching up with the watch', watcher.finish());
   const metrics =
     options.hasTier === true ? await look('reading metrics', cluster.metrics(access.httpHeaders)) : null;
@@ -187,7 +195,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
   note('stopping the nodes');
   const disks = last === null ? null : await look('reading the disks', stopAndRead(cluster, last));
   cluster.close();
-  const restored = backups && (await look('restoring backups', backups.restore()));
+  const restored = backups && (await attempts.run('restoring backups', backups.restore(), RESTORES_MS));
   const asked = new Set(floor.history.operations.map((operation) => operation.asked.key));
   const evictions = readEvictions(cluster.allDataFolders(), beganNs).filter(({ key }) => asked.has(key));
   const mishaps = [...cluster.mishaps, ...cluster.machineFailures(), ...attempts.mishaps];
@@ -198,11 +206,14 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
       near,
       keyWatch,
       queues,
+      bank: audited,
+      appends,
       metrics,
       feeds: found,
       backups: restored,
       cluster: last,
       zombies,
+      locks,
       differences,
       sockets,
       disks,

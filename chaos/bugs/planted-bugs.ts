@@ -18,6 +18,8 @@ export const BUGS = [
   'probe-unread',
   'position-ignored',
   'replies-dropped',
+  'commit-forgotten',
+  'reads-unvalidated',
 ] as const;
 export type BugName = (typeof BUGS)[number];
 
@@ -168,5 +170,26 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     faults: ['kill', 'partition', 'one-way'],
     workloads: ['queue'],
     seenBy: ['queues'],
+  },
+  'commit-forgotten': {
+    rule: 'a committed transaction is finished in all its shards, even if its driver dies',
+    edits: [
+      { file: 'gateway/transactions/resolver.js', from: 'finish(lastByte === 1)', to: 'finish(false)' },
+      {
+        file: 'gateway/transactions/resolver.js',
+        from: 'encodeFinish(w, id, true)',
+        to: 'encodeFinish(w, id, false)',
+      },
+    ],
+    faults: ['kill', 'partition'],
+    workloads: ['bank'],
+    seenBy: ['bank'],
+  },
+  'reads-unvalidated': {
+    rule: 'a read of several shards is repeated if one of its keys has changed meanwhile',
+    edits: [{ file: 'kv/transactions/parts.js', from: 'hasExpired || hasChanged ? 0 : 1', to: '1' }],
+    faults: ['slow-net'],
+    workloads: ['append'],
+    seenBy: ['serializable'],
   },
 };

@@ -34,7 +34,8 @@ const LOOK_AGAIN_MS = 500;
 const PAGE_JOBS = 1_000;
 
 const keyOf = (kind: QueueKind, list: string): string => `queue:${kind}:{${list}}`;
-const destinationOf = (key: string): string => `${key}:taken`;
+/** Both destinations are with the list `a`, so jobs from `b` move across shards. */
+const destinationOf = (key: string): string => `queue:taken:{a}:${key}`;
 /** A job is its id, a space and padding. */
 const idOf = (job: Reply | undefined): string => String(job).split(' ', 1)[0] ?? '';
 

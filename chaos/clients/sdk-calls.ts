@@ -5,7 +5,7 @@ import { toldValue } from './values.js';
 import type { Answer, Asked } from './workloads.js';
 
 /** By the SDK's promise, all else was certainly not applied. */
-const MAY_BE_APPLIED: readonly string[] = ['OUTCOME_UNKNOWN', 'INTERNAL'];
+export const MAY_BE_APPLIED: readonly string[] = ['OUTCOME_UNKNOWN', 'INTERNAL'];
 
 export async function askSdk(sdk: CacheClient, asked: Asked, options: CallOptions = {}): Promise<Answer> {
   try {

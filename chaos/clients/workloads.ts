@@ -12,8 +12,10 @@
  * | ttl | few, set where they are absent, with a time to live | values gone too early, or back from the dead |
  * | steady | some, written once and never changed, read all the time | keys that are shown as absent by a replica that is not up to date |
  * | large | three, with values up to the largest that is allowed; few requests | values that are cut off or mixed up, and how the cluster copes with them |
+ * | bank | accounts and purses in many shards, with clients of their own (bank.ts) | transactions that are seen or applied in part |
+ * | append | lists and strings in many shards, with clients of their own (appends.ts) | transactions that have no serial order |
  * | queue | lists of jobs, with clients of their own (queues.ts) | jobs that are lost, duplicated or out of order |
- * | backup | those of the others | backups that lack a write, or have a wrong value (../backups.ts) |
+ * | backup | those of the others | backups and points in time that are not one moment of the cluster (../backups.ts) |
  * | feed | those of the others | changes that are told twice, out of order, or not at all (chaos/feeds/feed-readers.ts) |
  */
 import type { Prng } from '../../src/base/index.js';
@@ -33,8 +35,11 @@ export const CLIENT_WORKLOADS = [
 ] as const;
 export type ClientWorkload = (typeof CLIENT_WORKLOADS)[number];
 
-export const WORKLOADS = [...CLIENT_WORKLOADS, 'queue', 'backup', 'feed'] as const;
+export const WORKLOADS = [...CLIENT_WORKLOADS, 'bank', 'append', 'queue', 'backup', 'feed'] as const;
 export type WorkloadName = (typeof WORKLOADS)[number];
+
+/** These check that several keys change together, which eviction would break. */
+export const ATOMIC_WORKLOADS: readonly WorkloadName[] = ['transaction', 'bank', 'append'];
 
 /** Somebody has to write, and large values alone are too few requests. */
 export function clientWorkloads(workloads: readonly WorkloadName[]): readonly ClientWorkload[] {
@@ -123,9 +128,9 @@ export function draw(workload: ClientWorkload, { prng, nowMs, unique, versionOf 
   }
 }
 
-/** The other key of a pair that is only changed together with `key`; in the same shard. */
+/** The other key of a pair that is only changed together with `key`. A hash tag keeps every other pair in one shard. */
 export function twinOf(key: string): string {
-  return `{${key}}:other`;
+  return /[02468]$/.test(key) ? `twin:{${key}}` : `twin:${key}`;
 }
 
 /** What the keys of all members begin with. */

@@ -21,6 +21,7 @@ import { ChaosNode } from './chaos-node.js';
 import { cutPower } from './durable-notes.js';
 import { Links, PROXY_HOST } from './links.js';
 import { shardsWithSlots } from '../slot-ranges.js';
+import { findLocks } from '../verdict/check-locks.js';
 import { findZombies } from '../verdict/check-zombies.js';
 
 /** At the start of a run. */
@@ -346,7 +347,16 @@ export class ChaosCluster {
   }
 
   /** Nodes that believe what is no longer true (chaos/verdict/check-zombies.ts), once that has not changed for a while. */
-  async zombies(withinMs: number): Promise<string[]> {
+  zombies(withinMs: number): Promise<string[]> {
+    return this.lastingProblems(findZombies, withinMs);
+  }
+
+  /** Locks and commit records of transactions across shards that are still there after this time. */
+  locks(withinMs: number): Promise<string[]> {
+    return this.lastingProblems(findLocks, withinMs);
+  }
+
+  private async lastingProblems(find: typeof findZombies, withinMs: number): Promise<string[]> {
     const endMs = performance.now() + withinMs;
     for (;;) {
       const cluster = await this.look();
@@ -357,7 +367,7 @@ export class ChaosCluster {
       const found =
         cluster === null || nodes.length < this.size
           ? ['not every node tells what it has']
-          : findZombies(nodes, cluster.shards);
+          : find(nodes, cluster.shards);
       if (found.length === 0 || performance.now() > endMs) return found;
       await sleep(LOOK_AGAIN_MS);
     }

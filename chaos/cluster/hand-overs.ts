@@ -14,14 +14,14 @@ export type HandOverFault = (typeof HAND_OVER_FAULTS)[number];
 /** How often the shard of a queue is chosen. Its lists are the only collections, and the only keys with blocked clients. */
 const QUEUE_CHANCE = 0.4;
 const LOOK_AGAIN_MS = 50;
-/** It may have to wait for a backup, and start over after each fault. */
+/** It may have to start over after each fault. */
 const HAND_OVER_MS_MAX = 300_000;
 
 export function isHandOverFault(kind: string): kind is HandOverFault {
   return HAND_OVER_FAULTS.some((name) => name === kind);
 }
 
-export function isWaitingHandOver(plan: PlanInfo): boolean {
+function isWaitingHandOver(plan: PlanInfo): boolean {
   return !isEnded(plan) && plan.handOver?.phase === 'waiting';
 }
 

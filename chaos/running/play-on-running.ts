@@ -218,7 +218,7 @@ class RunOnRunning {
       ),
       mishaps: attempts.mishaps,
       ...{ evictions: [], near: { writes: [], reads: [] }, feeds: null, queues: null, backups: null },
-      ...{ sockets: [], disks: null, logFiles: [] },
+      ...{ bank: null, appends: null, locks: null, sockets: [], disks: null, logFiles: [] },
     };
   }
 

@@ -1,58 +1,115 @@
 /**
- * A backup is a read of every key, which takes effect between the start and the end of its command. So each key of a restored cluster,
- * present or absent, becomes such a read in the key's history, which must stay linearizable. Keys that had a time to live are left
- * out: they may have expired before they were restored.
+ * A backup or a point in time is one atomic read of every key, which takes effect while its command takes the cut. So a restored cluster
+ * must pass an audit of the bank, and fit as one more transaction into the history of the workload `append`: an effect without its cause
+ * is a cycle there. Each other key, present or absent, becomes a read in that key's history, which must stay linearizable. Keys that had
+ * a time to live are left out: they may have expired before they were restored.
  */
 import { checkHistory } from '../history/check-history.js';
+import { checkListAppend, type ListTransaction } from '../history/check-list-append.js';
 import type { RecordedOperation } from '../history/history-record.js';
-import type { BackupFindings, RestoredBackup } from '../backups.js';
+import { toldValue } from '../clients/values.js';
 import { twinOf, workloadOf } from '../clients/workloads.js';
+import { elementsOf, type AppendFindings } from './check-appends.js';
+import { auditProblems, BRANCHES } from './check-bank.js';
 import { firstFew, type Check } from './check.js';
 
+export interface RestoredCut {
+  readonly name: string;
+  /** The cut was taken between these times. */
+  readonly callNs: number;
+  readonly returnNs: number;
+  /** Strings and lists. */
+  readonly values: ReadonlyMap<string, string | readonly string[]>;
+  /** Otherwise `values` has only the keys of the workloads `bank`, `append` and `transaction`. */
+  readonly isComplete: boolean;
+}
+
+export interface BackupFindings {
+  readonly made: number;
+  /** Runs of `backup create` that were killed, or gave up. */
+  readonly unfinished: number;
+  /** In the archive. */
+  readonly cuts: number;
+  /** Every backup, and some of the archive's cuts. */
+  readonly restored: readonly RestoredCut[];
+}
+
+/** What the clients did to the cluster that was backed up. */
+export interface Original {
+  readonly operations: readonly RecordedOperation[];
+  readonly hasBank: boolean;
+  readonly appends: Pick<AppendFindings, 'history' | 'keys'> | null;
+}
+
 export function checkBackups(
-  operations: readonly RecordedOperation[],
-  { made, unfinished, restored }: BackupFindings,
+  { operations, hasBank, appends }: Original,
+  { made, unfinished, cuts, restored }: BackupFindings,
 ): Check {
-  const keys = new Map<string, RecordedOperation[]>();
+  const histories = new Map<string, RecordedOperation[]>();
   for (const operation of operations) {
-    const list = keys.get(operation.asked.key);
+    const list = histories.get(operation.asked.key);
     if (list) list.push(operation);
-    else keys.set(operation.asked.key, [operation]);
+    else histories.set(operation.asked.key, [operation]);
   }
   const problems = restored.length === 0 ? ['no backup was restored'] : [];
-  for (const { id, values } of restored) {
-    for (const [key, value] of values) {
-      if (workloadOf(key) !== null && !keys.has(key))
-        problems.push(`backup ${id} has ${key}, which nobody wrote`);
-      const isPair = workloadOf(key) === 'transaction';
-      if (isPair && values.get(twinOf(key)) !== value)
-        problems.push(`backup ${id} has half of a transaction on ${key}`);
-    }
+  if (hasBank) problems.push(...restored.flatMap(bankProblems));
+  if (appends !== null) {
+    const anomaly = checkListAppend([
+      ...appends.history,
+      ...restored.map((cut) => readAllOf(appends.keys, cut)),
+    ]);
+    if (anomaly !== null) problems.push(`with the restored clusters as reads, ${anomaly.explanation}`);
   }
+  const pairs = [...histories.keys()].filter((key) => workloadOf(key) === 'transaction');
+  for (const { name, values } of restored) {
+    for (const key of values.keys())
+      if (workloadOf(key) !== null && !histories.has(key))
+        problems.push(`${name} has ${key}, which nobody wrote`);
+    for (const key of pairs)
+      if (values.get(key) !== values.get(twinOf(key)))
+        problems.push(`${name} has half of a transaction on ${key}`);
+  }
+  const complete = restored.filter(({ isComplete }) => isComplete);
   let compared = 0;
-  for (const [key, history] of keys) {
+  for (const [key, history] of histories) {
     if (history.some(({ asked }) => asked.ttlMs > 0)) continue;
     compared++;
     const failure = checkHistory({
-      operations: [...history, ...restored.map((backup, i) => readOf(key, backup, i))],
+      operations: [...history, ...complete.map((cut, i) => readOf(key, cut, i))],
     });
     if (failure !== null) problems.push(`key ${key} as it was restored: ${failure.what}\n${failure.lines}`);
   }
   return {
     name: 'backups',
     holds:
-      `${made} backups were made and ${unfinished} were not finished; in the ${restored.length} that were restored, ` +
-      `each of ${compared} keys is as it was at some moment of the backup`,
+      `all ${made} backups (${unfinished} more were not finished) and ${restored.length - made} of the archive's ${cuts} cuts were restored, ` +
+      `and each is one moment; in ${complete.length} of them, ${compared} more keys fit their histories`,
     problems: firstFew(problems),
   };
 }
 
+function bankProblems({ name, values }: RestoredCut): string[] {
+  return BRANCHES.flatMap(({ accounts, purses }) =>
+    auditProblems({
+      name: `${name} (${accounts[0]} and others)`,
+      balances: accounts.map((key) => (values.has(key) ? Number(values.get(key)) : null)),
+      coins: purses.flatMap((key) => values.get(key) ?? []),
+    }),
+  );
+}
+
+function readAllOf(
+  keys: readonly string[],
+  { name, callNs, returnNs, values }: RestoredCut,
+): ListTransaction {
+  const steps = keys.map(
+    (key) => ({ op: 'read', key, elements: elementsOf(values.get(key) ?? null) }) as const,
+  );
+  return { steps, status: 'ok', callNs, returnNs, label: name };
+}
+
 /** Clients of the history have positive numbers. */
-function readOf(
-  key: string,
-  { callNs, returnNs, values }: RestoredBackup,
-  number: number,
-): RecordedOperation {
+function readOf(key: string, { callNs, returnNs, values }: RestoredCut, number: number): RecordedOperation {
   const client = -1 - number;
   return {
     asked: {
@@ -68,7 +125,7 @@ function readOf(
       order: 'none',
     },
     status: 'ok',
-    output: values.get(key) ?? null,
+    output: values.has(key) ? toldValue(String(values.get(key))) : null,
     version: undefined,
     returnNs,
   };

@@ -17,6 +17,8 @@ const LARGE_SHARE_MIN = 0.05;
 const NEAR_HITS_MIN = 10;
 const WATCH_EVENTS_MIN = 1;
 const DELIVERIES_MIN = 1;
+/** Of each kind of request in the workloads `bank` and `append`. */
+const TRANSACTIONS_MIN = 1 / 30;
 
 export interface WatchedCounts {
   /** Those that relied on the watch; null: the run has no near caches. */
@@ -25,17 +27,24 @@ export interface WatchedCounts {
   readonly events: number;
   /** Jobs that were delivered, for each kind of queue. */
   readonly deliveries?: readonly number[];
+  /** Acknowledged requests of the workloads `bank` and `append`, by kind. */
+  readonly transactions?: readonly (readonly [string, number])[];
 }
 
 export function watchedCounts({
   near,
   keyWatch,
   queues,
-}: Pick<Evidence, 'near' | 'keyWatch' | 'queues'>): WatchedCounts {
+  bank,
+  appends,
+}: Pick<Evidence, 'near' | 'keyWatch' | 'queues' | 'bank' | 'appends'>): WatchedCounts {
   return {
     nearHits: near.reads.filter(({ reliesOnWatch }) => reliesOnWatch).length,
     events: keyWatch?.events.filter(({ key }) => key !== null).length ?? 0,
     deliveries: queues?.map(({ delivered }) => delivered.length) ?? [],
+    transactions: Object.entries({ bank, append: appends }).flatMap(([workload, found]) =>
+      [...(found?.acknowledged ?? [])].map(([way, count]) => [`${workload}: ${way}`, count] as const),
+    ),
   };
 }
 
@@ -58,7 +67,7 @@ export function checkEnough(
   operations: readonly RecordedOperation[],
   workloads: readonly ClientWorkload[],
   durationMs: number,
-  { nearHits, events, deliveries = [] }: WatchedCounts,
+  { nearHits, events, deliveries = [], transactions = [] }: WatchedCounts,
 ): Check {
   const rates = ratesOf(operations, workloads, durationMs);
   const perSecond = Math.floor([...rates.values()].reduce((sum, rate) => sum + rate, 0));
@@ -70,6 +79,9 @@ export function checkEnough(
   if (events < (WATCH_EVENTS_MIN * durationMs) / 1000) problems.push(`the watch told only ${events} changes`);
   if (Math.min(...deliveries) < (DELIVERIES_MIN * durationMs) / 1000)
     problems.push(`one kind of queue delivered only ${Math.min(...deliveries)} jobs`);
+  for (const [kind, count] of transactions)
+    if (count < (TRANSACTIONS_MIN * durationMs) / 1000)
+      problems.push(`only ${count} requests of "${kind}" were acknowledged`);
   if (perSecond < PER_SECOND_MIN)
     problems.unshift(
       `only ${perSecond} operations a second were acknowledged: below ${PER_SECOND_MIN} a run proves nothing`,

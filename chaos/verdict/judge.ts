@@ -9,12 +9,15 @@ import { isHandOverFault } from '../cluster/hand-overs.js';
 import { memoryMaxBytes } from '../cluster/servers.js';
 import { firstFew, type Check } from './check.js';
 import { clientWorkloads } from '../clients/workloads.js';
+import { checkAppends } from './check-appends.js';
 import { checkBackups } from './check-backups.js';
+import { checkBank } from './check-bank.js';
 import { checkDisks } from './check-disks.js';
 import { checkEnough, watchedCounts } from './check-enough.js';
 import { checkFeeds } from './check-feeds.js';
 import { checkHandOvers } from './check-hand-overs.js';
 import { checkKeys } from './check-keys.js';
+import { checkLocks } from './check-locks.js';
 import { checkNear } from './check-near.js';
 import { checkQueues } from './check-queues.js';
 import { checkHandles, checkMemory } from './check-resources.js';
@@ -33,11 +36,18 @@ export function judge(run: Evidence): Check[] {
   if (run.keyWatch !== null) checks.push(checkWatchOf(run.keyWatch, run));
   if (lastReads !== null && options.workloads.includes('set'))
     checks.push(checkSets(lastReads.added, lastReads.found, evictedKeys(run)));
+  if (run.locks !== null) checks.push(checkLocks(run.locks));
+  if (run.bank !== null) checks.push(checkBank(run.bank));
+  if (run.appends !== null) checks.push(checkAppends(run.appends));
   if (run.queues !== null) checks.push(checkQueues(run.queues));
   if (options.evicts) checks.push(checkEvictions(run));
   if (run.metrics) checks.push(checkTier(run.metrics));
   if (feeds !== null) checks.push(checkFeeds(feeds));
-  if (run.backups !== null) checks.push(checkBackups(withEvictions(run).operations, run.backups));
+  if (run.backups !== null) {
+    const { operations } = withEvictions(run);
+    const hasBank = options.workloads.includes('bank');
+    checks.push(checkBackups({ operations, hasBank, appends: run.appends }, run.backups));
+  }
   if (zombies !== null) checks.push(checkZombies(zombies));
   if (differences !== null) checks.push(checkReplicas(differences));
   if (cluster !== null) checks.push(checkPlans(cluster.plans));
@@ -54,6 +64,8 @@ export function judge(run: Evidence): Check[] {
 export const UNCHECKED_FROM_OUTSIDE: readonly string[] = [
   "disks, memory, handles: they need the nodes' folders and processes",
   "near: tags of near caches are kept outside the run's key prefix",
+  "bank, serializable: their keys are outside the run's key prefix",
+  'locks: other clients may have transactions in progress',
   'queues, backups, tier, evictions, feeds: they need a cluster that is set up for them',
 ];
 

@@ -22,7 +22,8 @@ With --running, --endpoint or --context it uses a running cluster, which an admi
 There it writes only keys that begin with quorate-chaos:, and deletes them in the end. Its faults are transfer,
 checkpoint, disconnect, migrate, membership (a drain) and split (with a merge back). Ctrl-C undoes what was begun.
 
-The workloads are register, counter, transaction, cas, set, ttl, steady and large; in a cluster of its own also queue and backup.
+The workloads are register, counter, transaction, cas, set, ttl, steady and large; in a cluster of its own also
+bank, append, queue and backup.
 Exit codes: 0 every check held; 1 one did not; 3 the cluster is not marked; ${INTERRUPTED} interrupted.`;
 
 export function define(chaos: Command, { cluster }: CommandSetup): void {

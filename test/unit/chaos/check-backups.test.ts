@@ -1,8 +1,10 @@
-/** The check of restored backups passes what a key held during a backup, and nothing else. */
+/** The check of restored backups passes one moment of the cluster during a backup, and nothing else. */
 import { expect, test } from 'vitest';
 
 import { twinOf } from '../../../chaos/clients/workloads.js';
-import { checkBackups } from '../../../chaos/verdict/check-backups.js';
+import { checkBackups, type Original } from '../../../chaos/verdict/check-backups.js';
+import { BRANCHES, COINS, OPENING_BALANCE } from '../../../chaos/verdict/check-bank.js';
+import type { ListTransaction } from '../../../chaos/history/check-list-append.js';
 import type { RecordedOperation } from '../../../chaos/history/history-record.js';
 
 const KEY = 'register:0:0';
@@ -23,6 +25,21 @@ function put(key: string, value: string, callNs: number): RecordedOperation {
 }
 
 /** The backup runs from 25 to 35. */
+function check(original: Partial<Original>, values: Record<string, string | string[]>): string {
+  const cut = {
+    name: 'b',
+    callNs: 25,
+    returnNs: 35,
+    isComplete: true,
+    values: new Map(Object.entries(values)),
+  };
+  const findings = { made: 1, unfinished: 0, cuts: 0, restored: [cut] };
+  return checkBackups(
+    { operations: [], hasBank: false, appends: null, ...original },
+    findings,
+  ).problems.join();
+}
+
 function problemsOf(values: Record<string, string>, more: readonly RecordedOperation[] = []): string {
   const history = [
     put(KEY, 'old', 10),
@@ -31,8 +48,7 @@ function problemsOf(values: Record<string, string>, more: readonly RecordedOpera
     put(KEY, 'after', 40),
     ...more,
   ];
-  const restored = [{ id: 'b', callNs: 25, returnNs: 35, values: new Map(Object.entries(values)) }];
-  return checkBackups(history, { made: 1, unfinished: 0, restored }).problems.join();
+  return check({ operations: history }, values);
 }
 
 test('a value from the time of the backup passes; an older one, a later one and none do not', () => {
@@ -44,4 +60,27 @@ test('an invented key and half of a transaction are found', () => {
   expect(problemsOf({ [KEY]: 'before', 'set:9': '1' })).toContain('which nobody wrote');
   const pair = [put('transaction:0:0', '1', 30), put(twinOf('transaction:0:0'), '1', 30)];
   expect(problemsOf({ [KEY]: 'before', 'transaction:0:0': '1' }, pair)).toContain('half of a transaction');
+});
+
+test('a restored bank must have its total and its coins', () => {
+  const accounts = Object.fromEntries(
+    BRANCHES.flatMap((branch) => branch.accounts).map((key) => [key, String(OPENING_BALANCE)]),
+  );
+  const bank = { ...accounts, ...Object.fromEntries(BRANCHES.map(({ purses }) => [purses[0]!, COINS])) };
+  expect(check({ hasBank: true }, bank)).toBe('');
+  expect(check({ hasBank: true }, { ...bank, 'bank:account:1:1': '999' })).toContain('total of 4999');
+  expect(check({ hasBank: true }, accounts)).toContain('coins');
+});
+
+test('an effect without its cause is found, although both happened during the backup', () => {
+  const append = (key: string, callNs: number): ListTransaction => ({
+    steps: [{ op: 'append', key, element: '1' }],
+    status: 'ok',
+    callNs,
+    returnNs: callNs + 1,
+  });
+  const appends = { history: [append('cause', 27), append('effect', 30)], keys: ['cause', 'effect'] };
+  for (const values of [{}, { cause: ['1'] }, { cause: ['1'], effect: '1 ' }])
+    expect(check({ appends }, values)).toBe('');
+  expect(check({ appends }, { effect: '1 ' })).toContain('cycle');
 });

@@ -18,6 +18,8 @@ test('without options everything that there is, with a seed that was drawn', () 
     'ttl',
     'steady',
     'large',
+    'bank',
+    'append',
     'queue',
     'backup',
   ]);

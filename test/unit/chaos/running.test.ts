@@ -11,7 +11,7 @@ import { asScript } from '../../../chaos/clients/scripted-requests.js';
 
 const keys = new OwnKeys('run:');
 
-test.each(['set:1.2', 'pulse:{7}:3', twinOf('transaction:0:1')])(
+test.each(['set:1.2', 'pulse:{7}:3', twinOf('transaction:0:1'), twinOf('transaction:0:2')])(
   '%s is stored below the prefix, in its slot',
   (key) => {
     expect(keys.stored(key)).toMatch(/^run:/);

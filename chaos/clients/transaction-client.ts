@@ -1,0 +1,155 @@
+/** The ways to run something atomically across shards, through Redis' protocol and the SDK. The workloads `bank` and `append` share them. */
+import { QuorateError, type Prng } from '../../src/base/index.js';
+import { until } from '../processes/process-cluster.js';
+import { ReplyError, type Reply } from './resp-client.js';
+import { MAY_BE_APPLIED } from './sdk-calls.js';
+import { AFTER_FAILURE_MS, REFUSALS, rest, type Floor, type RespConnection } from './workers.js';
+
+export type Words = readonly [command: string, ...args: (string | number)[]];
+
+/** `fail`: certainly not applied. A conflict is a failure that needs no pause. */
+export type Outcome<T> =
+  | { readonly status: 'ok'; readonly value: T }
+  | { readonly status: 'fail' | 'unknown'; readonly isConflict?: true };
+
+/** Turns the values that a transaction has read into the keys and values to write. */
+export type Change = (values: readonly (string | null)[]) => readonly (readonly [string, string])[];
+
+/** Many, since each waits while one of its shards is down. */
+const CLIENTS = 16;
+const PAUSE_MS_MAX = 300;
+/** A pipeline's requests may each wait for a lock. */
+const REPLY_MS_MAX = 20_000;
+/** A client moves to another node now and then, so that every node drives transactions. */
+const RECONNECT_CHANCE = 0.01;
+
+/** Runs a workload's clients until the run is over. `step` returns the outcome of its last request. */
+export async function runTransactionClients(
+  floor: Floor,
+  prng: Prng,
+  step: (client: TransactionClient, prng: Prng) => Promise<Outcome<unknown>>,
+): Promise<void> {
+  const loop = async (own: Prng): Promise<void> => {
+    const client = new TransactionClient(floor, own);
+    try {
+      while (!floor.isOver) {
+        const outcome = await step(client, own);
+        if (own.chance(RECONNECT_CHANCE)) client.close();
+        const isHealthy = outcome.status === 'ok' || outcome.isConflict === true;
+        await rest(floor, isHealthy ? own.below(PAUSE_MS_MAX) : AFTER_FAILURE_MS);
+      }
+    } finally {
+      client.close();
+    }
+  };
+  await Promise.all(Array.from({ length: CLIENTS }, (_, i) => loop(prng.stream(`client ${i}`))));
+}
+
+/** Requests that are started together form a pipeline. A reply that no fault explains is thrown. */
+export class TransactionClient {
+  private connection: Promise<RespConnection | null> | null = null;
+
+  constructor(
+    private readonly floor: Floor,
+    private readonly prng: Prng,
+  ) {}
+
+  /** An error that matches `conflict` is expected. */
+  command(words: Words, conflict?: RegExp): Promise<Outcome<Reply>> {
+    return this.send([words], conflict);
+  }
+
+  async multi(commands: readonly Words[]): Promise<Outcome<Reply[]>> {
+    const outcome = await this.send([['MULTI'], ...commands, ['EXEC']]);
+    if (outcome.status !== 'ok') return outcome;
+    const { value } = outcome;
+    if (value === null) return { status: 'fail', isConflict: true };
+    if (!Array.isArray(value) || value.some((reply) => reply instanceof ReplyError))
+      throw new Error(`EXEC of ${commands.join('; ')}: ${JSON.stringify(value)}`);
+    return { status: 'ok', value };
+  }
+
+  /** WATCH, MGET, and an MSET in MULTI. Returns what was read. It can't be part of a pipeline. */
+  async watched(keys: readonly string[], change: Change): Promise<Outcome<(string | null)[]>> {
+    const watch = await this.command(['WATCH', ...keys]);
+    const read = watch.status === 'ok' ? await this.command(['MGET', ...keys]) : watch;
+    if (read.status !== 'ok') {
+      this.close();
+      return { status: 'fail' };
+    }
+    const value = read.value as (string | null)[];
+    const written = await this.multi([['MSET', ...change(value).flat()]]);
+    return written.status === 'ok' ? { status: 'ok', value } : written;
+  }
+
+  sdkCommand([command, ...args]: Words): Promise<Outcome<Reply>> {
+    return outcomeOf(this.floor.sdk.call<Reply>(command, ...args));
+  }
+
+  /** Returns what its last attempt read. */
+  sdkTransaction(keys: readonly string[], change: Change): Promise<Outcome<(string | null)[]>> {
+    return outcomeOf(
+      this.floor.sdk.transaction(async (transaction) => {
+        const values = await Promise.all(keys.map((key) => transaction.get(key, { as: 'string' })));
+        for (const [key, value] of change(values)) transaction.set(key, value);
+        return values;
+      }),
+    );
+  }
+
+  close(): void {
+    void this.connection?.then((connection) => connection?.close());
+    this.connection = null;
+  }
+
+  /** The outcome is the last command's. */
+  private async send(commands: readonly Words[], conflict?: RegExp): Promise<Outcome<Reply>> {
+    const { floor, prng } = this;
+    this.connection ??= floor.connectResp(prng.pick(floor.addresses())).catch(() => null);
+    const connection = await this.connection;
+    if (connection === null) {
+      this.close();
+      return { status: 'fail' };
+    }
+    const timer = setTimeout(() => connection.close(), REPLY_MS_MAX);
+    const replies = await Promise.all(commands.map((words) => connection.call(...words))).catch(() => null);
+    clearTimeout(timer);
+    if (replies === null) {
+      this.close();
+      return { status: 'unknown' };
+    }
+    const reply = replies.at(-1) ?? null;
+    if (!(reply instanceof ReplyError)) return { status: 'ok', value: reply };
+    if (conflict?.test(reply.text) === true) return { status: 'fail', isConflict: true };
+    if (REFUSALS.test(reply.text)) return { status: 'fail' };
+    if (reply.text.startsWith('OUTCOMEUNKNOWN')) return { status: 'unknown' };
+    throw new Error(`${commands.map(([name]) => name).join(', ')}: ${reply.text}`);
+  }
+}
+
+async function outcomeOf<T>(call: Promise<T>): Promise<Outcome<T>> {
+  try {
+    return { status: 'ok', value: await call };
+  } catch (error) {
+    if (!QuorateError.is(error)) throw error;
+    return { status: MAY_BE_APPLIED.includes(error.code) ? 'unknown' : 'fail' };
+  }
+}
+
+/** Tries until the request is acknowledged, on a cluster without faults. It must be safe to repeat. */
+export async function insist<T>(
+  floor: Floor,
+  prng: Prng,
+  what: string,
+  request: (client: TransactionClient) => Promise<Outcome<T>>,
+): Promise<T> {
+  const client = new TransactionClient(floor, prng);
+  const values: T[] = [];
+  const isDone = async (): Promise<boolean> => {
+    const outcome = await request(client);
+    if (outcome.status === 'ok') values.push(outcome.value);
+    return values.length > 0;
+  };
+  await until(isDone, what).finally(() => client.close());
+  return values[0] as T;
+}

@@ -1,0 +1,34 @@
+/** The workload `append`: its transactions must have a serial order that agrees with real time. */
+import { checkListAppend, type ListTransaction } from '../history/check-list-append.js';
+import type { Check } from './check.js';
+
+export const LIST_KEYS = 'append:list:';
+/** Strings in which a space follows each element. */
+export const TEXT_KEYS = 'append:text:';
+
+export interface AppendFindings {
+  readonly history: readonly ListTransaction[];
+  /** All keys that the transactions could use. */
+  readonly keys: readonly string[];
+  /** How many transactions of each kind succeeded. */
+  readonly acknowledged: ReadonlyMap<string, number>;
+}
+
+export function isTextKey(key: string): boolean {
+  return key.startsWith(TEXT_KEYS);
+}
+
+/** The elements in the reply to GET or LRANGE. */
+export function elementsOf(value: string | readonly string[] | null): readonly string[] {
+  return typeof value === 'string' ? value.trimEnd().split(' ') : (value ?? []);
+}
+
+export function checkAppends({ history }: Pick<AppendFindings, 'history'>): Check {
+  const count = (wanted: string): number => history.filter(({ status }) => status === wanted).length;
+  const anomaly = checkListAppend(history);
+  return {
+    name: 'serializable',
+    holds: `${count('ok')} acknowledged transactions, ${count('fail')} that failed and ${count('unknown')} of unknown outcome have a serial order that agrees with real time`,
+    problems: anomaly === null ? [] : [anomaly.explanation],
+  };
+}

@@ -1,0 +1,54 @@
+/** The workload `bank`: money and coins only move, so every audit finds the opening total, and each coin once. */
+import { firstFew, type Check } from './check.js';
+
+const ACCOUNTS = 5;
+export const OPENING_BALANCE = 1_000;
+const TOTAL = ACCOUNTS * OPENING_BALANCE;
+export const COINS = ['a', 'b', 'c'];
+/** Lists. There are so few coins that purses are often empty, and RENAMENX can move a whole one. */
+export const PURSE_KEYS = 'bank:purse:';
+
+export interface Branch {
+  readonly accounts: readonly string[];
+  readonly purses: readonly string[];
+}
+
+/** Nothing moves between branches. So while a shard is down, the branches without keys there keep working. */
+export const BRANCHES: readonly Branch[] = Array.from({ length: 6 }, (_, branch) => ({
+  accounts: Array.from({ length: ACCOUNTS }, (__, i) => `bank:account:${branch}:${i}`),
+  purses: COINS.map((__, i) => `${PURSE_KEYS}${branch}:${i}`),
+}));
+
+/** One atomic read of a branch. */
+export interface Audit {
+  readonly name: string;
+  /** Null for an account that is missing. */
+  readonly balances: readonly (number | null)[];
+  /** The coins of all purses; null if they were not read. */
+  readonly coins: readonly string[] | null;
+}
+
+export interface BankFindings {
+  readonly audits: readonly Audit[];
+  /** How many requests of each kind succeeded. */
+  readonly acknowledged: ReadonlyMap<string, number>;
+}
+
+export function auditProblems({ name, balances, coins }: Audit): string[] {
+  const problems: string[] = [];
+  const total = balances.reduce<number>((sum, balance) => sum + (balance ?? NaN), 0);
+  if (total !== TOTAL)
+    problems.push(`${name} found a total of ${total} instead of ${TOTAL}: ${balances.map(String).join(' ')}`);
+  if (coins !== null && [...coins].sort().join() !== COINS.join())
+    problems.push(`${name} found the coins [${coins.join(' ')}] instead of one each of [${COINS.join(' ')}]`);
+  return problems;
+}
+
+export function checkBank({ audits, acknowledged }: BankFindings): Check {
+  const requests = [...acknowledged.values()].reduce((sum, count) => sum + count, 0);
+  return {
+    name: 'bank',
+    holds: `${requests} requests were acknowledged, and all ${audits.length} audits found the opening total and each coin once`,
+    problems: firstFew(audits.flatMap(auditProblems)),
+  };
+}
