@@ -50,6 +50,11 @@ export const SUITES: readonly { name: string; summary: string; load(): Promise<S
     load: () => import('./suites/scripts.js'),
   },
   {
+    name: 'transactions',
+    summary: "transactions, MSET and MGET across shards, and the pause of writes for a backup's cut",
+    load: () => import('./suites/transactions.js'),
+  },
+  {
     name: 'types',
     summary: 'lists, hashes, sets, sorted sets and streams: rates, memory, and removing millions of elements',
     load: () => import('./suites/types.js'),
@@ -89,7 +94,7 @@ export const SUITES: readonly { name: string; summary: string; load(): Promise<S
 export function overview(): string {
   return `npm run bench -- [SUITE] [options]
 
-${SUITES.map(({ name, summary }) => `  ${name.padEnd(11)}${summary}`).join('\n')}
+${SUITES.map(({ name, summary }) => `  ${name.padEnd(14)}${summary}`).join('\n')}
 
 The default suite is ${DEFAULT_SUITE}. Run benchmarks on a quiet machine; docs/benchmarks.md explains the method.
 

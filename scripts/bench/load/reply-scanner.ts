@@ -1,6 +1,6 @@
 /**
  * Counts RESP replies in a stream of bytes without building them: a load generator wants to know that a reply came and
- * whether it was an error, and nothing else. Takes the flat replies of SET and GET (+, -, :, $), in any split.
+ * whether it was an error, and nothing else. Takes the replies of RESP2 in any split. An array counts as one reply.
  */
 
 const CR = 13;
@@ -9,10 +9,11 @@ const PLUS = 43;
 const MINUS = 45;
 const COLON = 58;
 const DOLLAR = 36;
+const STAR = 42;
 const ZERO = 48;
 
 export interface ReplyHandler {
-  /** `error` holds the text of an error reply, which may be cut; null for every other reply. */
+  /** `error` holds the text of an error reply, or of the first error in an array, and may be cut; null for every other reply. */
   (error: string | null): void;
 }
 
@@ -23,6 +24,9 @@ export class ReplyScanner {
   private kind = 0;
   /** Bytes of a bulk string and its line end that are still to be skipped. */
   private toSkip = 0;
+  /** Values that are missing from the reply; an array's header adds its elements. */
+  private missing = 1;
+  private error: string | null = null;
   private length = 0;
   private isNegative = false;
   private text = '';
@@ -37,7 +41,7 @@ export class ReplyScanner {
         const skipped = Math.min(this.toSkip, bytes.length - at);
         this.toSkip -= skipped;
         at += skipped;
-        if (this.toSkip === 0) this.onReply(null);
+        if (this.toSkip === 0) this.endValue();
         continue;
       }
       this.take(bytes[at++] as number);
@@ -46,7 +50,7 @@ export class ReplyScanner {
 
   private take(byte: number): void {
     if (this.kind === 0) {
-      if (byte !== PLUS && byte !== MINUS && byte !== COLON && byte !== DOLLAR) {
+      if (byte !== PLUS && byte !== MINUS && byte !== COLON && byte !== DOLLAR && byte !== STAR) {
         throw new Error(`a reply begins with byte ${byte}`);
       }
       this.kind = byte;
@@ -61,7 +65,7 @@ export class ReplyScanner {
     }
     this.isAfterCr = byte === CR;
     if (this.isAfterCr) return;
-    if (this.kind === DOLLAR) {
+    if (this.kind === DOLLAR || this.kind === STAR) {
       if (byte === MINUS) this.isNegative = true;
       else this.length = this.length * 10 + (byte - ZERO);
     } else if (this.kind === MINUS && this.text.length < ERROR_CHARS_MAX) {
@@ -73,7 +77,17 @@ export class ReplyScanner {
     const { kind } = this;
     this.kind = 0;
     this.isAfterCr = false;
+    if (kind === MINUS) this.error ??= this.text;
+    if (kind === STAR && !this.isNegative) this.missing += this.length;
     if (kind === DOLLAR && !this.isNegative) this.toSkip = this.length + 2;
-    else this.onReply(kind === MINUS ? this.text : null);
+    else this.endValue();
+  }
+
+  private endValue(): void {
+    if (--this.missing > 0) return;
+    const { error } = this;
+    this.missing = 1;
+    this.error = null;
+    this.onReply(error);
   }
 }

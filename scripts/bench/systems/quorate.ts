@@ -20,6 +20,9 @@ export interface RunningQuorate extends RunningSystem {
   killAndRestart(node: number, timeoutMs: number): Promise<number>;
 }
 
+/** More flags for all nodes, or for the node with this index. */
+type MoreFlags = readonly string[] | ((node: number) => readonly string[]);
+
 const START_MS_MAX = 60_000;
 /** After the nodes are ready leaders still move to where they should be. */
 const BALANCE_MS_MAX = 15_000;
@@ -37,10 +40,10 @@ export async function startCluster(
   context: BenchContext,
   folder: string,
   shards = 16,
-  more: readonly string[] = [],
+  more: MoreFlags = [],
 ): Promise<RunningQuorate> {
   const nodes = await startNodes(context, folder, 3, (i, grpc) => [
-    ...more,
+    ...(typeof more === 'function' ? more(i) : more),
     '--join',
     grpc
       .filter((_, other) => other !== i)
@@ -66,7 +69,7 @@ export function withCluster<T>(
   context: BenchContext,
   use: (cluster: RunningQuorate) => Promise<T>,
   shards = 16,
-  more: readonly string[] = [],
+  more: MoreFlags = [],
 ): Promise<T> {
   return inFolder(context, async (folder) => {
     const cluster = await startCluster(context, folder, shards, more);

@@ -6,8 +6,17 @@ import { Dice, keyName } from '../../../scripts/bench/load/random.js';
 import { ReplyScanner } from '../../../scripts/bench/load/reply-scanner.js';
 import { parseReply, slotOwners } from '../../../scripts/bench/load/resp-values.js';
 
-const REPLIES = ['+OK\r\n', '$-1\r\n', '$0\r\n\r\n', '$5\r\na\r\nb-\r\n', ':12\r\n', '-ERR no\r\n'];
-const EXPECTED = [null, null, null, null, null, 'ERR no'];
+const ARRAYS = ['*-1\r\n', '*0\r\n', '*3\r\n*1\r\n$1\r\na\r\n-ERR in\r\n:1\r\n'];
+const REPLIES = [
+  ...ARRAYS,
+  '+OK\r\n',
+  '$-1\r\n',
+  '$0\r\n\r\n',
+  '$5\r\na\r\nb-\r\n',
+  ':12\r\n',
+  '-ERR no\r\n',
+];
+const EXPECTED = [null, null, 'ERR in', null, null, null, null, null, 'ERR no'];
 
 function scan(parts: readonly Uint8Array[]): (string | null)[] {
   const seen: (string | null)[] = [];

@@ -1,0 +1,208 @@
+/** `npm run bench -- transactions`: what atomicity across shards costs, and how long a backup's cut pauses writes. */
+import { parseArgs } from 'node:util';
+
+import { freePorts } from '../../../chaos/processes/own-ports.js';
+import { slotOf } from '../../../chaos/slot-ranges.js';
+import { SLOT_COUNT } from '../../../src/base/index.js';
+import { table } from '../../docs/table.js';
+import { numberOption, say, UsageError, type BenchContext } from '../bench-context.js';
+import { measureCuts } from '../load/measure-cuts.js';
+import type { LoadResult } from '../load/meter.js';
+import { runMultiKeyLoad, type Request } from '../load/multi-key-load.js';
+import { keyName, type Dice } from '../load/random.js';
+import { rotate } from '../results/rows.js';
+import { median } from '../results/statistics.js';
+import { withCluster, type RunningQuorate } from '../systems/quorate.js';
+
+export const HELP = `npm run bench -- transactions [options]
+
+Measures on three nodes, with 64 plain Redis clients at one of them, without and with pipelines of 16:
+  multi  MULTI with two INCRBY in two shards, against the same in one shard (goal: at least 0.25 times the rate)
+  hot    the same, but all clients use the same two keys
+  mset   MSET of 10 random keys, against a listener with transactions=fast
+  mget   the same for MGET
+And with one client that writes at a fixed rate:
+  cut    how long the cuts of a continuous archive pause writes (goal: at most 50 ms)
+
+  --only PARTS   some of these, separated by commas (default: all)
+  --shards N     a power of two (default 16)
+  --rounds N     rounds that count, after one that warms the nodes up (default 5)
+  --seconds N    how long each load is measured in a round (default 2)
+  --cuts N       how many cuts are measured, one each second (default 30)
+
+Exit codes: 0 no request failed; 1 otherwise; 2 usage. A missed goal is printed, and doesn't change the exit code.`;
+
+const PARTS = ['multi', 'hot', 'mset', 'mget', 'cut'] as const;
+type Part = (typeof PARTS)[number];
+
+const RATE_RATIO_GOAL = 0.25;
+const CLIENTS = 64;
+const PIPELINES = [1, 16];
+const KEYS = 100_000;
+const KEYS_PER_COMMAND = 10;
+const VALUE = 'x'.repeat(128);
+const WARM_SECONDS = 0.3;
+
+type Options = ReturnType<typeof readOptions>;
+
+/** One side of a comparison. */
+interface Side {
+  readonly address: string;
+  readonly draw: (dice: Dice) => Request;
+}
+
+interface Comparison {
+  readonly part: Part;
+  readonly title: string;
+  readonly atomic: Side;
+  readonly baseline: Side;
+}
+
+function readOptions(args: string[]) {
+  const { values } = parseArgs({
+    args,
+    options: {
+      only: { type: 'string', default: PARTS.join(',') },
+      shards: { type: 'string', default: '16' },
+      rounds: { type: 'string', default: '5' },
+      seconds: { type: 'string', default: '2' },
+      cuts: { type: 'string', default: '30' },
+    },
+  });
+  const parts = values.only.split(',');
+  const unknown = parts.find((part) => !PARTS.some((known) => known === part));
+  if (unknown !== undefined) throw new UsageError(`--only: "${unknown}" is none of ${PARTS.join(', ')}`);
+  const shards = numberOption('shards', values.shards, 2, 256);
+  if (!Number.isInteger(Math.log2(shards))) throw new UsageError('--shards: expected a power of two');
+  return {
+    parts,
+    shards,
+    rounds: numberOption('rounds', values.rounds, 1, 100),
+    seconds: numberOption('seconds', values.seconds, 0.1, 600),
+    cuts: numberOption('cuts', values.cuts, 1, 3_600),
+  };
+}
+
+export async function run(context: BenchContext, args: string[]): Promise<number> {
+  const options = readOptions(args);
+  const fastPorts = await freePorts(3);
+  const measure = async (cluster: RunningQuorate): Promise<number> => {
+    const all = comparisonsOf(`127.0.0.1:${cluster.forwardPorts[0]}`, `127.0.0.1:${fastPorts[0]}`, options);
+    const chosen = all.filter(({ part }) => options.parts.includes(part));
+    const errors = [
+      ...(options.parts.includes('cut') ? await measureCuts(context, cluster, options.cuts) : []),
+      ...(chosen.length > 0 ? await compare(cluster, chosen, options) : []),
+    ];
+    for (const error of new Set(errors)) say(`FAILED: ${error}`);
+    return errors.length === 0 ? 0 : 1;
+  };
+  return withCluster(context, measure, options.shards, (node) => [
+    '--resp',
+    `127.0.0.1:${fastPorts[node]},transactions=fast`,
+  ]);
+}
+
+function comparisonsOf(address: string, fastAddress: string, { shards }: Options): Comparison[] {
+  const counters = Array.from({ length: shards }, (): string[] => []);
+  for (let i = 0; i < KEYS; i++)
+    counters[Math.floor((slotOf(`counter:${i}`) * shards) / SLOT_COUNT)]?.push(`counter:${i}`);
+  const counterIn = (shard: number, dice: Dice): string => {
+    const keys = counters[shard % shards] as string[];
+    return keys[dice.below(keys.length)] as string;
+  };
+  const transfer = (from: string, to: string): Request => [
+    ['MULTI'],
+    ['INCRBY', from, '-1'],
+    ['INCRBY', to, '1'],
+    ['EXEC'],
+  ];
+  const across = (dice: Dice): Request => {
+    const shard = dice.below(shards);
+    return transfer(counterIn(shard, dice), counterIn(shard + 1 + dice.below(shards - 1), dice));
+  };
+  const within = (dice: Dice): Request => {
+    const shard = dice.below(shards);
+    return transfer(counterIn(shard, dice), counterIn(shard, dice));
+  };
+  const [[hot = '', neighbor = ''] = [], [remote = ''] = []] = counters;
+  const keysOf = (dice: Dice): string[] =>
+    Array.from({ length: KEYS_PER_COMMAND }, () => keyName(dice.below(KEYS)));
+  const againstFast = (part: Part, draw: Side['draw']): Comparison => ({
+    part,
+    title: `\`${part.toUpperCase()}\` of ${KEYS_PER_COMMAND} keys, against \`transactions=fast\``,
+    atomic: { address, draw },
+    baseline: { address: fastAddress, draw },
+  });
+  return [
+    {
+      part: 'multi',
+      title: '`MULTI` in two shards, against one shard',
+      atomic: { address, draw: across },
+      baseline: { address, draw: within },
+    },
+    {
+      part: 'hot',
+      title: 'the same on only two keys',
+      atomic: { address, draw: () => transfer(hot, remote) },
+      baseline: { address, draw: () => transfer(hot, neighbor) },
+    },
+    againstFast('mset', (dice) => [['MSET', ...keysOf(dice).flatMap((key) => [key, VALUE])]]),
+    againstFast('mget', (dice) => [['MGET', ...keysOf(dice)]]),
+  ];
+}
+
+/** Prints the table, and returns the errors that clients got. */
+async function compare(
+  { pids }: RunningQuorate,
+  comparisons: readonly Comparison[],
+  { rounds, seconds }: Options,
+): Promise<string[]> {
+  const rows = comparisons.flatMap((comparison) =>
+    PIPELINES.map((pipeline) => ({
+      ...comparison,
+      pipeline,
+      results: { atomic: [] as LoadResult[], baseline: [] as LoadResult[] },
+    })),
+  );
+  const errors: string[] = [];
+  for (let round = 0; round <= rounds; round++)
+    for (const row of rows)
+      for (const side of rotate(['atomic', 'baseline'] as const, round)) {
+        const timing = { pids, seconds, warmSeconds: WARM_SECONDS };
+        const result = await runMultiKeyLoad({
+          ...row[side],
+          ...timing,
+          clients: CLIENTS,
+          pipeline: row.pipeline,
+        });
+        if (result.errors > 0) errors.push(`${row.part}, pipeline ${row.pipeline}: ${result.errorText}`);
+        if (round > 0) row.results[side].push(result);
+      }
+  const whole = (values: number[]): string => Math.round(median(values)).toLocaleString('en-US');
+  const cellsOf = (results: LoadResult[]): string[] => [
+    whole(results.map(({ perSecond }) => perSecond)),
+    whole(results.map(({ p99Ms }) => p99Ms)),
+    whole(results.map(({ serverCpuSeconds, operations }) => (1e6 * serverCpuSeconds) / operations)),
+  ];
+  const ratioOf = ({ atomic, baseline }: (typeof rows)[number]['results']): number =>
+    median(atomic.map(({ perSecond }, i) => perSecond / (baseline[i] as LoadResult).perSecond));
+  const figures = ['per second', 'p99 ms', 'CPU µs'];
+  say(
+    table(
+      ['request', 'pipeline', ...figures, `baseline: ${figures[0]}`, ...figures.slice(1), 'ratio of rates'],
+      rows.map(({ title, pipeline, results }) => [
+        title,
+        String(pipeline),
+        ...cellsOf(results.atomic),
+        ...cellsOf(results.baseline),
+        ratioOf(results).toFixed(2),
+      ]),
+    ),
+  );
+  for (const { pipeline, results } of rows.filter(({ part }) => part === 'multi')) {
+    const ratio = ratioOf(results);
+    const verdict = `goal: at least ${RATE_RATIO_GOAL}, ${ratio >= RATE_RATIO_GOAL ? 'met' : 'MISSED'}`;
+    say(`two shards against one, pipeline ${pipeline}: ${ratio.toFixed(2)} (${verdict})`);
+  }
+  return errors;
+}
