@@ -169,7 +169,7 @@ function SlotMap({ rows, chosen }: { rows: readonly Row[]; chosen: Row | undefin
 
 const FORCE: Field = {
   name: 'force',
-  label: 'If that separates keys that scripts use without declaring them',
+  label: 'If that separates keys that are used together',
   options: [
     { value: 'no', label: 'Refuse' },
     { value: 'yes', label: 'Continue (--force)' },

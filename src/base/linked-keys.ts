@@ -1,6 +1,6 @@
 /**
- * Linked keys: keys in different slots that a script has used together without declaring them all. A split would break such
- * scripts (docs/decisions/0114-balancing.md). They are known by database and prefix, since the next request will have other keys.
+ * Linked keys: keys that one atomic request has used together although they are in different slots. A split would slow down or
+ * break such requests (docs/decisions/0114-balancing.md). They are known by database and prefix, since the next request will have other keys.
  *
  *   list:  u8 count | (u16 databases | string16 prefix | u64 usedMs)…
  */
@@ -105,7 +105,8 @@ export function placeCommandsOf(link: LinkedKeys): string[] {
   return [...new Set(databasesOf(link).map((database) => placeCommandOf(segmentOf(link.prefix), database)))];
 }
 
-const SEPARATION = /^scripts have been using undeclared keys with the prefix (\S+) together in shard (\d+),/;
+const SEPARATION =
+  /^transactions or scripts have been using keys with the prefix (\S+) together in shard (\d+),/;
 
 /** Why a hand-over from this shard is refused. */
 export function separationText(link: LinkedKeys, shard: GroupId): string {
@@ -121,7 +122,7 @@ export function hideLinkedPrefix(text: string, mayShow: (prefix: string) => bool
 
 function separationWith(keys: string, shard: GroupId, how: string): string {
   return (
-    `scripts have been using undeclared ${keys} together in shard ${shard}, and this could separate them. ` +
+    `transactions or scripts have been using ${keys} together in shard ${shard}, and this could separate them. ` +
     `Keep them in one slot${how}. To separate them anyway, use --force`
   );
 }

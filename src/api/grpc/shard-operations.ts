@@ -38,6 +38,7 @@ import {
   encodeScan,
   encodeStagePiece,
   finishTransaction,
+  HeaderFlag,
   KEY_BYTES_MAX,
   KvError,
   PATTERN_BYTES_MAX,
@@ -252,7 +253,11 @@ export class ShardOperation {
     if (denial !== null) return denial;
 
     const start = w.length;
-    beginTransaction(w, comparisons.length + (writer === 0 ? 0 : 1), headerFlags);
+    beginTransaction(
+      w,
+      comparisons.length + (writer === 0 ? 0 : 1),
+      headerFlags | (fields.isBatch ? HeaderFlag.batch : 0),
+    );
     if (writer !== 0) putWriter(w, writer);
     for (const { key, version } of comparisons) {
       if (key.length > KEY_BYTES_MAX) return KEY_TOO_LARGE;

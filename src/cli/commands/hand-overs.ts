@@ -37,7 +37,7 @@ need those keys in one shard, so use hash tags or \`quorate place\` for them fir
 export function defineHandOvers(shard: Command, cluster: ClusterCommands): void {
   const withCommonFlags = (command: Command): Command =>
     command
-      .option('--force', 'continue even if that separates keys that scripts use without declaring them')
+      .option('--force', 'continue even if that separates keys that are used together')
       .option('--dry-run', 'only show what would be moved, and what would prevent it')
       .addHelpText('after', COMMON_HELP);
   withCommonFlags(

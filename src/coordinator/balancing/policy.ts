@@ -352,7 +352,7 @@ function obstacleOf(
   point: SplitPoint,
 ): string | null {
   if (separatedLinks(usage.links, placementsOf(state), split.slots).length > 0)
-    return 'scripts use undeclared keys of it together; quorate doctor shows how to place them';
+    return 'transactions or scripts use its keys together; quorate doctor shows how to place them';
   return whyCopyDoesNotFit(
     state,
     split,

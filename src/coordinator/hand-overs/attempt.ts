@@ -439,7 +439,7 @@ export class Attempt {
 /** It names no prefix, because it also goes into the event log. */
 function linkedNote(shard: GroupId): string {
   return (
-    `scripts have begun to use undeclared keys of shard ${shard} together; ` +
+    `transactions or scripts have begun to use keys of shard ${shard} together; ` +
     `quorate shard split ${shard} --dry-run shows how to place them, and --force separates them`
   );
 }

@@ -226,7 +226,7 @@ export class CommandContext implements CollectionHost {
       const { usedKeys, state, guard } = this;
       if (guard !== null) guard.onKey(bytes, start, end);
       else if (state.transactions.hasLocks) this.checkLock(bytes, start, end);
-      if (usedKeys.isTracking) usedKeys.add(state, bytes, start, end);
+      if (usedKeys.isTracking) usedKeys.add(state.placements, state.database, bytes, start, end);
       return;
     }
     const isSealed = this.state.isSealedKey(this.state.database, bytes, start, end);

@@ -267,6 +267,8 @@ export class Command implements Act {
   readonly keys: readonly KeySpec[];
   /** The index of the key, for a command that always has exactly one; else 0. */
   readonly onlyKeyAt: number;
+  /** A client's command that may have several keys, and can't be divided by shard. */
+  readonly needsOneShard: boolean;
   readonly subcommands: Command[] = [];
   /** 0 unless it is a data command. */
   readonly id: number;
@@ -299,6 +301,10 @@ export class Command implements Act {
     this.keys = keys.filter((spec) => !spec.flags.includes('not_key'));
     const [first] = this.keys;
     this.onlyKeyAt = this.keys.length === 1 && first?.last === 0 && !first.isCounted ? first.firstAt : 0;
+    // A blocked client waits in each shard of its keys. But a move has a second key, and a group read takes from all streams at once.
+    const waitsInEach = flags.includes('blocking') && this.keys.length === 1 && name !== 'xreadgroup';
+    const isExempt = definition?.acrossShards !== undefined || definition?.isInternal === true || waitsInEach;
+    this.needsOneShard = first !== undefined && this.onlyKeyAt === 0 && !isExempt;
     this.id = definition?.id ?? 0;
     this.clusterVersion = definition?.clusterVersion ?? KNOWN_VERSIONS.min;
     this.isWrite = flags.includes('write');

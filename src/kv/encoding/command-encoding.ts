@@ -149,10 +149,11 @@ export const GROWN_VALUE_BYTES_MAX = 64 * 1024 * 1024;
 /**
  * Bits of the flags in a header; all others are malformed. `withVersion`, for a command with one key, turns the result into
  * `array(2) [result, int version]`, with version 0 for an absent key. An error stays as it is. `nodeSession` says
- * that the session is a node's own. A node settles its pops, and may use room that clients may not.
+ * that the session is a node's own. A node settles its pops, and may use room that clients may not. `batch` marks a
+ * transaction of an import or a restore, whose keys needn't stay in one shard.
  */
-export const HeaderFlag = { withVersion: 2, session: 4, nodeSession: 8 } as const;
-const HEADER_FLAGS = HeaderFlag.withVersion | HeaderFlag.session | HeaderFlag.nodeSession;
+export const HeaderFlag = { withVersion: 2, session: 4, nodeSession: 8, batch: 16 } as const;
+const HEADER_FLAGS = HeaderFlag.withVersion | HeaderFlag.session | HeaderFlag.nodeSession | HeaderFlag.batch;
 /** The length of a header without session fields. */
 export const COMMAND_HEADER_BYTES = 4;
 const DATABASE_AT = 2;

@@ -149,7 +149,7 @@ export class RequestRunner {
     this.pop = null;
     this.versionedKeyAt = 0;
     context.beginRequest(out, nowMs);
-    context.usedKeys.reset();
+    context.usedKeys.isTracking = false;
     this.allowedSteps = debt?.allowance ?? state.limits.requestStepsMax;
     state.work.reset(this.allowedSteps, state.limits.requestMemoryBytesMax);
     state.work.beginSlice(this.sliceSteps);
@@ -193,9 +193,11 @@ export class RequestRunner {
     switch (op) {
       case Op.transaction:
       case Op.readTransaction:
+        if (((bytes[start + 1] as number) & HeaderFlag.batch) === 0) context.usedKeys.begin();
         return runTransaction(context, op === Op.readTransaction, this.scripts);
       case Op.eval:
       case Op.evalRead:
+        context.usedKeys.begin();
         return runEval(context, op === Op.evalRead, this.scripts, null);
       case Op.storeScript:
         return runStoreScript(context);
@@ -289,6 +291,7 @@ export class RequestRunner {
       context.storedVersion = -1;
       putArray(this.out, 2);
     }
+    if (command?.needsOneShard === true) context.usedKeys.begin();
     return runCommand(context, command, args);
   }
 
@@ -349,7 +352,7 @@ export class RequestRunner {
     out.length = this.mark;
     this.versionedKeyAt = 0;
     this.state.draft.release();
-    this.context.usedKeys.reset();
+    this.context.usedKeys.isTracking = false;
     if (error instanceof Refusal) return putError(out, error.error);
     if (error instanceof BudgetExceededError) return putError(out, this.errorFor(error));
     if (error instanceof MissingScriptError) return putError(out, KvError.scriptMissing);
@@ -395,7 +398,7 @@ export class RequestRunner {
     this.pop = null;
     if (this.isInSession) state.sessions.keep(out.buffer, mark, out.length);
     // A request that fails changes nothing, not even the links.
-    if (this.context.usedKeys.found.length > 0 && out.buffer[mark] !== Tag.error) this.recordLinks();
+    if (this.context.usedKeys.isTracking && out.buffer[mark] !== Tag.error) this.recordLink();
     work.spend(stepsForBytes(out.length - mark));
     this.debt?.onRequest(Math.min(this.allowedSteps, this.allowedSteps - work.stepsLeft));
     state.isReading = false;
@@ -404,10 +407,13 @@ export class RequestRunner {
     this.sliceSteps = work.sliceStepsLeft;
   }
 
-  private recordLinks(): void {
+  private recordLink(): void {
+    const { state } = this;
     const { usedKeys, local, nowMs } = this.context;
-    if (local === null) this.state.addLinks(usedKeys.found);
-    else this.readLinks = this.readLinks.with(usedKeys.found, nowMs);
+    const link = usedKeys.end(state.links, nowMs);
+    if (link === null) return;
+    if (local === null) state.addLinks([link]);
+    else this.readLinks = this.readLinks.with([link], nowMs);
   }
 
   private reclaim(): void {

@@ -124,7 +124,7 @@ export function* runEval(
   const argumentsStart = reader.position;
   const keyCount = reader.u32();
   const count = keyCount + reader.u32();
-  c.usedKeys.beginScript(keyCount);
+  c.usedKeys.needsPlacement = keyCount === 0;
   for (let i = 0; i < count; i++) {
     const start = readValue(reader);
     // BullMQ declares an empty key in place of one that it doesn't need.
@@ -133,7 +133,6 @@ export function* runEval(
     work.charge(1);
     if (work.shouldPause) yield;
   }
-  c.usedKeys.isDeclaring = false;
   const rulesStart = reader.remaining > 0 ? readValue(reader) : end;
   expectEnd(reader);
   if (runner === null) throw malformed('a script, and no engine to run it');
@@ -142,7 +141,6 @@ export function* runEval(
   const compiled = transaction?.compile(runner, script, work) ?? runner.compile(script, work);
   const begunAt = beginReply(out);
   if (typeof compiled === 'string') {
-    c.usedKeys.isTracking = false;
     writeErrorBytes(out, compiled);
     return endReply(out, begunAt);
   }
@@ -156,7 +154,7 @@ export function* runEval(
     out,
   );
   endReply(out, begunAt);
-  c.usedKeys.endScript(succeeded, state.links, c.nowMs);
+  if (!succeeded && transaction === null) c.usedKeys.isTracking = false;
   if (!succeeded && savepoint !== null) yield* state.rollBack(savepoint);
   if (succeeded && host.messages !== null) putMessagesBefore(out, begunAt - REPLY_HEAD_BYTES, host.messages);
 }

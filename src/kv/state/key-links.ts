@@ -1,7 +1,7 @@
 /**
- * Notices scripts that use undeclared keys in several slots, and keeps a shard's record of them (base/linked-keys.ts).
+ * Notices requests that use keys of several slots together, and keeps a shard's record of them (base/linked-keys.ts).
  *
- * A script that only repeats what the record says creates no link. None of this is charged to the work budget: it takes less
+ * A request that only repeats what the record says allocates nothing. None of this is charged to the work budget: it takes less
  * time for each key than the check of its slot, which is charged.
  */
 import {
@@ -95,26 +95,12 @@ function commonPrefix(a: string, b: string): string {
   return a.slice(0, a.slice(0, length).lastIndexOf(':') + 1);
 }
 
-interface KeyedShard {
-  readonly placements: KeyPlacements;
-  /** The selected one. */
-  readonly database: number;
-  hash(bytes: Uint8Array, start: number, end: number): number;
-}
-
-/** The keys that the running script has used so far. It is reused for all scripts. */
+/** The keys that the running request has used so far. It is reused for all requests. */
 export class UsedKeys {
-  /** Whether a script is running. */
+  /** Whether the request needs all its keys in one shard. */
   isTracking = false;
-  /** The keys that are added now are the script's `KEYS`. */
-  isDeclaring = false;
-  /** The links of the request's scripts, which count only if the request succeeds. */
-  readonly found: LinkedKeys[] = [];
-  /** The script declares no keys, so it gets to their shard only if they are placed. */
-  private needsPlacement = false;
-  /** Hashes of the declared keys with their databases. */
-  private readonly declared = new Set<number>();
-  private hasUndeclared = false;
+  /** The request names no keys, so it gets to their shard only if they are placed. */
+  needsPlacement = false;
   private slot = NO_KEY_YET;
   private spansSlots = false;
   private databases = 0;
@@ -122,30 +108,15 @@ export class UsedKeys {
   private readonly common = new Uint8Array(LINK_PREFIX_BYTES_MAX);
   private commonLength = 0;
 
-  /** A request begins, or has failed. */
-  reset(): void {
-    this.isTracking = false;
-    if (this.found.length > 0) this.found.length = 0;
-  }
-
-  beginScript(keyCount: number): void {
-    this.isTracking = this.isDeclaring = true;
-    this.needsPlacement = keyCount === 0;
-    this.declared.clear();
-    this.hasUndeclared = false;
+  begin(): void {
+    this.isTracking = true;
+    this.needsPlacement = false;
     this.slot = NO_KEY_YET;
     this.spansSlots = false;
     this.databases = 0;
   }
 
-  add(shard: KeyedShard, bytes: Uint8Array, start: number, end: number): void {
-    const { placements, database } = shard;
-    if (!this.hasUndeclared) {
-      // V8 stores 30 bits without allocating.
-      const id = (shard.hash(bytes, start, end) ^ database) & 0x3fffffff;
-      if (this.isDeclaring) this.declared.add(id);
-      else this.hasUndeclared = !this.declared.has(id);
-    }
+  add(placements: KeyPlacements, database: number, bytes: Uint8Array, start: number, end: number): void {
     const slot = this.spansSlots ? this.slot : placements.slotOf(database, bytes, start, end);
     this.addInSlot(slot, database, bytes, start, end);
     this.spansSlots ||= this.needsPlacement && placements.match(database, bytes, start, end) === undefined;
@@ -155,7 +126,6 @@ export class UsedKeys {
   addPattern(slot: number, database: number, pattern: Uint8Array): void {
     this.addInSlot(slot, database, pattern, 0, pattern.length);
     this.spansSlots ||= slot === ANY_SLOT;
-    this.hasUndeclared = true;
   }
 
   private addInSlot(slot: number, database: number, bytes: Uint8Array, start: number, end: number): void {
@@ -174,10 +144,10 @@ export class UsedKeys {
     this.databases |= 1 << database;
   }
 
-  /** Adds the script's link to `found`, unless it has failed, would also work across shards, or `known` has the link already. */
-  endScript(hasSucceeded: boolean, known: KeyLinks, nowMs: number): void {
+  /** Ends the request. Returns its link, unless its keys were in one slot, or `known` has the link already. */
+  end(known: KeyLinks, nowMs: number): LinkedKeys | null {
     this.isTracking = false;
-    if (!hasSucceeded || !this.spansSlots || !this.hasUndeclared) return;
+    if (!this.spansSlots) return null;
     const { common, databases } = this;
     let length = 0;
     for (let at = 0; at < this.commonLength; at++) {
@@ -185,11 +155,7 @@ export class UsedKeys {
       if ((at === 0 ? FIRST_BYTES : LATER_BYTES)[byte] === 0) break;
       if (byte === COLON) length = at + 1;
     }
-    if (known.includes(databases, common, length, nowMs)) return;
-    addTo(this.found, {
-      databases,
-      prefix: String.fromCharCode(...common.subarray(0, length)),
-      usedMs: nowMs,
-    });
+    if (known.includes(databases, common, length, nowMs)) return null;
+    return { databases, prefix: String.fromCharCode(...common.subarray(0, length)), usedMs: nowMs };
   }
 }

@@ -41,7 +41,6 @@ type Fields =
   | 'budget'
   | 'readOnly'
   | 'scripts'
-  | 'links'
   | 'transactions';
 type Ownership =
   | 'ownership'

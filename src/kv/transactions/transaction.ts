@@ -65,6 +65,7 @@ export function* runTransaction(
     if (work.shouldPause) yield;
   }
   expectEnd(reader);
+  c.usedKeys.isTracking &&= isUnchanged;
   if (!isUnchanged) return putNil(out);
   if (!isRead && state.rules.hasLimits && !(yield* commandsFit(c, buffer, commandsAt, end)))
     return putError(out, KvError.prefixFull);

@@ -26,6 +26,7 @@ import {
   encodeStagePiece,
   EXPIRY_MS_MAX,
   finishTransaction,
+  HeaderFlag,
   KvError,
   putDatabase,
   putNumber,
@@ -267,7 +268,7 @@ function encodeBatch(
   staging: ShardRequest['staging'],
 ): ByteWriter | null {
   const w = new ByteWriter(bytes.length + 64 * 1024);
-  beginTransaction(w, 0);
+  beginTransaction(w, 0, HeaderFlag.batch);
   const commandsAt = beginNestedCommands(w);
   let count = 0;
   try {

@@ -101,9 +101,8 @@ function unsplitShards({ nodes, state }: Facts): Advice[] {
       return [about(kind, `shard ${shard}`, what, next, ['quorate top --keys --once'])];
     }
     if (link !== undefined && (bytes >= bytesMin || load >= loadMin)) {
-      const what = `${figures}. It can't split, because scripts use these keys together without declaring them`;
-      const next =
-        'declare the keys, give them hash tags, or keep them in one slot so that the rest can split';
+      const what = `${figures}. It can't split, because transactions or scripts use these keys together`;
+      const next = 'give them hash tags, or keep them in one slot so that the rest can split';
       const advice = about(kind, `shard ${shard}, ${describeLink(link)}`, what, next, placeCommandsOf(link));
       return [{ ...advice, prefix: encodeUtf8(segmentOf(link.prefix)) }];
     }

@@ -3148,7 +3148,7 @@ export interface SplitShardRequest {
   readonly parts: number;
   /** The new shard's nodes, the preferred leader first. Empty: the cluster chooses. */
   readonly nodes: readonly number[];
-  /** Also if that separates keys which scripts use together without declaring them. */
+  /** Also if that separates keys which transactions or scripts use together. */
   readonly force: boolean;
   readonly dryRun: boolean;
   readonly forwarded: boolean;
@@ -4294,7 +4294,7 @@ export const SPLIT_POINT: pb.JsonMessageType<SplitPoint> = /* @__PURE__ */ pb.me
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { slot: pb.SCALAR_SCHEMAS.uint32, smallerPercent: pb.SCALAR_SCHEMAS.uint32 }, [], []),
 });
 
-/** Keys in several slots that scripts have been using together without declaring them. */
+/** Keys that transactions or scripts have been using together across slots. */
 export interface KeyLink {
   /** One bit for each database. */
   readonly databases: number;

@@ -79,8 +79,6 @@ test('one shard spreads to added nodes by its data, and merges back once the dat
   world.set('shards.splitBytes', '4mb');
   const keys = world.fill('k', 400, 1000);
   const contents = world.contents(keys);
-  // Declared keys work across shards, so they don't hold up the split.
-  world.ask(['MULTI'], ['DEL', 'a:1'], ['DEL', 'b:1'], ['EXEC'], ['SUNION', 'a:1', 'b:1']);
   world.run(15_000);
   expect(world.plans).toEqual([]);
   world.cluster.add();
@@ -121,7 +119,7 @@ test('E229 keys that are linked during the copy abort the split at the seal; the
   world.fill('k', 400, 1000);
   expect(world.manage(SPLIT)).toMatchObject({ plan: { id: 1 } });
   world.until('copying', 10_000, () => (world.plan(1)?.handOver?.phase === 'copying' ? null : 'not yet'));
-  world.ask(['EVAL', "return redis.call('INCR', 'jobs:b')", '1', 'jobs:a']);
+  world.ask(['RPUSH', 'jobs:a', 'x'], ['LMOVE', 'jobs:a', 'jobs:b', 'LEFT', 'LEFT']);
   world.until('aborted', 30_000, () => (world.plan(1)?.state === 'aborted' ? null : world.plans.join()));
   expect(world.plan(1)?.handOver?.note).toMatch(/together.*--force/);
 
@@ -136,9 +134,9 @@ test('E229 keys that are linked during the copy abort the split at the seal; the
   expect(world.manage({ ...SPLIT, group: must(world.shards[1], 'the new shard').id })).toMatch(refusal);
 });
 
-test('a script that only reads links its keys too', () => {
+test('a read of several slots links its keys too', () => {
   const world = new BalancedWorld(1, 6);
-  world.ask(['EVAL_RO', "return redis.call('GET', 'tags:b')", '1', 'tags:a']);
+  world.ask(['SUNION', 'tags:a', 'tags:b']);
   world.run(500);
   expect(world.manage(SPLIT)).toMatch(/^REFUSED: .*keys with the prefix tags:/);
 });

@@ -7,7 +7,7 @@ afterEach(() => void vi.unstubAllEnvs());
 
 test('a refusal and a dry run hide a prefix that the user may not read', async () => {
   const world = new ReshardingWorld(1, 1);
-  world.ask(['EVAL', "return redis.call('INCR', 'acme:b')", '1', 'acme:a']);
+  world.ask(['RPUSH', 'acme:a', 'x'], ['LMOVE', 'acme:a', 'acme:b', 'LEFT', 'LEFT']);
   for (const [user, keys, shown] of [
     ['ann', '~acme:*', /prefix acme: together/],
     ['eve', '~other:*', /^(?!.*acme).*keys that you may not read/s],

@@ -19,6 +19,7 @@ import {
   encodeSetReadOnly,
   encodeSettle,
   encodeStoreScript,
+  HeaderFlag,
   isCall,
   Op,
   operandsAt,
@@ -94,6 +95,7 @@ function transactions(): Uint8Array[] {
   const reads = cmd.transaction(calls('get a, dbsize, set a 0'), [['a', 2]], true);
   const inSession = cmd.inSession(cmd.transaction(calls('incr n')), { sequence: 1, grantedMs: NOW_MS });
   const batch = cmd.transaction(calls('set b:1 x, set b:2 x'));
+  batch[1] = HeaderFlag.batch;
   const links = encoded((w) => encodeAddLinks(w, [{ databases: 5, prefix: 'q:a:', usedMs: 1 }]));
   return [
     encodeEntry(NOW_MS, [writes, changed, unchanged, reads]),

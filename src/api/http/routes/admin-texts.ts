@@ -72,7 +72,7 @@ export const FIELD_DESCRIPTIONS: Readonly<Record<string, string>> = {
   'manage.source': 'The neighbor that hands over all its slots.',
   'manage.firstSlot': 'The first slot to move.',
   'manage.lastSlot': 'The last slot to move.',
-  'manage.force': 'Also if that separates keys which scripts use together without declaring them.',
+  'manage.force': 'Also if that separates keys which transactions or scripts use together.',
   'manage.replica': 'The replica to continue from.',
   'manage.index': 'The log entry.',
   'manage.position': 'The position of the request in the entry, counted from 0.',

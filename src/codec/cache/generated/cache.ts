@@ -194,7 +194,7 @@ export interface TransactionComparisons {
   /** The key that holds the earlier pieces, and its version: 0 for the first piece. */
   readonly stagingKey: Uint8Array;
   readonly stagingVersion: number;
-  /** The keys are in one transaction only to save round trips, so they must be in one shard. */
+  /** The keys are in one transaction only to save round trips, so they must be in one shard, and don't keep it from splitting. */
   readonly isBatch: boolean;
 }
 export const TRANSACTION_COMPARISONS: pb.MessageType<TransactionComparisons> = /* @__PURE__ */ pb.messageType({

@@ -1,4 +1,4 @@
-/** A shard's record of keys that scripts have used together across slots without declaring them. */
+/** A shard's record of keys that requests have used together across slots. */
 import { expect, test } from 'vitest';
 import {
   activeLinks,
@@ -10,7 +10,7 @@ import {
   placeCommandsOf,
   separatedLinks,
 } from '../../../../src/base/index.js';
-import { encodeAddLinks, encodeSetOwnership } from '../../../../src/kv/index.js';
+import { commandNamed, encodeAddLinks, encodeSetOwnership, HeaderFlag } from '../../../../src/kv/index.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
 import { applyTo, call, chunksOf, cmd, KvDriver, loadedFrom } from '../kv-driver.js';
 import { encoded } from '../rules/rule-driver.js';
@@ -18,11 +18,7 @@ import { encoded } from '../rules/rule-driver.js';
 const OPTIONS = { scripts: scriptRunner };
 const ALL_SLOTS = foundingOwnership({ firstSlot: 0, lastSlot: 16383 });
 const BULL = NO_PLACEMENTS.with({ prefix: 'bull:', slot: 7, isQueue: false });
-const WRITE = "redis.call('MSET', KEYS[1], 'v', ARGV[1], 'v')";
-const linking = (declared: string, undeclared: string): Uint8Array =>
-  evalCommand(WRITE, [declared], [undeclared]);
-const reading = (declared: string, undeclared: string): Uint8Array =>
-  evalCommand("redis.call('GET', ARGV[1])", [declared], [undeclared], { isRead: true });
+const multi = (...keys: string[]): Uint8Array => cmd.transaction(keys.map((key) => cmd.set(key, 'v')));
 const shown = (d: KvDriver): string[] => d.kv.links.map(({ databases, prefix }) => `${databases} ${prefix}`);
 
 function after(...commands: Uint8Array[]): string[] {
@@ -31,19 +27,19 @@ function after(...commands: Uint8Array[]): string[] {
   return shown(d);
 }
 
-test('a script that uses undeclared keys links its keys by database and common prefix', () => {
-  expect(after(linking('user:1:a', 'user:1:b'))).toEqual(['1 user:1:']);
-  expect(after(linking('user:1:a', 'user:1:b'), linking('user:2:a', 'user:2:b'))).toEqual(['1 user:']);
-  expect(after(cmd.inDatabase(2, linking('q:a', 'q:b')))).toEqual(['4 q:']);
-  expect(after(linking('a:1', 'b:1'), linking('s:1', 's:2'))).toEqual(['1 ', '1 s:']);
-  const inOtherDatabase = "redis.call('SELECT', 1) redis.call('GET', KEYS[1])";
-  expect(after(evalCommand(inOtherDatabase, ['k:1', 'k:2']))).toEqual(['3 k:']);
-  expect(after(linking('a b:1', 'a b:2'), linking('ok:\x1b:1', 'ok:\x1b:2'))).toEqual(['1 ', '1 ok:']);
-});
-
-test("each script in a transaction has its own link, without the other commands' keys", () => {
-  const commands = [linking('a:1', 'a:2'), cmd.set('x', 'v'), linking('b:1', 'b:2'), cmd.set('y', 'v')];
-  expect(after(cmd.transaction(commands))).toEqual(['1 a:', '1 b:']);
+test('transactions, scripts and atomic commands link their keys by database and common prefix', () => {
+  expect(after(multi('user:1:a', 'user:1:b'))).toEqual(['1 user:1:']);
+  expect(after(multi('user:1:a', 'user:1:b'), multi('user:2:a', 'user:2:b'))).toEqual(['1 user:']);
+  expect(after(cmd.inDatabase(2, call('lmove', 'q:a', 'q:b', 'left', 'left')))).toEqual(['4 q:']);
+  expect(after(cmd.set('a:1', 'v'), call('rename', 'a:1', 'b:1'), call('sinterstore', 's:1', 's:2'))).toEqual(
+    ['1 ', '1 s:'],
+  );
+  expect(after(cmd.transaction([cmd.set('w:1', 'v')], [['w:2', 0]]))).toEqual(['1 w:']);
+  expect(after(evalCommand("return redis.call('GET', 'bull:q:2')", ['bull:q:1']))).toEqual(['1 bull:q:']);
+  expect(after(cmd.transaction([cmd.set('k:1', 'v'), cmd.inDatabase(1, cmd.set('k:2', 'v'))]))).toEqual([
+    '3 k:',
+  ]);
+  expect(after(multi('a b:1', 'a b:2'), multi('ok:\x1b:1', 'ok:\x1b:2'))).toEqual(['1 ', '1 ok:']);
 });
 
 test('so does a script that needs the whole shard: one that declares no key, or lists keys', () => {
@@ -54,33 +50,37 @@ test('so does a script that needs the whole shard: one that declares no key, or 
   ).toEqual([]);
 });
 
-test('keys of one slot link nothing', () => {
+test('keys of one slot, commands that are divided by shard, and batches link nothing', () => {
+  const batch = multi('a', 'b');
+  batch[1] = HeaderFlag.batch;
   const placed = encoded((w) => encodeSetOwnership(w, { ...ALL_SLOTS, epoch: 1, placements: BULL }));
-  expect(after(linking('{t}a', '{t}b'), placed, linking('bull:1', 'bull:2'))).toEqual([]);
-});
-
-test('requests that declare their keys link nothing, since they work across shards', () => {
+  const divided = [
+    call('mset', 'a', 1, 'b', 2),
+    call('del', 'a', 'b'),
+    call('mget', 'a', 'b'),
+    call('blpop', 'a', 'b', 0),
+    call('xread', 'streams', 'a', 'b', 0, 0),
+  ];
   expect(
-    after(
-      cmd.transaction([cmd.set('a', 'v'), cmd.set('b', 'v')], [['w', 0]]),
-      call('rename', 'a', 'c'),
-      call('mset', 'a', 1, 'b', 2),
-      evalCommand("redis.call('MSET', KEYS[2], 1, KEYS[1], 2)", ['a', 'b', 'c']),
-    ),
+    after(multi('{t}a', '{t}b'), multi('a', 'a'), batch, placed, multi('bull:1', 'bull:2'), ...divided),
   ).toEqual([]);
 });
 
-test('a script that fails links nothing', () => {
+test("the server's own check for blocked clients, whose keys are unrelated, links nothing", () => {
+  expect(commandNamed('readiness').needsOneShard).toBe(false);
+});
+
+test('a request that fails links nothing', () => {
   const failing = evalCommand("redis.call('SET', 'a:2', 1) error('no')", ['a:1']);
   expect(
-    after(failing, cmd.transaction([failing]), cmd.transaction([linking('c:1', 'c:2')], [['c:2', 9]])),
+    after(failing, call('rename', 'b:1', 'b:2'), cmd.transaction([cmd.set('c:1', 'v')], [['c:2', 9]])),
   ).toEqual([]);
 });
 
 test('the record is hashed, and is the same after a replay and after a snapshot', () => {
   const [d, plain] = [new KvDriver(OPTIONS), new KvDriver(OPTIONS)];
-  d.run(linking('a:1', 'a:2'));
-  plain.run(evalCommand(WRITE, ['a:1', 'a:2'], ['a:2']));
+  d.run(multi('a:1', 'a:2'));
+  plain.apply(cmd.set('a:1', 'v'), cmd.set('a:2', 'v'));
   expect(d.kv.stateHash()).not.toBe(plain.kv.stateHash());
   const copy = loadedFrom(chunksOf(d.kv), OPTIONS);
   expect([copy.links, copy.stateHash()]).toEqual([d.kv.links, d.kv.stateHash()]);
@@ -93,18 +93,18 @@ test('a read changes no state, but leaves its link for the node to propose', () 
   const d = new KvDriver(OPTIONS);
   d.run(cmd.set('a', 'v'));
   const hash = d.kv.stateHash();
-  d.read(reading('s:1', 's:2'));
-  d.read(reading('t:1', 't:2'));
+  d.read(call('sinter', 's:1', 's:2'));
+  d.run(cmd.transaction([cmd.get('t:1'), cmd.get('t:2')], [], true));
   expect(d.kv.stateHash()).toBe(hash);
   d.run(encoded((w) => encodeAddLinks(w, d.kv.takeReadLinks() ?? [])));
   expect(shown(d)).toEqual(['1 s:', '1 t:']);
-  d.read(reading('s:3', 's:4'));
+  d.read(call('sinter', 's:3', 's:4'));
   expect(d.kv.takeReadLinks()).toBeNull();
 });
 
 test('the record is bounded, changes at most once an hour under a steady load, and forgets by log time', () => {
   const d = new KvDriver(OPTIONS);
-  const all = Array.from({ length: 100 }, (_, i) => linking(`p${i}:a`, `p${i}:b`));
+  const all = Array.from({ length: 100 }, (_, i) => multi(`p${i}:a`, `p${i}:b`));
   d.apply(...all);
   const { links } = d.kv;
   expect(links).toHaveLength(LINKED_PREFIXES_MAX + 1);
@@ -113,12 +113,12 @@ test('the record is bounded, changes at most once an hour under a steady load, a
   d.apply(...all);
   expect(d.kv.links).toBe(links);
   d.nowMs += 1;
-  d.run(linking('p1:a', 'p1:b'));
+  d.run(multi('p1:a', 'p1:b'));
   expect(activeLinks(d.kv.links, NO_PLACEMENTS, d.nowMs + LINK_KEPT_MS - 1)).toMatchObject([
     { prefix: 'p1:' },
   ]);
   d.nowMs += LINK_KEPT_MS;
-  d.run(linking('new:a', 'new:b'));
+  d.run(multi('new:a', 'new:b'));
   expect(shown(d)).toEqual(['1 new:']);
 });
 
