@@ -26,6 +26,7 @@ And with one client that writes at a fixed rate:
 
   --only PARTS   some of these, separated by commas (default: all)
   --shards N     a power of two (default 16)
+  --keys N       the fewer, the more transactions conflict (default 100000)
   --rounds N     rounds that count, after one that warms the nodes up (default 5)
   --seconds N    how long each load is measured in a round (default 2)
   --cuts N       how many cuts are measured, one each second (default 30)
@@ -38,7 +39,6 @@ type Part = (typeof PARTS)[number];
 const RATE_RATIO_GOAL = 0.25;
 const CLIENTS = 64;
 const PIPELINES = [1, 16];
-const KEYS = 100_000;
 const KEYS_PER_COMMAND = 10;
 const VALUE = 'x'.repeat(128);
 const WARM_SECONDS = 0.3;
@@ -64,6 +64,7 @@ function readOptions(args: string[]) {
     options: {
       only: { type: 'string', default: PARTS.join(',') },
       shards: { type: 'string', default: '16' },
+      keys: { type: 'string', default: '100000' },
       rounds: { type: 'string', default: '5' },
       seconds: { type: 'string', default: '2' },
       cuts: { type: 'string', default: '30' },
@@ -77,6 +78,7 @@ function readOptions(args: string[]) {
   return {
     parts,
     shards,
+    keyCount: Math.floor(numberOption('keys', values.keys, 10_000, 10_000_000)),
     rounds: numberOption('rounds', values.rounds, 1, 100),
     seconds: numberOption('seconds', values.seconds, 0.1, 600),
     cuts: numberOption('cuts', values.cuts, 1, 3_600),
@@ -102,9 +104,9 @@ export async function run(context: BenchContext, args: string[]): Promise<number
   ]);
 }
 
-function comparisonsOf(address: string, fastAddress: string, { shards }: Options): Comparison[] {
+function comparisonsOf(address: string, fastAddress: string, { shards, keyCount }: Options): Comparison[] {
   const counters = Array.from({ length: shards }, (): string[] => []);
-  for (let i = 0; i < KEYS; i++)
+  for (let i = 0; i < keyCount; i++)
     counters[Math.floor((slotOf(`counter:${i}`) * shards) / SLOT_COUNT)]?.push(`counter:${i}`);
   const counterIn = (shard: number, dice: Dice): string => {
     const keys = counters[shard % shards] as string[];
@@ -126,7 +128,7 @@ function comparisonsOf(address: string, fastAddress: string, { shards }: Options
   };
   const [[hot = '', neighbor = ''] = [], [remote = ''] = []] = counters;
   const keysOf = (dice: Dice): string[] =>
-    Array.from({ length: KEYS_PER_COMMAND }, () => keyName(dice.below(KEYS)));
+    Array.from({ length: KEYS_PER_COMMAND }, () => keyName(dice.below(keyCount)));
   const againstFast = (part: Part, draw: Side['draw']): Comparison => ({
     part,
     title: `\`${part.toUpperCase()}\` of ${KEYS_PER_COMMAND} keys, against \`transactions=fast\``,
