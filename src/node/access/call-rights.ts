@@ -64,7 +64,7 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
     checkpoint: () => toChange(ACTS.manage),
     // Each backup is recorded once when it begins, and each restore by the changes of its state.
     backupBegin: () => toChange(ACTS.backup),
-    backupCut: () => toRead(ACTS.backup),
+    backupCut: ({ withUsers }) => (withUsers === true ? toChange(ACTS.backup) : toRead(ACTS.backup)),
     backupCheckpoint: () => onKeys(ACTS.backup),
     backupRead: () => onKeys(ACTS.backup),
     backupLog: () => onKeys(ACTS.backup),

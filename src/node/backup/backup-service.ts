@@ -75,16 +75,16 @@ export class BackupService {
     });
   }
 
-  cut({ clusterId, pauseMsMax }: ControlMethods['backupCut']['request'], reply: Answered<'backupCut'>): void {
+  cut(request: ControlMethods['backupCut']['request'], reply: Answered<'backupCut'>): void {
     const { host, view } = this.deps;
     const refusalIn = (state: MetaState): ControlFailure | null =>
       isOwnershipUnconfirmed(state)
         ? { code: 'UNAVAILABLE', message: `${UNCONFIRMED}; see quorate doctor` }
         : refusalWhileIncomplete(state);
     const refusal =
-      this.refusalOfCluster(clusterId) ??
+      this.refusalOfCluster(request.clusterId) ??
       (leadingMetaReplica(host, view) === null ? noLeaderOf(META_GROUP) : refusalIn(view.state));
-    if (refusal === null) this.taker.take(pauseMsMax, refusalIn, reply);
+    if (refusal === null) this.taker.take(request, refusalIn, reply);
     else reply(refusal, null);
   }
 

@@ -73,7 +73,7 @@ export class CutTaker {
 
   /** `DEADLINE_EXCEEDED` means that the pause was too short. `refusalIn` judges the cluster's state after the cut. */
   take(
-    pauseMsMax: number,
+    { pauseMsMax, withUsers = false }: ControlMethods['backupCut']['request'],
     refusalIn: (state: MetaState) => ControlFailure | null,
     reply: Answered<'backupCut'>,
   ): void {
@@ -99,7 +99,9 @@ export class CutTaker {
           const shards = refusal ?? settle(round, state);
           if ('code' in shards) return fail(shards);
           const { clusterVersion } = state;
-          reply(null, { clusterVersion, timeMs, pauseMs: round.pauseMs, content: contentOf(state), shards });
+          const content = { ...contentOf(state), ...(!withUsers && { users: EMPTY_BYTES }) };
+          const usersVersion = state.users?.version ?? 0;
+          reply(null, { clusterVersion, timeMs, pauseMs: round.pauseMs, content, shards, usersVersion });
         }),
       ),
     );

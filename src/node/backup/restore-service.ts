@@ -338,6 +338,7 @@ function failureOf(error: number): ControlFailure {
   if (error === KvError.readOnly) return { code: 'READ_ONLY', message: 'the cluster is read-only' };
   if (error === KvError.shardBusy)
     return { code: 'OVERLOADED', message: 'the shard is busy with long requests' };
+  if (error === KvError.locked) return { code: 'OVERLOADED', message: 'a key is locked by a transaction' };
   if (error === KvError.notServedYet)
     return { code: 'UNAVAILABLE', message: 'the shard has not reached the cluster version yet' };
   return { code: 'INVALID_ARGUMENT', message: `the shard refused a key with error ${error}` };

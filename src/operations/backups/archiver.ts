@@ -131,6 +131,8 @@ class Archiver {
     this.listener.onCut({ id, cutMs: manifest.cutMs, pauseMs, keys: keysOf(manifest) }, null);
     if (!isReportDue) return;
     await this.report(calls, id, manifest.cutMs);
+    // Nodes that have joined or come back must keep logs too.
+    await calls.reload(0);
     this.reportDueMs = this.admin.ports.monoMs() + REPORT_MS;
   }
 

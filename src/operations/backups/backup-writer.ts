@@ -86,6 +86,7 @@ export class BackupWriter {
   private meta: { readonly bytes: Uint8Array; readonly file: BackupFile } | null = null;
   /** A manifest whose write has failed. It may exist all the same, so its number can't be used for another one. */
   private unwritten: (WrittenCut & { readonly name: string }) | null = null;
+  private users: { readonly version: number; readonly table: Uint8Array } | null = null;
   private firstManifest: BackupFile | null = null;
   private pauseMs = FIRST_PAUSE_MS;
   private renewedAtMs = 0;
@@ -132,7 +133,7 @@ export class BackupWriter {
     const losses = new Map<GroupId, number>();
     for (;;) {
       await this.copyCheckpoints();
-      const cut = await this.takeCut();
+      const cut = await this.takeCutWithUsers();
       for (const shard of await this.copyLogs(cut)) {
         losses.set(shard, (losses.get(shard) ?? 0) + 1);
         if (losses.get(shard) === LOSSES_MAX) throw tooSlow(shard);
@@ -163,13 +164,30 @@ export class BackupWriter {
     }
   }
 
-  private takeCut(): Promise<Cut> {
+  /** Asks for the table of users only at first and after a change, since each such request is audited. */
+  private async takeCutWithUsers(): Promise<Cut> {
+    const known = this.users;
+    if (known !== null) {
+      const cut = await this.takeCut(false);
+      if (cut.usersVersion === known.version)
+        return { ...cut, content: { ...cut.content, users: known.table } };
+    }
+    const cut = await this.takeCut(true);
+    this.users = { version: cut.usersVersion, table: cut.content.users };
+    return cut;
+  }
+
+  private takeCut(withUsers: boolean): Promise<Cut> {
     const { calls } = this;
     const limitMs = Math.floor(TIMER_SHARE * this.options.pauseMsMax);
     return calls.atLeader(META_GROUP, async (address) => {
       const pauseMsMax = Math.min(this.pauseMs, limitMs);
       try {
-        const cut = await calls.ask(address, 'backupCut', { clusterId: calls.cluster.clusterId, pauseMsMax });
+        const cut = await calls.ask(address, 'backupCut', {
+          clusterId: calls.cluster.clusterId,
+          pauseMsMax,
+          withUsers,
+        });
         this.pauseMs = Math.max(FIRST_PAUSE_MS, 2 * cut.pauseMs);
         return cut;
       } catch (error) {

@@ -5,7 +5,7 @@ import type { AdminClient } from '../cluster.js';
 import { CUT_PAUSE_MS, Pace, type OnProgress } from '../progress.js';
 import { BackupWriter, lostFile, type WrittenCut } from './backup-writer.js';
 import { ClusterCalls } from './cluster-calls.js';
-import { cutsOf } from './cuts.js';
+import { cutsOf, reachMsOf } from './cuts.js';
 import { BackupKey } from './encryption.js';
 import {
   backupIdAt,
@@ -150,9 +150,9 @@ async function removeFilesOf(target: Target, id: string): Promise<void> {
 }
 
 /**
- * Keeps the newest `keep` backups of this cluster that have all their files, any backup with a cut after the oldest of those, and all
- * backups of other clusters. So an archive that is still running stays. `newest` was just made, and stays even if a wrong clock has
- * given it an early time. A manifest is removed first, so no cut is ever listed without its files. Returns the removed ids.
+ * Keeps the newest `keep` backups of this cluster that have all their files, any archive that was still taking cuts when the oldest of
+ * those was made, and all backups of other clusters. `newest` was just made, and stays even if a wrong clock has given it an early
+ * time. A manifest is removed first, so no cut is ever listed without its files. Returns the removed ids.
  */
 async function removeOldBackups(target: Target, newest: Manifest, keep: number): Promise<string[]> {
   const catalogue = await target.catalogue();
@@ -167,7 +167,9 @@ async function removeOldBackups(target: Target, newest: Manifest, keep: number):
     .sort((a, b) => a - b);
   const firstKeptMs = Math.min(newest.cutMs, times.slice(-keep)[0] ?? Infinity);
   const old = own
-    .filter(({ backup, last }) => (last ?? backup).cutMs < firstKeptMs)
+    .filter(
+      ({ backup, last }) => (last === undefined ? backup.cutMs : last.cutMs + reachMsOf(last)) < firstKeptMs,
+    )
     .map(({ backup }) => backup.id);
   for (const id of old) await target.remove(manifestName(id));
   const firstWriting = backupIdAt(newest.beganMs - WRITING_MS_MAX, '');

@@ -75,7 +75,7 @@ function cutsOfCluster(catalogue: Catalogue, clusterId: string): ListedCut[] {
 }
 
 /** For how long after it a cut stands for the cluster's state. A backup without an archive stands only for its own moment. */
-function reachMsOf({ backup: { intervalMs } }: ListedCut): number {
+export function reachMsOf({ backup: { intervalMs } }: ListedCut): number {
   return intervalMs === 0 ? 0 : Math.max(GAP_MS_MIN, GAP_INTERVALS * intervalMs);
 }
 

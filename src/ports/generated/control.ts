@@ -1747,21 +1747,25 @@ export interface BackupCutRequest {
   readonly clusterId: string;
   /** The leaders resume their writes after this time, whatever happens. */
   readonly pauseMsMax: number;
+  /** The table of users has the hashes of their passwords, so the audit trail records each request for it. */
+  readonly withUsers?: boolean | undefined;
 }
 export const BACKUP_CUT_REQUEST: pb.JsonMessageType<BackupCutRequest> = /* @__PURE__ */ pb.messageType({
-  create: (): BackupCutRequest => ({ clusterId: '', pauseMsMax: 0 }),
+  create: (): BackupCutRequest => ({ clusterId: '', pauseMsMax: 0, withUsers: undefined }),
   readField(m: pb.Draft<BackupCutRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.clusterId = r.expect(tag, 2).text(); return;
       case 2: m.pauseMsMax = r.expect(tag, 0).uint32(); return;
+      case 3: m.withUsers = r.expect(tag, 0).bool(); return;
       default: r.skip(tag);
     }
   },
   writeFields(w: pb.WireWriter, m: Partial<BackupCutRequest>) {
     pb.writeString(w, 1, m.clusterId);
     pb.writeUint32(w, 2, pb.clamp32(m.pauseMsMax));
+    pb.writeBool(w, 3, m.withUsers);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { clusterId: pb.SCALAR_SCHEMAS.string, pauseMsMax: pb.SCALAR_SCHEMAS.uint32 }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { clusterId: pb.SCALAR_SCHEMAS.string, pauseMsMax: pb.SCALAR_SCHEMAS.uint32, withUsers: pb.SCALAR_SCHEMAS.bool }, [], ['withUsers']),
 });
 
 export interface BackupCutResponse {
@@ -1772,9 +1776,11 @@ export interface BackupCutResponse {
   readonly pauseMs: number;
   readonly content: MetaBackup;
   readonly shards: readonly CutShard[];
+  /** Changes with the table of users; 0: there is none. */
+  readonly usersVersion: number;
 }
 export const BACKUP_CUT_RESPONSE: pb.JsonMessageType<BackupCutResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): BackupCutResponse => ({ clusterVersion: 0, timeMs: 0, pauseMs: 0, content: META_BACKUP.create(), shards: [] }),
+  create: (): BackupCutResponse => ({ clusterVersion: 0, timeMs: 0, pauseMs: 0, content: META_BACKUP.create(), shards: [], usersVersion: 0 }),
   readField(m: pb.Draft<BackupCutResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.clusterVersion = r.expect(tag, 0).uint32(); return;
@@ -1782,6 +1788,7 @@ export const BACKUP_CUT_RESPONSE: pb.JsonMessageType<BackupCutResponse> = /* @__
       case 3: m.pauseMs = r.expect(tag, 0).uint32(); return;
       case 4: m.content = pb.readMessage(r, tag, META_BACKUP, m.content); return;
       case 5: m.shards = pb.append(m.shards, pb.readMessage(r, tag, CUT_SHARD)); return;
+      case 6: m.usersVersion = r.expect(tag, 0).uint64(); return;
       default: r.skip(tag);
     }
   },
@@ -1791,8 +1798,9 @@ export const BACKUP_CUT_RESPONSE: pb.JsonMessageType<BackupCutResponse> = /* @__
     pb.writeUint32(w, 3, pb.clamp32(m.pauseMs));
     pb.writeMessage(w, 4, META_BACKUP, m.content, false);
     pb.writeMessages(w, 5, CUT_SHARD, m.shards);
+    pb.writeUint64(w, 6, pb.clamp64(m.usersVersion));
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { clusterVersion: pb.SCALAR_SCHEMAS.uint32, timeMs: pb.SCALAR_SCHEMAS.uint64, pauseMs: pb.SCALAR_SCHEMAS.uint32, content: META_BACKUP.schema(use), shards: pb.listSchema(CUT_SHARD.schema(use)) }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { clusterVersion: pb.SCALAR_SCHEMAS.uint32, timeMs: pb.SCALAR_SCHEMAS.uint64, pauseMs: pb.SCALAR_SCHEMAS.uint32, content: META_BACKUP.schema(use), shards: pb.listSchema(CUT_SHARD.schema(use)), usersVersion: pb.SCALAR_SCHEMAS.uint64 }, [], []),
 });
 
 export interface CutShard {

@@ -49,6 +49,8 @@ async function keepsItsPromises(store: BackupStore): Promise<void> {
   expect(await store.list()).toEqual(new Map([...files].map(([name, { length }]) => [name, length])));
   for (const [name, bytes] of files) {
     expect(bytes.equals(await joinChunks(store.read(name, bytes.length))), name).toBe(true);
+    if (bytes.length > 0)
+      expect(Buffer.from(await joinChunks(store.read(name, 3, 1)))).toEqual(bytes.subarray(1, 4));
     await store.remove(name);
   }
   await store.remove('a/5');

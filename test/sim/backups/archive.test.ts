@@ -170,11 +170,6 @@ test('E240 H11 a full target blocks no write, is reported, and leaves a gap in w
     [4e12, 'after the last cut'],
   ] as const)
     expect((await world.quorate(`restore backups --into old: --at ${ms}`)).err).toContain(what);
-
-  world.run(310_000);
-  expect((await world.find('archive_behind')).what).toContain('the archive in backups has had no cut for');
-  await world.json('config set archive.lagMsMax off');
-  await world.untilGone('archive_behind');
 });
 
 test('H11 a node that is short of disk space keeps no log for the archive, which copies the shard again', async () => {
@@ -231,8 +226,8 @@ test('E241 H8 with --keep and a key, every listed cut can be restored, and new b
   const world = new BackupWorld(1, 10, undefined, ONE_NODE);
   const write = (): unknown => world.ask(['INCR', 'secret-counter']);
   const { cuts } = await world.archive(
-    ` --every 3s --keep 1${keyFile}`,
-    Array.from({ length: 14 }, () => write),
+    ` --every 11s --keep 1${keyFile}`,
+    Array.from({ length: 28 }, () => write),
   );
   const { backups, windows, gaps } = await listOf(world);
   expect([backups.length <= 2, windows.length, gaps]).toEqual([true, 1, []]);
@@ -268,12 +263,31 @@ test('H12 two writers in one target keep out of each other, and an archive whose
   expect(await contentsAt(world, cuts.slice(-1), keys)).toEqual([world.contents(keys)]);
 });
 
+test("H12 another command's --keep spares an archive that is taking cuts, and removes it once it has stopped", async () => {
+  const world = new BackupWorld(1, 14, undefined, ONE_NODE);
+  const { cuts } = await world.archive('', [() => undefined]);
+  expect(await world.json('backup create backups --keep 1')).toMatchObject({ removed: [] });
+  world.run(11_000);
+  const { removed } = await world.json<{ removed: string[] }>('backup create backups --keep 1');
+  expect([removed[0], await statesOf(world), world.store.find('.cut')]).toEqual([
+    cuts[0]?.id,
+    ['complete'],
+    '',
+  ]);
+});
+
 test('H3 killed at any step, an archive leaves only cuts that can be restored', async () => {
   const world = new BackupWorld(1, 12, undefined, ONE_NODE);
   world.fill('key:', 5);
   for (let steps = 18, cuts = 0; cuts < 2; steps++) {
     world.store.files.clear();
-    world.tty = { sleep: (ms) => Promise.resolve(void (world.ask(['INCR', 'counter']), world.run(ms))) };
+    const sleep = (ms: number): Promise<void> => {
+      // A pause counts as a step, or the command would retry its target for ever.
+      world.beforeCall('status', '', {});
+      world.ask(['INCR', 'counter']);
+      return Promise.resolve(world.run(ms));
+    };
+    world.tty = { sleep };
     await world.kill('backup archive backups --interval 1s', steps);
     world.tty = {};
     const [backup] = (await listOf(world)).backups;

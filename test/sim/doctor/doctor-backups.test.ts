@@ -67,3 +67,20 @@ test('finding transactions_cross_shard: those of a fast listener are counted, un
     '\nquorate_cross_shard_transactions_total 1\n',
   );
 });
+
+test('finding archive_behind: an archive that has stopped is reported until it runs again, or is no longer expected', async () => {
+  const world = new BackupWorld(1, 4, undefined, { nodes: 1 });
+  await world.json('config set archive.lagMsMax 3m');
+  for (const mend of [
+    () => world.archive('', [() => undefined]),
+    () => world.json('config set archive.lagMsMax off'),
+  ]) {
+    await world.archive('', [() => undefined]);
+    world.run(170_000);
+    expect((await world.find('archive_behind', 5_000)).what).toContain(
+'the archive in backups has had no cut for',
+    );
+    await mend();
+    await world.untilGone('archive_behind');
+  }
+});

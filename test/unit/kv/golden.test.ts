@@ -18,6 +18,7 @@ import {
   encodeRedeliver,
   encodeSetReadOnly,
   encodeSettle,
+  encodeSkipVersions,
   encodeStoreScript,
   HeaderFlag,
   isCall,
@@ -245,6 +246,12 @@ function acrossShards(): Uint8Array[] {
   ];
 }
 
+/** The second skip is to a lower version, and changes nothing. */
+function versions(): Uint8Array[] {
+  const skipTo = (version: number): Uint8Array => encoded((w) => encodeSkipVersions(w, version));
+  return [encodeEntry(NOW_MS, [skipTo(2 ** 33), skipTo(5), cmd.versioned(cmd.set('a', '1'))])];
+}
+
 const LOGS = {
   commands,
   transactions,
@@ -254,6 +261,7 @@ const LOGS = {
   rules,
   'read-only': readOnly,
   'across-shards': acrossShards,
+  versions,
 };
 
 interface Sample {

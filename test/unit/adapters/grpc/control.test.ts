@@ -144,9 +144,9 @@ const SAMPLES: {
   },
   backupBegin: { request: {}, response: { clusterId: 'c', nowMs: 2 ** 41 } },
   backupCut: {
-    request: { clusterId: 'c', pauseMsMax: 45 },
+    request: { clusterId: 'c', pauseMsMax: 45, withUsers: true },
     response: {
-      ...{ clusterVersion: 6, timeMs: 2 ** 41, pauseMs: 4 },
+      ...{ clusterVersion: 6, timeMs: 2 ** 41, pauseMs: 4, usersVersion: 7 },
       content: {
         placements: [{ database: 0, prefix: '', slot: 9, isQueue: true }],
         settings: [{ name: 'rebalance', value: 'manual' }],
