@@ -1,5 +1,6 @@
 /** Serves the committed entries of this node's replicas to backups, and keeps those that they have yet to read (docs/decisions/0117-cuts.md). */
 import {
+  APPENDED_ENTRY_BYTES_MAX,
   ByteWriter,
   EMPTY_BYTES,
   META_GROUP,
@@ -36,14 +37,14 @@ export class LogReads {
   private readonly readers = new Map<string, { logs: readonly KeptLog[]; untilMs: MonoMs }>();
   private keptShards: readonly GroupId[] = [];
   private reviewedAtMs: MonoMs = 0;
-  /** An entry of several pages is read from the disk only once. */
-  private large: { replica: Replica; entry: Entry; untilMs: MonoMs } | null = null;
+  /** An entry of several pages is read from the disk only once, as long as all such entries are no more than the largest one. */
+  private readonly large = new Map<Replica, { entry: Entry; untilMs: MonoMs }>();
 
   constructor(private readonly deps: LogReadsDeps) {}
 
   /** If a log has both entries with their terms, it has the same entries between them as any other log that does. */
   read(replica: Replica, request: Request, reply: Answered<'backupLog'>): void {
-    const { host, clock } = this.deps;
+    const { host } = this.deps;
     const { group, raft } = replica;
     const { after, until } = request;
     if (after.index >= until.index || after.term === 0 || until.term === 0)
@@ -57,12 +58,12 @@ export class LogReads {
     const answer = (entries: readonly Entry[]): void => {
       const page = pageOf(entries, request);
       const [entry] = entries;
-      if (entry !== undefined && page.offset > 0)
-        this.large = { replica, entry, untilMs: clock.monoMs() + LARGE_ENTRY_KEPT_MS };
+      this.large.delete(replica);
+      if (entry !== undefined && page.offset > 0) this.keepLarge(replica, entry);
       reply(null, page);
     };
-    if (this.large?.replica === replica && this.large.entry.index === after.index + 1)
-      return answer([this.large.entry]);
+    const large = this.large.get(replica)?.entry;
+    if (large?.index === after.index + 1) return answer([large]);
     host.store.fetch(group, after.index + 1, until.index + 1, PAGE_BYTES, (error, entries) => {
       if (error !== null)
         reply(
@@ -86,8 +87,17 @@ export class LogReads {
   }
 
   poll(nowMs: MonoMs): void {
-    if (this.large !== null && nowMs > this.large.untilMs) this.large = null;
+    for (const [replica, { untilMs }] of this.large) if (nowMs > untilMs) this.large.delete(replica);
     if (this.readers.size > 0 && nowMs - this.reviewedAtMs >= REVIEW_MS) this.review(nowMs);
+  }
+
+  private keepLarge(replica: Replica, entry: Entry): void {
+    const bytes = [...this.large.values()].reduce(
+      (sum, kept) => sum + kept.entry.data.length,
+      entry.data.length,
+    );
+    if (bytes <= APPENDED_ENTRY_BYTES_MAX)
+      this.large.set(replica, { entry, untilMs: this.deps.clock.monoMs() + LARGE_ENTRY_KEPT_MS });
   }
 
   /** Tells each replica what to keep: nothing, once the free space on the disk is less than the size of the kept logs. */

@@ -12,7 +12,7 @@ import {
   VERSION,
   type GroupId,
 } from '../../base/index.js';
-import { META_BACKUP, type ControlMethods, type LogPosition } from '../../ports/index.js';
+import { META_BACKUP, type ControlMethods, type CutShard, type LogPosition } from '../../ports/index.js';
 import { callControl } from '../cluster.js';
 import type { Pace } from '../progress.js';
 import { asChunks, joinChunks } from './chunk-reader.js';
@@ -45,7 +45,9 @@ const RENEW_MS = 30_000;
 const KEEP_CALL_MS = 2000;
 /** How often one cut may lose the log of the same shard. */
 const LOSSES_MAX = 3;
-const PART_BYTES = LOG_PART_BYTES_MAX / 2;
+/** A busy node takes a while for each page, so several logs are read at a time. Each holds up to one part in memory. */
+const LOGS_AT_ONCE = 16;
+const PART_BYTES = LOG_PART_BYTES_MAX / 4;
 const LOG_FILE_BYTES = 8 * 1024 * 1024;
 
 type Cut = ControlMethods['backupCut']['response'];
@@ -209,15 +211,22 @@ export class BackupWriter {
     const files = new LogFiles(this.options, () => this.newName('log'));
     const chains = new Map<GroupId, Chain>();
     const lost: GroupId[] = [];
-    for (const shard of shards) {
-      const { id, index, term } = shard.position;
-      const chain = this.chains.get(id);
-      if (chain === undefined) continue;
-      const isCopied = await copyLog(this.calls, shard, chain.end, (records) => files.add(records));
-      const parts = await files.endShard();
-      if (isCopied) chains.set(id, { ...chain, end: { index, term }, log: [...chain.log, ...parts] });
-      else lost.push(id);
-    }
+    const failures: unknown[] = [];
+    const left = shards.values();
+    const work = async (): Promise<void> => {
+      for (const shard of left) {
+        const { id, index, term } = shard.position;
+        const chain = this.chains.get(id);
+        if (chain === undefined || failures.length > 0) continue;
+        const parts = await this.copyParts(shard, chain.end, files);
+        if (parts === null) lost.push(id);
+        else chains.set(id, { ...chain, end: { index, term }, log: [...chain.log, ...parts] });
+      }
+    };
+    await Promise.all(
+      Array.from({ length: LOGS_AT_ONCE }, () => work().catch((error: unknown) => failures.push(error))),
+    );
+    if (failures.length > 0) throw failures[0];
     await files.flush();
     for (const file of files.written) await this.readBack(file);
     this.logs.push(...files.written);
@@ -227,6 +236,25 @@ export class BackupWriter {
     this.copying = null;
     void this.keepLogs();
     return lost;
+  }
+
+  /** Null if the log is gone. */
+  private async copyParts(shard: CutShard, from: LogPosition, files: LogFiles): Promise<LogPart[] | null> {
+    const parts: LogPart[] = [];
+    const pages: Uint8Array[] = [];
+    let bytes = 0;
+    const endPart = async (): Promise<void> => {
+      if (bytes > 0) parts.push(await files.add(concatBytes(pages.splice(0))));
+      bytes = 0;
+    };
+    const isCopied = await copyLog(this.calls, shard, from, async (records) => {
+      pages.push(records);
+      bytes += records.length;
+      if (bytes >= PART_BYTES) await endPart();
+    });
+    if (!isCopied) return null;
+    await endPart();
+    return parts;
   }
 
   private async copyMeta({ content }: Cut): Promise<BackupFile> {
@@ -290,31 +318,25 @@ export class BackupWriter {
   }
 }
 
-/** Packs the records of one shard after the other into parts, and the parts into few files. */
+/** Packs parts of the shards' logs into few files. */
 class LogFiles {
   readonly written: BackupFile[] = [];
   private name: string | null = null;
   private packed: Uint8Array[] = [];
   private packedBytes = 0;
-  private records: Uint8Array[] = [];
-  private plainBytes = 0;
-  private parts: LogPart[] = [];
+  /** Parts take turns, since each one's key depends on its offset. */
+  private turn: Promise<unknown> = Promise.resolve();
 
   constructor(
     private readonly deps: CopyDeps,
     private readonly newName: () => string,
   ) {}
 
-  async add(records: Uint8Array): Promise<void> {
-    this.records.push(records);
-    this.plainBytes += records.length;
-    if (this.plainBytes >= PART_BYTES) await this.endPart();
-  }
-
-  /** Returns the shard's parts. They are in the target only after `flush`. */
-  async endShard(): Promise<LogPart[]> {
-    await this.endPart();
-    return this.parts.splice(0);
+  /** The part is in the target only after `flush`. After a failure, all later parts fail too. */
+  add(records: Uint8Array): Promise<LogPart> {
+    const part = this.turn.then(() => this.pack(records));
+    this.turn = part;
+    return part;
   }
 
   async flush(): Promise<void> {
@@ -326,19 +348,20 @@ class LogFiles {
     this.packedBytes = 0;
   }
 
-  private async endPart(): Promise<void> {
+  private async pack(records: Uint8Array): Promise<LogPart> {
     const { key, target } = this.deps;
-    const { plainBytes } = this;
-    if (plainBytes === 0) return;
     const place = { name: (this.name ??= this.newName()), offset: this.packedBytes };
-    const frame = copyBytes(target.adapters.compressor.compress(concatBytes(this.records)));
+    const frame = copyBytes(target.adapters.compressor.compress(records));
     const stored = key === null ? frame : await joinChunks(key.encrypt(cipherNameOf(place), asChunks(frame)));
-    this.parts.push({ ...place, bytes: stored.length, crc32: target.adapters.crc32(stored), plainBytes });
     this.packed.push(stored);
     this.packedBytes += stored.length;
-    this.records = [];
-    this.plainBytes = 0;
     if (this.packedBytes >= LOG_FILE_BYTES) await this.flush();
+    return {
+      ...place,
+      bytes: stored.length,
+      crc32: target.adapters.crc32(stored),
+      plainBytes: records.length,
+    };
   }
 }
 
