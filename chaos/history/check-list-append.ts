@@ -287,21 +287,29 @@ class ListAppendCheck {
 
   private anomaly(kind: ListAnomalyKind, what: string, ...involved: number[]): ListAnomaly {
     const transactions = [...new Set(involved)];
-    const lines = transactions.map((t) => `  T${t}: ${describeTransaction(this.history[t]!)}`);
+    const words = new Set(what.split(/,?\s+/));
+    const lines = transactions.map((t) => `  T${t}: ${describeTransaction(this.history[t]!, words)}`);
     return { kind, transactions, explanation: [`${kind}: ${what}`, ...lines].join('\n') };
   }
 }
 
 const ELEMENTS_SHOWN = 4;
+const STEPS_SHOWN = 8;
 
-function describeTransaction({ steps, status, callNs, returnNs, label }: ListTransaction): string {
-  const texts = steps.map((step) => {
+/** Of a long transaction, it shows only the steps whose keys are among the explanation's words. */
+function describeTransaction(
+  { steps, status, callNs, returnNs, label }: ListTransaction,
+  words: ReadonlySet<string>,
+): string {
+  const relevant = steps.length > STEPS_SHOWN ? steps.filter(({ key }) => words.has(key)) : steps;
+  const texts = relevant.map((step) => {
     if (step.op === 'append') return `append ${step.key} ${step.element}`;
     if (status !== 'ok') return `read ${step.key}`;
     const hidden = step.elements.length - ELEMENTS_SHOWN;
     const shown = step.elements.slice(-ELEMENTS_SHOWN).join(' ');
     return `read ${step.key} [${hidden > 0 ? `(${hidden} more) ` : ''}${shown}]`;
   });
+  if (relevant.length < steps.length) texts.push(`${steps.length - relevant.length} other steps`);
   const ms = (ns: number): string => `${(ns / 1e6).toFixed(3)} ms`;
   const end = status === 'ok' && returnNs !== null ? `, returned at ${ms(returnNs)}` : '';
   return `${texts.join(', ')} (${label === undefined ? '' : `${label}, `}${status}, called at ${ms(callNs)}${end})`;

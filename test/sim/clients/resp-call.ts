@@ -15,6 +15,16 @@ export function sendRedis(
   via: Machine,
   commands: readonly (readonly string[])[],
 ): () => string[] {
+  const replies = sendForReplies(world, via, commands);
+  return () => replies().map(show);
+}
+
+/** The same, with the replies as they were parsed. */
+export function sendForReplies(
+  world: PlainWorld,
+  via: Machine,
+  commands: readonly (readonly string[])[],
+): () => RespReply[] {
   const replies = new RespReplies();
   const answers: RespReply[] = [];
   const stream = world.network.connectStream(world.loop.owner(), via.settings.resp[0]?.address ?? '', {
@@ -27,7 +37,7 @@ export function sendRedis(
     const what = commands[0]?.join(' ') ?? '';
     world.until(what, ANSWER_MS_MAX, () => (answers.length < commands.length ? 'no answer' : null));
     stream.destroy();
-    return answers.map(show);
+    return answers;
   };
 }
 

@@ -66,6 +66,10 @@ async function open(arena: ArenaOptions): Promise<Play> {
       const { TRANSACTION_SCENARIOS } = await import('../transactions/scenarios.js');
       return throwing(TRANSACTION_SCENARIOS[arena.scenario]);
     }
+    case 'backup': {
+      const { runBackups } = await import('../transactions/backup-run.js');
+      return throwing(runBackups);
+    }
     case 'births': {
       const { runBirthsArena } = await import('./births-arena.js');
       return throwing(runBirthsArena);
@@ -77,7 +81,7 @@ async function open(arena: ArenaOptions): Promise<Play> {
   }
 }
 
-function throwing(run: (seed: number) => void | Promise<void>): Play {
+function throwing(run: (seed: number) => unknown): Play {
   return async (seed) => {
     try {
       await run(seed);

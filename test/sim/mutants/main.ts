@@ -16,7 +16,7 @@ const SECONDS_MAX = 240;
 const CHILDREN = 2;
 /** Of the table's columns. */
 const NAME_WIDTH = 30;
-const ARENA_WIDTH = 7;
+const ARENA_WIDTH = 11;
 
 const HELP = `npm run sim:mutants -- [options]
 

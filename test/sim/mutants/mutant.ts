@@ -14,6 +14,7 @@
  *   disk   the log store alone on a lying disk (`disk-arena.ts`)
  *   witness whole nodes in directed scenarios, in which a read is forwarded to a deposed leader (`witness-arena.ts`)
  *   transaction whole nodes in directed scenarios, with a fault at one step of a transaction across shards (`transactions/scenarios.ts`)
+ *   backup whole nodes under faults, whose backups are restored (`transactions/backup-run.ts`)
  */
 import type { FaultKind } from '../faults/fault-plan.js';
 import type { Swarm } from '../random-runs/swarm.js';
@@ -34,6 +35,7 @@ export type ArenaOptions =
   | { readonly kind: 'upgrade' }
   | { readonly kind: 'witness'; readonly scenario: WitnessScenario }
   | { readonly kind: 'transaction'; readonly scenario: keyof typeof TRANSACTION_SCENARIOS }
+  | { readonly kind: 'backup' }
   | { readonly kind: 'births' }
   | { readonly kind: 'disk' };
 

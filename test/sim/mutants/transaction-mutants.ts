@@ -1,4 +1,7 @@
-/** The rules of transactions across shards (docs/decisions/0116-transactions-across-shards.md), each broken in one place. */
+/**
+ * The rules of transactions across shards (docs/decisions/0116-transactions-across-shards.md) and of a backup's cut
+ * (docs/decisions/0117-cuts.md), each broken in one place.
+ */
 import { TRANSACTION_RUNS } from '../transactions/runs.js';
 import type { TRANSACTION_SCENARIOS } from '../transactions/scenarios.js';
 import type { ArenaOptions, Edit, Mutant } from './mutant.js';
@@ -32,6 +35,8 @@ const FOOTPRINT = 'src/kv/transactions/footprint.ts';
 const DRIVER = 'src/gateway/transactions/driver.ts';
 const RESOLVER = 'src/gateway/transactions/resolver.ts';
 const HAND_OVER_COMMANDS = 'src/kv/requests/hand-over-commands.ts';
+const CUT_TAKER = 'src/node/backup/cut-taker.ts';
+const WRITE_PAUSES = 'src/node/backup/write-pauses.ts';
 const BLOCKS = { file: LOCK_TABLE, find: 'return holders >= (isRead ? WRITER : 1);' };
 
 /** No outcome may depend on when a leader resolves a lock. Doing it at once makes the race with the driver common. */
@@ -211,5 +216,44 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     file: HAND_OVER_COMMANDS,
     find: 'prepared.size + commits.size',
     replace: 'prepared.size',
+  },
+  {
+    name: 'cut-not-compared',
+    rule: 'a cut counts only if no shard has moved between its two rounds',
+    arena: { kind: 'backup' },
+    file: CUT_TAKER,
+    find: 'if (now?.index !== position.index || now.term !== position.term)',
+    replace: 'if (now === undefined)',
+    // The pause makes it rare that a shard moves, so each node begins it 100 ms after the one before.
+    without: [
+      { file: CUT_TAKER, find: 'next(second, timeMs);', replace: 'next(first, timeMs);' },
+      {
+        file: WRITE_PAUSES,
+        find: 'return this.begin(replicas, Math.min(pauseMsMax, CUT_PAUSE_MS_MAX), reply);',
+        replace:
+          'return void this.deps.timers.after(100 * host.nodeId, () => this.begin(replicas, pauseMsMax, reply));',
+      },
+      {
+        file: WRITE_PAUSES,
+        find: 'if (busy !== undefined) return reply(notAtRest(busy), null);',
+        replace: '',
+      },
+    ],
+  },
+  {
+    name: 'cut-drops-commits',
+    rule: 'a prepared part counts if its home has the commit at the cut',
+    arena: { kind: 'backup' },
+    file: CUT_TAKER,
+    find: 'prepared.filter((id) => commits.has(id))',
+    replace: '[]',
+  },
+  {
+    name: 'cut-commits-all',
+    rule: "a prepared part doesn't count if its home has no commit at the cut",
+    arena: { kind: 'backup' },
+    file: CUT_TAKER,
+    find: 'prepared.filter((id) => commits.has(id))',
+    replace: 'prepared',
   },
 ];
