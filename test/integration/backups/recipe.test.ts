@@ -3,6 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { afterAll, expect, it } from 'vitest';
 
+import type { TargetListing } from '../../../src/operations/backup.js';
 import { RespClient } from '../../../chaos/clients/resp-client.js';
 import {
   createNodes,
@@ -90,7 +91,10 @@ it('E239 the recipe undoes a FLUSHALL', async () => {
   await archiving.untilPrinted('"keys":0');
   await client.call('MSET', ...KEYS.flatMap((key) => [key, valueOf(key)]));
   await archiving.untilPrinted(`"keys":${KEYS.length}`);
-  const beforeFlush = new Date().toISOString();
+  const { windows } = JSON.parse(
+    (await sandbox.run('backup', 'list', 'archive', '--json')).out,
+  ) as TargetListing;
+  const beforeFlush = new Date(windows.at(-1)?.toMs ?? 0).toISOString();
   await client.call('FLUSHALL');
   await client.call('SET', 'cart:0', 'newer');
   await archiving.untilPrinted('"keys":1}');
