@@ -27,7 +27,8 @@ const PAUSE_MS = [2_000, 6_000] as const;
 const FULL_PACE_SECONDS = 120;
 const KILLED_AFTER_MS = [300, 2_500] as const;
 const KILLED_SHARE = 0.25;
-const ARCHIVER_LIFE_MS = [20_000, 90_000] as const;
+/** An archiver is killed after this many cuts. Its successor starts with a backup, which is slow under faults. */
+const ARCHIVER_LIFE_CUTS = [20, 90] as const;
 const LOOK_AGAIN_MS = 100;
 /** How many of the archive's cuts are restored: one for each so many seconds of the run, within these bounds. */
 const POINTS = { seconds: 15, min: 2, max: 20 };
@@ -102,8 +103,8 @@ export class Backups {
         return points.push(...log.newCuts());
       };
       try {
-        const endMs = performance.now() + prng.between(...ARCHIVER_LIFE_MS);
-        for (; !floor.isOver && performance.now() < endMs; await sleep(LOOK_AGAIN_MS)) collect();
+        const lastCount = points.length + prng.between(...ARCHIVER_LIFE_CUTS);
+        while (!floor.isOver && collect() < lastCount) await sleep(LOOK_AGAIN_MS);
         if (!floor.isOver) continue;
         const count = points.length;
         await until(() => collect() > count, 'the archiver takes a cut of the healed cluster');
