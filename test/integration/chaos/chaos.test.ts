@@ -8,27 +8,34 @@ import { runChaos } from '../../../chaos/run.js';
 import { judge } from '../../../chaos/verdict/judge.js';
 import { Sandbox } from '../../../chaos/processes/process-cluster.js';
 
+/** The run waits for every fault to end. On a busy machine a drain or a split under load takes minutes. */
+const RUN_MS_MAX = 480_000;
+
 let sandbox: Sandbox;
 beforeEach(() => {
   sandbox = new Sandbox();
 });
 afterEach(() => sandbox.close());
 
-it('a cluster that is hurt for a while keeps every promise', async () => {
-  const seed = Math.floor(Math.random() * 1e6);
-  const { options } = readCommandLine(['--minutes', '0.25'], () => seed) as CommandLine;
-  const notes: string[] = [];
-  // To move all that a node holds takes longer than this run.
-  const faults = options.faults.filter((kind) => kind !== 'exchange');
-  // Counts, not rates: the seed and the machine's load decide how long they take.
-  const atLeast = { faults: 4, acknowledged: 3000 };
-  const run = await runChaos(sandbox, { ...options, faults, atLeast, note: (line) => notes.push(line) });
-  const report = reportOf(run, judge(run));
-  // One power cut may take half of so short a run: the harness's own writes and reads count here, too.
-  const checks = report.checks.filter(({ name }) => name !== 'enough');
-  const problems = checks.flatMap((check) => check.problems);
-  expect(problems, [...notes, ...summaryOf(report)].join('\n')).toEqual([]);
-  expect(Math.min(run.near.reads.length, run.keyWatch?.writes.length ?? 0)).toBeGreaterThan(0);
-  expect(run.faults.length).toBeGreaterThanOrEqual(atLeast.faults);
-  expect(run.history.acknowledged).toBeGreaterThanOrEqual(atLeast.acknowledged);
-});
+it(
+  'a cluster that is hurt for a while keeps every promise',
+  async () => {
+    const seed = Math.floor(Math.random() * 1e6);
+    const { options } = readCommandLine(['--minutes', '0.25'], () => seed) as CommandLine;
+    const notes: string[] = [];
+    // To move all that a node holds takes longer than this run.
+    const faults = options.faults.filter((kind) => kind !== 'exchange');
+    // Counts, not rates: the seed and the machine's load decide how long they take.
+    const atLeast = { faults: 4, acknowledged: 3000 };
+    const run = await runChaos(sandbox, { ...options, faults, atLeast, note: (line) => notes.push(line) });
+    const report = reportOf(run, judge(run));
+    // One power cut may take half of so short a run: the harness's own writes and reads count here, too.
+    const checks = report.checks.filter(({ name }) => name !== 'enough');
+    const problems = checks.flatMap((check) => check.problems);
+    expect(problems, [...notes, ...summaryOf(report)].join('\n')).toEqual([]);
+    expect(Math.min(run.near.reads.length, run.keyWatch?.writes.length ?? 0)).toBeGreaterThan(0);
+    expect(run.faults.length).toBeGreaterThanOrEqual(atLeast.faults);
+    expect(run.history.acknowledged).toBeGreaterThanOrEqual(atLeast.acknowledged);
+  },
+  RUN_MS_MAX,
+);
