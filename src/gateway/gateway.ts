@@ -41,6 +41,7 @@ import {
   isClientWrite,
   isScript,
   isTransaction,
+  isStepOfRead,
   isWriteOp,
   putRouteTag,
   Tag,
@@ -382,7 +383,7 @@ export class Gateway implements CommandGateway, CommandSink {
       return -1;
     }
     const refusal = isWrite && !completesWrites(bytes[start] as number) ? this.deps.writeRefusal() : null;
-    if (refusal !== null) {
+    if (refusal !== null && !isStepOfRead(bytes, start, end)) {
       answers.failSoon(handle, refusal, 'this node is short of disk space');
       return -1;
     }

@@ -7,9 +7,11 @@
  *   next one leaves.
  * - A `prepare` counts as a lock from the moment it leaves, and the reads before it are answered before it is applied.
  * - A `prepare` doesn't overtake a command that waits for the same key, unless that command waits for a stuck transaction.
+ * - A `prepare` that has waited for a stuck transaction of its own driver goes back. Otherwise a dead driver's would take the lock in turn.
  */
 import { copyBytes, type ErrorReason, type MonoMs, type NodeId } from '../base/index.js';
 import {
+  driverOf,
   Footprint,
   isLockedResult,
   KvError,
@@ -39,6 +41,8 @@ const NO_LANE = 0;
 const NO_LOCKS: LockSet = { locks: [], isWholeShard: false, isRead: true };
 const WHOLE_SHARD: LockSet = { locks: [], isWholeShard: true, isRead: false };
 const LOCKED = Uint8Array.of(Tag.error, KvError.locked);
+/** The int 0: see `beginPrepare`. */
+const SEND_AGAIN = Uint8Array.of(Tag.int, 0, 0, 0, 0, 0, 0, 0, 0);
 
 const footprint = new Footprint();
 
@@ -48,6 +52,8 @@ export type PassCommand = (command: Uint8Array, sink: CommandSink, token: number
 /** A command that waits, or whose result the queue has to see. */
 class QueuedCommand implements CommandSink {
   readonly reroutes?: true;
+  /** It is a `prepare` that has waited for a stuck transaction of its own driver, which may be dead. */
+  isSuspect = false;
 
   constructor(
     private readonly queue: LockQueue,
@@ -114,8 +120,8 @@ export class LockQueue {
   private readonly claimed = new LockTable();
   private readonly wanted = new LockTable();
   private readonly stuck = new LockTable();
-  /** The applied index when the waiting commands were checked last; -1 if they have to be checked again. */
-  private checkedIndex = -1;
+  /** `releaseCount` when the waiting commands were checked last; null if they have to be checked again. */
+  private checkedAt: number | null = null;
   /** Until this entry is applied, earlier leaders may have locked keys that the state doesn't show. */
   private settledIndex = 0;
 
@@ -152,6 +158,7 @@ export class LockQueue {
   /** A leadership begins. */
   restart(): void {
     this.settledIndex = this.replica.raft.lastIndex;
+    this.checkedAt = null;
   }
 
   /** Returns false if the command is none of the queue's business, and the caller is to submit it. */
@@ -211,11 +218,11 @@ export class LockQueue {
     }
     const isBlocked =
       this.isLocked(needs, queued.isUncertain) || (queued.isPrepare && this.wanted.blocks(needs));
-    if (!isBlocked || queued.has(PartFlag.holdsLocks)) {
+    if ((!isBlocked && !queued.isSuspect) || queued.has(PartFlag.holdsLocks)) {
       this.send(queued);
       return true;
     }
-    if (queued.mayWait) {
+    if (isBlocked && queued.mayWait) {
       this.waiting.push(queued);
       if (lane !== NO_LANE) backlogs.set(lane, 1);
       this.want(needs);
@@ -245,7 +252,7 @@ export class LockQueue {
   onAnswered(queued: QueuedCommand, hasMetLock: boolean): boolean {
     if (!this.inFlight.delete(queued)) return false;
     if (queued.isPrepare) this.claimed.remove(queued.claim);
-    this.checkedIndex = -1;
+    this.checkedAt = null;
     this.replica.markDirty();
     if (!hasMetLock || !queued.mayWait || queued.has(PartFlag.holdsLocks)) return false;
     queued.needs = { ...WHOLE_SHARD, isRead: queued.needs.isRead };
@@ -285,13 +292,10 @@ export class LockQueue {
 
   /** After entries were applied: sends the commands that needn't wait any more. */
   poll(): void {
-    if (this.rejected.length > 0) for (const queued of this.rejected.splice(0)) answerLocked(queued);
-    if (
-      this.checkedIndex === this.replica.appliedIndex ||
-      (this.waiting.length === 0 && this.backlogs.size === 0)
-    )
-      return;
-    this.check(-Infinity);
+    if (this.rejected.length > 0)
+      for (const queued of this.rejected.splice(0)) answer(queued, queued.isSuspect ? SEND_AGAIN : LOCKED);
+    if (this.waiting.length === 0 && this.backlogs.size === 0) return;
+    if (this.isSettled && this.checkedAt !== this.transactions.releaseCount) this.check(-Infinity);
   }
 
   /** Once a tick: ends the waits that have lasted too long. */
@@ -299,14 +303,22 @@ export class LockQueue {
     this.stuck.clear();
     if (this.waiting.length === 0) return;
     const stuckBeforeMs = this.replica.logTimeMs() - STUCK_AFTER_MS;
-    for (const part of this.transactions.prepared.values())
-      if (part.timeMs < stuckBeforeMs) this.stuck.add(part);
+    const drivers = new Set<number>();
+    for (const part of this.transactions.prepared.values()) {
+      if (part.timeMs >= stuckBeforeMs) continue;
+      this.stuck.add(part);
+      drivers.add(part.id.driver);
+    }
+    for (const queued of this.waiting) {
+      if (queued.isPrepare && drivers.has(driverOf(queued.command)))
+        queued.isSuspect ||= this.stuck.blocks(queued.needs);
+    }
     this.check(nowMs - LOCK_WAIT_MS_MAX);
   }
 
   private check(overdueBeforeMs: MonoMs): void {
     const { waiting, backlogs } = this;
-    this.checkedIndex = this.replica.appliedIndex;
+    this.checkedAt = this.isSettled ? this.transactions.releaseCount : null;
     this.waiting = [];
     this.wanted.clear();
     backlogs.clear();
@@ -319,7 +331,7 @@ export class LockQueue {
     }
     // Last, since an answer may make its connection submit the next command.
     this.host.metrics.lockTimeouts.inc(overdue.length);
-    for (const queued of overdue) answerLocked(queued);
+    for (const queued of overdue) answer(queued, LOCKED);
   }
 
   /** The leadership has ended. The commands in flight get their results from the log. */
@@ -337,6 +349,6 @@ function isOfTransaction(op: number): boolean {
   return (op >= Op.prepare && op <= Op.forget) || op === Op.readPart || op === Op.validate;
 }
 
-function answerLocked({ sink, token }: QueuedCommand): void {
-  sink.onResult(token, LOCKED, 0, LOCKED.length);
+function answer({ sink, token }: QueuedCommand, result: Uint8Array): void {
+  sink.onResult(token, result, 0, result.length);
 }

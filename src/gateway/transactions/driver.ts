@@ -41,6 +41,8 @@ import type { Round } from './plans.js';
 
 /** The deadline of `finish` and `forget`. After it, the shards' leaders take over. */
 export const FINISH_MS = 2000;
+/** This long after its first lock, an ordered attempt prepares the other shards at once. It must decide before that lock is resolved. */
+const ORDERED_MS_MAX = 750;
 /** Commit records are dropped in batches, this often. */
 const FORGET_MS = 20;
 const BYTES_HEAD_BYTES = 5;
@@ -130,6 +132,7 @@ export class TransactionDriver {
 
   private *commit(attempt: Attempt): Steps<Outcome> {
     const { map, isRead } = attempt;
+    const { clock } = this.deps;
     const id = this.nextId();
     const home = (partsOf(attempt.plan, map).at(-1) as Part).shard;
     /** The shards that may have locks. */
@@ -145,9 +148,11 @@ export class TransactionDriver {
       const last = round.next === undefined && parts.at(-1)?.shard === home ? parts.pop() : undefined;
       const results: Uint8Array[] = [];
 
-      const waits = isFirst && (attempt.isOrdered || parts.length === 1);
-      const prepareHead = waits ? { ...head, flags: flags | PartFlag.waits } : head;
-      for (const together of waits ? parts.map((part) => [part]) : parts.length > 0 ? [parts] : []) {
+      for (let lockedAtMs = Infinity; parts.length > 0; lockedAtMs = Math.min(lockedAtMs, clock.monoMs())) {
+        const isInOrder = attempt.isOrdered && clock.monoMs() - lockedAtMs < ORDERED_MS_MAX;
+        const waits = isFirst && (isInOrder || parts.length === 1);
+        const prepareHead = waits ? { ...head, flags: flags | PartFlag.waits } : head;
+        const together = parts.splice(0, waits ? 1 : parts.length);
         const answers = yield together.map((part) =>
           stepOf(part, round, tags, 0, (w) => beginPrepare(w, prepareHead, home)),
         );
@@ -335,7 +340,7 @@ function collect(
 /** For an answer of a step that commits nothing. So even if the step's own outcome is unknown, the transaction's isn't. */
 function failureOf(answer: Uint8Array, shard: GroupId, round: Round, hasWaited: boolean): Outcome {
   if (hasReason(answer, 'STALE_MAP')) return { kind: 'stale', shard };
-  if (isLockedResult(answer, 0) && !hasWaited) return CONFLICT;
+  if (answer[0] === Tag.int || (isLockedResult(answer, 0) && !hasWaited)) return CONFLICT;
   if (answer[0] === Tag.nil) return { kind: 'failed', result: round.ifChanged ?? answer };
   if (!mayHaveRun(answer) || hasReason(answer, 'INTERNAL')) return { kind: 'failed', result: answer };
   const w = new ByteWriter(128);

@@ -65,6 +65,8 @@ export interface Round extends Division {
 /** The first round reads about this many bytes of values. Larger ones stay where they are, or are read in a second round. */
 const FIRST_READ_BYTES = 256 * 1024;
 const FIRST_READ_KEY_BYTES_MIN = 64;
+/** Each key of a request with guests is read by a call of its own, and the driver can't pause while it builds them. */
+const GUEST_KEYS_MAX = 32 * 1024;
 const BYTES_HEAD_BYTES = 5;
 
 const WHOLE_SHARDS_TOO =
@@ -250,6 +252,7 @@ function planWithGuests(parsed: Parsed, origin: Origin, map: ShardMap): Round {
   for (const { database, bytes } of nested?.flatMap(({ keys }) => keys) ?? parsed.keys) {
     const slot = map.placements.slotOf(database, bytes);
     byId.set(keyIdOf(database, bytes, 0, bytes.length), { database, bytes, slot, image: null, sizeBytes: 0 });
+    if (byId.size > GUEST_KEYS_MAX) return answer(TOO_LARGE);
   }
   const keys = [...byId.values()];
   const firstBytesMax = Math.max(FIRST_READ_KEY_BYTES_MIN, Math.floor(FIRST_READ_BYTES / keys.length));

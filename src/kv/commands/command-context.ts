@@ -229,7 +229,8 @@ export class CommandContext implements CollectionHost {
       if (usedKeys.isTracking) usedKeys.add(state.placements, state.database, bytes, start, end);
       return;
     }
-    const isSealed = this.state.isSealedKey(this.state.database, bytes, start, end);
+    // A committed part can't be sent again. To its first run, this key was simply another shard's.
+    const isSealed = !this.ignoresLimits && this.state.isSealedKey(this.state.database, bytes, start, end);
     throw new WrongShardError(isSealed ? null : new PlacementHint().add(bytes, start, end));
   }
 
@@ -245,7 +246,8 @@ export class CommandContext implements CollectionHost {
    * @throws WrongShardError, LockConflict
    */
   checkWholeShard(): void {
-    if (this.state.handOver.isSealed || !this.state.ownsAnySlot) throw new WrongShardError();
+    if (!this.ignoresLimits && (this.state.handOver.isSealed || !this.state.ownsAnySlot))
+      throw new WrongShardError();
     if (this.guard !== null) this.guard.onWholeShard();
     else if (this.state.transactions.locks.blocksWholeShard(!this.isWrite)) throw LOCK_CONFLICT;
   }

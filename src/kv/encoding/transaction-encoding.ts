@@ -86,7 +86,10 @@ export function readPartHead(reader: ByteReader): PartHead {
   return head;
 }
 
-/** `appendCommand` follows for each request. The result is that of the part, or the error `locked`. */
+/**
+ * `appendCommand` follows for each request. The result is that of the part, or the error `locked`, or an int if the leader wants the
+ * driver to try again.
+ */
 export function beginPrepare(w: ByteWriter, head: PartHead, home: GroupId): void {
   beginCommand(w, Op.prepare);
   putPartHead(w, head);
@@ -156,6 +159,18 @@ export function beginWithGuests(
 export function partFlagsOf(bytes: Uint8Array, start: number, end: number): number {
   const at = operandsAt(bytes, start) + ID_BYTES;
   return at < end ? (bytes[at] as number) : 0;
+}
+
+/** The `TransactionId.driver` of a `prepare`, without checking it. */
+export function driverOf(prepare: Uint8Array): number {
+  const at = operandsAt(prepare, 0);
+  return readU32(prepare, at) * 2 ** 32 + readU32(prepare, at + 4);
+}
+
+/** Whether the request is a `prepare` or `decide` of a transaction that only reads. */
+export function isStepOfRead(bytes: Uint8Array, start: number, end: number): boolean {
+  const op = bytes[start];
+  return (op === Op.prepare || op === Op.decide) && (partFlagsOf(bytes, start, end) & PartFlag.read) !== 0;
 }
 
 /** Where the part of a `prepare`, `decide` or `readPart` begins. It may be past `end` if the request is malformed. */

@@ -11,6 +11,7 @@ import type { CommandContext } from '../commands/command-context.js';
 import { encodeEvictForRules } from './internal-commands.js';
 import { beginCommand, DATABASE_COUNT, expectEnd, Op } from '../encoding/command-encoding.js';
 import { putInt, putOk } from '../encoding/result.js';
+import { LOCK_CONFLICT } from '../lock-table.js';
 import type { SweepSource } from '../eviction/evictor.js';
 import { chargeOfItem } from '../eviction/budget.js';
 import type { ReplicatedState } from '../state/replicated-state.js';
@@ -45,6 +46,8 @@ export function runSetRules(context: CommandContext): void {
   const list = readRuleList(reader);
   expectEnd(reader);
   if (list.version > state.rules.version) {
+    // A prepared part runs again, and must then do the same.
+    if (state.transactions.hasLocks && state.rules.changesWrites(list)) throw LOCK_CONFLICT;
     state.replaceRules(list);
     scanStep(state);
   }
@@ -67,15 +70,15 @@ export function needsCommand(rule: Rule): boolean {
 }
 
 /**
- * Writes the next command for a rule that needs one; nothing if no item to evict was found. Returns false when the next search
- * for such items should wait, because this one cost much and found little.
+ * Writes the next command for a rule that needs one; nothing if no item to evict was found. Returns false when the next command
+ * should wait: this search cost much and found little, or the scan has reached a locked key.
  */
 export function encodeRuleCommand(state: ShardState, rule: Rule, w: ByteWriter): boolean {
   const { rules, databases, lastVersion } = state;
   const { evictor, coldEvictor, usage, excessBytes, coldExcessBytes } = rule;
   if (usage.isScanning) {
     beginCommand(w, Op.scanForRules);
-    return true;
+    return !isScanAtLock(state, rule);
   }
   let visited = 0;
   const isCandidate = (item: Item): boolean => {
@@ -99,6 +102,14 @@ export function encodeRuleCommand(state: ShardState, rule: Rule, w: ByteWriter):
   if (victims.length === 0) return false;
   encodeEvictForRules(w, victims);
   return victims.length >= WORTHWHILE_VICTIMS_MIN || visited <= SCAN_ITEMS_MAX;
+}
+
+function isScanAtLock({ transactions }: ShardState, { usage }: Rule): boolean {
+  for (let database = 0; database < DATABASE_COUNT; database++) {
+    const hash = usage.scannedTo(database);
+    if (hash < END_OF_HASHES) return transactions.isLocked(hash);
+  }
+  return false;
 }
 
 function scanStep(state: ReplicatedState): void {

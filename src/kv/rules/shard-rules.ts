@@ -117,6 +117,16 @@ export class ShardRules {
     return rule;
   }
 
+  /** Whether these rules would change what a write does, or multiply its work, even if limits are suspended. */
+  changesWrites({ rules }: RuleList): boolean {
+    const timed = rules.filter(({ ttlMs }) => ttlMs > 0);
+    return (
+      timed.length !== this.list.filter(({ options }) => options.ttlMs > 0).length ||
+      timed.some(({ prefix, ttlMs }) => this.withPrefix(prefix)?.options.ttlMs !== ttlMs) ||
+      (!this.hasTier && rules.some(({ diskBytesMax = 0 }) => diskBytesMax > 0))
+    );
+  }
+
   ruleOf(item: StoredItem): Rule | null {
     return this.match(item.keyBytes, item.keyStart, item.keyEnd);
   }

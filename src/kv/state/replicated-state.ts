@@ -27,6 +27,7 @@ export interface ReplicatedRules extends Pick<
   | 'mayDemote'
   | 'isToDemote'
   | 'mayPersist'
+  | 'changesWrites'
 > {
   readonly hasTier: boolean;
   readonly list: readonly ReplicatedRule[];

@@ -75,6 +75,8 @@ export class ShardTransactions {
   /** The length of all prepared parts, and the sum of their `reservedBytes`. */
   preparedBytes = 0;
   reservedBytes = 0;
+  /** Grows whenever locks go. Not part of the state. */
+  releaseCount = 0;
   /** The sums of the digests of all records. */
   sumA = 0;
   sumB = 0;
@@ -127,6 +129,7 @@ export class ShardTransactions {
     if (prepared === undefined) return undefined;
     this.parts.delete(key);
     this.locks.remove(prepared);
+    this.releaseCount++;
     this.countPart(prepared, -1);
     return prepared;
   }

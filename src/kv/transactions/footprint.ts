@@ -15,7 +15,7 @@ import {
   readValue,
   WRITER_DATABASE,
 } from '../encoding/command-encoding.js';
-import { forEachNested, partAt, partFlagsOf, PartFlag } from '../encoding/transaction-encoding.js';
+import { forEachNested, isStepOfRead, partAt } from '../encoding/transaction-encoding.js';
 import { lockOf, type LockSet } from '../lock-table.js';
 import { readStamp } from './parts.js';
 
@@ -51,8 +51,8 @@ export class Footprint implements LockSet {
     this.wantedKey = null;
     this.locks.length = 0;
     this.isWholeShard = op === Op.seal;
-    this.isUncertain = op === Op.putBack || op === Op.redeliver;
-    this.isRead = hasFlags ? (partFlagsOf(bytes, start, end) & PartFlag.read) !== 0 : !isWriteOp(op);
+    this.isUncertain = op === Op.putBack || op === Op.redeliver || op === Op.setRules;
+    this.isRead = !isWriteOp(op) || isStepOfRead(bytes, start, end);
     try {
       if (hasFlags || op === Op.readPart)
         forEachNested(bytes, partAt(bytes, start, end), end, this.addRequest);

@@ -44,7 +44,8 @@ export function* runTransaction(
   let watched = reader.u32();
   const writer = watched > 0 ? readWriter(reader) : 0;
   if (writer !== 0) watched--;
-  let isUnchanged = writer === 0 || writer === state.readOnly.writer;
+  // A committed part passed this check in its first run.
+  let isUnchanged = writer === 0 || writer === state.readOnly.writer || c.ignoresLimits;
   for (let left = watched; left > 0; left--) {
     if (!hasWatchedVersion(c)) isUnchanged = false;
     if (c.shouldPause()) yield;

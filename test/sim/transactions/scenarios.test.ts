@@ -21,3 +21,8 @@ test('E234 transactions in opposite key orders, with scripts between them, all c
   scenarios.oppositeOrders(1));
 test('E235 once the home has shown the new value, no read of a participant shows the old one', () =>
   scenarios.readsAfterCommit(1));
+test("E231 a dead driver's waiting transactions don't take the lock in turn", () =>
+  scenarios.driverDiesWithWaiters(1));
+test('E231 a node that stops leaves no locks', () => scenarios.driverStops(1));
+test('E234 conflicting transactions over many shards complete on a slow network', () =>
+  scenarios.slowNetwork(1));

@@ -317,7 +317,54 @@ async function readsAfterCommit(seed: number): Promise<void> {
   assert.deepEqual(new Set(replies.flatMap((each) => each())), new Set(['(nil)', '[(nil) (nil)]']));
 }
 
+/** Each of the waiting ones could take the lock in turn, and keep it until it is resolved. */
+function driverDiesWithWaiters(seed: number): void {
+  const world = new TransactionWorld(seed);
+  const driver = world.bystander;
+  for (let i = 0; i < 8; i++) sendRedis(world, driver, INCREMENT);
+  const via = world.leaderOf(PARTICIPANT);
+  world.stepUntil('decided', 1_000, () => (world.checkers.owners.of(HOME)?.commitRecords ?? 0) > 0);
+  world.cluster.crash(driver, 'kill');
+  world.run(100);
+  const startMs = world.loop.now();
+  assert.equal(sendRedis(world, via, INCREMENT)().at(-1), '[2 2]');
+  assert.ok(world.loop.now() - startMs < 2_500);
+}
+
+/** Locking all shards one after the other would take so long that the first lock is resolved. */
+function slowNetwork(seed: number): void {
+  const shards = 16;
+  const world = new CacheWorld({ shards, seed, requestTimeoutMs: 5_000 });
+  world.network.setQuality({ delayMs: [35, 40] });
+  const keys = Array.from({ length: shards }, (_, i) => keysOf(i + 1, shards, 1)).flat();
+  const connections = world.cluster.machines
+    .slice(0, 2)
+    .map((via) => sendRedis(world, via, [['MSET', ...keys.flatMap((key) => [key, via.name])]]));
+  assert.deepEqual(
+    connections.flatMap((replies) => replies()),
+    ['OK', 'OK'],
+  );
+}
+
+function driverStops(seed: number): void {
+  const world = new TransactionWorld(seed);
+  for (const request of BOTH_FORMS) {
+    const driver = world.bystander;
+    for (let i = 0; i < 4; i++) sendRedis(world, driver, Array.from({ length: 20 }, () => request).flat());
+    world.stepUntil('prepared', 1_000, () => world.isLocked);
+    let hasStopped = false;
+    world.cluster.stop(driver, () => (hasStopped = true));
+    world.stepUntil('stopped', 30_000, () => hasStopped);
+    world.run(100);
+    assert.ok(!world.isLocked);
+    world.restart(driver);
+  }
+}
+
 export const TRANSACTION_SCENARIOS = {
+  driverDiesWithWaiters,
+  slowNetwork,
+  driverStops,
   driverDies,
   homeLosesMajority,
   othersPass,

@@ -65,6 +65,8 @@ export type CreateSimNode = (
 ) => Node;
 
 export interface ClusterOptions {
+  /** Default: 2 s. */
+  readonly requestTimeoutMs?: number | undefined;
   readonly nodes: number;
   readonly shards: number;
   readonly replicas: number;
@@ -558,7 +560,10 @@ export class SimCluster {
           },
           disk: { ballastBytes: 16 * 1024 },
           feed: options.feed ?? prng.stream(`feed ${name}`).pick(FEEDS),
-          limits: { requestTimeoutMs: 2_000, inflightBytesMax: options.inflightBytesMax },
+          limits: {
+            requestTimeoutMs: options.requestTimeoutMs ?? 2_000,
+            inflightBytesMax: options.inflightBytesMax,
+          },
         }),
       life: null,
       lives: 0,

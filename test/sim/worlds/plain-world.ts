@@ -38,6 +38,7 @@ export class PlainWorld {
       readonly replicas?: number;
       readonly sync?: boolean;
       readonly checkpointEntries?: number;
+      readonly requestTimeoutMs?: number;
       readonly feed?: ClusterOptions['feed'];
       /** Another build than the present one, or several. */
       readonly createNode?: CreateSimNode;
@@ -57,6 +58,7 @@ export class PlainWorld {
         nodes: options.nodes ?? 3,
         shards,
         replicas: options.replicas ?? Math.min(3, options.nodes ?? 3),
+        requestTimeoutMs: options.requestTimeoutMs,
         checkpointEntries: options.checkpointEntries ?? 1000,
         checkpointBytes: 1 << 20,
         inflightBytesMax: 64 << 20,

@@ -1,10 +1,11 @@
 /** The gateway against replicas and peers that the test plays: one honest answer for each command, in time. */
 import { expect, test } from 'vitest';
 import { ByteWriter, foundingOwnership, NO_SLOTS } from '../../../src/base/index.js';
-import { encodeSetOwnership, Op } from '../../../src/kv/index.js';
+import { encodeSetOwnership, Op, PartFlag } from '../../../src/kv/index.js';
 import { getCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';
 import { GatewayWorld } from '../../support/loop/gateway.js';
 import { EMPTY_SHARD_MAP } from '../../../src/topology/index.js';
+import { step } from '../kv/transactions/part-requests.js';
 
 /** Answers may be this late: one round of looking after deadlines. */
 const SWEEP_MS = 50;
@@ -101,6 +102,18 @@ test('E63 with the disk nearly full writes are refused, reads go on', () => {
   expect(sink.take()).toEqual(['1: DISK_FULL']);
   node.replica(1).ok();
   expect(sink.take()).toEqual(['2: ok']);
+});
+
+test('with the disk nearly full a read across shards can take locks', () => {
+  const w = new GatewayWorld(1);
+  const node = w.node(1);
+  w.lead(1, 1, 1);
+  node.refusal = 'DISK_FULL';
+  for (const flags of [PartFlag.read, 0])
+    for (const make of [step.prepare, step.decide])
+      node.gateway.askShard(1, make(1, [], flags), () => undefined);
+  w.run(5);
+  expect(node.replica(1).texts()).toEqual([`op ${Op.prepare}`, `op ${Op.decide}`]);
 });
 
 test('with the disk nearly full a hand-over can end, and a merged shard can be retired', () => {

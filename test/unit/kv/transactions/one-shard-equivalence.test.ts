@@ -143,3 +143,10 @@ test.each([1, 2, 3])('four shards answer and store what one shard does (seed %i)
   }
   for (const shard of [...shards, single]) shard.close();
 });
+
+test('a request that copies values between shards is refused if it has too many keys', () => {
+  const ranges = slotRanges(2).map((range, i) => ({ shard: i + 1, ...range }));
+  const across = new DirectTransactions(ranges, () => expect.unreachable());
+  const keys = Array.from({ length: 32 * 1024 + 1 }, (_, i) => `k${i}`);
+  expect(shown(across.run(call('sunion', ...keys), NO_PLACEMENTS))).toBe('-tooLargeAcrossShards');
+});
