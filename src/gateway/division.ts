@@ -18,6 +18,7 @@ import {
 } from '../base/index.js';
 import {
   appendCommand,
+  ArgumentError,
   beginNestedCommands,
   beginTransaction,
   CALL_HEAD_BYTES,
@@ -35,6 +36,7 @@ import {
   putWatchedKey,
   putArray,
   putDatabase,
+  putErrorText,
   putInt,
   putTable,
   putValue,
@@ -42,13 +44,13 @@ import {
   readDigest,
   readKey,
   readOp,
+  readOptionsOf,
   readValue,
   skipResult,
   Tag,
   WRITER_DATABASE,
   type Command,
   type Join,
-  type Wait,
 } from '../kv/index.js';
 import type { ShardMap } from '../topology/index.js';
 import type { ResultSink } from './pending-commands.js';
@@ -191,18 +193,27 @@ export function divideCommand(parsed: Parsed, origin: Origin, map: ShardMap): Di
   };
 }
 
-/** Reads each stream by itself, as the front end does for streams in several shards. It has checked the arguments. */
+/** Divides an XREAD or XREADGROUP into a piece for each stream. If its options are invalid, there is no piece, and the result is the error. */
 export function divideStreamRead(
   { request, keys, args }: Parsed,
   command: Command,
   map: ShardMap,
 ): Division | Indivisible {
   const encoded = new EncodedArguments().read(request, CALL_HEAD_BYTES, request.length);
-  const wait = command.waitOf?.(encoded) as Wait;
-  if (keys.length * wait.firstAt > STREAM_ARGUMENTS_MAX) return 'severalShards';
+  let firstAt: number;
+  try {
+    ({ firstAt } = readOptionsOf(encoded, command.isWrite));
+  } catch (error) {
+    if (!(error instanceof ArgumentError)) throw error;
+    const w = new ByteWriter(128);
+    putErrorText(w, error.text);
+    return { pieces: [], join: () => w.view() };
+  }
+  if (keys.length * firstAt > STREAM_ARGUMENTS_MAX) return 'severalShards';
+  const range = { firstAt, endAt: firstAt + keys.length };
   const pieces = slotsOf(keys, map).map((slot, index) => {
     const w = new ByteWriter(64);
-    encodeForKey(w, command, encoded, wait, wait.firstAt + index, args.at(index - keys.length) as Uint8Array);
+    encodeForKey(w, command, encoded, range, firstAt + index, args.at(index - keys.length) as Uint8Array);
     putDatabase(w.buffer, 0, databaseOf(request, 0));
     return { slot, request: w.view() };
   });

@@ -142,3 +142,4 @@ export {
 } from './state/shard-transactions.js';
 export { Footprint, type KeyHasher } from './transactions/footprint.js';
 export { LOCKED_KEY_NAME_BYTES_MAX, LockTable, type LockSet } from './lock-table.js';
+export { readOptionsOf } from './commands/stream-arguments.js';

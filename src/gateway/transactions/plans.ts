@@ -16,7 +16,9 @@ import {
 import {
   beginCall,
   beginWithGuests,
+  CALL_HEAD_BYTES,
   commandNamed,
+  EncodedArguments,
   encodeExportKey,
   encodeImportKey,
   GUEST_BYTES_MAX,
@@ -31,7 +33,9 @@ import {
   putInt,
   putText,
   putValue,
+  readOptionsOf,
   Tag,
+  type Command,
 } from '../../kv/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import {
@@ -137,6 +141,8 @@ function planWithoutGuests(parsed: Parsed, map: ShardMap): Round | null {
     case 'lmpop':
     case 'zmpop':
       return planFirstPop(parsed, call, map);
+    case 'xreadgroup':
+      return planGroupRead(parsed, command, call, map);
     default:
       return null;
   }
@@ -231,6 +237,34 @@ function planFirstPop({ command, keys, args }: Parsed, call: Call, map: ShardMap
     return { pieces: [pop], join: ([popped]) => popped as Uint8Array };
   };
   return { pieces: keys.map((_, at) => call('exists', at)), join: null, next };
+}
+
+/** Reads each stream in its shard. The first round looks for the group, so that an error names the first stream that lacks it. */
+function planGroupRead(parsed: Parsed, command: Command, call: Call, map: ShardMap): Round | null {
+  const { request, keys, args } = parsed;
+  const reads = divideStreamRead(parsed, command, map);
+  if (typeof reads === 'string') return null;
+  if (reads.pieces.length === 0) return reads;
+  if (!args.slice(-keys.length).every(isGroupReadId)) return null;
+  const { groupAt } = readOptionsOf(
+    new EncodedArguments().read(request, CALL_HEAD_BYTES, request.length),
+    true,
+  );
+  // Inside a transaction, an error is a result like any other.
+  const pieces = keys.map((_, at) => {
+    const check = call('xpending', at, args[groupAt - 1] as Uint8Array, '-', '+', '0');
+    return transactionOf(check.slot, [], [check], null);
+  });
+  const next = (results: readonly Uint8Array[]): Round => {
+    const failing = reads.pieces[results.findIndex((result) => elementsOf(result)[0]?.[0] === Tag.error)];
+    return failing === undefined ? reads : { pieces: [failing], join: null };
+  };
+  return { pieces, join: null, next };
+}
+
+/** Only the plain forms, as in `isTimeout`. */
+function isGroupReadId(arg: Uint8Array): boolean {
+  return /^(>|\d{1,19}(-\d{1,19})?)$/.test(wordOf(arg));
 }
 
 // All other requests run in one shard, with the values of the others as guests.

@@ -45,7 +45,7 @@ export function encodeForKey(
   w: ByteWriter,
   command: Command,
   args: Arguments,
-  { firstAt, endAt }: Wait,
+  { firstAt, endAt }: Pick<Wait, 'firstAt' | 'endAt'>,
   keyAt: number,
   id: Uint8Array | null,
 ): void {

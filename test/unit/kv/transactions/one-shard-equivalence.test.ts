@@ -8,6 +8,7 @@ import {
   beginTransaction,
   createKv,
   finishTransaction,
+  GUEST_BYTES_MAX,
   isWriteOp,
   type Kv,
 } from '../../../../src/kv/index.js';
@@ -91,6 +92,8 @@ function drawCommand(prng: Prng): Uint8Array {
     () => call(prng.pick(['zunionstore', 'zinterstore']), a, '2', b, c),
     () => call('zunion', '2', a, b, 'WITHSCORES'),
     () => call('xread', 'STREAMS', a, b, '0', '0'),
+    () => call('xgroup|create', 'CREATE', a, 'g', '0', 'MKSTREAM'),
+    () => call('xreadgroup', 'GROUP', 'g', member, 'COUNT', '1', 'STREAMS', a, b, '>', prng.pick(['>', '0'])),
     () => evalCommand(prng.pick(SCRIPTS), [a, b]),
   ];
   return prng.pick(commands)();
@@ -109,21 +112,39 @@ function drawRequest(prng: Prng): Uint8Array {
 
 const shown = (result: Uint8Array): Shown => showResult(new ByteReader(result));
 
+/** Four shards, and one with all keys. `compare` runs a request in both. */
+class Clusters {
+  nowMs = 1_000_000;
+  readonly shards: Shard[];
+  private readonly single = new Shard({ firstSlot: 0, lastSlot: 16_383 });
+  private readonly across: DirectTransactions;
+
+  constructor(prng: Prng) {
+    const ranges = slotRanges(4).map((range, i) => ({ shard: i + 1, ...range }));
+    this.shards = ranges.map((range) => new Shard(range));
+    this.across = new DirectTransactions(ranges, (id, request) => {
+      const shard = this.shards[id - 1] as Shard;
+      if (prng.below(8) === 0) shard.reloadFollower();
+      return shard.run(request, this.nowMs);
+    });
+  }
+
+  readonly compare = (request: Uint8Array, what: string): void =>
+    expect(shown(this.across.run(request, NO_PLACEMENTS)), what).toEqual(
+      shown(this.single.run(request, this.nowMs)),
+    );
+
+  close(): void {
+    for (const shard of [...this.shards, this.single]) shard.close();
+  }
+}
+
 test.each([1, 2, 3])('four shards answer and store what one shard does (seed %i)', (seed) => {
   const prng = new Prng(seed);
-  const ranges = slotRanges(4).map((range, i) => ({ shard: i + 1, ...range }));
-  const shards = ranges.map((range) => new Shard(range));
-  const single = new Shard({ firstSlot: 0, lastSlot: 16_383 });
-  let nowMs = 1_000_000;
-  const across = new DirectTransactions(ranges, (id, request) => {
-    const shard = shards[id - 1] as Shard;
-    if (prng.below(8) === 0) shard.reloadFollower();
-    return shard.run(request, nowMs);
-  });
-  const compare = (request: Uint8Array, what: string): void =>
-    expect(shown(across.run(request, NO_PLACEMENTS)), what).toEqual(shown(single.run(request, nowMs)));
+  const clusters = new Clusters(prng);
+  const { compare, shards } = clusters;
 
-  for (let step = 0; step < 500; step++, nowMs += prng.below(2000)) {
+  for (let step = 0; step < 500; step++, clusters.nowMs += prng.below(2000)) {
     const request = drawRequest(prng);
     compare(request, `step ${step}: ${Buffer.from(request.subarray(0, 200)).toString('latin1')}`);
     for (const key of KEYS) {
@@ -141,7 +162,52 @@ test.each([1, 2, 3])('four shards answer and store what one shard does (seed %i)
     for (const { leader } of shards)
       expect(leader.transactions.prepared.size + leader.transactions.commits.size).toBe(0);
   }
-  for (const shard of [...shards, single]) shard.close();
+  clusters.close();
+});
+
+const callOf = ([name = '', ...args]: readonly string[]): Uint8Array => call(name, ...args);
+const STREAMS = 'xadd a 1-1 f v; xadd b 1-1 f v; xgroup|create CREATE a g 0; xgroup|create CREATE b g 0';
+
+// The generic call of gRPC and HTTP checks only the number of arguments.
+test.each([
+  [STREAMS, 'xread COUNT 1 BLOCK 1 STREAMS a b 0 0'],
+  [STREAMS, 'xreadgroup GROUP g me COUNT 1 NOACK STREAMS a b > 0'],
+  ['rpush b 1 2 3', 'lmpop 2 a b LEFT COUNT 1'],
+  ['rpush b 1 2 3', 'blmpop 0 2 a b LEFT COUNT 1'],
+  ['rpush a 1 2 3', 'blmove a b LEFT LEFT 0'],
+  ['rpush b 1 2 3', 'blpop a b 0'],
+  ['zadd b 1 m', 'zmpop 2 a b MIN COUNT 1'],
+  ['zadd b 1 m', 'zunionstore c 2 a b WEIGHTS 1 2'],
+  ['sadd a m; sadd b m', 'sintercard 2 a b LIMIT 1'],
+  ['set a 1', 'copy a b DB 0 REPLACE'],
+])('a wrong argument gets the same answer as in one shard: %s; %s', (setup, text) => {
+  const clusters = new Clusters(new Prng(1));
+  const words = text.split(' ');
+  for (let at = 1; at < words.length; at++) {
+    for (const wrong of ['x', '', '-1', '1', '3', '$', 'STREAMS', 'GROUP']) {
+      for (const each of `del a b c x; ${setup}`.split('; ')) clusters.compare(callOf(each.split(' ')), each);
+      clusters.compare(callOf(words.with(at, wrong)), words.with(at, wrong).join(' '));
+    }
+  }
+  clusters.close();
+});
+
+test('XREADGROUP reads streams that are too large to be copied between shards', () => {
+  const ranges = slotRanges(4).map((range, i) => ({ shard: i + 1, ...range }));
+  const shards = ranges.map((range) => new Shard(range));
+  const across = new DirectTransactions(ranges, (id, request) =>
+    (shards[id - 1] as Shard).run(request, 1000),
+  );
+  const run = (...words: string[]): Shown => shown(across.run(callOf(words), NO_PLACEMENTS));
+  const large = 'x'.repeat(1024 * 1024);
+  for (const key of ['a', 'b']) {
+    run('xadd', key, '1-1', 'f', key);
+    for (let bytes = 0; bytes <= GUEST_BYTES_MAX; bytes += large.length) run('xadd', key, '*', 'f', large);
+    run('xgroup|create', 'CREATE', key, 'g', '0');
+  }
+  const reply = run(...'xreadgroup GROUP g me COUNT 1 STREAMS a b > >'.split(' '));
+  expect(JSON.stringify(reply).match(/1-1/g)).toHaveLength(2);
+  for (const shard of shards) shard.close();
 });
 
 test('a request that copies values between shards is refused if it has too many keys', () => {
