@@ -153,7 +153,7 @@ async function drive(
   return (await driveResp({ ...context, options }, row, target)).sample;
 }
 
-/** Writes the keys from `from` to below `to`, with MSET, which is the fastest way. */
+/** Writes the keys from `from` to below `to`, with pipelined SETs. An MSET would be a transaction across all shards. */
 async function fill(
   { forwardPorts }: RunningQuorate,
   from: number,
@@ -163,21 +163,23 @@ async function fill(
   const [address = ''] = loopbackAddresses(forwardPorts);
   const bulk = (text: string): string => `$${text.length}\r\n${text}\r\n`;
   const value = bulk('x'.repeat(valueBytes));
-  const keysPerCommand = Math.ceil(FILL_BYTES / value.length);
+  const keysPerBatch = Math.ceil(FILL_BYTES / value.length);
   let next = from;
   const runConnection = (): Promise<void> =>
     new Promise((resolve, reject) => {
       const socket = openSocket(address, '');
+      let unanswered = 0;
       const send = (): void => {
-        const count = Math.min(keysPerCommand, to - next);
-        if (count === 0) return void socket.end(resolve);
-        let command = `*${1 + 2 * count}\r\n${bulk('MSET')}`;
-        for (let i = 0; i < count; i++) command += bulk(keyName(next++)) + value;
-        socket.write(command, 'latin1');
+        unanswered = Math.min(keysPerBatch, to - next);
+        if (unanswered === 0) return void socket.end(resolve);
+        let batch = '';
+        for (let i = 0; i < unanswered; i++) batch += `*3\r\n${bulk('SET')}${bulk(keyName(next++))}${value}`;
+        socket.write(batch, 'latin1');
       };
-      const scanner = new ReplyScanner((error) =>
-        error === null ? send() : socket.destroy(new Error(`MSET: ${error}`)),
-      );
+      const scanner = new ReplyScanner((error) => {
+        if (error !== null) socket.destroy(new Error(`SET: ${error}`));
+        else if (--unanswered === 0) send();
+      });
       socket.on('data', (bytes) => scanner.feed(bytes));
       socket.on('error', reject);
       socket.on('close', () => reject(new Error(`${address} closed the connection`)));
