@@ -49,11 +49,25 @@ export class WatchedShard {
   /** The probe that the read under way may return; null without such a read. */
   probeOfRead: number | null = null;
   returnedProbe = 0;
+  /** A probe that waits for the writes that were prepared up to this time of the log. */
+  private withheld: { readonly probe: number; readonly untilMs: number } | null = null;
 
   constructor(
     readonly id: GroupId,
     public position: FeedPosition | 'newest' | 'oldest',
   ) {}
+
+  /**
+   * The probe that a read which has reached the end may return; 0: none. A transaction across shards is acknowledged before all its
+   * shards have applied it. So a probe waits for the writes that were prepared when it came, but not for later ones.
+   */
+  probeAtEnd(probe: number, prepared: Changes['prepared']): number {
+    const { withheld } = this;
+    if (prepared !== null && withheld !== null && prepared.oldestMs <= withheld.untilMs) return 0;
+    const returned = prepared === null ? probe : (withheld?.probe ?? 0);
+    this.withheld = prepared === null || probe === returned ? null : { probe, untilMs: prepared.newestMs };
+    return returned;
+  }
 }
 
 export interface WatchedShardsDeps {
@@ -145,7 +159,7 @@ export class WatchedShards {
     if (typeof shard.position === 'string' && !this.acceptsStart(shard, result, map)) return;
 
     const isAtEnd = status === ChangesStatus.end;
-    const returned = isAtEnd ? probe : 0;
+    const returned = isAtEnd ? shard.probeAtEnd(probe, result.prepared) : 0;
     const resync = status === ChangesStatus.resync || shard.hasGap;
     const hasMoved = typeof shard.position === 'string' || shard.position.index !== position.index;
     const isNews = !shard.isAnnounced || hasMoved || resync || changes.length > 0 || returned !== 0;
@@ -161,7 +175,7 @@ export class WatchedShards {
     }
     if (!isAtEnd && status !== ChangesStatus.sealed) return this.deps.readSoon(shard.id);
     shard.epochAtEnd = result.epoch;
-    const isProbeWithheld = !isAtEnd && shard.probe !== 0;
+    const isProbeWithheld = (!isAtEnd || result.prepared !== null) && shard.probe !== 0;
     if (isProbeWithheld || (this.isBehindMap && !this.isSettled(shard, map))) this.deps.readLater(shard);
   }
 

@@ -3,7 +3,7 @@
  * (docs/decisions/0048-watch.md).
  *
  *   operands:  u8 start | position | u64 epoch | u8 flags | u16 count | (u8 isPrefix | key)…
- *   result:    bytes: u8 status | position | u64 epoch | [handOver]
+ *   result:    bytes: u8 status | position | u64 epoch | u8 hasPrepared | [u64 oldestMs | u64 newestMs] | [handOver]
  *                     | (u8 kind | u8 name | [u8 database] | position | key | u8 hasValue | [value])…
  *   handOver:  u64 attempt | u64 epoch | u16 shareBefore | u16 shareAfter | position
  *   position:  u64 index | u64 term | u64 version
@@ -86,10 +86,18 @@ export interface Change {
   readonly value: Uint8Array | null;
 }
 
+/** The log's times at which the oldest and the newest of a shard's prepared writes were prepared. */
+export interface PreparedTimes {
+  readonly oldestMs: number;
+  readonly newestMs: number;
+}
+
 export interface Changes {
   readonly status: ChangesStatus;
   readonly position: FeedPosition;
   readonly epoch: MapVersion;
+  /** Null if there are none. Their transactions may have been acknowledged, although the feed doesn't have their changes yet. */
+  readonly prepared: PreparedTimes | null;
   /** Null unless the status is `handOver`. */
   readonly handOver: WatchedHandOver | null;
   readonly changes: readonly Change[];
@@ -120,6 +128,7 @@ export function decodeChanges(bytes: Uint8Array, start: number, end: number, all
   const status = reader.u8() as ChangesStatus;
   const position = readPosition(reader);
   const epoch = reader.u64();
+  const prepared = reader.u8() === 0 ? null : { oldestMs: reader.u64(), newestMs: reader.u64() };
   const handOver = status === ChangesStatus.handOver ? readHandOver(reader) : null;
   const changes: Change[] = [];
   while (reader.remaining > 0) {
@@ -132,7 +141,7 @@ export function decodeChanges(bytes: Uint8Array, start: number, end: number, all
       value: reader.u8() === 0 ? null : readView(reader, reader.u32()),
     });
   }
-  return { status, position, epoch, handOver, changes };
+  return { status, position, epoch, prepared, handOver, changes };
 }
 
 export function putHandOver(w: ByteWriter, handOver: WatchedHandOver): void {

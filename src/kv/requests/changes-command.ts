@@ -66,6 +66,7 @@ export function runChanges({ reader, out }: CommandContext, { state }: LocalStat
   out.u8(status);
   putPosition(out, position);
   out.u64(state.ownership.epoch);
+  putPreparedTimes(out, state);
   if (next !== undefined && status === ChangesStatus.handOver) {
     const shares = {
       shareBefore: watchedShare(filter, next.before),
@@ -75,6 +76,17 @@ export function runChanges({ reader, out }: CommandContext, { state }: LocalStat
   }
   out.bytes(selected.buffer, 0, selected.length);
   out.putU32(bodyAt - 4, out.length - bodyAt);
+}
+
+/** See `Changes.prepared`. */
+function putPreparedTimes(out: ByteWriter, { transactions }: ShardState): void {
+  let [oldestMs, newestMs] = [Infinity, 0];
+  for (const { part, timeMs } of transactions.prepared.values())
+    if (part.length > 0) [oldestMs, newestMs] = [Math.min(oldestMs, timeMs), Math.max(newestMs, timeMs)];
+  out.u8(oldestMs === Infinity ? 0 : 1);
+  if (oldestMs === Infinity) return;
+  out.u64(oldestMs);
+  out.u64(newestMs);
 }
 
 function readFilter(reader: ByteReader): ChangesFilter {

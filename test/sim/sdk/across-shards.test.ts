@@ -3,6 +3,8 @@ import { expect, test } from 'vitest';
 
 import { QuorateError } from '../../../src/base/index.js';
 import type { CacheClient } from '../../../src/client/index.js';
+import { sendRedis } from '../clients/resp-call.js';
+import { keysOf } from '../clients/shard-keys.js';
 import { playing } from '../worlds/cache-world.js';
 
 const JSON_FORM = { as: 'json' } as const;
@@ -85,4 +87,35 @@ test.each([
     }
     expect([...seen]).toEqual(['OUTCOME_UNKNOWN', 'answered']);
   })(),
+);
+
+test(
+  'a call with an invalid option gets its error',
+  playing(async (cache) => {
+    await expect(cache.call('XREAD', 'COUNT', 'many', 'STREAMS', 'a', 'b', 0, 0)).rejects.toMatchObject({
+      code: 'INVALID_ARGUMENT',
+      message: expect.stringContaining('not an integer'),
+    });
+  }),
+);
+
+test(
+  'a near cache keeps its bound while a committed transaction waits for its dead driver',
+  playing(async (cache, world) => {
+    const driver = world.cluster.machines[0]!;
+    const rows = cache.namespace('rows', { near: true, maxStale: '300ms' });
+    const shardOf = (id: number): number => world.shardOfKey(`rows:${id}`);
+    const ids = Array.from({ length: 20 }, (_, id) => id);
+    const id = ids.find((each) => shardOf(each) !== 4 && world.leaderOf(shardOf(each)) !== driver)!;
+    await rows.set(id, 'old');
+    for (let i = 0; i < 4; i++) await rows.get(id).then(() => world.sleep(100));
+    expect(await rows.getEntry(id)).toMatchObject({ source: 'near' });
+
+    sendRedis(world, driver, [['DEL', `rows:${id}`, ...keysOf(4, 4, 1)]]);
+    world.stepUntil('decided', 1_000, () => (world.checkers.owners.of(4)?.commitRecords ?? 0) > 0);
+    world.cluster.crash(driver, 'kill');
+    // Reads keep the probes going.
+    const reads = Array.from({ length: 10 }, (_, i) => world.sleep(100 * i).then(() => rows.get(id)));
+    expect((await Promise.all(reads)).slice(4)).toEqual(Array(6).fill(undefined));
+  }),
 );

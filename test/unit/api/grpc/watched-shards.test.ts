@@ -4,7 +4,7 @@
  */
 import { expect, test } from 'vitest';
 
-import { WatchedShards } from '../../../../src/api/grpc/watched-shards.js';
+import { WatchedShard, WatchedShards } from '../../../../src/api/grpc/watched-shards.js';
 import {
   ByteWriter,
   decodeUtf8,
@@ -328,4 +328,14 @@ test('E226 every event of each key comes once and in order, and every probe is a
 
 test('E226 where history is gone, the shard that has the key gets a resync before its next event', () => {
   expect(SEEDS.filter((seed) => play(seed, true) > 0).length).toBeGreaterThan(SEEDS.length / 2);
+});
+
+test('a probe waits for the writes that were prepared when it came, but not for later ones', () => {
+  const shard = new WatchedShard(1, 'newest');
+  const read = (probe: number, oldestMs: number, newestMs: number): number =>
+    shard.probeAtEnd(probe, { oldestMs, newestMs });
+  expect([read(1, 10, 20), read(1, 20, 30), read(2, 21, 40), read(2, 40, 50), read(2, 41, 60)]).toEqual([
+    0, 0, 1, 0, 2,
+  ]);
+  expect([read(3, 41, 60), shard.probeAtEnd(4, null)]).toEqual([0, 4]);
 });
