@@ -10,7 +10,14 @@ import { ClusterCalls } from './backups/cluster-calls.js';
 import { chooseCut, highestVersionIn, namingIntactCuts, openCut, type CutChoice } from './backups/cuts.js';
 import type { BackupKey } from './backups/encryption.js';
 import { HandOverHold } from './backups/hold.js';
-import { cutIdOf, filesOf, keysOf, type Manifest, type ShardBackup } from './backups/manifest.js';
+import {
+  cutIdOf,
+  filesOf,
+  keysOf,
+  type BackupFile,
+  type Manifest,
+  type ShardBackup,
+} from './backups/manifest.js';
 import { BatchWriter, KeySelection, type SelectionOptions } from './backups/restore-keys.js';
 import {
   clearShards,
@@ -20,7 +27,15 @@ import {
   skipVersions,
 } from './backups/restore-record.js';
 import { readShard } from './backups/shard-content.js';
-import { checkFile, keyFor, missingFiles, readMeta, type Catalogue, type Target } from './backups/target.js';
+import {
+  checkFile,
+  forEachFile,
+  keyFor,
+  missingFiles,
+  readMeta,
+  type Catalogue,
+  type Target,
+} from './backups/target.js';
 import { unlessInterrupted, usageError, type AdminClient } from './cluster.js';
 import { continueRestore, describeRestore } from './health.js';
 import { notesTo, Pace, type OnProgress } from './progress.js';
@@ -212,6 +227,10 @@ function requireObviousChoice(
       next: `choose one: ${choices.join(', or ')}; \`quorate backup list\` shows all`,
     });
   };
+  if (at === undefined && keysOf(newest) === 0 && newest.cut > 0)
+    throw new QuorateError('REFUSED', `the newest cut, ${cutIdOf(newest)}, is empty: nothing was restored`, {
+      next: `choose an earlier moment with --at TIME, or this one with --backup ${cutIdOf(newest)}; \`quorate backup list\` shows the periods`,
+    });
   const filled = manifests.findLast((each) => keysOf(each) > 0);
   if (at === undefined && keysOf(newest) === 0 && filled !== undefined)
     refuse(`is empty, but ${filled.id} is not`, [filled]);
@@ -243,13 +262,12 @@ function requireEmpty({ cluster }: ClusterCalls, keys: number): void {
 
 async function checkFiles({ calls, target, manifest, key, former, onProgress }: Job): Promise<void> {
   const pace = new Pace(calls.admin.ports, onProgress);
-  const files = manifest.shards
-    .slice(former?.shardsDone ?? 0)
-    .flatMap(({ checkpoint, log }) => [checkpoint, ...log]);
+  const shards = manifest.shards.slice(former?.shardsDone ?? 0);
+  const check = (file: BackupFile): Promise<void> => checkFile(target, file, key, (bytes) => pace.add(bytes));
   await pace.during(async () => {
-    for (const [done, file] of files.entries()) {
-      pace.step('checking', 'file', done, files.length);
-      await checkFile(target, file, key, (bytes) => pace.add(bytes));
+    for (const [done, { checkpoint, log }] of shards.entries()) {
+      pace.step('checking', 'shard', done, shards.length);
+      await forEachFile([checkpoint, ...log], check);
     }
   });
 }

@@ -61,8 +61,11 @@ function atOption(): Option {
 
 /** A time without a zone is refused, since it would mean another moment on another machine. */
 function moment(text: string): number {
-  const hasZone = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d(\.\d+)?)? ?(Z|[+-]\d\d:?\d\d)$/.test(text);
-  const ms = /^\d{12,14}$/.test(text) ? Number(text) : hasZone ? Date.parse(text) : NaN;
+  const [, day = ''] =
+    /^(\d{4}-\d\d-\d\d)[T ]\d\d:\d\d(:\d\d([.,]\d+)?)? ?(Z|[+-]\d\d:?\d\d)$/.exec(text) ?? [];
+  // `Date` takes February 30 for a day in March.
+  const isDay = new Date(day).getUTCDate() === Number(day.slice(-2));
+  const ms = /^\d{12,14}$/.test(text) ? Number(text) : isDay ? Date.parse(text.replace(',', '.')) : NaN;
   if (!Number.isNaN(ms)) return ms;
   throw new InvalidArgumentError(
     'Expected a time with its zone, such as 2027-01-15T08:30:00Z or 2027-01-15T09:30+01:00, or milliseconds since 1970.',
@@ -80,9 +83,10 @@ function durationBetween(minMs: number, maxMs: number): (text: string) => number
 }
 
 function keepOption(): Option {
-  return new Option('--keep <N>', 'after each backup, remove all but the newest N of this cluster').argParser(
-    countBetween(1, 100_000),
-  );
+  return new Option(
+    '--keep <N>',
+    'after each backup, keep only the newest N that this command made of this cluster',
+  ).argParser(countBetween(1, 100_000));
 }
 
 function maxPauseOption(): Option {

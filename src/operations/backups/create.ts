@@ -13,11 +13,12 @@ import {
   bytesOf,
   cutIdOf,
   filesOf,
+  isArchive,
   keysOf,
   manifestName,
   type Manifest,
 } from './manifest.js';
-import { missingFiles, unfinishedIds, type Target } from './target.js';
+import { forEachFile, missingFiles, unfinishedIds, type Target } from './target.js';
 
 /** The cluster's record of the target is for people, and has little room. */
 export const TARGET_LENGTH_MAX = 400;
@@ -151,8 +152,9 @@ async function removeFilesOf(target: Target, id: string): Promise<void> {
 
 /**
  * Keeps the newest `keep` backups of this cluster that have all their files, any archive that was still taking cuts when the oldest of
- * those was made, and all backups of other clusters. `newest` was just made, and stays even if a wrong clock has given it an early
- * time. A manifest is removed first, so no cut is ever listed without its files. Returns the removed ids.
+ * those was made, and all backups of other clusters. Archives and plain backups neither count nor remove each other. `newest` was just
+ * made, and stays even if a wrong clock has given it an early time. A manifest is removed first, so no cut is ever listed without its
+ * files. Returns the removed ids.
  */
 async function removeOldBackups(target: Target, newest: Manifest, keep: number): Promise<string[]> {
   const catalogue = await target.catalogue();
@@ -160,7 +162,7 @@ async function removeOldBackups(target: Target, newest: Manifest, keep: number):
   if (failure !== undefined)
     throw new QuorateError(failure.code, `${failure.message}; remove that file, or repair it`);
   const own = catalogue.manifests
-    .filter(({ clusterId }) => clusterId === newest.clusterId)
+    .filter((backup) => backup.clusterId === newest.clusterId && isArchive(backup) === isArchive(newest))
     .map((backup) => ({ backup, last: cutsOf(catalogue, backup).cuts.at(-1) }));
   const times = own
     .flatMap(({ backup, last }) => (last === undefined ? [] : backup.cutMs))
@@ -173,8 +175,10 @@ async function removeOldBackups(target: Target, newest: Manifest, keep: number):
     .map(({ backup }) => backup.id);
   for (const id of old) await target.remove(manifestName(id));
   const firstWriting = backupIdAt(newest.beganMs - WRITING_MS_MAX, '');
-  for (const id of [...old, ...unfinishedIds(catalogue).filter((each) => each < firstWriting)])
-    for (const name of catalogue.folders.get(id) ?? [])
-      if (name !== manifestName(id)) await target.remove(name);
+  const names = [...old, ...unfinishedIds(catalogue).filter((each) => each < firstWriting)].flatMap((id) =>
+    (catalogue.folders.get(id) ?? []).filter((name) => name !== manifestName(id)),
+  );
+  // An archive's folder has thousands of files, and a new archive takes no cut until they are gone.
+  await forEachFile(names, (name) => target.remove(name));
   return old;
 }

@@ -112,7 +112,15 @@ export function chooseCut(
 ): ListedCut {
   const [id, number = '0'] = wanted?.split('@') ?? [];
   const backup = chooseManifest(target, catalogue, id, note);
-  if (at !== undefined) return cutAt(cutsOfCluster(catalogue, backup.clusterId), at, target);
+  if (at !== undefined) {
+    // After a restore, the new cluster often archives to the same target as the old one.
+    const others = id === undefined ? catalogue.manifests.toReversed() : [];
+    for (const clusterId of new Set([backup, ...others].map((each) => each.clusterId))) {
+      const cut = cutAt(cutsOfCluster(catalogue, clusterId), at);
+      if (cut !== undefined) return cut;
+    }
+    throw notCovered(cutsOfCluster(catalogue, backup.clusterId), at, target);
+  }
   const { cuts, problem } = cutsOf(catalogue, backup);
   if (id === undefined && problem !== null) throw problem;
   const cut = id === undefined ? cutsOfCluster(catalogue, backup.clusterId).at(-1) : cuts[Number(number)];
@@ -123,21 +131,25 @@ export function chooseCut(
   );
 }
 
-function cutAt(cuts: readonly ListedCut[], atMs: number, target: Target): ListedCut {
+function cutAt(cuts: readonly ListedCut[], atMs: number): ListedCut | undefined {
   const before = cuts.findLast(({ cutMs }) => cutMs <= atMs);
-  const after = cuts.find(({ cutMs }) => cutMs > atMs);
   const isCovered =
     before !== undefined &&
-    (atMs <= before.cutMs + (after === undefined ? reachMsOf(before) : 0) ||
+    (atMs <= before.cutMs + (before === cuts.at(-1) ? reachMsOf(before) : 0) ||
       windowsOf(cuts).some(({ fromMs, toMs }) => fromMs <= atMs && atMs <= toMs));
-  if (isCovered) return before;
+  return isCovered ? before : undefined;
+}
+
+function notCovered(cuts: readonly ListedCut[], atMs: number, target: Target): TargetError {
+  const before = cuts.findLast(({ cutMs }) => cutMs <= atMs);
+  const after = cuts.find(({ cutMs }) => cutMs > atMs);
   const where =
     before === undefined
       ? 'before the first cut'
       : after === undefined
         ? 'after the last cut'
         : 'in a gap of the archive';
-  throw new TargetError(
+  return new TargetError(
     'REFUSED',
     `${timeText(atMs)} is ${where}`,
     nearest(before, after) ?? seeList(target),
@@ -202,14 +214,13 @@ export async function openCut(
   return { ...last, shards, logs: all.flatMap((each) => each.logs).filter(({ name }) => used.has(name)) };
 }
 
-/** The highest version that any backup or archive of the cluster has, also after this cut. */
+/** The highest version in the target: also after this cut, and in other clusters, which may have been restored from the same one. */
 export async function highestVersionIn(
   target: Target,
   catalogue: Catalogue,
   chosen: Manifest,
 ): Promise<number> {
-  const backups = catalogue.manifests.filter(({ clusterId }) => clusterId === chosen.clusterId);
-  const newest = await askInTurns(backups, async (backup) => {
+  const newest = await askInTurns(catalogue.manifests, async (backup) => {
     // Names sort by the number of the cut. A damaged one doesn't hide those after it.
     for (const name of (catalogue.folders.get(backup.id) ?? []).toReversed()) {
       if (parseCutName(name) === null) continue;

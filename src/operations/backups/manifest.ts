@@ -105,6 +105,10 @@ export function cutNumberOf(name: string): number {
   return Number(/\/(\d+)[-.]/.exec(name)?.[1] ?? 0);
 }
 
+export function isArchive({ intervalMs }: Manifest): boolean {
+  return intervalMs > 0;
+}
+
 export function filesOf({ meta, shards, logs }: Manifest): BackupFile[] {
   return [meta, ...shards.map(({ checkpoint }) => checkpoint), ...logs];
 }

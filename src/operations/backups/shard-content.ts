@@ -35,8 +35,8 @@ import type { SnapshotLoader } from '../../ports/index.js';
 import { ChunkReader, joinChunks } from './chunk-reader.js';
 import type { BackupKey } from './encryption.js';
 import { asDamage, damaged, decoding } from './errors.js';
-import { backupIdOf, manifestName, type BackupFile, type ShardBackup } from './manifest.js';
-import type { BackupAdapters, Target } from './target.js';
+import { backupIdOf, manifestName, type BackupFile, type LogPart, type ShardBackup } from './manifest.js';
+import { requestAhead, type BackupAdapters, type Target } from './target.js';
 
 export interface KeyVisitor {
   /** `expiryMs` is 0 for a key that never expires. The views are valid during the call. */
@@ -120,9 +120,9 @@ async function replay(
 ): Promise<void> {
   let { name } = shard.checkpoint;
   async function* parts(): AsyncIterable<Uint8Array> {
-    for (const part of shard.log) {
+    const read = async (part: LogPart) => ({ part, packed: await joinChunks(target.read(part, key)) });
+    for await (const { part, packed } of requestAhead(shard.log, read)) {
       name = part.name;
-      const packed = await joinChunks(target.read(part, key));
       // The state machine may keep an entry's bytes, and the compressor reuses its memory.
       yield decoding(name, () => copyBytes(target.adapters.compressor.decompress(packed, part.plainBytes)));
     }

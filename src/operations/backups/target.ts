@@ -25,6 +25,9 @@ import {
 /** That of 16,384 shards with all their files is smaller. */
 const MANIFEST_BYTES_MAX = 64 * 1024 * 1024;
 
+/** Each request to S3 takes a round trip, and an archive has tens of thousands of small parts. */
+const REQUESTS_AT_ONCE = 16;
+
 export interface BackupAdapters {
   /** `target` is `s3://BUCKET/PATH`, or the path of a folder. */
   openStore(target: string): Promise<BackupStore>;
@@ -256,6 +259,34 @@ export function keyFor(manifest: Manifest, secret: string | null): BackupKey | n
   const key = new BackupKey(secret, encryption.salt);
   if (isSignedBy(manifest, key)) return key;
   throw new TargetError('REFUSED', `the key does not fit backup ${id}, or its manifest was changed`, next);
+}
+
+/** Yields the results in the order of the files, while the requests for the next few are already under way. */
+export async function* requestAhead<F, T>(
+  files: readonly F[],
+  request: (file: F) => Promise<T>,
+): AsyncIterable<T> {
+  const pending: Promise<T>[] = [];
+  try {
+    for (const file of files) {
+      const result = request(file);
+      // A failure is thrown when it is its turn.
+      result.catch(() => undefined);
+      if (pending.push(result) === REQUESTS_AT_ONCE) yield await (pending.shift() as Promise<T>);
+    }
+    while (pending.length > 0) yield await (pending.shift() as Promise<T>);
+  } finally {
+    await Promise.allSettled(pending);
+  }
+}
+
+/** Makes several requests at a time, and stops after a failure. */
+export async function forEachFile<F>(
+  files: readonly F[],
+  request: (file: F) => Promise<void>,
+): Promise<void> {
+  const results = requestAhead(files, request)[Symbol.asyncIterator]();
+  while ((await results.next()).done !== true);
 }
 
 /** Reads a file to its end, which checks it. `onBytes` is told of the progress. */

@@ -266,14 +266,70 @@ test('H12 two writers in one target keep out of each other, and an archive whose
 test("H12 another command's --keep spares an archive that is taking cuts, and removes it once it has stopped", async () => {
   const world = new BackupWorld(1, 14, undefined, ONE_NODE);
   const { cuts } = await world.archive('', [() => undefined]);
-  expect(await world.json('backup create backups --keep 1')).toMatchObject({ removed: [] });
+  expect((await world.archive(' --keep 1', [])).cuts).toMatchObject([{ removed: [] }]);
   world.run(11_000);
-  const { removed } = await world.json<{ removed: string[] }>('backup create backups --keep 1');
-  expect([removed[0], await statesOf(world), world.store.find('.cut')]).toEqual([
-    cuts[0]?.id,
-    ['complete'],
-    '',
+  expect((await world.archive(' --keep 1', [])).cuts).toMatchObject([
+    { removed: [cuts[0]?.id, expect.any(String)] },
   ]);
+  expect([await statesOf(world), world.store.find('.cut')]).toEqual([['complete'], '']);
+});
+
+test('H12 the --keep of plain backups removes no archive, and that of an archive no plain backup', async () => {
+  const world = new BackupWorld(1, 15, undefined, ONE_NODE);
+  const { cuts } = await world.archive('', [() => undefined]);
+  world.run(11_000);
+  expect(await world.json('backup create backups --keep 1')).toMatchObject({ removed: [] });
+  expect((await world.archive(' --keep 2', [])).cuts).toMatchObject([{ removed: [] }]);
+  expect((await world.archive(' --keep 1', [])).cuts).toMatchObject([{ removed: [cuts[0]?.id] }]);
+});
+
+test('H10 after a second restore of the same archive, versions are above those of the first restored cluster', async () => {
+  const old = new BackupWorld(1, 16, undefined, ONE_NODE);
+  old.fill('key:', 5);
+  const { cuts } = await old.archive('', [() => undefined]);
+  const restored = async (seed: number): Promise<number> => {
+    const copy = new BackupWorld(1, seed, old.store, ONE_NODE);
+    copy.run(seed * 2000);
+    if (seed === 18) {
+      // The newest backup is now of another cluster, which didn't exist at that time.
+      const { err } = await copy.quorate(`restore backups --at ${cuts[1]?.cutMs}`);
+      expect(err).toMatch(new RegExp(`backups of other clusters.*\n.*--backup ${cuts[1]?.id} `));
+    }
+    await copy.json(`restore backups --backup ${cuts[1]?.id}`);
+    const { id } = await copy.json<{ id: string }>('backup create backups');
+    const manifest = Buffer.from(old.store.files.get(`${id}/manifest.json`) ?? []).toString();
+    return Number(/"version": (\d+)/.exec(manifest)?.[1]);
+  };
+  const first = await restored(17);
+  expect(await restored(18)).toBeGreaterThan(first + 1e9);
+});
+
+test('after a FLUSHALL, a restore without --at is refused instead of restoring nothing', async () => {
+  const world = new BackupWorld(1, 19, undefined, ONE_NODE);
+  await world.archive('', [() => world.fill('key:', 5), () => world.ask(['FLUSHALL'])]);
+  const { code, err } = await world.quorate("restore backups --into ''");
+  expect([code, err]).toEqual([3, expect.stringMatching(/is empty.*\n.*--at TIME/)]);
+});
+
+test('a restore asks for the parts of a log several at a time, both to check and to replay them', async () => {
+  const world = new BackupWorld(1, 20, undefined, ONE_NODE);
+  await world.archive(
+    '',
+    Array.from({ length: 20 }, () => () => world.ask(['INCR', 'counter'])),
+  );
+  const read = world.store.read.bind(world.store);
+  const atOnce: number[] = [];
+  let open = 0;
+  world.store.read = async function* (name, length, offset) {
+    if (offset === undefined) return yield* read(name, length);
+    atOnce.push(++open);
+    yield* read(name, length, offset);
+    open--;
+  };
+  await world.json('restore backups --into old:');
+  expect(world.number('INCR', 'old:counter')).toBe(21);
+  for (const pass of [atOnce.slice(0, 20), atOnce.slice(20)])
+    expect([Math.max(...pass) > 8, Math.max(...pass) <= 16]).toEqual([true, true]);
 });
 
 test('H3 killed at any step, an archive leaves only cuts that can be restored', async () => {
@@ -299,8 +355,19 @@ test('H3 killed at any step, an archive leaves only cuts that can be restored', 
 
 test('--at needs a time with its zone', async () => {
   const world = new BackupWorld(1, 13, undefined, ONE_NODE);
-  for (const text of ['2027-01-15T08:30:00', 'yesterday', '2027-13-45T08:30:00Z', '1800000000'])
+  for (const text of [
+    '2027-01-15T08:30:00',
+    'yesterday',
+    '2027-13-45T08:30:00Z',
+    '2027-02-30T08:30:00Z',
+    '1800000000',
+  ])
     expect((await world.quorate(`restore backups --at ${text}`)).err).toContain(
       'Expected a time with its zone',
+    );
+  await world.json('backup create backups');
+  for (const text of ['2001-03-01T00:30:00,250000000+01:00', '2001-02-28T18:30:00.25-0500'])
+    expect((await world.quorate(`backup verify backups --at ${text}`)).err).toContain(
+      '2001-02-28T23:30:00.250Z is before',
     );
 });
