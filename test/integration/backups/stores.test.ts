@@ -128,7 +128,7 @@ describe.skipIf(!HAS_SERVER)('S3 (needs weed, the program of SeaweedFS)', () => 
   it('a bucket has whole files or none', async () =>
     keepsItsPromises(await openStore('s3://backups/a/path/')));
 
-  it('the program writes a backup there and restores it, and names a wrong secret', async () => {
+  it('the program writes a backup and an archive there and restores them, and names a wrong secret', async () => {
     const [node] = (await createNodes(sandbox, 1, ['--single', '--shards', '2'])) as [ServerNode];
     node.start();
     await untilReady(node, 'the node is ready');
@@ -139,6 +139,19 @@ describe.skipIf(!HAS_SERVER)('S3 (needs weed, the program of SeaweedFS)', () => 
     await client.call('FLUSHALL');
     expect(await sandbox.run('restore', ...at)).toMatchObject({ code: 0 });
     expect(await client.call('MGET', 'a', 'b')).toEqual(['1', '2']);
+
+    writeFileSync(sandbox.path('key'), 'k'.repeat(32));
+    const archive = ['s3://backups/archive', '--endpoint', node.grpc, '--key-file', sandbox.path('key')];
+    const archiving = sandbox.start(['backup', 'archive', ...archive, '--interval', '1s', '--json']);
+    await archiving.untilPrinted('"kind":"backup"');
+    await client.call('MSET', 'b', '3', 'c', '4');
+    await archiving.untilPrinted('"keys":3}');
+    const beforeFlush = new Date().toISOString();
+    await client.call('FLUSHALL');
+    await archiving.untilPrinted('"keys":0}');
+    await archiving.kill();
+    expect(await sandbox.run('restore', ...archive, '--at', beforeFlush)).toMatchObject({ code: 0 });
+    expect(await client.call('MGET', 'a', 'b', 'c')).toEqual(['1', '3', '4']);
     client.close();
     vi.stubEnv('AWS_SECRET_ACCESS_KEY', 'wrong');
     const { code, err } = await sandbox.run('backup', 'list', 's3://backups/shop');

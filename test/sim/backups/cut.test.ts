@@ -1,11 +1,13 @@
 /** The cut: one moment of all shards, whatever clocks, leaders, transactions and hand-overs do (docs/decisions/0117-cuts.md). */
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 
 import { must } from '../../../src/base/index.js';
+import { TransactionResolver } from '../../../src/gateway/transactions/resolver.js';
 import { Target, verifyBackup } from '../../../src/operations/backup.js';
 import type { Manifest } from '../../../src/operations/backups/manifest.js';
 import type { ControlFailure, ControlMethods } from '../../../src/ports/index.js';
 import { PoisonedKey } from '../bugs/poisoned-key.js';
+import { sendRedis } from '../clients/resp-call.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';
 import { merging, splitting } from '../hand-overs/requests.js';
 import type { Machine } from '../world/cluster.js';
@@ -179,6 +181,26 @@ test('E238 a backup inside transactions across shards has all of each, or nothin
     finished += shards.flatMap(({ committed }) => committed).length;
   }
   expect(finished).toBeGreaterThan(0);
+});
+
+test('E238 a backup has all of a committed transaction whose home was merged before the participant finished', async () => {
+  const resolving = vi.spyOn(TransactionResolver.prototype, 'poll').mockReturnValue();
+  onTestFinished(() => resolving.mockRestore());
+  const world = new BackupWorld(3, 8);
+  world.run(5_000);
+  const driver = world.leaderOf(2);
+  // `{b}` is in shard 1, and `{a}` in shard 3, the home.
+  sendRedis(world, driver, [['MSET', '{b}', '7', '{a}', '7']]);
+  world.stepUntil('decided', 1_000, () => (world.checkers.owners.of(3)?.commitRecords ?? 0) > 0);
+  world.restart(driver);
+  world.run(5_000);
+  world.merge(2, 3);
+  const { id } = await backUp(world);
+  expect([
+    world.shard(3).lastSlot < world.shard(3).firstSlot,
+    world.checkers.owners.of(1)?.preparedParts,
+  ]).toEqual([true, 1]);
+  expect(await numbersIn(world, id)).toEqual({ '{a}': 7, '{b}': 7 });
 });
 
 test('H2 a request that an operator has skipped is skipped in a restore too', async () => {
