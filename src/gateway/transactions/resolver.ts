@@ -44,7 +44,7 @@ export interface StuckPart {
 interface Watched {
   readonly shard: GroupId;
   readonly sinceMs: MonoMs;
-  part: PreparedPart | null;
+  readonly part: PreparedPart | null;
   isAsking: boolean;
 }
 
@@ -88,7 +88,9 @@ export class TransactionResolver {
     nowMs: MonoMs,
   ): void {
     const dueOf = (key: string, part: PreparedPart | null): Watched | null => {
-      const watched = former.get(key) ?? { shard, sinceMs: nowMs, part, isAsking: false };
+      const known = former.get(key);
+      // A new round shows that the driver is alive, so it gets its time again.
+      const watched = known?.part === part ? known : { shard, sinceMs: nowMs, part, isAsking: false };
       this.watched.set(key, watched);
       return watched.isAsking || nowMs - watched.sinceMs < RESOLVE_AFTER_MS ? null : watched;
     };
