@@ -6,11 +6,12 @@ import type { OnProgress } from '../progress.js';
 import { lostFile, type BackupWriter } from './backup-writer.js';
 import { ClusterCalls } from './cluster-calls.js';
 import { beginBackup, TARGET_LENGTH_MAX, type BackupOptions, type BackupResult } from './create.js';
+import { TargetError } from './errors.js';
 import { cutIdOf, keysOf } from './manifest.js';
 
 /** Every change of the cluster's record is sent to all nodes. */
 const REPORT_MS = 60_000;
-/** The pause after a failed backup doubles up to this. */
+/** The pause after a failed backup, or a cut that the target didn't take, doubles up to this. */
 const RETRY_MS_MAX = 60_000;
 
 export interface ArchiveOptions extends BackupOptions {
@@ -58,6 +59,8 @@ class Archiver {
   private backupDueMs = 0;
   private reportDueMs = 0;
   private failures = 0;
+  /** In a row. Each attempt pauses writes, and may cost a node a checkpoint. */
+  private refusedCuts = 0;
   private isFirst = true;
 
   constructor(
@@ -69,11 +72,12 @@ class Archiver {
   async run(): Promise<void> {
     const { ports } = this.admin;
     while (!this.listener.isStopped()) {
-      const nextMs = ports.monoMs() + this.options.interval;
+      const beganMs = ports.monoMs();
       const hadBackup = this.current !== null;
       await this.renew();
       if (hadBackup && this.current !== null) await this.attempt(this.addCut(this.current));
-      await ports.sleep(Math.max(0, nextMs - ports.monoMs()));
+      const waitMs = Math.min(RETRY_MS_MAX, this.options.interval * 2 ** Math.max(0, this.refusedCuts - 1));
+      await ports.sleep(Math.max(0, beganMs + waitMs - ports.monoMs()));
     }
     await (await this.renewal)?.writer.close();
     await this.current?.writer.close();
@@ -93,6 +97,7 @@ class Archiver {
     if (next === null) return;
     await this.current?.writer.close();
     this.current = next;
+    this.refusedCuts = 0;
   }
 
   private async begin(): Promise<OpenBackup> {
@@ -117,7 +122,11 @@ class Archiver {
   }
 
   private async addCut({ calls, writer }: OpenBackup): Promise<void> {
-    const { manifest, pauseMs } = await writer.addCut();
+    const { manifest, pauseMs } = await writer.addCut().catch((error: unknown) => {
+      if (error instanceof TargetError) this.refusedCuts++;
+      throw error;
+    });
+    this.refusedCuts = 0;
     const isReportDue = this.admin.ports.monoMs() >= this.reportDueMs;
     if (isReportDue && !(await writer.isStillThere())) {
       await writer.close();

@@ -226,9 +226,15 @@ export class BackupWriter {
     await Promise.all(
       Array.from({ length: LOGS_AT_ONCE }, () => work().catch((error: unknown) => failures.push(error))),
     );
-    if (failures.length > 0) throw failures[0];
-    await files.flush();
-    for (const file of files.written) await this.readBack(file);
+    try {
+      if (failures.length > 0) throw failures[0];
+      await files.flush();
+      for (const file of files.written) await this.readBack(file);
+    } catch (error) {
+      // The next attempt copies the same entries again, so these files would only fill the target.
+      await Promise.allSettled(files.written.map(({ name }) => this.target.remove(name)));
+      throw error;
+    }
     this.logs.push(...files.written);
     this.fileCount += files.written.length;
     this.chains = chains;

@@ -172,6 +172,23 @@ test('E240 H11 a full target blocks no write, is reported, and leaves a gap in w
     expect((await world.quorate(`restore backups --into old: --at ${ms}`)).err).toContain(what);
 });
 
+test('H11 an archive whose target keeps failing tries less and less often, and leaves no files of those attempts', async () => {
+  const world = new BackupWorld(1, 21, undefined, ONE_NODE);
+  const failedMs: number[] = [];
+  const breakTarget = (): void => {
+    world.fill('key:', 5);
+    world.store.onStep = (operation, name) => {
+      if (operation !== 'read' || !name.endsWith('.log') || failedMs.length === 4) return;
+      failedMs.push(world.loop.now());
+      throw Object.assign(new Error('i/o error'), { code: 'EIO' });
+    };
+  };
+  await world.archive('', [breakTarget]);
+  expect(failedMs.slice(1).map((ms, i) => Math.round((ms - (failedMs[i] ?? 0)) / 1000))).toEqual([1, 2, 4]);
+  expect([...world.store.files.keys()].filter((name) => /000001-.*log$/.test(name))).toHaveLength(1);
+  expect(await world.json('backup verify backups')).toMatchObject({ good: true, keys: 5 });
+});
+
 test('H11 a node that is short of disk space keeps no log for the archive, which copies the shard again', async () => {
   const world = new BackupWorld(1, 8, undefined, { ...ONE_NODE, checkpointEntries: 16 });
   const keys = world.fill('key:', 60);
