@@ -4,7 +4,7 @@
  * of the bytes before it, so damage is not taken for another format.
  */
 import { SLOT_COUNT } from '../../base/index.js';
-import type { Crc32, CutShard, LogPosition, ShardPosition } from '../../ports/index.js';
+import type { Crc32, CutShard, LogPosition, ShardAtCut } from '../../ports/index.js';
 import { CIPHER, type BackupKey } from './encryption.js';
 import { damaged, ofNewerProgram, ofOlderFormat } from './errors.js';
 
@@ -36,7 +36,7 @@ export interface LogPart extends BackupFile {
 }
 
 /** A shard at the cut. Keys that had expired by its `timeMs` may still be in the files, and count in `keys`. */
-export interface ShardBackup extends ShardPosition, Pick<CutShard, 'committed' | 'skipped'> {
+export interface ShardBackup extends ShardAtCut, Pick<CutShard, 'committed' | 'skipped'> {
   readonly checkpoint: BackupFile & LogPosition;
   /** The entries from the checkpoint to the cut. If the cut before has the same checkpoint, a stored manifest omits its parts. */
   readonly log: readonly LogPart[];

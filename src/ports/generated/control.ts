@@ -1804,7 +1804,7 @@ export const BACKUP_CUT_RESPONSE: pb.JsonMessageType<BackupCutResponse> = /* @__
 });
 
 export interface CutShard {
-  readonly position: ShardPosition;
+  readonly position: ShardAtCut;
   /** The node that led the shard. */
   readonly leader: number;
   /** A running hand-over is about to give it its first slots. */
@@ -1814,10 +1814,10 @@ export interface CutShard {
   readonly skipped: readonly CutSkipped[];
 }
 export const CUT_SHARD: pb.JsonMessageType<CutShard> = /* @__PURE__ */ pb.messageType({
-  create: (): CutShard => ({ position: SHARD_POSITION.create(), leader: 0, isFilling: false, committed: [], skipped: [] }),
+  create: (): CutShard => ({ position: SHARD_AT_CUT.create(), leader: 0, isFilling: false, committed: [], skipped: [] }),
   readField(m: pb.Draft<CutShard>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
-      case 1: m.position = pb.readMessage(r, tag, SHARD_POSITION, m.position); return;
+      case 1: m.position = pb.readMessage(r, tag, SHARD_AT_CUT, m.position); return;
       case 2: m.leader = r.expect(tag, 0).uint32(); return;
       case 3: m.isFilling = r.expect(tag, 0).bool(); return;
       case 4: m.committed = pb.append(m.committed, r.expect(tag, 2).text()); return;
@@ -1826,13 +1826,13 @@ export const CUT_SHARD: pb.JsonMessageType<CutShard> = /* @__PURE__ */ pb.messag
     }
   },
   writeFields(w: pb.WireWriter, m: Partial<CutShard>) {
-    pb.writeMessage(w, 1, SHARD_POSITION, m.position, false);
+    pb.writeMessage(w, 1, SHARD_AT_CUT, m.position, false);
     pb.writeUint32(w, 2, pb.clamp32(m.leader));
     pb.writeBool(w, 3, m.isFilling);
     pb.writeStringList(w, 4, m.committed);
     pb.writeMessages(w, 5, CUT_SKIPPED, m.skipped);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { position: SHARD_POSITION.schema(use), leader: pb.SCALAR_SCHEMAS.uint32, isFilling: pb.SCALAR_SCHEMAS.bool, committed: pb.listSchema(pb.SCALAR_SCHEMAS.string), skipped: pb.listSchema(CUT_SKIPPED.schema(use)) }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { position: SHARD_AT_CUT.schema(use), leader: pb.SCALAR_SCHEMAS.uint32, isFilling: pb.SCALAR_SCHEMAS.bool, committed: pb.listSchema(pb.SCALAR_SCHEMAS.string), skipped: pb.listSchema(CUT_SKIPPED.schema(use)) }, [], []),
 });
 
 /** A request that an operator turned into an error. */
@@ -1860,7 +1860,7 @@ export const CUT_SKIPPED: pb.JsonMessageType<CutSkipped> = /* @__PURE__ */ pb.me
 });
 
 /** The last entry of a shard's log, and the state after it. */
-export interface ShardPosition {
+export interface ShardAtCut {
   readonly id: number;
   readonly firstSlot: number;
   readonly lastSlot: number;
@@ -1873,9 +1873,9 @@ export interface ShardPosition {
   readonly keys: number;
   readonly stateHash: string;
 }
-export const SHARD_POSITION: pb.JsonMessageType<ShardPosition> = /* @__PURE__ */ pb.messageType({
-  create: (): ShardPosition => ({ id: 0, firstSlot: 0, lastSlot: 0, index: 0, term: 0, version: 0, timeMs: 0, keys: 0, stateHash: '' }),
-  readField(m: pb.Draft<ShardPosition>, r: pb.WireReader, tag: number) {
+export const SHARD_AT_CUT: pb.JsonMessageType<ShardAtCut> = /* @__PURE__ */ pb.messageType({
+  create: (): ShardAtCut => ({ id: 0, firstSlot: 0, lastSlot: 0, index: 0, term: 0, version: 0, timeMs: 0, keys: 0, stateHash: '' }),
+  readField(m: pb.Draft<ShardAtCut>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.id = r.expect(tag, 0).uint32(); return;
       case 2: m.firstSlot = r.expect(tag, 0).uint32(); return;
@@ -1889,7 +1889,7 @@ export const SHARD_POSITION: pb.JsonMessageType<ShardPosition> = /* @__PURE__ */
       default: r.skip(tag);
     }
   },
-  writeFields(w: pb.WireWriter, m: Partial<ShardPosition>) {
+  writeFields(w: pb.WireWriter, m: Partial<ShardAtCut>) {
     pb.writeUint32(w, 1, pb.clamp32(m.id));
     pb.writeUint32(w, 2, pb.clamp32(m.firstSlot));
     pb.writeUint32(w, 3, pb.clamp32(m.lastSlot));
@@ -1952,7 +1952,7 @@ export const CUT_STEP_RESPONSE: pb.JsonMessageType<CutStepResponse> = /* @__PURE
 });
 
 export interface ShardAtRest {
-  readonly position: ShardPosition;
+  readonly position: ShardAtCut;
   /** See base/ownership.ts. */
   readonly ownership: Uint8Array;
   /** The transactions that are prepared here, and those whose commit is recorded here, each as DRIVER-SEQUENCE. */
@@ -1962,10 +1962,10 @@ export interface ShardAtRest {
   readonly homes: readonly number[];
 }
 export const SHARD_AT_REST: pb.JsonMessageType<ShardAtRest> = /* @__PURE__ */ pb.messageType({
-  create: (): ShardAtRest => ({ position: SHARD_POSITION.create(), ownership: pb.EMPTY_BYTES, prepared: [], commits: [], homes: [] }),
+  create: (): ShardAtRest => ({ position: SHARD_AT_CUT.create(), ownership: pb.EMPTY_BYTES, prepared: [], commits: [], homes: [] }),
   readField(m: pb.Draft<ShardAtRest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
-      case 1: m.position = pb.readMessage(r, tag, SHARD_POSITION, m.position); return;
+      case 1: m.position = pb.readMessage(r, tag, SHARD_AT_CUT, m.position); return;
       case 2: m.ownership = r.expect(tag, 2).view(); return;
       case 3: m.prepared = pb.append(m.prepared, r.expect(tag, 2).text()); return;
       case 4: m.commits = pb.append(m.commits, r.expect(tag, 2).text()); return;
@@ -1974,13 +1974,13 @@ export const SHARD_AT_REST: pb.JsonMessageType<ShardAtRest> = /* @__PURE__ */ pb
     }
   },
   writeFields(w: pb.WireWriter, m: Partial<ShardAtRest>) {
-    pb.writeMessage(w, 1, SHARD_POSITION, m.position, false);
+    pb.writeMessage(w, 1, SHARD_AT_CUT, m.position, false);
     pb.writeBytes(w, 2, m.ownership);
     pb.writeStringList(w, 3, m.prepared);
     pb.writeStringList(w, 4, m.commits);
     pb.writeUint32List(w, 5, m.homes);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { position: SHARD_POSITION.schema(use), ownership: pb.SCALAR_SCHEMAS.bytes, prepared: pb.listSchema(pb.SCALAR_SCHEMAS.string), commits: pb.listSchema(pb.SCALAR_SCHEMAS.string), homes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32) }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { position: SHARD_AT_CUT.schema(use), ownership: pb.SCALAR_SCHEMAS.bytes, prepared: pb.listSchema(pb.SCALAR_SCHEMAS.string), commits: pb.listSchema(pb.SCALAR_SCHEMAS.string), homes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32) }, [], []),
 });
 
 /** Also the bytes of a backup's file `meta`. */
