@@ -216,8 +216,8 @@ export class Gateway implements CommandGateway, CommandSink {
       sink: this,
       isGone: this.isGone,
     });
-    const submitStep: SubmitStep = (shard, request, deadline, sink, token, flags) =>
-      this.submitToShard(shard, request, 0, request.length, deadline, sink, token, flags);
+    const submitStep: SubmitStep = (shard, request, deadline, sink, token, flags, span) =>
+      this.submitToShard(shard, request, 0, request.length, deadline, sink, token, flags, span);
     const driver = new TransactionDriver({
       clock,
       timers,
@@ -234,6 +234,7 @@ export class Gateway implements CommandGateway, CommandSink {
       metrics,
     });
     this.rerouter = new Rerouter({
+      spans,
       driver,
       table,
       timers,

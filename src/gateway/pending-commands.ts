@@ -672,6 +672,11 @@ export class CommandSpans {
     this.commands.set(newToken, command);
   }
 
+  /** Null unless the command is traced. */
+  spanOf(token: number): Span | null {
+    return this.commands.get(token)?.span ?? null;
+  }
+
   /** Stops following the command, and returns its span, which is still open. */
   take(token: number): Span | null {
     const span = this.beginAttempt(token)?.span ?? null;

@@ -49,6 +49,7 @@ import {
   PendingState,
   ShardView,
   type CommandAnswers,
+  type CommandSpans,
   type PendingTable,
   type ResultSink,
 } from '../pending-commands.js';
@@ -86,6 +87,7 @@ export interface Replacement {
 export interface RerouterDeps {
   readonly table: PendingTable;
   readonly answers: CommandAnswers;
+  readonly spans: CommandSpans | null;
   readonly timers: Timers;
   readonly now: () => MonoMs;
   readonly ownershipOf: (shard: GroupId) => Ownership;
@@ -530,6 +532,7 @@ export class Rerouter {
       tags: new Map([...views].map(([shard, { tag }]) => [shard, tag])),
       isRead,
       isOrdered: first.isOrdered,
+      span: this.deps.spans?.spanOf(first.handle) ?? null,
       deadline,
       flags: isRead ? readFlags(asksQuorum ? Consistency.quorum : Consistency.linearizable) : writeFlags,
     };

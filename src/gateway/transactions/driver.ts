@@ -32,7 +32,7 @@ import {
   type PartHead,
   type TransactionId,
 } from '../../kv/index.js';
-import type { Clock, Timers } from '../../ports/index.js';
+import type { Clock, Span, Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { AttemptOutcome, GatewayMetrics } from '../gateway-metrics.js';
 import { isDefiniteFailure, PendingCounts, type ResultSink } from '../pending-commands.js';
@@ -56,6 +56,7 @@ export type SubmitStep = (
   sink: ResultSink,
   token: number,
   flags: number,
+  span?: Span | null,
 ) => void;
 
 export interface DriverDeps {
@@ -79,6 +80,8 @@ export interface Attempt {
   readonly deadline: MonoMs;
   /** As for `CommandGateway.submit`. */
   readonly flags: number;
+  /** The steps become its children, if the request is traced. */
+  readonly span?: Span | null;
 }
 
 /**
@@ -122,7 +125,7 @@ export class TransactionDriver {
       done(outcome);
     };
     const steps = attempt.isRead && !attempt.isOrdered ? read(attempt) : this.commit(attempt);
-    new StepRunner(steps, attempt.deadline, deps.submit, onOutcome).advance([]);
+    new StepRunner(steps, attempt, deps.submit, onOutcome).advance([]);
   }
 
   private nextId(): TransactionId {
@@ -380,7 +383,7 @@ class StepRunner implements ResultSink {
 
   constructor(
     private readonly steps: Steps<Outcome>,
-    private readonly deadline: MonoMs,
+    private readonly attempt: Attempt,
     private readonly submit: SubmitStep,
     private readonly done: (outcome: Outcome) => void,
   ) {}
@@ -391,7 +394,7 @@ class StepRunner implements ResultSink {
     this.answers = [];
     this.missing = next.value.length;
     next.value.forEach(({ shard, request, flags }, at) =>
-      this.submit(shard, request, this.deadline, this, at, flags),
+      this.submit(shard, request, this.attempt.deadline, this, at, flags, this.attempt.span),
     );
   }
 

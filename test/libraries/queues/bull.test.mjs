@@ -9,10 +9,10 @@ const HOUR_MS = 3_600_000;
 
 onEachLayout(({ producer, worker, observer }) => {
   /** Opens both ends of a queue. They are closed after the test, which fails if Bull reported an error. */
-  function open(name, { expect, onTestFinished }, settings = {}) {
+  function open(name, { expect, onTestFinished }) {
     const errors = [];
     const [queue, workers] = [producer, worker].map(({ url }) =>
-      new Queue(name, url, { settings }).on('error', (error) => errors.push(error)),
+      new Queue(name, url).on('error', (error) => errors.push(error)),
     );
     onTestFinished(async () => {
       const reported = [...errors];
@@ -96,15 +96,17 @@ onEachLayout(({ producer, worker, observer }) => {
 
   it('gives a stalled job to another worker', async (context) => {
     const { expect } = context;
-    const { queue, workers } = open('bull-stalls', context, { stalledInterval: 100, maxStalledCount: 100 });
+    const { queue, workers } = open('bull-stalls', context);
     const job = await queue.add({});
     // The job is active and has no lock, as after its worker's death.
     await (await queue.getNextJob()).releaseLock();
     const stalled = [];
-    workers.on('stalled', ({ id }) => stalled.push(id));
+    queue.on('stalled', ({ id }) => stalled.push(id));
+    // The test runs the checks itself. A worker with a short interval would also find the jobs that it is just about to lock.
+    queue.settings.stalledInterval = 1;
+    await expect.poll(() => queue.moveUnlockedJobsToWait().then(() => stalled)).toEqual([job.id]);
     void workers.process(async () => 'rescued');
     expect(await job.finished()).toBe('rescued');
-    await expect.poll(() => stalled).toContain(job.id);
   });
 
   it('adds jobs in bulk, runs each once, and cleans up', async (context) => {
