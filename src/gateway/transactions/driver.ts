@@ -37,12 +37,15 @@ import type { ShardMap } from '../../topology/index.js';
 import type { AttemptOutcome, GatewayMetrics } from '../gateway-metrics.js';
 import { isDefiniteFailure, PendingCounts, type ResultSink } from '../pending-commands.js';
 import { elementsOf } from '../division.js';
+import { Latches, type Latch } from './latches.js';
 import type { Round } from './plans.js';
 
 /** The deadline of `finish` and `forget`. After it, the shards' leaders take over. */
 export const FINISH_MS = 2000;
 /** This long after its first lock, an ordered attempt prepares the other shards at once. It must decide before that lock is resolved. */
 const ORDERED_MS_MAX = 750;
+/** How long a transaction waits for this node's earlier transactions on the same keys before it starts anyway. */
+const LATCH_WAIT_MS_MAX = 500;
 /** Commit records are dropped in batches, this often. */
 const FORGET_MS = 20;
 const BYTES_HEAD_BYTES = 5;
@@ -110,12 +113,23 @@ interface Part {
   readonly indexes: number[];
 }
 
+/** An attempt that takes locks. */
+interface Transaction {
+  readonly id: TransactionId;
+  /** The shards that may have locks. */
+  readonly locked: Set<GroupId>;
+  readonly latch: Latch | null;
+}
+
 export class TransactionDriver {
+  private readonly latches: Latches;
   private lastSequence = 0;
   /** By home, the commits that all participants have finished. */
   private readonly finished = new Map<GroupId, TransactionId[]>();
 
-  constructor(private readonly deps: DriverDeps) {}
+  constructor(private readonly deps: DriverDeps) {
+    this.latches = new Latches(deps.timers);
+  }
 
   /** `done` is never called from inside this call. */
   run(attempt: Attempt, done: (outcome: Outcome) => void): void {
@@ -124,8 +138,14 @@ export class TransactionDriver {
       deps.metrics.transactions[labelOf(outcome, attempt.isRead)].inc();
       done(outcome);
     };
-    const steps = attempt.isRead && !attempt.isOrdered ? read(attempt) : this.commit(attempt);
-    new StepRunner(steps, attempt, deps.submit, onOutcome).advance([]);
+    const start = (latch: Latch | null): void => {
+      const steps = attempt.isRead && !attempt.isOrdered ? read(attempt) : this.commit(attempt, latch);
+      new StepRunner(steps, attempt, deps.submit, onOutcome).advance([]);
+    };
+    // With two shards there is only one `prepare`, which waits for locks instead of being refused.
+    if (attempt.isRead || attempt.tags.size <= 2) return start(null);
+    const waitMsMax = Math.min(LATCH_WAIT_MS_MAX, (attempt.deadline - deps.clock.monoMs()) / 4);
+    this.latches.acquire(attempt.plan, attempt.isOrdered ? 0 : waitMsMax, start);
   }
 
   private nextId(): TransactionId {
@@ -133,13 +153,12 @@ export class TransactionDriver {
     return { driver: this.deps.driverId, sequence: this.lastSequence };
   }
 
-  private *commit(attempt: Attempt): Steps<Outcome> {
+  private *commit(attempt: Attempt, latch: Latch | null): Steps<Outcome> {
     const { map, isRead } = attempt;
     const { clock } = this.deps;
     const id = this.nextId();
     const home = (partsOf(attempt.plan, map).at(-1) as Part).shard;
-    /** The shards that may have locks. */
-    const locked = new Set<GroupId>();
+    const transaction: Transaction = { id, locked: new Set(), latch };
     for (let round = attempt.plan, tags = attempt.tags; ; tags = new Map()) {
       const isFirst = round === attempt.plan;
       const flags =
@@ -160,16 +179,16 @@ export class TransactionDriver {
           stepOf(part, round, tags, 0, (w) => beginPrepare(w, prepareHead, home)),
         );
         for (const [at, { shard }] of together.entries())
-          if (mayHaveRun(answers[at] as Uint8Array)) locked.add(shard);
+          if (mayHaveRun(answers[at] as Uint8Array)) transaction.locked.add(shard);
         const failure = collect(together, answers, results, round, waits);
-        if (failure !== null) return this.abort(id, locked, failure);
+        if (failure !== null) return this.abort(transaction, failure);
       }
       if (round.next !== undefined) {
         round = round.next(results);
         continue;
       }
       const part = last ?? { shard: home, indexes: [] };
-      return yield* this.decide(head, part, round, results, locked, tags, isRead ? 0 : attempt.flags);
+      return yield* this.decide(head, part, round, results, transaction, tags, isRead ? 0 : attempt.flags);
     }
   }
 
@@ -178,52 +197,63 @@ export class TransactionDriver {
     part: Part,
     round: Round,
     results: Uint8Array[],
-    locked: Set<GroupId>,
+    transaction: Transaction,
     tags: Attempt['tags'],
     flags: number,
   ): Steps<Outcome> {
-    const { id } = head;
     const isRead = (head.flags & PartFlag.read) !== 0;
-    const others = [...locked].filter((shard) => shard !== part.shard);
+    const others = [...transaction.locked].filter((shard) => shard !== part.shard);
     // A read needs no commit record: its locks go, whatever the outcome.
     const [answer] = (yield [
       stepOf(part, round, tags, flags, (w) => beginDecide(w, head, isRead ? [] : others)),
     ]) as [Uint8Array];
     if (answer[0] === Tag.int) {
       this.lastSequence = Math.max(this.lastSequence, new ByteReader(answer, 1).u64());
-      return this.abort(id, locked, CONFLICT);
+      return this.abort(transaction, CONFLICT);
     }
-    if (!isRead && answer[0] !== Tag.array && mayHaveRun(answer)) return { kind: 'done', result: answer };
+    if (!isRead && answer[0] !== Tag.array && mayHaveRun(answer)) {
+      this.unlatch(transaction);
+      return { kind: 'done', result: answer };
+    }
     const failure = collect([part], [answer], results, round, true, Infinity);
-    if (failure !== null) return this.abort(id, locked, failure);
-    this.finish(id, others, true, isRead ? null : part.shard);
+    if (failure !== null) return this.abort(transaction, failure);
+    this.finish(transaction, others, true, isRead ? null : part.shard);
     return { kind: 'done', result: joined(round, results) };
   }
 
-  private abort(id: TransactionId, locked: ReadonlySet<GroupId>, outcome: Outcome): Outcome {
-    this.finish(id, [...locked], false, null);
+  private abort(transaction: Transaction, outcome: Outcome): Outcome {
+    this.finish(transaction, [...transaction.locked], false, null);
     return outcome;
   }
 
   /** Nobody waits for this. `home` may forget the commit afterwards. */
   private finish(
-    id: TransactionId,
+    transaction: Transaction,
     shards: readonly GroupId[],
     isCommitted: boolean,
     home: GroupId | null,
   ): void {
-    if (shards.length === 0) return;
+    if (shards.length === 0) return this.unlatch(transaction);
+    const { id } = transaction;
     const { clock, submit } = this.deps;
     const w = new ByteWriter(32);
     encodeFinish(w, id, isCommitted);
     let missing = shards.length;
+    let isFinished = true;
     const sink: ResultSink = {
       unanswered: new PendingCounts(),
       onResult: (_token, bytes, start) => {
-        if (bytes[start] === Tag.ok && --missing === 0 && home !== null) this.forgetSoon(home, id);
+        isFinished &&= bytes[start] === Tag.ok;
+        if (--missing > 0) return;
+        if (isFinished && home !== null) this.forgetSoon(home, id);
+        this.unlatch(transaction);
       },
     };
     for (const shard of shards) submit(shard, w.view(), clock.monoMs() + FINISH_MS, sink, 0, 0);
+  }
+
+  private unlatch({ latch }: Transaction): void {
+    if (latch !== null) this.latches.release(latch);
   }
 
   forgetSoon(home: GroupId, id: TransactionId): void {

@@ -156,8 +156,8 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     rule: "a driver doesn't abort while its decide may have been applied",
     arena: CRASHES,
     file: DRIVER,
-    find: "mayHaveRun(answer)) return { kind: 'done', result: answer };",
-    replace: "mayHaveRun(answer)) return this.abort(id, locked, { kind: 'done', result: answer });",
+    find: "      return { kind: 'done', result: answer };",
+    replace: "      return this.abort(transaction, { kind: 'done', result: answer });",
   },
   {
     name: 'parallel-attempt-waits',
