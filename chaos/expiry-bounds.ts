@@ -1,6 +1,6 @@
 /**
  * How far from its time a key may go, by what was done to clocks and links while it lived. One machine has one true clock,
- * and at most one node's clock is wrong at a time, so most clocks are right and docs/spec.md (T4) holds:
+ * and at most one node's clock is wrong at a time, so most clocks are right and docs/internals/spec.md (T4) holds:
  *
  *  - a leader whose clock is ahead stamps by it up to 500 ms, by the median of the others from there on;
  *  - one that is behind the others, or hears them late, lets its shards' time go at 90 % while that lasts. When the

@@ -79,7 +79,7 @@ export class Nemesis {
   /** Places of the nodes that something is wrong with. */
   private readonly hurt = new Set<number>();
   private readonly underWay = new Set<Promise<void>>();
-  /** The one whose disk loses what it had called safe: docs/spec.md promises to survive a minority. */
+  /** The one whose disk loses what it had called safe: docs/internals/spec.md promises to survive a minority. */
   private readonly weak: number;
   private clockFreeAtMs = 0;
   private isRolling = false;

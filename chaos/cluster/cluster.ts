@@ -37,7 +37,7 @@ const AGAIN_MS = 500;
 const DRAIN_MS = 40_000;
 /** Between two looks at the cluster. */
 const LOOK_AGAIN_MS = 250;
-/** Exit codes of a server (docs/cli.md). */
+/** Exit codes of a server (docs/reference/cli.md). */
 const DISK_FAILED = 74;
 const REFUSED = 78;
 /** An fsync takes this long when the power goes. */
@@ -313,7 +313,7 @@ export class ChaosCluster {
 
   /**
    * A new node joins, and one that is well is removed for good. In this order: a cluster with no more nodes than replicas
-   * of each shard can't do without any of them (docs/operations.md).
+   * of each shard can't do without any of them (docs/operations/troubleshooting.md).
    */
   async exchange(place: number): Promise<void> {
     const node = this.node(place);
@@ -435,7 +435,7 @@ export class ChaosCluster {
     node.start();
   }
 
-  /** As docs/operations.md has it for a node that is dead: another one joins, with an empty directory; then the old one is removed. */
+  /** As docs/operations/troubleshooting.md has it for a node that is dead: another one joins, with an empty directory; then the old one is removed. */
   private async replace(place: number): Promise<void> {
     const lost = this.ids[place - 1] ?? 0;
     this.note(`node ${place} (id ${lost}) refuses its directory: a new one takes its place`);

@@ -1,7 +1,7 @@
 /**
  * The history of what clients asked and were told: the one form for the simulator, integration and chaos runs.
  *
- * One operation is one line of JSON (docs/testing.md explains each field). Invariants kept here:
+ * One operation is one line of JSON (docs/internals/testing.md explains each field). Invariants kept here:
  * - `fail` is only for what was certainly never appended; such an operation never takes effect.
  * - `unknown` has `return_ns: null`: it may take effect at any time after its call, or never.
  * - a client number has at most one operation open, and is not used again after an `unknown`.

@@ -1,4 +1,4 @@
-/** The folder that a run leaves: what each file is for stands in docs/chaos.md. */
+/** The folder that a run leaves: what each file is for stands in docs/operations/chaos.md. */
 import {
   copyFileSync,
   mkdirSync,

@@ -1,5 +1,5 @@
 /**
- * The workload `queue`: each acknowledged job is delivered as docs/queues.md promises.
+ * The workload `queue`: each acknowledged job is delivered as docs/guides/queues.md promises.
  *
  * | kind | taken with | guarantee |
  * |---|---|---|

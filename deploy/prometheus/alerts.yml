@@ -281,7 +281,7 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $labels.node }}: a certificate or one of its CAs expires within two weeks; then no new connection succeeds"
-          description: "Next: replace its files (docs/security.md); the node loads them by itself."
+          description: "Next: replace its files (docs/operations/security.md); the node loads them by itself."
       - alert: QuorateCertificatesUnusable
         expr: quorate_tls_files_unusable > 0
         for: 1m

@@ -1,4 +1,4 @@
-# Adds an OpenTelemetry collector and Jaeger to the cluster to try (docs/tracing.md). From the root of the repository:
+# Adds an OpenTelemetry collector and Jaeger to the cluster to try (docs/operations/tracing.md). From the root of the repository:
 #   docker compose -f docker-compose.yml -f deploy/tracing/compose.yml up --build
 # Jaeger is then at http://127.0.0.1:16686, and programs on this machine send their spans to http://127.0.0.1:4318.
 

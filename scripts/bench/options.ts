@@ -10,7 +10,7 @@ export interface Options {
   readonly valueBytes: number;
   readonly quick: boolean;
   readonly only: readonly string[];
-  /** Measure the rows of the table in docs/benchmarks.md, and write it. */
+  /** Measure the rows of the table in docs/reference/benchmarks.md, and write it. */
   readonly docs: boolean;
   readonly list: boolean;
   /** Empty: none is written. */
@@ -33,7 +33,7 @@ Measures Quorate beside the floor, etcd, Redis and memcached, in turn, on this m
   --warm-seconds N  load on a fresh server in Node.js before its first row, while V8 compiles (default 12)
   --only WORDS      rows by system, load, shape or name, separated by commas: --only map,etcd,writes
                     --only ycsb is YCSB's workloads A to F, on Quorate and on Redis
-  --docs            measure the rows of the etcd and Redis table in docs/benchmarks.md, and update it
+  --docs            measure the rows of the etcd and Redis table in docs/reference/benchmarks.md, and update it
   --list            print the rows and end
   --json FILE       also write everything that was measured to FILE
   --keys N          keys that are written and read (default 100000)

@@ -302,7 +302,7 @@ export const ALERTS: readonly Alert[] = [
     holds: '0s',
     severity: 'ticket',
     means: 'a certificate or one of its CAs expires within two weeks; then no new connection succeeds',
-    todo: 'replace its files (docs/security.md); the node loads them by itself',
+    todo: 'replace its files (docs/operations/security.md); the node loads them by itself',
   },
   {
     name: 'QuorateCertificatesUnusable',

@@ -1,4 +1,4 @@
-/** `docs/commands.md`, made from the command registry. */
+/** `docs/reference/commands.md`, made from the command registry. */
 import { COMMAND_TABLE } from '../../src/api/resp/commands/command-table.js';
 import { table } from './table.js';
 

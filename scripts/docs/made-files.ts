@@ -11,10 +11,10 @@ import { settingsPage } from './settings-page.js';
 
 export const MADE_FILES: Readonly<Record<string, () => string>> = {
   'src/settings/flags/defaults.ts': flagDefaults,
-  'docs/commands.md': commandsPage,
-  'docs/settings.md': settingsPage,
-  'docs/metrics.md': metricsPage,
-  'docs/benchmarks.md': () => benchmarksPage(path.resolve(import.meta.dirname, '..', '..')),
+  'docs/reference/commands.md': commandsPage,
+  'docs/reference/settings.md': settingsPage,
+  'docs/reference/metrics.md': metricsPage,
+  'docs/reference/benchmarks.md': () => benchmarksPage(path.resolve(import.meta.dirname, '..', '..')),
   'deploy/prometheus/alerts.yml': alertRules,
   'deploy/grafana/dashboards/quorate.json': dashboard,
 };

@@ -1,4 +1,4 @@
-/** `docs/metrics.md`: every metric, and what each alert means. */
+/** `docs/reference/metrics.md`: every metric, and what each alert means. */
 import { ALERTS } from './alerts.js';
 import { metricsCatalogue } from './metrics-catalogue.js';
 import { table } from './table.js';

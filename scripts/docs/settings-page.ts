@@ -1,4 +1,4 @@
-/** `docs/settings.md`, made from the schema of a node's settings and the table of the cluster's. */
+/** `docs/reference/settings.md`, made from the schema of a node's settings and the table of the cluster's. */
 import { z } from 'zod';
 
 import {

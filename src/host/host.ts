@@ -304,7 +304,7 @@ export class Host implements ReplicaHost {
 
   // ---- which nodes may lead ------------------------------------------------------------------------------------
 
-  /** Whether this node refuses client writes (docs/spec.md, S6), or did a moment ago. */
+  /** Whether this node refuses client writes (docs/internals/spec.md, S6), or did a moment ago. */
   get isShortOfDisk(): boolean {
     return this.diskStatus.isShort();
   }

@@ -35,7 +35,7 @@ const NEXT_BY_CODE: Partial<Record<ErrorReason, string>> = {
   OUT_OF_MEMORY: 'nothing was written; `quorate doctor` says how to get more memory',
   PREFIX_FULL: 'nothing was written; `quorate rules list` shows the limit',
   READ_ONLY: 'nothing was written; `quorate status` shows why the cluster is read-only',
-  TOO_LARGE: 'nothing was written; docs/settings.md has the limits',
+  TOO_LARGE: 'nothing was written; docs/reference/settings.md has the limits',
 };
 
 export interface AdminPorts {

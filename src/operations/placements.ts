@@ -1,4 +1,4 @@
-/** Changes key placements, and gives a job queue's prefix its rule (docs/placement.md). */
+/** Changes key placements, and gives a job queue's prefix its rule (docs/guides/placement.md). */
 import { QuorateError } from '../base/errors/index.js';
 import type { PlaceRequest, PlaceResponse } from '../ports/index.js';
 import { describeRule, readRule, RULE_SETTING, rulesOf, type PrefixRule } from '../settings/rules/index.js';

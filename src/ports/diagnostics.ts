@@ -1,4 +1,4 @@
-/** What an administrator can find out about a node's process while it runs (docs/logs.md). */
+/** What an administrator can find out about a node's process while it runs (docs/operations/logs.md). */
 import type { ComponentLevel, TracedCommands } from './generated/control.js';
 import type { LogComponent, LogLevel } from './logger.js';
 

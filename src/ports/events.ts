@@ -3,7 +3,7 @@ import type { GroupId, NodeId } from '../base/index.js';
 
 export type EventSeverity = 'info' | 'warning' | 'error';
 
-/** The names are stored, and programs rely on them. docs/monitoring.md says what each means. */
+/** The names are stored, and programs rely on them. docs/operations/monitoring.md says what each means. */
 export const EVENT_SEVERITIES = {
   cluster_founded: 'info',
   cluster_recovered: 'warning',

@@ -4,7 +4,7 @@
 export const LOG_LEVELS = ['debug', 'info', 'warn', 'error'] as const;
 export type LogLevel = (typeof LOG_LEVELS)[number];
 
-/** The values of the field `component`, which a part of a node binds with `child` (docs/logs.md). Without one it is `node`. */
+/** The values of the field `component`, which a part of a node binds with `child` (docs/operations/logs.md). Without one it is `node`. */
 export const LOG_COMPONENTS = [
   'node',
   'cluster',

@@ -1,5 +1,5 @@
 /**
- * The spans of requests inside a node (docs/tracing.md). The log of requests is made of them, too. An embedded node
+ * The spans of requests inside a node (docs/operations/tracing.md). The log of requests is made of them, too. An embedded node
  * without `tracing.endpoint` has no tracer, and a request that is neither sampled nor logged has no span.
  * So every caller checks for that first, and pays nothing else.
  */

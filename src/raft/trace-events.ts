@@ -1,6 +1,6 @@
 /**
  * The events with which a replica of the core is compared with a model of Raft. Names and fields are those of the
- * model (docs/testing.md, "A trace for a model check"). Plain data; tracer.ts reports them.
+ * model (docs/internals/testing.md, "A trace for a model check"). Plain data; tracer.ts reports them.
  */
 import type { LogIndex, ReplicaId, Term } from '../base/index.js';
 

@@ -1,5 +1,5 @@
 /**
- * Reports what a replica does, event by event, so that a run can be checked against a model of Raft (docs/testing.md).
+ * Reports what a replica does, event by event, so that a run can be checked against a model of Raft (docs/internals/testing.md).
  * Production passes no tracer: every caller tests for null first, and no event is built.
  *
  * In the model a replica sends messages to itself, which the core does not do: a candidate's own vote, and a leader's

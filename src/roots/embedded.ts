@@ -1,4 +1,4 @@
-/** Composition root of the package's entry `quorate/embedded`: a node inside the application's process (docs/embedding.md). */
+/** Composition root of the package's entry `quorate/embedded`: a node inside the application's process (docs/guides/embedding.md). */
 /// <reference lib="esnext.disposable" preserve="true" />
 import path from 'node:path';
 

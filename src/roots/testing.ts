@@ -1,4 +1,4 @@
-/** Composition root of the package's entry `quorate/testing`: a real cluster inside the process of a test (docs/embedding.md). */
+/** Composition root of the package's entry `quorate/testing`: a real cluster inside the process of a test (docs/guides/embedding.md). */
 import { LocalCluster } from './in-process/local-cluster.js';
 import type { TestCluster, TestClusterOptions } from './in-process/test-cluster.js';
 

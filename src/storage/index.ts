@@ -1,5 +1,5 @@
 /**
- * Level 3: the Raft logs of all groups, and checkpoint files. docs/formats.md describes the
+ * Level 3: the Raft logs of all groups, and checkpoint files. docs/internals/formats.md describes the
  * bytes.
  */
 export type * from './api.js';

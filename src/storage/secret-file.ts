@@ -1,5 +1,5 @@
 /**
- * The file with the cluster secret (docs/formats.md). Only its owner may read it. It stands apart from the log, so that it
+ * The file with the cluster secret (docs/internals/formats.md). Only its owner may read it. It stands apart from the log, so that it
  * survives a damaged log, and so that an operator can remove it.
  */
 import { fromHex, decodeUtf8, toHex, encodeUtf8, equalBytes } from '../base/index.js';

@@ -1,6 +1,6 @@
 /**
  * Which differences between the replies of Redis and Quorate are allowed. They stand in one place: the tables of
- * `docs/redis.md`, "Compared with Redis". Every other reply has to be the same, byte for byte.
+ * `docs/guides/redis.md`, "Compared with Redis". Every other reply has to be the same, byte for byte.
  */
 import { readFileSync } from 'node:fs';
 
@@ -95,7 +95,7 @@ export class AllowedDifferences {
   /** `shards`: how many Quorate has. */
   constructor(
     readonly shards: number,
-    page = readFileSync('docs/redis.md', 'utf8'),
+    page = readFileSync('docs/guides/redis.md', 'utf8'),
   ) {
     const [, section = ''] = page.split('\n## Compared with Redis\n');
     for (const [, names = '', rule = ''] of section.matchAll(/^\| (`.+?) \| (.+?) \|/gm)) {
@@ -103,10 +103,11 @@ export class AllowedDifferences {
         const name = words.toLowerCase().replace(' ', '|');
         if (isKeyOf(COMPARISONS, rule)) this.comparisons.set(name, rule);
         else if (isKeyOf(REFUSALS, rule)) this.refusals.set(name, rule);
-        else throw new Error(`docs/redis.md says of ${names}: "${rule}"`);
+        else throw new Error(`docs/guides/redis.md says of ${names}: "${rule}"`);
       }
     }
-    if (this.comparisons.size === 0) throw new Error('docs/redis.md has no table of allowed differences');
+    if (this.comparisons.size === 0)
+      throw new Error('docs/guides/redis.md has no table of allowed differences');
   }
 
   /** Whether the command may be sent at all: some would stop a server, or change what it answers to others. */

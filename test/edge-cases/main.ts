@@ -1,6 +1,6 @@
 /**
  * `npm run edge-cases`: runs the tests whose names begin with the number of an edge case, and prints number, state and
- * tests of each row of docs/edge-cases.md. Exit code 0 only when all that should have run did and passed, and the page
+ * tests of each row of docs/internals/edge-cases.md. Exit code 0 only when all that should have run did and passed, and the page
  * agrees with the tests; 2 for wrong options.
  */
 import { spawn } from 'node:child_process';
@@ -16,7 +16,7 @@ import { readTable, withFiles } from './table.js';
 
 const HELP = `npm run edge-cases [-- OPTIONS]
 
-Runs the tests of the edge cases in docs/edge-cases.md and prints what became of each number.
+Runs the tests of the edge cases in docs/internals/edge-cases.md and prints what became of each number.
 
   --only N,N,…   only these numbers
   --list         don't run: which tests there are, and whether the page agrees
@@ -30,7 +30,7 @@ and the page agrees with the tests; 1 otherwise; 2 wrong options.
 `;
 
 const root = path.resolve(path.dirname(fileURLToPath(import.meta.url)), '..', '..');
-const PAGE = path.join(root, 'docs', 'edge-cases.md');
+const PAGE = path.join(root, 'docs', 'internals', 'edge-cases.md');
 const REPORTER = path.join(root, 'test', 'edge-cases', 'reporter.ts');
 
 interface Options {

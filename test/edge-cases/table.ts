@@ -1,5 +1,5 @@
 /**
- * docs/edge-cases.md as data. Its tables are the only list of the numbers: what must hold, and either the files with
+ * docs/internals/edge-cases.md as data. Its tables are the only list of the numbers: what must hold, and either the files with
  * tests or `later: FEATURE`. Invariant: every number from 1 to the last has exactly one row.
  */
 

@@ -1,4 +1,4 @@
-/** `npm run fuzz`: sends mutations of recorded traffic to one port of a real node (`docs/testing.md`). */
+/** `npm run fuzz`: sends mutations of recorded traffic to one port of a real node (`docs/internals/testing.md`). */
 import { copyFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';

@@ -52,7 +52,7 @@ function foundTests(): FoundTest[] {
   return found;
 }
 
-const page = (): string => readFileSync(path.join(root, 'docs', 'edge-cases.md'), 'utf8');
+const page = (): string => readFileSync(path.join(root, 'docs', 'internals', 'edge-cases.md'), 'utf8');
 
 test('every edge case of the page has its tests, in the files that it names, and every test its row', () => {
   const verdict = judge(readTable(page()), foundTests(), { only: null, isRun: false });

@@ -5,7 +5,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 
 const root = new URL('../../', import.meta.url);
-const PAGES = ['docs/formats.md', 'docs/formats-wire.md'].map((name) =>
+const PAGES = ['docs/internals/formats.md', 'docs/internals/formats-wire.md'].map((name) =>
   readFileSync(new URL(name, root), 'utf8'),
 );
 const GOLDEN = new URL('test/golden/', root);

@@ -1,14 +1,14 @@
-/** The table of libraries in docs/redis.md has those that test/libraries runs, in the same versions. */
+/** The table of libraries in docs/guides/redis.md has those that test/libraries runs, in the same versions. */
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 
 const FROM_DEBIAN = ['redis-py', 'celery', 'rq', 'sidekiq'];
 
-it('docs/redis.md names the versions of the libraries that are tested', () => {
+it('docs/guides/redis.md names the versions of the libraries that are tested', () => {
   const { dependencies } = JSON.parse(readFileSync('test/libraries/package.json', 'utf8')) as {
     dependencies: Readonly<Record<string, string>>;
   };
-  const [, section = ''] = readFileSync('docs/redis.md', 'utf8').split('\n## Libraries\n');
+  const [, section = ''] = readFileSync('docs/guides/redis.md', 'utf8').split('\n## Libraries\n');
   const named = [...section.matchAll(/^\| `([^`]+)` \| (\d[\d.]*) \|/gm)].map(([, name = '', version]) => [
     name,
     version,

@@ -1,5 +1,5 @@
 /**
- * The tables of docs/benchmarks.md. With `--docs`, a suite saves its figures in a file beside the page. `npm run docs` makes the
+ * The tables of docs/reference/benchmarks.md. With `--docs`, a suite saves its figures in a file beside the page. `npm run docs` makes the
  * tables from those files, so the page can't say anything else.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -15,7 +15,7 @@ import type { Results } from './samples.js';
 import { median } from './statistics.js';
 import type { Figures } from './targets.js';
 
-const PAGE = 'docs/benchmarks.md';
+const PAGE = 'docs/reference/benchmarks.md';
 const KEPT_FILE = 'docs/benchmarks/newest.json';
 const FIGURES_FILE = 'docs/benchmarks/targets.json';
 const END = '<!-- end -->\n';

@@ -1,4 +1,4 @@
-/** The figures of the suites `targets` and `fill` as Markdown, for docs/benchmarks.md and for the terminal. Pure. */
+/** The figures of the suites `targets` and `fill` as Markdown, for docs/reference/benchmarks.md and for the terminal. Pure. */
 import { table } from '../../docs/table.js';
 import { decimals, verdictCells } from './report.js';
 import { FLOOR_LOADS, judgeAll, type Figures } from './targets.js';

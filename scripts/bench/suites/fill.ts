@@ -22,7 +22,7 @@ Fills a cluster of 16 shards through one node, with 64 clients and a pipeline of
   --keys N          (default 4000000)
   --value-bytes N   (default 400)
   --nodes N         1 or 3 (default 3)
-  --docs            save the figures, and update docs/benchmarks.md; only with the default sizes
+  --docs            save the figures, and update docs/reference/benchmarks.md; only with the default sizes
 
 Exit codes: 0 measured; 1 a count is over its limit, or the run failed; 2 usage.`;
 

@@ -25,7 +25,7 @@ Measures Quorate with 16 shards, with one shard and on one node, next to the flo
   --seconds N        how long each row is measured (default 2)
   --warm-seconds 0   skip the round that warms up the servers
   --only WORDS       some of the rows, as for the suite compare: --only floor,node,writes
-  --docs             save the figures, and update docs/benchmarks.md
+  --docs             save the figures, and update docs/reference/benchmarks.md
 
 --list, --json, --keys, --value-bytes and --program are as for compare. It needs redis-benchmark (Debian: redis-tools).
 Exit codes: 0 measured; 1 a row has no figure; 2 usage.`;

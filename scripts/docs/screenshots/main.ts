@@ -1,5 +1,5 @@
 /**
- * Makes the pictures of docs/console.md: of a real cluster on this machine, under load, with a drain under way and a dead node.
+ * Makes the pictures of docs/operations/console.md: of a real cluster on this machine, under load, with a drain under way and a dead node.
  *
  *   npm run docs:screenshots -- [--seconds 70] [--out docs/console]
  */

@@ -91,7 +91,7 @@ function serveUnary(call: ServerCall, cache: CacheHandler, method: CacheUnaryMet
 
 /**
  * The time until the call's deadline, less what the answer needs to arrive. A client whose deadline passes
- * resets the call, and a connection is closed with all its calls after too many resets (docs/grpc.md).
+ * resets the call, and a connection is closed with all its calls after too many resets (docs/reference/grpc.md).
  */
 function timeToAnswerMs({ timeLeftMs }: ServerCall): number {
   return timeLeftMs - Math.min(ANSWER_MS_MAX, timeLeftMs * ANSWER_RATIO);

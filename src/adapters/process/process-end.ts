@@ -65,7 +65,7 @@ function hasCode(error: unknown, codes: ReadonlySet<string>): boolean {
 /** What the operator can do; written to the last line of the log. */
 const NEXT: Readonly<Partial<Record<FatalReason, string>>> = {
   port_in_use: 'stop what listens there, or give this node another address',
-  disk: 'free disk space, or replace the disk, and start the node again; see docs/operations.md',
+  disk: 'free disk space, or replace the disk, and start the node again; see docs/operations/troubleshooting.md',
   refused: 'check which node this directory belongs to; a new node needs an empty one: --data DIR',
   internal: 'start the node again: acknowledged writes are safe; report this line',
 };
@@ -78,7 +78,7 @@ function nextOf(reason: FatalReason, cause: unknown): string | undefined {
   if (reason === 'refused' && hasCode(cause, DENIED))
     return 'let this process read and write the files, and start the node again';
   if (reason === 'refused' && hasCode(cause, DAMAGED))
-    return 'the data directory is damaged: replace this node; see "A bad disk" in docs/operations.md';
+    return 'the data directory is damaged: replace this node; see "A bad disk" in docs/operations/troubleshooting.md';
   if (hasCode(cause, new Set(['FOLDER_GONE'])))
     return 'put the directory back and start the node again; with an empty one it joins as a new node';
   if (hasCode(cause, new Set(['EMFILE']))) return NEXT_WITHOUT_FILES;

@@ -1,4 +1,4 @@
-/** The folder `processes` of a data directory: the machine's id, and the data of all processes but the first (docs/formats.md). */
+/** The folder `processes` of a data directory: the machine's id, and the data of all processes but the first (docs/internals/formats.md). */
 import { randomBytes } from 'node:crypto';
 import fs from 'node:fs';
 

@@ -1,5 +1,5 @@
 /**
- * A server's log: one JSON object a line by pino, or lines for people (docs/logs.md). They are written synchronously, so that
+ * A server's log: one JSON object a line by pino, or lines for people (docs/operations/logs.md). They are written synchronously, so that
  * the last line before an exit is not lost. Nothing on the hot path logs.
  *
  * Invariants: the field `key` is redacted before a line exists anywhere. A level that was set at run time has an end. At most

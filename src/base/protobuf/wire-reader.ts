@@ -13,7 +13,7 @@ import { WireType } from './wire-writer.js';
 export const LIST_ITEMS_MAX = 65_536;
 
 /**
- * Thrown by all protobuf decoders: the bytes aren't a valid message, or exceed a limit (docs/formats-wire.md). The sender is at
+ * Thrown by all protobuf decoders: the bytes aren't a valid message, or exceed a limit (docs/internals/formats-wire.md). The sender is at
  * fault, and loses its call or stream.
  */
 export class MalformedMessage extends Error {

@@ -120,12 +120,12 @@ const CREATE_HELP = `
 Clients go on reading and writing. The backup is one moment of the whole cluster, shortly before the command ends, with
 the users, rules and settings of that moment. This machine has to reach every node.
 For S3, set AWS_REGION and the credentials as for other programs; for other stores also AWS_ENDPOINT_URL.
-With users it needs the rights +quorate|backup and +quorate|status. docs/backups.md tells more.`;
+With users it needs the rights +quorate|backup and +quorate|status. docs/operations/backups.md tells more.`;
 
 const ARCHIVE_HELP = `
 It makes a backup, and then copies the shards' logs until Ctrl-C; run it as a service. Each cut is a moment of the whole
 cluster that \`quorate restore --at TIME\` can restore. A slow or full target never holds up writes: it leaves a gap, and
-raises the alert QuorateArchiveBehind. With --json it prints a line for each cut. docs/backups.md tells more.`;
+raises the alert QuorateArchiveBehind. With --json it prints a line for each cut. docs/operations/backups.md tells more.`;
 
 const LIST_HELP = `
 Below the backups are the periods that \`quorate restore --at TIME\` can restore, and the gaps between them.
@@ -415,7 +415,7 @@ Without --into the cluster must have no keys; it may have any number of nodes, s
 until the restore has finished, and then gets the backup's settings, rules and users, unless it has its own of that name.
 With --into the cluster goes on serving, and only keys are written.
 Nothing is written before all files were checked. After an interruption the same command goes on, and --abort gives up.
-This machine has to reach every node. With users it needs the role admin. docs/backups.md tells more.`;
+This machine has to reach every node. With users it needs the role admin. docs/operations/backups.md tells more.`;
 
 /** `quorate restore`: writes a backup into a new cluster, or one prefix of it into a running one. */
 export function defineRestore(restore: Command, { cluster }: CommandSetup): void {

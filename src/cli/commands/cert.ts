@@ -13,7 +13,7 @@ import { EXIT_HELP } from '../runtime/exit-codes.js';
 
 const HELP = `
 One CA stands for one cluster: it trusts every certificate of that CA. Keep ca.key away from the nodes, since
-whoever has it can make certificates. docs/security.md shows how a cluster changes to TLS, and to another CA.`;
+whoever has it can make certificates. docs/operations/security.md shows how a cluster changes to TLS, and to another CA.`;
 
 const CA_DAYS = 3_650;
 const DAYS = 825;

@@ -1,4 +1,4 @@
-/** `quorate shard split`, `merge` and `move-slots`: the commands that hand slots from one shard to another (docs/scaling.md). */
+/** `quorate shard split`, `merge` and `move-slots`: the commands that hand slots from one shard to another (docs/operations/scaling.md). */
 import { InvalidArgumentError, Option, type Command } from 'commander';
 
 import { QuorateError } from '../../base/errors/index.js';
@@ -28,7 +28,7 @@ interface SplitFlags extends HandOverFlags {
 const COMMON_HELP = `
 Clients keep reading and writing while the keys are copied. Commands on the moving keys wait briefly at the end.
 Only one split, merge or slot move runs at a time. \`quorate plan\` shows, pauses and aborts it.
-With --dry-run, the exit code is 3 if the cluster would refuse the command. See docs/scaling.md.`;
+With --dry-run, the exit code is 3 if the cluster would refuse the command. See docs/operations/scaling.md.`;
 
 const SPLIT_HELP = `
 The shard keeps its lower slots, and a new shard gets the rest. Scripts that use keys without declaring them

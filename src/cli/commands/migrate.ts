@@ -54,7 +54,7 @@ interface ImportFlags extends SourceOptions, CopyOptions {
 const IMPORT_HELP = `
 Strings, lists, hashes, sets, sorted sets and streams are copied with their expiries. Other keys are counted and named.
 The cluster must be empty, and is read-only until the import is complete; an import that was interrupted is simply repeated.
-With --follow it stays read-only, and gets all changes until \`quorate promote\`. docs/migration.md has the whole recipe.
+With --follow it stays read-only, and gets all changes until \`quorate promote\`. docs/guides/migration.md has the whole recipe.
 The exit code is 1 if any key was skipped, or if the source may be only a part of the data. The output says why.`;
 
 export function defineImport(command: Command, { cluster }: CommandSetup): void {
@@ -264,7 +264,7 @@ interface FollowFlags extends SourceOptions {
 const FOLLOW_HELP = `
 The cluster that --context or --endpoint names becomes the copy. It serves reads, and refuses writes until \`quorate promote\`.
 The command runs until then. It may be killed at any time: started again, it goes on. \`quorate status\` shows the lag.
-Keys of all databases are copied, with their expiries. Users, rules and settings are not (docs/migration.md).`;
+Keys of all databases are copied, with their expiries. Users, rules and settings are not (docs/guides/migration.md).`;
 
 /** `quorate follow`: keeps the cluster a read-only copy of another Quorate cluster, until it is promoted. */
 export function defineFollow(command: Command, { cluster }: CommandSetup): void {

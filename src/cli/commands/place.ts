@@ -1,4 +1,4 @@
-/** `quorate place`: keeps the keys of a prefix, a database or a job queue in one shard (docs/placement.md). */
+/** `quorate place`: keeps the keys of a prefix, a database or a job queue in one shard (docs/guides/placement.md). */
 import { Argument, InvalidArgumentError, type Command } from 'commander';
 
 import { QuorateError } from '../../base/errors/index.js';
@@ -27,7 +27,7 @@ A placement puts all keys of a prefix or a database in one shard. Scripts that u
 do, need that. Transactions and commands with several keys work across shards, but are faster within one.
 
 Existing keys are moved to that shard while clients keep writing, and the command shows the progress. A cluster with one
-shard needs no placements until you split it. Running the command again is harmless. See docs/placement.md.`;
+shard needs no placements until you split it. Running the command again is harmless. See docs/guides/placement.md.`;
 
 export function define(group: Command, { cluster }: CommandSetup): void {
   group.addHelpText('after', GROUP_HELP);

@@ -1,4 +1,4 @@
-/** `quorate rules`: sets, lists and removes rules by key prefix (docs/rules.md). */
+/** `quorate rules`: sets, lists and removes rules by key prefix (docs/guides/rules.md). */
 import type { Command } from 'commander';
 
 import { QuorateError } from '../../base/errors/index.js';
@@ -33,9 +33,9 @@ const SET_HELP = `
 A rule holds for existing keys too, in all databases. It replaces the whole rule with the same pattern.
 Each shard gets its part of --max-memory. At that limit writes are refused, unless --evict lets keys go.
 With --max-disk the least used keys go to disk when the prefix or the node has no more memory, and come back when they
-are used. Writes are then refused, or keys evicted, only when that limit is reached too (docs/cold-tier.md).
+are used. Writes are then refused, or keys evicted, only when that limit is reached too (docs/guides/cold-tier.md).
 With --redeliver, an element that was popped through a node that died before it confirmed the reply is put back, so a
-job may run twice but isn't lost (docs/rules.md).`;
+job may run twice but isn't lost (docs/guides/rules.md).`;
 
 export function define(rules: Command, { cluster }: CommandSetup): void {
   cluster.define(

@@ -30,7 +30,7 @@ const NEXT_BY_CODE: Partial<Record<ErrorReason, string>> = {
   NOT_INITIALISED: '`quorate init` makes a cluster of the nodes that wait for one',
   UNSUPPORTED_VERSION: '`quorate upgrade status` shows which versions the nodes know',
   UNAUTHENTICATED:
-    'log in with --user NAME or --token-file FILE; docs/security.md says what to do about a lost password',
+    'log in with --user NAME or --token-file FILE; docs/operations/security.md says what to do about a lost password',
   PERMISSION_DENIED: 'log in as another user, or ask an administrator for a role that has this right',
   QUOTA_EXCEEDED: 'repeat it in a moment',
   DEADLINE_EXCEEDED: MAY_BE_DONE,

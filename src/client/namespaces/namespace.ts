@@ -1,4 +1,4 @@
-/** The public types of namespaces. docs/sdk.md explains them with examples. */
+/** The public types of namespaces. docs/guides/sdk.md explains them with examples. */
 import type { PlatformSignal } from '../calls/waits.js';
 import type { CallOptions } from '../client-options.js';
 import type { Duration } from '../arguments.js';

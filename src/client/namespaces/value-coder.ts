@@ -1,7 +1,7 @@
 /**
  * Converts a namespace's values to bytes and back: schema, codec and compression. A value always comes back unchanged.
  *
- * A stored entry is two bytes that can't begin a text, followed by a protobuf message (docs/formats-wire.md, "Entries of
+ * A stored entry is two bytes that can't begin a text, followed by a protobuf message (docs/internals/formats-wire.md, "Entries of
  * namespaces"). Plain JSON and plain bytes that need none of its fields are stored as is, so that other clients can read and write
  * them.
  */

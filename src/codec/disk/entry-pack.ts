@@ -1,5 +1,5 @@
 /**
- * Log entries in a generation's store (docs/formats.md). A pack has consecutive entries of one run:
+ * Log entries in a generation's store (docs/internals/formats.md). A pack has consecutive entries of one run:
  *
  *   key    u32 run | u32 group | u64 index of the last entry
  *   value  u32 crc | u64 term | u32 count | (u8 kind | u32 length | data)…

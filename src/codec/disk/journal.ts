@@ -1,5 +1,5 @@
 /**
- * The bytes of the journal file (docs/formats.md). Its first sector is the header:
+ * The bytes of the journal file (docs/internals/formats.md). Its first sector is the header:
  *
  *   u32 crc | u8 version | 8 bytes salt | u32 sectorBytes | u32 fileBytes
  *

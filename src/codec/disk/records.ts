@@ -1,5 +1,5 @@
 /**
- * Records of the log's state: all but the entries themselves. docs/formats.md has them as tables.
+ * Records of the log's state: all but the entries themselves. docs/internals/formats.md has them as tables.
  *
  *   key    u32 group | u8 kind | u64 index          (a node value: u32 group | u8 kind | name)
  *   value  u8 version | u32 crc | fields

@@ -13,11 +13,11 @@ import { SECRET_STAGES, type SecretStage } from '../../ports/index.js';
 // ---- key offer --------------------------------------------------------------------------------------------------
 //
 // The first message of each side of a connection between nodes, and the choice of the key that both have to prove
-// (docs/decisions/0046-cluster-secret.md). An offer holds nothing that is secret. docs/formats-wire.md lists its bytes.
+// (docs/decisions/0046-cluster-secret.md). An offer holds nothing that is secret. docs/internals/formats-wire.md lists its bytes.
 
 /**
  * As the beginning of a frame these bytes would be a length of 1.4 GB, which no build accepts. The digit is the format
- * (docs/formats.md), so builds with different formats can't connect to each other.
+ * (docs/internals/formats.md), so builds with different formats can't connect to each other.
  */
 export const OFFER_MAGIC = encodeUtf8('QNA8');
 export const NAME_DIGEST_BYTES = 16;

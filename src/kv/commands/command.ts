@@ -26,7 +26,7 @@ export interface CommandFacts {
   readonly checkAccess?: AccessCheck | undefined;
 }
 
-/** What COMMAND DOCS and docs/commands.md show. */
+/** What COMMAND DOCS and docs/reference/commands.md show. */
 export interface CommandDocs {
   /** The group in Redis' documentation. */
   readonly group: string;

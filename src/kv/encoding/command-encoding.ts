@@ -1,5 +1,5 @@
 /**
- * The bytes of a shard's requests, in the log and between nodes (docs/formats.md).
+ * The bytes of a shard's requests, in the log and between nodes (docs/internals/formats.md).
  *
  *   u8 op | u8 flags | u8 database | u8 route tag | [session fields] | operands
  *

@@ -5,7 +5,7 @@
  *
  * `version` is the number of the event, one more than that of the event before, except for `handOver`. For `set` and `expiry` it is also the
  * version of the new item, which can be found by hash and version (`Kv.itemOf`). This encoding is only used in
- * memory, for readers in the same process. But other nodes are told the kinds (docs/formats-wire.md), whose numbers must never be
+ * memory, for readers in the same process. But other nodes are told the kinds (docs/internals/formats-wire.md), whose numbers must never be
  * reused.
  */
 import { ByteReader, EMPTY_BYTES } from '../../base/index.js';

@@ -1,5 +1,5 @@
 /**
- * The part of a node that lets people see the cluster (docs/monitoring.md): it records events, samples keys, and answers the calls
+ * The part of a node that lets people see the cluster (docs/operations/monitoring.md): it records events, samples keys, and answers the calls
  * of monitor.proto by asking all nodes. No read or write waits for any of this.
  */
 import { type GroupId, type MonoMs, type NodeId } from '../../base/index.js';

@@ -1,4 +1,4 @@
-/** Advice to split or merge shards, where the cluster doesn't do that by itself (docs/scaling.md). Pure. */
+/** Advice to split or merge shards, where the cluster doesn't do that by itself (docs/operations/scaling.md). Pure. */
 import { EMPTY_BYTES, SLOT_COUNT, slotCountOf } from '../../base/index.js';
 import {
   SMALLER_PERCENT_MIN,

@@ -1,5 +1,5 @@
 /**
- * What people can see of the transactions across shards in the shards that this node leads (docs/monitoring.md): those that are stuck,
+ * What people can see of the transactions across shards in the shards that this node leads (docs/operations/monitoring.md): those that are stuck,
  * those that were resolved without their driver, and the keys with the most lock conflicts.
  */
 import { type GroupId, type MetricsRegistry, type MonoMs, type NodeId } from '../../base/index.js';

@@ -41,7 +41,7 @@ export function ofOlderFormat(file: string, found: number, known: number): Targe
   const what =
     `${file} has format ${found}, and this build reads only format ${known}. Nothing was changed. To keep the data, ` +
     'restore it with the old build and run `quorate export` there, then run `quorate import` with this build';
-  const next = 'see docs/upgrades.md';
+  const next = 'see docs/operations/upgrades.md';
   return new TargetError('UNSUPPORTED_VERSION', what, next);
 }
 
@@ -57,7 +57,7 @@ export function asTargetError(error: unknown, doing: string, target: string): Qu
       'the target is full: make room, or keep fewer backups (--keep)',
     );
   const next = target.startsWith('s3://')
-    ? 'check the bucket, and AWS_REGION, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT_URL (docs/backups.md)'
+    ? 'check the bucket, and AWS_REGION, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT_URL (docs/operations/backups.md)'
     : 'check the folder, and that this user may read and write there';
   return new TargetError('UNAVAILABLE', what, next);
 }

@@ -1,5 +1,5 @@
 /**
- * Manifests, and the names of files (docs/formats.md). A backup exists once its `manifest.json` does, which describes its first cut.
+ * Manifests, and the names of files (docs/internals/formats.md). A backup exists once its `manifest.json` does, which describes its first cut.
  * An archive adds a manifest for each later cut, which lists only the new parts of the logs. In every format the last field is the CRC
  * of the bytes before it, so damage is not taken for another format.
  */

@@ -1,5 +1,5 @@
 /**
- * The format of `quorate export`: one object of JSON on each line (docs/formats.md).
+ * The format of `quorate export`: one object of JSON on each line (docs/internals/formats.md).
  *
  *   {"format":"quorate-export","version":1,"clusterId":…,"begunAt":…}
  *   {"database":0,"key":"greeting","value":"hello","expiresAtMs":…}       keyBase64, valueBase64 for bytes that are no UTF-8

@@ -1,6 +1,6 @@
 /**
  * Findings about single nodes: their replicas, clocks, disks, memory and certificates. The thresholds are those of the
- * alerts (docs/metrics.md). Counters start at zero when a node restarts.
+ * alerts (docs/reference/metrics.md). Counters start at zero when a node restarts.
  */
 import type { NodeId } from '../../base/index.js';
 import type { ClusterResponse, NodeInfo } from '../../ports/index.js';

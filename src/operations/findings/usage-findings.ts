@@ -37,12 +37,12 @@ export function findInAccess({ nodes }: Facts): Finding[] {
   if (reports.some(({ hasUsers, isOpen }) => hasUsers && isOpen)) {
     found.push(notice('login_optional', what, 'once all clients log in, refuse the others', CLOSE));
   } else if (open !== '') {
-    const next = 'add an administrator, and a user for each program (docs/security.md)';
+    const next = 'add an administrator, and a user for each program (docs/operations/security.md)';
     found.push(notice('users_none', what, next, 'quorate user add admin --role admin'));
   }
   if (plain !== '') {
     const next =
-      'give the nodes certificates, and restart them one by one (docs/security.md, "From plain to TLS")';
+      'give the nodes certificates, and restart them one by one (docs/operations/security.md, "From plain to TLS")';
     found.push(notice('tls_off', `other machines can connect without TLS to ${plain}`, next));
   }
   for (const { id } of reports.filter(({ isRecovery }) => isRecovery)) {
@@ -147,7 +147,7 @@ export function findCrossShardTransactions({ nodes }: Facts): Finding[] {
     `${count(total, 'MULTI transaction')} spanned several shards on a listener with transactions=fast since the nodes started. These are not atomic: ` +
     'other clients and backups can see a part of one';
   const next =
-    'remove that option from the listener, or give the keys of a transaction a common hash tag, as in {user1}:name (docs/redis.md)';
+    'remove that option from the listener, or give the keys of a transaction a common hash tag, as in {user1}:name (docs/guides/redis.md)';
   return [notice('transactions_cross_shard', what, next)];
 }
 

@@ -741,7 +741,7 @@ export interface UsersRequest {
   readonly action: UsersAction;
   /** The user or role. */
   readonly name: string;
-  /** The words of ACL SETUSER (docs/security.md). They change a user, and replace the rules of a role. */
+  /** The words of ACL SETUSER (docs/operations/security.md). They change a user, and replace the rules of a role. */
   readonly rules: readonly string[];
   readonly tokenName: string;
   readonly lifetimeMs: number;
@@ -2210,7 +2210,7 @@ export const BACKUP_LOG_REQUEST: pb.JsonMessageType<BackupLogRequest> = /* @__PU
 export interface BackupLogResponse {
   /** The replica's log doesn't lead from `after` to `until`: no other field is set. */
   readonly isGone: boolean;
-  /** See "Backups" in docs/formats.md. */
+  /** See "Backups" in docs/internals/formats.md. */
   readonly records: Uint8Array;
   /** For the next request. */
   readonly after: LogPosition;
@@ -2550,7 +2550,7 @@ export interface RestoreShardRequest {
   readonly shard: number;
   /** The id of the restore. COUNT needs none. */
   readonly restore: string;
-  /** See "Backups" in docs/formats.md. */
+  /** See "Backups" in docs/internals/formats.md. */
   readonly records: Uint8Array;
   /** Set if the records are too large for one call: its `id` is the same in all pieces, which come in order. */
   readonly piece: RestoreShardRequestPiece | null;
@@ -4096,7 +4096,7 @@ export const ADVICE: pb.JsonMessageType<Advice> = /* @__PURE__ */ pb.messageType
 });
 
 export interface RecordEventsRequest {
-  /** docs/formats.md has its layout. */
+  /** docs/internals/formats.md has its layout. */
   readonly batch: Uint8Array;
 }
 export const RECORD_EVENTS_REQUEST: pb.JsonMessageType<RecordEventsRequest> = /* @__PURE__ */ pb.messageType({
@@ -4692,7 +4692,7 @@ export const CONTROL_SERVICE = {
   transfer: { path: '/quorate.v1.Control/Transfer', request: TRANSFER_REQUEST, response: TRANSFER_RESPONSE },
   /** Reads or changes settings of the whole cluster; answered when the change is committed. */
   config: { path: '/quorate.v1.Control/Config', request: CONFIG_REQUEST, response: CONFIG_RESPONSE },
-  /** Lists, adds or removes key placements (docs/placement.md); answered when the change is in force. */
+  /** Lists, adds or removes key placements (docs/guides/placement.md); answered when the change is in force. */
   place: { path: '/quorate.v1.Control/Place', request: PLACE_REQUEST, response: PLACE_RESPONSE },
   /** Returns the cluster version, or raises it; answered when that is committed. */
   upgrade: { path: '/quorate.v1.Control/Upgrade', request: UPGRADE_REQUEST, response: UPGRADE_RESPONSE },
@@ -4756,7 +4756,7 @@ export const ADMIN_SERVICE = {
   removeNode: { path: '/quorate.v1.Admin/RemoveNode', request: NODE_REQUEST, response: MANAGE_RESPONSE },
   /** Moves one replica of a shard from one node to another. */
   migrateShard: { path: '/quorate.v1.Admin/MigrateShard', request: MIGRATE_SHARD_REQUEST, response: MANAGE_RESPONSE },
-  /** Hands the upper slots of a shard to a new shard (docs/scaling.md). */
+  /** Hands the upper slots of a shard to a new shard (docs/operations/scaling.md). */
   splitShard: { path: '/quorate.v1.Admin/SplitShard', request: SPLIT_SHARD_REQUEST, response: MANAGE_RESPONSE },
   /** Hands all slots of a shard to its neighbor. */
   mergeShards: { path: '/quorate.v1.Admin/MergeShards', request: MERGE_SHARDS_REQUEST, response: MANAGE_RESPONSE },
@@ -4797,7 +4797,7 @@ export const MONITOR_SERVICE = {
   transactions: { path: '/quorate.v1.Monitor/Transactions', request: TRANSACTIONS_REQUEST, response: TRANSACTIONS_RESPONSE },
   /** What would give more hits, and when disks will be full. */
   advice: { path: '/quorate.v1.Monitor/Advice', request: ADVICE_REQUEST, response: ADVICE_RESPONSE },
-  /** These look into the process of the member that `node` names; 0 is the member that is asked (docs/logs.md). */
+  /** These look into the process of the member that `node` names; 0 is the member that is asked (docs/operations/logs.md). */
   logLevel: { path: '/quorate.v1.Monitor/LogLevel', request: LOG_LEVEL_REQUEST, response: LOG_LEVEL_RESPONSE },
   /** Records a client's commands for ten seconds, and returns those since the last call. */
   traceClient: { path: '/quorate.v1.Monitor/TraceClient', request: TRACE_CLIENT_REQUEST, response: TRACED_COMMANDS },

@@ -10,7 +10,7 @@ export interface LogEntry {
 }
 
 /**
- * Settings of a node as in `quorate.yaml` (docs/settings.md), such as `{ memory: { max: '256mb' }, reads: 'lease' }`. A wrong name
+ * Settings of a node as in `quorate.yaml` (docs/reference/settings.md), such as `{ memory: { max: '256mb' }, reads: 'lease' }`. A wrong name
  * or value is refused with INVALID_ARGUMENT.
  */
 export type Settings = Readonly<Record<string, unknown>>;

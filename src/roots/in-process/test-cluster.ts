@@ -1,4 +1,4 @@
-/** The public types of `quorate/testing`. docs/embedding.md shows them in use. */
+/** The public types of `quorate/testing`. docs/guides/embedding.md shows them in use. */
 /// <reference lib="esnext.disposable" preserve="true" />
 import type { CacheClient, Duration, Key } from '../../client/index.js';
 import type { ClientOptions, LogEntry, NodeUrls, Settings } from './options.js';

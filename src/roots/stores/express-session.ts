@@ -1,5 +1,5 @@
 /**
- * The entry `quorate/express-session`: a store for express-session. docs/adapters.md shows its use.
+ * The entry `quorate/express-session`: a store for express-session. docs/guides/adapters.md shows its use.
  *
  * A request may still be running when its user logs out. When it ends, it touches or saves the session that it has read. Neither
  * brings the session back: only a session that never was in the store may create its key.

@@ -1,4 +1,4 @@
-/** The entry `quorate/keyv`: a store for Keyv 5, and so for cache-manager. docs/adapters.md shows its use. */
+/** The entry `quorate/keyv`: a store for Keyv 5, and so for cache-manager. docs/guides/adapters.md shows its use. */
 import type { CacheClient } from '../../sdk.js';
 import { checkClient, entriesOf, expiryOf } from './prefixed-keys.js';
 

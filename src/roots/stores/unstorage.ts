@@ -1,4 +1,4 @@
-/** The entry `quorate/unstorage`: a driver for unstorage 1. docs/adapters.md shows its use. */
+/** The entry `quorate/unstorage`: a driver for unstorage 1. docs/guides/adapters.md shows its use. */
 import type { CacheClient, Value, Watch } from '../../sdk.js';
 import { checkClient, checkPrefix, expiryOf, keysOf } from './prefixed-keys.js';
 

@@ -1,5 +1,5 @@
 /**
- * The checkpoint files of all groups: FOLDER/checkpoints/gGROUP/INDEX-TERM.ckpt (docs/formats.md). A file with such a
+ * The checkpoint files of all groups: FOLDER/checkpoints/gGROUP/INDEX-TERM.ckpt (docs/internals/formats.md). A file with such a
  * name is always complete, durable and verified, whether it was written here or received.
  */
 import {

@@ -1,5 +1,5 @@
 /**
- * Recovers a node's log from its state and its journal. The rules are in the table of docs/formats.md. A loss that may have hit
+ * Recovers a node's log from its state and its journal. The rules are in the table of docs/internals/formats.md. A loss that may have hit
  * any group makes all replicas of the node suspect. Damage inside a group makes only its replica suspect, and its log is cut
  * before the first damaged entry.
  *

@@ -1,4 +1,4 @@
-/** `npm run fuzz:lua`: runs random Lua programs through the script engine (`docs/testing.md`). */
+/** `npm run fuzz:lua`: runs random Lua programs through the script engine (`docs/internals/testing.md`). */
 import { mkdtempSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';

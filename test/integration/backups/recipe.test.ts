@@ -1,4 +1,4 @@
-/** The recipes "Backups" and "Undo a FLUSHALL" of docs/operations.md, line by line with real processes; and a restore that is killed. */
+/** The recipes "Backups" and "Undo a FLUSHALL" of docs/operations/troubleshooting.md, line by line with real processes; and a restore that is killed. */
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { afterAll, expect, it } from 'vitest';
@@ -22,7 +22,9 @@ afterAll(() => sandbox.close());
 /** The commands in all blocks of a section. */
 function recipeLines(heading: string): string[] {
   const [, section = ''] =
-    new RegExp(`\n## ${heading}\n([^]*?)\n## `).exec(readFileSync('docs/operations.md', 'utf8')) ?? [];
+    new RegExp(`\n## ${heading}\n([^]*?)\n## `).exec(
+      readFileSync('docs/operations/troubleshooting.md', 'utf8'),
+    ) ?? [];
   return [...section.matchAll(/```\n([^]*?)```/g)]
     .flatMap(([, block = '']) => block.trimEnd().split('\n'))
     .map((line) => line.replace(/\s+#.*$/, ''));

@@ -328,8 +328,8 @@ describe('the types', () => {
   );
 });
 
-describe('the recipes of docs/embedding.md', () => {
-  const recipes = recipesOf('docs/embedding.md');
+describe('the recipes of docs/guides/embedding.md', () => {
+  const recipes = recipesOf('docs/guides/embedding.md');
 
   it('are five', () => expect(recipes).toHaveLength(5));
 

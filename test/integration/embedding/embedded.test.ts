@@ -1,4 +1,4 @@
-/** `quorate/embedded`: a node in the process of this test. The recipes of docs/embedding.md show restarts and joins. */
+/** `quorate/embedded`: a node in the process of this test. The recipes of docs/guides/embedding.md show restarts and joins. */
 import { mkdtempSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';

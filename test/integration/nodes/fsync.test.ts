@@ -20,7 +20,7 @@ import { RespClient } from '../../../chaos/clients/resp-client.js';
 const FEW_WRITES = { count: 20, tracedBytes: 4096 };
 /** Far more than all else that a node fsyncs meanwhile. */
 const MANY_WRITES = { count: 500, tracedBytes: 0 };
-/** Where a batch's number is in its header (docs/formats.md). */
+/** Where a batch's number is in its header (docs/internals/formats.md). */
 const BATCH_NUMBER_AT = 16;
 const HAS_STRACE = hasTool('strace');
 

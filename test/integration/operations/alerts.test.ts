@@ -240,7 +240,8 @@ describe('alert rules', () => {
   });
 
   it('have a recipe each', () => {
-    const recipes = readFileSync('docs/operations.md', 'utf8').split('| alarm | recipe |')[1] ?? '';
+    const recipes =
+      readFileSync('docs/operations/troubleshooting.md', 'utf8').split('| alarm | recipe |')[1] ?? '';
     expect(rules.map(({ alert }) => alert).filter((name) => !recipes.includes(`\`${name}\``))).toEqual([]);
   });
 

@@ -1,5 +1,5 @@
 /**
- * `quorate import` and `export` against real Redis servers, and the recipe of docs/migration.md. One cluster in this process serves
+ * `quorate import` and `export` against real Redis servers, and the recipe of docs/guides/migration.md. One cluster in this process serves
  * all tests. The program itself runs where it is killed, and for the recipe.
  */
 import { spawn } from 'node:child_process';
@@ -253,12 +253,12 @@ if (!hasRedis())
   console.warn('The tests of imports from Redis are skipped: they need Redis 7.0 (Debian: redis-tools).');
 
 describe.skipIf(!hasRedis())('a running Redis', () => {
-  it('I3 the recipe of docs/migration.md loses no write, also when the import is killed in between', async () => {
+  it('I3 the recipe of docs/guides/migration.md loses no write, also when the import is killed in between', async () => {
     const { port, redis } = await startRedis();
     await fill(redis, 3000);
     const [, block = ''] =
       /## From Redis to Quorate without a stop[^]*?```\n([^]*?)```/.exec(
-        readFileSync('docs/migration.md', 'utf8'),
+        readFileSync('docs/guides/migration.md', 'utf8'),
       ) ?? [];
     const lines = block
       .trim()
@@ -472,7 +472,8 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
     const tls = `--tls-port ${tlsPort} --tls-auth-clients no --tls-cert-file ${sandbox.path('cert')} --tls-key-file ${sandbox.path('key')}`;
     const { redis } = await startRedis(...tls.split(' '), '--databases', '20');
     const [, rules = ''] =
-      /^ACL SETUSER importer on >PASSWORD (.*)$/m.exec(readFileSync('docs/migration.md', 'utf8')) ?? [];
+      /^ACL SETUSER importer on >PASSWORD (.*)$/m.exec(readFileSync('docs/guides/migration.md', 'utf8')) ??
+      [];
     await redis.call('ACL', 'SETUSER', 'importer', 'on', '>sesame', ...rules.split(' '));
     await redis
       .multi()

@@ -1,4 +1,4 @@
-/** README.md from top to bottom, the way a reader follows it, and then the recipes of docs/sdk.md. */
+/** README.md from top to bottom, the way a reader follows it, and then the recipes of docs/guides/sdk.md. */
 import { spawn, spawnSync } from 'node:child_process';
 import { copyFileSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -138,9 +138,9 @@ it('README.md works from top to bottom, and the cluster starts again after Ctrl-
   await type(shell, 'quorate get greeting # prints: hello\n');
 });
 
-describe('the recipes of docs/sdk.md', () => {
+describe('the recipes of docs/guides/sdk.md', () => {
   const recipes = [
-    ...readFileSync('docs/sdk.md', 'utf8').matchAll(/^### (.+)\n[^]*?^```js\n([^]*?)^```$/gm),
+    ...readFileSync('docs/guides/sdk.md', 'utf8').matchAll(/^### (.+)\n[^]*?^```js\n([^]*?)^```$/gm),
   ].map(([, title = '', program = '']) => [title, program] as const);
 
   it('are all found', () => expect(recipes).toHaveLength(7));

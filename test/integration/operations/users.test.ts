@@ -1,4 +1,4 @@
-/** A real node with TLS and users, as real clients meet it at each listener (docs/security.md). The tests share the node. */
+/** A real node with TLS and users, as real clients meet it at each listener (docs/operations/security.md). The tests share the node. */
 import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
@@ -255,9 +255,9 @@ it('a node that other machines could reach does not start without users, or with
   expect(missing.out + missing.err).toMatch(/auth.adminPasswordFile: there is no file \/\S+\/nowhere/);
 });
 
-it('the set-up in ten lines runs as it stands in docs/security.md, at other addresses', async (context) => {
+it('the set-up in ten lines runs as it stands in docs/operations/security.md, at other addresses', async (context) => {
   if (!hasTool('redis-cli')) context.skip('redis-cli is not installed (apt-get install redis-tools)');
-  const lines = /```sh\n([^]*?)\n```/.exec(readFileSync('docs/security.md', 'utf8'))?.[1] ?? '';
+  const lines = /```sh\n([^]*?)\n```/.exec(readFileSync('docs/operations/security.md', 'utf8'))?.[1] ?? '';
   expect(lines.split('\n')).toHaveLength(10);
   const [ports] = await nodePorts(1);
   const cwd = sandbox.path('recipe');

@@ -1,5 +1,5 @@
 /**
- * The programs of docs/adapters.md, as they stand there, in a project that has the built package and the hosts. They print what
+ * The programs of docs/guides/adapters.md, as they stand there, in a project that has the built package and the hosts. They print what
  * they say, and TypeScript accepts them: so the adapters' types fit those of their hosts.
  */
 import { execFile } from 'node:child_process';
@@ -37,7 +37,7 @@ const TYPES = `
   // @ts-expect-error
   createSessionStore(session, cache, { ttl: 'long' });`;
 
-const page = readFileSync('docs/adapters.md', 'utf8');
+const page = readFileSync('docs/guides/adapters.md', 'utf8');
 const recipes = [...page.matchAll(/^## (.+)\n(?:(?!#).*\n)*?```js\n([^]*?)^```$/gm)].map(
   ([, title, program]) => ({
     title,

@@ -1,5 +1,5 @@
 /**
- * The table "Failing disks" of docs/spec.md on whole nodes: what is found, what the node does, and what an operator
+ * The table "Failing disks" of docs/internals/spec.md on whole nodes: what is found, what the node does, and what an operator
  * sees. The safety checkers watch throughout, and at the end every acknowledged write is there.
  */
 import { expect, test } from 'vitest';

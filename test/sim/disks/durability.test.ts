@@ -1,4 +1,4 @@
-/** The durability campaigns (docs/testing.md): short in CI, and in full with QUORATE_TEST_LENGTH=long, which prints their counts. */
+/** The durability campaigns (docs/internals/testing.md): short in CI, and in full with QUORATE_TEST_LENGTH=long, which prints their counts. */
 import { expect, test } from 'vitest';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { Marks } from '../checks/marks.js';

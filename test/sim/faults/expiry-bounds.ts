@@ -1,7 +1,7 @@
 /**
  * How far from its time a key may go, by what a run did to the clocks.
  *
- * With at least three clocks in sight a leader heeds the majority. With fewer it may believe its own (docs/spec.md, T5):
+ * With at least three clocks in sight a leader heeds the majority. With fewer it may believe its own (docs/internals/spec.md, T5):
  * where clocks jump while nodes are down, a group's time may get ahead of true time, or start behind it, by a jump. It
  * never goes back, and while nobody leads, a time that is ahead stands still; so a key that was written when it was
  * ahead stays until true time has caught up, at the latest. Hence nothing comes earlier or later than jumps forward

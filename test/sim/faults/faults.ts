@@ -3,7 +3,7 @@
  * `stop` ends them all and repairs everything: links, disks, clocks, and every machine runs again.
  *
  * To add a fault: name it in fault-plan.ts, write its action here (it draws from its own generator alone, and undoes
- * itself or is undone by `repair`), and say in docs/testing.md what it is good for. What disks do wrong is in
+ * itself or is undone by `repair`), and say in docs/internals/testing.md what it is good for. What disks do wrong is in
  * disk-faults.ts; faults that wait for a moment that matters are in strikes.ts.
  */
 import type { Prng } from '../../../src/base/index.js';

@@ -2,7 +2,7 @@
  * Damage to the log of a simulated machine: to its journal, its state and its generations.
  *
  * The journal's last batches are spared until the watermark or a later batch says that they were durable. Their loss looks
- * exactly like a crash before their fsync (docs/formats.md, "The last stretch"), so no node can be blamed for missing it.
+ * exactly like a crash before their fsync (docs/internals/formats.md, "The last stretch"), so no node can be blamed for missing it.
  */
 import { crc32 } from '../../../src/adapters/hashes.js';
 import { EMPTY_BYTES, equalBytes, readU32, type BatchNumber, type Prng } from '../../../src/base/index.js';

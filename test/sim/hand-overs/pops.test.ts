@@ -1,4 +1,4 @@
-/** Popped elements return to their key although it has moved to another shard (docs/spec.md, Z6). */
+/** Popped elements return to their key although it has moved to another shard (docs/internals/spec.md, Z6). */
 import { expect, test } from 'vitest';
 
 import { must } from '../../../src/base/index.js';

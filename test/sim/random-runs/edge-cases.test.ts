@@ -1,6 +1,6 @@
 /**
  * Edge cases that only whole nodes show. Each plays seeds with the faults that bring the case about, and demands that
- * it came about: the checkers of every run (docs/testing.md) say whether what must hold did.
+ * it came about: the checkers of every run (docs/internals/testing.md) say whether what must hold did.
  */
 import { expect, test } from 'vitest';
 import { DAMAGE_KINDS, type FaultKind } from '../faults/fault-plan.js';

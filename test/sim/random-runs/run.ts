@@ -75,7 +75,7 @@ export interface RunReport {
   readonly marks: ReadonlyMap<Mark, number>;
   /** The nodes' last log lines; only of a failed run. */
   readonly logs: readonly string[];
-  /** JSON lines (docs/testing.md). */
+  /** JSON lines (docs/internals/testing.md). */
   readonly history: () => string;
   readonly acknowledged: number;
   readonly failed: number;

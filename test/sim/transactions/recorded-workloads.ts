@@ -95,7 +95,7 @@ export class ListAppendWorkload implements Workload {
     const answers = yield pipeline.map(requestOf);
     const first = this.history.length;
     for (const [i, planned] of pipeline.entries()) {
-      // A connection's commands keep their order if they have a key in common (RR1 in docs/spec.md).
+      // A connection's commands keep their order if they have a key in common (RR1 in docs/internals/spec.md).
       const sharesKey = ({ steps }: Planned): boolean =>
         steps.some((a) => planned.steps.some((b) => a.key === b.key));
       const after = pipeline.slice(0, i).flatMap((earlier, k) => (sharesKey(earlier) ? [first + k] : []));

@@ -547,7 +547,7 @@ class SimFile implements OpenFile {
 
   /**
    * Called before each durable write to the journal. A false write takes effect only with the write after it, which it spares.
-   * The loss of the very last batch can't be told from a crash before its write (docs/formats.md, "The last stretch").
+   * The loss of the very last batch can't be told from a crash before its write (docs/internals/formats.md, "The last stretch").
    */
   private falsifyJournal(offset: number, bytes: Uint8Array): void {
     const { disk, inode, falseBatch } = this;

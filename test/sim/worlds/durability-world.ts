@@ -1,5 +1,5 @@
 /**
- * Three nodes under write load, for the durability campaigns (docs/testing.md). A round cuts the power or flips a bit, waits until
+ * Three nodes under write load, for the durability campaigns (docs/internals/testing.md). A round cuts the power or flips a bit, waits until
  * the cluster has healed, and reads every key. Any lost write, wrong answer or broken safety rule throws.
  */
 import assert from 'node:assert/strict';

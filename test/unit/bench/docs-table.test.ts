@@ -1,4 +1,4 @@
-/** The tables of docs/benchmarks.md. */
+/** The tables of docs/reference/benchmarks.md. */
 import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
@@ -35,14 +35,14 @@ it('keeps the figures of other commands when one is measured again', () => {
   const root = mkdtempSync(path.join(os.tmpdir(), 'quorate-docs-'));
   onTestFinished(() => rmSync(root, { recursive: true }));
   mkdirSync(path.join(root, 'docs/benchmarks'), { recursive: true });
-  for (const file of ['docs/benchmarks.md', 'docs/benchmarks/newest.json'])
+  for (const file of ['docs/reference/benchmarks.md', 'docs/benchmarks/newest.json'])
     copyFileSync(file, path.join(root, file));
   writeFileSync(path.join(root, 'docs/benchmarks/targets.json'), '{}');
   const conditions = { date: '2030-01-02', commit: 'abc', node: 'v20.1.0', redis: '7.0' } as Conditions;
   keepFigures(root, 'targets', conditions, { 'node.writes.64x1': 1 });
   keepFigures(root, 'fill --only counts', conditions, { 'fill.written': 3.6 });
   keepFigures(root, 'targets', conditions, { 'node.writes.64x1': 12_000, 'node.writes.64x1/floor': 0.5 });
-  const page = readFileSync(path.join(root, 'docs/benchmarks.md'), 'utf8');
+  const page = readFileSync(path.join(root, 'docs/reference/benchmarks.md'), 'utf8');
   expect(page).toContain('| writes, 64 clients | 12,000 | 0.50 | - |');
   expect(page).toContain('| 3.60 | at most 3.5 | 2 | missed |');
   expect(page).toContain('`npm run bench -- fill --only counts`: 2030-01-02, commit abc');

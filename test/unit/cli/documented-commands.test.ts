@@ -10,7 +10,12 @@ import { examplesOf } from '../../../src/cli/runtime/command-setup.js';
 import { FakeCluster } from '../../support/clients/cluster-answers.js';
 import { runCommand } from '../../support/clients/command-line.js';
 
-const PAGES = ['docs/operations.md', 'docs/cli.md', 'docs/upgrades.md', 'docs/migration.md'];
+const PAGES = [
+  'docs/operations/troubleshooting.md',
+  'docs/reference/cli.md',
+  'docs/operations/upgrades.md',
+  'docs/guides/migration.md',
+];
 
 const program = new Command('quorate');
 let tree: CommandNode[];
@@ -63,7 +68,7 @@ it('the help of every command begins with examples, of commands and flags that t
 });
 
 it('operations.md names tests that there are, and every alarm', () => {
-  const text = readFileSync('docs/operations.md', 'utf8');
+  const text = readFileSync('docs/operations/troubleshooting.md', 'utf8');
   const tests = text.match(/test\/[\w/-]+\.test\.ts/g) ?? [];
   expect(tests.length).toBeGreaterThan(5);
   expect(tests.filter((file) => !existsSync(file))).toEqual([]);

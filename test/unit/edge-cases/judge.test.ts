@@ -69,7 +69,9 @@ describe('the page', () => {
   });
 
   it('in docs/ has a row for every number, and each says what must hold', () => {
-    const table = readTable(readFileSync(new URL('../../../docs/edge-cases.md', import.meta.url), 'utf8'));
+    const table = readTable(
+      readFileSync(new URL('../../../docs/internals/edge-cases.md', import.meta.url), 'utf8'),
+    );
     expect(table.problems).toEqual([]);
     expect(table.rows.length).toBeGreaterThanOrEqual(126);
   });

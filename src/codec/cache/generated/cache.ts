@@ -183,7 +183,7 @@ export interface TransactionComparisons {
   readonly isAppend: boolean;
   /** If not empty, each set renames this key to its own key instead. Needs the right to change settings. */
   readonly renameFrom: Uint8Array;
-  /** A range of a collection is one of the piece (docs/formats.md) that begins with this element. */
+  /** A range of a collection is one of the piece (docs/internals/formats.md) that begins with this element. */
   readonly elementIndex: number;
   /** The leader keeps the version of a collection whose range is read, until its last piece is read or 30 seconds pass without a read. */
   readonly keepsVersion: boolean;
@@ -291,7 +291,7 @@ export const COMPARISON: pb.MessageType<Comparison> = /* @__PURE__ */ pb.message
 
 export const TransactionResultTag = { results: 10, fieldMax: 1 } as const;
 
-/** A page of the keys in a range of slots, in no useful order. It is read from the shard that owns `first_slot`, whatever the operation's key is. docs/grpc.md shows how to go through all keys. */
+/** A page of the keys in a range of slots, in no useful order. It is read from the shard that owns `first_slot`, whatever the operation's key is. docs/reference/grpc.md shows how to go through all keys. */
 export interface ScanOperation {
   readonly prefix: Uint8Array;
   /** 0, or that of the page before. It stays valid for the slots of that page, whichever shards own them. */
@@ -1024,7 +1024,7 @@ export interface MapMessage {
   readonly nodes: readonly MapNode[];
   /** In the order of their slots. */
   readonly shards: readonly MapShardMessage[];
-  /** A key has the slot of the first placement that matches it, and otherwise its hash slot (docs/placement.md). */
+  /** A key has the slot of the first placement that matches it, and otherwise its hash slot (docs/guides/placement.md). */
   readonly placements: readonly MapPlacement[];
 }
 export const MAP_MESSAGE: pb.MessageType<MapMessage> = /* @__PURE__ */ pb.messageType({
@@ -1131,7 +1131,7 @@ export const MAP_SHARD_MESSAGE: pb.MessageType<MapShardMessage> = /* @__PURE__ *
   },
 });
 
-/** Reasons of failure. What a caller may do about each is in docs/grpc.md. */
+/** Reasons of failure. What a caller may do about each is in docs/reference/grpc.md. */
 export const Reason = { none: 0, outcomeUnknown: 1, notLeader: 2, shardNotLocal: 3, shardLeaderUnknown: 4, staleMap: 5, overloaded: 6, outOfMemory: 7, diskFull: 8, deadlineExceeded: 9, tooManyHops: 10, invalidArgument: 11, tooLarge: 12, notInitialised: 13, alreadyInitialised: 14, wrongCluster: 15, replicaRemoved: 16, sessionExpired: 17, staleCoordinator: 18, oldDataDirectory: 19, unavailable: 20, internal: 21, notANumber: 22, overflow: 23, wrongType: 24, tooStale: 30, unsupportedVersion: 31, refused: 32, nodeRemoved: 33, targetTooSlow: 34, prefixFull: 40, unauthenticated: 45, permissionDenied: 46, quotaExceeded: 47, sessionsFull: 48, notApplied: 49, severalShards: 50, restoring: 55, badBackup: 56, readOnly: 57 } as const;
 export type Reason = (typeof Reason)[keyof typeof Reason];
 

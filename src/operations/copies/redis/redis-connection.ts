@@ -139,7 +139,7 @@ export class RedisConnection {
     if (!text.startsWith('NOPERM'))
       return new QuorateError('UNAVAILABLE', message, { next: 'check the source' });
     return new QuorateError('PERMISSION_DENIED', message, {
-      next: 'docs/migration.md lists the rights that the user of the source needs',
+      next: 'docs/guides/migration.md lists the rights that the user of the source needs',
     });
   }
 

@@ -1,4 +1,4 @@
-/** `npm run queues`: runs a job queue library on Quorate and on Redis while servers fail, and counts the lost jobs (docs/queues.md). */
+/** `npm run queues`: runs a job queue library on Quorate and on Redis while servers fail, and counts the lost jobs (docs/guides/queues.md). */
 import { parseArgs } from 'node:util';
 
 import { listOf, UsageError, wholeOf } from '../../../../chaos/options.js';

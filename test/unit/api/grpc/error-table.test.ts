@@ -1,4 +1,4 @@
-/** The table of failures in docs/grpc.md and the proto's enum say what base/errors/index.ts says. */
+/** The table of failures in docs/reference/grpc.md and the proto's enum say what base/errors/index.ts says. */
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 
@@ -9,8 +9,8 @@ const REASONS = (Object.keys(ERROR_REASONS) as ErrorReason[]).sort(
   (a, b) => ERROR_REASONS[a].number - ERROR_REASONS[b].number,
 );
 
-it('docs/grpc.md lists every reason with its status, word, class and certainty', () => {
-  const rows = readFileSync('docs/grpc.md', 'utf8')
+it('docs/reference/grpc.md lists every reason with its status, word, class and certainty', () => {
+  const rows = readFileSync('docs/reference/grpc.md', 'utf8')
     .split('\n')
     .filter((line) => /^\| \d+ \| `[A-Z_]+` \|/.test(line))
     .map((line) => line.replace(/\s+/g, ' '));

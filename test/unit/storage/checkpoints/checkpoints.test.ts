@@ -1,4 +1,4 @@
-/** Checkpoint files: rows C1 to C8 of docs/formats.md, and the rows of EDGE-CASES that speak of them. */
+/** Checkpoint files: rows C1 to C8 of docs/internals/formats.md, and the rows of EDGE-CASES that speak of them. */
 import { describe, expect, it } from 'vitest';
 import { Prng } from '../../../../src/base/index.js';
 import type { Done, Files, SnapshotLoader, SnapshotSource } from '../../../../src/ports/index.js';
