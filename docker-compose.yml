@@ -1,6 +1,6 @@
 # A cluster of three nodes to try, with Prometheus and Grafana: docker compose up --build
 # It has neither users nor TLS, so what is published is for this machine only.
-# "In containers" in docs/operations/troubleshooting.md says how to add them.
+# docs/operations/deployment.md#run-in-docker shows how to add them.
 
 x-quorate: &quorate
   image: quorate

@@ -313,7 +313,7 @@ export class ChaosCluster {
 
   /**
    * A new node joins, and one that is well is removed for good. In this order: a cluster with no more nodes than replicas
-   * of each shard can't do without any of them (docs/operations/troubleshooting.md).
+   * of each shard can't do without any of them (docs/operations/maintenance.md#remove-a-node).
    */
   async exchange(place: number): Promise<void> {
     const node = this.node(place);
@@ -435,7 +435,7 @@ export class ChaosCluster {
     node.start();
   }
 
-  /** As docs/operations/troubleshooting.md has it for a node that is dead: another one joins, with an empty directory; then the old one is removed. */
+  /** Follows docs/operations/maintenance.md#replace-a-failed-node: a new node joins, and then the old node is removed. */
   private async replace(place: number): Promise<void> {
     const lost = this.ids[place - 1] ?? 0;
     this.note(`node ${place} (id ${lost}) refuses its directory: a new one takes its place`);

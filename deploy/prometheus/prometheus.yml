@@ -1,5 +1,5 @@
 # Scrapes the nodes of docker-compose.yml. `node` tells them apart in alerts.yml and in the dashboard.
-# For a cluster with TLS and users, see "Alarms" in docs/operations/troubleshooting.md.
+# For a cluster with TLS and users, see docs/operations/monitoring.md#set-up-prometheus-and-alerts.
 global:
   scrape_interval: 5s
   evaluation_interval: 5s

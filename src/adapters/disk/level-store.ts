@@ -257,7 +257,7 @@ export class CrashLoopGuard {
     if (!existsSync(this.store)) return;
     const crashes = existsSync(this.file) ? Number(await readFile(this.file, 'latin1')) || 0 : 0;
     if (crashes >= CRASHES_SUSPICIOUS && (await crashesProcess(this.store))) {
-      const what = `a damaged file of ${this.store} crashes the process: replace the node (docs/operations/troubleshooting.md, a bad disk)`;
+      const what = `a damaged file of ${this.store} crashes the process: replace the node (docs/operations/troubleshooting.md#disk-failure)`;
       throw Object.assign(new Error(what), { code: 'LOG_UNUSABLE' });
     }
     await writeFile(this.file, String(crashes + 1));

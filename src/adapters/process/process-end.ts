@@ -78,7 +78,7 @@ function nextOf(reason: FatalReason, cause: unknown): string | undefined {
   if (reason === 'refused' && hasCode(cause, DENIED))
     return 'let this process read and write the files, and start the node again';
   if (reason === 'refused' && hasCode(cause, DAMAGED))
-    return 'the data directory is damaged: replace this node; see "A bad disk" in docs/operations/troubleshooting.md';
+    return 'the data directory is damaged: replace this node; see docs/operations/troubleshooting.md#disk-failure';
   if (hasCode(cause, new Set(['FOLDER_GONE'])))
     return 'put the directory back and start the node again; with an empty one it joins as a new node';
   if (hasCode(cause, new Set(['EMFILE']))) return NEXT_WITHOUT_FILES;

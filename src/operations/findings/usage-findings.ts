@@ -42,7 +42,7 @@ export function findInAccess({ nodes }: Facts): Finding[] {
   }
   if (plain !== '') {
     const next =
-      'give the nodes certificates, and restart them one by one (docs/operations/security.md, "From plain to TLS")';
+      'give the nodes certificates, and restart them one by one (docs/operations/security.md#enable-tls-without-downtime)';
     found.push(notice('tls_off', `other machines can connect without TLS to ${plain}`, next));
   }
   for (const { id } of reports.filter(({ isRecovery }) => isRecovery)) {

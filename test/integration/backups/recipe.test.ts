@@ -1,4 +1,4 @@
-/** The recipes "Backups" and "Undo a FLUSHALL" of docs/operations/troubleshooting.md, line by line with real processes; and a restore that is killed. */
+/** Runs "Common commands" and "Undo a FLUSHALL" from docs/operations/backups.md against real processes, and kills a restore. */
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { afterAll, expect, it } from 'vitest';
@@ -22,9 +22,8 @@ afterAll(() => sandbox.close());
 /** The commands in all blocks of a section. */
 function recipeLines(heading: string): string[] {
   const [, section = ''] =
-    new RegExp(`\n## ${heading}\n([^]*?)\n## `).exec(
-      readFileSync('docs/operations/troubleshooting.md', 'utf8'),
-    ) ?? [];
+    new RegExp(`\n## ${heading}\n([^]*?)\n## `).exec(readFileSync('docs/operations/backups.md', 'utf8')) ??
+    [];
   return [...section.matchAll(/```\n([^]*?)```/g)]
     .flatMap(([, block = '']) => block.trimEnd().split('\n'))
     .map((line) => line.replace(/\s+#.*$/, ''));
@@ -37,7 +36,7 @@ async function singleNode(name: string, shards: number): Promise<ServerNode> {
 }
 
 it('the recipe brings back a prefix and a whole cluster; a restore that is killed closes the cluster, and goes on', async () => {
-  const lines = recipeLines('Backups');
+  const lines = recipeLines('Common commands');
   expect(lines).toHaveLength(10);
   const [old, fresh] = await Promise.all([singleNode('old', 4), singleNode('new', 3)]);
   const [source, copy] = await Promise.all([RespClient.connect(old.resp), RespClient.connect(fresh.resp)]);

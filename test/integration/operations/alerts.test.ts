@@ -239,9 +239,9 @@ describe('alert rules', () => {
     expect(rules.map(({ alert }) => alert).sort()).toEqual(Object.keys(CASES).sort());
   });
 
-  it('have a recipe each', () => {
+  it('each have a runbook', () => {
     const recipes =
-      readFileSync('docs/operations/troubleshooting.md', 'utf8').split('| alarm | recipe |')[1] ?? '';
+      readFileSync('docs/operations/troubleshooting.md', 'utf8').split('| Alert | Runbook |')[1] ?? '';
     expect(rules.map(({ alert }) => alert).filter((name) => !recipes.includes(`\`${name}\``))).toEqual([]);
   });
 

@@ -1,5 +1,5 @@
 /**
- * The recipe of docs/operations/troubleshooting.md for a disk that is really full: one node of three has a small disk of its own, which
+ * Tests docs/operations/troubleshooting.md#disk-full with a real disk: one node of three has a small disk of its own, which
  * somebody else's file fills. The disk is a tmpfs in a namespace of mounts, which Linux gives to any user.
  */
 import { spawn, spawnSync } from 'node:child_process';

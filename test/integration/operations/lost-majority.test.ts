@@ -1,4 +1,4 @@
-/** Two of three nodes are gone for good: real processes are brought back by hand, as docs/reference/cli.md says. */
+/** Two of three nodes are permanently lost. Follows docs/operations/troubleshooting.md#lost-quorum with real processes. */
 import { rmSync } from 'node:fs';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 

@@ -1,5 +1,5 @@
 /**
- * Recipes of docs/operations/troubleshooting.md that no other test runs: a disk without room, a dead node with another in its place, and a
+ * Procedures in docs/operations that no other test runs: a disk without room, a dead node with another in its place, and a
  * node that goes and comes back with a new disk.
  */
 import { rmSync } from 'node:fs';

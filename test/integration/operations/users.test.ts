@@ -255,7 +255,7 @@ it('a node that other machines could reach does not start without users, or with
   expect(missing.out + missing.err).toMatch(/auth.adminPasswordFile: there is no file \/\S+\/nowhere/);
 });
 
-it('the set-up in ten lines runs as it stands in docs/operations/security.md, at other addresses', async (context) => {
+it('the TLS and authentication setup in docs/operations/security.md runs as written, on other addresses', async (context) => {
   if (!hasTool('redis-cli')) context.skip('redis-cli is not installed (apt-get install redis-tools)');
   const lines = /```sh\n([^]*?)\n```/.exec(readFileSync('docs/operations/security.md', 'utf8'))?.[1] ?? '';
   expect(lines.split('\n')).toHaveLength(10);

@@ -1,5 +1,5 @@
 /** The commands, flags and tests in documents exist, and every alert is described. */
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { Command } from 'commander';
 import { beforeAll, expect, it } from 'vitest';
 
@@ -10,12 +10,12 @@ import { examplesOf } from '../../../src/cli/runtime/command-setup.js';
 import { FakeCluster } from '../../support/clients/cluster-answers.js';
 import { runCommand } from '../../support/clients/command-line.js';
 
-const PAGES = [
-  'docs/operations/troubleshooting.md',
-  'docs/reference/cli.md',
-  'docs/operations/upgrades.md',
-  'docs/guides/migration.md',
-];
+const OPERATIONS_PAGES = readdirSync('docs/operations')
+  .filter((name) => name.endsWith('.md'))
+  .map((name) => `docs/operations/${name}`);
+const PAGES = [...OPERATIONS_PAGES, 'docs/reference/cli.md', 'docs/guides/migration.md'];
+/** These pages may have fewer than two commands in their code blocks. */
+const PAGES_WITH_FEW_COMMANDS = ['docs/operations/console.md', 'docs/operations/tracing.md'];
 
 const program = new Command('quorate');
 let tree: CommandNode[];
@@ -39,11 +39,19 @@ function problemOf(line: string): string | null {
   return null;
 }
 
-it.each(PAGES)('%s names only commands that there are', (page) => {
-  const blocks = readFileSync(page, 'utf8').match(/^```\n[^]*?^```$/gm) ?? [];
-  const lines = blocks.flatMap((block) => block.split('\n')).filter((line) => line.startsWith('quorate '));
-  const commands = lines.map((line) => line.replace(/\s+(#|\|| {4}\{).*$/, '').trim());
-  expect(commands.length).toBeGreaterThan(1);
+/** The `quorate` commands in a page's code blocks, without comments, pipes and sample output. */
+function commandsOf(page: string): string[] {
+  const blocks = readFileSync(page, 'utf8').match(/^ *```\w*\n[^]*?^ *```$/gm) ?? [];
+  return blocks
+    .flatMap((block) => block.replace(/\\\n/g, '').split('\n'))
+    .map((line) => line.trim())
+    .filter((line) => line.startsWith('quorate '))
+    .map((line) => line.replace(/\s+(#|\|| {4}\{).*$/, ''));
+}
+
+it.each(PAGES)('%s uses only commands and flags that exist', (page) => {
+  const commands = commandsOf(page);
+  if (!PAGES_WITH_FEW_COMMANDS.includes(page)) expect(commands.length).toBeGreaterThan(1);
   const problems = commands.map((command) => `${command}: ${problemOf(command)}`);
   expect(problems.filter((text) => !text.endsWith(': null'))).toEqual([]);
   expect(problemOf('quorate node dry 3')).toBe('no command dry');
@@ -67,10 +75,14 @@ it('the help of every command begins with examples, of commands and flags that t
   expect(problems.filter((text) => !text.endsWith(': null'))).toEqual([]);
 });
 
-it('operations.md names tests that there are, and every alarm', () => {
-  const text = readFileSync('docs/operations/troubleshooting.md', 'utf8');
+it('the operations pages refer only to tests that exist', () => {
+  const text = OPERATIONS_PAGES.map((page) => readFileSync(page, 'utf8')).join('\n');
   const tests = text.match(/test\/[\w/-]+\.test\.ts/g) ?? [];
   expect(tests.length).toBeGreaterThan(5);
   expect(tests.filter((file) => !existsSync(file))).toEqual([]);
+});
+
+it('the troubleshooting page lists every alert', () => {
+  const text = readFileSync('docs/operations/troubleshooting.md', 'utf8');
   expect(ALERTS.filter(({ name }) => !text.includes(`\`${name}\``))).toEqual([]);
 });
