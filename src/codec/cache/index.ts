@@ -10,3 +10,4 @@ export * from './messages.js';
 export * from './pipeline-requests.js';
 export * from './pipeline-responses.js';
 export * from './reply.js';
+export * from './stored-value.js';

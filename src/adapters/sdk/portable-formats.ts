@@ -1,0 +1,44 @@
+/** The serialization formats that work in both Node.js and browsers: `devalue` for structured values, and MessagePack. */
+import { decode, encode } from '@msgpack/msgpack';
+import { DevalueError, parse, stringify } from 'devalue';
+import { isBytes } from '../../base/index.js';
+import type { ValueFormat } from '../../ports/index.js';
+
+export const INFLATED_BYTES_MAX = 256 * 1024 * 1024;
+
+interface Base64 {
+  encode(bytes: Uint8Array): string;
+  decode(text: string): Uint8Array;
+}
+
+const encoder = new TextEncoder();
+const decoder = new TextDecoder();
+
+export const msgpackFormat: ValueFormat = {
+  encode: (value) => encode(value, { ignoreUndefined: true }),
+  // Decode a copy, because byte arrays in the result are views of the input.
+  decode: (bytes) => decode(new Uint8Array(bytes)),
+};
+
+export function structuredFormat(base64: Base64): ValueFormat {
+  // Store only the bytes inside a view. The library would store the whole underlying buffer, which may hold other data.
+  const reducers = { Bytes: (value: unknown) => isBytes(value) && [base64.encode(value)] };
+  const revivers = { Bytes: ([text]: [string]) => base64.decode(text) };
+  return {
+    encode(value) {
+      try {
+        return encoder.encode(escapeSurrogates(stringify(value, reducers)));
+      } catch (cause) {
+        if (!(cause instanceof DevalueError)) throw cause;
+        const advice = 'convert it to plain data, or use a namespace with a custom codec';
+        throw new TypeError(`value${cause.path} is not supported (${cause.message}); ${advice}`, { cause });
+      }
+    },
+    decode: (bytes) => parse(decoder.decode(bytes), revivers) as unknown,
+  };
+}
+
+/** UTF-8 can't represent a lone surrogate, but a JSON escape can. */
+function escapeSurrogates(json: string): string {
+  return json.replace(/\p{Surrogate}/gu, (half) => `\\u${half.charCodeAt(0).toString(16)}`);
+}

@@ -1,0 +1,44 @@
+/** The bytes that the SDK stores for a value: bare text, or an envelope (docs/decisions/0119-sdk-values.md). */
+import { concatBytes } from '../../base/index.js';
+import { EntryKind, STORED_ENTRY, type StoredEntry } from './generated/cache.js';
+
+/** No UTF-8 text starts with these bytes. */
+const ENVELOPE_MARK = Uint8Array.of(0xff, 0x51);
+const NUMBER_LENGTH_MAX = 25;
+const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
+
+export function hasEnvelope(bytes: Uint8Array): boolean {
+  return bytes[0] === ENVELOPE_MARK[0] && bytes[1] === ENVELOPE_MARK[1];
+}
+
+export function encodeEnvelope(entry: Partial<StoredEntry>): Uint8Array {
+  return concatBytes([ENVELOPE_MARK, STORED_ENTRY.encode(entry)]);
+}
+
+/** A bare value becomes an entry with an empty codec name. The payload is a view of `bytes`. Throws `MalformedMessage`. */
+export function decodeEntry(bytes: Uint8Array): StoredEntry {
+  if (hasEnvelope(bytes)) return STORED_ENTRY.decode(bytes.subarray(ENVELOPE_MARK.length));
+  return { ...STORED_ENTRY.create(), kind: EntryKind.value, payload: bytes };
+}
+
+/** Decodes a value without an envelope: a number if it looks exactly like one, else a string, else a copy of the bytes. */
+export function decodeBareValue(bytes: Uint8Array): string | number | bigint | Uint8Array {
+  let text: string;
+  try {
+    text = strictDecoder.decode(bytes);
+  } catch {
+    return new Uint8Array(bytes);
+  }
+  return parseStoredNumber(text) ?? text;
+}
+
+/** Returns undefined unless the number prints as exactly this text. Unsafe 64-bit integers become bigints. */
+export function parseStoredNumber(text: string): number | bigint | undefined {
+  if (text.length > NUMBER_LENGTH_MAX) return undefined;
+  const number = Number(text);
+  if (!Number.isFinite(number)) return undefined;
+  if (Number.isSafeInteger(number) || !/^-?[1-9][0-9]*$/.test(text))
+    return String(number) === text ? number : undefined;
+  const integer = BigInt(text);
+  return BigInt.asIntN(64, integer) === integer ? integer : undefined;
+}
