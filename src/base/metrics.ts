@@ -91,6 +91,14 @@ export class MetricsRegistry {
     return this.cell(name, help, 'counter', labels, () => new Counter()) as Counter;
   }
 
+  /** Stops exporting a counter that `counter` returned. */
+  removeCounter(counter: Counter): void {
+    for (const { cells } of this.families.values()) {
+      const index = cells.findIndex(({ cell }) => cell === counter);
+      if (index >= 0) cells.splice(index, 1);
+    }
+  }
+
   histogram(name: string, help: string, labels: Labels = {}, bounds = LATENCY_BUCKETS_SECONDS): Histogram {
     return this.cell(name, help, 'histogram', labels, () => new Histogram(bounds)) as Histogram;
   }

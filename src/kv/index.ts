@@ -108,6 +108,8 @@ export {
   KeySampler,
   LOAD_STEP_MS,
   MEMORY_FACTORS,
+  PREFIXES_MAX,
+  prefixOfKey,
   SLOTS_PER_RANGE,
   sumByPrefix,
   textOfBytes,

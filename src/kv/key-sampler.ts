@@ -95,6 +95,8 @@ export class KeySampler {
   readonly hotKeys = new HotKeys();
   readonly slotLoad = new SlotLoad();
   readonly prefixes = new PrefixUsage();
+  /** Called for each sampled read. `key` is only valid during the call. */
+  onSampledRead: ((use: SampledUse) => void) | null = null;
   /** The uses of each slot since the last `takeSlotUses`. */
   private slotUses = new Map<Slot, number>();
   /** Takes memory only once a key expires or is evicted. */
@@ -169,6 +171,7 @@ export class KeySampler {
       const counts = this.prefixes.of(use.key);
       counts.reads += weight;
       if (!isThere) counts.misses += weight;
+      this.onSampledRead?.(use);
     }
     this.roundUses += weight;
     // The load has grown since the last round.
@@ -376,10 +379,15 @@ class SlotLoad {
 export const MEMORY_FACTORS: readonly number[] = [1.25, 1.5, 2, 4];
 const PREFIX_STEP_MS = 300_000;
 const PREFIX_STEPS = 3;
-const PREFIXES_MAX = 256;
+export const PREFIXES_MAX = 256;
 /** As long as the prefix of a rule may be. */
 const PREFIX_BYTES_MAX = 58;
 const COLON = 0x3a;
+
+/** Returns the start of the key, up to and including its first colon. Empty if there is no colon near the start. */
+export function prefixOfKey(key: Uint8Array): Uint8Array {
+  return key.subarray(0, key.subarray(0, PREFIX_BYTES_MAX).indexOf(COLON) + 1);
+}
 
 /** All counts are estimates from samples. */
 export interface PrefixCounts {
@@ -433,7 +441,7 @@ class PrefixUsage {
   /** The present counts of the key's prefix, for the caller to add to. */
   of(key: Uint8Array): PrefixCounts {
     const step = this.windows.present;
-    const prefix = key.subarray(0, key.subarray(0, PREFIX_BYTES_MAX).indexOf(COLON) + 1);
+    const prefix = prefixOfKey(key);
     const name = textOfBytes(prefix);
     return step.get(name) ?? countsIn(step, step.size < PREFIXES_MAX ? prefix : EMPTY_BYTES);
   }

@@ -5,7 +5,9 @@
  */
 import { describeByteSize, parseByteSize, parseDurationMs } from './units.js';
 import {
+  METRICS_PREFIXES_MAX,
   parseAuditRules,
+  parseMetricsPrefixes,
   parseNetworks,
   parseReadOnly,
   READ_ONLY_REASON_LENGTH_MAX,
@@ -79,6 +81,8 @@ export interface ClusterSettings {
   readonly keyspaceEvents: string;
   /** Whether nodes sample the use of keys, for hot keys, the load of slots and advice. */
   readonly samplesKeys: boolean;
+  /** The key prefixes that the `prefix_*` metrics report, in addition to the prefixes of rules. */
+  readonly metricsPrefixes: readonly string[];
   /** Whether Redis clients may load and run scripts. Only front ends read this, never apply. */
   readonly scriptsEnabled: boolean;
   /** The networks that may connect to each listener; null: all. */
@@ -302,6 +306,12 @@ export const CLUSTER_SETTINGS = {
     fallback: 'on',
     ...oneOf(['on', OFF]),
   },
+  'metrics.prefixes': {
+    help: 'key prefixes whose hit rate and memory use /metrics reports, in addition to the prefixes of rules',
+    fallback: OFF,
+    accepts: `up to ${METRICS_PREFIXES_MAX} comma-separated prefixes that each end at their first colon, such as session:,cart:, or ${OFF}`,
+    read: wordOr(OFF, parseMetricsPrefixes),
+  },
   'scripts.enabled': {
     help: 'whether Redis clients may run Lua scripts (EVAL, EVALSHA, their _RO forms, SCRIPT LOAD)',
     fallback: 'true',
@@ -424,6 +434,7 @@ function readSettings({ settings }: SettingsState): ClusterSettings {
     archiveLagMsMax: Number(textOf('archive.lagMsMax').replace(OFF, '0')),
     keyspaceEvents: textOf('notify.keyspaceEvents').replace(OFF, ''),
     samplesKeys: textOf('keys.sampling') !== OFF,
+    metricsPrefixes: parseMetricsPrefixes(textOf('metrics.prefixes')) ?? [],
     scriptsEnabled: textOf('scripts.enabled') === 'true',
     allowed: { resp: allowed('resp'), grpc: allowed('grpc'), http: allowed('http'), peer: allowed('peer') },
     auditRules: parseAuditRules(textOf('audit.data')) ?? [],

@@ -119,3 +119,16 @@ export function readReadOnly(text: string): string | null {
     reason.trim() !== '' && reason.length <= READ_ONLY_REASON_LENGTH_MAX && !CONTROL_CHARACTER.test(reason);
   return isValid ? readOnlyText(setting) : null;
 }
+
+export const METRICS_PREFIXES_MAX = 64;
+
+/** Whether metrics can report this prefix: at most 58 printable ASCII characters, ending at the first colon. */
+export function isMetricsPrefix(prefix: string): boolean {
+  return /^[!-~]{2,58}$/.test(prefix) && prefix.indexOf(':') === prefix.length - 1;
+}
+
+/** Parses the setting `metrics.prefixes`. Returns null if the value is invalid. */
+export function parseMetricsPrefixes(text: string): string[] | null {
+  const prefixes = text.split(',');
+  return prefixes.length <= METRICS_PREFIXES_MAX && prefixes.every(isMetricsPrefix) ? prefixes : null;
+}

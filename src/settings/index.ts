@@ -12,6 +12,7 @@ export * from './names.js';
 export * from './cluster-settings.js';
 export * from './rules/index.js';
 export {
+  isMetricsPrefix,
   parseNetworks,
   parseReadOnly,
   READ_ONLY_REASON_LENGTH_MAX,

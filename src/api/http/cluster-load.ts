@@ -16,7 +16,17 @@ import { callControl } from './node-calls.js';
 import { figure, integer, list, object, text } from './route.js';
 
 export const LOAD_SAMPLE_MS = 2_000;
-export const LOAD_SAMPLES_MAX = 150;
+/** How much history each node keeps. */
+export const LOAD_HISTORY_MS = 3_600_000;
+/** The periods that a client can read: the number of samples, and how many of a node's samples are merged into each. */
+const SPANS = {
+  latest: { samples: 1, merge: 1 },
+  fiveMinutes: { samples: 150, merge: 1 },
+  hour: { samples: 180, merge: 10 },
+};
+export type LoadSpan = keyof typeof SPANS;
+/** In larger clusters, samples have no per-node values. */
+const PER_NODE_MAX = 16;
 /** The samples of all nodes in one answer: a large cluster has a shorter history. */
 const CLUSTER_SAMPLES_MAX = 15_000;
 /** A large cluster is asked less often. */
@@ -38,11 +48,19 @@ const rateFields = () => ({
   memoryBytes: integer('The memory of all replicas.'),
 });
 
-export const loadSchema = () =>
-  object({
+export const loadSchema = () => {
+  const { requestsPerSecond, hitRatio, p99Ms, memoryBytes } = rateFields();
+  return object({
     samples: list(
       'The nodes that answer, together. The oldest sample is first.',
-      object({ atMs: integer('Since 1970.'), ...rateFields() }),
+      object({
+        atMs: integer('Milliseconds since the Unix epoch.'),
+        ...rateFields(),
+        nodes: list(
+          `The same sample for each node. Empty in clusters with more than ${PER_NODE_MAX} nodes.`,
+          object({ id: integer('The node ID.'), requestsPerSecond, hitRatio, p99Ms, memoryBytes }),
+        ),
+      }),
     ),
     nodes: list(
       'The newest sample of each node that answers.',
@@ -66,13 +84,14 @@ export const loadSchema = () =>
       }),
     ),
   });
+};
 
 type Answer = NodeLoadResponse | QuorateError;
 export type Load = ReturnType<typeof loadOf>;
 
 export class ClusterLoad {
-  /** The last round with history, and the last one without. `untilMs` is infinite while a round is under way. */
-  private readonly rounds = new Map<boolean, { untilMs: MonoMs; readonly load: Promise<Load> }>();
+  /** The latest round of queries for each span. `untilMs` is infinite while the round is in progress. */
+  private readonly rounds = new Map<LoadSpan, { untilMs: MonoMs; readonly load: Promise<Load> }>();
 
   constructor(private readonly deps: HttpApiDeps) {}
 
@@ -81,37 +100,44 @@ export class ClusterLoad {
     return Math.max(LOAD_SAMPLE_MS, this.deps.members().length * INTERVAL_MS_FOR_EACH_NODE);
   }
 
-  read(withHistory: boolean): Promise<Load> {
+  read(span: LoadSpan): Promise<Load> {
     const { clock } = this.deps;
-    const last = this.rounds.get(withHistory);
+    const last = this.rounds.get(span);
     if (last !== undefined && clock.monoMs() < last.untilMs) return last.load;
-    const load = this.ask(withHistory).finally(() => (round.untilMs = clock.monoMs() + this.intervalMs / 2));
+    const load = this.ask(span).finally(() => (round.untilMs = clock.monoMs() + this.intervalMs / 2));
     const round = { untilMs: Infinity, load };
-    this.rounds.set(withHistory, round);
+    this.rounds.set(span, round);
     return load;
   }
 
-  private async ask(withHistory: boolean): Promise<Load> {
+  private async ask(span: LoadSpan): Promise<Load> {
     const { deps } = this;
     const members = deps.members().map(({ id }) => id);
-    const samples = withHistory ? Math.ceil(CLUSTER_SAMPLES_MAX / Math.max(1, members.length)) : 1;
-    const request = { samples: Math.min(samples, LOAD_SAMPLES_MAX), withMetricsPage: false };
+    const { samples, merge } = SPANS[span];
+    const samplesMax = Math.ceil(CLUSTER_SAMPLES_MAX / Math.max(1, members.length));
+    const request = { samples: Math.min(samples, samplesMax), merge, withMetricsPage: false };
     const answers = await askInTurns(members, (node) =>
       orFailure(callControl(deps.timers, deps.controlAt(node), 'nodeLoad', request)),
     );
-    return loadOf(members, answers, Math.round(deps.clock.wallMs()));
+    return loadOf(members, answers, Math.round(deps.clock.wallMs()), merge * LOAD_SAMPLE_MS);
   }
 }
 
 /** Samples of different nodes are matched by their age, so that the nodes' clocks don't matter. */
-function loadOf(members: readonly NodeId[], answers: readonly Answer[], nowMs: number) {
+function loadOf(members: readonly NodeId[], answers: readonly Answer[], nowMs: number, stepMs: number) {
   const all = answers.map((answer, i) => ({ id: members[i] as NodeId, answer }));
   const answered = all.flatMap(({ id, answer }) => (QuorateError.is(answer) ? [] : [{ id, ...answer }]));
   const count = answered.reduce((max, { samples }) => Math.max(max, samples.length), 0);
   return {
     samples: Array.from({ length: count }, (_, i) => ({
-      atMs: nowMs - (count - 1 - i) * LOAD_SAMPLE_MS,
+      atMs: nowMs - (count - 1 - i) * stepMs,
       ...ratesOf(answered.flatMap(({ samples }) => samples.at(i - count) ?? [])),
+      nodes: (members.length > PER_NODE_MAX ? [] : answered).flatMap(({ id, samples }) => {
+        const sample = samples.at(i - count);
+        if (sample === undefined) return [];
+        const { requestsPerSecond, hitRatio, p99Ms, memoryBytes } = ratesOf([sample]);
+        return { id, requestsPerSecond, hitRatio, p99Ms, memoryBytes };
+      }),
     })),
     nodes: answered.map(({ samples, shards: _shards, metricsPage: _page, ...node }) => ({
       ...node,

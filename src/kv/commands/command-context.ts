@@ -192,7 +192,7 @@ export class CommandContext implements CollectionHost {
   }
 
   /** As `find`, for the key `bytes[start, end)`. */
-  findKey(bytes: Uint8Array, start: number, end: number): boolean {
+  findKey(bytes: Uint8Array, start: number, end: number, isSampled = true): boolean {
     this.checkKey(bytes, start, end);
     this.keyBytes = bytes;
     this.keyStart = start;
@@ -202,7 +202,7 @@ export class CommandContext implements CollectionHost {
     const isThere = state.find(bytes, start, end, this.nowMs);
     state.work.spend(stepsForLookup(end - start, state.lookupWasCold));
     if (isThere && state.lookupWasCold) this.loadFound();
-    state.onLookup(this, isThere);
+    if (isSampled) state.onLookup(this, isThere);
     return isThere;
   }
 

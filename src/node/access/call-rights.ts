@@ -17,7 +17,7 @@ const onKeys = (act: Act): CallRight => ({ act, isChange: false, touchesKeys: tr
 const toChange = (act: Act): CallRight => ({ act, isChange: true });
 
 /** Settings that decide who gets in or what is recorded, and the quotas of prefixes, whose rules can delete keys. */
-const ACCESS_SETTING = /^(allow|audit)\.|^admission$|^rule:/;
+const ACCESS_SETTING = /^(allow|audit)\.|^admission$|^metrics\.prefixes$|^rule:/;
 
 /** The port for clients refuses the calls of nodes anyway (call-filters.ts). */
 const ofNodes = (): CallRight => toRead(ACTS.changeAccess);
@@ -33,6 +33,7 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
     // `hideKeys` takes the names of keys out of the answers to these.
     topKeys: () => toRead(ACTS.metrics),
     transactions: () => toRead(ACTS.metrics),
+    prefixes: () => toRead(ACTS.metrics),
     advice: () => toRead(ACTS.metrics),
     slowCommands: () => onKeys(ACTS.listClients),
     slotLoad: () => toRead(ACTS.metrics),
@@ -148,6 +149,14 @@ const HIDERS: { readonly [M in ControlMethod]?: (response: Response<M>, user: Pe
     manage: (response, user) => ({
       ...response,
       refusals: response.refusals?.map((text) => withoutPrefix(text, user)),
+    }),
+    prefixes: (response, user) => ({
+      ...response,
+      prefixes: response.prefixes.map((row) =>
+        row.prefix.length === 0 || mayReadAll(row.prefix, user)
+          ? row
+          : { ...row, prefix: EMPTY_BYTES, isHidden: true },
+      ),
     }),
     advice: (response, user) => ({
       ...response,

@@ -60,6 +60,7 @@ const HANDLERS: { readonly [M in ControlMethod]: Handler<ControlledNode, M> } = 
   slowCommands: byMember(({ monitor }, request, reply) => monitor.slowCommands(request, reply)),
   clients: byMember(({ monitor }, request, reply) => monitor.clients(request, reply)),
   slotLoad: byMember(({ monitor }, request, reply) => monitor.slotLoad(request, reply)),
+  prefixes: byMember(({ monitor }, request, reply) => monitor.prefixes(request, reply)),
   transactions: byMember(({ monitor }, request, reply) => monitor.transactions(request, reply)),
   advice: byMember(({ monitor }, _request, reply) => monitor.advice(reply)),
   usage: byMember(({ monitor }, { shardsOnly }, reply) => reply(null, monitor.figures.usage(shardsOnly))),

@@ -1,8 +1,8 @@
 /**
- * Keeps what this node has served in the last five minutes, so that the console has charts from the moment at which it is opened.
+ * Keeps what this node has served in the last hour, so that the console has charts from the moment at which it is opened.
  * It reads a few of the node's metrics every two seconds. Requests do no work for it.
  */
-import { LOAD_SAMPLE_MS, LOAD_SAMPLES_MAX } from '../../api/index.js';
+import { LOAD_HISTORY_MS, LOAD_SAMPLE_MS } from '../../api/index.js';
 import {
   Counter,
   LATENCY_BUCKETS_SECONDS,
@@ -39,7 +39,7 @@ export class LoadHistory implements NodeService {
     const [before, now] = [this.last, totalsOf(metrics, nowMs)];
     this.last = now;
     if (before === null) return;
-    if (this.samples.length === LOAD_SAMPLES_MAX) this.samples.shift();
+    if (this.samples.length === LOAD_HISTORY_MS / LOAD_SAMPLE_MS) this.samples.shift();
     this.samples.push({
       durationMs: now.atMs - before.atMs,
       requests: now.requests - before.requests,
@@ -53,12 +53,12 @@ export class LoadHistory implements NodeService {
     });
   }
 
-  answer({ samples, withMetricsPage }: NodeLoadRequest, reply: Answered<'nodeLoad'>): void {
+  answer({ samples, merge = 1, withMetricsPage }: NodeLoadRequest, reply: Answered<'nodeLoad'>): void {
     const { host, leaderOf, renderMetrics } = this.deps;
     const metrics = new Readings(this.deps.metrics.list());
     const items = new Map(metrics.rows('cache_items').map(({ labels, value }) => [labels['shard'], value]));
     const load = {
-      samples: this.samples.slice(Math.max(0, this.samples.length - samples)),
+      samples: newestSamples(this.samples, samples, Math.max(1, merge)),
       shards: metrics
         .rows('cache_bytes')
         .map(({ labels, value }) => ({
@@ -78,6 +78,28 @@ export class LoadHistory implements NodeService {
     if (withMetricsPage) renderMetrics((metricsPage) => reply(null, { ...load, metricsPage }));
     else reply(null, { ...load, metricsPage: '' });
   }
+}
+
+/** Returns up to `count` samples, oldest first. Each one merges `merge` consecutive samples, or fewer at the start of the history. */
+export function newestSamples(samples: readonly LoadSample[], count: number, merge: number): LoadSample[] {
+  const merged: LoadSample[] = [];
+  for (let end = samples.length; end > 0 && merged.length < count; end -= merge)
+    merged.push(samples.slice(Math.max(0, end - merge), end).reduce(mergeSamples));
+  return merged.reverse();
+}
+
+function mergeSamples(earlier: LoadSample, later: LoadSample): LoadSample {
+  return {
+    durationMs: earlier.durationMs + later.durationMs,
+    requests: earlier.requests + later.requests,
+    errors: earlier.errors + later.errors,
+    reads: earlier.reads + later.reads,
+    hits: earlier.hits + later.hits,
+    writes: earlier.writes + later.writes,
+    evicted: earlier.evicted + later.evicted,
+    memoryBytes: later.memoryBytes,
+    latencies: later.latencies.map((count, i) => count + (earlier.latencies[i] ?? 0)),
+  };
 }
 
 function totalsOf(metrics: Readings, atMs: MonoMs): Totals {
@@ -131,7 +153,6 @@ class Readings {
 const EVERY_MS = 300_000;
 
 export interface LogStatisticsDeps extends Pick<NodePorts, 'logger' | 'metrics'> {
-  /** The last five minutes. */
   readonly samples: () => readonly LoadSample[];
 }
 
@@ -148,7 +169,7 @@ export class LogStatistics implements NodeService {
     this.dueMs ??= nowMs + EVERY_MS;
     if (nowMs < this.dueMs) return;
     this.dueMs = nowMs + EVERY_MS;
-    const samples = this.deps.samples();
+    const samples = this.deps.samples().slice(-EVERY_MS / LOAD_SAMPLE_MS);
     const sum = (countOf: (sample: LoadSample) => number): number =>
       samples.reduce((total, sample) => total + countOf(sample), 0);
     const gauge = (name: string): number =>

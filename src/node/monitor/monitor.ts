@@ -30,6 +30,7 @@ import {
   type NodeEventsDeps,
 } from './event-sources.js';
 import { answerEvents, EventSender, type EventReaderDeps, type EventSenderDeps } from './event-log.js';
+import { joinPrefixes, PrefixMeter, type PrefixMeterDeps } from './prefix-stats.js';
 import { linksOf, ShardMeter, type ShardUsageDeps } from './shard-usage.js';
 import { joinTransactions, TransactionWatch, type TransactionWatchDeps } from './transaction-watch.js';
 
@@ -41,11 +42,12 @@ export type MonitorDeps = EventSenderDeps &
   MemberEventsDeps &
   AlertEventsDeps &
   BigKeysDeps &
+  PrefixMeterDeps &
   ShardUsageDeps &
   TransactionWatchDeps &
   Omit<NodeFiguresDeps, 'sampling' | 'bigKeys' | 'diskTrend' | 'shards' | 'transactions'>;
 
-type Surveyed = 'topKeys' | 'slowCommands' | 'clients' | 'slotLoad' | 'transactions' | 'usage';
+type Surveyed = 'topKeys' | 'slowCommands' | 'clients' | 'slotLoad' | 'prefixes' | 'transactions' | 'usage';
 type Request<M extends Surveyed> = ControlMethods[M]['request'];
 type Response<M extends Surveyed> = ControlMethods[M]['response'];
 
@@ -56,6 +58,7 @@ export class Monitor implements NodeService {
   private readonly nodeEvents: NodeEvents;
   private readonly sampling: KeySampling;
   private readonly bigKeys: BigKeys;
+  private readonly prefixMeter: PrefixMeter;
   private readonly transactionWatch: TransactionWatch;
   private readonly polled: readonly { poll(nowMs: MonoMs): void }[];
 
@@ -66,6 +69,7 @@ export class Monitor implements NodeService {
     const shards = (this.shards = new ShardMeter(deps, sampling.sampler));
     const transactions = (this.transactionWatch = new TransactionWatch(deps));
     this.figures = new NodeFigures({ ...deps, sampling, bigKeys, diskTrend, shards, transactions });
+    this.prefixMeter = new PrefixMeter(deps, sampling);
     this.nodeEvents = new NodeEvents(deps);
     this.sender = new EventSender(deps);
     const watchers = [this.nodeEvents, new MemberEvents(deps), new AlertEvents(deps)];
@@ -78,6 +82,7 @@ export class Monitor implements NodeService {
 
   onMap(state: MetaState): void {
     this.sampling.onMap(state);
+    this.prefixMeter.onMap(state);
   }
 
   onRole(replica: Replica, change: RoleChange): void {
@@ -137,6 +142,15 @@ export class Monitor implements NodeService {
       forwarded ? null : { sinceMs, forwarded: true },
       (done) => done(this.figures.slotLoad(sinceMs)),
       (all) => reply(null, joinSlotLoads(all)),
+    );
+  }
+
+  prefixes({ forwarded }: Request<'prefixes'>, reply: Answered<'prefixes'>): void {
+    this.survey(
+      'prefixes',
+      forwarded ? null : { forwarded: true },
+      (done) => done(this.prefixMeter.report()),
+      (all) => reply(null, joinPrefixes(all)),
     );
   }
 

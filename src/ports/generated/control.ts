@@ -1164,21 +1164,25 @@ export interface NodeLoadRequest {
   /** How many of the newest samples are wanted. */
   readonly samples: number;
   readonly withMetricsPage: boolean;
+  /** Merges this many two-second samples into each returned sample. Default: 1. */
+  readonly merge?: number | undefined;
 }
 export const NODE_LOAD_REQUEST: pb.JsonMessageType<NodeLoadRequest> = /* @__PURE__ */ pb.messageType({
-  create: (): NodeLoadRequest => ({ samples: 0, withMetricsPage: false }),
+  create: (): NodeLoadRequest => ({ samples: 0, withMetricsPage: false, merge: undefined }),
   readField(m: pb.Draft<NodeLoadRequest>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.samples = r.expect(tag, 0).uint32(); return;
       case 2: m.withMetricsPage = r.expect(tag, 0).bool(); return;
+      case 3: m.merge = r.expect(tag, 0).uint32(); return;
       default: r.skip(tag);
     }
   },
   writeFields(w: pb.WireWriter, m: Partial<NodeLoadRequest>) {
     pb.writeUint32(w, 1, pb.clamp32(m.samples));
     pb.writeBool(w, 2, m.withMetricsPage);
+    pb.writeUint32(w, 3, pb.clamp32(m.merge));
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { samples: pb.SCALAR_SCHEMAS.uint32, withMetricsPage: pb.SCALAR_SCHEMAS.bool }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { samples: pb.SCALAR_SCHEMAS.uint32, withMetricsPage: pb.SCALAR_SCHEMAS.bool, merge: pb.SCALAR_SCHEMAS.uint32 }, [], ['merge']),
 });
 
 export interface NodeLoadResponse {
@@ -3901,6 +3905,92 @@ export const LOAD_STEP: pb.JsonMessageType<LoadStep> = /* @__PURE__ */ pb.messag
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { atMs: pb.SCALAR_SCHEMAS.uint64, reads: pb.listSchema(pb.SCALAR_SCHEMAS.uint32), writes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32) }, [], []),
 });
 
+export interface PrefixesRequest {
+  readonly forwarded: boolean;
+}
+export const PREFIXES_REQUEST: pb.JsonMessageType<PrefixesRequest> = /* @__PURE__ */ pb.messageType({
+  create: (): PrefixesRequest => ({ forwarded: false }),
+  readField(m: pb.Draft<PrefixesRequest>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.forwarded = r.expect(tag, 0).bool(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<PrefixesRequest>) {
+    pb.writeBool(w, 1, m.forwarded);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { forwarded: pb.SCALAR_SCHEMAS.bool }, [], []),
+});
+
+export interface PrefixesResponse {
+  /** The setting `keys.sampling`. While it is off, only `keys` and `memory_bytes` are measured. */
+  readonly isSampling: boolean;
+  /** The period that reads, misses and evictions cover: at most the last 20 minutes. */
+  readonly windowMs: number;
+  /** Sorted by memory, largest first. At most 256 prefixes, plus the empty prefix. */
+  readonly prefixes: readonly PrefixStats[];
+  readonly silentNodes: readonly number[];
+}
+export const PREFIXES_RESPONSE: pb.JsonMessageType<PrefixesResponse> = /* @__PURE__ */ pb.messageType({
+  create: (): PrefixesResponse => ({ isSampling: false, windowMs: 0, prefixes: [], silentNodes: [] }),
+  readField(m: pb.Draft<PrefixesResponse>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.isSampling = r.expect(tag, 0).bool(); return;
+      case 2: m.windowMs = r.expect(tag, 0).uint64(); return;
+      case 3: m.prefixes = pb.append(m.prefixes, pb.readMessage(r, tag, PREFIX_STATS)); return;
+      case 4: m.silentNodes = pb.readUint32List(r, tag, m.silentNodes); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<PrefixesResponse>) {
+    pb.writeBool(w, 1, m.isSampling);
+    pb.writeUint64(w, 2, pb.clamp64(m.windowMs));
+    pb.writeMessages(w, 3, PREFIX_STATS, m.prefixes);
+    pb.writeUint32List(w, 4, m.silentNodes);
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { isSampling: pb.SCALAR_SCHEMAS.bool, windowMs: pb.SCALAR_SCHEMAS.uint64, prefixes: pb.listSchema(PREFIX_STATS.schema(use)), silentNodes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32) }, [], []),
+});
+
+/** All numbers are estimated from samples, and cover all databases. */
+export interface PrefixStats {
+  /** The start of a key, up to and including its first colon. The empty prefix stands for all remaining keys. */
+  readonly prefix: Uint8Array;
+  /** The user isn't allowed to read all keys with this prefix, so `prefix` is empty. */
+  readonly isHidden: boolean;
+  /** Includes the misses. */
+  readonly reads: number;
+  readonly misses: number;
+  readonly evictedKeys: number;
+  /** The keys that are in memory, and their size. Each key counts once, not once per replica. */
+  readonly keys: number;
+  readonly memoryBytes: number;
+}
+export const PREFIX_STATS: pb.JsonMessageType<PrefixStats> = /* @__PURE__ */ pb.messageType({
+  create: (): PrefixStats => ({ prefix: pb.EMPTY_BYTES, isHidden: false, reads: 0, misses: 0, evictedKeys: 0, keys: 0, memoryBytes: 0 }),
+  readField(m: pb.Draft<PrefixStats>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.prefix = r.expect(tag, 2).view(); return;
+      case 2: m.isHidden = r.expect(tag, 0).bool(); return;
+      case 3: m.reads = r.expect(tag, 0).uint64(); return;
+      case 4: m.misses = r.expect(tag, 0).uint64(); return;
+      case 5: m.evictedKeys = r.expect(tag, 0).uint64(); return;
+      case 6: m.keys = r.expect(tag, 0).uint64(); return;
+      case 7: m.memoryBytes = r.expect(tag, 0).uint64(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<PrefixStats>) {
+    pb.writeBytes(w, 1, m.prefix);
+    pb.writeBool(w, 2, m.isHidden);
+    pb.writeUint64(w, 3, pb.clamp64(m.reads));
+    pb.writeUint64(w, 4, pb.clamp64(m.misses));
+    pb.writeUint64(w, 5, pb.clamp64(m.evictedKeys));
+    pb.writeUint64(w, 6, pb.clamp64(m.keys));
+    pb.writeUint64(w, 7, pb.clamp64(m.memoryBytes));
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { prefix: pb.SCALAR_SCHEMAS.bytes, isHidden: pb.SCALAR_SCHEMAS.bool, reads: pb.SCALAR_SCHEMAS.uint64, misses: pb.SCALAR_SCHEMAS.uint64, evictedKeys: pb.SCALAR_SCHEMAS.uint64, keys: pb.SCALAR_SCHEMAS.uint64, memoryBytes: pb.SCALAR_SCHEMAS.uint64 }, [], []),
+});
+
 export interface TransactionsRequest {
   readonly forwarded: boolean;
 }
@@ -4793,6 +4883,8 @@ export const MONITOR_SERVICE = {
   clients: { path: '/quorate.v1.Monitor/Clients', request: LIST_REQUEST, response: CLIENTS_RESPONSE },
   /** Reads and writes by range of slots, for the last hour. */
   slotLoad: { path: '/quorate.v1.Monitor/SlotLoad', request: SLOT_LOAD_REQUEST, response: SLOT_LOAD_RESPONSE },
+  /** Returns the estimated hit rate and memory use of each key prefix. */
+  prefixes: { path: '/quorate.v1.Monitor/Prefixes', request: PREFIXES_REQUEST, response: PREFIXES_RESPONSE },
   /** Transactions across shards that are stuck, and the keys with the most lock conflicts. */
   transactions: { path: '/quorate.v1.Monitor/Transactions', request: TRANSACTIONS_REQUEST, response: TRANSACTIONS_RESPONSE },
   /** What would give more hits, and when disks will be full. */

@@ -69,7 +69,7 @@ export function thousandNodes(): string {
       plans: [],
     }) +
     eventOf('load', {
-      samples: [{ atMs: DAY_MS, ...RATES }],
+      samples: [{ atMs: DAY_MS, ...RATES, nodes: [] }],
       nodes: nodes.filter(({ isAlive }) => isAlive).map(({ id }) => ({ id, ...figures })),
       silent: [{ id: 777, message: 'no answer' }],
       shards: numbers(4096).map((shard) => ({ shard, items: 1e6, bytes: 1e6 * (50 + (shard % 47)) })),
@@ -85,6 +85,7 @@ export function dayOfSamples(): string {
       const samples = numbers(30).map((i) => ({
         ...RATES,
         requestsPerSecond,
+        nodes: [],
         atMs: 2 * DAY_MS + minute * 60_000 + i * 2000,
       }));
       return eventOf('load', { samples, nodes: [], silent: [], shards: [] });

@@ -1,7 +1,8 @@
 /** Hot keys, big keys, the load of slots, slow commands and clients of a simulated cluster, and who may see the names of keys. */
 import { afterEach, expect, test, vi } from 'vitest';
-import { encodeUtf8, slotOfKey } from '../../../src/base/index.js';
+import { decodeUtf8, encodeUtf8, slotOfKey, type Counter } from '../../../src/base/index.js';
 import type { ControlMethod, ControlMethods } from '../../../src/ports/index.js';
+import { readClusterSetting } from '../../../src/settings/index.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 
 afterEach(() => void vi.unstubAllEnvs());
@@ -104,4 +105,73 @@ test('slow commands and clients of all nodes are listed; names only for those wh
   expect(slow).toContain('"set"');
   expect(JSON.stringify(seen) + slow).not.toContain('secret');
   expect((await type(world, 'events')).err).toContain('lacks the right +quorate|events');
+});
+
+const prefixesOf = (world: DoctorWorld) =>
+  call(world, 'prefixes', { forwarded: false }).prefixes.map((row) => ({
+    ...row,
+    prefix: decodeUtf8(row.prefix),
+  }));
+
+test('hit rate and memory are reported by prefix, and hidden from users who may not read the prefix', async () => {
+  const world = await DoctorWorld.settled(4, 4);
+  world.ask(['SET', 'open:1', 'x'.repeat(100)], ['SET', 'secret:1', 'x'.repeat(1000)], ['SET', 'plain', '']);
+  world.ask(...times(3, 'GET', 'open:1'), ['GET', 'open:2'], ['MEMORY', 'USAGE', 'open:1']);
+  expect(prefixesOf(world)).toMatchObject([
+    { prefix: 'secret:', keys: 1, memoryBytes: 1024, reads: 0 },
+    { prefix: 'open:', keys: 1, memoryBytes: 122, reads: 4, misses: 1 },
+    { prefix: '', keys: 1, isHidden: false },
+  ]);
+  world.ask(['ACL', 'SETUSER', 'root', 'on', '>pw', 'role=admin']);
+  world.ask(['ACL', 'SETUSER', 'default', 'resetroles', 'resetkeys', '%R~open:*']);
+  world.run(1_000);
+  expect(prefixesOf(world)).toMatchObject([
+    { prefix: '', isHidden: true, memoryBytes: 1024 },
+    { prefix: 'open:', isHidden: false },
+    { prefix: '', isHidden: false },
+  ]);
+});
+
+test('with many keys and prefixes, the estimate is close and the list is bounded', async () => {
+  const world = await DoctorWorld.settled(4, 5);
+  const pairs = Array.from({ length: 30_000 }, (_, i) => [i % 3 === 0 ? `page:${i}` : `user${i}:name`, 'x']);
+  world.ask(['MSET', ...pairs.flat()]);
+  const rows = prefixesOf(world);
+  expect(rows.length).toBeLessThanOrEqual(257);
+  expect((rows.find(({ prefix }) => prefix === 'page:')?.keys ?? 0) / 10_000).toBeCloseTo(1, 0.7);
+  expect(rows.reduce((sum, { keys }) => sum + keys, 0) / 30_000).toBeCloseTo(1, 1);
+});
+
+test('metrics report only the prefixes in metrics.prefixes and those of rules', async () => {
+  const world = await DoctorWorld.settled(4, 6);
+  const totals = (name: string): Record<string, number> => {
+    const sums: Record<string, number> = {};
+    for (const { life } of world.three) {
+      const family = life?.metrics.list().find((other) => other.name === name);
+      const counters = family?.cells.map(({ labels, cell }) => ({ labels, value: (cell as Counter).value }));
+      for (const {
+        labels: { prefix = '' },
+        value,
+      } of family?.read?.() ?? counters ?? [])
+        sums[prefix] = (sums[prefix] ?? 0) + value;
+    }
+    return sums;
+  };
+  for (const value of ['cart', 'a:b:', 'cart:,', Array<string>(65).fill('a:').join()])
+    expect(readClusterSetting('metrics.prefixes', value).ok, value).toBe(false);
+  world.set('metrics.prefixes', 'cart:');
+  world.set('rule:session:*', 'ttl=30m');
+  world.run(2_000);
+  world.ask(['SET', 'cart:1', 'abc'], ['SET', 'secret:1', 'a'], ['GET', 'secret:1'], ['GET', 'session:1']);
+  world.ask(...times(3, 'GET', 'cart:1'), ['GET', 'cart:2']);
+  world.run(6_000);
+  expect(totals('prefix_reads_total')).toEqual({ 'cart:': 4, 'session:': 1 });
+  expect(totals('prefix_hits_total')).toEqual({ 'cart:': 3, 'session:': 0 });
+  expect(totals('prefix_memory_bytes')).toEqual({ 'cart:': 25, 'session:': 0 });
+  world.set('metrics.prefixes', 'off');
+  world.run(2_000);
+  expect([totals('prefix_reads_total'), totals('prefix_keys')]).toEqual([
+    { 'session:': 1 },
+    { 'session:': 0 },
+  ]);
 });

@@ -55,6 +55,7 @@ function validRequests({ clusterId, term, version }: Facts): Requests {
     slowCommands: [{ limit: 5, forwarded: false }],
     clients: [{ limit: 5, forwarded: false }],
     slotLoad: [{ sinceMs: 0, forwarded: false }],
+    prefixes: [{ forwarded: false }],
     transactions: [{ forwarded: false }],
     advice: [{}],
     logLevel: [{ node: 2, levels: ['raft=debug'], forMs: 1000 }],

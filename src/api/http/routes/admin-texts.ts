@@ -28,6 +28,7 @@ export const ADMIN_SUMMARIES: Readonly<Record<string, string>> = {
   'manage/pause': 'Start no more moves of a plan, or stop copying its keys',
   'manage/resume': 'Continue a paused plan',
   'manage/abort': 'Undo what can be undone of a plan, and finish the rest',
+  prefixes: 'Read the hit rate and memory use of each key prefix',
   'slot-load': 'Read the load of the last hour by range of slots',
   'slow-commands': 'List the slow commands of all nodes',
   status: "Read a node's own status, and its replicas",

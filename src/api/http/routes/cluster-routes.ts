@@ -7,7 +7,7 @@ import { QuorateError, type MonoMs } from '../../../base/index.js';
 import { COMMANDS } from '../../../kv/index.js';
 import { orFailure } from '../../../operations/cluster.js';
 import type { FactSources } from '../../../operations/doctor.js';
-import { ClusterLoad, loadSchema } from '../cluster-load.js';
+import { ClusterLoad, loadSchema, type LoadSpan } from '../cluster-load.js';
 import type { HttpApiDeps } from '../deps.js';
 import { callControl, demand, type Caller } from '../node-calls.js';
 import { invalidArgument, readQuery } from '../request-values.js';
@@ -17,7 +17,7 @@ import { ADMIN_PATH, type AdminRoute } from './admin-routes.js';
 
 const FOLLOWED_MAX = 8;
 /** These are repeated only in one of so many rounds. */
-const COSTLY = /^(doctor|advice|slot-load)/;
+const COSTLY = /^(doctor|advice|slot-load|prefixes|load\/hour)/;
 const COSTLY_ROUNDS = 5;
 const historyField = () => ({
   history: flag('Begin with the samples of the last five minutes, and not only the newest.'),
@@ -55,11 +55,12 @@ const whoamiRoute = (): Route => ({
 export function clusterRoutes(deps: HttpApiDeps, admin: readonly AdminRoute[]): Route[] {
   const load = new ClusterLoad(deps);
   const findings = new RecentFindings();
-  const readLoad = async ({ session }: RouteCall, withHistory: boolean): Promise<object> => {
+  const readLoad = async ({ session }: RouteCall, span: LoadSpan): Promise<object> => {
     demand(session, ACTS.metrics);
-    return load.read(withHistory);
+    return load.read(span);
   };
-  const wantsHistory = ({ query }: RouteCall): boolean => (query as { history?: boolean }).history === true;
+  const spanOf = ({ query }: RouteCall): LoadSpan =>
+    (query as { history?: boolean }).history === true ? 'fiveMinutes' : 'latest';
   return [
     whoamiRoute(),
     doctorRoute(findings),
@@ -72,7 +73,17 @@ export function clusterRoutes(deps: HttpApiDeps, admin: readonly AdminRoute[]): 
       description: `It needs the right +${ACTS.metrics.name}. A sample covers two seconds.`,
       query: object({}, historyField()),
       responses: { 200: { description: 'The load of the cluster.', body: loadSchema() } },
-      serve: async (call) => jsonResponse(await readLoad(call, wantsHistory(call))),
+      serve: async (call) => jsonResponse(await readLoad(call, spanOf(call))),
+    },
+    {
+      method: 'GET',
+      path: '/v1/load/hour',
+      id: 'loadHour',
+      tag: 'Cluster',
+      summary: "Read the last hour's load",
+      description: `Requires the permission +${ACTS.metrics.name}. Each sample covers 20 seconds. A node loses its history when it restarts.`,
+      responses: { 200: { description: "The cluster's load.", body: loadSchema() } },
+      serve: async (call) => jsonResponse(await readLoad(call, 'hour')),
     },
     {
       method: 'GET',
@@ -89,7 +100,7 @@ export function clusterRoutes(deps: HttpApiDeps, admin: readonly AdminRoute[]): 
           follow: list(
             'What is to be followed.',
             text(
-              '`load`, `doctor`, or a GET behind /v1/admin/ with its query, such as `cluster` or `config/list`.',
+              '`load`, `load/hour`, `doctor`, or a GET behind /v1/admin/ with its query, such as `cluster` or `config/list`.',
             ),
           ).max(FOLLOWED_MAX),
         },
@@ -97,12 +108,12 @@ export function clusterRoutes(deps: HttpApiDeps, admin: readonly AdminRoute[]): 
       ),
       responses: { 200: { description: 'Events, until the client leaves.', body: 'events' } },
       serve(call) {
-        let withHistory = wantsHistory(call);
-        const nextLoad = (): Promise<object> =>
-          readLoad(call, withHistory).finally(() => (withHistory = false));
+        let span = spanOf(call);
+        const nextLoad = (): Promise<object> => readLoad(call, span).finally(() => (span = 'latest'));
         const { follow } = call.query as { follow: string[] };
         const own = new Map([
           ['load', nextLoad],
+          ['load/hour', () => readLoad(call, 'hour')],
           ['doctor', () => findings.read(call)],
         ]);
         const readers = follow.map((name) => ({

@@ -5,6 +5,7 @@ import { EMPTY_BYTES, SLOT_COUNT } from '../../../base/index.js';
 import {
   CacheExpiryKind,
   CacheSetCondition,
+  KEY_INFO,
   OperationKind,
   PipelineRequestWriter,
   SCAN_OPERATION,
@@ -330,6 +331,7 @@ function positionAfter(position: ScanPosition, page: ScanPage): ScanPosition {
 /** The fields that each kind of operation takes, besides its key. */
 const FIELDS = {
   get: [],
+  info: [],
   set: ['value', 'valueBase64', 'ttlMs', 'keepTtl', 'ifVersion'],
   delete: ['ifVersion'],
   increment: ['delta'],
@@ -352,7 +354,7 @@ const operationSchema = () =>
   object(
     {
       op: oneOf(
-        '`touch` sets the time to live, and `persist` takes it away.',
+        '`info` describes a key of any type without reading its value. `touch` sets the time to live, and `persist` takes it away.',
         Object.keys(FIELDS) as (keyof typeof FIELDS)[],
       ),
     },
@@ -373,11 +375,17 @@ const resultSchema = () =>
     {},
     {
       error: errorSchema(),
-      found: flag('The key was there. For `get`, `delete`, `touch` and `persist`.'),
+      found: flag('The key was there. For `get`, `info`, `delete`, `touch` and `persist`.'),
       applied: flag('The write took effect.'),
       ...valueFields(),
+      type: text("For `info`: the key's data type, as Redis' TYPE returns it."),
+      bytes: integer(
+        "For `info`: a string's length, or the memory that a collection counts against the limit.",
+      ),
       version: integer('The version of the key after the operation, where it is known.'),
-      ttlMs: integer('For `get`: the time to live that is left. Absent if the key does not expire.'),
+      ttlMs: integer(
+        'For `get` and `info`: the time to live that is left. Absent if the key does not expire.',
+      ),
     },
   );
 
@@ -434,6 +442,8 @@ function writeOperation(w: PipelineRequestWriter, id: number, operation: Operati
   switch (op) {
     case 'get':
       return w.get(id, key, true);
+    case 'info':
+      return w.get(id, key, true, true);
     case 'set':
       if (ifVersion !== undefined)
         return w.compareAndSet(id, key, ifVersion, bytesOf('value'), expiry, ttlMs, keepTtl);
@@ -453,10 +463,15 @@ function writeOperation(w: PipelineRequestWriter, id: number, operation: Operati
 /** Without the value of a `get`. */
 function resultOf(
   op: Operation['op'],
-  { error, found, applied, version, number, ttlMs }: OperationResult,
+  { error, found, applied, version, number, ttlMs, value }: OperationResult,
 ): object {
   if (error !== null) return { error: errorOf(error) };
   if (op === 'get') return found ? { found, version, ...(ttlMs > 0 && { ttlMs }) } : { found };
+  if (op === 'info') {
+    if (!found) return { found };
+    const { type, bytes } = KEY_INFO.decode(value);
+    return { found, type, bytes, version, ...(ttlMs > 0 && { ttlMs }) };
+  }
   if (op === 'increment') return { applied: true, value: String(number), version };
   return op === 'set' ? { applied, version } : { found, applied };
 }

@@ -108,6 +108,23 @@ const SAMPLES: {
       steps: [{ atMs: 4, reads: [0, 5], writes: [6, 0] }],
     },
   },
+  prefixes: {
+    request: { forwarded: true },
+    response: {
+      ...{ isSampling: true, windowMs: 1, silentNodes: [2] },
+      prefixes: [
+        {
+          prefix: Uint8Array.of(58),
+          isHidden: true,
+          reads: 3,
+          misses: 4,
+          evictedKeys: 5,
+          keys: 6,
+          memoryBytes: 7,
+        },
+      ],
+    },
+  },
   logLevel: {
     request: { node: 2, levels: ['raft=debug'], forMs: 3 },
     response: { levels: [{ component: 'raft', level: 'debug', endsInMs: 3 }] },
@@ -346,7 +363,7 @@ const SAMPLES: {
     },
   },
   nodeLoad: {
-    request: { samples: 3, withMetricsPage: true },
+    request: { samples: 3, merge: 10, withMetricsPage: true },
     response: {
       samples: [
         {

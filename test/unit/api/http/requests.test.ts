@@ -179,7 +179,7 @@ it('asks a thousand nodes once for all clients, a few at a time, and names the o
       },
   };
   const cluster = new ClusterLoad(deps as unknown as HttpApiDeps);
-  const [load] = await Promise.all([cluster.read(true), cluster.read(true)]);
+  const [load] = await Promise.all([cluster.read('fiveMinutes'), cluster.read('fiveMinutes')]);
   expect(calls).toEqual({ all: 1000, open: 0, openMax: 64 });
   expect(load.silent).toEqual([{ id: 7, message: 'no answer' }]);
   expect(load.samples).toHaveLength(15);
@@ -189,6 +189,7 @@ it('asks a thousand nodes once for all clients, a few at a time, and names the o
     hitRatio: 0.75,
     p50Ms: 0.75,
     memoryBytes: 4995,
+    nodes: [],
   });
 });
 
