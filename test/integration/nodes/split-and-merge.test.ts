@@ -59,6 +59,16 @@ function counting(
   };
 }
 
+/** Returns a function that runs each request after the previous one has finished. */
+function oneAtATime(): <T>(request: () => Promise<T>) => Promise<T> {
+  let previous: Promise<unknown> = Promise.resolve();
+  return (request) => {
+    const result = previous.then(request);
+    previous = result;
+    return result;
+  };
+}
+
 async function connectClients(nodes: readonly ServerNode[], errors: unknown[]): Promise<Round[]> {
   const onError = (error: unknown): void => void errors.push(error);
   const sdk = await connect({ endpoints: nodes.map(({ grpc }) => grpc) });
@@ -76,6 +86,9 @@ async function connectClients(nodes: readonly ServerNode[], errors: unknown[]): 
     ...[plain, producer, worker, ioCluster].map((client) => () => client.disconnect()),
   );
   const queues = keysOf('queue');
+  // After a MOVED, node-redis destroys its connection to any node that has no slots left, and fails the commands in flight there. No
+  // server can prevent that (docs/guides/redis-cluster.md#failovers-and-resharding), so only ioredis sends concurrent commands.
+  const inTurn = oneAtATime();
   return [
     counting(
       'sdk',
@@ -89,8 +102,8 @@ async function connectClients(nodes: readonly ServerNode[], errors: unknown[]): 
     ),
     counting(
       'node-redis-cluster',
-      (key) => nodeCluster.incr(key),
-      (key) => nodeCluster.get(key),
+      (key) => inTurn(() => nodeCluster.incr(key)),
+      (key) => inTurn(() => nodeCluster.get(key)),
     ),
     // A pipeline in which each read must see the write before it.
     async (round) => {
