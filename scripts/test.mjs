@@ -45,6 +45,8 @@ function run([program, ...words], environment = {}) {
 }
 
 const total = { passed: 0, failed: 0, skipped: 0 };
+/** Printed last, so that a truncated CI log still shows them. */
+const failures = [];
 
 async function runStep(name, command) {
   const startedMs = performance.now();
@@ -72,6 +74,7 @@ async function runTests(options, prefix = []) {
   if (code !== 0 && result.failed === 0) result.failed = 1;
   if (result.passed + result.failed + result.skipped === 0) result.failed = 1;
   for (const kind of Object.keys(total)) total[kind] += result[kind];
+  failures.push(...(result.failures ?? []));
 }
 
 const projects = (...names) => names.flatMap((name) => ['--project', name]);
@@ -94,6 +97,7 @@ async function runBackground() {
 
 await runStep('build', [process.execPath, path.join(root, 'scripts', 'build.mjs')]);
 await Promise.all([runForeground(), runBackground()]);
+for (const failure of failures) console.log(failure);
 if (total.skipped > 0) console.log(`${total.skipped} tests were skipped; each said above what it needs`);
 console.log(`${total.passed} passed, ${total.failed} failed`);
 process.exitCode = total.failed > 0 ? 1 : 0;

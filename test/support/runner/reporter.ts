@@ -1,7 +1,7 @@
 /**
  * Our own reporter: a line per file, every failure whole, and `N passed, N failed` as the last line. Skipped tests are
  * named with their reason, since a test that silently doesn't run proves nothing. With QUORATE_TEST_COUNTS set, the
- * figures go to that file and the last line is left to the caller (scripts/test.mjs).
+ * counts and failures go to that file, and the caller (scripts/test.mjs) prints them after all of its runs.
  */
 import { writeFileSync } from 'node:fs';
 import type { UserConsoleLog } from 'vitest';
@@ -17,6 +17,7 @@ interface Counts {
 
 export class SummaryReporter implements Reporter {
   private vitest: Vitest | null = null;
+  private readonly failures: string[] = [];
 
   onInit(vitest: Vitest): void {
     this.vitest = vitest;
@@ -41,35 +42,36 @@ export class SummaryReporter implements Reporter {
   }
 
   onTestRunEnd(modules: readonly TestModule[], unhandled: readonly SerializedError[]): void {
-    for (const module of modules) this.reportFailures(module);
-    for (const error of unhandled) this.printFailure('outside of any test', error);
+    for (const module of modules) this.collectFailures(module);
+    for (const error of unhandled) this.addFailure('outside of any test', error);
     const counts = count(modules);
     counts.failed += unhandled.length;
     const file = process.env['QUORATE_TEST_COUNTS'];
-    if (file === undefined) this.print(describeCounts(counts));
-    else writeFileSync(file, JSON.stringify(counts));
+    const failures = this.failures.splice(0);
+    if (file === undefined) this.print([...failures, describeCounts(counts)].join('\n'));
+    else writeFileSync(file, JSON.stringify({ ...counts, failures }));
   }
 
-  private reportFailures(module: TestModule): void {
-    for (const error of module.errors()) this.printFailure(module.relativeModuleId, error);
+  private collectFailures(module: TestModule): void {
+    for (const error of module.errors()) this.addFailure(module.relativeModuleId, error);
     for (const suite of module.children.allSuites()) {
       for (const error of suite.errors())
-        this.printFailure(`${module.relativeModuleId} > ${suite.fullName}`, error);
+        this.addFailure(`${module.relativeModuleId} > ${suite.fullName}`, error);
     }
     for (const test of module.children.allTests('failed')) {
       for (const error of errorsOf(test))
-        this.printFailure(`${module.relativeModuleId} > ${test.fullName}`, error);
+        this.addFailure(`${module.relativeModuleId} > ${test.fullName}`, error);
     }
   }
 
-  private printFailure(where: string, error: SerializedError): void {
+  private addFailure(where: string, error: SerializedError): void {
     // A time-out's stack doesn't bear its message, so the frames are taken alone.
     const frames = withSourcePositions(error.stack ?? '')
       .split('\n')
       .filter((line) => /^\s+at /.test(line));
     const diff = typeof error['diff'] === 'string' ? error['diff'].split('\n') : [];
     const lines = [`${error.name}: ${error.message}`, ...frames, ...diff];
-    this.print(`\nFAILED ${where}\n  ${lines.join('\n  ')}`);
+    this.failures.push(`\nFAILED ${where}\n  ${lines.join('\n  ')}`);
   }
 
   private print(line: string): void {
