@@ -18,7 +18,7 @@ const FOLDERS = [
 const files = FOLDERS.flatMap((folder) =>
   readdirSync(folder, { recursive: true, encoding: 'utf8' }).map((name) => `/${folder}/${name}`),
 )
-  .filter((name) => !/\/(node_modules|dist)\//.test(name))
+  .filter((name) => !/\/(node_modules|dist|site\/pages)\//.test(name))
   .concat(readdirSync('.').map((name) => `/${name}`));
 const pages = files.filter((name) => name.endsWith('.md') && name !== '/CHANGELOG.md');
 

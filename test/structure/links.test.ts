@@ -1,0 +1,65 @@
+/** Every reference to a page is a link, every link and anchor resolves, and the index leads to every page. */
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { describe, expect, it } from 'vitest';
+
+import { anchorsOf, linksOf, listPages, withoutCodeBlocks, withoutLinks } from '../../scripts/docs/pages.js';
+
+const pages = listPages('.');
+const read = (file: string): string => readFileSync(file, 'utf8');
+
+function checkTarget({ file, anchor }: { file: string; anchor: string }): string[] {
+  if (!existsSync(file)) return [`${file} doesn't exist`];
+  const isFound = anchor === '' || (file.endsWith('.md') && anchorsOf(read(file)).has(anchor));
+  return isFound ? [] : [`${file} has no heading for #${anchor}`];
+}
+
+function checkPage(page: string, markdown: string): string[] {
+  const links = linksOf(page, markdown);
+  const unlinked = withoutLinks(withoutCodeBlocks(markdown)).match(/[\w./-]+\.md\b/g) ?? [];
+  return [
+    ...links.flatMap(checkTarget),
+    ...links.filter(({ text }) => /\.md`?$/.test(text)).map(({ text }) => `${text} is not a title`),
+    ...unlinked.map((name) => `${name} is not a link`),
+  ];
+}
+
+describe('links', () => {
+  it.each(pages)('resolve in %s', (page) => expect(checkPage(page, read(page))).toEqual([]));
+
+  it('are reported if they are broken or missing', () => {
+    const markdown = [
+      '[fine](../README.md#quorate), [external](https://example.org/a.md), `a[b](c)`',
+      '[a](nowhere.md), [b](../README.md#nowhere), [README.md](../README.md), `guides/sdk.md`',
+      '```\n[in a code block](nowhere.md)\n```',
+    ].join('\n');
+    expect(checkPage('docs/page.md', markdown)).toEqual([
+      "docs/nowhere.md doesn't exist",
+      'README.md has no heading for #nowhere',
+      'README.md is not a title',
+      'guides/sdk.md is not a link',
+    ]);
+  });
+
+  it('lead from the two index pages to every page in docs/', () => {
+    const indexes = ['docs/README.md', 'docs/decisions/README.md'];
+    const listed = indexes.flatMap((index) => [
+      index,
+      ...linksOf(index, read(index)).map(({ file }) => file),
+    ]);
+    expect(pages.filter((page) => page.startsWith('docs/') && !listed.includes(page))).toEqual([]);
+  });
+});
+
+it('messages and comments name pages and sections that exist', () => {
+  const sources = ['src', 'console', 'chaos', 'proto', 'deploy', 'examples'].flatMap((directory) =>
+    readdirSync(directory, { recursive: true, encoding: 'utf8' })
+      .filter((name) => /\.(tsx?|mjs|proto|yml|json)$/.test(name))
+      .map((name) => `${directory}/${name}`),
+  );
+  const problems = sources.flatMap((source) =>
+    [...read(source).matchAll(/\b(docs\/[\w/-]+\.md)(?:#([\w-]+))?/g)]
+      .flatMap(([, file = '', anchor = '']) => checkTarget({ file, anchor }))
+      .map((problem) => `${source}: ${problem}`),
+  );
+  expect(problems).toEqual([]);
+});
