@@ -4,8 +4,8 @@ import { table } from './table.js';
 
 const HEAD = `# Commands
 
-The Redis commands that Quorate serves. [Redis compatibility](redis.md) lists what differs from Redis. This page is generated
-from the command registry by \`npm run docs\`.
+These are the Redis commands that Quorate supports. [Redis compatibility](redis-compatibility.md) lists the differences from
+Redis. \`npm run docs\` generates this page from the command registry.
 `;
 
 export function commandsPage(): string {
@@ -16,6 +16,9 @@ export function commandsPage(): string {
     rows.push([`\`${`${name} ${words}`.trim().toUpperCase()}\``, docs.summary ?? '']);
     groups.set(docs.group ?? '', rows);
   }
-  const sections = [...groups].map(([group, rows]) => `## ${group}\n\n${table(['command', 'summary'], rows)}`);
+  const sections = [...groups].map(([group, rows]) => {
+    const title = group.replace('-', ' ').replace(/^./, (letter) => letter.toUpperCase());
+    return `## ${title}\n\n${table(['Command', 'Summary'], rows)}`;
+  });
   return [HEAD, ...sections].join('\n');
 }

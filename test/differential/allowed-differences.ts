@@ -1,6 +1,6 @@
 /**
  * Which differences between the replies of Redis and Quorate are allowed. They stand in one place: the tables of
- * `docs/guides/redis.md`, "Compared with Redis". Every other reply has to be the same, byte for byte.
+ * `docs/reference/redis-compatibility.md`, "Differential testing". Every other reply has to be the same, byte for byte.
  */
 import { readFileSync } from 'node:fs';
 
@@ -27,22 +27,22 @@ export interface Exchange {
 
 /** What the table of differences may say in its second column: whether replies that are not equal are allowed. */
 const COMPARISONS = {
-  'but for the time that has passed': sameTime,
+  'allowing for elapsed time': sameTime,
   'in any order': (exchange: Exchange) => sameElements(exchange, 1),
   'as pairs in any order': (exchange: Exchange) => sameElements(exchange, 2),
   'by their length': sameLength,
   'by their length, until they differ': sameLength,
-  'in any order, if both scans end': sameScan,
-  'but for the sign of zero': ({ redis, quorate }: Exchange) =>
+  'in any order, if both scans finish': sameScan,
+  'ignoring the sign of zero': ({ redis, quorate }: Exchange) =>
     withoutNegativeZero(redis) === withoutNegativeZero(quorate),
-  'but for times and the size of the tree': sameStreamFacts,
-  'unless Redis looks at the key first': ({ redis, quorate }: Exchange) =>
+  'ignoring times and tree sizes': sameStreamFacts,
+  'unless Redis checks the key first': ({ redis, quorate }: Exchange) =>
     (NOTHING.test(redis) || redis.startsWith('-BUSYKEY ')) && isError(quorate),
   'unless only Redis aborts': ({ redis }: Exchange) => NOTHING.test(redis),
   'unless both fail in a script': ({ redis, quorate }: Exchange) =>
     isError(redis) && quorate.includes('with BLOCK option from scripts'),
   'errors only': bothSucceed,
-  'errors of any text': ({ redis, quorate }: Exchange) => isError(redis) && isError(quorate),
+  'ignoring the error text': ({ redis, quorate }: Exchange) => isError(redis) && isError(quorate),
   'until they differ': bothSucceed,
   'not at all': () => true,
 } as const;
@@ -95,19 +95,19 @@ export class AllowedDifferences {
   /** `shards`: how many Quorate has. */
   constructor(
     readonly shards: number,
-    page = readFileSync('docs/guides/redis.md', 'utf8'),
+    page = readFileSync('docs/reference/redis-compatibility.md', 'utf8'),
   ) {
-    const [, section = ''] = page.split('\n## Compared with Redis\n');
+    const [, section = ''] = page.split('\n## Differential testing\n');
     for (const [, names = '', rule = ''] of section.matchAll(/^\| (`.+?) \| (.+?) \|/gm)) {
       for (const [, words = ''] of names.matchAll(/`(.+?)`/g)) {
         const name = words.toLowerCase().replace(' ', '|');
         if (isKeyOf(COMPARISONS, rule)) this.comparisons.set(name, rule);
         else if (isKeyOf(REFUSALS, rule)) this.refusals.set(name, rule);
-        else throw new Error(`docs/guides/redis.md says of ${names}: "${rule}"`);
+        else throw new Error(`docs/reference/redis-compatibility.md says of ${names}: "${rule}"`);
       }
     }
     if (this.comparisons.size === 0)
-      throw new Error('docs/guides/redis.md has no table of allowed differences');
+      throw new Error('docs/reference/redis-compatibility.md has no table of allowed differences');
   }
 
   /** Whether the command may be sent at all: some would stop a server, or change what it answers to others. */

@@ -1,4 +1,4 @@
-/** The comparison with Redis allows what docs/guides/redis.md allows and no more, and nothing in it depends on luck. */
+/** The comparison with Redis allows what docs/reference/redis-compatibility.md allows and no more, and nothing in it depends on luck. */
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
 

@@ -1,6 +1,6 @@
 /**
  * Goal: every reply is Redis', byte for byte, in RESP2 and RESP3. Method: random commands to a Redis server and to Quorate;
- * docs/guides/redis.md lists the differences that are allowed. `npm run differential` plays more of them.
+ * docs/reference/redis-compatibility.md lists the differences that are allowed. `npm run differential` plays more of them.
  */
 import fc from 'fast-check';
 import { afterEach, expect, it } from 'vitest';
