@@ -257,7 +257,7 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
     const { port, redis } = await startRedis();
     await fill(redis, 3000);
     const [, block = ''] =
-      /## From Redis to Quorate without a stop[^]*?```\n([^]*?)```/.exec(
+      /## Migrate from Redis without downtime[^]*?```\n([^]*?)```/.exec(
         readFileSync('docs/guides/migration.md', 'utf8'),
       ) ?? [];
     const lines = block
