@@ -11,7 +11,7 @@ const PAGES = ['docs/internals/formats.md', 'docs/internals/formats-wire.md'].ma
 const GOLDEN = new URL('test/golden/', root);
 
 /** Headings that lay out no bytes. */
-const PROSE = new Set(['What recovery concludes', 'On the wire', 'Golden samples']);
+const PROSE = new Set(['Recovery outcomes', 'Golden samples']);
 
 const headings = PAGES.join('\n').match(/^##+ .*$/gm) ?? [];
 const formats = headings.map((line) => line.replace(/^#+ /, '')).filter((heading) => !PROSE.has(heading));

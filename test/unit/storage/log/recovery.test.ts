@@ -1,4 +1,4 @@
-/** The table "What recovery concludes" of docs/internals/formats.md: a test a row, named by it. */
+/** The table "Recovery outcomes" of docs/internals/formats.md: a test a row, named by it. */
 import { describe, expect, it } from 'vitest';
 import { crc32 } from '../../../../src/adapters/hashes.js';
 import {
