@@ -2,7 +2,7 @@
  * Composition root of the SDK, the package's entry `quorate/client`: the client with the real clock, timers and
  * gRPC. It imports nothing of the server, directly or indirectly (test/unit/client/import-graph.test.ts).
  */
-import { connectWith } from './client/index.js';
+import { connectWith, optionsOfUrl } from './client/index.js';
 import type { CacheClient, ConnectOptions } from './client/index.js';
 import { createSdkPorts } from './roots/sdk-ports.js';
 
@@ -10,6 +10,7 @@ export { QuorateError, type ErrorReason, type RetryClass } from './base/index.js
 export { BatchError } from './client/index.js';
 export type {
   AbortSource,
+  AcquireOptions,
   Applied,
   AsBytes,
   AsJson,
@@ -17,6 +18,7 @@ export type {
   CacheClient,
   CachedMethod,
   CallOptions,
+  CampaignOptions,
   ClaimOptions,
   ClaimedEntries,
   ClearOptions,
@@ -31,10 +33,12 @@ export type {
   Consistency,
   CreateGroupOptions,
   Duration,
+  Election,
+  ElectionOptions,
   ElementScanOptions,
   Entry,
   ExpiryOptions,
-  StalenessOptions,
+  FormOptions,
   GetOptions,
   Hash,
   IdempotentContext,
@@ -45,6 +49,7 @@ export type {
   Key,
   KeyClient,
   KeyEvent,
+  Leader,
   LifetimeOptions,
   List,
   ListEnd,
@@ -59,7 +64,9 @@ export type {
   Namespace,
   NamespaceKey,
   NamespaceOptions,
+  NamespaceScanOptions,
   NamespaceStats,
+  NamespaceWatchOptions,
   RankOptions,
   RateLimitOptions,
   RateLimitResult,
@@ -71,10 +78,13 @@ export type {
   ScoreOptions,
   ScoreRangeOptions,
   ScoredMember,
+  Semaphore,
+  SemaphoreOptions,
   SetOptions,
   ShardEvent,
   Size,
   SortedSet,
+  StalenessOptions,
   StandardSchema,
   Stream,
   StreamAddOptions,
@@ -84,9 +94,11 @@ export type {
   TryLockOptions,
   UnorderedSet,
   UpdateOptions,
+  Updater,
   Value,
   ValueForm,
-  ValueWithMeta,
+  WarmOptions,
+  WarmResult,
   Watch,
   WatchEvent,
   WatchOptions,
@@ -98,10 +110,17 @@ export type {
 } from './client/index.js';
 
 /**
- * Connects to a cluster. Rejects with a `QuorateError`: INVALID_ARGUMENT for wrong options, UNAUTHENTICATED for a login that is
- * refused, UNAVAILABLE, naming
- * the endpoints, when none of them has answered by the deadline (default 5 s).
+ * Connects to a cluster, and resolves once the client has the shard map.
+ *
+ * A URL has the form `quorate://[USER:PASSWORD@]HOST[:PORT][,HOST[:PORT]...][?PARAMETERS]`. Use `quorates://` for TLS. The default
+ * port is 7600, and the parameters are `name`, `token`, `deadline`, `ca`, `cert` and `key`. Options override the URL.
+ *
+ * Rejects with a `QuorateError`: INVALID_ARGUMENT for an invalid URL or option, UNAUTHENTICATED if the login is rejected, or
+ * UNAVAILABLE if no endpoint responds by the deadline (default 5 s).
  */
-export async function connect(options: ConnectOptions): Promise<CacheClient> {
+export function connect(url: string, options?: Omit<ConnectOptions, 'endpoints'>): Promise<CacheClient>;
+export function connect(options: ConnectOptions): Promise<CacheClient>;
+export async function connect(target: string | ConnectOptions, overrides?: Omit<ConnectOptions, 'endpoints'>): Promise<CacheClient> {
+  const options = typeof target === 'string' ? optionsOfUrl(target, overrides) : target;
   return connectWith(await createSdkPorts(options), options);
 }

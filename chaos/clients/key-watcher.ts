@@ -91,7 +91,7 @@ export class KeyWatcher {
         });
       clearTimeout(timer);
       if (this.isEnding) return;
-      this.watch = this.floor.sdk.watch({ prefix: PREFIX, from: watch.position });
+      this.watch = this.floor.sdk.watch({ prefix: PREFIX, values: false, from: watch.position });
     }
   }
 
@@ -112,7 +112,7 @@ export class KeyWatcher {
 
 /** Resolves once it has begun in all shards. */
 export async function beginWatch(sdk: Floor['sdk']): Promise<Watch> {
-  const watch = sdk.watch({ prefix: PREFIX });
+  const watch = sdk.watch({ prefix: PREFIX, values: false });
   await untilReady(watch);
   return watch;
 }

@@ -20,13 +20,14 @@ export async function askSdk(sdk: CacheClient, asked: Asked, options: CallOption
 async function call(sdk: CacheClient, asked: Asked, options: CallOptions): Promise<Omit<Answer, 'status'>> {
   const { op, key } = asked;
   const value = asked.text ?? String(asked.value);
-  const write = asked.ttlMs === undefined ? options : { ...options, ttl: asked.ttlMs };
+  // Redis clients read and increment the same keys, so digits must be stored as plain text.
+  const write = { ...options, as: 'string', ...(asked.ttlMs !== undefined && { ttl: asked.ttlMs }) } as const;
   switch (op) {
     case 'get': {
       const { consistency = 'linearizable', maxStalenessMs } = asked;
       const bound = maxStalenessMs === undefined ? {} : { maxStaleness: maxStalenessMs };
-      const found = await sdk.getWithMeta(key, { ...options, consistency, ...bound, as: 'string' });
-      if (found === null) return { output: null, version: 0 };
+      const found = await sdk.getEntry(key, { ...options, consistency, ...bound, as: 'string' });
+      if (found === undefined) return { output: null, version: 0 };
       return { output: toldValue(found.value), version: found.version };
     }
     case 'put':

@@ -15,7 +15,7 @@ const KEY_PLACES: Readonly<Record<string, readonly number[]>> = {
   MULTI: [],
   EXEC: [],
 };
-const KEY_METHODS = ['getWithMeta', 'set', 'setIfAbsent', 'compareAndSet', 'delete', 'increment'] as const;
+const KEY_METHODS = ['getEntry', 'set', 'setIfAbsent', 'compareAndSet', 'delete', 'increment'] as const;
 
 export class OwnKeys {
   /** `prefix` has no braces. */

@@ -7,6 +7,8 @@ import type { User } from './user-table.js';
 export interface Client {
   readonly protocol: 'resp' | 'grpc' | 'http';
   readonly address: string;
+  /** The name that a gRPC client chose for itself, if any. */
+  readonly name?: string | undefined;
   /** The subject of its verified certificate; empty without one. */
   readonly subject: string;
   /** When it logged in. Redis clients don't say, since their connections know. */

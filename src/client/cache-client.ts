@@ -1,4 +1,5 @@
 /** The public API of `quorate/client`, the class that implements it, and `connectWith`, which builds a client. */
+/// <reference lib="esnext.disposable" preserve="true" />
 import { QuorateError } from '../base/index.js';
 import { CallRunner } from './calls/call-runner.js';
 import { KeyedQueue } from './calls/multi-step.js';
@@ -19,6 +20,7 @@ import { ListMethods, type List } from './collections/list.js';
 import { SortedSetMethods, type SortedSet } from './collections/sorted-set.js';
 import { StreamMethods, type Stream } from './collections/stream.js';
 import { UnorderedSetMethods, type UnorderedSet } from './collections/unordered-set.js';
+import { createElection, type Election, type ElectionOptions } from './coordination/election.js';
 import { idempotent, type IdempotentContext, type IdempotentOptions } from './coordination/idempotent.js';
 import {
   lock,
@@ -29,12 +31,13 @@ import {
   type TryLockOptions,
 } from './coordination/lock.js';
 import { rateLimit, type RateLimitOptions, type RateLimitResult } from './coordination/rate-limit.js';
-import { transaction, update, type Transaction, type UpdateOptions } from './coordination/transaction.js';
+import { createSemaphore, type Semaphore, type SemaphoreOptions } from './coordination/semaphore.js';
+import { transaction, update, type Transaction, type UpdateOptions, type Updater } from './coordination/transaction.js';
 import { RequestDispatcher } from './dispatch/request-dispatcher.js';
 import type { Key, Value } from './keys-and-values.js';
 import { clear, deletePrefix, scan, type ClearOptions, type ScanOptions } from './keys/all-shards.js';
 import { CommandCalls, type CommandArgument, type CommandOptions, type Reply } from './keys/command-calls.js';
-import type { AsJson, AsString, KeyClient, Written } from './keys/key-client.js';
+import type { AsBytes, AsJson, AsString, FormOptions, KeyClient, Written } from './keys/key-client.js';
 import { KeyOperations } from './keys/key-operations.js';
 import { Namespaces } from './namespaces/cached-namespace.js';
 import type {
@@ -43,6 +46,8 @@ import type {
   Namespace,
   NamespaceKey,
   NamespaceOptions,
+  WarmOptions,
+  WarmResult,
 } from './namespaces/namespace.js';
 import type { InvalidateOptions } from './namespaces/tags.js';
 import { Wrappers, type WrapOptions, type WrappedMethods } from './namespaces/wrap.js';
@@ -92,6 +97,8 @@ export interface CacheClient extends KeyClient {
   namespace<T = unknown>(name: string, options?: NamespaceOptions<T>): Namespace<T>;
   /** As that of a namespace with the default options, for a key without a prefix. Read such a key only with this method. */
   getOrLoad<T>(key: NamespaceKey, loader: Loader<T>, options?: LoadOptions): Promise<T>;
+  /** Loads the missing keys of a list, `concurrency` (default 8) at a time. See `Namespace.warm`. */
+  warm<T>(keys: Iterable<NamespaceKey> | AsyncIterable<NamespaceKey>, loader: Loader<T, T | undefined>, options?: WarmOptions): Promise<WarmResult>;
   /**
    * The same object with a cache in front of the methods that are named. Throws INVALID_ARGUMENT. A writing method rejects with
    * OUTCOME_UNKNOWN if it has run and its invalidation failed.
@@ -104,10 +111,9 @@ export interface CacheClient extends KeyClient {
   invalidateTag(tag: string, options?: InvalidateOptions): Promise<void>;
 
   /** The changes of keys, from all shards. Those of one key come in their order. Throws INVALID_ARGUMENT. */
-  watch(options?: WatchOptions & { readonly as?: never }): Watch;
-  watch(options: WatchOptions & { readonly as: 'bytes' }): Watch<Uint8Array>;
-  watch(options: WatchOptions & { readonly as: 'string' }): Watch<string>;
-  watch<T = unknown>(options: WatchOptions & { readonly as: 'json' }): Watch<T>;
+  watch(options: WatchOptions & AsString): Watch<string>;
+  watch(options: WatchOptions & AsBytes): Watch<Uint8Array>;
+  watch<T = unknown>(options?: WatchOptions): Watch<T>;
   /** The keys in ascending order. Each that exists during the whole scan comes once. `deadline` is that of each page. */
   scan(options?: ScanOptions & { readonly as?: 'string' }): AsyncIterable<string>;
   scan(options: ScanOptions & { readonly as: 'bytes' }): AsyncIterable<Uint8Array>;
@@ -122,9 +128,13 @@ export interface CacheClient extends KeyClient {
   /** Waits for the lock, and renews it until it is released. Rejects with DEADLINE_EXCEEDED after `wait`. */
   lock(key: Key, options?: LockOptions): Promise<Lock>;
   /** The lock, or null if another caller holds it. */
-  tryLock(key: Key, options?: TryLockOptions): Promise<Lock | null>;
+  tryLock(key: Key, options?: TryLockOptions): Promise<Lock | undefined>;
   /** Runs `work` under the lock, and releases it. Rejects with OUTCOME_UNKNOWN if `work` has run and the lock may have been lost. */
   withLock<T>(key: Key, work: (lock: Lock) => Awaitable<T>, options?: LockOptions): Promise<T>;
+  /** Returns a handle to a semaphore that all processes share. It sends no request. Throws INVALID_ARGUMENT. */
+  semaphore(name: string, options: SemaphoreOptions): Semaphore;
+  /** Returns a handle to the leader election under this key. It sends no request. Throws INVALID_ARGUMENT. */
+  election(key: Key, options?: ElectionOptions): Election;
   /** Counts a request against a limit that all processes share. */
   rateLimit(key: Key, options: RateLimitOptions): Promise<RateLimitResult>;
   /**
@@ -142,9 +152,9 @@ export interface CacheClient extends KeyClient {
    */
   update<T = unknown>(
     key: Key,
-    change: (value: T | null) => Awaitable<T | null | undefined>,
+    change: Updater<T>,
     options?: UpdateOptions,
-  ): Promise<T | null>;
+  ): Promise<T | undefined>;
   /**
    * Applies the writes of `work` in one step, if no key that it read has changed; else runs it again, until the deadline. The keys
    * may be in any shards. If they are in several and the answer is lost, it rejects with OUTCOME_UNKNOWN instead of retrying.
@@ -163,6 +173,8 @@ export interface CacheClient extends KeyClient {
    * OUTCOME_UNKNOWN.
    */
   close(): Promise<void>;
+  /** Closes the client at the end of an `await using` block. */
+  [Symbol.asyncDispose](): Promise<void>;
 }
 
 export class ConnectedClient extends KeyOperations implements CacheClient {
@@ -172,8 +184,8 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
   private readonly updates = new KeyedQueue();
   private readonly onCommand: WriteListener = (keys, isDone) => this.namespaces.onCommand(keys, isDone);
 
-  constructor(private readonly deps: ClientDeps) {
-    super(deps.runner);
+  constructor(deps: ClientDeps) {
+    super(deps);
     this.namespaces = new Namespaces(deps);
     this.wrappers = new Wrappers(this.namespaces);
     this.commands = new CommandCalls(deps, this.onCommand);
@@ -184,7 +196,7 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
     return (client as ConnectedClient).deps;
   }
 
-  override set(key: Key, value: Value, options?: WriteOptions): Promise<Written> {
+  override set(key: Key, value: Value, options?: WriteOptions & FormOptions): Promise<Written> {
     this.onWrite(key);
     return super.set(key, value, options);
   }
@@ -235,6 +247,10 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
     return (this.namespaces.withoutPrefix as Namespace<T>).getOrLoad(key, loader, options);
   }
 
+  warm<T>(keys: Iterable<NamespaceKey> | AsyncIterable<NamespaceKey>, loader: Loader<T, T | undefined>, options?: WarmOptions): Promise<WarmResult> {
+    return (this.namespaces.withoutPrefix as Namespace<T>).warm(keys, loader, options);
+  }
+
   wrap<Store extends object>(store: Store, methods: WrappedMethods<Store>, options?: WrapOptions): Store {
     return this.wrappers.wrap(store, methods, options);
   }
@@ -263,12 +279,20 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
     return lock(this.deps, key, options);
   }
 
-  tryLock(key: Key, options?: TryLockOptions): Promise<Lock | null> {
+  tryLock(key: Key, options?: TryLockOptions): Promise<Lock | undefined> {
     return tryLock(this.deps, key, options);
   }
 
   withLock<T>(key: Key, work: (lock: Lock) => Awaitable<T>, options?: LockOptions): Promise<T> {
     return withLock(this.deps, key, work, options);
+  }
+
+  semaphore(name: string, options: SemaphoreOptions): Semaphore {
+    return createSemaphore(this.deps, name, options);
+  }
+
+  election(key: Key, options?: ElectionOptions): Election {
+    return createElection(this.deps, key, options);
   }
 
   rateLimit(key: Key, options: RateLimitOptions): Promise<RateLimitResult> {
@@ -285,9 +309,9 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
 
   update<T>(
     key: Key,
-    change: (value: T | null) => Awaitable<T | null | undefined>,
+    change: Updater<T>,
     options?: UpdateOptions,
-  ): Promise<T | null> {
+  ): Promise<T | undefined> {
     return update(this.deps, this.updates, key, change, options);
   }
 
@@ -312,6 +336,10 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
     dispatcher.close();
     // Calls without an answer are rejected in the next turn, and before this.
     return new Promise((closed) => timers.soon(closed));
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
   }
 }
 

@@ -1,7 +1,7 @@
 /** Options of `connect` and of single calls: their types, checks and defaults. */
 import { ANY_STALENESS_MS, decodeUtf8, isBytes, QuorateError } from '../base/index.js';
 import type { LoginOptions } from '../ports/index.js';
-import { Consistency as ConsistencyNumber } from '../codec/cache/index.js';
+import { Consistency as ConsistencyNumber, isClientName } from '../codec/cache/index.js';
 import type { AbortSource } from './calls/waits.js';
 import type { ClientLogger } from './client-events.js';
 import {
@@ -18,6 +18,8 @@ import { PENDING_COUNT_LIMIT } from './dispatch/operation-table.js';
 export interface ConnectOptions extends LoginOptions {
   /** gRPC addresses of nodes, `HOST:PORT`; some of the cluster's are enough, the others are learned. */
   readonly endpoints: readonly string[];
+  /** Identifies this client in the console's client list and in the slow log. 1 to 128 printable ASCII characters, no spaces. */
+  readonly name?: string;
   /** Time for `connect`, and for each call that does not say its own. Default 5 s, at most a day. */
   readonly deadline?: Duration;
   /** Calls without an answer; past it calls are refused with OVERLOADED. Default 100,000, at most 131,072. */
@@ -68,6 +70,8 @@ export interface CallOptions {
   readonly signal?: AbortSource;
 }
 
+export const CALL_OPTIONS = ['deadline', 'signal'];
+
 export interface ManyOptions extends CallOptions {
   /** Called after every thousand items, and after the last. `done` includes those that `failed`. */
   readonly onProgress?: (progress: {
@@ -117,6 +121,7 @@ const PENDING_COUNT_DEFAULT = 100_000;
 const PENDING_BYTES_DEFAULT = 64 * 1024 * 1024;
 const CONNECT_OPTIONS = [
   'endpoints',
+  'name',
   'deadline',
   'pendingCountMax',
   'pendingBytesMax',
@@ -130,7 +135,7 @@ const CONNECT_OPTIONS = [
   'password',
   'token',
 ];
-const ENDPOINT = /^(\[[0-9A-Fa-f:.]+\]|[^:\s/[\]]+):([0-9]{1,5})$/;
+const ENDPOINT = /^(\[[0-9A-Fa-f:.]+\]|[^:@\s/[\]]+):([0-9]{1,5})$/;
 
 /** Throws INVALID_ARGUMENT. */
 export function readConnectOptions(options: ConnectOptions): ClientSettings {
@@ -140,6 +145,12 @@ export function readConnectOptions(options: ConnectOptions): ClientSettings {
   readFlag('tracing', options.tracing, false);
   if (logger !== undefined)
     for (const level of ['info', 'warn'] as const) checkFunction(`logger.${level}`, logger?.[level]);
+  readClientName(options.name);
+  // Checked first, because the errors below quote the value, and a URL may contain a password.
+  if ([endpoints].flat().some((endpoint) => typeof endpoint === 'string' && /@|:\/\//.test(endpoint))) {
+    const message = 'endpoints: expected HOST:PORT addresses; pass a URL as the first argument of connect()';
+    throw new QuorateError('INVALID_ARGUMENT', message, { argument: 'endpoints' });
+  }
   if (!Array.isArray(endpoints)) {
     throw invalidArgument('endpoints', endpoints, "an array of addresses such as ['127.0.0.1:7600']");
   }
@@ -147,8 +158,7 @@ export function readConnectOptions(options: ConnectOptions): ClientSettings {
     throw invalidArgument('endpoints', endpoints, "at least one address, such as '127.0.0.1:7600'");
   }
   for (const endpoint of endpoints as readonly unknown[]) {
-    const port = typeof endpoint === 'string' ? Number(ENDPOINT.exec(endpoint)?.[2] ?? 0) : 0;
-    if (port < 1 || port > 65_535) throw invalidArgument('endpoints', endpoint, 'HOST:PORT for each');
+    if (!isEndpoint(endpoint)) throw invalidArgument('endpoints', endpoint, 'HOST:PORT for each');
   }
   return {
     endpoints: [...new Set(endpoints as readonly string[])],
@@ -166,6 +176,18 @@ export function readConnectOptions(options: ConnectOptions): ClientSettings {
     hasBreakers: readFlag('breaker', options.breaker, true),
     logger: logger ?? null,
   };
+}
+
+export function isEndpoint(given: unknown): boolean {
+  const port = typeof given === 'string' ? Number(ENDPOINT.exec(given)?.[2] ?? 0) : 0;
+  return port >= 1 && port <= 65_535;
+}
+
+/** Returns an empty string if no name is given. Throws INVALID_ARGUMENT. */
+export function readClientName(given: unknown): string {
+  if (given === undefined) return '';
+  if (typeof given === 'string' && isClientName(given)) return given;
+  throw invalidArgument('name', given, '1 to 128 printable ASCII characters without spaces');
 }
 
 /** Throws INVALID_ARGUMENT, without the value: errors get into logs. */

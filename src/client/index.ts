@@ -10,7 +10,8 @@ export {
 export { hashTagOf } from './keys-and-values.js';
 export { BatchError } from './calls/batch-call.js';
 export type { ClientPorts } from './client-deps.js';
-export { readLoginOptions, readTlsOptions } from './client-options.js';
+export { optionsOfUrl } from './connection-url.js';
+export { readClientName, readLoginOptions, readTlsOptions } from './client-options.js';
 export { connectWith } from './cache-client.js';
 export type { ClientOperation, OperationAnswer } from './connections/operation.js';
 export {
@@ -64,10 +65,12 @@ export type {
   StreamRangeOptions,
 } from './collections/stream.js';
 export type { UnorderedSet } from './collections/unordered-set.js';
+export type { CampaignOptions, Election, ElectionOptions, Leader } from './coordination/election.js';
+export type { AcquireOptions, Semaphore, SemaphoreOptions } from './coordination/semaphore.js';
 export type { IdempotentContext, IdempotentOptions } from './coordination/idempotent.js';
 export type { Lock, LockOptions, TryLockOptions } from './coordination/lock.js';
 export type { RateLimitOptions, RateLimitResult } from './coordination/rate-limit.js';
-export type { Transaction, UpdateOptions } from './coordination/transaction.js';
+export type { Transaction, UpdateOptions, Updater } from './coordination/transaction.js';
 export type { Duration } from './arguments.js';
 export type { ClearOptions, ScanOptions } from './keys/all-shards.js';
 export type { CommandArgument, CommandOptions, Reply } from './keys/command-calls.js';

@@ -7,10 +7,9 @@ import { MalformedMessage } from '../base/protobuf/index.js';
 import { ConnectedClient, type CacheClient } from './cache-client.js';
 import type { ClientDeps } from './client-deps.js';
 import { isWrongType } from './connections/operation.js';
-import { keyInfoCall } from './keys/operations.js';
-import type { ValueWithMeta } from './keys/key-client.js';
+import { keyInfoCall, type ValueWithMeta } from './keys/operations.js';
 import type { Key } from './keys-and-values.js';
-import { decodeEntry, EntryKind, type StoredEntry } from './namespaces/value-coder.js';
+import { decodeEntry, EntryKind, type StoredEntry } from './values/value-coder.js';
 import { checkTag, markerKey, type TagState } from './namespaces/tags.js';
 import type { WatchEvent } from './watch/key-watch.js';
 
@@ -100,8 +99,10 @@ export async function inspectKey(
 async function readStored(cache: CacheClient, key: Key): Promise<StoredKey | null> {
   for (let reads = 1; ; reads++) {
     try {
-      const found = await cache.getWithMeta(key);
-      return found && { ...found, type: 'string', bytes: found.value.length, elements: null };
+      const found = await cache.getEntry(key, { as: 'raw' });
+      if (found === undefined) return null;
+      const { value, version, ttlMs } = found;
+      return { value, version, ttlMs, type: 'string', bytes: value.length, elements: null };
     } catch (error) {
       if (!isWrongType(error) || reads === READS_MAX) throw error;
     }
@@ -137,7 +138,7 @@ interface History {
 }
 
 async function readHistory(cache: CacheClient, key: Key): Promise<History> {
-  const watch = cache.watch({ key, from: 'oldest' });
+  const watch = cache.watch({ key, from: 'oldest', values: false });
   let history: History = {
     removal: { cause: 'no_trace', version: null, hasExisted: false },
     writtenAt: null,
@@ -162,7 +163,7 @@ async function readHistory(cache: CacheClient, key: Key): Promise<History> {
   return history;
 }
 
-function historyAfter(history: History, { type, version }: WatchEvent): History {
+function historyAfter(history: History, { type, version }: WatchEvent<unknown>): History {
   const { removal, writtenAt } = history;
   if (type === 'set' || type === 'touched') return { removal, writtenAt: version };
   const hasExisted = writtenAt !== null || (type !== 'cleared' && type !== 'resync');

@@ -3,6 +3,7 @@
  * formats that all clients must agree on: hash tags for slots, and the value of a held lock.
  */
 import {
+  concatBytes,
   copyBytes,
   encodeUtf8,
   equalBytes,
@@ -20,10 +21,10 @@ import { invalidArgument } from './arguments.js';
 export type Key = string | Uint8Array;
 
 /**
- * Bytes are stored as they are, strings as UTF-8, and plain objects, arrays, numbers, booleans and null as JSON.
- * Bytes must not be changed before the call's promise is settled.
+ * A string, number, bigint, boolean, null, `Uint8Array`, `Date`, `Map` or `Set`, or an array or plain object that contains them.
+ * Instances of other classes are rejected with INVALID_ARGUMENT.
  */
-export type Value = Uint8Array | string | number | boolean | object | null;
+export type Value = Uint8Array | string | number | bigint | boolean | object | null;
 
 export const KEY_BYTES_MAX = 65_535;
 /** V8 keeps arrays of up to this many bytes on its heap, where they cost little. */
@@ -55,13 +56,8 @@ export function checkKey(key: unknown, name: string): Key {
 
 /** Throws INVALID_ARGUMENT. */
 export function encodeValue(value: unknown, name = 'value'): Uint8Array {
-  const snapshot = snapshotOf(value, name);
-  return typeof snapshot === 'string' ? encodeText(snapshot) : snapshot;
-}
-
-/** The value in a form that can be encoded later: an object may be changed meanwhile. Throws INVALID_ARGUMENT. */
-export function snapshotOf(value: unknown, name: string): string | Uint8Array {
-  return typeof value === 'string' || isBytes(value) ? value : jsonOf(value, name);
+  if (isBytes(value)) return value;
+  return encodeText(typeof value === 'string' ? value : jsonOf(value, name));
 }
 
 /** Strings, too, become JSON. Throws INVALID_ARGUMENT. */
@@ -152,16 +148,29 @@ export function hashTagOf(slot: Slot): string {
   return `{${tagNumbers[slot]}}`;
 }
 
-/** A held lock's value is this prefix and random digits that identify its owner. */
+/** A held lock's value starts with this prefix and random digits that identify the owner. An election adds ` TOKEN NAME`. */
 const OWNER_PREFIX = 'held by ';
 const PREFIX_BYTES = encodeUtf8(OWNER_PREFIX);
 const RANDOM_BYTES = 16;
+const OWNER_BYTES = PREFIX_BYTES.length + 2 * RANDOM_BYTES;
 
 export function drawLockValue(entropy: Entropy): Uint8Array {
   return encodeUtf8(OWNER_PREFIX + toHex(entropy.bytes(RANDOM_BYTES)));
 }
 
+export function withHolder(owner: Uint8Array, token: number, name: string): Uint8Array {
+  return concatBytes([owner, encodeUtf8(` ${token} ${name}`)]);
+}
+
+/** The reverse of `withHolder`. Returns null for any other value. */
+export function holderOf(value: Uint8Array): { token: number; name: string } | null {
+  if (!equalBytes(value.subarray(0, PREFIX_BYTES.length), PREFIX_BYTES)) return null;
+  const text = decodeString(value, PREFIX_BYTES.length, value.length);
+  const [, token, name] = /^[0-9a-f]{32} ([0-9]+) (.+)$/s.exec(text) ?? [];
+  return name === undefined ? null : { token: Number(token), name };
+}
+
 export function isLockValue(value: Uint8Array): boolean {
-  const { length } = PREFIX_BYTES;
-  return value.length === length + 2 * RANDOM_BYTES && equalBytes(value.subarray(0, length), PREFIX_BYTES);
+  if (value.length !== OWNER_BYTES) return holderOf(value) !== null;
+  return equalBytes(value.subarray(0, PREFIX_BYTES.length), PREFIX_BYTES);
 }

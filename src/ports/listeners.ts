@@ -55,6 +55,8 @@ export interface StreamListeners {
 /** The connection of a gRPC or HTTP client: the same object for all its calls. */
 export interface Caller {
   readonly address: string;
+  /** The first valid name that a gRPC client sent on this connection. It is only a label, and isn't authenticated. */
+  name?: string;
   /** The subject of the client's verified certificate, such as `CN=alice`; empty without one. */
   readonly subject: string;
   /** Calls the listener once the connection is closed. */

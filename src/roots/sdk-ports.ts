@@ -9,7 +9,7 @@ import {
   systemTimers,
   valueFormats,
 } from '../adapters/sdk/index.js';
-import { readLoginOptions, readTlsOptions } from '../client/index.js';
+import { readClientName, readLoginOptions, readTlsOptions } from '../client/index.js';
 import type { ClientPorts, ConnectOptions } from '../client/index.js';
 
 /** Rejects with INVALID_ARGUMENT. */
@@ -24,6 +24,7 @@ export async function createSdkPorts(options: ConnectOptions): Promise<ClientPor
     transport: createGrpcClientTransport(
       tls && createClientCredentials(tls),
       authorizationOf(readLoginOptions(options)),
+      readClientName(options?.name),
     ),
   };
 }

@@ -1,17 +1,19 @@
 /** What the gRPC clients share: the `authorization` header, and explanations of connection failures. */
 import { InterceptingCall, type ClientOptions, type Interceptor } from '@grpc/grpc-js';
+import { CLIENT_NAME_HEADER } from '../../codec/cache/index.js';
 import type { LoginOptions } from '../../ports/index.js';
 
 /** `authorization`: empty for a client that doesn't log in. */
-export function withAuthorization(options: ClientOptions, authorization: string): ClientOptions {
+export function withAuthorization(options: ClientOptions, authorization: string, clientName = ''): ClientOptions {
   const addHeader: Interceptor = (callOptions, nextCall) =>
     new InterceptingCall(nextCall(callOptions), {
       start(metadata, listener, next) {
-        metadata.set('authorization', authorization);
+        if (authorization !== '') metadata.set('authorization', authorization);
+        if (clientName !== '') metadata.set(CLIENT_NAME_HEADER, clientName);
         next(metadata, listener);
       },
     });
-  return authorization === '' ? options : { ...options, interceptors: [addHeader] };
+  return authorization === '' && clientName === '' ? options : { ...options, interceptors: [addHeader] };
 }
 
 /** The value of the header `authorization`; empty without a password and a token. */

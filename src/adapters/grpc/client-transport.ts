@@ -56,6 +56,7 @@ const NO_BYTES = new Uint8Array(0);
 export function createGrpcClientTransport(
   tls: ClientCredentials | null = null,
   authorization = '',
+  clientName = '',
 ): ClientTransport {
   setLogVerbosity(logVerbosity.NONE); // it would write to standard error; callers get all failures
   const channels = new Map<string, Client>();
@@ -68,7 +69,7 @@ export function createGrpcClientTransport(
       channel = new Client(
         address,
         tls?.credentials ?? credentials.createInsecure(),
-        withAuthorization(CHANNEL_OPTIONS, authorization),
+        withAuthorization(CHANNEL_OPTIONS, authorization, clientName),
       );
       channels.set(address, channel);
     }

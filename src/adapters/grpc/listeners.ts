@@ -15,6 +15,7 @@ import {
   withCorrelationId,
   type MetricsRegistry,
 } from '../../base/index.js';
+import { CLIENT_NAME_HEADER, isClientName } from '../../codec/cache/index.js';
 import { MalformedMessage } from '../../base/protobuf/index.js';
 import type {
   Caller,
@@ -83,11 +84,15 @@ export interface GrpcServerOptions {
 export function createGrpcServer({ limits, metrics, admit, input, protect }: GrpcServerOptions): RpcServer {
   return {
     listen(address, handlers, done) {
-      const logIn: LogIn = (call, then) =>
-        handlers.logIn(call.connection.caller, call.header('authorization'), (given) => {
+      const logIn: LogIn = (call, then) => {
+        const { caller } = call.connection;
+        const name = call.header(CLIENT_NAME_HEADER);
+        if (isClientName(name)) caller.name ??= name;
+        handlers.logIn(caller, call.header('authorization'), (given) => {
           if (given.refusal === null) call.onLogin();
           then(given);
         });
+      };
       const health = createHealthService(handlers);
       const methods = [
         ...cacheMethods(logIn),

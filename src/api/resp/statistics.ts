@@ -70,7 +70,7 @@ export class ServerStatistics {
   onSlowOperation(name: string, key: Uint8Array | null, durationMs: number, login: Login): void {
     if (!this.slowLog.onSlow(durationMs, this.clock.monoMs())) return;
     const { protocol, address } = login.client;
-    const from = { protocol, user: login.principal.name, address, clientName: `(${protocol})` };
+    const from = { protocol, user: login.principal.name, address, clientName: login.client.name ?? `(${protocol})` };
     this.listSlowCommand(name, key === null ? null : [name, shortArgument(key)], durationMs, from);
   }
 

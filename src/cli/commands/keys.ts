@@ -166,11 +166,13 @@ async function writeKey(
   value: Uint8Array | string,
   { ttl, keepTtl, ifAbsent, ifPresent, ifVersion }: SetOptions,
 ): Promise<Applied> {
-  const expiry = ttl !== undefined ? { ttl } : keepTtl === true ? { keepTtl } : {};
-  if (ifVersion !== undefined) return cache.compareAndSet(key, ifVersion, value, expiry);
-  if (ifAbsent === true) return cache.setIfAbsent(key, value, expiry);
-  if (ifPresent === true) return cache.setIfPresent(key, value, expiry);
-  return { applied: true, ...(await cache.set(key, value, expiry)) };
+  // Store exactly what the user passed, as a Redis client would.
+  const as = typeof value === 'string' ? 'string' : 'raw';
+  const options = { as, ...(ttl !== undefined ? { ttl } : keepTtl === true ? { keepTtl } : {}) } as const;
+  if (ifVersion !== undefined) return cache.compareAndSet(key, ifVersion, value, options);
+  if (ifAbsent === true) return cache.setIfAbsent(key, value, options);
+  if (ifPresent === true) return cache.setIfPresent(key, value, options);
+  return { applied: true, ...(await cache.set(key, value, options)) };
 }
 
 async function readInput(run: CommandRun): Promise<Uint8Array> {
@@ -355,7 +357,7 @@ function watchKeys(run: CommandRun, keys: string[], options: WatchOptions): Prom
 
 function openWatch(cache: CacheClient, key: string[], { prefix, from, values }: WatchOptions): Watch<Value> {
   const options = { from, ...(key.length > 0 && { key }), ...(prefix !== undefined && { prefix }) };
-  return values === true ? cache.watch({ ...options, as: 'bytes' }) : cache.watch(options);
+  return values === true ? cache.watch({ ...options, as: 'raw' }) : cache.watch({ ...options, values: false });
 }
 
 async function printChanges(

@@ -25,7 +25,7 @@ import type { Call } from './call.js';
 const WINDOW_ITEMS = 16_384;
 const SHARD_WINDOW_ITEMS_MIN = 16;
 /** `onProgress` is called after every so many items, and after the last. */
-const PROGRESS_ITEMS = 1000;
+export const PROGRESS_ITEMS = 1000;
 const NO_ITEM = -1;
 
 /** The items of a call. Their arguments are checked: if `callOf` works for one of them, it does for all. */
@@ -295,7 +295,7 @@ interface FailuresOfReason {
 }
 
 /** The values if all items succeeded; throws `BatchError` otherwise. `keyOf`: the key of an item. */
-function unwrapAll<T>(results: readonly ItemResult<T>[], keyOf: (index: number) => Uint8Array): T[] {
+export function unwrapAll<T>(results: readonly ItemResult<T>[], keyOf: (index: number) => Uint8Array): T[] {
   const values: T[] = [];
   const failures = new Map<ErrorReason, FailuresOfReason>();
   let failedCount = 0;

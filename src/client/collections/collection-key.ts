@@ -8,7 +8,7 @@ import { CALL_OPERATION, errorOfReply, type DecodedReply } from '../../codec/cac
 import { checkOptions, invalidArgument, readChoice, readInteger } from '../arguments.js';
 import type { CallRunner } from '../calls/call-runner.js';
 import type { Call } from '../calls/call.js';
-import { readConsistency, readMaxStaleness, type CallOptions, type ReadOptions } from '../client-options.js';
+import { CALL_OPTIONS, readConsistency, readMaxStaleness, type CallOptions, type ReadOptions } from '../client-options.js';
 import {
   decodeValue,
   encodeJson,
@@ -18,12 +18,12 @@ import {
   type Key,
 } from '../keys-and-values.js';
 import { commandCall, encodeArgument, type CommandArgument } from '../keys/command-calls.js';
-import type { ValueForm } from '../keys/key-client.js';
-import { CALL_OPTIONS } from '../keys/key-operations.js';
+
+type ElementForm = 'string' | 'bytes' | 'json';
 
 export interface CollectionOptions {
   /** The form of the elements. Default: `'string'`. */
-  readonly as?: ValueForm;
+  readonly as?: ElementForm;
 }
 
 export interface ElementScanOptions extends ReadOptions {
@@ -55,7 +55,7 @@ const SCAN_PAGE_ELEMENTS = 500;
 
 export class CollectionKey<T> {
   readonly key: Uint8Array;
-  private readonly form: ValueForm;
+  private readonly form: ElementForm;
 
   /** Throws INVALID_ARGUMENT. */
   constructor(
@@ -143,7 +143,7 @@ export class CollectionKey<T> {
 
   readonly elementOf = (reply: DecodedReply): T => decodeValue(bytesOf(reply), this.form) as T;
 
-  readonly elementOrNull = (reply: DecodedReply): T | null => orNull(reply, this.elementOf);
+  readonly elementOrMissing = (reply: DecodedReply): T | undefined => orMissing(reply, this.elementOf);
 
   readonly elementsOf = (reply: DecodedReply): T[] => itemsOf(reply).map(this.elementOf);
 
@@ -225,8 +225,8 @@ export function isPositive(reply: DecodedReply): boolean {
   return numberOf(reply) > 0;
 }
 
-export function orNull<Result>(reply: DecodedReply, result: (reply: DecodedReply) => Result): Result | null {
-  return reply.type === 'nil' ? null : result(reply);
+export function orMissing<Result>(reply: DecodedReply, result: (reply: DecodedReply) => Result): Result | undefined {
+  return reply.type === 'nil' ? undefined : result(reply);
 }
 
 /** Nil counts as empty. A map has its keys and values in turn. */

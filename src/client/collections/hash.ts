@@ -17,24 +17,24 @@ export class HashMethods<T> {
   constructor(private readonly at: CollectionKey<T>) {}
 
   /** HGET. */
-  get(field: string, options?: ReadOptions): Promise<T | null> {
+  get(field: string, options?: ReadOptions): Promise<T | undefined> {
     const { at } = this;
     return at.read({
       method: 'hash.get',
       options,
       words: () => ['HGET', at.key, field],
-      result: at.elementOrNull,
+      result: at.elementOrMissing,
     });
   }
 
   /** HMGET: the values in the order of the fields. */
-  getMany(fields: readonly string[], options?: ReadOptions): Promise<(T | null)[]> {
+  getMany(fields: readonly string[], options?: ReadOptions): Promise<(T | undefined)[]> {
     const { at } = this;
     return at.read({
       method: 'hash.getMany',
       options,
       words: () => ['HMGET', at.key, ...nonEmpty('fields', fields)],
-      result: (reply) => itemsOf(reply).map(at.elementOrNull),
+      result: (reply) => itemsOf(reply).map(at.elementOrMissing),
     });
   }
 

@@ -33,20 +33,20 @@ export class ListMethods<T> {
 
   /** LPOP: removes the first element, or up to `count` of them. It doesn't wait for one. */
   popLeft(options: CallOptions & { readonly count: number }): Promise<T[]>;
-  popLeft(options?: CallOptions): Promise<T | null>;
-  popLeft(options?: PopOptions): Promise<T[] | T | null> {
+  popLeft(options?: CallOptions): Promise<T | undefined>;
+  popLeft(options?: PopOptions): Promise<T[] | T | undefined> {
     return this.pop('list.popLeft', 'LPOP', options);
   }
 
   /** RPOP: removes the last element, or up to `count` of them. It doesn't wait for one. */
   popRight(options: CallOptions & { readonly count: number }): Promise<T[]>;
-  popRight(options?: CallOptions): Promise<T | null>;
-  popRight(options?: PopOptions): Promise<T[] | T | null> {
+  popRight(options?: CallOptions): Promise<T | undefined>;
+  popRight(options?: PopOptions): Promise<T[] | T | undefined> {
     return this.pop('list.popRight', 'RPOP', options);
   }
 
-  /** LMOVE: moves one element to another list, atomically. Returns it, or null if this list is empty. */
-  move(destination: Key, options?: MoveOptions): Promise<T | null> {
+  /** LMOVE: moves one element to another list, atomically. Returns it, or undefined if this list is empty. */
+  move(destination: Key, options?: MoveOptions): Promise<T | undefined> {
     const { at } = this;
     return at.write({
       method: 'list.move',
@@ -60,18 +60,18 @@ export class ListMethods<T> {
         readChoice('from', options?.from, ['left', 'right']),
         readChoice('to', options?.to, ['right', 'left']),
       ],
-      result: at.elementOrNull,
+      result: at.elementOrMissing,
     });
   }
 
   /** LINDEX. Null if the index is out of range. */
-  get(index: number, options?: ReadOptions): Promise<T | null> {
+  get(index: number, options?: ReadOptions): Promise<T | undefined> {
     const { at } = this;
     return at.read({
       method: 'list.get',
       options,
       words: () => ['LINDEX', at.key, readIndex('index', index)],
-      result: at.elementOrNull,
+      result: at.elementOrMissing,
     });
   }
 
@@ -136,15 +136,15 @@ export class ListMethods<T> {
     });
   }
 
-  private pop(method: string, name: string, options?: PopOptions): Promise<T[] | T | null> {
+  private pop(method: string, name: string, options?: PopOptions): Promise<T[] | T | undefined> {
     const { at } = this;
     const count = options?.count;
-    return at.write<T[] | T | null>({
+    return at.write<T[] | T | undefined>({
       method,
       options,
       ownOptions: ['count'],
       words: () => (count === undefined ? [name, at.key] : [name, at.key, readInteger('count', count, 0)]),
-      result: count === undefined ? at.elementOrNull : at.elementsOf,
+      result: count === undefined ? at.elementOrMissing : at.elementsOf,
     });
   }
 }

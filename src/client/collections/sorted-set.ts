@@ -7,7 +7,7 @@ import {
   itemsOf,
   nonEmpty,
   numberOf,
-  orNull,
+  orMissing,
   pairOf,
   readIndex,
   type CollectionKey,
@@ -107,38 +107,38 @@ export class SortedSetMethods<T> {
 
   /** ZPOPMIN: removes the member with the lowest score, or up to `count` of them. It doesn't wait for one. */
   popMin(options: CallOptions & { readonly count: number }): Promise<ScoredMember<T>[]>;
-  popMin(options?: CallOptions): Promise<ScoredMember<T> | null>;
-  popMin(options?: PopOptions): Promise<ScoredMember<T>[] | ScoredMember<T> | null> {
+  popMin(options?: CallOptions): Promise<ScoredMember<T> | undefined>;
+  popMin(options?: PopOptions): Promise<ScoredMember<T>[] | ScoredMember<T> | undefined> {
     return this.pop('sortedSet.popMin', 'ZPOPMIN', options);
   }
 
   /** ZPOPMAX: removes the member with the highest score, or up to `count` of them. It doesn't wait for one. */
   popMax(options: CallOptions & { readonly count: number }): Promise<ScoredMember<T>[]>;
-  popMax(options?: CallOptions): Promise<ScoredMember<T> | null>;
-  popMax(options?: PopOptions): Promise<ScoredMember<T>[] | ScoredMember<T> | null> {
+  popMax(options?: CallOptions): Promise<ScoredMember<T> | undefined>;
+  popMax(options?: PopOptions): Promise<ScoredMember<T>[] | ScoredMember<T> | undefined> {
     return this.pop('sortedSet.popMax', 'ZPOPMAX', options);
   }
 
   /** ZSCORE. Null for an absent member. */
-  score(member: T, options?: ReadOptions): Promise<number | null> {
+  score(member: T, options?: ReadOptions): Promise<number | undefined> {
     const { at } = this;
     return at.read({
       method: 'sortedSet.score',
       options,
       words: () => ['ZSCORE', at.key, at.encode('member', member)],
-      result: (reply) => orNull(reply, numberOf),
+      result: (reply) => orMissing(reply, numberOf),
     });
   }
 
   /** ZRANK. Null for an absent member. */
-  rank(member: T, options?: RankOptions): Promise<number | null> {
+  rank(member: T, options?: RankOptions): Promise<number | undefined> {
     const { at } = this;
     return at.read({
       method: 'sortedSet.rank',
       options,
       ownOptions: ['reverse'],
       words: () => [isReverse(options) ? 'ZREVRANK' : 'ZRANK', at.key, at.encode('member', member)],
-      result: (reply) => orNull(reply, numberOf),
+      result: (reply) => orMissing(reply, numberOf),
     });
   }
 
@@ -208,7 +208,7 @@ export class SortedSetMethods<T> {
     method: string,
     name: string,
     options?: PopOptions,
-  ): Promise<ScoredMember<T>[] | ScoredMember<T> | null> {
+  ): Promise<ScoredMember<T>[] | ScoredMember<T> | undefined> {
     const { at } = this;
     const count = options?.count;
     return at.write({
@@ -216,7 +216,7 @@ export class SortedSetMethods<T> {
       options,
       ownOptions: ['count'],
       words: () => [name, at.key, readInteger('count', count ?? 1, 0)],
-      result: (reply) => (count === undefined ? (this.membersOf(reply)[0] ?? null) : this.membersOf(reply)),
+      result: (reply) => (count === undefined ? this.membersOf(reply)[0] : this.membersOf(reply)),
     });
   }
 

@@ -37,13 +37,13 @@ export class UnorderedSetMethods<T> {
   }
 
   /** SPOP: removes a random member. */
-  pop(options?: CallOptions): Promise<T | null> {
+  pop(options?: CallOptions): Promise<T | undefined> {
     const { at } = this;
     return at.write({
       method: 'unorderedSet.pop',
       options,
       words: () => ['SPOP', at.key],
-      result: at.elementOrNull,
+      result: at.elementOrMissing,
     });
   }
 

@@ -1,4 +1,5 @@
 /** Locks that renew themselves, report when they are lost, and have a fencing token, and the lease that they are built on. */
+/// <reference lib="esnext.disposable" preserve="true" />
 import { equalBytes, QuorateError, type MonoMs } from '../../base/index.js';
 import type { CancelTimer } from '../../ports/index.js';
 import { checkFunction, checkOptions, invalidArgument, parseDuration, type Duration } from '../arguments.js';
@@ -6,16 +7,14 @@ import { beforeDeadline, Polling, sharedDeadline, sharedDeadlineIfGiven } from '
 import type { PlatformSignal } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
 import { messageOf } from '../client-events.js';
-import { callOptionsOf, type CallOptions } from '../client-options.js';
+import { CALL_OPTIONS, callOptionsOf, type CallOptions } from '../client-options.js';
 import { clientIsClosed, isWrongType } from '../connections/operation.js';
-import { drawLockValue, encodeKey, type Key } from '../keys-and-values.js';
-import type { ValueWithMeta } from '../keys/key-client.js';
-import { CALL_OPTIONS } from '../keys/key-operations.js';
-import { compareAndDeleteCall, compareAndSetCall, readBytes, readWithMetaCall } from '../keys/operations.js';
+import { drawLockValue, encodeKey, withHolder, type Key } from '../keys-and-values.js';
+import { compareAndDeleteCall, compareAndSetCall, readBytes, readWithMetaCall, type ValueWithMeta } from '../keys/operations.js';
 
 const TTL_MS_DEFAULT = 10_000;
 const TTL_MS_MIN = 100;
-const WAIT_MS_DEFAULT = 30_000;
+export const WAIT_MS_DEFAULT = 30_000;
 
 export interface TryLockOptions extends CallOptions {
   /** How long the lock outlives its process. It is renewed after a third of this. Default 10 s, at least 100 ms. */
@@ -39,9 +38,11 @@ export interface Lock {
   readonly isHeld: boolean;
   /** Returns false if the lock had been lost, or released before. If this call fails, the lock ends by its `ttl`. */
   release(options?: CallOptions): Promise<boolean>;
+  /** Releases the lock at the end of an `await using` block. It never rejects; if the release fails, the lock expires. */
+  [Symbol.asyncDispose](): Promise<void>;
 }
 
-export async function tryLock(deps: ClientDeps, key: Key, options?: TryLockOptions): Promise<Lock | null> {
+export async function tryLock(deps: ClientDeps, key: Key, options?: TryLockOptions): Promise<Lock | undefined> {
   checkOptions(options, [...CALL_OPTIONS, 'ttl']);
   return acquire(deps, key, options, Polling.of(deps, 0, options));
 }
@@ -50,7 +51,7 @@ export async function lock(deps: ClientDeps, key: Key, options?: LockOptions): P
   checkOptions(options, [...CALL_OPTIONS, 'ttl', 'wait']);
   const polling = Polling.of(deps, parseDuration('wait', options?.wait ?? WAIT_MS_DEFAULT), options);
   const held = await acquire(deps, key, options, polling);
-  if (held !== null) return held;
+  if (held !== undefined) return held;
   throw new QuorateError('DEADLINE_EXCEEDED', `the lock could not be taken within ${polling.waitMs} ms`, {
     waitedFor: 'lock',
   });
@@ -63,7 +64,11 @@ export async function withLock<T>(
   options?: LockOptions,
 ): Promise<T> {
   checkFunction('work', work);
-  const held = await lock(deps, key, options);
+  return runWhileHeld(await lock(deps, key, options), work);
+}
+
+/** Runs `work`, and releases the lock. Resolves only if the lock was held the whole time. */
+export async function runWhileHeld<T>(held: Lock, work: (lock: Lock) => T | Promise<T>): Promise<T> {
   let result: T;
   try {
     result = await work(held);
@@ -98,7 +103,7 @@ async function acquire(
   key: Key,
   options: TryLockOptions | undefined,
   polling: Polling,
-): Promise<Lock | null> {
+): Promise<Lock | undefined> {
   const lease = new Lease(deps, encodeKey(key).slice(), readLeaseTtl('ttl', options?.ttl));
   const call = sharedDeadlineIfGiven(deps, options);
   // Those that wait only read: writes would go through the log.
@@ -107,8 +112,13 @@ async function acquire(
     found !== 'taken';
     found = (await lease.read(call)) ?? (await lease.take(call))
   ) {
-    if (!(await polling.next())) return null;
+    if (!(await polling.next())) return undefined;
   }
+  return lockOf(lease);
+}
+
+/** The public handle of a lease that has been taken. */
+export function lockOf(lease: Lease): Lock {
   return {
     token: lease.token,
     signal: lease.signal,
@@ -118,6 +128,9 @@ async function acquire(
     async release(releaseOptions) {
       checkOptions(releaseOptions, CALL_OPTIONS);
       return lease.end(callOptionsOf(releaseOptions));
+    },
+    async [Symbol.asyncDispose]() {
+      await lease.end({}).catch(() => false);
     },
   };
 }
@@ -153,6 +166,8 @@ export class Lease {
     private readonly deps: ClientDeps,
     private readonly key: Uint8Array,
     private readonly ttlMs: number,
+    /** For an election: the candidate's name, which is stored in the value together with the token. */
+    private readonly holderName?: string,
   ) {
     this.owner = drawLockValue(deps.entropy);
   }
@@ -180,7 +195,7 @@ export class Lease {
   }
 
   read(options: CallOptions): Promise<ValueWithMeta<Uint8Array> | null> {
-    const found = this.deps.runner.run('getWithMeta', options, () =>
+    const found = this.deps.runner.run('getEntry', options, () =>
       readWithMetaCall(this.key, undefined, readBytes),
     );
     // For the holder, a collection under the key means that the lock is lost.
@@ -220,7 +235,9 @@ export class Lease {
 
   private async writeAndRead(options: CallOptions): Promise<ValueWithMeta<Uint8Array> | null> {
     const { runner, clock } = this.deps;
-    const write = compareAndSetCall(this.key, this.version, this.owner, { ttl: this.ttlMs });
+    const { owner, holderName } = this;
+    const value = holderName === undefined ? owner : withHolder(owner, this.token, holderName);
+    const write = compareAndSetCall(this.key, this.version, value, { ttl: this.ttlMs });
     await runner.run('lease', options, () => write).catch(ignoreUnknownOutcome);
     const sentAt = clock.monoMs();
     const found = await this.read(options);
@@ -272,7 +289,8 @@ export class Lease {
   }
 
   private versionIfOurs(found: ValueWithMeta<Uint8Array> | null): number {
-    return found !== null && equalBytes(found.value, this.owner) ? found.version : 0;
+    const { owner } = this;
+    return found !== null && equalBytes(found.value.subarray(0, owner.length), owner) ? found.version : 0;
   }
 }
 

@@ -1,8 +1,7 @@
 /** A rate limit with fixed windows: one counter, whose time to live is the window. Each decision is one write. */
 import type { ClientDeps } from '../client-deps.js';
-import type { CallOptions } from '../client-options.js';
+import { CALL_OPTIONS, type CallOptions } from '../client-options.js';
 import { checkOptions, invalidArgument, parseDuration, readInteger, type Duration } from '../arguments.js';
-import { CALL_OPTIONS } from '../keys/key-operations.js';
 import type { Key } from '../keys-and-values.js';
 import { countCall } from '../keys/operations.js';
 

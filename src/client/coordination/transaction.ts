@@ -3,6 +3,7 @@
  * cluster applies all writes in one step, if no key that was read has changed. Otherwise the function runs again.
  */
 import { QuorateError, toHex } from '../../base/index.js';
+import { EntryKind, type StoredEntry } from '../../codec/cache/index.js';
 import type { Call } from '../calls/call.js';
 import {
   beforeDeadline,
@@ -12,40 +13,49 @@ import {
   type SharedDeadline,
 } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
-import { callOptionsOf, type CallOptions, type ExpiryOptions } from '../client-options.js';
-import { checkFunction, checkOptions, readChoice } from '../arguments.js';
-import type { AsBytes, AsJson, AsString, ValueForm, ValueWithMeta } from '../keys/key-client.js';
-import { CALL_OPTIONS } from '../keys/key-operations.js';
-import { decodeValue, encodeJson, encodeKey, encodeValue, type Key, type Value } from '../keys-and-values.js';
-import {
-  compareAndDeleteCall,
-  compareAndSetCall,
-  deleteCall,
-  readBytes,
-  readWithMetaCall,
-  readWritten,
-  setCall,
-  transactionCall,
-} from '../keys/operations.js';
+import { CALL_OPTIONS, callOptionsOf, type CallOptions, type ExpiryOptions } from '../client-options.js';
+import { checkFunction, checkOptions, invalidArgument } from '../arguments.js';
+import type { AsBytes, AsString, FormOptions } from '../keys/key-client.js';
+import { encodeKey, type Key, type Value } from '../keys-and-values.js';
+import { compareAndSetCall, deleteCall, readWritten, setCall, transactionCall } from '../keys/operations.js';
+import { liveCall, parseEntry, type LiveReader } from '../values/live-values.js';
+import { decodeInForm, encodeEntry, encodeInForm, readForm, toStored, type ValueForm } from '../values/value-forms.js';
 
 const EXPIRY_OPTIONS = ['ttl', 'expireAt', 'keepTtl'];
 
 export interface Transaction {
-  /** The key's value as this transaction has read or written it. */
-  get(key: Key, options?: AsBytes): Promise<Uint8Array | null>;
-  get(key: Key, options: AsString): Promise<string | null>;
-  get<T = unknown>(key: Key, options: AsJson): Promise<T | null>;
-  /** Writes when the transaction is applied. */
-  set(key: Key, value: Value, options?: ExpiryOptions): void;
+  /** Returns the key's value, or undefined. It reflects the transaction's own writes. `as: 'raw'` isn't supported. */
+  get(key: Key, options: AsString): Promise<string | undefined>;
+  get(key: Key, options: AsBytes): Promise<Uint8Array | undefined>;
+  get<T = unknown>(key: Key, options?: FormOptions): Promise<T | undefined>;
+  /** Queues a write, which takes effect when the transaction commits. */
+  set(key: Key, value: Value, options?: ExpiryOptions & FormOptions): void;
+  /** Queues a delete, which takes effect when the transaction commits. */
   delete(key: Key): void;
 }
 
-export interface UpdateOptions extends CallOptions, ExpiryOptions {
-  /** The form of the value, both ways. Default `json`. */
-  readonly as?: ValueForm;
+export interface UpdateOptions extends CallOptions, ExpiryOptions, FormOptions {}
+
+/** Returns the new value, or undefined to leave the key unchanged. It gets undefined for a missing key. */
+export type Updater<T> = (value: T | undefined) => T | undefined | Promise<T | undefined>;
+
+/** `entry` is null if the key has no value that counts. `version` is 0 only if nothing at all is stored. */
+interface Found {
+  readonly entry: StoredEntry | null;
+  readonly version: number;
 }
 
-type Found = ValueWithMeta<Uint8Array> | null;
+const FOUND_READER: LiveReader<Found> = {
+  missing: (version) => ({ entry: null, version }),
+  bare: (bytes, version) => ({ entry: parseEntry(new Uint8Array(bytes)), version }),
+  enveloped: (entry, version) => ({ entry, version }),
+};
+
+/** Envelopes have been unwrapped by the time a value is decoded here, so the raw bytes are no longer available. */
+function readDecodedForm(given: unknown): ValueForm | undefined {
+  if (given === 'raw') throw invalidArgument('as', given, "'string', 'json' or 'bytes'");
+  return readForm(given);
+}
 
 export async function transaction<T>(
   deps: ClientDeps,
@@ -74,47 +84,54 @@ export async function update<T>(
   deps: ClientDeps,
   queue: KeyedQueue,
   key: Key,
-  change: (value: T | null) => T | null | undefined | Promise<T | null | undefined>,
+  change: Updater<T>,
   options: UpdateOptions = {},
-): Promise<T | null> {
+): Promise<T | undefined> {
   checkFunction('change', change);
   checkOptions(options, [...CALL_OPTIONS, ...EXPIRY_OPTIONS, 'as']);
   const bytes = encodeKey(key);
-  const form = readChoice('as', options.as, ['json', 'string', 'bytes']);
-  const hasExpiry = (options.ttl ?? options.expireAt ?? options.keepTtl) !== undefined;
-  const expiry = hasExpiry ? options : { keepTtl: true };
+  const form = readDecodedForm(options.as);
+  const keepsTtl = options.keepTtl ?? (options.ttl ?? options.expireAt) === undefined;
   const call = sharedDeadline(deps, options);
-  const attempt = async (): Promise<{ result: T | null } | null> => {
-    const found = await readFound(deps, bytes, call);
-    const present = (): T | null => (found === null ? null : (decodeValue(found.value, form) as T));
+  const attempt = async (): Promise<{ result: T | undefined } | null> => {
+    const { entry, version } = await readFound(deps, bytes, call);
+    const current = (): T | undefined => (entry === null ? undefined : (decodeInForm(deps.formats, entry, form) as T));
     const { clusterId } = deps.dispatcher.routes;
-    const result = await beforeDeadline(deps, call, 'the function', Promise.resolve(change(present())));
-    // The version that was read means nothing in another cluster.
+    const result = await beforeDeadline(deps, call, 'the function', Promise.resolve(change(current())));
+    // Versions can't be compared across clusters.
     if (deps.dispatcher.routes.clusterId !== clusterId) return null;
-    if (result === undefined) return { result: present() };
-    if (result === null && found === null) return { result };
-    const version = found?.version ?? 0;
-    const { applied } = await deps.runner.run('update', call, () =>
-      result === null
-        ? compareAndDeleteCall(bytes, version)
-        : compareAndSetCall(
-            bytes,
-            version,
-            form === 'json' ? encodeJson(result) : encodeValue(result),
-            expiry,
-          ),
-    );
+    if (result === undefined) return { result: current() };
+    const value = encodeEntry({
+      ...encodeInForm(deps.formats, result, form),
+      kind: EntryKind.value,
+      staleMs: keepsTtl ? (entry?.staleMs ?? 0) : 0,
+      tags: entry?.tags ?? [],
+    });
+    // A new value must not inherit the TTL of a load lease or of an invalidated value.
+    const expiry = { ...options, keepTtl: keepsTtl && entry !== null };
+    const { applied } = await deps.runner.run('update', call, () => compareAndSetCall(bytes, version, value, expiry));
     return applied ? { result } : null;
   };
+  return retryInTurn(deps, queue, toHex(bytes), call, attempt);
+}
+
+/** Waits for this process's earlier updates of the key, and then repeats `attempt` until it has no conflict. */
+export function retryInTurn<T>(
+  deps: ClientDeps,
+  queue: KeyedQueue,
+  key: string,
+  call: SharedDeadline,
+  attempt: () => Promise<{ readonly result: T } | null>,
+): Promise<T> {
   return queue.run(
-    toHex(bytes),
+    key,
     (turn) => beforeDeadline(deps, call, 'earlier updates of the key in this process', turn),
     () => untilApplied(deps, call, attempt),
   );
 }
 
 /** Repeats `attempt` while it returns null, which means that another client wrote first. */
-async function untilApplied<T>(
+export async function untilApplied<T>(
   deps: ClientDeps,
   call: SharedDeadline,
   attempt: () => Promise<{ readonly result: T } | null>,
@@ -129,12 +146,9 @@ async function untilApplied<T>(
   throw new QuorateError('DEADLINE_EXCEEDED', message, { waitedFor: 'conflict' });
 }
 
-function readFound(
-  { runner }: ClientDeps,
-  key: Uint8Array,
-  options: CallOptions | undefined,
-): Promise<Found> {
-  return runner.run('getWithMeta', callOptionsOf(options), () => readWithMetaCall(key, undefined, readBytes));
+function readFound(deps: ClientDeps, key: Uint8Array, options: CallOptions | undefined): Promise<Found> {
+  const call = callOptionsOf(options);
+  return deps.runner.run('getEntry', call, () => liveCall(deps, key, call, FOUND_READER));
 }
 
 /** One run of the program's function. Its maps have the keys in hexadecimal digits. */
@@ -151,24 +165,25 @@ class Attempt implements Transaction {
     private readonly options: CallOptions | undefined,
   ) {}
 
-  async get<T>(key: Key, options?: { readonly as?: ValueForm }): Promise<T | null> {
+  async get<T>(key: Key, options?: FormOptions): Promise<T | undefined> {
     checkOptions(options, ['as']);
-    const form = readChoice('as', options?.as, ['bytes', 'string', 'json']);
+    const form = readDecodedForm(options?.as);
     const bytes = encodeKey(key);
     const id = this.idOf(bytes);
-    let value = this.written.get(id);
-    if (value === undefined) {
+    const written = this.written.get(id);
+    let entry = written && parseEntry(written);
+    if (entry === undefined) {
       const read = this.reads.get(id) ?? { key: bytes, found: readFound(this.deps, bytes, this.options) };
       this.reads.set(id, read);
-      value = (await read.found)?.value ?? null;
+      ({ entry } = await read.found);
       this.clusterId ||= this.deps.dispatcher.routes.clusterId;
     }
-    return value === null ? null : (decodeValue(value, form) as T);
+    return entry === null ? undefined : (decodeInForm(this.deps.formats, entry, form) as T);
   }
 
-  set(key: Key, value: Value, options?: ExpiryOptions): void {
-    checkOptions(options, EXPIRY_OPTIONS);
-    const step = setCall(key, value, options, readWritten);
+  set(key: Key, value: Value, options?: ExpiryOptions & FormOptions): void {
+    checkOptions(options, [...EXPIRY_OPTIONS, 'as']);
+    const step = setCall(key, toStored(this.deps.formats, value, readForm(options?.as)), options, readWritten);
     this.written.set(this.idOf(step.key), step.value);
     this.steps.push(step);
   }
@@ -185,7 +200,7 @@ class Attempt implements Transaction {
     const steps = withWrites ? this.steps : [];
     if (steps.length === 0 && this.reads.size <= 1) return true;
     const comparisons = await Promise.all(
-      [...this.reads.values()].map(async ({ key, found }) => ({ key, version: (await found)?.version ?? 0 })),
+      [...this.reads.values()].map(async ({ key, found }) => ({ key, version: (await found).version })),
     );
     if (this.clusterId !== '' && this.clusterId !== this.deps.dispatcher.routes.clusterId) return false;
     const { applied } = await this.deps.runner.run('transaction', this.options, () =>

@@ -17,9 +17,8 @@ import { checkOptions, invalidArgument, readChoice } from '../arguments.js';
 import { Call } from '../calls/call.js';
 import { sharedDeadline } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
-import type { CallOptions } from '../client-options.js';
+import { CALL_OPTIONS, type CallOptions } from '../client-options.js';
 import { decodeString, encodeValue, isPlainObject, KEY_BYTES_MAX } from '../keys-and-values.js';
-import { CALL_OPTIONS } from './key-operations.js';
 
 /** A string is sent as UTF-8, and a number as decimal text. */
 export type CommandArgument = string | Uint8Array | number | bigint;

@@ -1,13 +1,13 @@
-/** The public types of the operations on keys. */
-import type { CallOptions, ManyOptions, ReadOptions, WriteOptions } from '../client-options.js';
+/** The public types of the client's key-value methods. */
 import type { Duration } from '../arguments.js';
+import type { CallOptions, ManyOptions, ReadOptions, WriteOptions } from '../client-options.js';
 import type { Key, Value } from '../keys-and-values.js';
+import type { ValueForm } from '../values/value-forms.js';
 
-/** The form in which a value is returned: its bytes (the default), UTF-8 text, or parsed JSON. */
-export type ValueForm = 'bytes' | 'string' | 'json';
+export type { ValueForm } from '../values/value-forms.js';
 
 export interface AsBytes {
-  readonly as?: 'bytes';
+  readonly as: 'bytes' | 'raw';
 }
 export interface AsString {
   readonly as: 'string';
@@ -15,13 +15,22 @@ export interface AsString {
 export interface AsJson {
   readonly as: 'json';
 }
+export interface FormOptions {
+  /** The value's format. By default, a value reads back with the type that it was written with. */
+  readonly as?: ValueForm;
+}
 
-export interface ValueWithMeta<T> {
+/** A value with its metadata. */
+export interface Entry<T> {
   readonly value: T;
-  /** Grows with every change of the key; for `compareAndSet` and `compareAndDelete`. */
+  /** Increases with every change to the key. Pass it to `compareAndSet` or `compareAndDelete`. */
   readonly version: number;
-  /** The remaining time to live; null: the value does not expire. */
+  /** Milliseconds until the value expires or becomes stale, or null if it has no TTL. */
   readonly ttlMs: number | null;
+  /** Where the value came from. `replica` means a stale read, and `near` means a namespace's near cache. */
+  readonly source: 'near' | 'cluster' | 'replica';
+  /** The value was current at most this many milliseconds before the call. Infinity if that is unknown. */
+  readonly stalenessMs: number;
 }
 
 export interface Written {
@@ -30,63 +39,63 @@ export interface Written {
 }
 
 export interface Applied {
-  /** Whether the condition held and the operation took effect. */
+  /** Whether the condition held and the write took effect. */
   readonly applied: boolean;
-  /** The key's version now; 0: it is absent. */
+  /** The key's current version, or 0 if the key is missing. */
   readonly version: number;
 }
 
 export interface IncrementOptions extends CallOptions {
-  /** The time to live of a key that was absent. One that exists keeps its own. */
+  /** The TTL to set if the call creates the key. An existing key keeps its TTL. */
   readonly ttl?: Duration;
 }
 
+type SetOptions = WriteOptions & FormOptions;
+
 /**
- * Each method returns a promise that is settled by its deadline. Errors are `QuorateError`s; only an aborted call rejects with the
- * signal's reason.
+ * Every method settles by its deadline and rejects with a `QuorateError`, or with the signal's reason if it is aborted. A missing
+ * key reads as undefined. Type parameters aren't checked at run time; use a namespace with a schema for that.
  */
 export interface KeyClient {
-  /** The key's value, or null when it has none. Rejects with WRONG_TYPE when `as: 'json'` meets a value that is no JSON. */
-  get(key: Key, options?: ReadOptions & AsBytes): Promise<Uint8Array | null>;
-  get(key: Key, options: ReadOptions & AsString): Promise<string | null>;
-  get<T = unknown>(key: Key, options: ReadOptions & AsJson): Promise<T | null>;
-  /** The same with version and time to live. */
-  getWithMeta(key: Key, options?: ReadOptions & AsBytes): Promise<ValueWithMeta<Uint8Array> | null>;
-  getWithMeta(key: Key, options: ReadOptions & AsString): Promise<ValueWithMeta<string> | null>;
-  getWithMeta<T = unknown>(key: Key, options: ReadOptions & AsJson): Promise<ValueWithMeta<T> | null>;
+  /** Returns the value, or undefined. Rejects with WRONG_TYPE if the key is a collection or the value can't be decoded. */
+  get(key: Key, options: ReadOptions & AsString): Promise<string | undefined>;
+  get(key: Key, options: ReadOptions & AsBytes): Promise<Uint8Array | undefined>;
+  get<T = unknown>(key: Key, options?: ReadOptions & FormOptions): Promise<T | undefined>;
+  /** Like `get`, but also returns the version and TTL. */
+  getEntry(key: Key, options: ReadOptions & AsString): Promise<Entry<string> | undefined>;
+  getEntry(key: Key, options: ReadOptions & AsBytes): Promise<Entry<Uint8Array> | undefined>;
+  getEntry<T = unknown>(key: Key, options?: ReadOptions & FormOptions): Promise<Entry<T> | undefined>;
+  /** Returns whether the key has a value or is a collection. */
   has(key: Key, options?: ReadOptions): Promise<boolean>;
-  /** The time to live in milliseconds: Infinity if the key does not expire, null if it is absent. */
-  ttl(key: Key, options?: ReadOptions): Promise<number | null>;
-  /** Sets the value. Without `ttl`, `expireAt` or `keepTtl` it does not expire. */
-  set(key: Key, value: Value, options?: WriteOptions): Promise<Written>;
-  /** Sets the value if the key is absent. */
-  setIfAbsent(key: Key, value: Value, options?: WriteOptions): Promise<Applied>;
-  /** Sets the value if the key exists. */
-  setIfPresent(key: Key, value: Value, options?: WriteOptions): Promise<Applied>;
-  /** Deletes the key. Returns whether it existed. */
+  /** Returns the TTL in milliseconds, Infinity if the key doesn't expire, or undefined if it is missing. */
+  ttl(key: Key, options?: ReadOptions): Promise<number | undefined>;
+  /** Stores the value. Without `ttl`, `expireAt` or `keepTtl`, it doesn't expire. */
+  set(key: Key, value: Value, options?: SetOptions): Promise<Written>;
+  /** Stores the value only if the key doesn't exist. */
+  setIfAbsent(key: Key, value: Value, options?: SetOptions): Promise<Applied>;
+  /** Stores the value only if the key exists. */
+  setIfPresent(key: Key, value: Value, options?: SetOptions): Promise<Applied>;
+  /** Deletes the key, and returns whether it existed. */
   delete(key: Key, options?: CallOptions): Promise<boolean>;
-  /** Sets the value if the key's version is the expected one; 0: if the key is absent. */
-  compareAndSet(key: Key, expectedVersion: number, value: Value, options?: WriteOptions): Promise<Applied>;
-  /** Deletes the key if its version is the expected one. */
+  /** Stores the value only if the key has the expected version. Version 0 means that the key must not exist. */
+  compareAndSet(key: Key, expectedVersion: number, value: Value, options?: SetOptions): Promise<Applied>;
+  /** Deletes the key only if it has the expected version. */
   compareAndDelete(key: Key, expectedVersion: number, options?: CallOptions): Promise<Applied>;
   /**
-   * Adds to the value, a decimal integer, and returns the sum: as a number where that is exact, else as a bigint. An absent
-   * key counts as 0; the time to live stays. Rejects with NOT_A_NUMBER, or OVERFLOW beyond signed 64 bits.
+   * Adds `delta` (default 1) to an integer, and returns the sum as a number, or as a bigint outside the safe integer range. A
+   * missing key counts as 0. Rejects with NOT_A_NUMBER, or with OVERFLOW beyond signed 64 bits.
    */
   increment(key: Key, delta?: number | bigint, options?: IncrementOptions): Promise<number | bigint>;
-  /** Gives the key a new time to live. Returns whether it existed. */
+  /** Sets a new TTL, and returns whether the key existed. */
   touch(key: Key, ttl: Duration, options?: CallOptions): Promise<boolean>;
-  /** Removes the key's time to live. Returns whether it had one. */
+  /** Removes the TTL, and returns whether the key had one. */
   persist(key: Key, options?: CallOptions): Promise<boolean>;
-  /** Values in the order of the keys. When any read fails it rejects with `BatchError`, which has the results of the others. */
-  getMany(keys: Iterable<Key>, options?: ReadOptions & ManyOptions & AsBytes): Promise<(Uint8Array | null)[]>;
-  getMany(keys: Iterable<Key>, options: ReadOptions & ManyOptions & AsString): Promise<(string | null)[]>;
-  getMany<T = unknown>(
-    keys: Iterable<Key>,
-    options: ReadOptions & ManyOptions & AsJson,
-  ): Promise<(T | null)[]>;
-  /** Sets each value; entries may be a `Map`. Results and `BatchError` as with `getMany`. This is no transaction. */
-  setMany(entries: Iterable<readonly [Key, Value]>, options?: WriteOptions & ManyOptions): Promise<Written[]>;
-  /** Deletes each key. Returns for each whether it existed; `BatchError` as with `getMany`. */
+  /** Returns the values in the order of the keys. If any read fails, it rejects with a `BatchError` that has every result. */
+  getMany(keys: Iterable<Key>, options: ReadOptions & ManyOptions & AsString): Promise<(string | undefined)[]>;
+  getMany(keys: Iterable<Key>, options: ReadOptions & ManyOptions & AsBytes): Promise<(Uint8Array | undefined)[]>;
+  getMany<T = unknown>(keys: Iterable<Key>, options?: ReadOptions & ManyOptions & FormOptions): Promise<(T | undefined)[]>;
+  /** Stores `[key, value]` pairs, or the entries of a `Map`. It isn't atomic, and rejects with a `BatchError` if any write fails. */
+  setMany(entries: Iterable<readonly [Key, Value]>, options?: SetOptions & ManyOptions): Promise<Written[]>;
+  /** Deletes the keys, and returns whether each one existed. Rejects with a `BatchError` if any delete fails. */
   deleteMany(keys: Iterable<Key>, options?: ManyOptions): Promise<boolean[]>;
 }

@@ -1,18 +1,18 @@
-/** The operations on single keys, and on lists of keys, as methods. key-client.ts describes them. */
+/** Implements the client's key-value methods, which key-client.ts documents. */
+import { QuorateError } from '../../base/index.js';
 import { CacheSetCondition } from '../../codec/cache/index.js';
+import { checkOptions, invalidArgument, listOf, type Duration } from '../arguments.js';
+import { BatchError, type ItemResult } from '../calls/batch-call.js';
 import type { CallRunner } from '../calls/call-runner.js';
 import type { AnswerReader, Call } from '../calls/call.js';
-import type { CallOptions, ManyOptions, ReadOptions, WriteOptions } from '../client-options.js';
-import { checkOptions, invalidArgument, listOf, type Duration } from '../arguments.js';
-import type {
-  Applied,
-  IncrementOptions,
-  KeyClient,
-  ValueForm,
-  ValueWithMeta,
-  Written,
-} from './key-client.js';
-import { checkKey, snapshotOf, type Key, type Value } from '../keys-and-values.js';
+import { runForEachKey } from '../calls/each-key.js';
+import type { ClientDeps } from '../client-deps.js';
+import { CALL_OPTIONS, type CallOptions, type ManyOptions, type ReadOptions, type WriteOptions } from '../client-options.js';
+import { isWrongType } from '../connections/operation.js';
+import { checkKey, type Key, type Value } from '../keys-and-values.js';
+import { Deferred, deferredCall, liveCall, ttlOf, type LiveReader } from '../values/live-values.js';
+import { decodeBare, decodeInForm, readForm, toStored, type ValueForm } from '../values/value-forms.js';
+import type { Applied, Entry, FormOptions, IncrementOptions, KeyClient, Written } from './key-client.js';
 import {
   compareAndDeleteCall,
   compareAndSetCall,
@@ -21,59 +21,95 @@ import {
   incrementCall,
   persistCall,
   readApplied,
-  readCall,
-  readerOf,
-  readWithMetaCall,
   readWritten,
   setCall,
   touchCall,
   ttlCall,
 } from './operations.js';
 
-export const CALL_OPTIONS = ['deadline', 'signal'];
 const TTL_OPTIONS = [...CALL_OPTIONS, 'consistency', 'maxStaleness'];
 const READ_OPTIONS = [...TTL_OPTIONS, 'as'];
-const WRITE_OPTIONS = [...CALL_OPTIONS, 'ttl', 'expireAt', 'keepTtl'];
+const WRITE_OPTIONS = [...CALL_OPTIONS, 'ttl', 'expireAt', 'keepTtl', 'as'];
 const INCREMENT_OPTIONS = [...CALL_OPTIONS, 'ttl'];
 
-type FormOptions = ReadOptions & { readonly as?: ValueForm };
+type GetOptions = ReadOptions & FormOptions;
+type SetOptions = WriteOptions & FormOptions;
+
+/** Returns the remaining TTL without decoding the value. */
+const TTL_READER: LiveReader<number | undefined> = {
+  missing: () => undefined,
+  bare: (_bytes, _version, freshMs) => freshMs,
+  enveloped: (_entry, _version, freshMs) => freshMs,
+};
 
 export class KeyOperations implements KeyClient {
-  constructor(private readonly runner: CallRunner) {}
+  private readonly runner: CallRunner;
+  private readonly valueReaders = new Map<ValueForm | undefined, LiveReader<unknown>>();
 
-  get<T>(key: Key, options?: FormOptions): Promise<T | null> {
+  constructor(protected readonly deps: ClientDeps) {
+    this.runner = deps.runner;
+  }
+
+  get<T>(key: Key, options?: GetOptions): Promise<T | undefined> {
     try {
       checkOptions(options, READ_OPTIONS);
-      return this.runner.start('get', options, readCall(key, options, readerOf<T>(options?.as)));
+      return this.runner.start('get', options, liveCall(this.deps, key, options, this.readerOf<T>(options)));
     } catch (error) {
       return this.runner.refuse('get', error);
     }
   }
 
-  getWithMeta<T>(key: Key, options?: FormOptions): Promise<ValueWithMeta<T> | null> {
-    return this.runner.run('getWithMeta', options, () => {
-      checkOptions(options, READ_OPTIONS);
-      return readWithMetaCall(key, options, readerOf<T>(options?.as));
+  getEntry<T>(key: Key, options?: GetOptions): Promise<Entry<T> | undefined> {
+    return this.run('getEntry', options, READ_OPTIONS, () => {
+      const values = this.readerOf<T>(options);
+      const isStale = options?.consistency === 'stale';
+      const entryOf = (value: T | undefined, version: number, freshMs: number): Entry<T> => ({
+        value: value as T,
+        version,
+        ttlMs: ttlOf(freshMs),
+        source: isStale ? 'replica' : 'cluster',
+        stalenessMs: isStale ? Infinity : 0,
+      });
+      return liveCall<Entry<T> | undefined>(this.deps, key, options, {
+        missing: () => undefined,
+        bare: (bytes, ...meta) => entryOf(values.bare(bytes, ...meta), ...meta),
+        enveloped: (entry, ...meta) => entryOf(values.enveloped(entry, ...meta), ...meta),
+      });
     });
   }
 
-  has(key: Key, options?: ReadOptions): Promise<boolean> {
-    return this.run('has', options, TTL_OPTIONS, () => ttlCall(key, options).map((ttlMs) => ttlMs !== null));
+  async has(key: Key, options?: ReadOptions): Promise<boolean> {
+    return (await this.readTtl('has', key, options)) !== undefined;
   }
 
-  ttl(key: Key, options?: ReadOptions): Promise<number | null> {
-    return this.run('ttl', options, TTL_OPTIONS, () => ttlCall(key, options));
+  async ttl(key: Key, options?: ReadOptions): Promise<number | undefined> {
+    const live = this.readTtl('ttl', key, options);
+    // For a collection. Both reads are sent now, so that no later call on the key can come between them.
+    const stored = this.run('ttl', options, TTL_OPTIONS, () => ttlCall(key, options));
+    stored.catch(() => undefined);
+    const ttlMs = await live;
+    return ttlMs === 'opaque' ? ((await stored) ?? undefined) : ttlMs;
   }
 
-  set(key: Key, value: Value, options?: WriteOptions): Promise<Written> {
+  /** Resolves to `opaque` for a key that exists but can't be read as a value, such as a collection. */
+  private readTtl(name: string, key: Key, options?: ReadOptions): Promise<number | 'opaque' | undefined> {
+    return this.run(name, options, TTL_OPTIONS, () => liveCall(this.deps, key, options, TTL_READER)).catch(
+      (error: unknown) => {
+        if (isWrongType(error) || (QuorateError.is(error) && error.code === 'TOO_LARGE')) return 'opaque';
+        throw error;
+      },
+    );
+  }
+
+  set(key: Key, value: Value, options?: SetOptions): Promise<Written> {
     return this.setIf('set', CacheSetCondition.none, key, value, options, readWritten);
   }
 
-  setIfAbsent(key: Key, value: Value, options?: WriteOptions): Promise<Applied> {
+  setIfAbsent(key: Key, value: Value, options?: SetOptions): Promise<Applied> {
     return this.setIf('setIfAbsent', CacheSetCondition.ifAbsent, key, value, options, readApplied);
   }
 
-  setIfPresent(key: Key, value: Value, options?: WriteOptions): Promise<Applied> {
+  setIfPresent(key: Key, value: Value, options?: SetOptions): Promise<Applied> {
     return this.setIf('setIfPresent', CacheSetCondition.ifPresent, key, value, options, readApplied);
   }
 
@@ -81,9 +117,9 @@ export class KeyOperations implements KeyClient {
     return this.run('delete', options, CALL_OPTIONS, () => deleteCall(key));
   }
 
-  compareAndSet(key: Key, expectedVersion: number, value: Value, options?: WriteOptions): Promise<Applied> {
+  compareAndSet(key: Key, expectedVersion: number, value: Value, options?: SetOptions): Promise<Applied> {
     return this.run('compareAndSet', options, WRITE_OPTIONS, () =>
-      compareAndSetCall(key, expectedVersion, value, options),
+      compareAndSetCall(key, expectedVersion, this.encode(value, options), options),
     );
   }
 
@@ -109,18 +145,38 @@ export class KeyOperations implements KeyClient {
     return this.run('persist', options, CALL_OPTIONS, () => persistCall(key));
   }
 
-  getMany<T>(keys: Iterable<Key>, options?: FormOptions & ManyOptions): Promise<(T | null)[]> {
-    return this.runner.runMany('getMany', options, () => {
-      checkOptions(options, [...READ_OPTIONS, 'onProgress']);
-      const reader = readerOf<T>(options?.as);
-      const [list, settings] = [keysOf(keys), { ...options }];
-      return { keys: list, callOf: (index) => readCall(list[index] as Key, settings, reader) };
+  async getMany<T>(keys: Iterable<Key>, options?: GetOptions & ManyOptions): Promise<(T | undefined)[]> {
+    type Item = T | undefined | Deferred<T | undefined>;
+    let list: Key[] = [];
+    let hasTags = false;
+    const defer = (finish: () => Promise<T | undefined>): Item => {
+      hasTags = true;
+      return new Deferred(finish);
+    };
+    let results: readonly ItemResult<Item>[];
+    try {
+      const values = await this.runner.runMany('getMany', options, () => {
+        checkOptions(options, [...READ_OPTIONS, 'onProgress']);
+        const [reader, settings] = [this.readerOf<T>(options), { ...options }];
+        list = keysOf(keys);
+        return { keys: list, callOf: (index) => deferredCall(this.deps, list[index] as Key, settings, reader, defer) };
+      });
+      if (!hasTags) return values as (T | undefined)[];
+      results = values.map((value) => ({ ok: true, value }));
+    } catch (error) {
+      if (!hasTags || !(error instanceof BatchError)) throw error;
+      results = error.results as readonly ItemResult<Item>[];
+    }
+    return runForEachKey(this.deps, list, undefined, async (index) => {
+      const result = results[index] as ItemResult<Item>;
+      if (!result.ok) throw result.error;
+      return result.value instanceof Deferred ? result.value.finish() : result.value;
     });
   }
 
   setMany(
     entries: Iterable<readonly [Key, Value]>,
-    options?: WriteOptions & ManyOptions,
+    options?: SetOptions & ManyOptions,
   ): Promise<Written[]> {
     return this.runner.runMany('setMany', options, () => {
       checkOptions(options, [...WRITE_OPTIONS, 'onProgress']);
@@ -128,12 +184,12 @@ export class KeyOperations implements KeyClient {
       const values = listOf('entries', entries).map((entry, i) => {
         if (!Array.isArray(entry)) throw invalidArgument(`entries[${i}]`, entry, 'an array of key and value');
         keys.push(checkKey(entry[0], `entries[${i}]key`));
-        return snapshotOf(entry[1], `entries[${i}]value`);
+        return this.encode(entry[1], options, `entries[${i}]value`);
       });
       const expiry = { ...options };
       return {
         keys,
-        callOf: (index) => setCall(keys[index] as Key, values[index] as Value, expiry, readWritten),
+        callOf: (index) => setCall(keys[index] as Key, values[index] as Uint8Array | string, expiry, readWritten),
       };
     });
   }
@@ -146,17 +202,37 @@ export class KeyOperations implements KeyClient {
     });
   }
 
+  private encode(value: unknown, options: FormOptions | undefined, name?: string): string | Uint8Array {
+    return toStored(this.deps.formats, value, readForm(options?.as), name);
+  }
+
+  private readerOf<T>(options: FormOptions | undefined): LiveReader<T | undefined> {
+    const form = readForm(options?.as);
+    const reader = this.valueReaders.get(form) ?? this.createReader(form);
+    return reader as LiveReader<T | undefined>;
+  }
+
+  private createReader(form: ValueForm | undefined): LiveReader<unknown> {
+    const reader: LiveReader<unknown> = {
+      missing: () => undefined,
+      bare: (bytes) => decodeBare(bytes, form),
+      enveloped: (entry) => decodeInForm(this.deps.formats, entry, form),
+    };
+    this.valueReaders.set(form, reader);
+    return reader;
+  }
+
   private setIf<T>(
     name: string,
     condition: CacheSetCondition,
     key: Key,
     value: Value,
-    options: WriteOptions | undefined,
+    options: SetOptions | undefined,
     read: AnswerReader<T>,
   ): Promise<T> {
     try {
       checkOptions(options, WRITE_OPTIONS);
-      return this.runner.start(name, options, setCall(key, value, options, read, condition));
+      return this.runner.start(name, options, setCall(key, this.encode(value, options), options, read, condition));
     } catch (error) {
       return this.runner.refuse(name, error);
     }

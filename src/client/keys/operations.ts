@@ -33,15 +33,15 @@ import {
 } from '../client-options.js';
 import { errorOf, writeOperation } from '../connections/operation.js';
 import {
-  decodeJson,
   decodeString,
   encodeKey,
   encodeValue,
   hashTagOf,
   type Key,
-  type Value,
 } from '../keys-and-values.js';
-import type { Applied, ValueWithMeta, Written } from './key-client.js';
+import type { Applied, Entry, Written } from './key-client.js';
+
+export type ValueWithMeta<T> = Pick<Entry<T>, 'value' | 'version' | 'ttlMs'>;
 
 const INT64_MIN = -(2n ** 63n);
 const INT64_MAX = 2n ** 63n - 1n;
@@ -86,7 +86,7 @@ export function keyInfoCall(key: Key): Call<(KeyInfo & Omit<ValueWithMeta<never>
 
 export function setCall<T>(
   key: Key,
-  value: Value,
+  value: string | Uint8Array,
   expiry: ExpiryOptions | undefined,
   read: AnswerReader<T>,
   condition: CacheSetCondition = CacheSetCondition.none,
@@ -101,7 +101,7 @@ export function setCall<T>(
 export function compareAndSetCall(
   key: Key,
   version: number,
-  value: Value,
+  value: string | Uint8Array,
   expiry?: ExpiryOptions,
 ): Call<Applied> {
   const call = new Call(OperationKind.compareAndSet, encodeKey(key), readApplied);
@@ -121,11 +121,14 @@ export function deleteCall(key: Key): Call<boolean> {
   return new Call(OperationKind.delete, encodeKey(key), readFound);
 }
 
-export function incrementCall(key: Key, delta: unknown): Call<number | bigint> {
-  const isSafe = typeof delta === 'number' && Number.isSafeInteger(delta);
-  if (!isSafe && !(typeof delta === 'bigint' && delta >= INT64_MIN && delta <= INT64_MAX)) {
-    throw invalidArgument('delta', delta, 'a safe integer, or a bigint of signed 64 bits');
-  }
+export function readDelta(delta: unknown): number | bigint {
+  if (typeof delta === 'number' && Number.isSafeInteger(delta)) return delta;
+  if (typeof delta === 'bigint' && delta >= INT64_MIN && delta <= INT64_MAX) return delta;
+  throw invalidArgument('delta', delta, 'a safe integer, or a signed 64-bit bigint');
+}
+
+export function incrementCall(key: Key, given: unknown): Call<number | bigint> {
+  const delta = readDelta(given);
   const call = new Call(OperationKind.increment, encodeKey(key), (answer) => answer.number);
   call.delta = delta;
   return call;
@@ -169,7 +172,7 @@ function setExpiry(call: Call<unknown>, options: ExpiryOptions | undefined): voi
   call.keepTtl = keepTtl === true;
 }
 
-function readVersion(given: unknown): number {
+export function readVersion(given: unknown): number {
   if (typeof given === 'number' && Number.isSafeInteger(given) && given >= 0) return given;
   throw invalidArgument(
     'expectedVersion',
@@ -186,16 +189,6 @@ export const readBytes: AnswerReader<Uint8Array | null> = ({ found, bytes, value
   found ? copyBytes(bytes, valueStart, valueEnd) : null;
 export const readString: AnswerReader<string | null> = ({ found, bytes, valueStart, valueEnd }) =>
   found ? decodeString(bytes, valueStart, valueEnd) : null;
-const readJson: AnswerReader<unknown> = ({ found, bytes, valueStart, valueEnd }) =>
-  found ? decodeJson(bytes, valueStart, valueEnd) : null;
-
-/** The reader for the option `as`. */
-export function readerOf<T>(form: unknown): AnswerReader<T | null> {
-  if (form === undefined || form === 'bytes') return readBytes as AnswerReader<T | null>;
-  if (form === 'string') return readString as AnswerReader<T | null>;
-  if (form === 'json') return readJson as AnswerReader<T | null>;
-  throw invalidArgument('as', form, "'bytes', 'string' or 'json'");
-}
 
 // Operations on more than one key of a shard
 

@@ -1,16 +1,21 @@
 /** Implements the `Namespace` interface of namespace.ts, and keeps a client's namespaces by name. */
 import { QuorateError } from '../../base/index.js';
-import { checkFunction, checkOptions, invalidArgument } from '../arguments.js';
-import { beforeDeadline, sharedDeadline } from '../calls/multi-step.js';
+import { checkFunction, checkOptions, invalidArgument, listOf, parseDuration, type Duration } from '../arguments.js';
+import { runForEachKey } from '../calls/each-key.js';
+import { beforeDeadline, KeyedQueue, sharedDeadline, sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import { isUnavailable } from '../calls/shard-breakers.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { ClientEventMap } from '../client-events.js';
-import { callOptionsOf, type CallOptions } from '../client-options.js';
+import { CALL_OPTIONS, callOptionsOf, type CallOptions, type ManyOptions } from '../client-options.js';
 import { clientIsClosed } from '../connections/operation.js';
 import { decodeString, KEY_BYTES_MAX } from '../keys-and-values.js';
-import { deleteAllButLocks } from '../keys/all-shards.js';
-import { CALL_OPTIONS } from '../keys/key-operations.js';
-import { EntryStore, ttlOf } from './entry-store.js';
+import { retryInTurn, type Updater } from '../coordination/transaction.js';
+import { deleteAllButLocks, scan } from '../keys/all-shards.js';
+import type { Applied, Entry, IncrementOptions, Written } from '../keys/key-client.js';
+import { readDelta, readVersion } from '../keys/operations.js';
+import { ttlOf } from '../values/live-values.js';
+import { KeyWatch, type Watch } from '../watch/key-watch.js';
+import { EntryStore } from './entry-store.js';
 import { Loading } from './loading.js';
 import {
   GET_OPTIONS,
@@ -24,21 +29,27 @@ import {
   type Policy,
 } from './namespace-options.js';
 import type {
-  Entry,
   GetOptions,
   Loader,
   LoadOptions,
   Namespace,
   NamespaceKey,
   NamespaceOptions,
+  NamespaceScanOptions,
   NamespaceStats,
+  NamespaceWatchOptions,
   SetOptions,
+  WarmOptions,
+  WarmResult,
 } from './namespace.js';
 import type { Copy } from './near-cache.js';
 import { invalidateTag, type InvalidateOptions } from './tags.js';
+import { warm } from './warm.js';
 
 /** With a fallback, each call to the cluster gets this part of the deadline: the leader, a replica and the loader need time. */
 const FALLBACK_RATIO = 1 / 3;
+
+const UPDATE_OPTIONS = [...CALL_OPTIONS, 'ttl'];
 
 type Outcome = ClientEventMap['read']['outcome'];
 
@@ -47,6 +58,7 @@ class CachedNamespace<T> implements Namespace<T> {
   private readonly store: EntryStore;
   private readonly loading: Loading;
   private readonly counts: Record<Outcome, number> = { near: 0, hit: 0, stale: 0, miss: 0 };
+  private readonly updates = new KeyedQueue();
   private isClosed = false;
 
   /** The empty name stands for keys without a prefix. */
@@ -89,9 +101,106 @@ class CachedNamespace<T> implements Namespace<T> {
     }
   }
 
-  async set(key: NamespaceKey, value: T, options?: SetOptions): Promise<void> {
-    if (value === undefined) throw invalidArgument('value', value, 'a value; delete() removes a key');
+  warm(keys: Iterable<NamespaceKey> | AsyncIterable<NamespaceKey>, loader: Loader<T, T | undefined>, options?: WarmOptions): Promise<WarmResult> {
+    return warm<T>(this, keys, loader, options);
+  }
+
+  async has(key: NamespaceKey, options?: GetOptions): Promise<boolean> {
+    return (await this.getEntry(key, options)) !== undefined;
+  }
+
+  async ttl(key: NamespaceKey, options?: GetOptions): Promise<number | undefined> {
+    const entry = await this.getEntry(key, options);
+    return entry && (entry.ttlMs ?? Infinity);
+  }
+
+  async set(key: NamespaceKey, value: T, options?: SetOptions): Promise<Written> {
     return this.store.set(readKey(key), value, this.policyOf(options, SET_OPTIONS), callOptionsOf(options));
+  }
+
+  setIfAbsent(key: NamespaceKey, value: T, options?: SetOptions): Promise<Applied> {
+    return this.setIf(key, value, options, (version) => version === 0);
+  }
+
+  setIfPresent(key: NamespaceKey, value: T, options?: SetOptions): Promise<Applied> {
+    return this.setIf(key, value, options, (version) => version !== 0);
+  }
+
+  async compareAndSet(key: NamespaceKey, expectedVersion: number, value: T, options?: SetOptions): Promise<Applied> {
+    readVersion(expectedVersion);
+    return this.setIf(key, value, options, (version) => version === expectedVersion);
+  }
+
+  async compareAndDelete(key: NamespaceKey, expectedVersion: number, options?: CallOptions): Promise<Applied> {
+    this.policyOf(options, CALL_OPTIONS);
+    return this.store.deleteIf(readKey(key), readVersion(expectedVersion), callOptionsOf(options));
+  }
+
+  async touch(key: NamespaceKey, ttl: Duration, options?: CallOptions): Promise<boolean> {
+    this.policyOf(options, CALL_OPTIONS);
+    return this.store.setTtl(readKey(key), parseDuration('ttl', ttl), callOptionsOf(options));
+  }
+
+  async persist(key: NamespaceKey, options?: CallOptions): Promise<boolean> {
+    this.policyOf(options, CALL_OPTIONS);
+    return this.store.setTtl(readKey(key), Infinity, callOptionsOf(options));
+  }
+
+  async update(key: NamespaceKey, change: Updater<T>, options?: IncrementOptions): Promise<T | undefined> {
+    checkFunction('change', change);
+    return this.modify(readKey(key), change, options, options?.ttl === undefined);
+  }
+
+  async increment(key: NamespaceKey, delta: number | bigint = 1, options?: IncrementOptions): Promise<number | bigint> {
+    readDelta(delta);
+    const policy = this.policyOf(options, UPDATE_OPTIONS);
+    const { codec, schema } = this.settings;
+    const hasEnvelope = policy.tags.length > 0 || policy.revalidateMs > 0 || policy.ifErrorMs > 0;
+    if (!hasEnvelope && schema === null && (codec === 'structured' || codec === 'json'))
+      return this.store.increment(readKey(key), delta, policy, callOptionsOf(options));
+    const add = (value: unknown): T => sumOf(value === undefined ? 0 : value, delta) as T;
+    return (await this.modify(readKey(key), add, options, true)) as number | bigint;
+  }
+
+  async getMany(keys: Iterable<NamespaceKey>, options?: GetOptions & ManyOptions): Promise<(T | undefined)[]> {
+    return this.forEachKey(listOf('keys', keys), options, GET_OPTIONS, (key, each) => this.get(key, each));
+  }
+
+  async setMany(entries: Iterable<readonly [NamespaceKey, T]>, options?: SetOptions & ManyOptions): Promise<Written[]> {
+    const values: T[] = [];
+    const keys = listOf('entries', entries).map((entry, i) => {
+      if (!Array.isArray(entry)) throw invalidArgument(`entries[${i}]`, entry, 'a [key, value] pair');
+      values.push(entry[1]);
+      return entry[0];
+    });
+    return this.forEachKey(keys, options, SET_OPTIONS, (key, each, i) => this.set(key, values[i] as T, each));
+  }
+
+  async deleteMany(keys: Iterable<NamespaceKey>, options?: ManyOptions): Promise<boolean[]> {
+    return this.forEachKey(listOf('keys', keys), options, CALL_OPTIONS, (key, each) => this.delete(key, each));
+  }
+
+  watch(options: NamespaceWatchOptions = {}): Watch<T> {
+    this.checkOpen();
+    checkOptions(options, ['prefix', 'key', 'from', 'values', 'signal']);
+    const { prefix, coder } = this.store;
+    const inNamespace = (given: unknown): string[] => [given].flat().map((key) => prefix + readKey(key));
+    const filters = {
+      prefix: inNamespace(options.prefix ?? (options.key === undefined ? '' : [])),
+      key: inNamespace(options.key ?? []),
+    };
+    return new KeyWatch<T>(this.deps, { ...options, ...filters }, { prefix, decode: async (entry) => (await coder.decode(entry)).value });
+  }
+
+  async *scan(options: NamespaceScanOptions = {}): AsyncGenerator<string> {
+    this.checkOpen();
+    checkOptions(options, [...CALL_OPTIONS, 'prefix', 'limit', 'after', 'order']);
+    const { prefix } = this.store;
+    const range = {
+      prefix: prefix + readKey(options.prefix ?? ''),
+      ...(options.after !== undefined && { after: prefix + readKey(options.after) }),
+    };
+    for await (const key of scan(this.deps, { ...options, ...range })) yield (key as string).slice(prefix.length);
   }
 
   async delete(key: NamespaceKey, options?: CallOptions): Promise<boolean> {
@@ -126,6 +235,14 @@ class CachedNamespace<T> implements Namespace<T> {
     this.onClosed();
   }
 
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.close();
+  }
+
   /** This process has invalidated a tag, and need not wait for the watch to say so. */
   onInvalidated(marker: string): void {
     this.store.near?.dropByMarker(marker);
@@ -150,6 +267,45 @@ class CachedNamespace<T> implements Namespace<T> {
 
   onClusterReplaced(): void {
     this.store.near?.reset();
+  }
+
+  private async setIf(key: NamespaceKey, value: T, options: SetOptions | undefined, holds: (version: number) => boolean): Promise<Applied> {
+    return this.store.setIf(readKey(key), value, holds, this.policyOf(options, SET_OPTIONS), callOptionsOf(options));
+  }
+
+  private modify(key: string, change: Updater<T>, options: IncrementOptions | undefined, keepsTtl: boolean): Promise<T | undefined> {
+    const { deps, store } = this;
+    const policy = this.policyOf(options, UPDATE_OPTIONS);
+    const call = sharedDeadline(deps, options);
+    return retryInTurn<T | undefined>(deps, this.updates, key, call, async () => {
+      const seen = await store.read(key, call);
+      const { clusterId } = deps.dispatcher.routes;
+      // Decoded separately, because the near cache may have frozen the shared value, and `change` may modify its argument.
+      const current = async (): Promise<T | undefined> =>
+        seen.live === null ? undefined : ((await store.coder.decode(seen.live)).value as T);
+      const result = await beforeDeadline(deps, call, 'the function', current().then(change));
+      // Versions can't be compared across clusters.
+      if (deps.dispatcher.routes.clusterId !== clusterId) return null;
+      if (result === undefined) return { result: await current() };
+      return (await store.update(key, seen, result, policy, keepsTtl, call)).applied ? { result } : null;
+    });
+  }
+
+  private forEachKey<Result>(
+    given: readonly NamespaceKey[],
+    options: (LoadOptions & ManyOptions) | undefined,
+    known: readonly string[],
+    run: (key: string, options: LoadOptions, index: number) => Promise<Result>,
+  ): Promise<Result[]> {
+    this.policyOf(options, [...known, 'onProgress']);
+    const keys = given.map(readKey);
+    const { onProgress, ...rest } = options ?? {};
+    const call = sharedDeadlineIfGiven(this.deps, options);
+    return runForEachKey(this.deps, keys, onProgress, (i) => run(keys[i] as string, { ...rest, ...call }, i));
+  }
+
+  private checkOpen(): void {
+    if (this.isClosed) throw clientIsClosed(this.deps.waits.isClosed ? 'client' : 'namespace');
   }
 
   private obtain(key: NamespaceKey, loader: Loader<unknown>, policy: Policy): Promise<unknown> {
@@ -203,13 +359,22 @@ class CachedNamespace<T> implements Namespace<T> {
 
   /** Throws for wrong options, a signal that has fired, and a namespace that is closed. */
   private policyOf(options: LoadOptions | undefined, known: readonly string[]): Policy {
-    if (this.isClosed) throw clientIsClosed(this.deps.waits.isClosed ? 'client' : 'namespace');
+    this.checkOpen();
     if (options === undefined) return this.settings.policy;
     checkOptions(options, known);
     const policy = readPolicy(this.settings.policy, options);
     if (policy.signal?.aborted === true) throw policy.signal.reason;
     return policy;
   }
+}
+
+/** Adds like the server's increment. Throws NOT_A_NUMBER or OVERFLOW. */
+function sumOf(value: unknown, delta: number | bigint): number | bigint {
+  if (typeof value !== 'bigint' && !Number.isSafeInteger(value))
+    throw new QuorateError('NOT_A_NUMBER', "the value isn't an integer");
+  const sum = BigInt(value as number | bigint) + BigInt(delta);
+  if (BigInt.asIntN(64, sum) !== sum) throw new QuorateError('OVERFLOW', "the sum doesn't fit in a signed 64-bit integer");
+  return Number.isSafeInteger(Number(sum)) ? Number(sum) : sum;
 }
 
 /** Markers of tags and leases have keys that begin with this. */

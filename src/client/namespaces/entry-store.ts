@@ -4,14 +4,20 @@
  */
 import { EMPTY_BYTES, equalBytes } from '../../base/index.js';
 import type { Comparison } from '../../codec/cache/index.js';
+import { invalidArgument } from '../arguments.js';
 import type { Call } from '../calls/call.js';
 import { beforeDeadline, KeyedQueue, sharedDeadline, type SharedDeadline } from '../calls/multi-step.js';
 import { isUnavailable } from '../calls/shard-breakers.js';
 import type { ClientDeps } from '../client-deps.js';
-import type { CallOptions, ReadOptions } from '../client-options.js';
+import type { CallOptions, ExpiryOptions, ReadOptions } from '../client-options.js';
 import { encodeKey } from '../keys-and-values.js';
 import {
   compareAndDeleteCall,
+  compareAndSetCall,
+  countCall,
+  incrementCall,
+  persistCall,
+  touchCall,
   deleteCall,
   readBytes,
   readWithMetaCall,
@@ -21,7 +27,10 @@ import {
   ttlCall,
 } from '../keys/operations.js';
 import type { NamespaceSettings, Policy } from './namespace-options.js';
-import type { Entry } from './namespace.js';
+import type { Applied, Entry, Written } from '../keys/key-client.js';
+import { untilApplied } from '../coordination/transaction.js';
+import { freshnessOf, ttlOf } from '../values/live-values.js';
+import { unreadable } from '../values/value-forms.js';
 import { NearCache, type Copy } from './near-cache.js';
 import {
   decodeEntry,
@@ -33,7 +42,7 @@ import {
   type SharedValue,
   type StoredEntry,
   type StoredTag,
-} from './value-coder.js';
+} from '../values/value-coder.js';
 import { checkTag, markerKey, takeGenerations } from './tags.js';
 
 const ANY_AGE = { consistency: 'stale', maxStaleness: 'any' } as const;
@@ -55,6 +64,8 @@ export interface Lookup {
   readonly freshMs: number;
   /** Length of the encoded value. */
   readonly bytes: number;
+  /** The stored entry if the key has a fresh value, which excludes a cached miss. Otherwise null. */
+  readonly live: StoredEntry | null;
 }
 
 /** What is to be stored. `coded` is null if the loader found nothing. */
@@ -75,7 +86,7 @@ export class EntryStore {
   constructor(
     private readonly deps: ClientDeps,
     readonly namespace: string,
-    settings: NamespaceSettings,
+    private readonly settings: NamespaceSettings,
     /** Called when the program calls `set` or `delete`. */
     private readonly onWrite: (key: string) => void,
   ) {
@@ -132,23 +143,76 @@ export class EntryStore {
     };
   }
 
-  set(key: string, value: unknown, policy: Policy, given: CallOptions): Promise<void> {
+  set(key: string, value: unknown, policy: Policy, given: CallOptions): Promise<Written> {
     const options = sharedDeadline(this.deps, given);
-    // Without a schema the value is encoded within the call, so that the caller may change it afterwards.
-    const encoding = this.coder.hasSchema
-      ? beforeDeadline(this.deps, options, 'the schema', this.coder.validate(value)).then((valid) =>
-          this.coder.encode(valid),
-        )
-      : Promise.resolve(this.coder.encode(value));
-    encoding.catch(() => undefined); // awaited below, perhaps much later
+    const encoding = this.encode(value, options);
+    return this.change(key, options, async (fullKey) => {
+      const draft = await this.draftOf(await encoding, policy, options);
+      return this.write(fullKey, draft, options, () => setCallOf(fullKey, draft));
+    });
+  }
+
+  /** Stores the value if `holds` accepts the key's version, which is 0 for a key without a fresh value. */
+  setIf(key: string, value: unknown, holds: (version: number) => boolean, policy: Policy, given: CallOptions): Promise<Applied> {
+    const options = sharedDeadline(this.deps, given);
+    const encoding = this.encode(value, options);
+    return this.changeIf(key, options, async (fullKey, seen) => {
+      const coded = await encoding;
+      if (!holds(liveVersionOf(seen))) return 'skipped';
+      return this.replace(fullKey, seen, await this.draftOf(coded, policy, options), options);
+    });
+  }
+
+  deleteIf(key: string, version: number, given: CallOptions): Promise<Applied> {
+    const options = sharedDeadline(this.deps, given);
+    return this.changeIf(key, options, async (fullKey, seen) =>
+      seen.live === null || seen.version !== version
+        ? 'skipped'
+        : this.deps.runner.run('compareAndDelete', options, () => compareAndDeleteCall(fullKey, version)),
+    );
+  }
+
+  /** Gives a fresh value a new TTL, or none for Infinity. The value keeps its stale period, and its tags stay valid for as long. */
+  async setTtl(key: string, ttlMs: number, given: CallOptions): Promise<boolean> {
+    const { deps } = this;
+    const options = sharedDeadline(deps, given);
+    const { applied } = await this.changeIf(key, options, async (fullKey, { live, version, freshMs }) => {
+      if (live === null || (ttlMs === Infinity && freshMs === Infinity)) return 'skipped';
+      const totalMs = ttlMs + live.staleMs;
+      await takeGenerations(deps, live.tags.map(({ name }) => name), totalMs, options);
+      const step = ttlMs === Infinity ? persistCall(fullKey) : touchCall(fullKey, totalMs);
+      const { applied } = await deps.runner.run('touch', options, () => transactionCall([{ key: fullKey, version }], [step]));
+      return { applied, version };
+    });
+    return applied;
+  }
+
+  /** For `update`: stores the value if the key is unchanged since `seen`. An existing value keeps its tags. */
+  update(key: string, seen: Lookup, value: unknown, policy: Policy, keepsTtl: boolean, options: SharedDeadline): Promise<Applied> {
+    const encoding = this.encode(value, options);
+    const { live } = seen;
     return this.change(key, options, async (fullKey) => {
       const coded = await encoding;
-      const { freshMs, staleMs } = this.lifetimeOf(policy);
-      const tags = await takeGenerations(this.deps, policy.tags, freshMs + staleMs, options);
-      const draft = { coded, freshMs, staleMs, tags };
-      if (staleMs > 0) await this.store(fullKey, draft, [], null, options);
-      else await this.deps.runner.run('set', options, () => setCallOf(fullKey, draft));
+      if (live !== null && keepsTtl) {
+        const stored = encodeEntry({ ...live, ...coded });
+        return this.deps.runner.run('update', options, () => compareAndSetCall(fullKey, seen.version, stored, { keepTtl: true }));
+      }
+      const names = live?.tags.map(({ name }) => name) ?? policy.tags;
+      const draft = await this.draftOf(coded, { ...policy, tags: names }, options);
+      // The old generations stay, so an invalidation since the read also applies to the new value.
+      return this.replace(fullKey, seen, { ...draft, tags: live?.tags ?? draft.tags }, options);
     });
+  }
+
+  /** Increments a bare counter in one write. */
+  increment(key: string, delta: number | bigint, policy: Policy, given: CallOptions): Promise<number | bigint> {
+    const options = sharedDeadline(this.deps, given);
+    const { freshMs } = this.lifetimeOf(policy);
+    return this.change(key, options, (fullKey) =>
+      this.deps.runner.run('increment', options, () =>
+        freshMs === Infinity ? incrementCall(fullKey, delta) : countCall(fullKey, delta, freshMs).map(({ count }) => count),
+      ),
+    );
   }
 
   delete(key: string, given: CallOptions): Promise<boolean> {
@@ -183,6 +247,51 @@ export class EntryStore {
     if (ttlMs === Infinity) return { freshMs: Infinity, staleMs: 0 };
     const cutMs = jitter === 0 ? 0 : (ttlMs * jitter * this.deps.entropy.u32()) / 2 ** 32;
     return { freshMs: Math.ceil(ttlMs - cutMs), staleMs: Math.max(revalidateMs, ifErrorMs) };
+  }
+
+  /** Without a schema, the value is encoded synchronously, so the caller may modify it afterward. */
+  private encode(value: unknown, options: SharedDeadline): Promise<CodedValue> {
+    const { coder } = this;
+    if (value === undefined) throw invalidArgument('value', value, 'a value (use delete() to remove a key)');
+    if (!coder.hasSchema) return Promise.resolve(coder.encode(value));
+    const encoding = beforeDeadline(this.deps, options, 'the schema', coder.validate(value)).then((valid) => coder.encode(valid));
+    encoding.catch(() => undefined); // The caller awaits it later, when the write has its turn.
+    return encoding;
+  }
+
+  private async draftOf(coded: CodedValue, policy: Policy, options: CallOptions): Promise<Draft> {
+    const { freshMs, staleMs } = this.lifetimeOf(policy);
+    return { coded, freshMs, staleMs, tags: await takeGenerations(this.deps, policy.tags, freshMs + staleMs, options) };
+  }
+
+  private replace(fullKey: Uint8Array, seen: Lookup, draft: Draft, options: CallOptions): Promise<Applied> {
+    return this.write(fullKey, draft, options, () => compareAndSetCall(fullKey, seen.version, bytesOf(draft), expiryOf(draft)));
+  }
+
+  private async write<T>(fullKey: Uint8Array, draft: Draft, options: CallOptions, make: () => Call<T>): Promise<T> {
+    const { runner } = this.deps;
+    const written = runner.run('set', options, make);
+    if (draft.staleMs === 0) return written;
+    const granted = runner.run('ttl', options, () => ttlCall(fullKey)).catch(() => null);
+    const result = await written;
+    await this.fitStalePeriod(fullKey, draft, (await granted) ?? Infinity, options);
+    return result;
+  }
+
+  /** Reads the key and attempts a version-checked write, and repeats both if another client wrote in between. */
+  private changeIf(
+    key: string,
+    options: SharedDeadline,
+    attempt: (fullKey: Uint8Array, seen: Lookup) => Promise<Applied | 'skipped'>,
+  ): Promise<Applied> {
+    return this.change(key, options, (fullKey) =>
+      untilApplied(this.deps, options, async () => {
+        const seen = await this.lookUp(key, fullKey, options, null);
+        const outcome = await attempt(fullKey, seen);
+        if (outcome === 'skipped') return { result: { applied: false, version: liveVersionOf(seen) } };
+        return outcome.applied ? { result: outcome } : null;
+      }),
+    );
   }
 
   private async readNow(key: string, options: CallOptions, mayKeep: boolean): Promise<Lookup> {
@@ -231,13 +340,16 @@ export class EntryStore {
         ...(lease === null ? [] : [deleteCall(lease)]),
       ] as const;
       const call = transactionCall(comparisons, steps);
-      return comparisons.length === 0 ? call : call.asOptional();
+      return call.asOptional();
     });
-    const grantedMs = results?.[1] ?? Infinity;
+    await this.fitStalePeriod(fullKey, draft, results?.[1] ?? Infinity, options);
+    return applied;
+  }
+
+  private async fitStalePeriod(fullKey: Uint8Array, draft: Draft, grantedMs: number, options: CallOptions): Promise<void> {
     const isCut = draft.staleMs > 0 && grantedMs < draft.freshMs + draft.staleMs - CUT_MS_MIN;
     // The value is stored. If this fails it is only stale too early, which is no reason to report a failed write.
     if (isCut) await this.shortenStaleTime(fullKey, draft, grantedMs, options).catch(() => undefined);
-    return applied;
   }
 
   /** A rule has cut the time to live. Since the stale time is its last part, the value would be stale too early, or at once. */
@@ -248,10 +360,10 @@ export class EntryStore {
     options: CallOptions,
   ): Promise<void> {
     const { runner } = this.deps;
-    const found = await runner.run('getWithMeta', options, () =>
+    const found = await runner.run('getEntry', options, () =>
       readWithMetaCall(fullKey, undefined, readBytes),
     );
-    if (found === null || !equalBytes(found.value, setCallOf(fullKey, draft).value)) return;
+    if (found === null || !equalBytes(found.value, bytesOf(draft))) return;
     const shortened = { ...draft, staleMs: Math.max(0, grantedMs - draft.freshMs) };
     const comparisons = [{ key: fullKey, version: found.version }];
     await runner.run('set', options, () => transactionCall(comparisons, [setCallOf(fullKey, shortened)]));
@@ -271,6 +383,7 @@ export class EntryStore {
       value: NO_VALUE,
       freshMs: 0,
       bytes: 0,
+      live: null,
     } as const;
     if (found === null) return missing;
     let entry: StoredEntry;
@@ -283,7 +396,8 @@ export class EntryStore {
       }
     } catch (error) {
       deps.events.emit('unreadable', { namespace, key, error });
-      return missing;
+      if (this.settings.onUnreadable === 'miss') return missing;
+      throw unreadable(error);
     }
     // A lease whose time to live somebody has removed would never end.
     if (entry.kind === EntryKind.loading && found.ttlMs !== null) return { ...missing, state: 'loading' };
@@ -296,19 +410,26 @@ export class EntryStore {
         return checkTag(deps, marker, tag, options);
       }),
     );
-    if (tags.some(({ state }) => state === 'hard')) return missing;
-    const freshMs = Math.min((found.ttlMs ?? Infinity) - entry.staleMs, ...tags.map(({ ttlMs }) => ttlMs));
-    const state = freshMs <= 0 ? 'stale' : tags.some(({ state }) => state === 'soft') ? 'soft' : 'fresh';
-    return { ...decoded, state, version: found.version, freshMs };
+    const { state, freshMs } = freshnessOf(entry, found.ttlMs, tags);
+    if (state === 'missing') return missing;
+    const live = state === 'fresh' && entry.kind === EntryKind.value ? entry : null;
+    return { ...decoded, state, version: found.version, freshMs, live };
   }
 }
 
-function setCallOf(fullKey: Uint8Array, { coded, freshMs, staleMs, tags }: Draft): Call<unknown> {
-  const kind = coded === null ? EntryKind.nothing : EntryKind.value;
-  const value = encodeEntry({ ...(coded ?? NOTHING), kind, staleMs, tags });
-  return setCall(fullKey, value, freshMs === Infinity ? {} : { ttl: freshMs + staleMs }, readWritten);
+function setCallOf(fullKey: Uint8Array, draft: Draft): Call<Written> {
+  return setCall(fullKey, bytesOf(draft), expiryOf(draft), readWritten);
 }
 
-export function ttlOf(freshMs: number): number | null {
-  return freshMs === Infinity ? null : Math.max(0, Math.floor(freshMs));
+function bytesOf({ coded, staleMs, tags }: Draft): Uint8Array {
+  const kind = coded === null ? EntryKind.nothing : EntryKind.value;
+  return encodeEntry({ ...(coded ?? NOTHING), kind, staleMs, tags });
+}
+
+function expiryOf({ freshMs, staleMs }: Draft): ExpiryOptions {
+  return freshMs === Infinity ? {} : { ttl: freshMs + staleMs };
+}
+
+function liveVersionOf({ live, version }: Lookup): number {
+  return live === null ? 0 : version;
 }

@@ -31,7 +31,7 @@ import {
   type CodedValue,
   type SharedValue,
   type StoredTag,
-} from './value-coder.js';
+} from '../values/value-coder.js';
 
 const LEASE_PREFIX = 'quorate:lease:';
 /** A lease lasts this much longer than its loader may take, for the calls before and after it. */
@@ -131,9 +131,11 @@ export class Loading {
       const isUsable =
         state === 'fresh' || state === 'soft' || (state === 'stale' && -freshMs < policy.revalidateMs);
       if (isUsable) {
-        // Nobody waits for this flight. The event `load` tells if its loader fails.
         const isDue = (state !== 'fresh' || freshMs <= policy.refreshAheadMs) && !callers.isOvertaken;
-        if (isDue) this.flightOf(request, () => this.refresh(request, seen)).result.catch(() => undefined);
+        const refresh = isDue ? this.flightOf(request, () => this.refresh(request, seen)).result : null;
+        if (policy.waitsForRefresh) await refresh;
+        // The `load` event reports a failure in the background.
+        else refresh?.catch(() => undefined);
         return { value: await value.take(), outcome: state === 'fresh' ? 'hit' : 'stale' };
       }
       try {

@@ -1,10 +1,9 @@
 /** Checks the options of namespaces and of their calls, and fills in the defaults. Every function throws INVALID_ARGUMENT. */
-import { readSignal, type CallOptions } from '../client-options.js';
+import { CALL_OPTIONS, readSignal, type CallOptions } from '../client-options.js';
 import type { AbortSource } from '../calls/waits.js';
 import { checkOptions, invalidArgument, parseDuration, readChoice, readInteger } from '../arguments.js';
-import { CALL_OPTIONS } from '../keys/key-operations.js';
 import type { LoadOptions, NamespaceOptions } from './namespace.js';
-import type { ValueCoderOptions } from './value-coder.js';
+import type { ValueCoderOptions } from '../values/value-coder.js';
 
 const STALENESS = ['maxStale', 'onUnavailable'];
 const LIFETIME = ['ttl', 'jitter', 'staleWhileRevalidate', 'staleIfError', 'tags'];
@@ -14,10 +13,15 @@ export const SET_OPTIONS = [...CALL_OPTIONS, ...LIFETIME];
 export const LOAD_OPTIONS = [...GET_OPTIONS, ...LIFETIME, ...LOADER];
 export const NAMESPACE_OPTIONS = [
   ...[...LIFETIME, ...STALENESS, ...LOADER],
-  ...['codec', 'schema', 'compressOver', 'near', 'loaderBreaker'],
+  ...['codec', 'schema', 'onUnreadable', 'compressOver', 'near', 'loaderBreaker'],
 ];
 
+/** An internal option of `getOrLoad`, set by `warm`: a value that is due for a refresh is loaded before the call returns. */
+export const WAITS_FOR_REFRESH = Symbol('waits for refresh');
+
 const CODECS = ['structured', 'json', 'msgpack', 'bytes'] as const;
+/** The default codec stores strings and numbers under codec names of their own. */
+const RESERVED_CODECS: readonly string[] = [...CODECS, 'string', 'number'];
 const TAGS_MAX = 16;
 const NAME_LENGTH_MAX = 256;
 const NEAR_BYTES_DEFAULT = 32 * 1024 * 1024;
@@ -39,6 +43,7 @@ export interface Policy {
   readonly waitMs: number;
   readonly refreshAheadMs: number;
   readonly negativeTtlMs: number;
+  readonly waitsForRefresh: boolean;
   /** For calls to the cluster. */
   readonly call: CallOptions;
   readonly signal: AbortSource | null;
@@ -56,12 +61,14 @@ export const DEFAULT_POLICY: Policy = {
   waitMs: 0,
   refreshAheadMs: 0,
   negativeTtlMs: 0,
+  waitsForRefresh: false,
   call: {},
   signal: null,
 };
 
 export interface NamespaceSettings extends ValueCoderOptions {
   readonly policy: Policy;
+  readonly onUnreadable: 'throw' | 'miss';
   /** 0: there is no near cache. */
   readonly nearBytesMax: number;
   readonly loaderBreaker: { readonly failures: number; readonly pauseMs: number } | null;
@@ -77,6 +84,7 @@ export function readNamespaceOptions(options: NamespaceOptions<unknown> = {}): N
   const breaker = readSwitch('loaderBreaker', loaderBreaker, ['failures', 'pause']);
   return {
     policy: readPolicy(DEFAULT_POLICY, options),
+    onUnreadable: readChoice('onUnreadable', options.onUnreadable, ['throw', 'miss']),
     codec: readCodec(codec),
     schema: schema ?? null,
     compressOverBytes: compressOver === undefined ? Infinity : parseSize('compressOver', compressOver),
@@ -110,6 +118,7 @@ export function readPolicy(base: Policy, options: LoadOptions): Policy {
     waitMs: time('wait', base.waitMs),
     refreshAheadMs: timeOrZero('refreshAhead', base.refreshAheadMs),
     negativeTtlMs: timeOrZero('negativeTtl', base.negativeTtlMs),
+    waitsForRefresh: WAITS_FOR_REFRESH in options,
     call: deadline === undefined ? base.call : { deadline: time('deadline', 0, DAY_MS) },
     signal: readSignal(options.signal),
   };
@@ -139,7 +148,7 @@ function readTags(base: readonly string[], given: unknown): string[] {
 
 function readCodec(codec: NamespaceOptions<unknown>['codec']): ValueCoderOptions['codec'] {
   if (typeof codec !== 'object' || codec === null) return readChoice('codec', codec, CODECS);
-  const isOwnName = !(CODECS as readonly string[]).includes(readName('codec.name', codec.name));
+  const isOwnName = !RESERVED_CODECS.includes(readName('codec.name', codec.name));
   if (isOwnName && typeof codec.encode === 'function' && typeof codec.decode === 'function') return codec;
   throw invalidArgument(
     'codec',

@@ -1,7 +1,11 @@
 /** The public types of namespaces. docs/guides/sdk.md explains them with examples. */
-import type { PlatformSignal } from '../calls/waits.js';
-import type { CallOptions } from '../client-options.js';
+/// <reference lib="esnext.disposable" preserve="true" />
 import type { Duration } from '../arguments.js';
+import type { AbortSource, PlatformSignal } from '../calls/waits.js';
+import type { CallOptions, ManyOptions } from '../client-options.js';
+import type { Updater } from '../coordination/transaction.js';
+import type { Applied, Entry, IncrementOptions, Written } from '../keys/key-client.js';
+import type { Watch } from '../watch/key-watch.js';
 
 /** A key inside a namespace. The cluster has it as `NAME:KEY`. */
 export type NamespaceKey = string | number;
@@ -78,6 +82,11 @@ export interface NamespaceOptions<T> extends LifetimeOptions, StalenessOptions, 
   readonly codec?: CodecName | Codec<T>;
   /** Checks values that are written, and those that are read. It must accept its own output. */
   readonly schema?: StandardSchema<T>;
+  /**
+   * What a read does with a stored value that the codec or schema rejects. `throw` (default) rejects with WRONG_TYPE. `miss` treats
+   * the key as missing, so `getOrLoad` overwrites the value. Both emit the `unreadable` event.
+   */
+  readonly onUnreadable?: 'throw' | 'miss';
   /** Values that are larger once encoded are compressed. Default: none are. */
   readonly compressOver?: Size;
   /** Keeps values that were read in this process, up to 32 MiB or `bytesMax`. Values of plain objects and arrays are frozen. */
@@ -103,15 +112,40 @@ export interface LoaderContext<T> {
 
 export type Loader<T, Result = T> = (context: LoaderContext<T>) => Result | Promise<Result>;
 
-export interface Entry<T> {
-  readonly value: T;
-  readonly version: number;
-  /** How long it is still fresh; null: for ever. */
-  readonly ttlMs: number | null;
-  /** Who answered. `replica` only with `onUnavailable: 'stale'`. */
-  readonly source: 'near' | 'cluster' | 'replica';
-  /** The value was the key's at most this long before the call. Infinity if that is not known. */
-  readonly stalenessMs: number;
+/** `deadline` applies to each key. */
+export interface WarmOptions extends LoadOptions {
+  /** The maximum number of keys in progress, from 1 to 10,000. Default 8. */
+  readonly concurrency?: number;
+}
+
+export interface WarmResult {
+  /** The number of keys for which this call ran the loader. */
+  readonly loaded: number;
+  /** The number of keys that were already cached, or that another caller loaded. */
+  readonly skipped: number;
+}
+
+export interface NamespaceWatchOptions {
+  /** Watches the keys that start with any of these prefixes. Without `prefix` and `key`, it watches the whole namespace. */
+  readonly prefix?: string | readonly string[];
+  readonly key?: NamespaceKey | readonly NamespaceKey[];
+  /** The `position` of an earlier event or watch, `'oldest'`, or `'now'` (default). */
+  readonly from?: string | undefined;
+  /** Whether `set` events include the value. Default true. */
+  readonly values?: boolean;
+  /** Ends the loop with the signal's reason. */
+  readonly signal?: AbortSource;
+}
+
+/** `deadline` applies to each page. */
+export interface NamespaceScanOptions extends CallOptions {
+  readonly prefix?: string;
+  /** The maximum number of keys to return. */
+  readonly limit?: number;
+  /** Resumes after this key. Not allowed with `order: 'none'`. */
+  readonly after?: string;
+  /** `key` (default) sorts by bytes. `none` returns keys as they are found. */
+  readonly order?: 'key' | 'none';
 }
 
 /** Counts since the namespace was made, in this process. */
@@ -128,29 +162,78 @@ export interface NamespaceStats {
   readonly nearBytes: number;
 }
 
-/** The keys with one prefix, whose values have one type and share their options. */
+/**
+ * The keys under one prefix, with a shared value type and default options. It has the same key-value methods as the client. A key
+ * counts as missing unless its value is fresh. Writes reject with INVALID_ARGUMENT if the codec or schema rejects the value.
+ */
 export interface Namespace<T> {
   readonly name: string;
-  /** The value while it is fresh; else undefined. */
+  /** Returns the value, or undefined. Rejects with WRONG_TYPE if the value can't be read; see `onUnreadable`. */
   get(key: NamespaceKey, options?: GetOptions): Promise<T | undefined>;
-  /** The same, with where it came from and how old it may be. */
+  /** Like `get`, but also returns the version, the TTL, the source and the maximum staleness. */
   getEntry(key: NamespaceKey, options?: GetOptions): Promise<Entry<T> | undefined>;
-  /** A loader that is running for the key can't replace this value. Rejects with INVALID_ARGUMENT if codec or schema refuse it. */
-  set(key: NamespaceKey, value: T, options?: SetOptions): Promise<void>;
-  /** A loader that is running for the key stores nothing. Returns whether anything was stored under the key. */
+  /** Returns the values in the order of the keys. If any read fails, it rejects with a `BatchError` that has every result. */
+  getMany(keys: Iterable<NamespaceKey>, options?: GetOptions & ManyOptions): Promise<(T | undefined)[]>;
+  /** Returns whether `get` would return a value. */
+  has(key: NamespaceKey, options?: GetOptions): Promise<boolean>;
+  /** Returns how many milliseconds the value stays fresh, Infinity if it has no TTL, or undefined if it is missing. */
+  ttl(key: NamespaceKey, options?: GetOptions): Promise<number | undefined>;
+  /** Stores the value. A loader that is already running for the key can't overwrite it. */
+  set(key: NamespaceKey, value: T, options?: SetOptions): Promise<Written>;
+  /** Stores `[key, value]` pairs, or the entries of a `Map`. It isn't atomic, and rejects with a `BatchError` if any write fails. */
+  setMany(entries: Iterable<readonly [NamespaceKey, T]>, options?: SetOptions & ManyOptions): Promise<Written[]>;
+  /** Stores the value only if the key is missing. */
+  setIfAbsent(key: NamespaceKey, value: T, options?: SetOptions): Promise<Applied>;
+  /** Stores the value only if the key has a value. */
+  setIfPresent(key: NamespaceKey, value: T, options?: SetOptions): Promise<Applied>;
+  /** Stores the value only if the key has the expected version. Version 0 means that the key must be missing. */
+  compareAndSet(key: NamespaceKey, expectedVersion: number, value: T, options?: SetOptions): Promise<Applied>;
+  /** Deletes the key only if it has the expected version. */
+  compareAndDelete(key: NamespaceKey, expectedVersion: number, options?: CallOptions): Promise<Applied>;
+  /** Deletes the key, and returns whether anything was stored under it. A loader that is already running won't store its value. */
   delete(key: NamespaceKey, options?: CallOptions): Promise<boolean>;
+  /** Deletes the keys, and returns the result of `delete` for each. Rejects with a `BatchError` if any delete fails. */
+  deleteMany(keys: Iterable<NamespaceKey>, options?: ManyOptions): Promise<boolean[]>;
   /**
-   * The value; if it is missing, what the loader returns. One loader holds a key's lease at a time in the whole cluster, and the
-   * other callers wait for it. Rejects with the loader's error, or with DEADLINE_EXCEEDED after `loadTimeout` or `wait`.
+   * Adds `delta` (default 1) to an integer, and returns the sum. A missing key counts as 0 and gets the namespace's TTL. Rejects with
+   * NOT_A_NUMBER or OVERFLOW. It is a single write, unless the namespace has tags, a stale period, a schema or a binary codec.
+   */
+  increment(key: NamespaceKey, delta?: number | bigint, options?: IncrementOptions): Promise<number | bigint>;
+  /** Keeps the value fresh for `ttl` from now, and returns whether there was a value. */
+  touch(key: NamespaceKey, ttl: Duration, options?: CallOptions): Promise<boolean>;
+  /** Removes the value's TTL, and returns whether it had one. */
+  persist(key: NamespaceKey, options?: CallOptions): Promise<boolean>;
+  /**
+   * Changes a value atomically, and returns the new value. `change` runs again after each conflict, until the deadline. An existing
+   * value keeps its tags, and also its TTL unless you pass `ttl`.
+   */
+  update(key: NamespaceKey, change: Updater<T>, options?: CallOptions & Pick<LifetimeOptions, 'ttl'>): Promise<T | undefined>;
+  /**
+   * Returns the value. If it is missing, calls the loader and stores the result. Only one loader in the cluster holds a key's lease
+   * at a time, and other callers wait for it. Rejects with the loader's error, with DEADLINE_EXCEEDED after `loadTimeout` or `wait`,
+   * or with WRONG_TYPE if the key has a value that can't be read.
    */
   getOrLoad<Result extends T | undefined = T>(
     key: NamespaceKey,
     loader: Loader<T, Result>,
     options?: LoadOptions,
   ): Promise<T | Extract<Result, undefined>>;
-  /** Deletes all keys of the namespace except held locks, page by page. */
+  /**
+   * Calls `getOrLoad` for each key, `concurrency` keys at a time. After a failure it starts no more keys, waits for those in
+   * progress, and rejects with the first error.
+   */
+  warm(keys: Iterable<NamespaceKey> | AsyncIterable<NamespaceKey>, loader: Loader<T, T | undefined>, options?: WarmOptions): Promise<WarmResult>;
+  /** Streams changes with decoded values, and with keys that don't include the namespace's prefix. Throws INVALID_ARGUMENT. */
+  watch(options?: NamespaceWatchOptions): Watch<T>;
+  /** Lists the stored keys without the namespace's prefix. This includes keys that are stale or being loaded. */
+  scan(options?: NamespaceScanOptions): AsyncIterable<string>;
+  /** Deletes all keys in the namespace except held locks, page by page. */
   clear(options?: CallOptions): Promise<void>;
   stats(): NamespaceStats;
-  /** Frees the near cache and the name. Closing the client does so, too. */
+  /** Frees the near cache, and lets the name be opened with other options. Closing the client closes all its namespaces. */
   close(): void;
+  /** Closes the namespace at the end of a `using` block. */
+  [Symbol.dispose](): void;
+  /** Closes the namespace at the end of an `await using` block. */
+  [Symbol.asyncDispose](): Promise<void>;
 }

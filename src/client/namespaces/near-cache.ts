@@ -22,7 +22,7 @@ import type { CancelTimer } from '../../ports/index.js';
 import type { ClientDeps } from '../client-deps.js';
 import { decodeString } from '../keys-and-values.js';
 import { WatchStream, type WatchStreamOwner } from '../watch/watch-stream.js';
-import { NO_VALUE, type SharedValue } from './value-coder.js';
+import { NO_VALUE, type SharedValue } from '../values/value-coder.js';
 import { MARKER_PREFIX, markerScopeOf } from './tags.js';
 
 /** Counted for each copy beside its encoded value and its keys. */

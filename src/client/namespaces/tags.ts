@@ -8,9 +8,8 @@
  */
 import { encodeUtf8 } from '../../base/index.js';
 import type { ClientDeps } from '../client-deps.js';
-import type { CallOptions, ReadOptions } from '../client-options.js';
+import { CALL_OPTIONS, type CallOptions, type ReadOptions } from '../client-options.js';
 import { checkOptions, readFlag } from '../arguments.js';
-import { CALL_OPTIONS } from '../keys/key-operations.js';
 import type { Call } from '../calls/call.js';
 import {
   compareAndSetCall,
@@ -22,7 +21,7 @@ import {
   touchCall,
 } from '../keys/operations.js';
 import { readName } from './namespace-options.js';
-import type { StoredTag } from './value-coder.js';
+import type { StoredTag } from '../values/value-coder.js';
 
 export const MARKER_PREFIX = 'quorate:tag:';
 /** A generation that is higher by less than this came from soft invalidations. Any other was drawn anew. */

@@ -4,21 +4,25 @@
  * The queue is bounded. When it is full the stream is closed, and the next changes wait in the cluster. When the loop has taken
  * half of it, the stream is opened again where it had stopped.
  */
-import { EMPTY_BYTES, QuorateError, type GroupId, type MonoMs } from '../../base/index.js';
+/// <reference lib="esnext.disposable" preserve="true" />
+import { EMPTY_BYTES, QuorateError, toHex, type GroupId, type MonoMs } from '../../base/index.js';
 import {
+  decodeEntry,
+  EntryKind,
   EventType,
   positionsFromText,
   positionsToText,
   type EventMessage,
   type PositionMessage,
   type ShardChangesMessage,
+  type StoredEntry,
 } from '../../codec/cache/index.js';
-import { checkOptions, invalidArgument, readChoice } from '../arguments.js';
+import { checkOptions, invalidArgument, readFlag } from '../arguments.js';
 import type { AbortSource } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
-import { readSignal, type CallOptions } from '../client-options.js';
-import { decodeString, decodeValue, encodeKey, type Key } from '../keys-and-values.js';
-import { CALL_OPTIONS } from '../keys/key-operations.js';
+import { CALL_OPTIONS, readSignal, type CallOptions } from '../client-options.js';
+import { decodeString, encodeKey, type Key } from '../keys-and-values.js';
+import { decodeInForm, readForm, type ValueForm } from '../values/value-forms.js';
 import { WatchStream, type WatchStreamOwner } from './watch-stream.js';
 
 export interface WatchOptions {
@@ -27,8 +31,10 @@ export interface WatchOptions {
   readonly key?: Key | readonly Key[];
   /** The `position` of an event or of a watch, `'oldest'` for the oldest changes that are kept since the keys last moved, or `'now'` (default). */
   readonly from?: string | undefined;
-  /** Events of written keys have their `value` in this form. Without it they have none. */
-  readonly as?: 'bytes' | 'string' | 'json';
+  /** Whether `set` events include the value. Default true. */
+  readonly values?: boolean;
+  /** The format of the values. By default, they have the type that they were written with. */
+  readonly as?: ValueForm;
   /** Ends the loop with the signal's reason. */
   readonly signal?: AbortSource;
 }
@@ -66,10 +72,10 @@ export interface ShardEvent extends EventOfShard {
   readonly type: 'cleared' | 'resync';
 }
 
-export type WatchEvent<T = undefined> = KeyEvent<T> | ShardEvent;
+export type WatchEvent<T = unknown> = KeyEvent<T> | ShardEvent;
 
 /** The changes of keys, for one `for await` loop. Leaving the loop ends the watch. */
-export interface Watch<T = undefined> extends AsyncIterable<WatchEvent<T>> {
+export interface Watch<T = unknown> extends AsyncIterable<WatchEvent<T>> {
   /**
    * Resolves once the watch has every change that was acknowledged before this call. The first time that means that it has
    * begun in all shards: later changes will be told. Rejects with UNAVAILABLE at the deadline, while the watch goes on trying.
@@ -81,7 +87,23 @@ export interface Watch<T = undefined> extends AsyncIterable<WatchEvent<T>> {
   readonly position: string;
   /** Ends the loop, without the events that it has not taken. Closing the client does so, too. */
   close(): void;
+  /** Closes the watch at the end of a `using` block. */
+  [Symbol.dispose](): void;
+  /** Closes the watch at the end of an `await using` block. */
+  [Symbol.asyncDispose](): Promise<void>;
 }
+
+/** How a namespace presents the events of its keys. */
+export interface WatchScope {
+  /** Removed from the start of each key. */
+  readonly prefix: string;
+  decode(entry: StoredEntry): Promise<unknown>;
+}
+
+/** Tag markers and the leases of background refreshes. A watch reports them only if it asks for `quorate:` keys explicitly. */
+const INTERNAL_KEY = /^quorate:(tag|lease):/;
+/** The server gives this name to the write of a load lease. */
+const LEASE_EVENT = 'lease';
 
 /** Bytes of the queue, with `ITEM_BYTES` for each item beside its key and value. */
 const QUEUE_BYTES_MAX = 8 * 1024 * 1024;
@@ -109,6 +131,9 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
 
   private stream: WatchStream | null = null;
   private readonly form: WatchOptions['as'];
+  private readonly showsInternalKeys: boolean;
+  /** The shard of each key that currently holds a load lease. The end of a lease isn't reported either. */
+  private readonly leases = new Map<string, GroupId>();
   private taken = new WatchPosition();
   /** The cluster that `taken` belongs to; empty while that is unknown. */
   private clusterId = '';
@@ -127,16 +152,19 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
   constructor(
     private readonly deps: ClientDeps,
     options: WatchOptions = {},
+    private readonly scope: WatchScope | null = null,
   ) {
-    checkOptions(options, ['prefix', 'key', 'from', 'as', 'signal']);
-    const { from = 'now', as } = options;
+    checkOptions(options, ['prefix', 'key', 'from', 'values', 'as', 'signal']);
+    const { from = 'now' } = options;
+    const withValues = readFlag('values', options.values, true);
     const hasFilter = options.prefix !== undefined || options.key !== undefined;
     const prefixes = hasFilter ? keysOf('prefix', options.prefix) : [EMPTY_BYTES];
     const keys = keysOf('key', options.key);
     const count = prefixes.length + keys.length;
     if (count === 0 || count > FILTERS_MAX)
       throw invalidArgument('prefix and key', count, `1 to ${FILTERS_MAX} of them`);
-    this.form = as === undefined ? undefined : readChoice('as', as, ['bytes', 'string', 'json']);
+    this.form = readForm(options.as);
+    this.showsInternalKeys = [...prefixes, ...keys].some((key) => textOf(key).startsWith('quorate:'));
     if (from !== 'now' && from !== 'oldest') {
       ({ clusterId: this.clusterId, position: this.taken } = parsePosition(from));
       this.resumed = new Set();
@@ -152,7 +180,7 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
       this.enterCluster(deps.dispatcher.routes.clusterId);
       const positions = this.taken.toMap();
       for (const shard of positions.keys()) this.resumed?.add(shard);
-      const watched = { prefixes, keys, withValues: as !== undefined, fromOldest: from === 'oldest' };
+      const watched = { prefixes, keys, withValues, fromOldest: from === 'oldest' };
       this.stream = new WatchStream(deps, watched, positions, this);
       this.stream.open();
     };
@@ -184,6 +212,14 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     this.stop({});
   }
 
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.close();
+  }
+
   async *[Symbol.asyncIterator](): AsyncGenerator<WatchEvent<T>> {
     try {
       for (;;) {
@@ -203,7 +239,8 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     const hasMoved = handedOver || ended;
     const isUnknownStart = this.resumed !== null && !this.resumed.has(shard) && !hasMoved;
     this.resumed?.add(shard);
-    for (const event of events) if (TYPE_NAMES.has(event.type)) this.add(shard, event.position, event);
+    if (resync) this.forgetLeases(shard);
+    for (const event of events) if (this.isVisible(shard, event)) this.add(shard, event.position, event);
     // A shard's first position overtakes the queue, so that each event's position has it. Its epoch must not overtake.
     const isFirst = !this.announced.has(shard) && events.length === 0 && !hasMoved;
     this.announced.add(shard);
@@ -236,6 +273,22 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     }
   }
 
+  private isVisible(shard: GroupId, { type, name, key }: EventMessage): boolean {
+    if (type === EventType.cleared) this.forgetLeases(shard);
+    if (!this.showsInternalKeys && INTERNAL_KEY.test(textOf(key))) return false;
+    if (name === LEASE_EVENT) {
+      this.leases.set(toHex(key), shard);
+      return false;
+    }
+    if (this.leases.size === 0 || !this.leases.has(toHex(key))) return TYPE_NAMES.has(type);
+    if (type !== EventType.touched) this.leases.delete(toHex(key));
+    return type === EventType.set;
+  }
+
+  private forgetLeases(shard: GroupId): void {
+    for (const [key, owner] of this.leases) if (owner === shard) this.leases.delete(key);
+  }
+
   private add(shard: GroupId, position: PositionMessage, event: Item['event'], hasEnded = false): void {
     const { clusterId } = this.deps.dispatcher.routes;
     const item = { clusterId, shard, position, event, hasEnded, next: null };
@@ -246,7 +299,7 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     if (event !== null) this.pendingCount++;
   }
 
-  private take(): WatchEvent<T> | null {
+  private take(): WatchEvent<T> | Promise<WatchEvent<T>> | null {
     for (let item = this.first; item !== null; item = this.first) {
       this.first = item.next;
       if (this.first === null) this.last = null;
@@ -270,27 +323,27 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     this.clusterId = clusterId;
   }
 
-  private eventOf(shard: GroupId, version: number, message: EventMessage | 'resync'): WatchEvent<T> {
+  private eventOf(shard: GroupId, version: number, message: EventMessage | 'resync'): WatchEvent<T> | Promise<WatchEvent<T>> {
+    const { taken, clusterId, scope } = this;
     const type = message === 'resync' ? message : TYPE_NAMES.get(message.type);
-    const event: object = { type, shard, version };
-    if (message !== 'resync' && message.type !== EventType.cleared) {
-      const { key, name, hasValue, value } = message;
-      Object.assign(event, {
-        ...(name !== '' && { name }),
-        key: decodeString(key, 0, key.length),
-        value: hasValue ? this.decode(value) : undefined,
-      });
-      Object.defineProperty(event, 'keyBytes', { get: () => key.slice() });
-    }
-    const { taken, clusterId } = this;
-    return Object.defineProperty(event, 'position', { get: () => taken.toText(clusterId) }) as WatchEvent<T>;
-  }
+    const event = { type, shard, version } as WatchEvent<T>;
+    Object.defineProperty(event, 'position', { get: () => taken.toText(clusterId) });
+    if (message === 'resync' || message.type === EventType.cleared) return event;
 
-  private decode(value: Uint8Array): unknown {
+    const { name, hasValue, value } = message;
+    const key = scope === null ? message.key : message.key.subarray(encodeKey(scope.prefix).length);
+    Object.assign(event, { ...(name !== '' && { name }), key: textOf(key), value: undefined });
+    Object.defineProperty(event, 'keyBytes', { get: () => key.slice() });
+    if (!hasValue) return event;
+    if (this.form === 'raw') return Object.assign(event, { value: value.slice() });
     try {
-      return decodeValue(value, this.form ?? 'bytes');
+      const entry = decodeEntry(value);
+      // A cached miss replaces the old value, so the key now reads as missing.
+      if (entry.kind !== EntryKind.value) return type === 'set' ? Object.assign(event, { type: 'deleted' }) : event;
+      if (scope === null) return Object.assign(event, { value: decodeInForm(this.deps.formats, entry, this.form) });
+      return scope.decode(entry).then((decoded) => Object.assign(event, { value: decoded }), () => event);
     } catch {
-      return undefined;
+      return event; // An unreadable value doesn't end the watch.
     }
   }
 
@@ -310,6 +363,10 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     for (const stop of this.stops.splice(0)) stop();
     this.wake();
   }
+}
+
+function textOf(key: Uint8Array): string {
+  return decodeString(key, 0, key.length);
 }
 
 function keysOf(name: string, given: WatchOptions['key']): Uint8Array[] {

@@ -95,3 +95,11 @@ export function positionsFromText(
   }
   return clusterId === undefined ? null : { clusterId, positions };
 }
+
+/** The gRPC metadata key in which a client sends its name, for the client list and the slow log. */
+export const CLIENT_NAME_HEADER = 'quorate-client-name';
+
+/** Allows the same characters as CLIENT SETNAME, so that a name is safe to print. */
+export function isClientName(name: string): boolean {
+  return /^[!-~]{1,128}$/.test(name);
+}

@@ -37,7 +37,7 @@ export type EventKind = (typeof EventKind)[keyof typeof EventKind];
  */
 // oxfmt-ignore
 export const EventName = {
-  ofKind: 0, silent: 1, rename_from: 2, rename_to: 3, move_from: 4, move_to: 5, copy_to: 6, restore: 7,
+  ofKind: 0, silent: 1, rename_from: 2, rename_to: 3, move_from: 4, move_to: 5, copy_to: 6, restore: 7, lease: 8,
   lpush: 10, rpush: 11, lpop: 12, rpop: 13, linsert: 14, lset: 15, lrem: 16, ltrim: 17,
   hset: 20, hincrby: 21, hincrbyfloat: 22, hdel: 23,
   sadd: 30, srem: 31, spop: 32, sinterstore: 33, sunionstore: 34, sdiffstore: 35,
@@ -48,6 +48,14 @@ export const EventName = {
 } as const;
 export type EventName = (typeof EventName)[keyof typeof EventName];
 export const EVENT_CLASSES = 'glhszzt';
+
+/**
+ * Whether this is the SDK's placeholder for a running loader (docs/decisions/0119-sdk-values.md). Its write gets the name `lease`,
+ * so that a watch can hide it even after the value has been replaced.
+ */
+export function isLoadLease(bytes: Uint8Array, start: number, end: number): boolean {
+  return end - start === 4 && bytes[start] === 0xff && bytes[start + 1] === 0x51 && bytes[start + 2] === 0x08 && bytes[start + 3] === 0x02;
+}
 
 /** Length of an event without its key. */
 export const EVENT_HEAD_BYTES = 17;

@@ -34,7 +34,7 @@ import {
   type Budget,
 } from '../eviction/budget.js';
 import type { Evictor } from '../eviction/evictor.js';
-import { EventKind, EventName } from '../feed/feed-events.js';
+import { EventKind, EventName, isLoadLease } from '../feed/feed-events.js';
 import { ChangeFeed, NO_FEED } from '../feed/feed.js';
 import type { RuleList } from '../rules/rule-encoding.js';
 import { NO_RULES, ShardRules } from '../rules/shard-rules.js';
@@ -437,7 +437,8 @@ export class ShardState {
     draft.hash = this.lookupHash;
     if (!this.rules.isEmpty) this.rules.beforePut(this, draft, moved);
     draft.version = ++this.lastVersion;
-    this.onChange(EventKind.set, draft, name);
+    const isLease = name === EventName.ofKind && isLoadLease(draft.valueBytes, draft.valueStart, draft.valueEnd);
+    this.onChange(EventKind.set, draft, isLease ? EventName.lease : name);
     const before = table.itemCount;
     if (draft.valueBytes === this.entryData) draft.isValueLasting = true;
     this.chargeWrite(draft);

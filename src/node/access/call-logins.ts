@@ -235,7 +235,8 @@ export class CallLogins {
     logins.set(authorization, waiting);
     const onLoginEnded = (why: string): void => this.logOut(logins, authorization, why);
     const sinceMs = this.deps.clock.monoMs();
-    const client = { protocol, address: caller.address, subject: caller.subject, sinceMs, onLoginEnded };
+    const { address, subject, name } = caller;
+    const client = { protocol, address, subject, name, sinceMs, onLoginEnded };
     const finish = (login: Login | LoginRefusal): void => {
       logins.delete(authorization);
       const outcome = 'code' in login ? login : this.add(logins, authorization, login);

@@ -95,9 +95,9 @@ export class NodeFigures {
       };
     });
     for (const { principal, client } of access.control.logins()) {
-      const { protocol, address, sinceMs = nowMs } = client;
+      const { protocol, address, name = '', sinceMs = nowMs } = client;
       const known = { node, protocol, address, user: principal.name, ageMs: Math.floor(nowMs - sinceMs) };
-      if (protocol !== 'resp') clients.push({ ...UNKNOWN_OF_CALLERS, ...known });
+      if (protocol !== 'resp') clients.push({ ...UNKNOWN_OF_CALLERS, ...known, name });
     }
     return { clients, total: clients.length, silentNodes: [] };
   }

@@ -66,7 +66,7 @@ export function createSessionStore<Store extends BaseStore>(
     get(id: string, callback: Callback<object | null>): void {
       answer(callback, async () => {
         const text = await cache.get(prefix + id, { as: 'string' });
-        return text === null ? null : parse(id, text);
+        return text === undefined ? null : parse(id, text);
       });
     }
 

@@ -21,12 +21,11 @@ export class KeyvQuorate {
 
   /** The text that Keyv has made of the value. Keyv's types call it `Value`. */
   async get<Value = string>(key: string): Promise<Value | undefined> {
-    return ((await this.cache.get(this.prefix + key, { as: 'string' })) ?? undefined) as Value | undefined;
+    return (await this.cache.get(this.prefix + key, { as: 'string' })) as Value | undefined;
   }
 
   async getMany<Value = string>(keys: string[]): Promise<(Value | undefined)[]> {
-    const values = await this.cache.getMany(this.prefixed(keys), { as: 'string' });
-    return values.map((value) => (value ?? undefined) as Value | undefined);
+    return (await this.cache.getMany(this.prefixed(keys), { as: 'string' })) as (Value | undefined)[];
   }
 
   async set(key: string, value: string, ttlMs?: number): Promise<void> {

@@ -53,7 +53,8 @@ export function quorateDriver(cache: CacheClient, options: DriverOptions = {}): 
   async function setItem(key: string, value: Value, itemOptions?: ItemOptions): Promise<void> {
     const ttlSeconds = itemOptions?.ttl ?? options.ttl ?? 0;
     const stored = value instanceof ArrayBuffer ? new Uint8Array(value) : value;
-    await cache.set(prefix + key, stored, expiryOf(ttlSeconds * 1000));
+    const as = typeof stored === 'string' ? 'string' : ArrayBuffer.isView(stored) ? 'bytes' : 'json';
+    await cache.set(prefix + key, stored, { ...expiryOf(ttlSeconds * 1000), as });
   }
 
   function endWatch(watch: Watch): void {
@@ -79,7 +80,7 @@ export function quorateDriver(cache: CacheClient, options: DriverOptions = {}): 
     options,
     getInstance: () => cache,
     hasItem: (key) => cache.has(prefix + key),
-    getItem: (key) => cache.get(prefix + key, { as: 'string' }),
+    getItem: async (key) => (await cache.get(prefix + key, { as: 'string' })) ?? null,
     async getItems(items) {
       const values = await cache.getMany(
         items.map(({ key }) => prefix + key),
@@ -88,8 +89,8 @@ export function quorateDriver(cache: CacheClient, options: DriverOptions = {}): 
       return items.map(({ key }, i) => ({ key, value: values[i] ?? null }));
     },
     async getItemRaw(key) {
-      const bytes = await cache.get(prefix + key);
-      return bytes && Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+      const bytes = await cache.get(prefix + key, { as: 'bytes' });
+      return bytes === undefined ? null : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
     },
     setItem,
     setItemRaw: setItem,
@@ -98,7 +99,7 @@ export function quorateDriver(cache: CacheClient, options: DriverOptions = {}): 
     },
     async getMeta(key) {
       const ttlMs = await cache.ttl(prefix + key);
-      if (ttlMs === null) return null;
+      if (ttlMs === undefined) return null;
       return ttlMs === Infinity ? {} : { ttl: Math.ceil(ttlMs / 1000) };
     },
     async getKeys(below = '') {
@@ -110,7 +111,7 @@ export function quorateDriver(cache: CacheClient, options: DriverOptions = {}): 
       await cache.deletePrefix(prefix + below);
     },
     async watch(callback) {
-      const watch = cache.watch({ prefix });
+      const watch = cache.watch({ prefix, values: false });
       watches.add(watch);
       tellChanges(watch, callback).catch((error: unknown) => onWatchGap?.(error));
       await watch.ready().catch((error: unknown) => {

@@ -65,7 +65,7 @@ describe('every method', () => {
     expect(first.applied).toBe(true);
     expect(await cache.setIfAbsent('c', '2')).toMatchObject({ applied: false });
     expect(await cache.setIfPresent('none', '2')).toEqual({ applied: false, version: 0 });
-    const meta = await cache.getWithMeta('c', { as: 'string' });
+    const meta = await cache.getEntry('c', { as: 'string' });
     expect(meta).toEqual({ value: '1', version: first.version, ttlMs: null });
     const swapped = await cache.compareAndSet('c', first.version, '3');
     expect(swapped.applied).toBe(true);
@@ -91,16 +91,16 @@ describe('every method', () => {
 
   it('gives and takes times to live', async () => {
     await cache.set('t', 'v', { ttl: '30s' });
-    const left = (await cache.getWithMeta('t'))?.ttlMs ?? 0;
+    const left = (await cache.getEntry('t'))?.ttlMs ?? 0;
     expect(left).toBeGreaterThan(20_000);
     expect(left).toBeLessThanOrEqual(30_000);
     await cache.set('t', 'w', { keepTtl: true });
-    expect((await cache.getWithMeta('t'))?.ttlMs).toBeGreaterThan(20_000);
+    expect((await cache.getEntry('t'))?.ttlMs).toBeGreaterThan(20_000);
     expect(await cache.touch('t', '2h')).toBe(true);
-    expect((await cache.getWithMeta('t'))?.ttlMs).toBeGreaterThan(3_600_000);
+    expect((await cache.getEntry('t'))?.ttlMs).toBeGreaterThan(3_600_000);
     expect(await cache.persist('t')).toBe(true);
     expect(await cache.persist('t')).toBe(false);
-    expect((await cache.getWithMeta('t'))?.ttlMs).toBeNull();
+    expect((await cache.getEntry('t'))?.ttlMs).toBeNull();
     expect(await cache.touch('absent', 1000)).toBe(false);
     await cache.set('past', 'v', { expireAt: 1 });
     expect(await cache.get('past')).toBeNull();

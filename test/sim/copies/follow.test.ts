@@ -97,7 +97,7 @@ test('I3 a follower goes on at its position; behind the window, without its file
   const world = new FollowingWorld(3);
   return world.play(async (source, target) => {
     await world.write(source, many(1500, 'a', '1'));
-    const versionOfA0 = async (): Promise<unknown> => (await target.getWithMeta('a0'))?.version;
+    const versionOfA0 = async (): Promise<unknown> => (await target.getEntry('a0'))?.version;
     const restart = async (changes: readonly KeyState[]): Promise<SimulatedCommand> => {
       await world.write(source, changes);
       const follower = follow(world, 'resumed');

@@ -221,7 +221,7 @@ test('a follower stays equal while both clusters split and merge, and copies aga
     let follower = follow();
     await handOver(world.source, splitting(1), () => write('a', '1'));
     await world.until(() => follower.notes.some((note) => note.startsWith('the copy is complete')));
-    const version = (await target.getWithMeta('old0'))?.version;
+    const version = (await target.getEntry('old0'))?.version;
     await handOver(world.target, splitting(2), () => write('b', '1'));
     await world.target.sleep(3000);
     follower.kill();
@@ -232,7 +232,7 @@ test('a follower stays equal while both clusters split and merge, and copies aga
     follower = follow();
     await handOver(world.target, merging(2, 1), () => write('b', '2'));
     await untilEqual();
-    expect((await target.getWithMeta('old0'))?.version).toBe(version);
+    expect((await target.getEntry('old0'))?.version).toBe(version);
 
     // The flush has events in a shard that is gone when the follower reads them.
     follower.kill();

@@ -243,7 +243,7 @@ test(
         rows.get(count),
         rows.getOrLoad(count, () => 1),
         cache.get(key),
-        cache.getWithMeta(key),
+        cache.getEntry(key),
         cache.increment(key),
         cache.increment(key, 1, { ttl: '1m' }),
         cache.rateLimit(key, { limit: 1, window: '1m' }),

@@ -50,7 +50,7 @@ describe('a lock', () => {
     playing(async (cache, world) => {
       const lock = await cache.lock('lock', { ttl: '1s' });
       await expect(cache.lock('lock', { wait: '5s' })).rejects.toMatchObject({ code: 'DEADLINE_EXCEEDED' });
-      expect([await cache.tryLock('lock'), lock.isHeld]).toEqual([null, true]);
+      expect([await cache.tryLock('lock'), lock.isHeld]).toEqual([undefined, true]);
       expect([await lock.release(), await lock.release(), lock.isHeld, await cache.has('lock')]).toEqual([
         true,
         false,
@@ -109,7 +109,7 @@ describe('a lock', () => {
       await world.sleep(100);
       const next = await other.lock('lock');
       world.loop.resume(owner);
-      expect([await late, next.isHeld]).toEqual([null, true]);
+      expect([await late, next.isHeld]).toEqual([undefined, true]);
     }),
   );
 
@@ -170,6 +170,101 @@ describe('a lock', () => {
   );
 });
 
+describe('a semaphore', () => {
+  test(
+    'never has more holders than permits, and never repeats a token, while nodes die',
+    playing(async (_, world) => {
+      const tokens: number[] = [];
+      let [holders, peak] = [0, 0];
+      await whileNodesDie(world, (client) =>
+        client.semaphore('jobs', { permits: 2 }).withPermit(async ({ token }) => {
+          peak = Math.max(peak, ++holders);
+          tokens.push(token);
+          await world.sleep(100);
+          holders--;
+        }),
+      );
+      expect([peak, tokens.length > 50, new Set(tokens).size]).toEqual([2, true, tokens.length]);
+    }),
+  );
+
+  test.for(['crashes', 'is cut off'])('frees the permit of a holder that %s', (fault) =>
+    playing(async (cache, world) => {
+      const options = { permits: 2, ttl: '2s' } as const;
+      const jobs = (await world.connect()).semaphore('jobs', options);
+      const [lost, kept] = [await cache.semaphore('jobs', options).acquire(), await jobs.acquire()];
+      await cache.clear();
+      await expect(jobs.acquire({ wait: '5s' })).rejects.toMatchObject({ code: 'DEADLINE_EXCEEDED' });
+      if (fault === 'crashes') world.loop.kill(world.ownerOf(cache));
+      else world.network.hideClient(world.ownerOf(cache));
+      const next = await jobs.acquire();
+      expect([lost.isHeld, kept.isHeld, await jobs.tryAcquire()]).toEqual([false, true, undefined]);
+      expect([lost.token < kept.token, kept.token < next.token]).toEqual([true, true]);
+    })(),
+  );
+});
+
+describe('an election', () => {
+  test(
+    'has one leader at a time and increasing tokens, while nodes die',
+    playing(async (_, world) => {
+      const tokens: number[] = [];
+      let leaders = 0;
+      await whileNodesDie(world, async (client) => {
+        const election = client.election('leader');
+        const leadership = await election.campaign('me');
+        expect(++leaders).toBe(1);
+        tokens.push(leadership.token);
+        expect(await election.leader()).toEqual({ name: 'me', token: leadership.token });
+        leaders--;
+        await leadership.release();
+      });
+      expect(tokens.length).toBeGreaterThan(50);
+      expect(tokens).toEqual([...new Set(tokens)].sort((a, b) => a - b));
+    }),
+  );
+
+  test(
+    'replaces a leader that is cut off only after notifying it, and reports each leader once',
+    playing(async (cache, world) => {
+      const [other, observer] = [await world.connect(), await world.connect()];
+      const observed = all(observer.election('leader').observe());
+      await world.sleep(500);
+      const first = await cache.election('leader', { ttl: '2s' }).campaign('a');
+      const campaign = other.election('leader').campaign('b');
+      await cache.clear();
+      await world.sleep(5000);
+      expect(await observer.election('leader').leader()).toEqual({ name: 'a', token: first.token });
+      world.network.hideClient(world.ownerOf(cache));
+      const second = await campaign;
+      expect([first.signal.aborted, second.token > first.token]).toEqual([true, true]);
+      await world.sleep(5000);
+      await second.release();
+      await world.sleep(500);
+      await observer.close();
+      const changes = await observed;
+      expect([changes.at(0), changes.at(-1)]).toEqual([undefined, undefined]);
+      expect(changes.filter(Boolean)).toEqual([{ name: 'a', token: first.token }, { name: 'b', token: second.token }]);
+    }),
+  );
+
+  test(
+    'keeps campaigning through an outage, until its wait ends or its signal fires',
+    playing(async (cache, world) => {
+      const election = cache.election('leader');
+      const killed = world.killAllBut(1);
+      const campaign = election.campaign('a');
+      await world.sleep(20_000);
+      for (const machine of killed) world.cluster.start(machine);
+      expect((await campaign).isHeld).toBe(true);
+      await expect(election.campaign('b', { wait: '1s' })).rejects.toMatchObject({ code: 'DEADLINE_EXCEEDED' });
+      await expect(election.campaign('b', { signal: AbortSignal.abort(new Error('enough')) })).rejects.toThrow('enough');
+      await cache.set('other', 'text');
+      await expect(cache.election('other').campaign('a')).rejects.toMatchObject({ code: 'WRONG_TYPE' });
+    }),
+  );
+});
+
 describe('a counter', () => {
   test(
     'allows exactly its limit in a window, over all processes and while nodes die',
@@ -192,7 +287,7 @@ describe('a counter', () => {
   test(
     'gets its time to live when it is made, and keeps it',
     playing(async (cache, world) => {
-      expect([await cache.ttl('n'), await cache.increment('n', 2, { ttl: '10s' })]).toEqual([null, 2]);
+      expect([await cache.ttl('n'), await cache.increment('n', 2, { ttl: '10s' })]).toEqual([undefined, 2]);
       await world.sleep(5000);
       expect(await cache.increment('n', 1, { ttl: '10s' })).toBe(3);
       expect(await cache.ttl('n')).toBeLessThan(5100);
@@ -276,13 +371,13 @@ describe('an update', () => {
   );
 
   test(
-    'keeps the time to live, and can leave or delete the value',
+    'keeps the time to live, and can leave the value or store null',
     playing(async (cache) => {
       expect(await cache.update('k', () => 'a', { ttl: '1m' })).toBe('a');
       expect(await cache.update<string>('k', (text) => `${text}b`)).toBe('ab');
-      expect(await cache.update('k', () => undefined, { as: 'string' })).toBe('"ab"');
+      expect(await cache.update('k', () => undefined, { as: 'string' })).toBe('ab');
       expect(await cache.ttl('k')).toBeLessThanOrEqual(60_000);
-      expect([await cache.update('k', () => null), await cache.has('k')]).toEqual([null, false]);
+      expect([await cache.update('k', () => null), await cache.get('k')]).toEqual([null, null]);
     }),
   );
 });
@@ -304,7 +399,7 @@ describe('a transaction', () => {
             await tx.get<number>('{bank}:a', JSON_FORM),
             await tx.get<number>('{bank}:b', JSON_FORM),
           ];
-          if (a === null || b === null || a + b !== 0) throw new Error('money has vanished');
+          if (a === undefined || b === undefined || a + b !== 0) throw new Error('money has vanished');
           tx.set('{bank}:a', a + 1);
           tx.set('{bank}:b', b - 1);
           // Too many results for a session to keep.
@@ -323,12 +418,12 @@ describe('a transaction', () => {
         tx.set('a', 1);
         expect(await tx.get('a', JSON_FORM)).toBe(1);
         tx.delete('a');
-        expect(await tx.get('a')).toBeNull();
+        expect(await tx.get('a')).toBeUndefined();
         tx.set('a', 2);
         throw new Error('no');
       });
       await expect(thrown).rejects.toThrow(/^no$/);
-      expect(await cache.getMany(['a', 'b'])).toEqual([null, null]);
+      expect(await cache.getMany(['a', 'b'])).toEqual([undefined, undefined]);
     }),
   );
 });

@@ -46,7 +46,7 @@ describe('values', () => {
     'are stored without the rest of a buffer that they are a view of',
     playing(async (cache) => {
       await cache.namespace('values').set(1, { view: new Uint8Array(10_000).subarray(0, 3) });
-      expect((await cache.get('values:1'))?.length).toBeLessThan(100);
+      expect((await cache.get('values:1', { as: 'raw' }))?.length).toBeLessThan(100);
     }),
   );
 
@@ -58,7 +58,7 @@ describe('values', () => {
       expect(world.ask(['GET', 'rows:1'], ['SET', 'rows:2', '[2]'])[0]).toContain(JSON.stringify('{"a":1}'));
       expect(await rows.get(2)).toEqual([2]);
       await rows.set(3, 'x'.repeat(100_000));
-      expect((await cache.get('rows:3'))?.length).toBeLessThan(1000);
+      expect((await cache.get('rows:3', { as: 'raw' }))?.length).toBeLessThan(1000);
       expect(await rows.get(3)).toHaveLength(100_000);
     }),
   );
@@ -76,9 +76,9 @@ describe('values', () => {
       expect(await old.namespace('rows').get(1)).toBe(7);
       old.namespace('rows').close();
       await old.namespace('rows').set(2, { name: 2 });
-      await old.set('rows:3', Uint8Array.of(0xff, 0x51, 0xff));
+      await old.set('rows:3', Uint8Array.of(0xff, 0x51, 0xff), { as: 'raw' });
 
-      const rows = cache.namespace('rows', { schema: z.object({ name: z.string() }) });
+      const rows = cache.namespace('rows', { schema: z.object({ name: z.string() }), onUnreadable: 'miss' });
       const told: string[] = [];
       cache.on('unreadable', ({ key, error }) => told.push(`${key}: ${(error as Error).message}`));
       for (const key of [1, 2, 3])
@@ -121,6 +121,7 @@ describe('a namespace', () => {
     'keeps the calls for one key in their order, although some take several steps',
     playing(async (cache) => {
       const rows = cache.namespace('rows', { near: true });
+      const written = { version: expect.any(Number) };
       const calls = [
         rows.set(1, 'a', { tags: ['t'] }),
         rows.get(1),
@@ -129,7 +130,7 @@ describe('a namespace', () => {
         rows.set(1, 'b'),
         rows.get(1),
       ];
-      expect(await Promise.all(calls)).toEqual([undefined, 'a', true, undefined, undefined, 'b']);
+      expect(await Promise.all(calls)).toEqual([written, 'a', true, undefined, written, 'b']);
     }),
   );
 

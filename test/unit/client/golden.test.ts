@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 
+import { decodeSdkValue } from '../../../src/adapters/sdk/browser.js';
 import { valueFormats } from '../../../src/adapters/sdk/index.js';
 import { fromHex, SLOT_COUNT, slotOfKey, toHex } from '../../../src/base/index.js';
 import { hashTagOf } from '../../../src/client/keys-and-values.js';
@@ -11,7 +12,10 @@ import {
   EntryKind,
   LOADING,
   ValueCoder,
-} from '../../../src/client/namespaces/value-coder.js';
+} from '../../../src/client/values/value-coder.js';
+import { permitKeyOf } from '../../../src/client/coordination/semaphore.js';
+import { toStored } from '../../../src/client/values/value-forms.js';
+import { isLoadLease } from '../../../src/kv/feed/feed-events.js';
 import { leaseKeyOf } from '../../../src/client/namespaces/loading.js';
 import { markerKey } from '../../../src/client/namespaces/tags.js';
 
@@ -32,6 +36,7 @@ it.each(['structured', 'msgpack', 'json'] as const)('an entry of the codec %s', 
   const entry = decodeEntry(fromHex(golden[codec] ?? ''));
   expect(entry).toMatchObject({ ...FIELDS, codec, isCompressed: codec === 'json' });
   expect((await coder.decode(entry)).value).toEqual(VALUES[codec]);
+  expect(await decodeSdkValue(fromHex(golden[codec] ?? ''))).toMatchObject({ tags: ['user:7'], value: VALUES[codec] });
   // Other versions of zlib may compress to other bytes.
   const coded = entry.isCompressed ? entry : coder.encode(VALUES[codec]);
   expect(toHex(encodeEntry({ ...coded, ...FIELDS }))).toBe(golden[codec]);
@@ -48,4 +53,27 @@ it('a lease, and the keys of a lease and a marker', () => {
 it('every slot has a hash tag', () => {
   const slots = Array.from({ length: SLOT_COUNT }, (_, slot) => slot);
   expect(slots.map((slot) => slotOfKey(Buffer.from(`key${hashTagOf(slot)}`)))).toEqual(slots);
+});
+
+it.each([
+  ['hello', '68656c6c6f'],
+  [42, '3432'],
+  [2n ** 63n - 1n, toHex(Buffer.from('9223372036854775807'))],
+  ['42', 'ff511206737472696e6732023432'],
+  [Uint8Array.of(1), 'ff5112056279746573320101'],
+  [null, 'ff51120a7374727563747572656432065b6e756c6c5d'],
+])('the default encoding of %s, which the console can decode', async (value, hex) => {
+  expect(toHex(Buffer.from(toStored(valueFormats, value, undefined)))).toBe(hex);
+  expect((await decodeSdkValue(fromHex(hex))).value).toEqual(value);
+});
+
+it('the server and the console recognize a load lease', async () => {
+  const lease = encodeEntry(LOADING);
+  expect([isLoadLease(lease, 0, lease.length), (await decodeSdkValue(lease)).kind]).toEqual([true, 'lease']);
+});
+
+it.each(['jobs', '{a}:jobs', 'a{b', 'a}b'])('the permits of the semaphore %s share a slot', (name) => {
+  const keys = [0, 1, 1023].map((index) => permitKeyOf(name, index));
+  expect(new Set(keys.map((key) => slotOfKey(key))).size).toBe(1);
+  expect(Buffer.from(permitKeyOf('{5}', 2)).toString()).toBe('{5}:{5}:2');
 });

@@ -28,26 +28,26 @@ describe('values', () => {
     ['a boolean', false, 'false'],
     ['null', null, 'null'],
     ['bytes', new Uint8Array([0x61, 0x62]), 'ab'],
-    ['what says itself as JSON', new Date(0), '"1970-01-01T00:00:00.000Z"'],
-  ])('%s is stored as bytes, as text, or as JSON', async (_, value, stored) => {
+    ['an object with toJSON', new Date(0), '"1970-01-01T00:00:00.000Z"'],
+  ])('%s is stored without an envelope if its format is given', async (_, value, stored) => {
     const { world, client } = await oneShard();
-    await after(world, client.set('k', value));
+    const as = typeof value === 'string' ? 'string' : value instanceof Uint8Array ? 'bytes' : 'json';
+    await after(world, client.set('k', value, { as }));
     expect(world.cluster.store.get('k')?.value).toBe(stored);
     expect(await after(world, client.get('k', { as: 'string' }))).toBe(stored);
-    expect(await after(world, client.get('k'))).toEqual(new TextEncoder().encode(stored));
+    expect(await after(world, client.get('k', { as: 'bytes' }))).toEqual(new TextEncoder().encode(stored));
   });
 
   it('come back as JSON when asked, or with WRONG_TYPE', async () => {
     const { world, client } = await oneShard();
-    await after(world, client.set('k', { deep: [1] }));
+    await after(world, client.set('k', { deep: [1] }, { as: 'json' }));
     expect(await after(world, client.get<{ deep: number[] }>('k', { as: 'json' }))).toEqual({ deep: [1] });
     await after(world, client.set('k', 'no JSON'));
     await expect(after(world, client.get('k', { as: 'json' }))).rejects.toMatchObject({ code: 'WRONG_TYPE' });
-    expect(await after(world, client.get('absent', { as: 'json' }))).toBeNull();
+    expect(await after(world, client.get('absent', { as: 'json' }))).toBeUndefined();
   });
 
   it.each([
-    ['undefined', undefined],
     ['NaN', NaN],
     ['a bigint', 5n],
     ['a symbol', Symbol('s')],
@@ -55,9 +55,9 @@ describe('values', () => {
     ['a Map', new Map()],
     ['an ArrayBuffer', new ArrayBuffer(4)],
     ['a circle', ((circle: Record<string, unknown>) => (circle['self'] = circle))({})],
-  ])('%s is refused, and the message names the argument', async (_, value) => {
+  ])('%s is rejected as JSON, and the message names the argument', async (_, value) => {
     const { world, client } = await oneShard();
-    const error: unknown = await after(world, client.set('k', value as unknown as string)).catch(
+    const error: unknown = await after(world, client.set('k', value as unknown as string, { as: 'json' })).catch(
       (e: unknown) => e,
     );
     expect(QuorateError.is(error)).toBe(true);
@@ -68,7 +68,7 @@ describe('values', () => {
   it('are copies that keep no message alive', async () => {
     const { world, client } = await oneShard();
     await after(world, client.set('k', 'abc'));
-    const value = await after(world, client.get('k'));
+    const value = await after(world, client.get('k', { as: 'bytes' }));
     expect(value?.buffer.byteLength).toBe(3);
   });
 });
@@ -115,6 +115,9 @@ describe('arguments', () => {
   it.each([
     ['a key that is neither', (c: CacheClient) => c.get(5 as unknown as string), 'key'],
     ['a key that is too long', (c: CacheClient) => c.get('k'.repeat(65_536)), 'key'],
+    ['an undefined value', (c: CacheClient) => c.set('k', undefined as never), 'value'],
+    ['an instance of a class', (c: CacheClient) => c.set('k', new (class Row {})()), 'value'],
+    ['a value in the wrong format', (c: CacheClient) => c.set('k', 1, { as: 'string' }), 'value'],
     ['an unknown option', (c: CacheClient) => c.set('k', 'v', { tll: 5 } as object), 'options'],
     ['options that are none', (c: CacheClient) => c.get('k', 'json' as unknown as object), 'options'],
     ['an unknown form', (c: CacheClient) => c.get('k', { as: 'xml' as 'json' }), 'as'],
@@ -167,12 +170,14 @@ describe('results', () => {
     const { world, client } = await oneShard();
     const version = (await after(world, client.set('k', 'v')))?.version ?? 0;
     expect(version).toBeGreaterThan(0);
-    expect(await after(world, client.getWithMeta('k', { as: 'string' }))).toEqual({
+    expect(await after(world, client.getEntry('k', { as: 'string' }))).toEqual({
       value: 'v',
       version,
       ttlMs: null,
+      source: 'cluster',
+      stalenessMs: 0,
     });
-    expect(await after(world, client.getWithMeta('absent'))).toBeNull();
+    expect(await after(world, client.getEntry('absent'))).toBeUndefined();
     expect(await after(world, client.setIfAbsent('k', 'w'))).toEqual({ applied: false, version });
     expect(await after(world, client.setIfPresent('k', 'w'))).toEqual({
       applied: true,
@@ -196,16 +201,16 @@ describe('results', () => {
       world,
       client.setMany(
         new Map([
-          ['a', '1'],
-          ['b', '2'],
+          ['a', 'x'],
+          ['b', 'y'],
         ]),
       ),
     );
     expect(written).toHaveLength(2);
     expect(await after(world, client.getMany(['b', 'none', 'a'], { as: 'string' }))).toEqual([
-      '2',
-      null,
-      '1',
+      'y',
+      undefined,
+      'x',
     ]);
     expect(await after(world, client.deleteMany(['a', 'none']))).toEqual([true, false]);
     expect(await after(world, client.getMany([]))).toEqual([]);

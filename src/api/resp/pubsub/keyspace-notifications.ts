@@ -50,7 +50,7 @@ const BY_NAME: ReadonlyMap<number, readonly Notification[]> = new Map(
 
 /** A command that removes the last element of a collection also deletes its key. */
 function notificationsOf(kind: number, name: number): readonly Notification[] {
-  if (name === EventName.ofKind) return BY_KIND.get(kind) ?? [];
+  if (name === EventName.ofKind || name === EventName.lease) return BY_KIND.get(kind) ?? [];
   const named = BY_NAME.get(name) ?? [];
   return kind === EventKind.deleted && named[0]?.eventClass !== 'g' ? [...named, DEL] : named;
 }

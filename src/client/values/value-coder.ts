@@ -1,41 +1,16 @@
-/**
- * Converts a namespace's values to bytes and back: schema, codec and compression. A value always comes back unchanged.
- *
- * A stored entry is two bytes that can't begin a text, followed by a protobuf message (docs/internals/formats-wire.md, "Entries of
- * namespaces"). Plain JSON and plain bytes that need none of its fields are stored as is, so that other clients can read and write
- * them.
- */
-import { concatBytes, isBytes, QuorateError } from '../../base/index.js';
+/** Converts a namespace's values to bytes and back, applying its schema, codec and compression. */
+import { isBytes, QuorateError } from '../../base/index.js';
 import { EntryKind, STORED_ENTRY, type StoredEntry } from '../../codec/cache/index.js';
 import type { ValueFormat, ValueFormats } from '../../ports/index.js';
 import { messageOf } from '../client-events.js';
 import { decodeJson, encodeJson, isPlainObject } from '../keys-and-values.js';
-import type { Codec, CodecName, StandardSchema } from './namespace.js';
+import type { Codec, CodecName, StandardSchema } from '../namespaces/namespace.js';
+import { decodeInForm, encodeByType, type CodedValue } from './value-forms.js';
 
-export { EntryKind, type StoredEntry, type StoredTag } from '../../codec/cache/index.js';
-
-const MARK = Uint8Array.of(0xff, 0x51);
+export { decodeEntry, EntryKind, type StoredEntry, type StoredTag } from '../../codec/cache/index.js';
+export { encodeEntry, type CodedValue } from './value-forms.js';
 
 export const LOADING: StoredEntry = { ...STORED_ENTRY.create(), kind: EntryKind.loading };
-
-export function encodeEntry(entry: StoredEntry): Uint8Array {
-  const { kind, codec, isCompressed, staleMs, tags, payload } = entry;
-  const needsFields = kind !== EntryKind.value || isCompressed || staleMs > 0 || tags.length > 0;
-  const isPlain = !needsFields && (codec === 'json' || codec === 'bytes') && !isMarked(payload);
-  return isPlain ? payload : concatBytes([MARK, STORED_ENTRY.encode(entry)]);
-}
-
-/** The payload is a view of `bytes`. Throws `MalformedMessage`. */
-export function decodeEntry(bytes: Uint8Array): StoredEntry {
-  if (isMarked(bytes)) return STORED_ENTRY.decode(bytes.subarray(MARK.length));
-  return { ...LOADING, kind: EntryKind.value, payload: bytes };
-}
-
-function isMarked(bytes: Uint8Array): boolean {
-  return bytes[0] === MARK[0] && bytes[1] === MARK[1];
-}
-
-export type CodedValue = Pick<StoredEntry, 'codec' | 'isCompressed' | 'payload'>;
 
 export interface ValueCoderOptions {
   readonly codec: CodecName | Codec<unknown>;
@@ -63,8 +38,6 @@ const BYTES_FORMAT: ValueFormat = {
 export class ValueCoder {
   private readonly name: string;
   private readonly format: ValueFormat;
-  /** Reads values that were stored as they are, perhaps by another kind of client. */
-  private readonly plainFormat: ValueFormat;
 
   constructor(
     private readonly formats: ValueFormats,
@@ -73,7 +46,6 @@ export class ValueCoder {
     const { codec } = options;
     this.name = typeof codec === 'string' ? codec : codec.name;
     this.format = typeof codec === 'string' ? builtInFormat(formats, codec) : codec;
-    this.plainFormat = typeof codec === 'string' && codec !== 'bytes' ? JSON_FORMAT : this.format;
   }
 
   get hasSchema(): boolean {
@@ -97,18 +69,24 @@ export class ValueCoder {
 
   /** Throws INVALID_ARGUMENT. */
   encode(value: unknown): CodedValue {
-    let payload: Uint8Array;
+    let coded: CodedValue;
     try {
-      payload = this.format.encode(value);
-      if (!isBytes(payload)) throw new TypeError('encode() returned no Uint8Array');
+      coded = this.name === 'structured' ? encodeByType(this.formats, value) : this.encodeWithFormat(value);
     } catch (cause) {
       const message = `value: the codec '${this.name}' can not store it: ${messageOf(cause)}`;
       throw new QuorateError('INVALID_ARGUMENT', message, { argument: 'value' }, { cause });
     }
+    const { payload } = coded;
     const compressed =
       payload.length > this.options.compressOverBytes ? this.formats.deflate(payload) : payload;
-    const isCompressed = compressed.length < payload.length;
-    return { codec: this.name, isCompressed, payload: isCompressed ? compressed : payload };
+    return compressed.length < payload.length ? { ...coded, isCompressed: true, payload: compressed } : coded;
+  }
+
+  private encodeWithFormat(value: unknown): CodedValue {
+    const payload = this.format.encode(value);
+    if (!isBytes(payload)) throw new TypeError("encode() didn't return a Uint8Array");
+    const codec = this.name;
+    return { codec, isCompressed: false, payload, mayBeBare: codec === 'json' || codec === 'bytes' };
   }
 
   /** `value` is what `coded` decodes to. */
@@ -116,19 +94,23 @@ export class ValueCoder {
     return new SharedValue(value, async () => (await this.decode(coded)).value);
   }
 
-  /** `bytes` is the length before compression. Rejects for a value of another codec, or one that the schema refuses. */
+  /** `bytes` is the uncompressed length. Rejects if the codec can't read the value, or the schema rejects it. */
   async decode({ codec, isCompressed, payload }: CodedValue): Promise<{ value: unknown; bytes: number }> {
-    if (codec !== '' && codec !== this.name) {
-      throw new QuorateError(
-        'WRONG_TYPE',
-        `it was written by the codec '${codec}', and not by '${this.name}'`,
-      );
-    }
     const bytes = isCompressed ? this.formats.inflate(payload) : payload;
-    // A program's codec may return a view of its input, and the payload may be decoded again for another caller.
-    const input = typeof this.options.codec === 'string' ? bytes : new Uint8Array(bytes);
-    const value = (codec === '' ? this.plainFormat : this.format).decode(input);
-    return { value: await this.validate(value), bytes: bytes.length };
+    return { value: await this.validate(this.decodePayload(codec, bytes)), bytes: bytes.length };
+  }
+
+  /** The built-in codecs read each other's values. A custom codec reads only its own values, and those without an envelope. */
+  private decodePayload(codec: string, payload: Uint8Array): unknown {
+    const { name } = this;
+    if (typeof this.options.codec === 'string') {
+      const form = name === 'bytes' || (name === 'json' && codec === '') ? name : undefined;
+      return decodeInForm(this.formats, { codec, isCompressed: false, payload }, form);
+    }
+    if (codec !== '' && codec !== name)
+      throw new QuorateError('WRONG_TYPE', `the value was written with the codec '${codec}', not '${name}'`);
+    // A custom codec may return a view of its input, and the payload may be decoded again for another caller.
+    return this.format.decode(new Uint8Array(payload));
   }
 }
 

@@ -1,0 +1,39 @@
+/** Runs a multi-step operation for each of many keys, with the results and errors of a batch call. */
+import { QuorateError } from '../../base/index.js';
+import { checkFunction } from '../arguments.js';
+import type { ClientDeps } from '../client-deps.js';
+import type { ManyOptions } from '../client-options.js';
+import { encodeKey, type Key } from '../keys-and-values.js';
+import { PROGRESS_ITEMS, unwrapAll, type ItemResult } from './batch-call.js';
+
+/** Keeps a large batch well below the client's default limit on pending calls. */
+const CHUNK_ITEMS = 5000;
+
+/** The first chunk starts synchronously, so it keeps its order with later calls. Rejects with `BatchError`. */
+export async function runForEachKey<T>(
+  { events }: ClientDeps,
+  keys: readonly Key[],
+  onProgress: ManyOptions['onProgress'],
+  run: (index: number) => Promise<T>,
+): Promise<T[]> {
+  if (onProgress !== undefined) checkFunction('onProgress', onProgress);
+  const total = keys.length;
+  const results = new Array<ItemResult<T>>(total);
+  let [done, failed] = [0, 0];
+  const settle = async (index: number): Promise<void> => {
+    try {
+      results[index] = { ok: true, value: await run(index) };
+    } catch (error) {
+      // Any other error is the reason of an abort signal.
+      if (!QuorateError.is(error)) throw error;
+      results[index] = { ok: false, error };
+      failed++;
+    }
+    done++;
+    if (onProgress !== undefined && (done % PROGRESS_ITEMS === 0 || done === total))
+      events.callListener('onProgress', onProgress, { done, failed, total });
+  };
+  for (let first = 0; first < total; first += CHUNK_ITEMS)
+    await Promise.all(Array.from({ length: Math.min(CHUNK_ITEMS, total - first) }, (_, i) => settle(first + i)));
+  return unwrapAll(results, (index) => encodeKey(keys[index]));
+}

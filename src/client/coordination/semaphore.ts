@@ -1,0 +1,90 @@
+/**
+ * A semaphore with N permits is N locks. Their keys share a hash slot, so no split separates them, and their fencing tokens come
+ * from one sequence.
+ */
+import { encodeUtf8, QuorateError, slotOfKey } from '../../base/index.js';
+import { checkFunction, checkOptions, invalidArgument, parseDuration, readInteger, type Duration } from '../arguments.js';
+import { Polling, sharedDeadlineIfGiven } from '../calls/multi-step.js';
+import type { ClientDeps } from '../client-deps.js';
+import { CALL_OPTIONS, type CallOptions } from '../client-options.js';
+import { encodeKey, hashTagOf } from '../keys-and-values.js';
+import { ttlCall } from '../keys/operations.js';
+import { Lease, lockOf, readLeaseTtl, runWhileHeld, WAIT_MS_DEFAULT, type Lock } from './lock.js';
+
+/** A waiting caller reads every permit's key on each attempt. */
+const PERMITS_MAX = 1024;
+
+export interface SemaphoreOptions {
+  /** The maximum number of holders, from 1 to 1,024. Use the same number in every process: the highest one applies. */
+  readonly permits: number;
+  /** How long a permit outlives a crashed holder. Default 10 s, minimum 100 ms. */
+  readonly ttl?: Duration;
+}
+
+export interface AcquireOptions extends CallOptions {
+  /** How long to wait for a free permit. Default 30 s. */
+  readonly wait?: Duration;
+}
+
+/** Limits concurrency across processes. A permit behaves like a `Lock`. Waiting callers aren't served in order. */
+export interface Semaphore {
+  /** Waits for a permit, and renews it until it is released. Rejects with DEADLINE_EXCEEDED after `wait`. */
+  acquire(options?: AcquireOptions): Promise<Lock>;
+  /** Returns a permit, or undefined if none is free. */
+  tryAcquire(options?: CallOptions): Promise<Lock | undefined>;
+  /** Runs `work` with a permit, then releases it. Rejects with OUTCOME_UNKNOWN if `work` ran but the permit may have been lost. */
+  withPermit<T>(work: (permit: Lock) => T | Promise<T>, options?: AcquireOptions): Promise<T>;
+}
+
+/** Throws INVALID_ARGUMENT. */
+export function createSemaphore(deps: ClientDeps, name: string, options: SemaphoreOptions): Semaphore {
+  checkOptions(options, ['permits', 'ttl']);
+  const permits = readInteger('permits', options?.permits, 1, PERMITS_MAX);
+  const ttlMs = readLeaseTtl('ttl', options.ttl);
+  const keys = Array.from({ length: permits }, (_, index) => permitKeyOf(name, index));
+
+  async function take(polling: Polling, given: CallOptions | undefined): Promise<Lock | undefined> {
+    const call = sharedDeadlineIfGiven(deps, given);
+    do {
+      const ttls = await Promise.all(keys.map((key) => deps.runner.run('semaphore', call, () => ttlCall(key))));
+      const free = keys.filter((_, index) => ttls[index] === null);
+      // Random order, so that concurrent callers rarely compete for the same permit.
+      while (free.length > 0) {
+        const [key] = free.splice(deps.entropy.u32() % free.length, 1);
+        const lease = new Lease(deps, key as Uint8Array, ttlMs);
+        if ((await lease.take(call)) === 'taken') return lockOf(lease);
+      }
+    } while (await polling.next());
+    return undefined;
+  }
+
+  async function acquire(given?: AcquireOptions): Promise<Lock> {
+    checkOptions(given, [...CALL_OPTIONS, 'wait']);
+    const polling = Polling.of(deps, parseDuration('wait', given?.wait ?? WAIT_MS_DEFAULT), given);
+    const permit = await take(polling, given);
+    if (permit !== undefined) return permit;
+    throw new QuorateError('DEADLINE_EXCEEDED', `no permit became free within ${polling.waitMs} ms`, {
+      waitedFor: 'semaphore',
+    });
+  }
+
+  return {
+    acquire,
+    async tryAcquire(given) {
+      checkOptions(given, CALL_OPTIONS);
+      return take(Polling.of(deps, 0, given), given);
+    },
+    async withPermit(work, given) {
+      checkFunction('work', work);
+      return runWhileHeld(await acquire(given), work);
+    },
+  };
+}
+
+/** The key starts with the name, so permissions and rules for the name's prefix apply. Throws INVALID_ARGUMENT. */
+export function permitKeyOf(name: string, index: number): Uint8Array {
+  // An empty hash tag would make the whole key determine the slot.
+  if (typeof name !== 'string' || name === '' || name.includes('{}'))
+    throw invalidArgument('name', name, "a non-empty string that doesn't contain {}");
+  return encodeKey(`${name}:${hashTagOf(slotOfKey(encodeUtf8(name)))}:${index}`, 'name');
+}

@@ -1,0 +1,101 @@
+/**
+ * Decides whether a stored entry counts as a value. Load leases, cached misses, stale values and values with an invalidated tag
+ * don't. The client's own methods and namespaces share this rule, so they agree on which keys are missing.
+ */
+import { copyBytes } from '../../base/index.js';
+import { decodeEntry, EntryKind, hasEnvelope, type StoredEntry } from '../../codec/cache/index.js';
+import type { Call } from '../calls/call.js';
+import { sharedDeadlineIfGiven } from '../calls/multi-step.js';
+import type { ClientDeps } from '../client-deps.js';
+import type { ReadOptions } from '../client-options.js';
+import type { Key } from '../keys-and-values.js';
+import { readCall } from '../keys/operations.js';
+import { checkTag, markerKey, type TagState } from '../namespaces/tags.js';
+import { unreadable, type ValueForm } from './value-forms.js';
+
+export interface Freshness {
+  /** `stale`: past its TTL. `soft`: one of its tags was soft-invalidated. `missing`: one of its tags was invalidated. */
+  readonly state: 'fresh' | 'stale' | 'soft' | 'missing';
+  /** Time until the value becomes stale. It is negative after that, and Infinity without a TTL. */
+  readonly freshMs: number;
+}
+
+export function freshnessOf(entry: StoredEntry, ttlMs: number | null, tags: readonly TagState[]): Freshness {
+  if (tags.some(({ state }) => state === 'hard')) return { state: 'missing', freshMs: 0 };
+  const freshMs = Math.min((ttlMs ?? Infinity) - entry.staleMs, ...tags.map((tag) => tag.ttlMs));
+  const state = freshMs <= 0 ? 'stale' : tags.some(({ state }) => state === 'soft') ? 'soft' : 'fresh';
+  return { state, freshMs };
+}
+
+/** Turns what a read found into the caller's result. `version` is the key's version even if its value doesn't count. */
+export interface LiveReader<T> {
+  missing(version: number): T;
+  /** `bytes` is a view that is valid only during this call. */
+  bare(bytes: Uint8Array, version: number, freshMs: number): T;
+  enveloped(entry: StoredEntry, version: number, freshMs: number): T;
+}
+
+/** A result that needs a second round trip, to check the value's tags. */
+export class Deferred<T> {
+  constructor(readonly finish: () => Promise<T>) {}
+}
+
+type LiveOptions = ReadOptions & { readonly as?: ValueForm | undefined };
+
+/** The promise of this call resolves to the reader's result. Throws INVALID_ARGUMENT. */
+export function liveCall<T>(
+  deps: ClientDeps,
+  key: Key,
+  options: LiveOptions | undefined,
+  reader: LiveReader<T>,
+): Call<T> {
+  // A promise adopts a promise that it is resolved with. The tag check starts outside of the dispatcher's callback.
+  return deferredCall(deps, key, options, reader, startSoon) as Call<T>;
+}
+
+function startSoon<T>(finish: () => Promise<T>): Promise<T> {
+  return Promise.resolve().then(finish);
+}
+
+/** Like `liveCall`, but `defer` decides when a value's tags are checked. */
+export function deferredCall<T, Later>(
+  deps: ClientDeps,
+  key: Key,
+  options: LiveOptions | undefined,
+  reader: LiveReader<T>,
+  defer: (finish: () => Promise<T>) => Later,
+): Call<T | Later> {
+  const remaining = options?.deadline === undefined ? null : sharedDeadlineIfGiven(deps, options);
+  const call = readCall<T | Later>(key, options, ({ found, bytes, valueStart, valueEnd, version, ttlMs }) => {
+    if (!found) return reader.missing(0);
+    const stored = bytes.subarray(valueStart, valueEnd);
+    if (!hasEnvelope(stored) || options?.as === 'raw') return reader.bare(stored, version, ttlMs || Infinity);
+    const entry = parseEntry(copyBytes(bytes, valueStart, valueEnd));
+    if (entry.kind !== EntryKind.value) return reader.missing(version);
+    const resultOf = (tags: readonly TagState[]): T => {
+      const { state, freshMs } = freshnessOf(entry, ttlMs || null, tags);
+      return state === 'fresh' ? reader.enveloped(entry, version, freshMs) : reader.missing(version);
+    };
+    if (entry.tags.length === 0) return resultOf([]);
+    return defer(async () => {
+      const rest = { ...options, ...remaining };
+      return resultOf(await Promise.all(entry.tags.map((tag) => checkTag(deps, markerKey(tag.name), tag, rest))));
+    });
+  });
+  call.withMeta = true;
+  return call;
+}
+
+/** Throws WRONG_TYPE for a corrupt envelope. */
+export function parseEntry(bytes: Uint8Array): StoredEntry {
+  try {
+    return decodeEntry(bytes);
+  } catch (cause) {
+    throw unreadable(cause);
+  }
+}
+
+/** The `ttlMs` of a public entry. */
+export function ttlOf(freshMs: number): number | null {
+  return freshMs === Infinity ? null : Math.max(0, Math.floor(freshMs));
+}

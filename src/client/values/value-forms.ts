@@ -1,0 +1,129 @@
+/** Converts values to stored bytes and back, by default or in the form that `as` selects (docs/decisions/0119-sdk-values.md). */
+import { isBytes, QuorateError } from '../../base/index.js';
+import {
+  decodeBareValue,
+  encodeEnvelope,
+  EntryKind,
+  hasEnvelope,
+  parseStoredNumber,
+  type StoredEntry,
+} from '../../codec/cache/index.js';
+import type { ValueFormats } from '../../ports/index.js';
+import { invalidArgument, readChoice } from '../arguments.js';
+import { messageOf } from '../client-events.js';
+import { decodeValue, encodeJson, encodeValue } from '../keys-and-values.js';
+
+/**
+ * Overrides the default encoding, for keys that are shared with other clients.
+ *
+ * - `string`: UTF-8 text, even if it looks like a number.
+ * - `json`: JSON text.
+ * - `bytes`: binary data.
+ * - `raw`: exactly the stored bytes, including the SDK's envelope. This is for tools that copy or inspect keys.
+ */
+export type ValueForm = 'string' | 'json' | 'bytes' | 'raw';
+
+export interface CodedValue extends Pick<StoredEntry, 'codec' | 'isCompressed' | 'payload'> {
+  /** The payload reads back correctly without an envelope. */
+  readonly mayBeBare?: boolean;
+}
+
+const FORMS = ['string', 'json', 'bytes', 'raw'] as const;
+const LONE_SURROGATE = /\p{Surrogate}/u;
+/** The payload of these codecs is what a Redis client would have stored. */
+const BARE_CODECS = ['', 'string', 'number', 'json', 'bytes'];
+
+/** Throws INVALID_ARGUMENT. */
+export function readForm(given: unknown): ValueForm | undefined {
+  return given === undefined ? undefined : readChoice('as', given, FORMS);
+}
+
+/** Returns the stored form of a value. A string stands for its UTF-8 bytes. Throws INVALID_ARGUMENT. */
+export function toStored(
+  formats: ValueFormats,
+  value: unknown,
+  form: ValueForm | undefined,
+  name = 'value',
+): string | Uint8Array {
+  if (form === undefined && typeof value === 'string' && isBareString(value)) return value;
+  const coded = encodeInForm(formats, value, form, name);
+  return form === 'raw' ? coded.payload : encodeEntry({ ...coded, kind: EntryKind.value, staleMs: 0, tags: [] });
+}
+
+/** Throws INVALID_ARGUMENT. */
+export function encodeInForm(
+  formats: ValueFormats,
+  value: unknown,
+  form: ValueForm | undefined,
+  name = 'value',
+): CodedValue {
+  if (value === undefined) throw invalidArgument(name, value, 'a value (use delete() to remove a key)');
+  if (form === 'json') return coded('json', encodeJson(value, name), true);
+  if (form === 'string') {
+    if (typeof value !== 'string') throw invalidArgument(name, value, "a string, because as is 'string'");
+    return coded('string', encodeValue(value), true);
+  }
+  if (form !== undefined) {
+    if (!isBytes(value)) throw invalidArgument(name, value, `a Uint8Array, because as is '${form}'`);
+    return coded('bytes', value, true);
+  }
+  try {
+    return encodeByType(formats, value);
+  } catch (cause) {
+    const message = `${name}: can't be stored: ${messageOf(cause)}`;
+    throw new QuorateError('INVALID_ARGUMENT', message, { argument: name }, { cause });
+  }
+}
+
+/** The default encoding. Throws if the structured format doesn't support the value. */
+export function encodeByType(formats: ValueFormats, value: unknown): CodedValue {
+  if (typeof value === 'string' && !LONE_SURROGATE.test(value))
+    return coded('string', encodeValue(value), parseStoredNumber(value) === undefined);
+  const isNumeric = typeof value === 'number' || typeof value === 'bigint';
+  if (isNumeric && Object.is(parseStoredNumber(String(value)), value))
+    return coded('number', encodeValue(String(value)), true);
+  if (isBytes(value)) return coded('bytes', new Uint8Array(value), false);
+  return coded('structured', formats.structured.encode(value), false);
+}
+
+export function encodeEntry(entry: StoredEntry & CodedValue): Uint8Array {
+  const { kind, isCompressed, staleMs, tags, payload, mayBeBare = false } = entry;
+  const needsFields = kind !== EntryKind.value || isCompressed || staleMs > 0 || tags.length > 0;
+  return mayBeBare && !needsFields && !hasEnvelope(payload) ? payload : encodeEnvelope(entry);
+}
+
+/** Decodes bytes that have no envelope. The result shares no memory with them. Throws WRONG_TYPE. */
+export function decodeBare(bytes: Uint8Array, form: ValueForm | undefined): unknown {
+  return form === undefined ? decodeBareValue(bytes) : decodeValue(bytes, form === 'raw' ? 'bytes' : form);
+}
+
+/** Decodes a value of any built-in codec. Throws WRONG_TYPE. */
+export function decodeInForm(formats: ValueFormats, entry: CodedValue, form: ValueForm | undefined): unknown {
+  const { codec } = entry;
+  try {
+    const payload = entry.isCompressed ? formats.inflate(entry.payload) : entry.payload;
+    if (BARE_CODECS.includes(codec))
+      return decodeBare(payload, form ?? FORMS.find((name) => name === codec));
+    if (codec !== 'structured' && codec !== 'msgpack')
+      throw new TypeError(`it was written with the codec '${codec}'; read it through a namespace with that codec`);
+    const value = formats[codec].decode(payload);
+    if (form === undefined || form === 'json') return value;
+    if (form === 'string' ? typeof value === 'string' : isBytes(value)) return value;
+    throw new TypeError(`it wasn't written as ${form === 'string' ? 'a string' : 'bytes'}`);
+  } catch (cause) {
+    throw unreadable(cause);
+  }
+}
+
+export function unreadable(cause: unknown): QuorateError {
+  if (QuorateError.is(cause) && cause.code === 'WRONG_TYPE') return cause;
+  return new QuorateError('WRONG_TYPE', `the stored value can't be read: ${messageOf(cause)}`, {}, { cause });
+}
+
+function isBareString(text: string): boolean {
+  return parseStoredNumber(text) === undefined && !LONE_SURROGATE.test(text);
+}
+
+function coded(codec: string, payload: Uint8Array, mayBeBare: boolean): CodedValue {
+  return { codec, isCompressed: false, payload, mayBeBare };
+}
