@@ -47,7 +47,7 @@ export async function recordGrpc(cluster: FuzzedCluster): Promise<InputSource> {
 }
 
 async function playKeys(cache: CacheClient): Promise<void> {
-  const { version } = await cache.set('a', '1', { ttl: '1m' });
+  const { version } = await cache.set('a', 1, { ttl: '1m' });
   await Promise.all([
     cache.compareAndSet('a', version, '2'),
     cache.increment('n'),

@@ -2,6 +2,7 @@
  * Load through the SDK in a process of its own: `clients` workers of one SDK client, each with `pipeline` operations
  * open, half of them reads and half writes by a coin. The same load can go through ioredis, to compare.
  */
+import type { CacheClient as SdkClient } from '../../../src/sdk.js';
 import { Meter, readConfig, untilAnswered } from './meter.js';
 import type { Timing } from './meter.js';
 import { Dice, keyName } from './random.js';
@@ -38,9 +39,12 @@ await client.close();
 
 async function connectSdk(file: string): Promise<CacheClient> {
   const sdk = (await import(file)) as {
-    connect(options: { endpoints: readonly string[] }): Promise<CacheClient>;
+    connect(options: { endpoints: readonly string[] }): Promise<SdkClient>;
   };
-  return sdk.connect({ endpoints: config.endpoints });
+  const cache = await sdk.connect({ endpoints: config.endpoints });
+  // Store the same bytes as the Redis client does, without an envelope.
+  const asBytes = { as: 'bytes' } as const;
+  return { get: (key) => cache.get(key, asBytes), set: (key, bytes) => cache.set(key, bytes, asBytes), close: () => cache.close() };
 }
 
 async function connectIoredis(): Promise<CacheClient> {

@@ -3772,7 +3772,7 @@ export const CLIENTS_RESPONSE: pb.JsonMessageType<ClientsResponse> = /* @__PURE_
   schema: (use: pb.SchemaUse) => pb.objectSchema(use, { clients: pb.listSchema(CLIENT_INFO.schema(use)), total: pb.SCALAR_SCHEMAS.uint32, silentNodes: pb.listSchema(pb.SCALAR_SCHEMAS.uint32) }, [], []),
 });
 
-/** Clients of gRPC and HTTP have only a node, a protocol, an address, a user and an age. */
+/** Clients of gRPC and HTTP have only a node, a protocol, an address, a user, an age and, for gRPC, an optional name. */
 export interface ClientInfo {
   readonly node: number;
   /** As in the SLOWLOG of that node. */

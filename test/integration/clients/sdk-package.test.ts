@@ -38,10 +38,10 @@ const TSC_7 = path.resolve('node_modules/typescript-native/bin/tsc');
 
 /** Writes and reads, and fails to connect: nobody listens on port 1. The process has to end by itself. */
 const USE = `(async () => {
-  const cache = await connect({ endpoints: [process.env.ENDPOINT], deadline: '60s' });
+  const cache = await connect('quorate://' + process.env.ENDPOINT + '?deadline=60s');
   await cache.set('k', Buffer.from('v'));
   console.log(await cache.get('k', { as: 'string' }));
-  await cache.close();
+  await cache[Symbol.asyncDispose]();
   const error = await connect({ endpoints: ['127.0.0.1:1'], deadline: '100ms' }).catch((error) => error);
   console.log(error instanceof QuorateError, error.code, error.message.includes('127.0.0.1:1'));
 })();`;
@@ -210,7 +210,7 @@ describe('@quorate/client', () => {
         for (const bytes of ['a', Buffer.from('a'), new TextEncoder().encode('a'), new Uint8Array([97]), foreign]) {
           await cache.delete('a');
           await cache.set(bytes, bytes);
-          expect(await cache.get('a')).toEqual(new Uint8Array([97]));
+          expect(await cache.get('a')).toEqual(typeof bytes === 'string' ? 'a' : new Uint8Array([97]));
         }
         await cache.set('object', { list: [1] });
         expect(await cache.get('object', { as: 'json' })).toStrictEqual({ list: [1] });
@@ -288,12 +288,16 @@ describe('the types', () => {
     import { testCluster } from 'quorate/testing';
     export async function use(): Promise<unknown[]> {
       const cache: CacheClient = await connect({ endpoints: ['a:1'], deadline: '2s' });
-      const bytes: Uint8Array | null = await cache.get('k');
-      const text: string | null = await cache.get('k', { as: 'string', consistency: 'stale' });
-      const user: { name: string } | null = await cache.get<{ name: string }>('k', { as: 'json' });
+      const bytes: Uint8Array | undefined = await cache.get('k', { as: 'bytes' });
+      const text: string | undefined = await cache.get('k', { as: 'string', consistency: 'stale' });
+      const user: { name: string } | undefined = await cache.get<{ name: string }>('k', { as: 'json' });
       const { version }: { version: number } = await cache.set('k', { a: 1 }, { ttl: '30s' });
       const sum: number | bigint = await cache.increment('n', 2n);
-      const many: (string | null)[] = await cache.getMany(['a', 'b'], { as: 'string' });
+      const many: (string | undefined)[] = await cache.getMany(['a', 'b'], { as: 'string' });
+      await using byUrl = await connect('quorate://a:1', { name: 'web' });
+      await using lock = await byUrl.lock('k');
+      await using permit = await byUrl.semaphore('s', { permits: 2 }).acquire();
+      using watch = byUrl.namespace<number>('n').watch();
       await using cluster = await testCluster({ nodes: 3, shards: 4 });
       await using node = await startNode({ dataDir: 'data' });
       // An application that has the one package is tested with clients of the other.

@@ -44,10 +44,10 @@ describe('every method', () => {
     await cache.set('json', { list: [1, 2], none: null });
     await cache.set('empty', '');
     expect(await cache.get('bytes')).toEqual(new Uint8Array([0, 255, 128]));
-    expect(await cache.get('text', { as: 'string' })).toBe('h\u00e9llo');
-    expect(await cache.get('json', { as: 'json' })).toEqual({ list: [1, 2], none: null });
+    expect(await cache.get('text')).toBe('h\u00e9llo');
+    expect(await cache.get('json')).toEqual({ list: [1, 2], none: null });
     expect(await cache.get('empty', { as: 'string' })).toBe('');
-    expect(await cache.get('absent')).toBeNull();
+    expect(await cache.get('absent')).toBeUndefined();
     const large = new Uint8Array(1024 * 1024).fill(7);
     await cache.set('large', large);
     expect(await cache.get('large')).toEqual(large);
@@ -66,7 +66,7 @@ describe('every method', () => {
     expect(await cache.setIfAbsent('c', '2')).toMatchObject({ applied: false });
     expect(await cache.setIfPresent('none', '2')).toEqual({ applied: false, version: 0 });
     const meta = await cache.getEntry('c', { as: 'string' });
-    expect(meta).toEqual({ value: '1', version: first.version, ttlMs: null });
+    expect(meta).toEqual({ value: '1', version: first.version, ttlMs: null, source: 'cluster', stalenessMs: 0 });
     const swapped = await cache.compareAndSet('c', first.version, '3');
     expect(swapped.applied).toBe(true);
     expect(swapped.version).toBeGreaterThan(first.version);
@@ -76,7 +76,7 @@ describe('every method', () => {
     });
     expect(await cache.compareAndDelete('c', first.version)).toMatchObject({ applied: false });
     expect(await cache.compareAndDelete('c', swapped.version)).toMatchObject({ applied: true });
-    expect(await cache.get('c')).toBeNull();
+    expect(await cache.get('c')).toBeUndefined();
     expect(await cache.compareAndSet('c', 0, '5')).toMatchObject({ applied: true });
   });
 
@@ -103,9 +103,9 @@ describe('every method', () => {
     expect((await cache.getEntry('t'))?.ttlMs).toBeNull();
     expect(await cache.touch('absent', 1000)).toBe(false);
     await cache.set('past', 'v', { expireAt: 1 });
-    expect(await cache.get('past')).toBeNull();
+    expect(await cache.get('past')).toBeUndefined();
     await cache.set('soon', 'v', { ttl: 50 });
-    await until(async () => (await cache.get('soon')) === null, 'a value ends');
+    await until(async () => (await cache.get('soon')) === undefined, 'a value ends');
   });
 
   it('deletes, and works on many keys of many shards', async () => {
@@ -113,7 +113,7 @@ describe('every method', () => {
     expect(await cache.setMany(entries)).toHaveLength(300);
     const keys = entries.map(([key]) => key);
     const values = await cache.getMany([...keys, 'none'], { as: 'string' });
-    expect(values).toEqual([...entries.map(([, value]) => value), null]);
+    expect(values).toEqual([...entries.map(([, value]) => value), undefined]);
     expect(await cache.delete('many:0')).toBe(true);
     const deleted = await cache.deleteMany(keys);
     expect([deleted[0], deleted.slice(1).every(Boolean)]).toEqual([false, true]);
@@ -157,7 +157,7 @@ describe('large calls', () => {
     const keys = Array.from({ length: 1000 }, (_, i) => `large:${i}`);
     await cache.setMany(keys.map((key) => [key, value] as const));
     const other = await connect({ endpoints: nodes.map((node) => node.grpc) });
-    const values = await other.getMany(keys);
+    const values = await other.getMany<Uint8Array>(keys);
     await other.close();
     expect(values.filter((found) => found?.length === value.length)).toHaveLength(keys.length);
     await cache.deleteMany(keys);

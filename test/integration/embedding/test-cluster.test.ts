@@ -130,9 +130,9 @@ describe('the clock of a test cluster', () => {
     await cache.set('long', 'v', { ttl: '1h' });
     await cache.set('dated', 'v', { expireAt: cluster.clock.now() + 1_200_000 });
     await cluster.clock.advance('10m');
-    expect(await cache.getMany(['short', 'long', 'dated'], AS_STRING)).toEqual([null, 'v', 'v']);
+    expect(await cache.getMany(['short', 'long', 'dated'], AS_STRING)).toEqual([undefined, 'v', 'v']);
     await cluster.clock.advance('10m');
-    expect(await cache.getMany(['long', 'dated'], AS_STRING)).toEqual(['v', null]);
+    expect(await cache.getMany(['long', 'dated'], AS_STRING)).toEqual(['v', undefined]);
     expect(await withRedis(cluster, (redis) => redis.ttl('long'))).toBeLessThanOrEqual(2400);
   });
 
@@ -150,7 +150,7 @@ describe('the clock of a test cluster', () => {
     }
     // A node would judge a step of its clock after a second. This item ends later, by real time.
     await cache.set('second', 'v', { ttl: '1500ms' });
-    await expect.poll(() => cache.get('second'), { timeout: 60_000 }).toBeNull();
+    await expect.poll(() => cache.get('second'), { timeout: 60_000 }).toBeUndefined();
     expect(await sumOf(cluster, 'raft_elections_total')).toBe(elections);
     expect(log.filter(({ event }) => event.includes('clock'))).toEqual([]);
     expect(log.map(({ event }) => event)).toContain('node is a member');

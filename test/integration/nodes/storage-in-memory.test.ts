@@ -37,7 +37,7 @@ it('two of three servers restart: the third drops its data, and a client and its
   await until(() => survivor.log().includes('the cluster is lost'), 'the third server notices');
   for (const node of [...others, survivor]) await untilReady(node, 'founded again');
 
-  expect(await cache.get('key', AS_STRING)).toBeNull();
+  expect(await cache.get('key', AS_STRING)).toBeUndefined();
   await cache.set('key', 'new');
   expect(await cache.get('key', AS_STRING)).toBe('new');
   expect((await watch[Symbol.asyncIterator]().next()).value).toMatchObject({ type: 'resync' });

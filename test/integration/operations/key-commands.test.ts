@@ -110,7 +110,7 @@ describe('get, set and del', () => {
     await cache.namespace('rich', { codec: 'structured' }).set('1', new Map([[1n, new Date(0)]]));
     expect(await out('get packed:1')).toBe(JSON.stringify(long));
     expect(await out('get rich:1')).toBe('Map(1) { 1n => 1970-01-01T00:00:00.000Z }');
-    const stored = Buffer.from((await cache.get('packed:1')) ?? []);
+    const stored = Buffer.from((await cache.get('packed:1', { as: 'raw' })) ?? []);
     expect(await json('get packed:1 --raw')).toMatchObject({ valueBase64: stored.toString('base64') });
     expect(await out('explain packed:1')).toMatch(/^codec +msgpack, compressed$/m);
   });

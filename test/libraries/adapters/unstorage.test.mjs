@@ -27,7 +27,7 @@ it('raw items are stored as their bytes', async () => {
   for (const [i, value] of [bytes, Buffer.from(bytes), bytes.buffer].entries()) {
     await storage.setItemRaw(`${i}`, value);
     expect(await storage.getItemRaw(`${i}`)).toEqual(Buffer.from(bytes));
-    expect(await cache.get(`raw:${i}`)).toEqual(bytes);
+    expect(await cache.get(`raw:${i}`, { as: 'bytes' })).toEqual(bytes);
   }
   expect(await storage.getItemRaw('none')).toBeNull();
 });

@@ -125,13 +125,13 @@ test('I3 a follower goes on at its position; behind the window, without its file
 test('a cluster with keys is not overwritten unasked, and a second follower ends the first', () => {
   const world = new FollowingWorld(4);
   return world.play(async (source, target) => {
-    await Promise.all([source.set('theirs', '1'), world.write(target, [stateOf('ours', '1', 9)])]);
+    await Promise.all([source.set('theirs', 1), world.write(target, [stateOf('ours', '1', 9)])]);
     expect(await follow(world, 'first').ended).toMatchObject({
       code: 3,
       err: expect.stringContaining('has keys') as string,
     });
     expect((await follow(world, 'first', ' --replace').ended).code).toBe(3);
-    await target.set('writable', '1');
+    await target.set('writable', 1);
     const first = follow(world, 'first', ' --replace --yes');
     await untilComplete(world, first);
     expect(await world.keysOf(target)).toEqual({ '0 theirs': '1' });
@@ -146,7 +146,7 @@ test('a cluster with keys is not overwritten unasked, and a second follower ends
 test('I4 without its source a cluster is promoted only by force, and says what it has', () => {
   const world = new FollowingWorld(5);
   return world.play(async (source, target) => {
-    await source.set('a', '1');
+    await source.set('a', 1);
     const follower = follow(world, 'forced');
     await untilComplete(world, follower);
     world.source.killAllBut(0);
@@ -157,7 +157,7 @@ test('I4 without its source a cluster is promoted only by force, and says what i
     });
     expect((await world.run('promote --force')).code).toBe(3);
     expect((await world.run('promote --force --yes')).code).toBe(0);
-    await target.set('b', '2');
+    await target.set('b', 2);
     expect(await world.keysOf(target)).toEqual({ '0 a': '1', '0 b': '2' });
     expect((await follower.ended).code).toBe(0);
   });

@@ -20,7 +20,7 @@ function pipe(world: FollowingWorld, chunks: readonly Buffer[], flags = ''): Pro
 test('--replace deletes nothing if the pipe is empty or unreadable, but does for an empty export', () => {
   const world = new FollowingWorld(1);
   return world.play(async (_source, target) => {
-    await target.set('old', '1');
+    await target.set('old', 1);
     for (const chunks of [[], [Buffer.from('Could not connect\n')]]) {
       expect((await pipe(world, chunks, ' --replace --yes')).err).toContain('cannot be imported');
       expect(await world.keysOf(target)).toEqual({ '0 old': '1' });
@@ -35,7 +35,7 @@ test('--replace deletes nothing if the pipe is empty or unreadable, but does for
 test('an interrupted import of one database does not let the next one empty the others', () => {
   const world = new FollowingWorld(2);
   return world.play(async (_source, target) => {
-    await target.set('kept', '1');
+    await target.set('kept', 1);
     const chunks = exportOf([stateOf('new', '2', 3)]);
     const cutOff = await pipe(world, chunks.slice(0, -1), ' --database 3 --replace --yes');
     expect(cutOff.err).toContain('stays read-only');

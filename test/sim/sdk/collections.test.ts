@@ -15,7 +15,7 @@ test(
   playing(async (cache) => {
     const list = cache.list('{l}a');
     expect([await list.popLeft(), await list.popRight({ count: 2 }), await list.range()]).toEqual([
-      null,
+      undefined,
       [],
       [],
     ]);
@@ -25,7 +25,7 @@ test(
     await list.set(1, 'é');
     expect([await list.get(1), await list.get(9), await list.remove('c', { count: -1 })]).toEqual([
       'é',
-      null,
+      undefined,
       1,
     ]);
     await list.trim(0, -2);
@@ -56,9 +56,9 @@ test(
       2n ** 60n + 1n,
     ]);
     expect([await hash.getMany(['__proto__', 'b']), await hash.has('a'), await hash.get('b')]).toEqual([
-      ['p', null],
+      ['p', undefined],
       true,
-      null,
+      undefined,
     ]);
     expect([await hash.remove(['a', 'b']), Object.entries(await hash.getAll())]).toEqual([
       1,
@@ -81,7 +81,7 @@ test(
     expect([await set.members(), await set.pop(), await set.pop(), await set.size()]).toEqual([
       ['a'],
       'a',
-      null,
+      undefined,
       0,
     ]);
     await set.add(names(1200));
@@ -103,13 +103,13 @@ test(
     expect([await scores.increment('b', 0.5), await scores.score('c'), await scores.score('x')]).toEqual([
       1.5,
       3,
-      null,
+      undefined,
     ]);
     expect([
       await scores.rank('c'),
       await scores.rank('c', { reverse: true }),
       await scores.rank('x'),
-    ]).toEqual([2, 0, null]);
+    ]).toEqual([2, 0, undefined]);
     expect([await scores.range(), await all(scores.scan())]).toEqual([
       [a, b, c],
       [a, b, c],
@@ -122,7 +122,7 @@ test(
     expect([await scores.remove(['x']), await scores.removeByScore(1, 2), await scores.popMin()]).toEqual([
       0,
       1,
-      null,
+      undefined,
     ]);
   }),
 );
@@ -255,7 +255,7 @@ test(
       ];
       expect(await Promise.all(calls.map(codeOf))).toEqual(calls.map(() => 'WRONG_TYPE'));
       await expect(cache.getMany([key, 'absent'])).rejects.toMatchObject({
-        results: [{ error: { code: 'WRONG_TYPE' } }, { value: null }],
+        results: [{ error: { code: 'WRONG_TYPE' } }, { value: undefined }],
       });
       expect([await cache.has(key), await cache.ttl(key), await cache.touch(key, '1h')]).toEqual([
         true,

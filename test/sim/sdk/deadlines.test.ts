@@ -104,7 +104,7 @@ test(
     const late = patient.set('b', 'late', { deadline: 1 });
     const read = patient.get('b');
     await expect(late).rejects.toMatchObject({ code: 'DEADLINE_EXCEEDED' });
-    expect([await first, await read, await patient.get('b')]).toEqual([undefined, 'first', 'first']);
+    expect([await first, await read, await patient.get('b')]).toEqual([{ version: 1 }, 'first', 'first']);
   }),
 );
 

@@ -51,7 +51,7 @@ test(
       await cache.call('BITOP', 'NOT', `${tag}bits`, `${tag}bits`, options);
       expect(await cache.call('GETBIT', `${tag}bits`, 0, options)).toBe(count % 2);
     };
-    for (const tag of tags) await cache.set(`${tag}bits`, Uint8Array.of(0));
+    for (const tag of tags) await cache.set(`${tag}bits`, Uint8Array.of(0), { as: 'bytes' });
     let count = 0;
     for (const victim of [...tags, ...tags]) {
       const done = (async () => {

@@ -107,6 +107,32 @@ describe('calls', () => {
     }, ONE_SHARD),
   );
 
+  test(
+    "keep a semaphore's permits and an election's leader exclusive, with increasing tokens",
+    playing(async (cache, world) => {
+      const [permits, terms]: [number[], number[]] = [[], []];
+      const holders = { permits: 0, leaders: 0 };
+      const usePermit = (floor = Math.max(0, ...permits)): Promise<void> =>
+        cache.semaphore('k:1', { permits: 2 }).withPermit(async ({ token }) => {
+          expect(++holders.permits).toBeLessThanOrEqual(2);
+          expect(token).toBeGreaterThan(floor);
+          permits.push(token);
+          await world.sleep(20);
+          holders.permits--;
+        });
+      const lead = async (): Promise<void> => {
+        const leadership = await cache.election('k:1:leader').campaign('me');
+        expect([++holders.leaders, leadership.token > (terms.at(-1) ?? 0)]).toEqual([1, true]);
+        terms.push(leadership.token);
+        await world.sleep(20);
+        holders.leaders--;
+        expect(await leadership.release()).toBe(true);
+      };
+      await duringChanges(world, usePermit, usePermit, usePermit, lead, lead);
+      expect([permits.length > 20, new Set(permits).size, terms.length > 10]).toEqual([true, permits.length, true]);
+    }, ONE_SHARD),
+  );
+
   test.each([
     ['a split', (world: CacheWorld) => split(world, 12_000)],
     ['a merge', (world: CacheWorld) => merge(world, 1, 0)],
@@ -115,7 +141,7 @@ describe('calls', () => {
     playing(
       async (other, world) => {
         const cache = await world.connect({ deadline: '1m', breaker: false });
-        await cache.set('a', '0');
+        await cache.set('a', 0);
         let isAnswered = false;
         const applied = cache.increment('a').finally(() => (isAnswered = true));
         await world.sleep(2);
@@ -194,7 +220,7 @@ test(
       const lock = await cache.lock('{a}lock', { ttl: '1s' });
       await merge(world, 1, 0);
       await world.sleep(2000);
-      expect([lock.isHeld, await cache.tryLock('{a}lock'), await lock.release()]).toEqual([true, null, true]);
+      expect([lock.isHeld, await cache.tryLock('{a}lock'), await lock.release()]).toEqual([true, undefined, true]);
       const next = await cache.lock('{a}lock');
       await next.release();
       await split(world, 100);

@@ -182,7 +182,7 @@ describe('a tag', () => {
           pages.set(i, i),
         ]),
       );
-      const watch = cache.watch();
+      const watch = cache.watch({ prefix: ['', 'quorate:'] });
       await watch.ready();
       await (await world.connect()).invalidateTag('{user}:7');
       await watch.ready();

@@ -71,7 +71,7 @@ test(
     const writes = Promise.allSettled(KEYS.map((key) => cache.set(key, 'lost')));
     await world.sleep(100);
     const anyAge = { consistency: 'stale', maxStaleness: 'any', as: 'string', deadline: '1s' } as const;
-    expect(await cache.getMany([...KEYS, 'short'], anyAge)).toEqual([...KEYS, null]);
+    expect(await cache.getMany([...KEYS, 'short'], anyAge)).toEqual([...KEYS, undefined]);
     await writes;
   }),
 );
@@ -171,7 +171,8 @@ test(
   playing(async (_, world) => {
     const log = (): never => expect.unreachable('the disk of the log is full');
     const cache = await world.connect({ logger: { info: () => undefined, warn: log } });
-    await cache.set('k', 'no JSON');
-    expect(await cache.getOrLoad('k', () => 'value')).toBe('value');
+    await cache.set('rows:k', 'not JSON');
+    const rows = cache.namespace('rows', { codec: 'json', onUnreadable: 'miss' });
+    expect(await rows.getOrLoad('k', () => 'value')).toBe('value');
   }),
 );

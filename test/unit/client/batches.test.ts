@@ -85,14 +85,14 @@ describe('a call for many keys', () => {
 
   it('sends nothing if its last item is wrong, and writes objects as they were at the call', async () => {
     const { world, client } = await oneShard();
-    const wrong = outcomeOf(client.setMany([...entries(20_000), ['last', new Map()]]));
+    const wrong = outcomeOf(client.setMany([...entries(20_000), ['last', new WeakMap()]]));
     await world.run(20);
     expect([wrong.code, world.cluster.applied.length]).toEqual(['INVALID_ARGUMENT', 0]);
     const row = { n: 1 };
     void client.setMany([...entries(20_000), ['last', row]]);
     row.n = 2;
     await world.run(500);
-    expect(world.cluster.store.get('last')?.value).toBe('{"n":1}');
+    expect(world.cluster.store.get('last')?.value).toBe('[{"n":1},1]');
   });
 
   it('lets a call on another key pass the items that wait for their turn', async () => {

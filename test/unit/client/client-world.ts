@@ -8,6 +8,7 @@ import type { ErrorReason } from '../../../src/base/index.js';
 import { connectWith } from '../../../src/client/index.js';
 import type { CacheClient, ConnectOptions } from '../../../src/client/index.js';
 import {
+  decodeEntry,
   encodeMapMessage,
   OperationKind,
   PipelineRequestReader,
@@ -112,7 +113,8 @@ export class FakeNode {
         id: reader.id,
         kind: reader.kind,
         key: decoder.decode(bytes.subarray(reader.keyStart, reader.keyEnd)),
-        value: decoder.decode(bytes.subarray(reader.valueStart, reader.valueEnd)),
+        // Without its envelope, so that tests can match on a string of digits.
+        value: decoder.decode(decodeEntry(bytes.subarray(reader.valueStart, reader.valueEnd)).payload),
         delta: reader.delta,
         expectedVersion: reader.expectedVersion,
         condition: reader.condition,

@@ -571,7 +571,7 @@ export interface EventMessage {
   readonly value: Uint8Array;
   /** With `all_databases`: that of the key. */
   readonly database: number;
-  /** The event's name in Redis' keyspace notifications, such as `lpush`, `hdel` or `rename_to`. Empty for writes of strings, and for deletions and expiries. A command that removes the last element of a collection has its name, and the type DELETED. */
+  /** The event's name in Redis' keyspace notifications, such as `lpush`, `hdel` or `rename_to`. Empty for writes of strings, and for deletions and expiries. A command that removes the last element of a collection has its name, and the type DELETED. The write of an SDK loader's lease, which is a placeholder rather than a value, has the name `lease`. */
   readonly name: string;
 }
 export const EVENT_MESSAGE: pb.MessageType<EventMessage> = /* @__PURE__ */ pb.messageType({
