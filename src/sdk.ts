@@ -120,7 +120,10 @@ export type {
  */
 export function connect(url: string, options?: Omit<ConnectOptions, 'endpoints'>): Promise<CacheClient>;
 export function connect(options: ConnectOptions): Promise<CacheClient>;
-export async function connect(target: string | ConnectOptions, overrides?: Omit<ConnectOptions, 'endpoints'>): Promise<CacheClient> {
+export async function connect(
+  target: string | ConnectOptions,
+  overrides?: Omit<ConnectOptions, 'endpoints'>,
+): Promise<CacheClient> {
   const options = typeof target === 'string' ? optionsOfUrl(target, overrides) : target;
   return connectWith(await createSdkPorts(options), options);
 }

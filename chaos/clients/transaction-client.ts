@@ -90,7 +90,9 @@ export class TransactionClient {
   sdkTransaction(keys: readonly string[], change: Change): Promise<Outcome<(string | null)[]>> {
     return outcomeOf(
       this.floor.sdk.transaction(async (transaction) => {
-        const values = await Promise.all(keys.map(async (key) => (await transaction.get(key, { as: 'string' })) ?? null));
+        const values = await Promise.all(
+          keys.map(async (key) => (await transaction.get(key, { as: 'string' })) ?? null),
+        );
         for (const [key, value] of change(values)) transaction.set(key, value, { as: 'string' });
         return values;
       }),

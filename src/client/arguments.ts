@@ -84,6 +84,17 @@ export function readInteger(
   );
 }
 
+/** UTF-8 can't represent a lone surrogate, so two different strings that contain one could encode to the same bytes. */
+export const LONE_SURROGATE = /\p{Surrogate}/u;
+const NAME_LENGTH_MAX = 256;
+
+/** Validates the name of a namespace, tag, codec or election candidate. */
+export function readName(what: string, name: unknown): string {
+  if (typeof name === 'string' && name !== '' && name.length <= NAME_LENGTH_MAX && !LONE_SURROGATE.test(name))
+    return name;
+  throw invalidArgument(what, name, `a string of 1 to ${NAME_LENGTH_MAX} characters`);
+}
+
 export function listOf<T>(name: string, given: Iterable<T>): T[] {
   const isList = typeof given === 'object' && given !== null && Symbol.iterator in given;
   if (!isList) throw invalidArgument(name, given, 'an array, or anything else that can be iterated');

@@ -32,7 +32,13 @@ import {
 } from './coordination/lock.js';
 import { rateLimit, type RateLimitOptions, type RateLimitResult } from './coordination/rate-limit.js';
 import { createSemaphore, type Semaphore, type SemaphoreOptions } from './coordination/semaphore.js';
-import { transaction, update, type Transaction, type UpdateOptions, type Updater } from './coordination/transaction.js';
+import {
+  transaction,
+  update,
+  type Transaction,
+  type UpdateOptions,
+  type Updater,
+} from './coordination/transaction.js';
 import { RequestDispatcher } from './dispatch/request-dispatcher.js';
 import type { Key, Value } from './keys-and-values.js';
 import { clear, deletePrefix, scan, type ClearOptions, type ScanOptions } from './keys/all-shards.js';
@@ -49,7 +55,7 @@ import type {
   WarmOptions,
   WarmResult,
 } from './namespaces/namespace.js';
-import type { InvalidateOptions } from './namespaces/tags.js';
+import type { InvalidateOptions } from './keys/tags.js';
 import { Wrappers, type WrapOptions, type WrappedMethods } from './namespaces/wrap.js';
 import { KeyWatch, type Watch, type WatchOptions } from './watch/key-watch.js';
 
@@ -98,7 +104,11 @@ export interface CacheClient extends KeyClient {
   /** As that of a namespace with the default options, for a key without a prefix. Read such a key only with this method. */
   getOrLoad<T>(key: NamespaceKey, loader: Loader<T>, options?: LoadOptions): Promise<T>;
   /** Loads the missing keys of a list, `concurrency` (default 8) at a time. See `Namespace.warm`. */
-  warm<T>(keys: Iterable<NamespaceKey> | AsyncIterable<NamespaceKey>, loader: Loader<T, T | undefined>, options?: WarmOptions): Promise<WarmResult>;
+  warm<T>(
+    keys: Iterable<NamespaceKey> | AsyncIterable<NamespaceKey>,
+    loader: Loader<T, T | undefined>,
+    options?: WarmOptions,
+  ): Promise<WarmResult>;
   /**
    * The same object with a cache in front of the methods that are named. Throws INVALID_ARGUMENT. A writing method rejects with
    * OUTCOME_UNKNOWN if it has run and its invalidation failed.
@@ -150,11 +160,7 @@ export interface CacheClient extends KeyClient {
    * Changes a value without losing a change of anybody else, and returns the new one. `change` gets null for an absent key, and
    * may run several times. It returns null to delete the key, or undefined to leave it. The time to live stays by default.
    */
-  update<T = unknown>(
-    key: Key,
-    change: Updater<T>,
-    options?: UpdateOptions,
-  ): Promise<T | undefined>;
+  update<T = unknown>(key: Key, change: Updater<T>, options?: UpdateOptions): Promise<T | undefined>;
   /**
    * Applies the writes of `work` in one step, if no key that it read has changed; else runs it again, until the deadline. The keys
    * may be in any shards. If they are in several and the answer is lost, it rejects with OUTCOME_UNKNOWN instead of retrying.
@@ -247,7 +253,11 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
     return (this.namespaces.withoutPrefix as Namespace<T>).getOrLoad(key, loader, options);
   }
 
-  warm<T>(keys: Iterable<NamespaceKey> | AsyncIterable<NamespaceKey>, loader: Loader<T, T | undefined>, options?: WarmOptions): Promise<WarmResult> {
+  warm<T>(
+    keys: Iterable<NamespaceKey> | AsyncIterable<NamespaceKey>,
+    loader: Loader<T, T | undefined>,
+    options?: WarmOptions,
+  ): Promise<WarmResult> {
     return (this.namespaces.withoutPrefix as Namespace<T>).warm(keys, loader, options);
   }
 
@@ -307,11 +317,7 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
     return idempotent(this.deps, key, work, options);
   }
 
-  update<T>(
-    key: Key,
-    change: Updater<T>,
-    options?: UpdateOptions,
-  ): Promise<T | undefined> {
+  update<T>(key: Key, change: Updater<T>, options?: UpdateOptions): Promise<T | undefined> {
     return update(this.deps, this.updates, key, change, options);
   }
 

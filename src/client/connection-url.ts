@@ -30,7 +30,10 @@ export function optionsOfUrl(url: string, options: Omit<ConnectOptions, 'endpoin
   // An undefined option, such as an unset environment variable, must not remove what the URL specifies.
   const overrides = Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
   return {
-    endpoints: authority.slice(at + 1).split(',').map(readHost),
+    endpoints: authority
+      .slice(at + 1)
+      .split(',')
+      .map(readHost),
     ...(user !== '' && { user }),
     ...(password !== '' && { password }),
     ...(token !== undefined && { token }),

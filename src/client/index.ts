@@ -77,6 +77,6 @@ export type { CommandArgument, CommandOptions, Reply } from './keys/command-call
 export type * from './keys/key-client.js';
 export type { Key, Value } from './keys-and-values.js';
 export type * from './namespaces/namespace.js';
-export type { InvalidateOptions } from './namespaces/tags.js';
+export type { InvalidateOptions } from './keys/tags.js';
 export type { CachedMethod, WrapOptions, WrappedMethods, WritingMethod } from './namespaces/wrap.js';
 export type { KeyEvent, ShardEvent, Watch, WatchEvent, WatchOptions } from './watch/key-watch.js';

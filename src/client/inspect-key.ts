@@ -9,8 +9,8 @@ import type { ClientDeps } from './client-deps.js';
 import { isWrongType } from './connections/operation.js';
 import { keyInfoCall, type ValueWithMeta } from './keys/operations.js';
 import type { Key } from './keys-and-values.js';
-import { decodeEntry, EntryKind, type StoredEntry } from './values/value-coder.js';
-import { checkTag, markerKey, type TagState } from './namespaces/tags.js';
+import { decodeEntry, EntryKind, type StoredEntry } from './namespaces/value-coder.js';
+import { checkTag, markerKey, type TagState } from './keys/tags.js';
 import type { WatchEvent } from './watch/key-watch.js';
 
 /** How often an absent key is read, if it is written again and again meanwhile. */

@@ -44,7 +44,11 @@ async function connectSdk(file: string): Promise<CacheClient> {
   const cache = await sdk.connect({ endpoints: config.endpoints });
   // Store the same bytes as the Redis client does, without an envelope.
   const asBytes = { as: 'bytes' } as const;
-  return { get: (key) => cache.get(key, asBytes), set: (key, bytes) => cache.set(key, bytes, asBytes), close: () => cache.close() };
+  return {
+    get: (key) => cache.get(key, asBytes),
+    set: (key, bytes) => cache.set(key, bytes, asBytes),
+    close: () => cache.close(),
+  };
 }
 
 async function connectIoredis(): Promise<CacheClient> {

@@ -4,7 +4,11 @@ import { CLIENT_NAME_HEADER } from '../../codec/cache/index.js';
 import type { LoginOptions } from '../../ports/index.js';
 
 /** `authorization`: empty for a client that doesn't log in. */
-export function withAuthorization(options: ClientOptions, authorization: string, clientName = ''): ClientOptions {
+export function withAuthorization(
+  options: ClientOptions,
+  authorization: string,
+  clientName = '',
+): ClientOptions {
   const addHeader: Interceptor = (callOptions, nextCall) =>
     new InterceptingCall(nextCall(callOptions), {
       start(metadata, listener, next) {

@@ -70,7 +70,12 @@ export class ServerStatistics {
   onSlowOperation(name: string, key: Uint8Array | null, durationMs: number, login: Login): void {
     if (!this.slowLog.onSlow(durationMs, this.clock.monoMs())) return;
     const { protocol, address } = login.client;
-    const from = { protocol, user: login.principal.name, address, clientName: login.client.name ?? `(${protocol})` };
+    const from = {
+      protocol,
+      user: login.principal.name,
+      address,
+      clientName: login.client.name ?? `(${protocol})`,
+    };
     this.listSlowCommand(name, key === null ? null : [name, shortArgument(key)], durationMs, from);
   }
 

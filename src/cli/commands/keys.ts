@@ -357,7 +357,9 @@ function watchKeys(run: CommandRun, keys: string[], options: WatchOptions): Prom
 
 function openWatch(cache: CacheClient, key: string[], { prefix, from, values }: WatchOptions): Watch<Value> {
   const options = { from, ...(key.length > 0 && { key }), ...(prefix !== undefined && { prefix }) };
-  return values === true ? cache.watch({ ...options, as: 'raw' }) : cache.watch({ ...options, values: false });
+  return values === true
+    ? cache.watch({ ...options, as: 'raw' })
+    : cache.watch({ ...options, values: false });
 }
 
 async function printChanges(

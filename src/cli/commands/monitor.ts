@@ -150,7 +150,7 @@ function clientRow(client: ClientInfo): string[] {
   const { node, protocol, address, user, ageMs, idleMs, pendingCommands, lastCommand, name, library } =
     client;
   const common = [String(node), protocol, address, cellOf(user), durationText(ageMs)];
-  if (protocol !== 'resp') return common;
+  if (protocol !== 'resp') return name === '' ? common : [...common, '', '', '', cellOf(name)];
   return [
     ...common,
     durationText(idleMs),
@@ -195,7 +195,10 @@ function slowCommandRow(slow: SlowCommandInfo): string[] {
     ' ',
   );
   const shown = whole.length > COMMAND_LENGTH_MAX ? `${whole.slice(0, COMMAND_LENGTH_MAX - 1)}…` : whole;
+  // The placeholder for a client without a name is its protocol in parentheses.
+  const hasName = slow.clientName !== '' && slow.clientName !== `(${protocol})`;
+  const client = hasName ? `${address} ${cellOf(slow.clientName)}` : address;
   const took = `${(durationMicros / 1000).toFixed(1)} ms`;
   // The time of day is enough: the log reaches back only a short while, and the command needs the space.
-  return [timeText(atMs).slice(11), took, String(node), protocol, cellOf(user), address, shown];
+  return [timeText(atMs).slice(11), took, String(node), protocol, cellOf(user), client, shown];
 }

@@ -34,6 +34,8 @@ export async function runForEachKey<T>(
       events.callListener('onProgress', onProgress, { done, failed, total });
   };
   for (let first = 0; first < total; first += CHUNK_ITEMS)
-    await Promise.all(Array.from({ length: Math.min(CHUNK_ITEMS, total - first) }, (_, i) => settle(first + i)));
+    await Promise.all(
+      Array.from({ length: Math.min(CHUNK_ITEMS, total - first) }, (_, i) => settle(first + i)),
+    );
   return unwrapAll(results, (index) => encodeKey(keys[index]));
 }

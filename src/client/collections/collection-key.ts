@@ -8,7 +8,13 @@ import { CALL_OPERATION, errorOfReply, type DecodedReply } from '../../codec/cac
 import { checkOptions, invalidArgument, readChoice, readInteger } from '../arguments.js';
 import type { CallRunner } from '../calls/call-runner.js';
 import type { Call } from '../calls/call.js';
-import { CALL_OPTIONS, readConsistency, readMaxStaleness, type CallOptions, type ReadOptions } from '../client-options.js';
+import {
+  CALL_OPTIONS,
+  readConsistency,
+  readMaxStaleness,
+  type CallOptions,
+  type ReadOptions,
+} from '../client-options.js';
 import {
   decodeValue,
   encodeJson,
@@ -225,7 +231,10 @@ export function isPositive(reply: DecodedReply): boolean {
   return numberOf(reply) > 0;
 }
 
-export function orMissing<Result>(reply: DecodedReply, result: (reply: DecodedReply) => Result): Result | undefined {
+export function orMissing<Result>(
+  reply: DecodedReply,
+  result: (reply: DecodedReply) => Result,
+): Result | undefined {
   return reply.type === 'nil' ? undefined : result(reply);
 }
 

@@ -1,6 +1,6 @@
 /** Leader election. The leader holds a lock whose value also contains the leader's name and fencing token. */
 import { QuorateError } from '../../base/index.js';
-import { checkOptions, parseDuration, type Duration } from '../arguments.js';
+import { readName, checkOptions, parseDuration, type Duration } from '../arguments.js';
 import { Polling } from '../calls/multi-step.js';
 import { isUnavailable } from '../calls/shard-breakers.js';
 import type { AbortSource } from '../calls/waits.js';
@@ -8,7 +8,6 @@ import type { ClientDeps } from '../client-deps.js';
 import { CALL_OPTIONS, callOptionsOf, readSignal, type CallOptions } from '../client-options.js';
 import { encodeKey, holderOf, type Key } from '../keys-and-values.js';
 import { readBytes, readWithMetaCall } from '../keys/operations.js';
-import { readName } from '../namespaces/namespace-options.js';
 import { KeyWatch } from '../watch/key-watch.js';
 import { Lease, lockOf, readLeaseTtl, type Lock } from './lock.js';
 

@@ -10,7 +10,13 @@ import { messageOf } from '../client-events.js';
 import { CALL_OPTIONS, callOptionsOf, type CallOptions } from '../client-options.js';
 import { clientIsClosed, isWrongType } from '../connections/operation.js';
 import { drawLockValue, encodeKey, withHolder, type Key } from '../keys-and-values.js';
-import { compareAndDeleteCall, compareAndSetCall, readBytes, readWithMetaCall, type ValueWithMeta } from '../keys/operations.js';
+import {
+  compareAndDeleteCall,
+  compareAndSetCall,
+  readBytes,
+  readWithMetaCall,
+  type ValueWithMeta,
+} from '../keys/operations.js';
 
 const TTL_MS_DEFAULT = 10_000;
 const TTL_MS_MIN = 100;
@@ -42,7 +48,11 @@ export interface Lock {
   [Symbol.asyncDispose](): Promise<void>;
 }
 
-export async function tryLock(deps: ClientDeps, key: Key, options?: TryLockOptions): Promise<Lock | undefined> {
+export async function tryLock(
+  deps: ClientDeps,
+  key: Key,
+  options?: TryLockOptions,
+): Promise<Lock | undefined> {
   checkOptions(options, [...CALL_OPTIONS, 'ttl']);
   return acquire(deps, key, options, Polling.of(deps, 0, options));
 }

@@ -3,7 +3,14 @@
  * from one sequence.
  */
 import { encodeUtf8, QuorateError, slotOfKey } from '../../base/index.js';
-import { checkFunction, checkOptions, invalidArgument, parseDuration, readInteger, type Duration } from '../arguments.js';
+import {
+  checkFunction,
+  checkOptions,
+  invalidArgument,
+  parseDuration,
+  readInteger,
+  type Duration,
+} from '../arguments.js';
 import { Polling, sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
 import { CALL_OPTIONS, type CallOptions } from '../client-options.js';
@@ -46,7 +53,9 @@ export function createSemaphore(deps: ClientDeps, name: string, options: Semapho
   async function take(polling: Polling, given: CallOptions | undefined): Promise<Lock | undefined> {
     const call = sharedDeadlineIfGiven(deps, given);
     do {
-      const ttls = await Promise.all(keys.map((key) => deps.runner.run('semaphore', call, () => ttlCall(key))));
+      const ttls = await Promise.all(
+        keys.map((key) => deps.runner.run('semaphore', call, () => ttlCall(key))),
+      );
       const free = keys.filter((_, index) => ttls[index] === null);
       // Random order, so that concurrent callers rarely compete for the same permit.
       while (free.length > 0) {

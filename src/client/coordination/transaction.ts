@@ -18,8 +18,15 @@ import { checkFunction, checkOptions, invalidArgument } from '../arguments.js';
 import type { AsBytes, AsString, FormOptions } from '../keys/key-client.js';
 import { encodeKey, type Key, type Value } from '../keys-and-values.js';
 import { compareAndSetCall, deleteCall, readWritten, setCall, transactionCall } from '../keys/operations.js';
-import { liveCall, parseEntry, type LiveReader } from '../values/live-values.js';
-import { decodeInForm, encodeEntry, encodeInForm, readForm, toStored, type ValueForm } from '../values/value-forms.js';
+import { liveCall, parseEntry, type LiveReader } from '../keys/live-values.js';
+import {
+  decodeInForm,
+  encodeEntry,
+  encodeInForm,
+  readForm,
+  toStored,
+  type ValueForm,
+} from '../value-forms.js';
 
 const EXPIRY_OPTIONS = ['ttl', 'expireAt', 'keepTtl'];
 
@@ -95,7 +102,8 @@ export async function update<T>(
   const call = sharedDeadline(deps, options);
   const attempt = async (): Promise<{ result: T | undefined } | null> => {
     const { entry, version } = await readFound(deps, bytes, call);
-    const current = (): T | undefined => (entry === null ? undefined : (decodeInForm(deps.formats, entry, form) as T));
+    const current = (): T | undefined =>
+      entry === null ? undefined : (decodeInForm(deps.formats, entry, form) as T);
     const { clusterId } = deps.dispatcher.routes;
     const result = await beforeDeadline(deps, call, 'the function', Promise.resolve(change(current())));
     // Versions can't be compared across clusters.
@@ -109,7 +117,9 @@ export async function update<T>(
     });
     // A new value must not inherit the TTL of a load lease or of an invalidated value.
     const expiry = { ...options, keepTtl: keepsTtl && entry !== null };
-    const { applied } = await deps.runner.run('update', call, () => compareAndSetCall(bytes, version, value, expiry));
+    const { applied } = await deps.runner.run('update', call, () =>
+      compareAndSetCall(bytes, version, value, expiry),
+    );
     return applied ? { result } : null;
   };
   return retryInTurn(deps, queue, toHex(bytes), call, attempt);
@@ -183,7 +193,12 @@ class Attempt implements Transaction {
 
   set(key: Key, value: Value, options?: ExpiryOptions & FormOptions): void {
     checkOptions(options, [...EXPIRY_OPTIONS, 'as']);
-    const step = setCall(key, toStored(this.deps.formats, value, readForm(options?.as)), options, readWritten);
+    const step = setCall(
+      key,
+      toStored(this.deps.formats, value, readForm(options?.as)),
+      options,
+      readWritten,
+    );
     this.written.set(this.idOf(step.key), step.value);
     this.steps.push(step);
   }

@@ -2,9 +2,9 @@
 import type { Duration } from '../arguments.js';
 import type { CallOptions, ManyOptions, ReadOptions, WriteOptions } from '../client-options.js';
 import type { Key, Value } from '../keys-and-values.js';
-import type { ValueForm } from '../values/value-forms.js';
+import type { ValueForm } from '../value-forms.js';
 
-export type { ValueForm } from '../values/value-forms.js';
+export type { ValueForm } from '../value-forms.js';
 
 export interface AsBytes {
   readonly as: 'bytes' | 'raw';
@@ -91,9 +91,18 @@ export interface KeyClient {
   /** Removes the TTL, and returns whether the key had one. */
   persist(key: Key, options?: CallOptions): Promise<boolean>;
   /** Returns the values in the order of the keys. If any read fails, it rejects with a `BatchError` that has every result. */
-  getMany(keys: Iterable<Key>, options: ReadOptions & ManyOptions & AsString): Promise<(string | undefined)[]>;
-  getMany(keys: Iterable<Key>, options: ReadOptions & ManyOptions & AsBytes): Promise<(Uint8Array | undefined)[]>;
-  getMany<T = unknown>(keys: Iterable<Key>, options?: ReadOptions & ManyOptions & FormOptions): Promise<(T | undefined)[]>;
+  getMany(
+    keys: Iterable<Key>,
+    options: ReadOptions & ManyOptions & AsString,
+  ): Promise<(string | undefined)[]>;
+  getMany(
+    keys: Iterable<Key>,
+    options: ReadOptions & ManyOptions & AsBytes,
+  ): Promise<(Uint8Array | undefined)[]>;
+  getMany<T = unknown>(
+    keys: Iterable<Key>,
+    options?: ReadOptions & ManyOptions & FormOptions,
+  ): Promise<(T | undefined)[]>;
   /** Stores `[key, value]` pairs, or the entries of a `Map`. It isn't atomic, and rejects with a `BatchError` if any write fails. */
   setMany(entries: Iterable<readonly [Key, Value]>, options?: SetOptions & ManyOptions): Promise<Written[]>;
   /** Deletes the keys, and returns whether each one existed. Rejects with a `BatchError` if any delete fails. */

@@ -7,11 +7,17 @@ import type { CallRunner } from '../calls/call-runner.js';
 import type { AnswerReader, Call } from '../calls/call.js';
 import { runForEachKey } from '../calls/each-key.js';
 import type { ClientDeps } from '../client-deps.js';
-import { CALL_OPTIONS, type CallOptions, type ManyOptions, type ReadOptions, type WriteOptions } from '../client-options.js';
+import {
+  CALL_OPTIONS,
+  type CallOptions,
+  type ManyOptions,
+  type ReadOptions,
+  type WriteOptions,
+} from '../client-options.js';
 import { isWrongType } from '../connections/operation.js';
 import { checkKey, type Key, type Value } from '../keys-and-values.js';
-import { Deferred, deferredCall, liveCall, ttlOf, type LiveReader } from '../values/live-values.js';
-import { decodeBare, decodeInForm, readForm, toStored, type ValueForm } from '../values/value-forms.js';
+import { Deferred, deferredCall, liveCall, ttlOf, type LiveReader } from './live-values.js';
+import { decodeBare, decodeInForm, readForm, toStored, type ValueForm } from '../value-forms.js';
 import type { Applied, Entry, FormOptions, IncrementOptions, KeyClient, Written } from './key-client.js';
 import {
   compareAndDeleteCall,
@@ -159,7 +165,10 @@ export class KeyOperations implements KeyClient {
         checkOptions(options, [...READ_OPTIONS, 'onProgress']);
         const [reader, settings] = [this.readerOf<T>(options), { ...options }];
         list = keysOf(keys);
-        return { keys: list, callOf: (index) => deferredCall(this.deps, list[index] as Key, settings, reader, defer) };
+        return {
+          keys: list,
+          callOf: (index) => deferredCall(this.deps, list[index] as Key, settings, reader, defer),
+        };
       });
       if (!hasTags) return values as (T | undefined)[];
       results = values.map((value) => ({ ok: true, value }));
@@ -174,10 +183,7 @@ export class KeyOperations implements KeyClient {
     });
   }
 
-  setMany(
-    entries: Iterable<readonly [Key, Value]>,
-    options?: SetOptions & ManyOptions,
-  ): Promise<Written[]> {
+  setMany(entries: Iterable<readonly [Key, Value]>, options?: SetOptions & ManyOptions): Promise<Written[]> {
     return this.runner.runMany('setMany', options, () => {
       checkOptions(options, [...WRITE_OPTIONS, 'onProgress']);
       const keys: Key[] = [];
@@ -189,7 +195,8 @@ export class KeyOperations implements KeyClient {
       const expiry = { ...options };
       return {
         keys,
-        callOf: (index) => setCall(keys[index] as Key, values[index] as Uint8Array | string, expiry, readWritten),
+        callOf: (index) =>
+          setCall(keys[index] as Key, values[index] as Uint8Array | string, expiry, readWritten),
       };
     });
   }
@@ -232,7 +239,11 @@ export class KeyOperations implements KeyClient {
   ): Promise<T> {
     try {
       checkOptions(options, WRITE_OPTIONS);
-      return this.runner.start(name, options, setCall(key, this.encode(value, options), options, read, condition));
+      return this.runner.start(
+        name,
+        options,
+        setCall(key, this.encode(value, options), options, read, condition),
+      );
     } catch (error) {
       return this.runner.refuse(name, error);
     }

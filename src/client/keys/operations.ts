@@ -32,13 +32,7 @@ import {
   type ReadOptions,
 } from '../client-options.js';
 import { errorOf, writeOperation } from '../connections/operation.js';
-import {
-  decodeString,
-  encodeKey,
-  encodeValue,
-  hashTagOf,
-  type Key,
-} from '../keys-and-values.js';
+import { decodeString, encodeKey, encodeValue, hashTagOf, type Key } from '../keys-and-values.js';
 import type { Applied, Entry, Written } from './key-client.js';
 
 export type ValueWithMeta<T> = Pick<Entry<T>, 'value' | 'version' | 'ttlMs'>;

@@ -1,6 +1,14 @@
 /** Implements the `Namespace` interface of namespace.ts, and keeps a client's namespaces by name. */
 import { QuorateError } from '../../base/index.js';
-import { checkFunction, checkOptions, invalidArgument, listOf, parseDuration, type Duration } from '../arguments.js';
+import {
+  readName,
+  checkFunction,
+  checkOptions,
+  invalidArgument,
+  listOf,
+  parseDuration,
+  type Duration,
+} from '../arguments.js';
 import { runForEachKey } from '../calls/each-key.js';
 import { beforeDeadline, KeyedQueue, sharedDeadline, sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import { isUnavailable } from '../calls/shard-breakers.js';
@@ -13,7 +21,7 @@ import { retryInTurn, type Updater } from '../coordination/transaction.js';
 import { deleteAllButLocks, scan } from '../keys/all-shards.js';
 import type { Applied, Entry, IncrementOptions, Written } from '../keys/key-client.js';
 import { readDelta, readVersion } from '../keys/operations.js';
-import { ttlOf } from '../values/live-values.js';
+import { ttlOf } from '../keys/live-values.js';
 import { KeyWatch, type Watch } from '../watch/key-watch.js';
 import { EntryStore } from './entry-store.js';
 import { Loading } from './loading.js';
@@ -21,7 +29,6 @@ import {
   GET_OPTIONS,
   LOAD_OPTIONS,
   readKey,
-  readName,
   readNamespaceOptions,
   readPolicy,
   SET_OPTIONS,
@@ -43,7 +50,7 @@ import type {
   WarmResult,
 } from './namespace.js';
 import type { Copy } from './near-cache.js';
-import { invalidateTag, type InvalidateOptions } from './tags.js';
+import { invalidateTag, type InvalidateOptions } from '../keys/tags.js';
 import { warm } from './warm.js';
 
 /** With a fallback, each call to the cluster gets this part of the deadline: the leader, a replica and the loader need time. */
@@ -101,7 +108,11 @@ class CachedNamespace<T> implements Namespace<T> {
     }
   }
 
-  warm(keys: Iterable<NamespaceKey> | AsyncIterable<NamespaceKey>, loader: Loader<T, T | undefined>, options?: WarmOptions): Promise<WarmResult> {
+  warm(
+    keys: Iterable<NamespaceKey> | AsyncIterable<NamespaceKey>,
+    loader: Loader<T, T | undefined>,
+    options?: WarmOptions,
+  ): Promise<WarmResult> {
     return warm<T>(this, keys, loader, options);
   }
 
@@ -126,12 +137,21 @@ class CachedNamespace<T> implements Namespace<T> {
     return this.setIf(key, value, options, (version) => version !== 0);
   }
 
-  async compareAndSet(key: NamespaceKey, expectedVersion: number, value: T, options?: SetOptions): Promise<Applied> {
+  async compareAndSet(
+    key: NamespaceKey,
+    expectedVersion: number,
+    value: T,
+    options?: SetOptions,
+  ): Promise<Applied> {
     readVersion(expectedVersion);
     return this.setIf(key, value, options, (version) => version === expectedVersion);
   }
 
-  async compareAndDelete(key: NamespaceKey, expectedVersion: number, options?: CallOptions): Promise<Applied> {
+  async compareAndDelete(
+    key: NamespaceKey,
+    expectedVersion: number,
+    options?: CallOptions,
+  ): Promise<Applied> {
     this.policyOf(options, CALL_OPTIONS);
     return this.store.deleteIf(readKey(key), readVersion(expectedVersion), callOptionsOf(options));
   }
@@ -151,7 +171,11 @@ class CachedNamespace<T> implements Namespace<T> {
     return this.modify(readKey(key), change, options, options?.ttl === undefined);
   }
 
-  async increment(key: NamespaceKey, delta: number | bigint = 1, options?: IncrementOptions): Promise<number | bigint> {
+  async increment(
+    key: NamespaceKey,
+    delta: number | bigint = 1,
+    options?: IncrementOptions,
+  ): Promise<number | bigint> {
     readDelta(delta);
     const policy = this.policyOf(options, UPDATE_OPTIONS);
     const { codec, schema } = this.settings;
@@ -162,11 +186,17 @@ class CachedNamespace<T> implements Namespace<T> {
     return (await this.modify(readKey(key), add, options, true)) as number | bigint;
   }
 
-  async getMany(keys: Iterable<NamespaceKey>, options?: GetOptions & ManyOptions): Promise<(T | undefined)[]> {
+  async getMany(
+    keys: Iterable<NamespaceKey>,
+    options?: GetOptions & ManyOptions,
+  ): Promise<(T | undefined)[]> {
     return this.forEachKey(listOf('keys', keys), options, GET_OPTIONS, (key, each) => this.get(key, each));
   }
 
-  async setMany(entries: Iterable<readonly [NamespaceKey, T]>, options?: SetOptions & ManyOptions): Promise<Written[]> {
+  async setMany(
+    entries: Iterable<readonly [NamespaceKey, T]>,
+    options?: SetOptions & ManyOptions,
+  ): Promise<Written[]> {
     const values: T[] = [];
     const keys = listOf('entries', entries).map((entry, i) => {
       if (!Array.isArray(entry)) throw invalidArgument(`entries[${i}]`, entry, 'a [key, value] pair');
@@ -177,7 +207,9 @@ class CachedNamespace<T> implements Namespace<T> {
   }
 
   async deleteMany(keys: Iterable<NamespaceKey>, options?: ManyOptions): Promise<boolean[]> {
-    return this.forEachKey(listOf('keys', keys), options, CALL_OPTIONS, (key, each) => this.delete(key, each));
+    return this.forEachKey(listOf('keys', keys), options, CALL_OPTIONS, (key, each) =>
+      this.delete(key, each),
+    );
   }
 
   watch(options: NamespaceWatchOptions = {}): Watch<T> {
@@ -189,7 +221,11 @@ class CachedNamespace<T> implements Namespace<T> {
       prefix: inNamespace(options.prefix ?? (options.key === undefined ? '' : [])),
       key: inNamespace(options.key ?? []),
     };
-    return new KeyWatch<T>(this.deps, { ...options, ...filters }, { prefix, decode: async (entry) => (await coder.decode(entry)).value });
+    return new KeyWatch<T>(
+      this.deps,
+      { ...options, ...filters },
+      { prefix, decode: async (entry) => (await coder.decode(entry)).value },
+    );
   }
 
   async *scan(options: NamespaceScanOptions = {}): AsyncGenerator<string> {
@@ -200,7 +236,8 @@ class CachedNamespace<T> implements Namespace<T> {
       prefix: prefix + readKey(options.prefix ?? ''),
       ...(options.after !== undefined && { after: prefix + readKey(options.after) }),
     };
-    for await (const key of scan(this.deps, { ...options, ...range })) yield (key as string).slice(prefix.length);
+    for await (const key of scan(this.deps, { ...options, ...range }))
+      yield (key as string).slice(prefix.length);
   }
 
   async delete(key: NamespaceKey, options?: CallOptions): Promise<boolean> {
@@ -269,11 +306,27 @@ class CachedNamespace<T> implements Namespace<T> {
     this.store.near?.reset();
   }
 
-  private async setIf(key: NamespaceKey, value: T, options: SetOptions | undefined, holds: (version: number) => boolean): Promise<Applied> {
-    return this.store.setIf(readKey(key), value, holds, this.policyOf(options, SET_OPTIONS), callOptionsOf(options));
+  private async setIf(
+    key: NamespaceKey,
+    value: T,
+    options: SetOptions | undefined,
+    holds: (version: number) => boolean,
+  ): Promise<Applied> {
+    return this.store.setIf(
+      readKey(key),
+      value,
+      holds,
+      this.policyOf(options, SET_OPTIONS),
+      callOptionsOf(options),
+    );
   }
 
-  private modify(key: string, change: Updater<T>, options: IncrementOptions | undefined, keepsTtl: boolean): Promise<T | undefined> {
+  private modify(
+    key: string,
+    change: Updater<T>,
+    options: IncrementOptions | undefined,
+    keepsTtl: boolean,
+  ): Promise<T | undefined> {
     const { deps, store } = this;
     const policy = this.policyOf(options, UPDATE_OPTIONS);
     const call = sharedDeadline(deps, options);
@@ -373,7 +426,8 @@ function sumOf(value: unknown, delta: number | bigint): number | bigint {
   if (typeof value !== 'bigint' && !Number.isSafeInteger(value))
     throw new QuorateError('NOT_A_NUMBER', "the value isn't an integer");
   const sum = BigInt(value as number | bigint) + BigInt(delta);
-  if (BigInt.asIntN(64, sum) !== sum) throw new QuorateError('OVERFLOW', "the sum doesn't fit in a signed 64-bit integer");
+  if (BigInt.asIntN(64, sum) !== sum)
+    throw new QuorateError('OVERFLOW', "the sum doesn't fit in a signed 64-bit integer");
   return Number.isSafeInteger(Number(sum)) ? Number(sum) : sum;
 }
 

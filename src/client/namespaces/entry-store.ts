@@ -29,8 +29,8 @@ import {
 import type { NamespaceSettings, Policy } from './namespace-options.js';
 import type { Applied, Entry, Written } from '../keys/key-client.js';
 import { untilApplied } from '../coordination/transaction.js';
-import { freshnessOf, ttlOf } from '../values/live-values.js';
-import { unreadable } from '../values/value-forms.js';
+import { entryStateOf, ttlOf } from '../keys/live-values.js';
+import { unreadable } from '../value-forms.js';
 import { NearCache, type Copy } from './near-cache.js';
 import {
   decodeEntry,
@@ -42,8 +42,8 @@ import {
   type SharedValue,
   type StoredEntry,
   type StoredTag,
-} from '../values/value-coder.js';
-import { checkTag, markerKey, takeGenerations } from './tags.js';
+} from './value-coder.js';
+import { checkTag, markerKey, takeGenerations } from '../keys/tags.js';
 
 const ANY_AGE = { consistency: 'stale', maxStaleness: 'any' } as const;
 const NOTHING: CodedValue = { codec: '', isCompressed: false, payload: EMPTY_BYTES };
@@ -153,7 +153,13 @@ export class EntryStore {
   }
 
   /** Stores the value if `holds` accepts the key's version, which is 0 for a key without a fresh value. */
-  setIf(key: string, value: unknown, holds: (version: number) => boolean, policy: Policy, given: CallOptions): Promise<Applied> {
+  setIf(
+    key: string,
+    value: unknown,
+    holds: (version: number) => boolean,
+    policy: Policy,
+    given: CallOptions,
+  ): Promise<Applied> {
     const options = sharedDeadline(this.deps, given);
     const encoding = this.encode(value, options);
     return this.changeIf(key, options, async (fullKey, seen) => {
@@ -179,23 +185,39 @@ export class EntryStore {
     const { applied } = await this.changeIf(key, options, async (fullKey, { live, version, freshMs }) => {
       if (live === null || (ttlMs === Infinity && freshMs === Infinity)) return 'skipped';
       const totalMs = ttlMs + live.staleMs;
-      await takeGenerations(deps, live.tags.map(({ name }) => name), totalMs, options);
+      await takeGenerations(
+        deps,
+        live.tags.map(({ name }) => name),
+        totalMs,
+        options,
+      );
       const step = ttlMs === Infinity ? persistCall(fullKey) : touchCall(fullKey, totalMs);
-      const { applied } = await deps.runner.run('touch', options, () => transactionCall([{ key: fullKey, version }], [step]));
+      const { applied } = await deps.runner.run('touch', options, () =>
+        transactionCall([{ key: fullKey, version }], [step]),
+      );
       return { applied, version };
     });
     return applied;
   }
 
   /** For `update`: stores the value if the key is unchanged since `seen`. An existing value keeps its tags. */
-  update(key: string, seen: Lookup, value: unknown, policy: Policy, keepsTtl: boolean, options: SharedDeadline): Promise<Applied> {
+  update(
+    key: string,
+    seen: Lookup,
+    value: unknown,
+    policy: Policy,
+    keepsTtl: boolean,
+    options: SharedDeadline,
+  ): Promise<Applied> {
     const encoding = this.encode(value, options);
     const { live } = seen;
     return this.change(key, options, async (fullKey) => {
       const coded = await encoding;
       if (live !== null && keepsTtl) {
         const stored = encodeEntry({ ...live, ...coded });
-        return this.deps.runner.run('update', options, () => compareAndSetCall(fullKey, seen.version, stored, { keepTtl: true }));
+        return this.deps.runner.run('update', options, () =>
+          compareAndSetCall(fullKey, seen.version, stored, { keepTtl: true }),
+        );
       }
       const names = live?.tags.map(({ name }) => name) ?? policy.tags;
       const draft = await this.draftOf(coded, { ...policy, tags: names }, options);
@@ -205,12 +227,19 @@ export class EntryStore {
   }
 
   /** Increments a bare counter in one write. */
-  increment(key: string, delta: number | bigint, policy: Policy, given: CallOptions): Promise<number | bigint> {
+  increment(
+    key: string,
+    delta: number | bigint,
+    policy: Policy,
+    given: CallOptions,
+  ): Promise<number | bigint> {
     const options = sharedDeadline(this.deps, given);
     const { freshMs } = this.lifetimeOf(policy);
     return this.change(key, options, (fullKey) =>
       this.deps.runner.run('increment', options, () =>
-        freshMs === Infinity ? incrementCall(fullKey, delta) : countCall(fullKey, delta, freshMs).map(({ count }) => count),
+        freshMs === Infinity
+          ? incrementCall(fullKey, delta)
+          : countCall(fullKey, delta, freshMs).map(({ count }) => count),
       ),
     );
   }
@@ -254,21 +283,35 @@ export class EntryStore {
     const { coder } = this;
     if (value === undefined) throw invalidArgument('value', value, 'a value (use delete() to remove a key)');
     if (!coder.hasSchema) return Promise.resolve(coder.encode(value));
-    const encoding = beforeDeadline(this.deps, options, 'the schema', coder.validate(value)).then((valid) => coder.encode(valid));
+    const encoding = beforeDeadline(this.deps, options, 'the schema', coder.validate(value)).then((valid) =>
+      coder.encode(valid),
+    );
     encoding.catch(() => undefined); // The caller awaits it later, when the write has its turn.
     return encoding;
   }
 
   private async draftOf(coded: CodedValue, policy: Policy, options: CallOptions): Promise<Draft> {
     const { freshMs, staleMs } = this.lifetimeOf(policy);
-    return { coded, freshMs, staleMs, tags: await takeGenerations(this.deps, policy.tags, freshMs + staleMs, options) };
+    return {
+      coded,
+      freshMs,
+      staleMs,
+      tags: await takeGenerations(this.deps, policy.tags, freshMs + staleMs, options),
+    };
   }
 
   private replace(fullKey: Uint8Array, seen: Lookup, draft: Draft, options: CallOptions): Promise<Applied> {
-    return this.write(fullKey, draft, options, () => compareAndSetCall(fullKey, seen.version, bytesOf(draft), expiryOf(draft)));
+    return this.write(fullKey, draft, options, () =>
+      compareAndSetCall(fullKey, seen.version, bytesOf(draft), expiryOf(draft)),
+    );
   }
 
-  private async write<T>(fullKey: Uint8Array, draft: Draft, options: CallOptions, make: () => Call<T>): Promise<T> {
+  private async write<T>(
+    fullKey: Uint8Array,
+    draft: Draft,
+    options: CallOptions,
+    make: () => Call<T>,
+  ): Promise<T> {
     const { runner } = this.deps;
     const written = runner.run('set', options, make);
     if (draft.staleMs === 0) return written;
@@ -346,7 +389,12 @@ export class EntryStore {
     return applied;
   }
 
-  private async fitStalePeriod(fullKey: Uint8Array, draft: Draft, grantedMs: number, options: CallOptions): Promise<void> {
+  private async fitStalePeriod(
+    fullKey: Uint8Array,
+    draft: Draft,
+    grantedMs: number,
+    options: CallOptions,
+  ): Promise<void> {
     const isCut = draft.staleMs > 0 && grantedMs < draft.freshMs + draft.staleMs - CUT_MS_MIN;
     // The value is stored. If this fails it is only stale too early, which is no reason to report a failed write.
     if (isCut) await this.shortenStaleTime(fullKey, draft, grantedMs, options).catch(() => undefined);
@@ -410,7 +458,7 @@ export class EntryStore {
         return checkTag(deps, marker, tag, options);
       }),
     );
-    const { state, freshMs } = freshnessOf(entry, found.ttlMs, tags);
+    const { state, freshMs } = entryStateOf(entry, found.ttlMs, tags);
     if (state === 'missing') return missing;
     const live = state === 'fresh' && entry.kind === EntryKind.value ? entry : null;
     return { ...decoded, state, version: found.version, freshMs, live };

@@ -23,7 +23,7 @@ import { compareAndDeleteCall, compareAndSetCall, transactionCall } from '../key
 import type { Draft, EntryStore, Lookup } from './entry-store.js';
 import type { NamespaceSettings, Policy } from './namespace-options.js';
 import type { Loader } from './namespace.js';
-import { takeGenerations } from './tags.js';
+import { takeGenerations } from '../keys/tags.js';
 import {
   encodeEntry,
   LOADING,
@@ -31,7 +31,7 @@ import {
   type CodedValue,
   type SharedValue,
   type StoredTag,
-} from '../values/value-coder.js';
+} from './value-coder.js';
 
 const LEASE_PREFIX = 'quorate:lease:';
 /** A lease lasts this much longer than its loader may take, for the calls before and after it. */

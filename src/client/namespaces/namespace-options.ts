@@ -1,9 +1,17 @@
 /** Checks the options of namespaces and of their calls, and fills in the defaults. Every function throws INVALID_ARGUMENT. */
 import { CALL_OPTIONS, readSignal, type CallOptions } from '../client-options.js';
 import type { AbortSource } from '../calls/waits.js';
-import { checkOptions, invalidArgument, parseDuration, readChoice, readInteger } from '../arguments.js';
+import {
+  LONE_SURROGATE,
+  readName,
+  checkOptions,
+  invalidArgument,
+  parseDuration,
+  readChoice,
+  readInteger,
+} from '../arguments.js';
 import type { LoadOptions, NamespaceOptions } from './namespace.js';
-import type { ValueCoderOptions } from '../values/value-coder.js';
+import type { ValueCoderOptions } from './value-coder.js';
 
 const STALENESS = ['maxStale', 'onUnavailable'];
 const LIFETIME = ['ttl', 'jitter', 'staleWhileRevalidate', 'staleIfError', 'tags'];
@@ -23,12 +31,9 @@ const CODECS = ['structured', 'json', 'msgpack', 'bytes'] as const;
 /** The default codec stores strings and numbers under codec names of their own. */
 const RESERVED_CODECS: readonly string[] = [...CODECS, 'string', 'number'];
 const TAGS_MAX = 16;
-const NAME_LENGTH_MAX = 256;
 const NEAR_BYTES_DEFAULT = 32 * 1024 * 1024;
 const DAY_MS = 86_400_000;
 const UNIT_BYTES: Readonly<Record<string, number>> = { kb: 2 ** 10, mb: 2 ** 20, gb: 2 ** 30 };
-/** Half of a surrogate pair: UTF-8 can't carry it, so two such strings would be one key. */
-const BROKEN_TEXT = /\p{Surrogate}/u;
 
 /** The options of one call. Times that were not given are 0, except `ttlMs`, which is Infinity then. */
 export interface Policy {
@@ -128,15 +133,8 @@ export function readPolicy(base: Policy, options: LoadOptions): Policy {
 }
 
 export function readKey(key: unknown): string {
-  if (typeof key === 'string' ? !BROKEN_TEXT.test(key) : Number.isFinite(key)) return String(key);
+  if (typeof key === 'string' ? !LONE_SURROGATE.test(key) : Number.isFinite(key)) return String(key);
   throw invalidArgument('key', key, 'a well-formed string or a finite number');
-}
-
-/** The name of a namespace or a tag. */
-export function readName(what: string, name: unknown): string {
-  if (typeof name === 'string' && name !== '' && name.length <= NAME_LENGTH_MAX && !BROKEN_TEXT.test(name))
-    return name;
-  throw invalidArgument(what, name, `a string of 1 to ${NAME_LENGTH_MAX} characters`);
 }
 
 function readTags(base: readonly string[], given: unknown): string[] {

@@ -181,7 +181,10 @@ export interface Namespace<T> {
   /** Stores the value. A loader that is already running for the key can't overwrite it. */
   set(key: NamespaceKey, value: T, options?: SetOptions): Promise<Written>;
   /** Stores `[key, value]` pairs, or the entries of a `Map`. It isn't atomic, and rejects with a `BatchError` if any write fails. */
-  setMany(entries: Iterable<readonly [NamespaceKey, T]>, options?: SetOptions & ManyOptions): Promise<Written[]>;
+  setMany(
+    entries: Iterable<readonly [NamespaceKey, T]>,
+    options?: SetOptions & ManyOptions,
+  ): Promise<Written[]>;
   /** Stores the value only if the key is missing. */
   setIfAbsent(key: NamespaceKey, value: T, options?: SetOptions): Promise<Applied>;
   /** Stores the value only if the key has a value. */
@@ -207,7 +210,11 @@ export interface Namespace<T> {
    * Changes a value atomically, and returns the new value. `change` runs again after each conflict, until the deadline. An existing
    * value keeps its tags, and also its TTL unless you pass `ttl`.
    */
-  update(key: NamespaceKey, change: Updater<T>, options?: CallOptions & Pick<LifetimeOptions, 'ttl'>): Promise<T | undefined>;
+  update(
+    key: NamespaceKey,
+    change: Updater<T>,
+    options?: CallOptions & Pick<LifetimeOptions, 'ttl'>,
+  ): Promise<T | undefined>;
   /**
    * Returns the value. If it is missing, calls the loader and stores the result. Only one loader in the cluster holds a key's lease
    * at a time, and other callers wait for it. Rejects with the loader's error, with DEADLINE_EXCEEDED after `loadTimeout` or `wait`,
@@ -222,7 +229,11 @@ export interface Namespace<T> {
    * Calls `getOrLoad` for each key, `concurrency` keys at a time. After a failure it starts no more keys, waits for those in
    * progress, and rejects with the first error.
    */
-  warm(keys: Iterable<NamespaceKey> | AsyncIterable<NamespaceKey>, loader: Loader<T, T | undefined>, options?: WarmOptions): Promise<WarmResult>;
+  warm(
+    keys: Iterable<NamespaceKey> | AsyncIterable<NamespaceKey>,
+    loader: Loader<T, T | undefined>,
+    options?: WarmOptions,
+  ): Promise<WarmResult>;
   /** Streams changes with decoded values, and with keys that don't include the namespace's prefix. Throws INVALID_ARGUMENT. */
   watch(options?: NamespaceWatchOptions): Watch<T>;
   /** Lists the stored keys without the namespace's prefix. This includes keys that are stale or being loaded. */

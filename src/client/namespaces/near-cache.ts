@@ -22,8 +22,8 @@ import type { CancelTimer } from '../../ports/index.js';
 import type { ClientDeps } from '../client-deps.js';
 import { decodeString } from '../keys-and-values.js';
 import { WatchStream, type WatchStreamOwner } from '../watch/watch-stream.js';
-import { NO_VALUE, type SharedValue } from '../values/value-coder.js';
-import { MARKER_PREFIX, markerScopeOf } from './tags.js';
+import { NO_VALUE, type SharedValue } from './value-coder.js';
+import { MARKER_PREFIX, markerScopeOf } from '../keys/tags.js';
 
 /** Counted for each copy beside its encoded value and its keys. */
 const COPY_BYTES = 256;

@@ -22,7 +22,7 @@ import type { AbortSource } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
 import { CALL_OPTIONS, readSignal, type CallOptions } from '../client-options.js';
 import { decodeString, encodeKey, type Key } from '../keys-and-values.js';
-import { decodeInForm, readForm, type ValueForm } from '../values/value-forms.js';
+import { decodeInForm, readForm, type ValueForm } from '../value-forms.js';
 import { WatchStream, type WatchStreamOwner } from './watch-stream.js';
 
 export interface WatchOptions {
@@ -323,7 +323,11 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     this.clusterId = clusterId;
   }
 
-  private eventOf(shard: GroupId, version: number, message: EventMessage | 'resync'): WatchEvent<T> | Promise<WatchEvent<T>> {
+  private eventOf(
+    shard: GroupId,
+    version: number,
+    message: EventMessage | 'resync',
+  ): WatchEvent<T> | Promise<WatchEvent<T>> {
     const { taken, clusterId, scope } = this;
     const type = message === 'resync' ? message : TYPE_NAMES.get(message.type);
     const event = { type, shard, version } as WatchEvent<T>;
@@ -339,9 +343,14 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     try {
       const entry = decodeEntry(value);
       // A cached miss replaces the old value, so the key now reads as missing.
-      if (entry.kind !== EntryKind.value) return type === 'set' ? Object.assign(event, { type: 'deleted' }) : event;
-      if (scope === null) return Object.assign(event, { value: decodeInForm(this.deps.formats, entry, this.form) });
-      return scope.decode(entry).then((decoded) => Object.assign(event, { value: decoded }), () => event);
+      if (entry.kind !== EntryKind.value)
+        return type === 'set' ? Object.assign(event, { type: 'deleted' }) : event;
+      if (scope === null)
+        return Object.assign(event, { value: decodeInForm(this.deps.formats, entry, this.form) });
+      return scope.decode(entry).then(
+        (decoded) => Object.assign(event, { value: decoded }),
+        () => event,
+      );
     } catch {
       return event; // An unreadable value doesn't end the watch.
     }

@@ -54,7 +54,13 @@ export const EVENT_CLASSES = 'glhszzt';
  * so that a watch can hide it even after the value has been replaced.
  */
 export function isLoadLease(bytes: Uint8Array, start: number, end: number): boolean {
-  return end - start === 4 && bytes[start] === 0xff && bytes[start + 1] === 0x51 && bytes[start + 2] === 0x08 && bytes[start + 3] === 0x02;
+  return (
+    end - start === 4 &&
+    bytes[start] === 0xff &&
+    bytes[start + 1] === 0x51 &&
+    bytes[start + 2] === 0x08 &&
+    bytes[start + 3] === 0x02
+  );
 }
 
 /** Length of an event without its key. */

@@ -437,7 +437,8 @@ export class ShardState {
     draft.hash = this.lookupHash;
     if (!this.rules.isEmpty) this.rules.beforePut(this, draft, moved);
     draft.version = ++this.lastVersion;
-    const isLease = name === EventName.ofKind && isLoadLease(draft.valueBytes, draft.valueStart, draft.valueEnd);
+    const isLease =
+      name === EventName.ofKind && isLoadLease(draft.valueBytes, draft.valueStart, draft.valueEnd);
     this.onChange(EventKind.set, draft, isLease ? EventName.lease : name);
     const before = table.itemCount;
     if (draft.valueBytes === this.entryData) draft.isValueLasting = true;

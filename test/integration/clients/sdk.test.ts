@@ -66,7 +66,13 @@ describe('every method', () => {
     expect(await cache.setIfAbsent('c', '2')).toMatchObject({ applied: false });
     expect(await cache.setIfPresent('none', '2')).toEqual({ applied: false, version: 0 });
     const meta = await cache.getEntry('c', { as: 'string' });
-    expect(meta).toEqual({ value: '1', version: first.version, ttlMs: null, source: 'cluster', stalenessMs: 0 });
+    expect(meta).toEqual({
+      value: '1',
+      version: first.version,
+      ttlMs: null,
+      source: 'cluster',
+      stalenessMs: 0,
+    });
     const swapped = await cache.compareAndSet('c', first.version, '3');
     expect(swapped.applied).toBe(true);
     expect(swapped.version).toBeGreaterThan(first.version);

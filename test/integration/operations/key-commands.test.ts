@@ -47,6 +47,25 @@ const explained = (key: string) => json(`explain ${key}`) as Promise<Explanation
 const inShell = (script: string, line: string) =>
   sandbox.start(wordsOf(line), { wrap: ['bash', '-o', 'pipefail', '-c', script, 'bash'] }).ended;
 
+it("an SDK client's name appears in the client list and in the slow log", async () => {
+  const setThreshold = async (micros: number): Promise<void> => {
+    for (const { redisUrl } of cluster.nodes) {
+      const redis = new Redis(redisUrl);
+      await redis.config('SET', 'slowlog-log-slower-than', micros).finally(() => redis.disconnect());
+    }
+  };
+  await setThreshold(0);
+  const named = await connect(`quorate://${cluster.endpoints.join(',')}?name=checkout-1`, PATIENT);
+  try {
+    await named.set('named', 'hello');
+    expect(await out('clients')).toMatch(/grpc .* checkout-1$/m);
+    expect(await out('slowlog')).toMatch(/grpc .* checkout-1 +set/im);
+  } finally {
+    await named.close();
+    await setThreshold(10_000);
+  }
+});
+
 describe('get, set and del', () => {
   it('write under conditions, and end with 1 where those do not hold', async () => {
     expect(await run('get a')).toMatchObject({ code: 1, out: '' });

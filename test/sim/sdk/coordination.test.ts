@@ -244,7 +244,10 @@ describe('an election', () => {
       await observer.close();
       const changes = await observed;
       expect([changes.at(0), changes.at(-1)]).toEqual([undefined, undefined]);
-      expect(changes.filter(Boolean)).toEqual([{ name: 'a', token: first.token }, { name: 'b', token: second.token }]);
+      expect(changes.filter(Boolean)).toEqual([
+        { name: 'a', token: first.token },
+        { name: 'b', token: second.token },
+      ]);
     }),
   );
 
@@ -257,8 +260,12 @@ describe('an election', () => {
       await world.sleep(20_000);
       for (const machine of killed) world.cluster.start(machine);
       expect((await campaign).isHeld).toBe(true);
-      await expect(election.campaign('b', { wait: '1s' })).rejects.toMatchObject({ code: 'DEADLINE_EXCEEDED' });
-      await expect(election.campaign('b', { signal: AbortSignal.abort(new Error('enough')) })).rejects.toThrow('enough');
+      await expect(election.campaign('b', { wait: '1s' })).rejects.toMatchObject({
+        code: 'DEADLINE_EXCEEDED',
+      });
+      await expect(
+        election.campaign('b', { signal: AbortSignal.abort(new Error('enough')) }),
+      ).rejects.toThrow('enough');
       await cache.set('other', 'text');
       await expect(cache.election('other').campaign('a')).rejects.toMatchObject({ code: 'WRONG_TYPE' });
     }),

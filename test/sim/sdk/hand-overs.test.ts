@@ -129,7 +129,11 @@ describe('calls', () => {
         expect(await leadership.release()).toBe(true);
       };
       await duringChanges(world, usePermit, usePermit, usePermit, lead, lead);
-      expect([permits.length > 20, new Set(permits).size, terms.length > 10]).toEqual([true, permits.length, true]);
+      expect([permits.length > 20, new Set(permits).size, terms.length > 10]).toEqual([
+        true,
+        permits.length,
+        true,
+      ]);
     }, ONE_SHARD),
   );
 
@@ -220,7 +224,11 @@ test(
       const lock = await cache.lock('{a}lock', { ttl: '1s' });
       await merge(world, 1, 0);
       await world.sleep(2000);
-      expect([lock.isHeld, await cache.tryLock('{a}lock'), await lock.release()]).toEqual([true, undefined, true]);
+      expect([lock.isHeld, await cache.tryLock('{a}lock'), await lock.release()]).toEqual([
+        true,
+        undefined,
+        true,
+      ]);
       const next = await cache.lock('{a}lock');
       await next.release();
       await split(world, 100);

@@ -51,11 +51,21 @@ describe('a value', () => {
       await cache.setMany(Object.entries({ g: 'hello', n: 41, j: '{"a":1}' }));
       await cache.set('zip', '10115', { as: 'string' });
       await cache.set('row', { a: 1 }, { as: 'json' });
-      const replies = world.ask(['GET', 'g'], ['INCR', 'n'], ['GET', 'j'], ['GET', 'zip'], ['STRLEN', 'row'], ['SET', 'r', 'from redis']);
+      const replies = world.ask(
+        ['GET', 'g'],
+        ['INCR', 'n'],
+        ['GET', 'j'],
+        ['GET', 'zip'],
+        ['STRLEN', 'row'],
+        ['SET', 'r', 'from redis'],
+      );
       const expected = ['"hello"', '42', JSON.stringify('{"a":1}'), '"10115"', '7', 'OK'];
       expect(replies).toEqual(expected.map((text) => expect.stringContaining(text)));
       expect(await cache.getMany(['n', 'r', 'zip', 'none'])).toEqual([42, 'from redis', 10115, undefined]);
-      expect([await cache.get('zip', { as: 'string' }), await cache.get('row', { as: 'json' })]).toEqual(['10115', { a: 1 }]);
+      expect([await cache.get('zip', { as: 'string' }), await cache.get('row', { as: 'json' })]).toEqual([
+        '10115',
+        { a: 1 },
+      ]);
     }),
   );
 
@@ -64,7 +74,8 @@ describe('a value', () => {
     playing(async (cache) => {
       const rows = cache.namespace('rows', { schema: z.object({ name: z.string() }) });
       await cache.setMany(Object.entries({ 'rows:1': 'plain text', 'rows:2': { name: 2 } }));
-      for (const key of [1, 2]) await expect(rows.getOrLoad(key, () => expect.unreachable())).rejects.toMatchObject(WRONG_TYPE);
+      for (const key of [1, 2])
+        await expect(rows.getOrLoad(key, () => expect.unreachable())).rejects.toMatchObject(WRONG_TYPE);
       await cache.list('rows:3').pushLeft(['a']);
       await expect(cache.getOrLoad('rows:3', () => 1)).rejects.toMatchObject(WRONG_TYPE);
       expect(await cache.getMany(['rows:1', 'rows:2'])).toEqual(['plain text', { name: 2 }]);
@@ -78,7 +89,8 @@ describe('the same methods', () => {
   const TARGETS: Record<string, (cache: CacheClient) => unknown> = {
     'the client': (cache) => cache,
     'a namespace': (cache) => cache.namespace('n'),
-    'a namespace with envelopes': (cache) => cache.namespace('n', { tags: ['t'], staleIfError: '1h', near: true }),
+    'a namespace with envelopes': (cache) =>
+      cache.namespace('n', { tags: ['t'], staleIfError: '1h', near: true }),
   };
 
   test.for(Object.keys(TARGETS))('give the same results on %s', (name) =>
@@ -86,7 +98,11 @@ describe('the same methods', () => {
       const keys = TARGETS[name]?.(cache) as Namespace<unknown>;
       const missing = [keys.get('k'), keys.getEntry('k'), keys.ttl('k'), keys.update('k', (value) => value)];
       expect(await Promise.all(missing)).toStrictEqual([undefined, undefined, undefined, undefined]);
-      expect([await keys.has('k'), await keys.touch('k', '1s'), await keys.persist('k')]).toEqual([false, false, false]);
+      expect([await keys.has('k'), await keys.touch('k', '1s'), await keys.persist('k')]).toEqual([
+        false,
+        false,
+        false,
+      ]);
       expect(await keys.setIfPresent('k', 1)).toEqual({ applied: false, version: 0 });
 
       const { version } = await keys.setIfAbsent('k', null, { ttl: '1s' });
@@ -98,10 +114,17 @@ describe('the same methods', () => {
       await world.sleep(3000);
       expect(await keys.update('k', (text) => `${String(text)}b`)).toBe('ab');
       expect(Math.round(((await keys.ttl('k')) ?? 0) / 60_000)).toBe(300);
-      expect([await keys.persist('k'), await keys.persist('k'), await keys.ttl('k')]).toEqual([true, false, Infinity]);
+      expect([await keys.persist('k'), await keys.persist('k'), await keys.ttl('k')]).toEqual([
+        true,
+        false,
+        Infinity,
+      ]);
       await expect(keys.increment('k')).rejects.toMatchObject({ code: 'NOT_A_NUMBER' });
 
-      await keys.setMany([['a', 1], ['b', [2]]]);
+      await keys.setMany([
+        ['a', 1],
+        ['b', [2]],
+      ]);
       expect([await keys.increment('a', 2), await keys.increment('c')]).toEqual([3, 1]);
       expect(await keys.getMany(['b', 'x', 'a'])).toStrictEqual([[2], undefined, 3]);
       expect(await keys.deleteMany(['a', 'x'])).toEqual([true, false]);
@@ -126,7 +149,11 @@ describe('the same methods', () => {
         const full = `rows:${key}`;
         const reads = [rows.get(key), rows.ttl(key), cache.get(full), cache.getEntry(full), cache.ttl(full)];
         expect(await Promise.all(reads)).toStrictEqual(reads.map(() => undefined));
-        expect([await rows.has(key), await cache.has(full), await rows.touch(key, '1h')]).toEqual([false, false, false]);
+        expect([await rows.has(key), await cache.has(full), await rows.touch(key, '1h')]).toEqual([
+          false,
+          false,
+          false,
+        ]);
         expect(await cache.getMany([full])).toStrictEqual([undefined]);
         expect([(await rows.setIfAbsent(key, 'new')).applied, await cache.get(full)]).toEqual([true, 'new']);
       }
@@ -136,8 +163,14 @@ describe('the same methods', () => {
   test(
     "lose no update or increment of a namespace's key across processes",
     playing(async (cache, world) => {
-      const counters = [cache, await world.connect()].map((client) => client.namespace<number>('n', { tags: ['t'] }));
-      const calls = counters.flatMap((n) => [n.increment(1), n.update(1, (count = 0) => count + 1), n.increment(1)]);
+      const counters = [cache, await world.connect()].map((client) =>
+        client.namespace<number>('n', { tags: ['t'] }),
+      );
+      const calls = counters.flatMap((n) => [
+        n.increment(1),
+        n.update(1, (count = 0) => count + 1),
+        n.increment(1),
+      ]);
       await Promise.all(calls);
       expect(await cache.get('n:1')).toBe(6);
     }),
@@ -157,7 +190,11 @@ test(
       await rows.getOrLoad(1, () => 'refreshed');
       await world.sleep(500);
       await rows.delete(1);
-      const expected = (key: string): unknown[][] => [['set', key, { at: new Date(1) }], ['set', key, 'refreshed'], ['deleted', key, undefined]];
+      const expected = (key: string): unknown[][] => [
+        ['set', key, { at: new Date(1) }],
+        ['set', key, 'refreshed'],
+        ['deleted', key, undefined],
+      ];
       expect([await eventsOf(plain), await eventsOf(typed)]).toEqual([expected('rows:1'), expected('1')]);
       const replayed = await eventsOf(rows.watch({ key: [1, 2], from: 'oldest' }));
       expect(replayed.map(([type]) => type)).toEqual(['set', 'set', 'deleted']);
@@ -173,7 +210,10 @@ describe('warm', () => {
       const rows = cache.namespace<string>('rows', { ttl: '1h', staleWhileRevalidate: '1h' });
       const keys = Array.from({ length: 30 }, (_, i) => i);
       await rows.setMany(keys.slice(0, 10).map((key) => [key, 'fresh']));
-      await rows.setMany(keys.slice(10, 20).map((key) => [key, 'stale']), { ttl: '1s' });
+      await rows.setMany(
+        keys.slice(10, 20).map((key) => [key, 'stale']),
+        { ttl: '1s' },
+      );
       await world.sleep(1500);
       let [running, peak] = [0, 0];
       const loader = async ({ key }: { key: string }): Promise<string> => {
@@ -182,7 +222,10 @@ describe('warm', () => {
         running--;
         return `row ${key}`;
       };
-      expect([await rows.warm(keys, loader, { concurrency: 3 }), peak]).toEqual([{ loaded: 20, skipped: 10 }, 3]);
+      expect([await rows.warm(keys, loader, { concurrency: 3 }), peak]).toEqual([
+        { loaded: 20, skipped: 10 },
+        3,
+      ]);
       expect(await rows.getMany(keys)).toEqual(keys.map((key) => (key < 10 ? 'fresh' : `row ${key}`)));
       expect(await cache.warm(cache.scan({ prefix: 'rows:' }), loader)).toEqual({ loaded: 0, skipped: 30 });
     }),

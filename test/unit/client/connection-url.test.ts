@@ -8,16 +8,26 @@ it.each([
   ['quorate://db', { endpoints: ['db:7600'] }],
   ['quorate://a:1,[::1],[::2]:3/', { endpoints: ['a:1', '[::1]:7600', '[::2]:3'] }],
   ['quorate://app:p%40ss:w@rd@a', { endpoints: ['a:7600'], user: 'app', password: 'p@ss:w@rd' }],
-  ['quorate://:pw@a?name=web-1&deadline=2s', { endpoints: ['a:7600'], password: 'pw', name: 'web-1', deadline: 2000 }],
+  [
+    'quorate://:pw@a?name=web-1&deadline=2s',
+    { endpoints: ['a:7600'], password: 'pw', name: 'web-1', deadline: 2000 },
+  ],
   ['quorates://a?token=t+1=', { endpoints: ['a:7600'], token: 't+1=', tls: {} }],
-  ['quorates://a?ca=/ca.pem&cert=c&key=k', { endpoints: ['a:7600'], tls: { ca: '/ca.pem', cert: 'c', key: 'k' } }],
+  [
+    'quorates://a?ca=/ca.pem&cert=c&key=k',
+    { endpoints: ['a:7600'], tls: { ca: '/ca.pem', cert: 'c', key: 'k' } },
+  ],
 ])('%s is parsed', (url, options) => {
   expect(optionsOfUrl(url)).toEqual(options);
 });
 
 it("options override the URL, but undefined options don't, and TLS stays on", () => {
   const options = { name: 'b', password: undefined, tls: { cert: 'c', key: 'k' } };
-  expect(optionsOfUrl('quorates://u:p@a?name=a&ca=x', options)).toMatchObject({ name: 'b', password: 'p', tls: { ca: 'x', cert: 'c' } });
+  expect(optionsOfUrl('quorates://u:p@a?name=a&ca=x', options)).toMatchObject({
+    name: 'b',
+    password: 'p',
+    tls: { ca: 'x', cert: 'c' },
+  });
   expect(() => optionsOfUrl('quorates://a', { tls: false })).toThrow('tls: false');
 });
 

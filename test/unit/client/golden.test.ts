@@ -12,12 +12,12 @@ import {
   EntryKind,
   LOADING,
   ValueCoder,
-} from '../../../src/client/values/value-coder.js';
+} from '../../../src/client/namespaces/value-coder.js';
 import { permitKeyOf } from '../../../src/client/coordination/semaphore.js';
-import { toStored } from '../../../src/client/values/value-forms.js';
+import { toStored } from '../../../src/client/value-forms.js';
 import { isLoadLease } from '../../../src/kv/feed/feed-events.js';
 import { leaseKeyOf } from '../../../src/client/namespaces/loading.js';
-import { markerKey } from '../../../src/client/namespaces/tags.js';
+import { markerKey } from '../../../src/client/keys/tags.js';
 
 const golden = JSON.parse(readFileSync('test/golden/sdk-entries-v1.json', 'utf8')) as Record<string, string>;
 const FIELDS = {
@@ -36,7 +36,10 @@ it.each(['structured', 'msgpack', 'json'] as const)('an entry of the codec %s', 
   const entry = decodeEntry(fromHex(golden[codec] ?? ''));
   expect(entry).toMatchObject({ ...FIELDS, codec, isCompressed: codec === 'json' });
   expect((await coder.decode(entry)).value).toEqual(VALUES[codec]);
-  expect(await decodeSdkValue(fromHex(golden[codec] ?? ''))).toMatchObject({ tags: ['user:7'], value: VALUES[codec] });
+  expect(await decodeSdkValue(fromHex(golden[codec] ?? ''))).toMatchObject({
+    tags: ['user:7'],
+    value: VALUES[codec],
+  });
   // Other versions of zlib may compress to other bytes.
   const coded = entry.isCompressed ? entry : coder.encode(VALUES[codec]);
   expect(toHex(encodeEntry({ ...coded, ...FIELDS }))).toBe(golden[codec]);

@@ -57,9 +57,10 @@ describe('values', () => {
     ['a circle', ((circle: Record<string, unknown>) => (circle['self'] = circle))({})],
   ])('%s is rejected as JSON, and the message names the argument', async (_, value) => {
     const { world, client } = await oneShard();
-    const error: unknown = await after(world, client.set('k', value as unknown as string, { as: 'json' })).catch(
-      (e: unknown) => e,
-    );
+    const error: unknown = await after(
+      world,
+      client.set('k', value as unknown as string, { as: 'json' }),
+    ).catch((e: unknown) => e);
     expect(QuorateError.is(error)).toBe(true);
     expect(error).toMatchObject({ code: 'INVALID_ARGUMENT', details: { argument: 'value' } });
     expect(String(error)).toContain('give a Uint8Array');

@@ -4,11 +4,11 @@ import { EntryKind, STORED_ENTRY, type StoredEntry } from '../../codec/cache/ind
 import type { ValueFormat, ValueFormats } from '../../ports/index.js';
 import { messageOf } from '../client-events.js';
 import { decodeJson, encodeJson, isPlainObject } from '../keys-and-values.js';
-import type { Codec, CodecName, StandardSchema } from '../namespaces/namespace.js';
-import { decodeInForm, encodeByType, type CodedValue } from './value-forms.js';
+import type { Codec, CodecName, StandardSchema } from './namespace.js';
+import { decodeInForm, encodeByType, type CodedValue } from '../value-forms.js';
 
 export { decodeEntry, EntryKind, type StoredEntry, type StoredTag } from '../../codec/cache/index.js';
-export { encodeEntry, type CodedValue } from './value-forms.js';
+export { encodeEntry, type CodedValue } from '../value-forms.js';
 
 export const LOADING: StoredEntry = { ...STORED_ENTRY.create(), kind: EntryKind.loading };
 

@@ -7,9 +7,10 @@
  * entries, which is never wrong. So does one that holds anything else than a number.
  */
 import { encodeUtf8 } from '../../base/index.js';
+import type { StoredTag } from '../../codec/cache/index.js';
 import type { ClientDeps } from '../client-deps.js';
 import { CALL_OPTIONS, type CallOptions, type ReadOptions } from '../client-options.js';
-import { checkOptions, readFlag } from '../arguments.js';
+import { readName, checkOptions, readFlag } from '../arguments.js';
 import type { Call } from '../calls/call.js';
 import {
   compareAndSetCall,
@@ -19,9 +20,7 @@ import {
   readString,
   readWithMetaCall,
   touchCall,
-} from '../keys/operations.js';
-import { readName } from './namespace-options.js';
-import type { StoredTag } from '../values/value-coder.js';
+} from './operations.js';
 
 export const MARKER_PREFIX = 'quorate:tag:';
 /** A generation that is higher by less than this came from soft invalidations. Any other was drawn anew. */

@@ -1,5 +1,5 @@
 /** Converts values to stored bytes and back, by default or in the form that `as` selects (docs/decisions/0119-sdk-values.md). */
-import { isBytes, QuorateError } from '../../base/index.js';
+import { isBytes, QuorateError } from '../base/index.js';
 import {
   decodeBareValue,
   encodeEnvelope,
@@ -7,11 +7,11 @@ import {
   hasEnvelope,
   parseStoredNumber,
   type StoredEntry,
-} from '../../codec/cache/index.js';
-import type { ValueFormats } from '../../ports/index.js';
-import { invalidArgument, readChoice } from '../arguments.js';
-import { messageOf } from '../client-events.js';
-import { decodeValue, encodeJson, encodeValue } from '../keys-and-values.js';
+} from '../codec/cache/index.js';
+import type { ValueFormats } from '../ports/index.js';
+import { invalidArgument, LONE_SURROGATE, readChoice } from './arguments.js';
+import { messageOf } from './client-events.js';
+import { decodeValue, encodeJson, encodeValue } from './keys-and-values.js';
 
 /**
  * Overrides the default encoding, for keys that are shared with other clients.
@@ -29,7 +29,6 @@ export interface CodedValue extends Pick<StoredEntry, 'codec' | 'isCompressed' |
 }
 
 const FORMS = ['string', 'json', 'bytes', 'raw'] as const;
-const LONE_SURROGATE = /\p{Surrogate}/u;
 /** The payload of these codecs is what a Redis client would have stored. */
 const BARE_CODECS = ['', 'string', 'number', 'json', 'bytes'];
 
@@ -47,7 +46,9 @@ export function toStored(
 ): string | Uint8Array {
   if (form === undefined && typeof value === 'string' && isBareString(value)) return value;
   const coded = encodeInForm(formats, value, form, name);
-  return form === 'raw' ? coded.payload : encodeEntry({ ...coded, kind: EntryKind.value, staleMs: 0, tags: [] });
+  return form === 'raw'
+    ? coded.payload
+    : encodeEntry({ ...coded, kind: EntryKind.value, staleMs: 0, tags: [] });
 }
 
 /** Throws INVALID_ARGUMENT. */
@@ -102,10 +103,11 @@ export function decodeInForm(formats: ValueFormats, entry: CodedValue, form: Val
   const { codec } = entry;
   try {
     const payload = entry.isCompressed ? formats.inflate(entry.payload) : entry.payload;
-    if (BARE_CODECS.includes(codec))
-      return decodeBare(payload, form ?? FORMS.find((name) => name === codec));
+    if (BARE_CODECS.includes(codec)) return decodeBare(payload, form ?? FORMS.find((name) => name === codec));
     if (codec !== 'structured' && codec !== 'msgpack')
-      throw new TypeError(`it was written with the codec '${codec}'; read it through a namespace with that codec`);
+      throw new TypeError(
+        `it was written with the codec '${codec}'; read it through a namespace with that codec`,
+      );
     const value = formats[codec].decode(payload);
     if (form === undefined || form === 'json') return value;
     if (form === 'string' ? typeof value === 'string' : isBytes(value)) return value;

@@ -9,18 +9,22 @@ import { sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { ReadOptions } from '../client-options.js';
 import type { Key } from '../keys-and-values.js';
-import { readCall } from '../keys/operations.js';
-import { checkTag, markerKey, type TagState } from '../namespaces/tags.js';
-import { unreadable, type ValueForm } from './value-forms.js';
+import { readCall } from './operations.js';
+import { checkTag, markerKey, type TagState } from './tags.js';
+import { unreadable, type ValueForm } from '../value-forms.js';
 
-export interface Freshness {
+export interface EntryState {
   /** `stale`: past its TTL. `soft`: one of its tags was soft-invalidated. `missing`: one of its tags was invalidated. */
   readonly state: 'fresh' | 'stale' | 'soft' | 'missing';
   /** Time until the value becomes stale. It is negative after that, and Infinity without a TTL. */
   readonly freshMs: number;
 }
 
-export function freshnessOf(entry: StoredEntry, ttlMs: number | null, tags: readonly TagState[]): Freshness {
+export function entryStateOf(
+  entry: StoredEntry,
+  ttlMs: number | null,
+  tags: readonly TagState[],
+): EntryState {
   if (tags.some(({ state }) => state === 'hard')) return { state: 'missing', freshMs: 0 };
   const freshMs = Math.min((ttlMs ?? Infinity) - entry.staleMs, ...tags.map((tag) => tag.ttlMs));
   const state = freshMs <= 0 ? 'stale' : tags.some(({ state }) => state === 'soft') ? 'soft' : 'fresh';
@@ -73,13 +77,15 @@ export function deferredCall<T, Later>(
     const entry = parseEntry(copyBytes(bytes, valueStart, valueEnd));
     if (entry.kind !== EntryKind.value) return reader.missing(version);
     const resultOf = (tags: readonly TagState[]): T => {
-      const { state, freshMs } = freshnessOf(entry, ttlMs || null, tags);
+      const { state, freshMs } = entryStateOf(entry, ttlMs || null, tags);
       return state === 'fresh' ? reader.enveloped(entry, version, freshMs) : reader.missing(version);
     };
     if (entry.tags.length === 0) return resultOf([]);
     return defer(async () => {
       const rest = { ...options, ...remaining };
-      return resultOf(await Promise.all(entry.tags.map((tag) => checkTag(deps, markerKey(tag.name), tag, rest))));
+      return resultOf(
+        await Promise.all(entry.tags.map((tag) => checkTag(deps, markerKey(tag.name), tag, rest))),
+      );
     });
   });
   call.withMeta = true;
