@@ -1,4 +1,7 @@
-/** Level 10: the command line. It parses flags, calls the cluster or an operation, and prints. `CliDeps` is what it needs from the outside. */
+/**
+ * Level 10: the command line. It parses flags, calls the cluster or an operation, and prints the result. `CliDeps`
+ * lists its external dependencies.
+ */
 export { defaultEndpoints, runCommandLine } from './program.js';
 export type {
   ChaosOutcome,

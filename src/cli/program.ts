@@ -1,10 +1,9 @@
 /**
- * The command line: arguments in, exit code out. Usage errors exit with 2, whatever commander would do. A
- * failure is printed with the next step and without a stack: on standard error, or with `--json` as JSON on
- * standard output.
+ * Runs the command line: takes the arguments and returns the exit code. Usage errors always exit with 2, overriding
+ * commander's default. A failure is printed with a next step and without a stack trace, on standard error, or with
+ * `--json` as JSON on standard output.
  *
- * Help has to come at once, so this file and what it imports stay few and small. Everything else is loaded when
- * it is needed.
+ * Help must appear instantly, so this file has only a few small imports. Everything else is loaded on demand.
  */
 import { Command, CommanderError } from 'commander';
 import { addCommands } from './command-list.js';
@@ -12,16 +11,16 @@ import type { CliDeps } from './runtime/cli-deps.js';
 import { EXIT, EXIT_HELP } from './runtime/exit-codes.js';
 
 const EXAMPLES = `Examples:
-  quorate dev                               a cluster of three nodes on this machine
-  quorate status --endpoint 10.0.0.1:7600   the whole cluster, and what is wrong with it
-  quorate explain session:7                 where a key lives, or why it is gone
-  quorate node drain 3                      before a machine is taken away
-  quorate COMMAND --help                    what a command accepts, with examples
+  quorate dev                               run a three-node cluster on this machine
+  quorate status --endpoint 10.0.0.1:7600   show the cluster and any problems
+  quorate explain session:7                 show where a key is stored, or why it is missing
+  quorate node drain 3                      move everything off a node before you retire it
+  quorate COMMAND --help                    show a command's options and examples
 `;
 
-/** `given`: the words behind the program's name. Resolves to the exit code. */
+/** `given` is the list of arguments after the program name. Resolves to the exit code. */
 export async function runCommandLine(given: readonly string[], deps: CliDeps): Promise<number> {
-  // Commander's own `help` knows one word: `quorate help node drain` would show the help of `node`.
+  // Commander's built-in `help` takes only one word, so `quorate help node drain` would show the help for `node`.
   const words = given[0] === 'help' ? [...given.slice(1), '--help'] : given;
   let exitCode: number = EXIT.done;
   const setExitCode = (code: number): void => {
@@ -57,10 +56,12 @@ export async function runCommandLine(given: readonly string[], deps: CliDeps): P
   }
 }
 
-/** The default ports of a local cluster. There are several, since any node may be down. */
+/** A local cluster's default ports. There are several, because any node may be down. */
 const LOCAL_ENDPOINTS = ['127.0.0.1:7600', '127.0.0.1:7601', '127.0.0.1:7602'];
 
-/** Where to look if the user names no node: the local cluster that runs in this folder, or else the default ports. */
+/**
+ * The endpoints to use if the user specifies none: the local cluster running in this directory, or the default ports.
+ */
 export async function defaultEndpoints(): Promise<readonly string[]> {
   const { DEV_DATA, runningEndpoints } = await import('./commands/dev/data-folder.js');
   const running = runningEndpoints(DEV_DATA);

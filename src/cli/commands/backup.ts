@@ -33,12 +33,12 @@ import { nextStepOf } from '../runtime/failures.js';
 import { progressPrinter } from '../runtime/progress.js';
 import { readSecret } from '../runtime/secrets.js';
 
-const TARGET_HELP = 'a folder, or s3://BUCKET/PATH';
+const TARGET_HELP = 'a directory, or s3://BUCKET/PATH';
 
-/** Traits of the commands that work on a cluster for a long time. */
+/** Shared by the long-running commands. */
 const PERSISTENT = {
   timeoutMs: TIMEOUTS_MS.backup,
-  timeoutHelp: 'how long to keep trying while a shard does not answer',
+  timeoutHelp: 'how long to keep retrying while a shard is unavailable',
 } as const;
 
 function keyFileOption(help: string): Option {
@@ -48,27 +48,27 @@ function keyFileOption(help: string): Option {
 function backupOption(): Option {
   return new Option(
     '--backup <ID>',
-    'which backup (default: the newest moment); with --at, a backup of the cluster that is meant',
+    'the backup to use (default: the latest); with --at, any backup of the intended cluster',
   );
 }
 
 function atOption(): Option {
   return new Option(
     '--at <TIME>',
-    "the archive's last cut up to this time, such as 2027-01-15T08:30:00Z",
+    "use the archive's last cut at or before this time, such as 2027-01-15T08:30:00Z",
   ).argParser(moment);
 }
 
-/** A time without a zone is refused, since it would mean another moment on another machine. */
+/** Rejects a time without a time zone, because its meaning would differ from machine to machine. */
 function moment(text: string): number {
   const [, day = ''] =
     /^(\d{4}-\d\d-\d\d)[T ]\d\d:\d\d(:\d\d([.,]\d+)?)? ?(Z|[+-]\d\d:?\d\d)$/.exec(text) ?? [];
-  // `Date` takes February 30 for a day in March.
+  // `Date` would accept February 30 as a day in March.
   const isDay = new Date(day).getUTCDate() === Number(day.slice(-2));
   const ms = /^\d{12,14}$/.test(text) ? Number(text) : isDay ? Date.parse(text.replace(',', '.')) : NaN;
   if (!Number.isNaN(ms)) return ms;
   throw new InvalidArgumentError(
-    'Expected a time with its zone, such as 2027-01-15T08:30:00Z or 2027-01-15T09:30+01:00, or milliseconds since 1970.',
+    'Expected a time with a time zone, such as 2027-01-15T08:30:00Z or 2027-01-15T09:30+01:00, or milliseconds since 1970.',
   );
 }
 
@@ -85,22 +85,22 @@ function durationBetween(minMs: number, maxMs: number): (text: string) => number
 function keepOption(): Option {
   return new Option(
     '--keep <N>',
-    'after each backup, keep only the newest N that this command made of this cluster',
+    'keep only the newest N backups that this command created for this cluster',
   ).argParser(countBetween(1, 100_000));
 }
 
 function maxPauseOption(): Option {
   return new Option(
     '--max-pause <DURATION>',
-    'how long a cut may pause writes; raise it if nodes are far apart',
+    'how long writes may be paused for a consistent cut; raise it if nodes are far apart',
   )
     .argParser(durationBetween(10, CUT_PAUSE_MS_MAX))
     .default(CUT_PAUSE_MS, `${CUT_PAUSE_MS}ms`);
 }
 
-/** Its value is in bytes a second. */
+/** The parsed value is in bytes per second. */
 function rateOption(fallback: string): Option {
-  return new Option('--rate <SIZE>', 'at most so many bytes of keys and values a second, or off')
+  return new Option('--rate <SIZE>', 'maximum bytes of keys and values per second, or off')
     .argParser(bytesPerSecond)
     .default(bytesPerSecond(fallback), fallback);
 }
@@ -108,37 +108,40 @@ function rateOption(fallback: string): Option {
 export function bytesPerSecond(text: string): number {
   const bytes = text === 'off' ? Infinity : parseByteSize(text.replace(/\/s$/, ''));
   if (bytes === null || bytes < RATE_MIN)
-    throw new InvalidArgumentError('Expected a size of at least 1kb such as 32mb, or off.');
+    throw new InvalidArgumentError('Expected a size of at least 1kb (such as 32mb), or off.');
   return bytes;
 }
 
 const EVERY_MS_MIN = 1000;
-/** The cluster calls an archive behind after a few minutes. */
+/** The cluster reports an archive as lagging after a few minutes. */
 const INTERVAL_MS_MAX = 60_000;
 
 const CREATE_HELP = `
-Clients go on reading and writing. The backup is one moment of the whole cluster, shortly before the command ends, with
-the users, rules and settings of that moment. This machine has to reach every node.
-For S3, set AWS_REGION and the credentials as for other programs; for other stores also AWS_ENDPOINT_URL.
-With users it needs the rights +quorate|backup and +quorate|status. docs/operations/backups.md tells more.`;
+Clients can keep reading and writing. The backup is a consistent copy of the whole cluster, including users, rules and
+settings, as of shortly before the command finishes. This machine must be able to reach every node.
+For S3, set AWS_REGION and the usual AWS credentials. For other S3-compatible stores, also set AWS_ENDPOINT_URL.
+If the cluster has users, you need the permissions +quorate|backup and +quorate|status. See docs/operations/backups.md.`;
 
 const ARCHIVE_HELP = `
-It makes a backup, and then copies the shards' logs until Ctrl-C; run it as a service. Each cut is a moment of the whole
-cluster that \`quorate restore --at TIME\` can restore. A slow or full target never holds up writes: it leaves a gap, and
-raises the alert QuorateArchiveBehind. With --json it prints a line for each cut. docs/operations/backups.md tells more.`;
+Creates a backup, then copies the shards' logs until you press Ctrl-C. Run it as a service. At each interval it records a
+cut, a consistent point in time that \`quorate restore --at TIME\` can restore. A slow or full target never blocks writes.
+Instead, the archive gets a gap and the QuorateArchiveBehind alert fires. With --json, one line is printed for each cut.
+See docs/operations/backups.md.`;
 
 const LIST_HELP = `
-Below the backups are the periods that \`quorate restore --at TIME\` can restore, and the gaps between them.
-States: complete (all files are there; \`quorate backup verify\` reads them), damaged (a file is missing or has another size),
-unreadable (the manifest is damaged, or of another version), unfinished (it is being written, or was interrupted).
-Exit codes: 0 done; 1 a backup is damaged or unreadable; 2 usage; 5 the target can't be read.`;
+After the backups, the output lists the periods that \`quorate restore --at TIME\` can restore, and the gaps between them.
+States: complete (all files exist; \`quorate backup verify\` checks their contents), damaged (a file is missing or has the
+wrong size), unreadable (the manifest is corrupt or from another version), unfinished (in progress, or interrupted).
+Exit codes: 0 success; 1 a backup is damaged or unreadable; 2 usage error; 5 the target can't be read.`;
 
 const VERIFY_HELP = `
-It rebuilds each shard in memory, compares its state with the cluster's at the cut, and needs no cluster.
-Of an encrypted backup without its key it checks sizes and CRCs.
-Exit codes: 0 the backup is good; 1 it is damaged; 2 usage; 3 wrong key or another version; 5 the target can't be read.`;
+Rebuilds each shard in memory and compares the result with the state that the cluster had when the backup was taken.
+No cluster is needed. Without the key, only the sizes and CRCs of an encrypted backup are checked.
+Exit codes: 0 the backup is valid; 1 it is corrupt; 2 usage error; 3 wrong key or version; 5 the target can't be read.`;
 
-/** After a failure a schedule tries again this soon. It also looks at the time this often, since timers have a limit. */
+/**
+ * The retry delay after a scheduled backup fails. Also the longest single sleep, because timers have a maximum delay.
+ */
 const RETRY_MS = 60_000;
 
 type CreateFlags = Omit<BackupOptions, 'target' | 'secret'> & { readonly keyFile?: string };
@@ -152,11 +155,11 @@ interface VerifyFlags {
   readonly json?: boolean;
 }
 
-/** `quorate backup`: creates, lists and verifies backups and archives. The code that does so is loaded when it is needed. */
+/** `quorate backup`: creates, lists and verifies backups and archives. */
 export function defineBackup(backup: Command, { cluster, deps, setExitCode }: CommandSetup): void {
   cluster
     .define(
-      backup.command('create').description('copy all keys, users, rules and settings to a folder or to S3'),
+      backup.command('create').description('back up all keys, users, rules and settings to a directory or to S3'),
       create,
       {
         ...PERSISTENT,
@@ -167,16 +170,16 @@ export function defineBackup(backup: Command, { cluster, deps, setExitCode }: Co
       },
     )
     .argument('<TARGET>', TARGET_HELP)
-    .option('--every <DURATION>', 'make a backup now, and then at this interval, until Ctrl-C', interval)
+    .option('--every <DURATION>', 'create a backup now and then at this interval, until Ctrl-C', interval)
     .addOption(keepOption())
     .addOption(maxPauseOption())
     .addOption(rateOption(`${BACKUP_RATE / 2 ** 20}mb`))
-    .addOption(keyFileOption('encrypt with the key in this file; without it nothing can be restored'))
+    .addOption(keyFileOption('encrypt with the key in this file; you need the same key to restore'))
     .addHelpText('after', CREATE_HELP);
 
   cluster
     .define(
-      backup.command('archive').description('copy all writes continuously, for restores to a point in time'),
+      backup.command('archive').description('archive all writes continuously, for point-in-time recovery'),
       archive,
       {
         ...PERSISTENT,
@@ -185,14 +188,14 @@ export function defineBackup(backup: Command, { cluster, deps, setExitCode }: Co
     )
     .argument('<TARGET>', TARGET_HELP)
     .addOption(
-      new Option('--interval <DURATION>', 'the time between cuts')
+      new Option('--interval <DURATION>', 'the time between restorable points (cuts)')
         .argParser(durationBetween(EVERY_MS_MIN, INTERVAL_MS_MAX))
         .default(ARCHIVE_DEFAULTS_MS.interval, '10s'),
     )
     .addOption(
       new Option(
         '--every <DURATION>',
-        'the time between full backups; a restore replays the logs since the last one',
+        'the time between full backups; a restore replays the logs since the last full backup',
       )
         .argParser(interval)
         .default(ARCHIVE_DEFAULTS_MS.every, '6h'),
@@ -200,11 +203,11 @@ export function defineBackup(backup: Command, { cluster, deps, setExitCode }: Co
     .addOption(keepOption())
     .addOption(maxPauseOption())
     .addOption(rateOption(`${BACKUP_RATE / 2 ** 20}mb`))
-    .addOption(keyFileOption('encrypt with the key in this file; without it nothing can be restored'))
+    .addOption(keyFileOption('encrypt with the key in this file; you need the same key to restore'))
     .addHelpText('after', ARCHIVE_HELP);
 
   withExamples(ignoringConnectionOptions(backup.command('list')), 'quorate backup list ./backups')
-    .description('show the backups and the restorable periods in a folder or in S3')
+    .description('list the backups and restorable periods in a directory or in S3')
     .argument('<TARGET>', TARGET_HELP)
     .option('--json', 'print as JSON')
     .addHelpText('after', LIST_HELP)
@@ -217,7 +220,7 @@ export function defineBackup(backup: Command, { cluster, deps, setExitCode }: Co
     .argument('<TARGET>', TARGET_HELP)
     .addOption(backupOption())
     .addOption(atOption())
-    .addOption(keyFileOption('the key of an encrypted backup'))
+    .addOption(keyFileOption('the key file for an encrypted backup'))
     .option('--json', 'print as JSON')
     .addHelpText('after', VERIFY_HELP)
     .action(async (target: string, flags: VerifyFlags) => setExitCode(await verify(deps, target, flags)));
@@ -239,12 +242,12 @@ async function open(
   return { target: await Target.open(deps, name), secret };
 }
 
-const MAKE_KEY = 'name a file with a random key in one line; `openssl rand -hex 32 > backup.key` makes one';
+const MAKE_KEY = 'use a file that contains a random key on one line; create one with `openssl rand -hex 32 > backup.key`';
 
 /** A shorter secret could be guessed. */
 const SECRET_LENGTH_MIN = 16;
 
-/** The secret in the file of `--key-file`; null without one. */
+/** Reads the secret from the `--key-file` file. Returns null if the option wasn't given. */
 function readKeyFile(file: string | undefined): string | null {
   if (file === undefined) return null;
   let secret: string;
@@ -253,21 +256,21 @@ function readKeyFile(file: string | undefined): string | null {
   } catch (error) {
     throw QuorateError.is(error) ? new QuorateError(error.code, error.message, { next: MAKE_KEY }) : error;
   }
-  // Bytes that are no text would all be read as the same character.
+  // Bytes that aren't valid UTF-8 would all decode to the same replacement character.
   if (secret.length >= SECRET_LENGTH_MIN && !secret.includes('\ufffd')) return secret;
-  const what = `the key in ${file} is no text of at least ${SECRET_LENGTH_MIN} characters`;
+  const what = `the key in ${file} must be text with at least ${SECRET_LENGTH_MIN} characters`;
   throw new QuorateError('INVALID_ARGUMENT', what, { next: MAKE_KEY });
 }
 
 async function create(run: CommandRun, name: string, flags: CreateFlags): Promise<number> {
   const options = { ...flags, ...(await open(run.deps, name, flags.keyFile)) };
   if (options.every !== undefined) {
-    // In JSON each backup is one line.
+    // With --json, print one line per backup.
     const each = run.options.json === true ? run.asFrame((line) => run.deps.print(line)) : run;
     return onSchedule(run, options.every, () => createOne(each, options));
   }
   return unlessInterrupted(run.deps.tty, createOne(run, options), () => {
-    const next = 'repeat the command; --keep removes unfinished backups after a day';
+    const next = 'run the command again; --keep removes unfinished backups after a day';
     return new QuorateError('OUTCOME_UNKNOWN', 'interrupted: the backup is unfinished', { next });
   });
 }
@@ -282,7 +285,7 @@ async function createOne(run: CommandRun, options: BackupOptions): Promise<numbe
 function describeCreated({ summary, readBytes, elapsedMs }: BackupResult): string[] {
   const { id, target, keys, shards, cutMs, bytes, encrypted, removed, troubles } = summary;
   return [
-    `backup ${id} in ${target}: ${count(keys, 'key')} of ${count(shards, 'shard')} as of ${timeText(cutMs)}, ` +
+    `backup ${id} in ${target}: ${count(keys, 'key')} in ${count(shards, 'shard')} as of ${timeText(cutMs)}, ` +
       `${bytesText(bytes)} ${encrypted ? 'encrypted and ' : ''}written ` +
       `in ${durationText(elapsedMs)}, read at ${rateText(readBytes, elapsedMs)}`,
     ...(removed.length === 0 ? [] : [`removed ${count(removed.length, 'old backup')}`]),
@@ -312,7 +315,10 @@ async function archive(run: CommandRun, name: string, flags: ArchiveFlags): Prom
   return EXIT.done;
 }
 
-/** Runs until Ctrl-C. It also ends if the user is refused at the first backup, since the command is most likely wrong. */
+/**
+ * Runs until Ctrl-C. Also exits if access is denied for the first backup, because the command is then most likely
+ * wrong.
+ */
 async function onSchedule(
   run: CommandRun,
   everyMs: number,
@@ -330,7 +336,7 @@ async function onSchedule(
         const waitMs = Math.min(everyMs, RETRY_MS);
         nextMs = tty.monoMs() + waitMs;
         run.printNote(`quorate: the backup failed: ${error.message} (${error.code})`);
-        run.printNote(`  next: ${nextStepOf(error)}; it is tried again in ${durationText(waitMs)}`);
+        run.printNote(`  next: ${nextStepOf(error)}; retrying in ${durationText(waitMs)}`);
       }
       await sleepUntil(run, nextMs, interrupt);
     }
@@ -346,7 +352,10 @@ async function sleepUntil(run: CommandRun, endMs: number, interrupt: Interrupt):
     await unlessEnded(run, tty.sleep(Math.min(RETRY_MS, endMs - tty.monoMs())));
 }
 
-/** Waits for the work or for Ctrl-C. A race with one promise that lasts for months would keep every result in memory. */
+/**
+ * Waits for the work or for Ctrl-C. Uses a new promise each time, because racing against one promise that stays pending
+ * for months would keep every result in memory.
+ */
 async function unlessEnded(run: CommandRun, work: Promise<unknown>): Promise<void> {
   const interrupt = new Interrupt(run.deps.tty);
   await Promise.race([work, interrupt.came]).finally(interrupt.forget);
@@ -357,7 +366,7 @@ async function list(deps: CliDeps, name: string, isJson: boolean): Promise<numbe
   const listing = await (await import('../../operations/backup.js')).listBackups(target);
   const { backups } = listing;
   if (isJson) deps.print(JSON.stringify({ target: target.name, ...listing }, null, 2));
-  else if (backups.length === 0) deps.print(`there is no backup in ${target.name}`);
+  else if (backups.length === 0) deps.print(`there are no backups in ${target.name}`);
   else for (const line of [...describeBackups(backups), ...describePeriods(listing)]) deps.print(line);
   return backups.some(({ problem }) => problem !== null) ? EXIT.failed : EXIT.done;
 }
@@ -400,60 +409,61 @@ async function verify(deps: CliDeps, name: string, flags: VerifyFlags): Promise<
   );
   const { id, keys, shards, bytes, good, keysRead, troubles } = result;
   const verdict = keysRead
-    ? `is good: ${count(keys, 'key')} of ${count(shards, 'shard')} as of ${timeText(result.cutMs)}, in ${bytesText(bytes)}`
-    : 'has all its files, with the right CRCs; with --key-file its keys are read too';
+    ? `is valid: ${count(keys, 'key')} in ${count(shards, 'shard')} as of ${timeText(result.cutMs)}, ${bytesText(bytes)}`
+    : 'has all its files, and their CRCs match; pass --key-file to check its contents too';
   if (flags.json === true) deps.print(JSON.stringify(result, null, 2));
   else {
     for (const problem of troubles) deps.print(`! ${problem}`);
-    deps.print(`backup ${id} ${good ? verdict : "is damaged, and can't be restored"}`);
+    deps.print(`backup ${id} ${good ? verdict : "is corrupt and can't be restored"}`);
   }
   return good ? EXIT.done : EXIT.failed;
 }
 
 const RESTORE_HELP = `
-Without --into the cluster must have no keys; it may have any number of nodes, shards and replicas. It refuses all clients
-until the restore has finished, and then gets the backup's settings, rules and users, unless it has its own of that name.
-With --into the cluster goes on serving, and only keys are written.
-Nothing is written before all files were checked. After an interruption the same command goes on, and --abort gives up.
-This machine has to reach every node. With users it needs the role admin. docs/operations/backups.md tells more.`;
+Without --into, the cluster must be empty, but it can have any number of nodes, shards and replicas. It rejects all clients
+until the restore finishes. It also gets the backup's settings, rules and users, except those that it already defines.
+With --into, the cluster keeps serving clients, and only keys are restored.
+All files are checked before anything is written. To resume an interrupted restore, run the same command again. To cancel
+it, use --abort. This machine must be able to reach every node. If the cluster has users, you need the admin role.
+See docs/operations/backups.md.`;
 
-/** `quorate restore`: writes a backup into a new cluster, or one prefix of it into a running one. */
+/** `quorate restore`: restores a backup into a new cluster, or one prefix into a running cluster. */
 export function defineRestore(restore: Command, { cluster }: CommandSetup): void {
   cluster
     .define(restore, restoreOrAbort, {
       ...PERSISTENT,
       asks: true,
       examples: [
-        'quorate restore ./backups --dry-run                        # what would be written',
+        'quorate restore ./backups --dry-run                        # show what would be restored',
         'quorate restore ./backups                                  # the newest backup, into a new cluster',
-        'quorate restore ./backups --at 2027-01-15T08:30:00Z        # as it was then, from an archive',
-        'quorate restore ./backups --prefix cart: --into cart:      # bring back the keys that are gone',
-        'quorate restore ./backups --prefix cart: --into old-cart:  # beside the present ones',
+        'quorate restore ./backups --at 2027-01-15T08:30:00Z        # a point in time, from an archive',
+        'quorate restore ./backups --prefix cart: --into cart:      # bring back missing keys',
+        'quorate restore ./backups --prefix cart: --into old-cart:  # restore next to the current keys',
       ],
     })
     .argument('[TARGET]', TARGET_HELP)
     .addOption(backupOption())
     .addOption(atOption())
-    .option('--prefix <PREFIX>', 'only the keys that begin with this')
+    .option('--prefix <PREFIX>', 'restore only keys with this prefix')
     .option(
       '--into <PREFIX>',
-      'into a running cluster: the keys get this prefix in place of that of --prefix',
+      'restore into a running cluster, replacing --prefix with this prefix in each key',
     )
-    .option('--replace', 'with --into: overwrite keys that exist (default: they stay as they are)')
+    .option('--replace', 'with --into: overwrite existing keys (default: keep them)')
     .addOption(
       new Option(
         '--ttl <HOW>',
-        'keep: keys expire when they would have; rebase: they live as long as they had left',
+        'keep: keys expire at their original time; rebase: the remaining TTL starts at the restore',
       )
         .choices(['keep', 'rebase'])
         .default('keep'),
     )
-    .option('--no-settings', 'leave out the settings and rules')
-    .option('--no-users', 'leave out the users and roles')
+    .option('--no-settings', "don't restore settings and rules")
+    .option('--no-users', "don't restore users and roles")
     .addOption(rateOption('off'))
-    .addOption(keyFileOption('the key of an encrypted backup'))
-    .option('--dry-run', 'read the backup and say what would be written; change nothing')
-    .option('--abort', 'give up an unfinished restore: a new cluster is emptied, and serves again')
+    .addOption(keyFileOption('the key file for an encrypted backup'))
+    .option('--dry-run', 'read the backup and show what would be restored, without changing anything')
+    .option('--abort', 'cancel an unfinished restore; a new cluster is emptied and accepts clients again')
     .addHelpText('after', RESTORE_HELP);
 }
 
@@ -463,7 +473,7 @@ async function restoreOrAbort(run: CommandRun, name: string | undefined, flags: 
     const { aborted, effect } = await abortRestore(run, flags);
     const line =
       effect === null
-        ? 'no restore is unfinished: nothing was done'
+        ? 'there is no unfinished restore, so nothing was changed'
         : aborted === null
           ? `without --dry-run ${effect}`
           : effect;
@@ -471,8 +481,8 @@ async function restoreOrAbort(run: CommandRun, name: string | undefined, flags: 
   }
   if (name === undefined)
     throw usageError(
-      'name the folder or the s3://BUCKET/PATH that has the backup',
-      '`quorate restore --help` shows what it accepts',
+      'specify the directory or s3://BUCKET/PATH that contains the backup',
+      'run `quorate restore --help` for usage',
     );
   checkRestoreOptions(flags);
   const source = await open(run.deps, name, flags.keyFile);
@@ -496,19 +506,19 @@ function describeRestored({ summary, isResumed, elapsedMs }: RestoreResult, { tt
     settingsLeftOut,
     users,
   } = summary;
-  const what = `${count(keys, isResumed && !dryRun ? 'more key' : 'key')} (${bytesText(bytes)}) of backup ${backup} into cluster ${clusterId}`;
+  const what = `${count(keys, isResumed && !dryRun ? 'more key' : 'key')} (${bytesText(bytes)}) from backup ${backup} into cluster ${clusterId}`;
   return [
     dryRun
       ? `would restore ${what}; nothing was changed`
       : `restored ${what} in ${durationText(elapsedMs)}, at ${rateText(bytes, elapsedMs)}`,
     `the keys are as of ${timeText(cutMs)}`,
-    existingKeys > 0 && `${count(existingKeys, 'key')} existed, and stayed; --replace overwrites such keys`,
+    existingKeys > 0 && `kept ${count(existingKeys, 'existing key')}; use --replace to overwrite existing keys`,
     expiredKeys > 0 &&
-      `left out: ${count(expiredKeys, 'expired key')}${ttl === 'keep' ? '; see --ttl rebase' : ''}`,
-    settings.length > 0 && `with the settings and rules: ${settings.map(({ name }) => name).join(', ')}`,
+      `skipped ${count(expiredKeys, 'expired key')}${ttl === 'keep' ? '; see --ttl rebase' : ''}`,
+    settings.length > 0 && `including these settings and rules: ${settings.map(({ name }) => name).join(', ')}`,
     ...settingsLeftOut.map(
-      ({ name, value }) => `left out: ${name}, which was ${value}; this cluster keeps its own`,
+      ({ name, value }) => `skipped ${name}, which is ${value} in the backup; this cluster keeps its own value`,
     ),
-    users && 'with the users and roles, except those that this cluster has already',
+    users && 'including users and roles, except those that already exist in this cluster',
   ].filter((line) => line !== false);
 }

@@ -1,4 +1,4 @@
-/** `quorate cert`: makes a CA, and certificates of nodes and clients, for those who have no CA. It asks no cluster. */
+/** `quorate cert`: creates a CA and node and client certificates, for users without their own CA. Works offline. */
 import { X509Certificate } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { isIP } from 'node:net';
@@ -12,8 +12,8 @@ import { withExamples, type CommandSetup } from '../runtime/command-setup.js';
 import { EXIT_HELP } from '../runtime/exit-codes.js';
 
 const HELP = `
-One CA stands for one cluster: it trusts every certificate of that CA. Keep ca.key away from the nodes, since
-whoever has it can make certificates. docs/operations/security.md shows how a cluster changes to TLS, and to another CA.`;
+Use one CA per cluster, because a cluster trusts every certificate that its CA has signed. Don't store ca.key on the nodes:
+anyone who has it can issue certificates. To enable TLS or switch to another CA, see docs/operations/security.md.`;
 
 const CA_DAYS = 3_650;
 const DAYS = 825;
@@ -21,7 +21,7 @@ const DAYS_MAX = 36_500;
 const HOST =
   /^(?=.{1,253}$)(\*\.)?([A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?\.)*[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?$/;
 const NAME = /^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$/;
-/** At these a node is reached from its own machine. */
+/** The names that reach a node from its own machine. */
 const LOCAL_HOSTS = ['localhost', '127.0.0.1', '::1'];
 
 interface Options {
@@ -34,27 +34,27 @@ export function define(cert: Command, { deps }: CommandSetup): void {
   cert.addHelpText('after', HELP);
   const withOptions = (command: Command, days: number, ...examples: readonly string[]): Command =>
     withExamples(command, ...examples)
-      .option('--dir <DIR>', 'folder of the files, with ca.crt and ca.key', 'certs')
+      .option('--dir <DIR>', 'directory for the files; it also contains ca.crt and ca.key', 'certs')
       .option('--days <COUNT>', 'how long the certificate is valid', countBetween(1, DAYS_MAX), days)
-      .option('--overwrite', 'replace files that are there')
+      .option('--overwrite', 'overwrite existing files')
       .addHelpText('after', `\n${EXIT_HELP}`);
 
-  withOptions(cert.command('ca').description('make a CA: ca.crt and ca.key'), CA_DAYS, 'quorate cert ca')
+  withOptions(cert.command('ca').description('create a certificate authority (CA): ca.crt and ca.key'), CA_DAYS, 'quorate cert ca')
     .option('--name <NAME>', 'name in the certificate (default: Quorate CA, with the date)')
     .action(async ({ dir, days, overwrite, name = defaultName() }: Options & { readonly name?: string }) => {
       const { makeAuthority } = await deps.loadCertificateMaker();
       const files = write(dir, 'ca', await makeAuthority(name, days), overwrite === true);
       deps.print(`${files.cert}  for all nodes and clients`);
-      deps.print(`${files.key}  signs certificates: keep it in a safe place, and not on the nodes`);
+      deps.print(`${files.key}  signs certificates; keep it in a safe place, not on the nodes`);
     });
 
   withOptions(
-    cert.command('node').description('make the certificate of a node'),
+    cert.command('node').description('create a node certificate'),
     DAYS,
     'quorate cert node db1.example.com',
-    'quorate cert node 10.0.0.1 db1 db1.example.com  # every name at which others reach it',
+    'quorate cert node 10.0.0.1 db1 db1.example.com  # list every name used to reach the node',
   )
-    .argument('<HOST...>', 'host names and IP addresses at which clients and other nodes reach it', hostNames)
+    .argument('<HOST...>', 'host names and IP addresses that clients and other nodes use to reach the node', hostNames)
     .action(async (hosts: readonly string[], { dir, days, overwrite }: Options) => {
       const [name = ''] = hosts;
       const { issueCertificate } = await deps.loadCertificateMaker();
@@ -63,16 +63,16 @@ export function define(cert: Command, { deps }: CommandSetup): void {
       const files = write(dir, name.replaceAll(':', '-').replace('*', '_'), issued, overwrite === true);
       const ca = path.join(dir, 'ca.crt');
       deps.print(`${files.cert}, ${files.key}`);
-      deps.printError(`  next: copy them and ${ca} to the node, and start it with these settings:`);
+      deps.printError(`  next: copy these files and ${ca} to the node, and start it with these flags:`);
       deps.printError(`    --tls-cert ${files.cert} --tls-key ${files.key} --tls-ca ${ca}`);
     });
 
   withOptions(
-    cert.command('client').description('make the certificate of a client'),
+    cert.command('client').description('create a client certificate'),
     DAYS,
     'quorate cert client alice',
   )
-    .argument('<NAME>', 'name of the user or the program', clientName)
+    .argument('<NAME>', 'name of the user or program', clientName)
     .action(async (name: string, { dir, days, overwrite }: Options) => {
       const { issueCertificate } = await deps.loadCertificateMaker();
       const issued = await issueCertificate(readAuthority(dir), { name, hosts: [], days });
@@ -81,22 +81,22 @@ export function define(cert: Command, { deps }: CommandSetup): void {
     });
 
   withExamples(
-    cert.command('show').description('show what is in certificates'),
+    cert.command('show').description('show the contents of certificates'),
     'quorate cert show certs/ca.crt certs/db1.example.com.crt',
   )
-    .argument('<FILE...>', 'files in PEM')
+    .argument('<FILE...>', 'PEM files')
     .addHelpText('after', `\n${EXIT_HELP}`)
     .action((files: readonly string[]) => {
       for (const file of files) describe(file).forEach((line) => deps.print(line));
     });
 }
 
-/** With the date, so that an old and a new CA can be told apart. */
+/** Includes the date, so that an old and a new CA can be told apart. */
 function defaultName(): string {
   return `Quorate CA ${new Date().toISOString().slice(0, 10)}`;
 }
 
-/** Collects the words of an argument that may be repeated. */
+/** Collects the values of a repeated argument. */
 function hostNames(word: string, before: readonly string[] | undefined): readonly string[] {
   if (isIP(word) === 0 && !HOST.test(word)) {
     throw new InvalidArgumentError('Expected a host name or an IP address, without a port.');
@@ -117,13 +117,15 @@ function read(file: string): string {
   try {
     return readFileSync(file, 'utf8');
   } catch {
-    throw new QuorateError('INVALID_ARGUMENT', `there is no file ${file} that this user may read`, {
-      next: '`quorate cert ca` makes a CA; --dir DIR names the folder of yours',
+    throw new QuorateError('INVALID_ARGUMENT', `${file} doesn't exist or isn't readable by this user`, {
+      next: 'create a CA with `quorate cert ca`, or pass the directory of your CA with --dir DIR',
     });
   }
 }
 
-/** The key is readable for this user alone. Both files are written before either takes its place. */
+/**
+ * Makes the key readable only by the current user. Both files are fully written before either is renamed into place.
+ */
 function write(
   dir: string,
   name: string,
@@ -133,8 +135,8 @@ function write(
   const files = { cert: path.join(dir, `${name}.crt`), key: path.join(dir, `${name}.key`) };
   const existing = [files.cert, files.key].find((file) => existsSync(file));
   if (existing !== undefined && !overwrite) {
-    throw new QuorateError('REFUSED', `${existing} exists already`, {
-      next: 'give --overwrite to replace it, or another --dir',
+    throw new QuorateError('REFUSED', `${existing} already exists`, {
+      next: 'pass --overwrite to replace it, or use a different --dir',
     });
   }
   mkdirSync(dir, { recursive: true });
@@ -148,8 +150,8 @@ function write(
 function describe(file: string): string[] {
   const found = read(file).match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
   if (found.length === 0) {
-    throw new QuorateError('INVALID_ARGUMENT', `${file} holds no certificate in PEM`, {
-      next: 'name the file that ends with .crt or .pem, and not the key',
+    throw new QuorateError('INVALID_ARGUMENT', `${file} doesn't contain a PEM certificate`, {
+      next: 'specify the .crt or .pem file, not the key file',
     });
   }
   return found.flatMap((pem) => {

@@ -1,4 +1,7 @@
-/** `quorate chaos`: chooses the cluster, checks that a running one is marked, and calls the harness (docs/decisions/0068-chaos-in-the-package.md). */
+/**
+ * `quorate chaos`: selects the cluster, checks that a running cluster allows chaos tests, and calls the harness
+ * (docs/decisions/0068-chaos-in-the-package.md).
+ */
 import type { Command } from 'commander';
 
 import { QuorateError } from '../../base/errors/index.js';
@@ -11,38 +14,39 @@ const MARK = 'chaos.allowed';
 const INTERRUPTED = 130;
 
 const HELP = `
-Clients write and read while faults are played. Then their history is checked, and a report with a timeline is written.
+Clients read and write while faults are injected. Their history is then checked, and a report with a timeline is written.
 
-By default the command starts a cluster of its own in a temporary folder (Linux only). Its faults are kill, power,
-blackout, pause, partition, one-way, partial, flap, slow-net, slow-disk, disk-full, clock, corrupt, restart, rolling,
-coordinator, migrate, membership, exchange, split, merge and move-slots; and on request loss, which needs root and nft.
+By default, the command starts a temporary cluster (Linux only). The faults are kill, power, blackout, pause, partition,
+one-way, partial, flap, slow-net, slow-disk, disk-full, clock, corrupt, restart, rolling, coordinator, migrate,
+membership, exchange, split, merge and move-slots. The loss fault runs only if you ask for it, and needs root and nft.
 
-With --running, --endpoint or --context it uses a running cluster, which an administrator must have marked:
+With --running, --endpoint or --context, it tests a running cluster. An administrator must allow that first:
   quorate config set ${MARK} on
-There it writes only keys that begin with quorate-chaos:, and deletes them in the end. Its faults are transfer,
-checkpoint, disconnect, migrate, membership (a drain) and split (with a merge back). Ctrl-C undoes what was begun.
+The test writes only keys that start with quorate-chaos: and deletes them afterward. The faults are transfer, checkpoint,
+disconnect, migrate, membership (a drain) and split (followed by a merge). Ctrl-C undoes any changes in progress.
 
-The workloads are register, counter, transaction, cas, set, ttl, steady and large; in a cluster of its own also
+The workloads are register, counter, transaction, cas, set, ttl, steady and large. A temporary cluster also runs
 bank, append, queue and backup.
-Exit codes: 0 every check held; 1 one did not; 3 the cluster is not marked; ${INTERRUPTED} interrupted.`;
+
+Exit codes: 0 all checks passed; 1 a check failed; 3 the cluster doesn't allow chaos tests; ${INTERRUPTED} interrupted.`;
 
 export function define(chaos: Command, { cluster }: CommandSetup): void {
   chaos
-    .option('--running', 'use the running cluster that other commands would ask')
-    .option('--minutes <NUMBER>', 'how long faults are played (default: 5)')
-    .option('--faults <LIST>', 'with commas between them, or none (default: all)')
-    .option('--workload <LIST>', 'with commas between them (default: all)')
-    .option('--seed <NUMBER>', 'decides which faults and requests are drawn (default: random)')
-    .option('--report <FOLDER>', 'where the report is written (default: data/chaos)')
-    .option('--nodes <COUNT>', 'size of a cluster of its own, from 3 to 9 (default: 5)')
-    .option('--secure', 'a cluster of its own has TLS and users')
-    .option('--tier', 'a cluster of its own has most keys in the cold tier');
-  // An address in the environment is not a request to damage that cluster.
+    .option('--running', 'test the running cluster that other commands would connect to')
+    .option('--minutes <NUMBER>', 'how long to inject faults (default: 5)')
+    .option('--faults <LIST>', 'comma-separated faults, or none (default: all)')
+    .option('--workload <LIST>', 'comma-separated workloads (default: all)')
+    .option('--seed <NUMBER>', 'seed for choosing faults and requests (default: random)')
+    .option('--report <DIR>', 'directory for the report (default: data/chaos)')
+    .option('--nodes <COUNT>', 'size of the temporary cluster, from 3 to 9 (default: 5)')
+    .option('--secure', 'enable TLS and users in the temporary cluster')
+    .option('--tier', 'keep most keys of the temporary cluster in the cold tier');
+  // An address in the environment must not be enough to inject faults into that cluster.
   const isRunning = (): boolean =>
     ['running', 'endpoint', 'context'].some((name) => chaos.getOptionValueSource(name) === 'cli');
   chaos.hook('preAction', () => {
     if (isRunning()) return;
-    // A cluster of its own needs no context, and no password is asked for.
+    // A temporary cluster needs no context and no password prompt.
     for (const name of ['context', 'user', 'passwordFile', 'tokenFile'])
       chaos.setOptionValue(name, undefined);
     chaos.setOptionValue('endpoint', []);
@@ -50,9 +54,9 @@ export function define(chaos: Command, { cluster }: CommandSetup): void {
   cluster
     .define(chaos, (run, flags: ChaosFlags) => play(run, flags, isRunning()), {
       examples: [
-        'quorate chaos --nodes 3 --minutes 1  # a cluster of its own',
-        'quorate chaos --context staging  # a running cluster that is marked for it',
-        'quorate chaos --running --faults none  # you do the damage, it checks',
+        'quorate chaos --nodes 3 --minutes 1  # a temporary cluster',
+        'quorate chaos --context staging  # a running cluster that allows chaos tests',
+        'quorate chaos --running --faults none  # inject faults yourself; only the checks run',
       ],
     })
     .addHelpText('after', HELP);
@@ -73,7 +77,7 @@ async function play(run: CommandRun, flags: ChaosFlags, isRunning: boolean): Pro
   const [code, next] =
     outcome.kind === 'usage'
       ? (['INVALID_ARGUMENT', 'quorate chaos --help lists the options'] as const)
-      : (['INTERNAL', 'no verdict was reached; repeat it when that is mended'] as const);
+      : (['INTERNAL', "the test didn't produce a result; fix the problem and run it again"] as const);
   throw new QuorateError(code, outcome.problem, { next });
 }
 
@@ -81,11 +85,11 @@ async function endpointsIfMarked(run: CommandRun): Promise<string[]> {
   const { clusterId, nodes, readOnly } = await run.call('cluster', { forwarded: false });
   const { settings } = await run.call('config', { action: 'get', name: MARK, value: '' });
   if (settings[0]?.value !== 'on') {
-    throw new QuorateError('REFUSED', `cluster ${clusterId} is not marked for chaos runs: nothing was done`, {
-      next: `if its clients can bear load and faults, an administrator marks it: \`quorate config set ${MARK} on\``,
+    throw new QuorateError('REFUSED', `cluster ${clusterId} doesn't allow chaos tests, so nothing was changed`, {
+      next: `if its clients can tolerate extra load and faults, an administrator can run \`quorate config set ${MARK} on\``,
     });
   }
   if (readOnly !== '')
-    throw new QuorateError('READ_ONLY', `a chaos run writes, and the cluster is read-only: ${readOnly}`);
+    throw new QuorateError('READ_ONLY', `a chaos test needs to write, but the cluster is read-only: ${readOnly}`);
   return nodes.filter(({ state }) => state !== 'removed').map(({ addresses }) => addresses.grpc);
 }

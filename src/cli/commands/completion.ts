@@ -1,4 +1,4 @@
-/** `quorate completion`: prints the script for one shell, made from the tree of all commands. */
+/** `quorate completion`: generates a shell's completion script from the command tree. */
 import { Argument, Command, type Option } from 'commander';
 import { withExamples, type CommandSetup } from '../runtime/command-setup.js';
 import { EXIT_HELP } from '../runtime/exit-codes.js';
@@ -6,9 +6,9 @@ import { EXIT_HELP } from '../runtime/exit-codes.js';
 export function define(completion: Command, { deps, defineAll }: CommandSetup): void {
   withExamples(
     completion,
-    'source <(quorate completion bash)                                    # bash, for this shell; for all in ~/.bashrc',
-    'source <(quorate completion zsh)                                     # zsh, for this shell; for all in ~/.zshrc, behind compinit',
-    'quorate completion fish > ~/.config/fish/completions/quorate.fish    # fish, for all shells',
+    'source <(quorate completion bash)                                    # bash; add to ~/.bashrc to keep it',
+    'source <(quorate completion zsh)                                     # zsh; add to ~/.zshrc, after compinit, to keep it',
+    'quorate completion fish > ~/.config/fish/completions/quorate.fish    # fish, permanently',
   )
     .addArgument(new Argument('<SHELL>', 'name of the shell').choices(SHELLS))
     .addHelpText('after', `\n${EXIT_HELP}`)
@@ -46,7 +46,7 @@ export function flattenCommands(command: Command, path: readonly string[] = []):
     ),
     flags: [
       ...options.map((option) => ({ word: flagOf(option), help: option.description })),
-      { word: '--help', help: 'show what it accepts' },
+      { word: '--help', help: 'show help' },
     ],
     valued: options.filter(({ required }) => required).map(flagOf),
   };
@@ -61,8 +61,8 @@ const SHELLS = ['bash', 'zsh', 'fish'] as const;
 export type Shell = (typeof SHELLS)[number];
 
 /**
- * Completion scripts for shells. All work in the same way: the commands among the typed words form a path, and
- * each path has its commands and flags. After a flag that takes a value, the shell offers files.
+ * All completion scripts work the same way. The commands among the typed words form a path, and each path has its own
+ * subcommands and flags. After a flag that takes a value, the shell completes file names.
  */
 function completionScript(shell: Shell, tree: readonly CommandNode[]): string {
   return { bash: bashScript, zsh: zshScript, fish: fishScript }[shell](tree);
@@ -149,7 +149,7 @@ end
 ${lines.join('\n')}`;
 }
 
-/** A `case` for each command, which sets the path when its word follows the path of its parent. */
+/** Generates a `case` branch for each command, which extends the parent's path when the command's name is typed. */
 function pathCases(tree: readonly CommandNode[], assign: string): string {
   return tree
     .filter(({ path }) => path.length > 0)
@@ -177,8 +177,7 @@ function choicesOf({ commands, values, flags }: CommandNode): Choice[] {
 }
 
 /**
- * Quotes a text for all three shells. They don't agree about apostrophes within single quotes, so these are
- * replaced.
+ * Quotes text for all three shells. They escape apostrophes in single quotes differently, so apostrophes are replaced.
  */
 function quote(text: string): string {
   return `'${text.replaceAll("'", '’')}'`;

@@ -1,7 +1,4 @@
-/**
- * `quorate config`: reads and changes settings of the whole cluster while it runs, and checks the settings of a
- * node here.
- */
+/** `quorate config`: reads and changes cluster-wide settings at runtime, and validates a node's local settings. */
 import type { Command } from 'commander';
 
 import type { ConfigRequest, ConfigResponse } from '../../ports/index.js';
@@ -13,7 +10,7 @@ type Setting = ConfigResponse['settings'][number];
 
 export function define(config: Command, { cluster, deps }: CommandSetup): void {
   cluster.define(
-    config.command('list').description('show all settings: their values, and what they accept'),
+    config.command('list').description('show all settings with their current and accepted values'),
     showAll,
     { examples: ['quorate config list'] },
   );
@@ -41,18 +38,18 @@ export function define(config: Command, { cluster, deps }: CommandSetup): void {
     .argument('<VALUE>');
   cluster
     .define(
-      config.command('reset').description('set a setting back to its default'),
+      config.command('reset').description('reset a setting to its default'),
       (run, name: string) => changeOne(run, { action: 'reset', name, value: '' }),
       { examples: ['quorate config reset repair.afterMs'], asks: true },
     )
     .argument('<NAME>');
   withExamples(config.command('check'), 'quorate config check --config /etc/quorate.yaml')
-    .description("check a node's settings here: quorate.yaml, the environment, the data directory")
-    .option('--config <FILE>', 'settings file (default: ./quorate.yaml, if there is one)')
+    .description("validate a node's local settings: quorate.yaml, the environment and the data directory")
+    .option('--config <FILE>', 'settings file (default: ./quorate.yaml, if it exists)')
     .option('--json', 'print as JSON')
     .addHelpText('after', `\n${EXIT_HELP}`)
     .action(async ({ config: file, json }: { config?: string; json?: boolean }) => {
-      // The schema of settings takes longer to load than most commands take.
+      // Loaded lazily, because loading the settings schema takes longer than running most commands.
       const { printSettings } = await import('../runtime/print-settings.js');
       await printSettings(deps, { flags: new Map(), configPath: file ?? null }, json);
     });
@@ -68,8 +65,8 @@ async function showAll(run: CommandRun): Promise<void> {
 }
 
 /**
- * Settings whose change may delete data. Each function says what is lost; null: nothing, or the change will be
- * refused.
+ * Settings that can delete data when they change. Each function describes what would be lost, or returns null if
+ * nothing is lost or the cluster will reject the change.
  */
 const LOSSES: ReadonlyMap<string, (now: Setting, request: ConfigRequest) => Promise<string | null>> = new Map(
   [
@@ -97,15 +94,15 @@ function lossOfCopies(
 ): Promise<string | null> {
   const copies = Number(value);
   let loss: string | null = null;
-  // Only the cluster knows the number that was given to `init`. It may be lower than the present one.
+  // Only the cluster knows the number that was passed to `init`, and it may be lower than the current one.
   if (action === 'reset')
-    loss = isDefault ? null : `each shard gets as many copies as at \`init\`, instead of ${now}`;
+    loss = isDefault ? null : `each shard goes from ${now} replicas back to the number set by \`init\``;
   else if (copies >= 1 && copies < Number(now))
-    loss = `each shard keeps ${copies} of its ${now} copies, and drops the others`;
+    loss = `each shard keeps ${copies} of its ${now} replicas, and the rest are deleted`;
   return Promise.resolve(loss);
 }
 
-/** A limit may evict items if it is lower than before. How much the nodes hold is not known here. */
+/** Lowering a limit may evict items. The CLI doesn't know how much the nodes currently store. */
 async function lossOfItems(
   { value: now }: Setting,
   { action, name, value }: ConfigRequest,
@@ -113,10 +110,10 @@ async function lossOfItems(
   if (action === 'reset') return null;
   const { parseByteSize, readClusterSetting } = await import('../../settings/index.js');
   const wanted = readClusterSetting(name, value);
-  // A number of items parses as a number of bytes.
+  // An item count can be parsed like a byte count.
   const limit = wanted.ok ? parseByteSize(wanted.value) : null;
   if (limit === null || limit >= (parseByteSize(now) ?? Infinity)) return null;
-  return `${name} ${value}, ${now} before: what the nodes hold beyond it is evicted`;
+  return `${name} goes from ${now} to ${value}, and data over the new limit is evicted`;
 }
 
 async function showOne(run: CommandRun, request: ConfigRequest): Promise<void> {

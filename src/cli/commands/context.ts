@@ -1,4 +1,6 @@
-/** `quorate context`: names for clusters, so that commands need no addresses and no certificates. */
+/**
+ * `quorate context`: saves a cluster's addresses and certificates under a name, so that other commands don't need them.
+ */
 import path from 'node:path';
 import { InvalidArgumentError, type Command } from 'commander';
 
@@ -17,8 +19,8 @@ import { contextNamed, readContexts, writeContexts, type Contexts } from '../run
 import { EXIT_HELP } from '../runtime/exit-codes.js';
 
 const HELP = `
-All other commands use the current context, or the one that --context or QUORATE_CONTEXT names. They learn the
-addresses of all nodes, so that the next command works, too, when the endpoints of the context are gone.`;
+All other commands use the current context, unless --context or QUORATE_CONTEXT selects a different one. A context also
+remembers the addresses of all nodes, so it keeps working after its original endpoints are gone.`;
 
 const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 
@@ -26,19 +28,19 @@ export function define(context: Command, { deps }: CommandSetup): void {
   context.addHelpText('after', HELP);
   const file = (): string => {
     if (deps.contextsFile !== null) return deps.contextsFile;
-    throw new QuorateError('REFUSED', 'this user has no home directory for the contexts', {
-      next: 'name a file in the environment variable QUORATE_CONTEXTS',
+    throw new QuorateError('REFUSED', "can't store contexts because this user has no home directory", {
+      next: 'set the environment variable QUORATE_CONTEXTS to a file path',
     });
   };
 
   withTlsOptions(
     withExamples(
-      withLoginOptions(context.command('set').description('name a cluster, and make it the current one')),
+      withLoginOptions(context.command('set').description('create or update a context, and make it the current one')),
       'quorate context set test --endpoint 10.0.0.1:7600,10.0.0.2:7600',
       'quorate context set shop --endpoint 10.0.1.1:7600 --tls-ca certs/ca.crt --user alice',
     )
       .argument('<NAME>', 'name of the context', contextName)
-      .requiredOption('--endpoint <A,B,…>', 'gRPC addresses of some of its nodes', endpoints),
+      .requiredOption('--endpoint <A,B,…>', "gRPC addresses of one or more of the cluster's nodes", endpoints),
   )
     .addHelpText('after', `\n${EXIT_HELP}`)
     .action(
@@ -55,7 +57,7 @@ export function define(context: Command, { deps }: CommandSetup): void {
     );
 
   withExamples(
-    context.command('use').description('make another context the current one'),
+    context.command('use').description('switch to another context'),
     'quorate context use test',
   )
     .argument('<NAME>', 'name of the context')
@@ -67,7 +69,7 @@ export function define(context: Command, { deps }: CommandSetup): void {
       deps.print(`${name} is the current context`);
     });
 
-  withExamples(context.command('remove').description('forget a context'), 'quorate context remove test')
+  withExamples(context.command('remove').description('remove a context'), 'quorate context remove test')
     .argument('<NAME>', 'name of the context')
     .addHelpText('after', `\n${EXIT_HELP}`)
     .action((name: string) => {
@@ -92,7 +94,7 @@ function contextName(word: string): string {
   throw new InvalidArgumentError('Expected a name of letters, digits and . _ -');
 }
 
-/** The command may be called in another folder next time. */
+/** The next command may run in a different working directory. */
 function withWholePaths(files: object): Record<string, string> {
   return Object.fromEntries(
     Object.entries(files).flatMap(([name, file]) =>

@@ -24,7 +24,7 @@ import { EXIT } from '../runtime/exit-codes.js';
 import { progressPrinter } from '../runtime/progress.js';
 
 const PROFILE_MS_DEFAULT = 10_000;
-/** For passing the call on, and for packing the profile. */
+/** Extra time for forwarding the call and compressing the profile. */
 const PROFILE_EXTRA_MS = 30_000;
 const FETCH_EVERY_MS = 250;
 
@@ -33,33 +33,33 @@ const PROFILE_EXAMPLES = [
   'quorate debug profile 2 --heap       # what it allocates and keeps',
 ];
 const TRACE_EXAMPLES = [
-  'quorate debug trace 10.0.0.7:51234    # one connection, as `quorate clients` names it',
-  'quorate debug trace 10.0.0.7 --json   # all connections of a machine, a line for each command',
+  'quorate debug trace 10.0.0.7:51234    # one connection, as listed by `quorate clients`',
+  'quorate debug trace 10.0.0.7 --json   # all connections from one host, one line per command',
 ];
 const PROFILE_HELP = `
-The node goes on serving. A profile has names of functions, and no keys or values. Chrome's DevTools and VS Code open it.`;
+The node keeps serving clients. A profile contains function names but no keys or values. Open it in Chrome DevTools or VS Code.`;
 const TRACE_HELP = `
-It shows the commands that go to a shard, of all protocols, with their first key and no value, until Ctrl-C.`;
+Prints each command that is sent to a shard, over any protocol, until Ctrl-C. Shows the first key but never values.`;
 
 export function defineDebug(debug: Command, { cluster }: CommandSetup): void {
   withExamples(debug, ...PROFILE_EXAMPLES, ...TRACE_EXAMPLES);
   const profile = debug
     .command('profile')
-    .description("record a profile of a node's processor time or heap")
-    .argument('<NODE>', 'the id of the node', idNumber)
-    .option('--cpu <DURATION>', 'sample the processor time for so long (default: 10s)', durationMs)
+    .description('record a CPU or heap profile of a node')
+    .argument('<NODE>', "the node's id", idNumber)
+    .option('--cpu <DURATION>', 'sample CPU usage for this long (default: 10s)', durationMs)
     .addOption(
-      new Option('--heap [DURATION]', 'sample instead what is allocated and stays (default: 10s)')
+      new Option('--heap [DURATION]', 'sample retained heap allocations instead (default: 10s)')
         .argParser(durationMs)
         .conflicts('cpu'),
     )
-    .option('--out <FILE>', 'where to write it (default: a new file in this folder)');
+    .option('--out <FILE>', 'output file (default: a new file in the current directory)');
   cluster.define(profile, recordProfile, { examples: PROFILE_EXAMPLES }).addHelpText('after', PROFILE_HELP);
   const trace = debug
     .command('trace')
-    .description("print a client's commands, and where their time goes")
+    .description("print a client's commands with a latency breakdown")
     .argument('<ADDRESS>', 'HOST:PORT of a connection, or a HOST')
-    .option('--limit <COUNT>', 'end after so many commands', countBetween(1, 1_000_000_000));
+    .option('--limit <COUNT>', 'exit after this many commands', countBetween(1, 1_000_000_000));
   cluster.define(trace, traceClient, { examples: TRACE_EXAMPLES }).addHelpText('after', TRACE_HELP);
 }
 
@@ -71,8 +71,8 @@ async function recordProfile(
   const isOfHeap = heap !== undefined;
   const askedMs = cpu ?? (typeof heap === 'number' ? heap : PROFILE_MS_DEFAULT);
   if (askedMs > PROFILE_MS_MAX)
-    throw new QuorateError('INVALID_ARGUMENT', 'a profile takes at most 5 minutes', {
-      next: 'name a shorter time',
+    throw new QuorateError('INVALID_ARGUMENT', "a profile can't be longer than 5 minutes", {
+      next: 'specify a shorter duration',
     });
   await membersFor(run, node);
   const file = out ?? `quorate-node-${node}-${timeStamp()}.${isOfHeap ? 'heap' : 'cpu'}profile`;
@@ -86,7 +86,7 @@ async function recordProfile(
     return gunzipSync(gzip);
   });
   run.print({ node, file, bytes }, [
-    `wrote ${file} (${bytesText(bytes)}): Chrome's DevTools and VS Code open it`,
+    `wrote ${file} (${bytesText(bytes)}); open it in Chrome DevTools or VS Code`,
   ]);
 }
 
@@ -103,13 +103,13 @@ async function traceClient(
   try {
     for (let round = 0; left > 0 && deps.hasReader() && !interrupt.hasCome; round++) {
       const nodes = await askEach(members, ({ id }) => run.call('traceClient', { node: id, address }));
-      if (round === 0) run.printNote(`tracing ${address}; Ctrl-C ends it`);
+      if (round === 0) run.printNote(`tracing ${address}; press Ctrl-C to stop`);
       for (const of of nodes) {
         const problem = 'problem' in of ? of.problem : '';
         if (problem !== '' && problem !== problems.get(of.node))
           run.printNote(`quorate: node ${of.node}: ${problem}`);
         problems.set(of.node, problem);
-        // What the first answer has is left from an earlier trace of this address.
+        // The first response contains only leftovers from an earlier trace of this address.
         if ('problem' in of || round === 0) continue;
         const { commands, skipped } = of.answer;
         for (const command of commands.slice(0, Math.max(0, left))) {
@@ -118,7 +118,7 @@ async function traceClient(
         }
         left -= commands.length;
         if (skipped > 0)
-          run.printNote(`quorate: node ${of.node} left out ${skipped} commands: they came too fast`);
+          run.printNote(`quorate: node ${of.node} skipped ${skipped} commands because they arrived too fast`);
       }
       if (left > 0) await Promise.race([deps.tty.sleep(FETCH_EVERY_MS), interrupt.came]);
     }
@@ -139,22 +139,22 @@ function describeTraced(
 
 const FOR_MS_DEFAULT = 600_000;
 const LOG_EXAMPLES = [
-  'quorate log level                         # the levels of all nodes',
-  'quorate log level raft=debug --for 10m    # more about elections, for ten minutes',
-  'quorate log level request=debug --node 2  # a line for each request',
-  'quorate log level all=default             # back to the settings at once',
+  'quorate log level                         # show the levels on all nodes',
+  'quorate log level raft=debug --for 10m    # log more about elections for ten minutes',
+  'quorate log level request=debug --node 2  # log every request on node 2',
+  'quorate log level all=default             # go back to the configured level now',
 ];
 const LOG_HELP = `
 Components: all, ${LOG_COMPONENTS.join(', ')}.
-Levels: ${LOG_LEVELS.join(', ')}, and default, which is the node's --log-level. A restart ends the change, too.`;
+Levels: ${LOG_LEVELS.join(', ')}, and default (the node's --log-level). Restarting a node also resets its levels.`;
 
 /** `quorate log level`: shows and changes what running nodes log, by component. */
 export function defineLog(log: Command, { cluster }: CommandSetup): void {
   const level = withExamples(log, ...LOG_EXAMPLES)
     .command('level')
-    .description('show the levels, or change them for some time')
-    .argument('[COMPONENT=LEVEL...]', 'what to change; a level alone is for all components')
-    .option('--for <DURATION>', 'when the change ends, at most after 24h (default: 10m)', durationMs)
+    .description('show the log levels, or change them temporarily')
+    .argument('[COMPONENT=LEVEL...]', 'the levels to set; a level without a component applies to all components')
+    .option('--for <DURATION>', 'how long the change lasts, up to 24h (default: 10m)', durationMs)
     .option('--node <ID>', 'only this node', idNumber);
   cluster.define(level, changeLevels, { examples: LOG_EXAMPLES }).addHelpText('after', LOG_HELP);
 }
@@ -191,16 +191,16 @@ function describeLevels(levels: readonly ComponentLevel[]): string {
 }
 
 const SUPPORT_BUNDLE_HELP = `
-It has the versions, the settings, the state of the cluster, its events, what doctor finds, and of each node its status,
-metrics and last lines of log. It has no values, passwords, tokens or certificates, and keys only as far as --log-keys lets
-nodes log them. It has addresses, names of users, and prefixes of keys. What could not be collected is named in missing.json.`;
+The bundle contains versions, settings, the cluster's state and events, the findings of doctor, and each node's status,
+metrics and recent log lines. It includes addresses, user names and key prefixes. It contains no values, passwords, tokens
+or certificates, and contains keys only if --log-keys lets nodes log them. missing.json lists what couldn't be collected.`;
 
-/** `quorate support-bundle`: one archive with what is needed to understand a cluster's trouble from afar. */
+/** `quorate support-bundle`: writes one archive with everything needed to diagnose a cluster remotely. */
 export function defineSupportBundle(bundle: Command, { cluster }: CommandSetup): void {
-  bundle.option('--out <FILE>', 'where to write it (default: quorate-support-TIME.tar.gz)');
+  bundle.option('--out <FILE>', 'output file (default: quorate-support-TIME.tar.gz)');
   cluster
     .define(bundle, writeBundle, {
-      examples: ['quorate support-bundle    # one file to attach to a report of a fault'],
+      examples: ['quorate support-bundle    # one file to attach to a bug report'],
     })
     .addHelpText('after', SUPPORT_BUNDLE_HELP);
 }
@@ -220,14 +220,14 @@ async function writeBundle(run: CommandRun, { out }: { readonly out?: string }):
 }
 
 /**
- * Creates a file that only its owner may read, before the work begins. No file is overwritten, and none is left if
- * `contentOf` fails.
+ * Creates a file that only its owner can read, before the work starts. Never overwrites a file, and removes the new
+ * file if `contentOf` fails.
  */
 async function writeNewFile(file: string, contentOf: () => Promise<Uint8Array>): Promise<number> {
   const refuse = (error: NodeJS.ErrnoException): never => {
-    const why = error.code === 'EEXIST' ? 'it exists' : error.message;
+    const why = error.code === 'EEXIST' ? 'it already exists' : error.message;
     throw new QuorateError('REFUSED', `${file} can't be written: ${why}`, {
-      next: 'name another file with --out',
+      next: 'choose a different file with --out',
     });
   };
   const handle = await open(file, 'wx', 0o600).catch(refuse);

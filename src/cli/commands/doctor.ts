@@ -1,4 +1,4 @@
-/** `quorate doctor`: prints everything that is wrong, the worst first, with the commands that fix it. */
+/** `quorate doctor`: prints every problem, most severe first, with the commands that fix it. */
 import type { Command } from 'commander';
 
 import { examineCluster, factSourcesOf, type Finding } from '../../operations/doctor.js';
@@ -8,17 +8,17 @@ import type { CommandSetup } from '../runtime/command-setup.js';
 import { EXIT } from '../runtime/exit-codes.js';
 
 const HELP = `
-It asks the coordinator, and every node for its status and its metrics, and changes nothing.
-Notices include advice from the last 15 minutes: what more memory would bring, which prefix misses most, which time
-to live is too short, what is evicted, and when a disk will be full.
-Exit codes: 0 nothing is wrong, though there may be notices; 1 something is wrong.`;
+Queries the coordinator and each node's status and metrics. It doesn't change anything.
+Notices include advice based on the last 15 minutes: how much more memory would help, which prefix has the most misses,
+which TTLs are too short, what is being evicted, and when a disk will be full.
+Exit codes: 0 no problems found, though there may be notices; 1 problems found.`;
 
 export function define(doctor: Command, { cluster }: CommandSetup): void {
   cluster
     .define(doctor, examine, {
       examples: [
-        'quorate doctor                                     # what is wrong, and the command that fixes it',
-        "quorate doctor --json | jq -r '.findings[].what'   # for a monitor; the exit code says whether all is well",
+        'quorate doctor                                     # list problems and the commands that fix them',
+        "quorate doctor --json | jq -r '.findings[].what'   # for monitoring; the exit code is 0 if the cluster is healthy",
       ],
       watches: true,
     })
@@ -38,7 +38,7 @@ async function examine(run: CommandRun): Promise<number> {
     commands: finding.commands.map((command) => run.asTyped(command)),
   }));
   const isWell = findings.every(({ severity }) => severity !== 'wrong');
-  const looked = `looked at ${count(nodeCount, 'node')} of cluster ${clusterId}`;
+  const looked = `checked ${count(nodeCount, 'node')} in cluster ${clusterId}`;
 
   run.print({ clusterId, well: isWell, findings }, [
     ...(outage === null ? [] : [`${outage.headline}: ${outage.effect}`, '']),
@@ -49,8 +49,8 @@ async function examine(run: CommandRun): Promise<number> {
 }
 
 function verdictOf(isWell: boolean, findings: number): string {
-  if (!isWell) return 'something is wrong';
-  return findings === 0 ? 'all is well' : `nothing is wrong, with ${count(findings, 'notice')}`;
+  if (!isWell) return 'problems found';
+  return findings === 0 ? 'no problems found' : `no problems found, ${count(findings, 'notice')}`;
 }
 
 function describe({ severity, what, next, commands }: Finding): string[] {

@@ -1,4 +1,4 @@
-/** `quorate explain`: where a key lives and what it holds, or why it is gone. */
+/** `quorate explain`: shows where a key is stored and what it contains, or why it is missing. */
 import type { Command } from 'commander';
 
 import { jsonLineOf, lineOf } from '../../operations/bytes-text.js';
@@ -10,9 +10,9 @@ import { writeOut, type CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
 
 const HELP = `
-Why a key is gone comes from the last changes of its shard, and who asked for it from the last deleting requests
-of each node. Both are short memories. The second needs the right quorate|trace, which the role admin has.
-So does the tier of a key whose rule has --max-disk. The command reads the key, which counts as a use of it.`;
+The reason that a key is missing comes from its shard's recent changes. The client that deleted it comes from each node's
+recent delete requests. Both histories are short. Seeing the client requires the quorate|trace permission, which the admin
+role has. So does seeing the tier of a key whose rule sets --max-disk. The command reads the key, which counts as an access.`;
 
 export function define(command: Command, { cluster }: CommandSetup): void {
   cluster
@@ -28,15 +28,15 @@ async function explain(run: CommandRun, key: string): Promise<void> {
   await writeOut(run, isJson ? jsonLineOf(explanation) : `${explanationLines(explanation).join('\n')}\n`);
 }
 
-/** A name, and its lines. A row without lines is left out. */
+/** A label and its lines. A row with no lines is omitted. */
 type Row = readonly [name: string, ...lines: string[]];
 
 const TIER_TEXTS = {
   memory: 'in memory',
-  disk: 'on disk (cold); it comes back into memory when it is used again',
+  disk: 'on disk (cold); it is loaded back into memory on the next access',
 };
 
-/** The text of `quorate explain`: a row for each fact. */
+/** The text output of `quorate explain`, one row per fact. */
 function explanationLines(explanation: Explanation): string[] {
   const { key, slot, shard, leader, replicas, version, ttlMs, bytes, tier, rules, entry, gone, notes } =
     explanation;
@@ -51,11 +51,11 @@ function explanationLines(explanation: Explanation): string[] {
   const rows: Row[] = [
     ['key', lineOf(key)],
     ['state', stateText(explanation)],
-    ...(gone === null ? ofValue : [['asked by', ...requestLines(gone)] as const]),
+    ...(gone === null ? ofValue : [['requested by', ...requestLines(gone)] as const]),
     ...(entry === null ? [] : entryRows(entry)),
     ['slot', String(slot)],
     ['shard', String(shard)],
-    ['leader', leader === null ? 'not known' : placementText(leader)],
+    ['leader', leader === null ? 'unknown' : placementText(leader)],
     ['replicas', replicas.map(placementText).join(', ')],
     ['rules', ...(rules?.length === 0 ? ['none'] : (rules ?? []).map(ruleArguments))],
     ['note', ...notes],
@@ -71,11 +71,11 @@ function stateText({ entry, gone }: Explanation): string {
   const tagsThatAre = (wanted: string): string =>
     (entry?.tags ?? []).flatMap(({ name, state }) => (state === wanted ? [lineOf(name)] : [])).join(', ');
   const [hard, soft] = [tagsThatAre('hard'), tagsThatAre('soft')];
-  if (hard !== '') return `invalidated (hard) by tag ${hard}: it is still stored, but programs don't get it`;
+  if (hard !== '') return `invalidated (hard) by tag ${hard}: it is still stored, but isn't returned to applications`;
   if (soft !== '')
     return `invalidated (soft) by tag ${soft}: getOrLoad returns it while it loads a new value`;
-  if (entry?.kind === 'nothing') return 'present, and says that its loader found nothing';
-  return (entry?.freshMs ?? 1) > 0 ? 'present' : 'present, and stale';
+  if (entry?.kind === 'nothing') return 'present, as a cached "not found" result from its loader';
+  return (entry?.freshMs ?? 1) > 0 ? 'present' : 'present but stale';
 }
 
 function causeText({ cause, version, existed, keptChanges }: Gone): string {
@@ -87,26 +87,26 @@ function causeText({ cause, version, existed, keptChanges }: Gone): string {
     case 'evicted':
       return `evicted to free memory${at}`;
     case 'cleared':
-      return `its shard was cleared${at}${existed ? '' : '; whether it existed before is not known'}`;
+      return `its shard was cleared${at}${existed ? '' : '; the key may or may not have existed before that'}`;
     case 'never_seen':
-      return 'never seen: its shard still has all its changes, and none is of this key';
+      return "never existed: its shard still has its full change history, and the key isn't in it";
     case 'no_trace':
       return keptChanges === null
-        ? 'no trace in the last changes of its shard; earlier ones are not kept'
-        : `no trace in the last ${count(keptChanges, 'change')} of its shard; earlier ones are not kept`;
+        ? "not found in its shard's recent changes; older changes aren't kept"
+        : `not found in its shard's last ${count(keptChanges, 'change')}; older changes aren't kept`;
     case 'unknown':
-      return "the cause is not known: the shard's changes have a gap, or the key changes all the time";
+      return "cause unknown: the shard's change history has a gap, or the key changes constantly";
   }
 }
 
 function requestLines({ requests }: Gone): string[] {
   if (requests?.length === 0)
-    return ['not known: no node remembers such a request (a script may have done it, or it is too long ago)'];
+    return ['unknown: no node has a record of the request (it may have come from a script, or be too old)'];
   return (requests ?? []).map(requestText);
 }
 
 function requestText({ user, address, protocol, command, ageMs, node }: Deletion): string {
-  return `user ${user} from ${address}, ${durationText(ageMs)} ago (${command} by ${protocol} at node ${node})`;
+  return `user ${user} from ${address}, ${durationText(ageMs)} ago (${command} over ${protocol} on node ${node})`;
 }
 
 function entryRows({ kind, codec, compressed, freshMs, tags }: ExplainedEntry): Row[] {
@@ -116,7 +116,7 @@ function entryRows({ kind, codec, compressed, freshMs, tags }: ExplainedEntry): 
       ? [`${lineOf(name)}: ${state === 'valid' ? state : `invalidated (${state})`}`]
       : [
           `${lineOf(name)}: invalidated (hard); its marker: ${causeText(gone)}`,
-          ...requestLines(gone).map((line) => `  asked by ${line}`),
+          ...requestLines(gone).map((line) => `  requested by ${line}`),
         ],
   );
   return [
@@ -127,7 +127,7 @@ function entryRows({ kind, codec, compressed, freshMs, tags }: ExplainedEntry): 
 }
 
 function freshText(freshMs: number | null): string {
-  if (freshMs === null) return 'without an end';
+  if (freshMs === null) return 'never goes stale';
   return freshMs > 0 ? `for ${durationText(freshMs)}` : `no: stale for ${durationText(-freshMs)}`;
 }
 

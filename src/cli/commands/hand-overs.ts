@@ -1,4 +1,7 @@
-/** `quorate shard split`, `merge` and `move-slots`: the commands that hand slots from one shard to another (docs/operations/scaling.md). */
+/**
+ * `quorate shard split`, `merge` and `move-slots`: the commands that hand slots over from one shard to another
+ * (docs/operations/scaling.md).
+ */
 import { InvalidArgumentError, Option, type Command } from 'commander';
 
 import { QuorateError } from '../../base/errors/index.js';
@@ -31,8 +34,8 @@ Only one split, merge or slot move runs at a time. \`quorate plan\` shows, pause
 With --dry-run, the exit code is 3 if the cluster would refuse the command. See docs/operations/scaling.md.`;
 
 const SPLIT_HELP = `
-The shard keeps its lower slots, and a new shard gets the rest. Scripts that use keys without declaring them
-need those keys in one shard, so use hash tags or \`quorate place\` for them first.`;
+The shard keeps its lower slots, and a new shard gets the rest. If a script uses keys without declaring them, those keys
+must stay in one shard, so group them first with hash tags or \`quorate place\`.`;
 
 export function defineHandOvers(shard: Command, cluster: ClusterCommands): void {
   const withCommonFlags = (command: Command): Command =>
@@ -42,7 +45,7 @@ export function defineHandOvers(shard: Command, cluster: ClusterCommands): void 
       .addHelpText('after', COMMON_HELP);
   withCommonFlags(
     cluster
-      .define(shard.command('split').description('split a shard, while clients write'), split, {
+      .define(shard.command('split').description('split a shard without downtime'), split, {
         examples: [
           'quorate shard split 1 --dry-run',
           'quorate shard split 1 --into 4',
@@ -50,14 +53,14 @@ export function defineHandOvers(shard: Command, cluster: ClusterCommands): void 
         ],
         waits: 'by default',
       })
-      .argument('<SHARD>', 'number of the shard', idNumber)
+      .argument('<SHARD>', "the shard's id", idNumber)
       .option(
         '--at <SLOT>',
         "the new shard's first slot (default: the slot that halves the data)",
         countBetween(1, SLOT_COUNT - 1),
       )
       .addOption(
-        new Option('--into <N>', 'make this many equal shards, one after the other (default: 2)')
+        new Option('--into <N>', 'split into this many equal shards, one split at a time (default: 2)')
           .argParser(countBetween(2, SPLIT_PARTS_MAX))
           .conflicts('at'),
       )
@@ -69,7 +72,7 @@ export function defineHandOvers(shard: Command, cluster: ClusterCommands): void 
   withCommonFlags(
     cluster
       .define(
-        shard.command('merge').description('merge two neighboring shards, while clients write'),
+        shard.command('merge').description('merge two neighboring shards without downtime'),
         (run, group: number, source: number, flags: HandOverFlags) =>
           handOver(run, { action: 'merge', group, source, force: flags.force === true }, flags),
         { examples: ['quorate shard merge 1 2  # shard 1 gets the keys of shard 2'], waits: 'by default' },
@@ -80,7 +83,7 @@ export function defineHandOvers(shard: Command, cluster: ClusterCommands): void 
   withCommonFlags(
     cluster
       .define(
-        shard.command('move-slots').description('move the boundary between two shards, while clients write'),
+        shard.command('move-slots').description('move the boundary between two shards without downtime'),
         (run, slots: SlotRange, flags: HandOverFlags & { readonly to: number }) =>
           handOver(run, { action: 'moveSlots', ...slots, to: flags.to, force: flags.force === true }, flags),
         { examples: ['quorate shard move-slots 6000-8191 --to 2'], waits: 'by default' },
@@ -100,7 +103,7 @@ function slotRange(text: string): SlotRange {
 function split(run: CommandRun, group: number, flags: SplitFlags): Promise<number> {
   const { at = 0, into: parts = 0, nodes = [], force = false } = flags;
   if (parts > 2 && run.options.wait === false && flags.dryRun !== true)
-    throw usageError('--into starts each split when the one before is done', 'leave out --no-wait');
+    throw usageError('--into has to wait for each split to finish before it starts the next one', 'omit --no-wait');
   return handOver(run, { action: 'split', group, at, parts, nodes, force }, flags);
 }
 
@@ -111,7 +114,7 @@ async function handOver(run: CommandRun, request: HandOverRequest, flags: HandOv
     run.print({ plan: planData(plan), later, problems, refusals }, [
       ...describePlan(plan),
       ...later.map((each) => previewLine(plan.kind, each)),
-      ...refusals.map((refusal) => `would be refused: ${refusal}`),
+      ...refusals.map((refusal) => `would be rejected: ${refusal}`),
     ]);
     return refusals.length === 0 ? EXIT.done : EXIT.refused;
   }
@@ -134,7 +137,7 @@ async function handOver(run: CommandRun, request: HandOverRequest, flags: HandOv
     }
   } catch (error) {
     if (!QuorateError.is(error) || later.length === 0) throw error;
-    const message = `${error.message}; ${plans.length} of ${later.length + 1} splits are done, and no more are started`;
+    const message = `${error.message}; ${plans.length} of ${later.length + 1} splits finished, and the rest won't be started`;
     throw new QuorateError(error.code, message, { next: '`quorate shard list` shows the shards' });
   }
   run.printData({ plan: planData(ended), plans: plans.map(planData), problems });
@@ -148,7 +151,7 @@ async function ask(
 ): Promise<ManageResponse & { readonly plan: PlanInfo }> {
   const { plan, ...rest } = await run.call('manage', { ...request, dryRun, forwarded: false });
   if (plan !== null) return { ...rest, plan };
-  throw new QuorateError('OUTCOME_UNKNOWN', 'the plan began, and then the coordinator changed', {
+  throw new QuorateError('OUTCOME_UNKNOWN', 'the coordinator changed after the plan started', {
     next: '`quorate plan list` shows its progress',
   });
 }

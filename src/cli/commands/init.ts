@@ -1,4 +1,4 @@
-/** `quorate init`: founds a cluster of the nodes that wait for one. */
+/** `quorate init`: creates a cluster from the nodes that are waiting to be initialized. */
 import type { Command } from 'commander';
 
 import { QuorateError, type NodeAddresses } from '../../base/index.js';
@@ -9,16 +9,16 @@ import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
 import { showProgress } from '../runtime/progress.js';
 
-/** Time to create the shards and to answer, once there are enough nodes. */
+/** Time allowed for creating the shards and responding, once there are enough nodes. */
 const ANSWER_MS = 30_000;
 const WAIT_MS = 30_000;
 /**
- * Without `--wait`: how long to wait for a first answer. A server that was just started answers by then, and a
- * wrong address is reported soon.
+ * How long to wait for the first response if `--wait` isn't given. Long enough for a server that has just started, and
+ * short enough to report a wrong address quickly.
  */
 const FIRST_ANSWER_MS = 5_000;
 const RETRY_MS = 250;
-/** A call that is refused takes less than this, with the pause behind it. */
+/** A refused connection and the pause after it take less time than this. */
 const REFUSED_MS = 2_000;
 
 interface InitOptions {
@@ -39,7 +39,7 @@ export function define(init: Command, { cluster }: CommandSetup): void {
       {
         examples: ['quorate init --endpoint 10.0.0.1:7600', 'quorate init --shards 8 --replicas 5'],
         timeoutMs: ANSWER_MS,
-        timeoutHelp: 'how long to wait for the answer once there are enough nodes',
+        timeoutHelp: 'how long to wait for the response once there are enough nodes',
         waits: 'own',
       },
     )
@@ -49,21 +49,21 @@ export function define(init: Command, { cluster }: CommandSetup): void {
       countBetween(1, 4096),
       1,
     )
-    .option('--replicas <COUNT>', 'replicas of each shard', countBetween(1, 9), 3)
+    .option('--replicas <COUNT>', 'replicas per shard', countBetween(1, 9), 3)
     .option(
       '--wait <DURATION>',
-      'how long to wait for enough nodes, the asked one included: 500ms, 2m (default: 30s, 5s for a first answer)',
+      'how long to wait until enough nodes are up, such as 500ms or 2m (default: 30s, or 5s if no node responds)',
       durationMs,
     )
-    .option('--allow-fewer', 'found it with the nodes that are there: it then survives fewer failures')
-    .addHelpText('after', '\nA cluster is founded once; a second init is refused.');
+    .option('--allow-fewer', 'create the cluster even with too few nodes; it will tolerate fewer failures')
+    .addHelpText('after', '\nA cluster is created only once. Running init again fails.');
 }
 
-/** Asks until a node answers, so that servers can be started and the cluster founded in one line of a shell. */
+/** Retries until a node responds, so that one shell command line can start the servers and create the cluster. */
 class Founding {
   private readonly beganMs: number;
   private readonly waitMs: number;
-  /** Why the last call reached no node. */
+  /** Why the last call didn't reach any node. */
   private unreachable = '';
   private askedAtMs = 0;
 
@@ -105,22 +105,22 @@ class Founding {
     const { wait = FIRST_ANSWER_MS, replicas } = this.options;
     const isRefused = this.command.deps.tty.monoMs() - this.askedAtMs < REFUSED_MS;
     if (this.unreachable !== '' && isRefused)
-      return `${this.unreachable}; ${durationText(this.leftMs(wait))} left for it to start`;
+      return `${this.unreachable}; waiting up to ${durationText(this.leftMs(wait))} for it to start`;
     const leftMs = this.leftMs(this.waitMs);
-    const waiting = `, ${durationText(leftMs)} left for ${count(replicas, 'node')} to start`;
-    return `founding the cluster${leftMs > 0 ? waiting : ''}`;
+    const waiting = `, waiting up to ${durationText(leftMs)} for ${count(replicas, 'node')} to start`;
+    return `creating the cluster${leftMs > 0 ? waiting : ''}`;
   }
 }
 
 function interrupted(): QuorateError {
   const what =
-    'interrupted: the node continues to wait for others, and founds the cluster once there are enough';
-  return new QuorateError('OUTCOME_UNKNOWN', what, { next: '`quorate status` shows whether there is one' });
+    'interrupted: the node keeps waiting for other nodes, and creates the cluster once there are enough';
+  return new QuorateError('OUTCOME_UNKNOWN', what, { next: 'run `quorate status` to see whether the cluster was created' });
 }
 
 function describeCluster(cluster: InitResponse): string[] {
   return [
-    `cluster ${cluster.clusterId}: ${count(cluster.nodes.length, 'node')}, ${count(cluster.shards, 'shard')}, ${count(cluster.replicas, 'replica')} of each`,
+    `cluster ${cluster.clusterId}: ${count(cluster.nodes.length, 'node')}, ${count(cluster.shards, 'shard')}, ${count(cluster.replicas, 'replica')} per shard`,
     ...cluster.nodes.map(({ id, addresses }) => `  node ${id}: ${describeAddresses(addresses)}`),
   ];
 }

@@ -1,4 +1,4 @@
-/** `quorate join-token`: makes a token with which servers may join a cluster, or found one. */
+/** `quorate join-token`: creates a token that lets servers join a cluster or create a new one. */
 import { randomBytes } from 'node:crypto';
 import { renameSync, rmSync, writeFileSync } from 'node:fs';
 import { InvalidArgumentError, type Command } from 'commander';
@@ -18,9 +18,9 @@ import type { CommandSetup } from '../runtime/command-setup.js';
 
 const VALID_MS = 3_600_000;
 const HELP = `
-Give the token to a new server by --join-token-file FILE, or in QUORATE_JOIN_TOKEN. Any number of servers
-can join with it until it expires, so keep it like a password. Members need no token to start again.
-Servers on 127.0.0.1, and servers with certificates of nodes, need none at all.`;
+Pass the token to a new server with --join-token-file FILE or in QUORATE_JOIN_TOKEN. Any number of servers can use it
+until it expires, so treat it like a password. Existing members don't need a token to restart.
+Servers on 127.0.0.1 and servers with node certificates never need one.`;
 
 interface TokenOptions {
   readonly ttl?: number;
@@ -37,8 +37,8 @@ export function define(command: Command, { cluster }: CommandSetup): void {
       ],
     })
     .option('--ttl <DURATION>', 'time until the token expires: 10m, 24h (default: 1h)', validMs)
-    .option('--new-cluster', 'ask no node: make the token that all first servers of a new cluster share')
-    .option('--out <FILE>', 'write it to a file that only this user may read, and not to standard output')
+    .option('--new-cluster', 'create the token offline, for the initial servers of a new cluster to share')
+    .option('--out <FILE>', 'write the token to a file that only you can read, instead of standard output')
     .addHelpText('after', HELP);
 }
 
@@ -59,7 +59,7 @@ function drawToken(validForMs: number): ControlMethods['joinToken']['response'] 
   return { token: formatJoinToken({ id, key: randomBytes(SECRET_KEY_BYTES) }), expiresMs };
 }
 
-/** A server may be reading the file, so it is replaced at once. */
+/** Replaces the file atomically, because a server may be reading it. */
 function write(file: string, token: string): void {
   const temporary = `${file}.new`;
   try {
@@ -69,7 +69,7 @@ function write(file: string, token: string): void {
   } catch (error) {
     const why = (error as NodeJS.ErrnoException).code ?? 'unknown error';
     throw new QuorateError('INVALID_ARGUMENT', `${file} can't be written (${why})`, {
-      next: 'name a file in a folder that this user may write to',
+      next: 'choose a file in a directory that this user can write to',
     });
   }
 }

@@ -21,8 +21,8 @@ import type { CommandSetup } from '../runtime/command-setup.js';
 import { EXIT } from '../runtime/exit-codes.js';
 
 const GET_HELP = `
-A pipe or a file gets the value's bytes, and nothing else. On a terminal control characters are escaped.
-It ends with 1 if the key has no value, or isn't a string.`;
+When piped or redirected, the output is exactly the value's bytes. On a terminal, control characters are escaped.
+Exits with 1 if the key has no value or isn't a string.`;
 
 export function defineGet(command: Command, { cluster }: CommandSetup): void {
   cluster
@@ -30,7 +30,7 @@ export function defineGet(command: Command, { cluster }: CommandSetup): void {
       examples: ['quorate get greeting', 'quorate get rows:7 --json', 'quorate get logo --raw > logo.png'],
     })
     .argument('<KEY>', 'the key')
-    .option('--raw', "the stored bytes, also of a namespace's entry")
+    .option('--raw', 'print the stored bytes without decoding them')
     .addHelpText('after', GET_HELP);
 }
 
@@ -39,10 +39,10 @@ async function get(run: CommandRun, key: string, { raw }: { readonly raw?: boole
   const { stored, entry } = await withCache(run, (cache) =>
     inspectKey(cache, Buffer.from(key), { withHistory: false, withEntry: raw !== true }),
   );
-  const whyNot = stored === null ? 'is absent' : entry && whyNoValue(entry);
+  const whyNot = stored === null ? 'does not exist' : entry && whyNoValue(entry);
   if (stored === null || whyNot !== null) {
     if (run.options.json === true) await writeOut(run, jsonLineOf({ key, found: false }));
-    else run.printNote(`${lineOf(key)} ${whyNot}; \`quorate explain\` tells more`);
+    else run.printNote(`${lineOf(key)} ${whyNot}; run \`quorate explain\` for details`);
     return EXIT.failed;
   }
   if (stored.value === null) throw notAString(key, stored);
@@ -62,7 +62,7 @@ async function get(run: CommandRun, key: string, { raw }: { readonly raw?: boole
   return EXIT.done;
 }
 
-/** For each type of collection, a Redis command that shows some elements, and its arguments after the key. */
+/** For each collection type, a Redis command that shows some elements, and the arguments that follow the key. */
 const SAMPLE_COMMANDS: Readonly<Record<string, readonly [string, string]>> = {
   list: ['LRANGE', '0 99'],
   hash: ['HSCAN', '0'],
@@ -73,13 +73,13 @@ const SAMPLE_COMMANDS: Readonly<Record<string, readonly [string, string]>> = {
 
 function notAString(key: string, { type, elements }: StoredKey): QuorateError {
   const sample = SAMPLE_COMMANDS[type]?.join(` ${shellWord(lineOf(key))} `);
-  const what = `${lineOf(key)} is a ${type} with ${count(elements ?? 0, 'element')}, and not a string`;
+  const what = `${lineOf(key)} is a ${type} with ${count(elements ?? 0, 'element')}, not a string`;
   return new QuorateError('WRONG_TYPE', what, {
-    next: `see its elements in the console, or with a Redis client${sample === undefined ? '' : `: ${sample}`}`,
+    next: `view its elements in the console, or with a Redis client${sample === undefined ? '' : `: ${sample}`}`,
   });
 }
 
-/** Null if the entry has a value that a program may get. */
+/** Returns null if the entry has a value that applications can read. */
 function whyNoValue({ kind, tags }: InspectedEntry): string | null {
   if (kind !== 'value')
     return kind === 'lease' ? 'is being loaded' : 'has no value: its loader found nothing';
@@ -87,7 +87,10 @@ function whyNoValue({ kind, tags }: InspectedEntry): string | null {
   return tag === undefined ? null : `was invalidated by the tag ${lineOf(tag.name)}`;
 }
 
-/** JSON where that loses nothing, and else JavaScript's notation. Bytes, JSON and what other codecs wrote stay as they are. */
+/**
+ * Formats the value as JSON if that is lossless, otherwise in JavaScript notation. Raw bytes, JSON and the output of
+ * other codecs are returned unchanged.
+ */
 function readableValue(entry: InspectedEntry): Uint8Array {
   try {
     const decoded = entry.decode();
@@ -105,11 +108,11 @@ function exactJsonOf(value: unknown): string | null {
     const json = JSON.stringify(value);
     return isDeepStrictEqual(JSON.parse(json), value) ? json : null;
   } catch {
-    return null; // a bigint, a circle, or undefined
+    return null; // a bigint, a circular structure, or undefined
   }
 }
 
-/** No more of standard input is read. The nodes have a limit of their own. */
+/** The most that is read from standard input. The nodes enforce their own limit. */
 const INPUT_BYTES_MAX = 32 * 1024 * 1024;
 
 interface SetOptions {
@@ -121,23 +124,23 @@ interface SetOptions {
 }
 
 const SET_HELP = `
-Put -- before a key or value that begins with a dash. It ends with 1 if the condition doesn't hold.`;
+Put -- before a key or value that starts with a dash. Exits with 1 if the condition isn't met.`;
 
-/** `quorate set`: writes a key, always or under a condition. */
+/** `quorate set`: writes a key, optionally only if a condition is met. */
 export function defineSet(command: Command, { cluster }: CommandSetup): void {
   cluster
     .define(command, set, {
       examples: [
         'quorate set greeting hello --ttl 10m',
         'quorate set logo < logo.png',
-        'quorate set greeting hi --if-version 12   # only if nobody has changed it',
+        "quorate set greeting hi --if-version 12   # only if the key hasn't changed",
       ],
     })
     .argument('<KEY>', 'the key')
-    .argument('[VALUE]', 'the value; without it, or with -, all bytes of standard input')
+    .argument('[VALUE]', 'the value; if omitted or -, it is read from standard input')
     .option('--ttl <DURATION>', 'time to live (default: the key does not expire)', durationMs)
-    .addOption(new Option('--keep-ttl', 'keep the time to live that the key has').conflicts('ttl'))
-    .addOption(new Option('--if-absent', 'only if the key is absent').conflicts(['ifPresent', 'ifVersion']))
+    .addOption(new Option('--keep-ttl', "keep the key's current TTL").conflicts('ttl'))
+    .addOption(new Option('--if-absent', 'only if the key does not exist').conflicts(['ifPresent', 'ifVersion']))
     .addOption(new Option('--if-present', 'only if the key exists').conflicts('ifVersion'))
     .option('--if-version <N>', 'only if the key has this version', countBetween(0, Number.MAX_SAFE_INTEGER))
     .addHelpText('after', SET_HELP);
@@ -153,7 +156,7 @@ async function set(
   const { applied, version } = await withCache(run, (cache) =>
     awaitWrite(run, writeKey(cache, key, value, options)),
   );
-  const state = version === 0 ? 'is absent' : `has version ${version}`;
+  const state = version === 0 ? 'does not exist' : `has version ${version}`;
   if (run.options.json === true) await writeOut(run, jsonLineOf({ key, applied, version }));
   else if (applied) await writeOut(run, `set ${lineOf(key)}, version ${version}\n`);
   else run.printNote(`nothing was written: ${lineOf(key)} ${state}`);
@@ -178,21 +181,21 @@ async function writeKey(
 async function readInput(run: CommandRun): Promise<Uint8Array> {
   const input = run.deps.input();
   if (input === null)
-    throw usageError('the value is missing', 'give it behind the key, or on standard input');
+    throw usageError('the value is missing', 'pass it after the key, or on standard input');
   const parts: Uint8Array[] = [];
   let bytes = 0;
   for await (const part of input) {
     parts.push(part);
     bytes += part.length;
     if (bytes <= INPUT_BYTES_MAX) continue;
-    throw new QuorateError('TOO_LARGE', `standard input has more than ${bytesText(INPUT_BYTES_MAX)}`, {
-      next: 'nothing was written; give a smaller value',
+    throw new QuorateError('TOO_LARGE', `standard input is larger than ${bytesText(INPUT_BYTES_MAX)}`, {
+      next: 'nothing was written; use a smaller value',
     });
   }
   return Buffer.concat(parts);
 }
 
-/** Before the question, so many keys are counted and so many are shown. */
+/** How many keys are counted, and how many are shown, before the confirmation prompt. */
 const COUNTED_MAX = 10_000;
 const SHOWN_MAX = 5;
 
@@ -202,10 +205,10 @@ interface DelOptions {
 }
 
 const DEL_HELP = `
-A key that is absent is no failure. It ends with 1 if the key has another version than --if-version.
-A prefix is no pattern: * stands for itself. Keys that are written while it runs may stay.`;
+Deleting a missing key is not an error. Exits with 1 if the key's version differs from --if-version.
+A prefix is not a pattern, so * matches only a literal *. Keys written while the command runs may not be deleted.`;
 
-/** `quorate del`: deletes keys by their names, or after a confirmation all keys with a prefix. */
+/** `quorate del`: deletes the named keys, or all keys with a prefix after a confirmation. */
 export function defineDel(command: Command, { cluster }: CommandSetup): void {
   cluster
     .define(command, del, {
@@ -217,19 +220,19 @@ export function defineDel(command: Command, { cluster }: CommandSetup): void {
       asks: true,
     })
     .argument('[KEY...]', 'the keys')
-    .addOption(new Option('--prefix <PREFIX>', 'all keys that begin with this').conflicts('ifVersion'))
+    .addOption(new Option('--prefix <PREFIX>', 'delete all keys with this prefix').conflicts('ifVersion'))
     .option('--if-version <N>', 'only if the key has this version', countBetween(1, Number.MAX_SAFE_INTEGER))
     .addHelpText('after', DEL_HELP);
 }
 
 async function del(run: CommandRun, keys: string[], { prefix, ifVersion }: DelOptions): Promise<number> {
   const [key] = keys;
-  if ((key === undefined) === (prefix === undefined)) throw usageError('name either keys or a --prefix');
-  if (prefix === '') throw usageError('the prefix is empty', 'give at least one character');
-  if (ifVersion !== undefined && keys.length > 1) throw usageError('--if-version is for one key');
+  if ((key === undefined) === (prefix === undefined)) throw usageError('specify either keys or --prefix');
+  if (prefix === '') throw usageError('the prefix is empty', 'specify at least one character');
+  if (ifVersion !== undefined && keys.length > 1) throw usageError('--if-version works with only one key');
   return withCache(run, async (cache) => {
     if (prefix !== undefined) {
-      await run.confirm(`all keys that begin with ${lineOf(prefix)} will be deleted`, () =>
+      await run.confirm(`all keys that start with ${lineOf(prefix)} will be deleted`, () =>
         preview(cache, prefix),
       );
       return printDeleted(run, await awaitWrite(run, cache.deletePrefix(prefix)));
@@ -241,13 +244,13 @@ async function del(run: CommandRun, keys: string[], { prefix, ifVersion }: DelOp
     if (run.options.json === true) await writeOut(run, jsonLineOf({ deleted: 0, version }));
     else
       run.printNote(
-        `nothing was deleted: ${lineOf(key)} ${version === 0 ? 'is absent' : `has version ${version}`}`,
+        `nothing was deleted: ${lineOf(key)} ${version === 0 ? 'does not exist' : `has version ${version}`}`,
       );
     return EXIT.failed;
   });
 }
 
-/** The result of a write. After Ctrl-C it rejects with OUTCOME_UNKNOWN. */
+/** Waits for a write. Rejects with OUTCOME_UNKNOWN on Ctrl-C. */
 function awaitWrite<T>(run: CommandRun, write: Promise<T>): Promise<T> {
   return unlessInterrupted(run.deps.tty, write, () => new QuorateError('OUTCOME_UNKNOWN', 'interrupted'));
 }
@@ -277,10 +280,10 @@ interface ScanOptions {
 }
 
 const SCAN_HELP = `
-A prefix is no pattern: * stands for itself. A key that is no plain text is printed in double quotes, with escapes.
-With --json each line is an object.`;
+A prefix is not a pattern, so * matches only a literal *. Keys that aren't plain text are printed in double quotes, with
+escapes. With --json, each line is a JSON object.`;
 
-/** `quorate scan`: lists keys, one a line. */
+/** `quorate scan`: lists keys, one per line. */
 export function defineScan(command: Command, { cluster }: CommandSetup): void {
   cluster
     .define(command, scan, {
@@ -291,10 +294,10 @@ export function defineScan(command: Command, { cluster }: CommandSetup): void {
       ],
       timeoutHelp: 'how long to wait for each page of keys',
     })
-    .option('--prefix <PREFIX>', 'only keys that begin with this')
-    .option('--limit <N>', 'at most so many keys', countBetween(1, Number.MAX_SAFE_INTEGER))
-    .option('--after <KEY>', 'only keys behind this one')
-    .addOption(new Option('--unordered', 'print keys as they are found: faster for many').conflicts('after'))
+    .option('--prefix <PREFIX>', 'only keys with this prefix')
+    .option('--limit <N>', 'maximum number of keys', countBetween(1, Number.MAX_SAFE_INTEGER))
+    .option('--after <KEY>', 'only keys that sort after this key')
+    .addOption(new Option('--unordered', 'print keys as they are found, which is faster for large scans').conflicts('after'))
     .addHelpText('after', SCAN_HELP);
 }
 
@@ -323,31 +326,31 @@ interface WatchOptions {
 }
 
 const WATCH_HELP = `
-Without keys and prefixes it watches all keys. It runs until Ctrl-C, and then tells its position.
-Lines begin with set, touched (only the time to live changed), deleted, expired, evicted, cleared (a whole shard),
-or resync: changes of that shard are missing. With --json each line is an object, with its position.
-A change of a collection shows its event, such as (lpush), and never a value.`;
+Watches all keys unless you specify keys or prefixes. Runs until Ctrl-C, then prints the position to resume from.
+Each line starts with set, touched (only the TTL changed), deleted, expired, evicted, cleared (a whole shard), or
+resync (some of that shard's changes were missed). With --json, each line is a JSON object that includes its position.
+A change to a collection shows the event, such as (lpush), but never a value.`;
 
-/** `quorate watch`: prints changes of keys, one a line, and at its end the position from which another watch goes on. */
+/** `quorate watch`: prints key changes, one per line, and finally the position from which another watch can resume. */
 export function defineWatch(command: Command, { cluster }: CommandSetup): void {
   cluster
     .define(command, watchKeys, {
       examples: [
         'quorate watch --prefix session:',
-        'quorate watch greeting --from oldest   # begin with the changes that are still kept',
+        'quorate watch greeting --from oldest   # start with the oldest retained change',
         'quorate watch --prefix rows: --values --json',
       ],
-      timeoutHelp: 'how long to wait for the cluster at the start',
+      timeoutHelp: 'how long to wait for the initial connection',
     })
     .argument('[KEY...]', 'keys to watch')
     .option(
       '--prefix <PREFIX>',
-      'keys that begin with this; may be repeated',
+      'watch keys with this prefix; can be repeated',
       (prefix, others: string[] = []) => [...others, prefix],
     )
-    .option('--from <POSITION>', 'now (default), oldest, or the position at which an earlier watch ended')
-    .option('--values', 'also print stored values of up to 64 KiB, unless they have changed again')
-    .option('--limit <N>', 'end after so many lines', countBetween(1, Number.MAX_SAFE_INTEGER))
+    .option('--from <POSITION>', 'now (default), oldest, or the position where an earlier watch stopped')
+    .option('--values', 'also print values of up to 64 KiB, unless they have already changed again')
+    .option('--limit <N>', 'exit after this many lines', countBetween(1, Number.MAX_SAFE_INTEGER))
     .addHelpText('after', WATCH_HELP);
 }
 
@@ -371,7 +374,7 @@ async function printChanges(
   let isInterrupted = false;
   const forgetInterrupt = run.deps.tty.onInterrupt(() => {
     isInterrupted = true;
-    // A second Ctrl-C ends the process, in case a reader takes no more output.
+    // Let a second Ctrl-C kill the process, in case the reader has stopped consuming the output.
     forgetInterrupt();
     watch.close();
   });
@@ -379,14 +382,16 @@ async function printChanges(
   const note = (line: string): void => {
     if (!isOver) run.printNote(line);
   };
-  // Errors that end the watch come through the loop.
+  // Fatal errors are thrown by the loop below.
   watch.ready().then(
-    () => note('watching; Ctrl-C ends it'),
+    () => note('watching; press Ctrl-C to stop'),
     (error: QuorateError) => {
-      if (error.code === 'UNAVAILABLE' && !isInterrupted) note(`${error.message}; it goes on trying`);
+      if (error.code === 'UNAVAILABLE' && !isInterrupted) note(`${error.message}; retrying`);
     },
   );
-  /** False while an event was taken from the watch, and not written: the position is behind that event. */
+  /**
+   * False while an event has been taken from the watch but not written, since the position is already past that event.
+   */
   let isAllWritten = true;
   let lineCount = 0;
   try {
@@ -397,9 +402,9 @@ async function printChanges(
       if (++lineCount === limit) break;
     }
     if (isJson) await writeOut(run, jsonLineOf({ type: 'end', position: watch.position }));
-    else note(`to go on from here: --from ${watch.position}`);
+    else note(`to resume from here: --from ${watch.position}`);
   } catch (error) {
-    if (isAllWritten && lineCount > 0) note(`to go on from here: --from ${watch.position}`);
+    if (isAllWritten && lineCount > 0) note(`to resume from here: --from ${watch.position}`);
     throw error;
   } finally {
     isOver = true;

@@ -42,7 +42,7 @@ import { EXIT } from '../runtime/exit-codes.js';
 import { progressPrinter } from '../runtime/progress.js';
 import { readSecret } from '../runtime/secrets.js';
 
-const CALL_TIMEOUT = { timeoutMs: TIMEOUTS_MS.copy, timeoutHelp: 'how long to wait for each answer' };
+const CALL_TIMEOUT = { timeoutMs: TIMEOUTS_MS.copy, timeoutHelp: 'how long to wait for each response' };
 
 interface ImportFlags extends SourceOptions, CopyOptions {
   readonly follow?: true;
@@ -52,10 +52,11 @@ interface ImportFlags extends SourceOptions, CopyOptions {
 }
 
 const IMPORT_HELP = `
-Strings, lists, hashes, sets, sorted sets and streams are copied with their expiries. Other keys are counted and named.
-The cluster must be empty, and is read-only until the import is complete; an import that was interrupted is simply repeated.
-With --follow it stays read-only, and gets all changes until \`quorate promote\`. docs/guides/migration.md has the whole recipe.
-The exit code is 1 if any key was skipped, or if the source may be only a part of the data. The output says why.`;
+Copies strings, lists, hashes, sets, sorted sets and streams with their TTLs. Keys of other types are skipped and reported.
+The cluster must be empty, and it is read-only until the import finishes. If an import is interrupted, run it again.
+With --follow, the cluster stays read-only and receives all changes until you run \`quorate promote\`.
+Exits with 1, and prints the reason, if any key was skipped or the source may contain only part of the data.
+See docs/guides/migration.md.`;
 
 export function defineImport(command: Command, { cluster }: CommandSetup): void {
   const examples = [
@@ -65,31 +66,31 @@ export function defineImport(command: Command, { cluster }: CommandSetup): void 
     'gunzip < sessions.jsonl.gz | quorate import - --merge',
   ];
   const methodHelp =
-    'psync: as a replica; scan: by SCAN and keyspace notifications; auto: psync where it is allowed';
+    'psync: connect as a replica; scan: use SCAN and keyspace notifications; auto: psync if the source allows it';
   withSourceOptions(cluster.define(command, runImport, { examples, asks: true, ...CALL_TIMEOUT }))
     .argument(
       '<SOURCE>',
       'redis://[USER@]HOST[:PORT][/DATABASE], rediss://… for TLS, a file, or - for standard input',
     )
-    .option('--follow', 'go on copying the changes of the server')
+    .option('--follow', 'keep copying changes from the source server')
     .option(
       '--dry-run',
-      'only read the source, and tell size, time and what would be skipped; needs no cluster',
+      'only read the source, and report the size, the time needed and any skipped keys; no cluster is needed',
     )
     .addOption(
-      new Option('--merge', 'add to the keys of the cluster, which stays writable').conflicts('replace'),
+      new Option('--merge', "add to the cluster's existing keys; the cluster stays writable").conflicts('replace'),
     )
-    .option('--replace', 'delete the keys that the cluster has, and the source has not')
-    .option('--database <N>', 'only this database of the source (default: all)', countBetween(0, 2 ** 31))
-    .option('--to-database <N>', 'put its keys into this database', countBetween(0, DATABASES.length - 1))
+    .option('--replace', 'delete keys in the cluster that are not in the source')
+    .option('--database <N>', 'import only this database from the source (default: all)', countBetween(0, 2 ** 31))
+    .option('--to-database <N>', 'import into this database', countBetween(0, DATABASES.length - 1))
     .addOption(new Option('--method <METHOD>', methodHelp).choices(['auto', 'psync', 'scan']).default('auto'))
-    .option('--skipped-file <FILE>', 'write the names of all skipped keys there, as lines of JSON')
+    .option('--skipped-file <FILE>', 'write the names of all skipped keys to this file as JSON Lines')
     .addHelpText('after', IMPORT_HELP);
 }
 
 async function runImport(run: CommandRun, given: string, flags: ImportFlags): Promise<number> {
   const url = isRedisUrl(given) ? readRedisUrl(given, flags) : null;
-  if (flags.follow === true && url === null) throw usageError('--follow needs a server, and no file');
+  if (flags.follow === true && url === null) throw usageError('--follow works only with a server, not with a file');
   const source = url === null ? fileOf(run, given) : { ...url, method: flags.method };
   const skippedFile = openSkippedFile(flags.skippedFile);
   const onSkipped = (line: string): void => writeSkipped(skippedFile, line);
@@ -112,15 +113,15 @@ async function runImport(run: CommandRun, given: string, flags: ImportFlags): Pr
 
 function printEstimate(run: CommandRun, estimate: ImportEstimate): number {
   const { source, memoryBytes, estimatedMs, readMs } = estimate;
-  const assumed = `${ASSUMED_RATE.keys} keys or ${bytesText(ASSUMED_RATE.bytes)} a second`;
+  const assumed = `${ASSUMED_RATE.keys} keys or ${bytesText(ASSUMED_RATE.bytes)} per second`;
   return printCopy(run, estimate, [
     `${source} has ${keysText(estimate)} to import; nothing was written`,
     `memory: ${bytesText(memoryBytes)} for each replica of the data`,
-    `time: about ${durationText(estimatedMs)}; reading took ${durationText(readMs)}, and the cluster is assumed to take ${assumed}`,
+    `time: about ${durationText(estimatedMs)}; reading took ${durationText(readMs)}, and the estimate assumes that the cluster writes ${assumed}`,
   ]);
 }
 
-/** Prints the lines, and then what was left out. Returns the exit code. */
+/** Prints the lines, followed by what was skipped. Returns the exit code. */
 function printCopy(run: CommandRun, summary: CopySummary, lines: readonly string[]): number {
   const { expired, skipped, doubts } = summary;
   const rows = skipped.map(({ reason, keys, examples }) => [
@@ -130,7 +131,7 @@ function printCopy(run: CommandRun, summary: CopySummary, lines: readonly string
   ]);
   run.print(summary, [
     ...lines,
-    ...(expired === 0 ? [] : [`${count(expired, 'key')} had expired`]),
+    ...(expired === 0 ? [] : [`${count(expired, 'key')} had already expired`]),
     ...(rows.length === 0 ? [] : ['! skipped:', ...indent(alignColumns(rows))]),
     ...doubts.map((doubt) => `! ${doubt}`),
   ]);
@@ -180,16 +181,16 @@ function openSkippedFile(file: string | undefined): number | null {
   try {
     return file === undefined ? null : openSync(file, 'w', 0o600);
   } catch (error) {
-    throw usageError(`${file} cannot be written: ${String(error)}`, 'name another file with --skipped-file');
+    throw usageError(`${file} cannot be written: ${String(error)}`, 'choose a different file with --skipped-file');
   }
 }
 
 const EXPORT_HELP = `
-Each line has database, key, value and expiresAtMs; bytes that are no UTF-8 stand in keyBase64 and valueBase64.
-A first and a last line let \`quorate import\` notice a file that is cut off or damaged.
-Keys are read one page after the other while clients go on writing, so the export is not of one moment.`;
+Each line has database, key, value and expiresAtMs. Data that isn't valid UTF-8 goes in keyBase64 and valueBase64.
+A header line and a trailer line let \`quorate import\` detect a truncated or corrupt file.
+Keys are read page by page while clients keep writing, so the export is not a point-in-time snapshot.`;
 
-/** `quorate export`: writes keys with their values and expiries as lines of JSON, which `quorate import` reads back. */
+/** `quorate export`: writes keys, values and expiry times as JSON Lines, which `quorate import` can read back. */
 export function defineExport(command: Command, { cluster }: CommandSetup): void {
   const examples = [
     'quorate export keys.jsonl',
@@ -199,7 +200,7 @@ export function defineExport(command: Command, { cluster }: CommandSetup): void 
   cluster
     .define(command, runExport, { examples, asks: true, ...CALL_TIMEOUT })
     .argument('[FILE]', 'the file to write (default: standard output)')
-    .option('--prefix <PREFIX>', 'only keys that begin with this')
+    .option('--prefix <PREFIX>', 'only keys with this prefix')
     .option('--database <N>', 'only this database (default: all)', countBetween(0, DATABASES.length - 1))
     .addHelpText('after', EXPORT_HELP);
 }
@@ -212,11 +213,11 @@ async function runExport(
   const isToFile = file !== undefined && file !== '-';
   if (isToFile && existsSync(file)) {
     if (!statSync(file).isFile())
-      throw usageError(`${file} is no regular file`, 'name a file, or redirect standard output');
+      throw usageError(`${file} is not a regular file`, 'specify a file, or redirect standard output');
     await run.confirm(`${file} will be replaced`);
   }
   if (!isToFile) {
-    // On a terminal, progress would be drawn between the lines.
+    // On a terminal, the progress line would be mixed in with the exported lines.
     const onProgress = run.deps.tty.width === 0 ? progressPrinter(run.deps) : () => undefined;
     await exportKeys(run, { ...flags, write: (chunks) => toOutput(run, chunks) }, onProgress);
     return;
@@ -236,7 +237,7 @@ async function toOutput(run: CommandRun, chunks: AsyncIterable<Buffer>): Promise
   for await (const chunk of chunks) if (!(await writeOut(run, chunk))) return;
 }
 
-/** The file gets its name when it is complete. Only its owner may read it. */
+/** Writes to a temporary file that only its owner can read, and renames the file once it is complete. */
 async function toFile(chunks: AsyncIterable<Buffer>, file: string, signal: AbortSignal): Promise<void> {
   const partial = `${file}.partial`;
   try {
@@ -252,7 +253,7 @@ async function toFile(chunks: AsyncIterable<Buffer>, file: string, signal: Abort
     await rm(partial, { force: true }).catch(() => undefined);
     if (!isError(error) || !('syscall' in error)) throw error;
     throw new QuorateError('INTERNAL', `${file} cannot be written: ${error.message}`, {
-      next: 'no file was left; check the folder and the free space, and repeat the command',
+      next: 'no file was created; check the directory and the free disk space, then run the command again',
     });
   }
 }
@@ -262,20 +263,21 @@ interface FollowFlags extends SourceOptions {
 }
 
 const FOLLOW_HELP = `
-The cluster that --context or --endpoint names becomes the copy. It serves reads, and refuses writes until \`quorate promote\`.
-The command runs until then. It may be killed at any time: started again, it goes on. \`quorate status\` shows the lag.
-Keys of all databases are copied, with their expiries. Users, rules and settings are not (docs/guides/migration.md).`;
+The cluster selected by --context or --endpoint becomes the copy. It serves reads but rejects writes until you run
+\`quorate promote\`, and this command runs until then. You can kill the command at any time; it resumes when restarted.
+\`quorate status\` shows the lag. Keys in all databases are copied with their TTLs. Users, rules and settings are not copied.
+See docs/guides/migration.md.`;
 
-/** `quorate follow`: keeps the cluster a read-only copy of another Quorate cluster, until it is promoted. */
+/** `quorate follow`: keeps the cluster in sync as a read-only copy of another Quorate cluster, until it is promoted. */
 export function defineFollow(command: Command, { cluster }: CommandSetup): void {
   const examples = [
     'quorate follow 10.0.1.1:7600,10.0.1.2:7600 --endpoint 10.8.1.1:7600',
-    'quorate follow production --context standby   # both by their names (quorate context)',
+    'quorate follow production --context standby   # both clusters by context name',
   ];
   withSourceOptions(cluster.define(command, runFollow, { examples, asks: true, ...CALL_TIMEOUT }))
-    .argument('<CLUSTER>', 'the source: the name of its context, or gRPC addresses of its nodes')
+    .argument('<CLUSTER>', 'the source cluster: a context name, or gRPC addresses of its nodes')
     .option('--source-token-file <FILE>', 'log in to the source with the token in this file')
-    .option('--replace', 'delete the keys that this cluster has, and the source has not')
+    .option('--replace', 'delete keys in this cluster that are not in the source')
     .addHelpText('after', FOLLOW_HELP);
 }
 
@@ -299,13 +301,13 @@ function stateFileOf(
 function printFollowed(run: CommandRun, { summary, staysReadOnly }: FollowResult): number {
   const { source, promoted, copiedUpTo } = summary;
   const copied = isComplete(summary)
-    ? `it has all writes of ${source}`
-    : `the copy of ${source} is incomplete, and has changes`;
+    ? `it has all writes from ${source}`
+    : `the copy of ${source} is incomplete; it has changes`;
   const copy = copiedUpTo === null ? 'the copy is not complete' : `${copied} up to ${copiedUpTo}`;
   const code = printCopy(run, summary, [
     `${promoted ? 'the cluster was promoted' : 'stopped'}; ${copy}`,
     ...(staysReadOnly
-      ? ['the cluster stays read-only: repeat the command to go on, or use `quorate promote`']
+      ? ['the cluster stays read-only: run the command again to resume, or run `quorate promote`']
       : []),
   ]);
   return copiedUpTo === null ? EXIT.failed : code;
@@ -326,38 +328,38 @@ async function connectToSource(run: CommandRun, name: string, flags: FollowFlags
     return await run.deps.connect(options, 'other');
   } catch (error) {
     if (!QuorateError.is(error)) throw error;
-    throw new QuorateError(error.code, `the source: ${error.message}`, {
-      next: 'nothing was changed; check its addresses, and the options that begin with --source',
+    throw new QuorateError(error.code, `source cluster: ${error.message}`, {
+      next: "nothing was changed; check the source's addresses and the --source-* options",
     });
   }
 }
 
 const PROMOTE_HELP = `
-Stop the writes to the source first. Then the cluster has all of them when this command ends.
-If keys were skipped or the copy is in doubt, it says so, asks for confirmation, and exits with 1.
-A follower that still runs can write no more, and ends. The source is not changed.`;
+Stop writing to the source first. The cluster then has every write by the time this command finishes.
+If keys were skipped or the copy may be incomplete, the command reports that, asks for confirmation and exits with 1.
+A \`quorate follow\` that is still running can no longer write, and exits. The source is not changed.`;
 
-/** `quorate promote`: waits until a following cluster has caught up, and then lets its clients write. */
+/** `quorate promote`: waits until a following cluster has caught up, then makes it writable. */
 export function definePromote(command: Command, { cluster }: CommandSetup): void {
   cluster
     .define(command, runPromote, {
-      examples: ['quorate promote --context standby', 'quorate promote --force   # the source is lost'],
+      examples: ['quorate promote --context standby', 'quorate promote --force   # if the source is lost'],
       asks: true,
       timeoutMs: TIMEOUTS_MS.promotion,
       timeoutHelp: 'how long to wait for the follower to catch up',
     })
-    .option('--force', 'do not wait for the follower; writes that it has not copied are missing')
+    .option('--force', "don't wait for the follower; writes that it hasn't copied yet will be missing")
     .addHelpText('after', PROMOTE_HELP);
 }
 
 async function runPromote(run: CommandRun, flags: { readonly force?: boolean }): Promise<number> {
   const { summary, clusterId, copy } = await promote(run, flags, progressPrinter(run.deps, run.options.json));
-  const line = `cluster ${clusterId} takes writes now${copy === null ? '' : `; ${copy}`}`;
-  run.print(summary, [summary.promoted ? line : 'the cluster is writable already']);
+  const line = `cluster ${clusterId} now accepts writes${copy === null ? '' : `; ${copy}`}`;
+  run.print(summary, [summary.promoted ? line : 'the cluster is already writable']);
   return summary.problems === null ? EXIT.done : EXIT.failed;
 }
 
-/** How `import` and `follow` reach their source. The login for the target is never sent to the source. */
+/** How `import` and `follow` connect to their source. The target's credentials are never sent to the source. */
 export interface SourceOptions {
   readonly sourceUser?: string;
   readonly sourcePasswordFile?: string;
@@ -376,19 +378,19 @@ function withSourceOptions(command: Command): Command {
       '--source-password-file <FILE>',
       'file with the password for the source; or set QUORATE_SOURCE_PASSWORD',
     )
-    .option('--source-tls', 'encrypt the way to the source, and trust the CAs of this machine')
-    .option('--source-tls-ca <FILE>', 'encrypt, and trust the CA in this file')
-    .option('--source-tls-cert <FILE>', 'certificate to show to the source')
-    .option('--source-tls-key <FILE>', 'its key')
+    .option('--source-tls', 'connect to the source with TLS, trusting the system CAs')
+    .option('--source-tls-ca <FILE>', 'connect to the source with TLS, trusting the CA in this file')
+    .option('--source-tls-cert <FILE>', 'client certificate to present to the source')
+    .option('--source-tls-key <FILE>', 'private key for --source-tls-cert')
     .addOption(
       new Option(
         '--state-file <FILE>',
-        'where to keep the position (default: beside the file of contexts)',
+        'where to save the position for resuming (default: next to the contexts file)',
       ).env('QUORATE_STATE_FILE'),
     );
 }
 
-/** Options count first, then the environment, then what is `known` of the source. */
+/** Options take precedence, then the environment, then the `known` credentials for the source. */
 function sourceLoginOf(options: SourceOptions, known: LoginFlags = {}): LoginOptions {
   const user = options.sourceUser ?? known.user;
   const fromFiles = (passwordFile?: string, tokenFile?: string): LoginOptions | null => {
@@ -402,7 +404,7 @@ function sourceLoginOf(options: SourceOptions, known: LoginFlags = {}): LoginOpt
   );
 }
 
-/** Null: the options don't ask for TLS. */
+/** Returns null if the options don't ask for TLS. */
 function sourceTlsOf({
   sourceTls,
   sourceTlsCa,
@@ -413,7 +415,7 @@ function sourceTlsOf({
   return tlsFilesOf({ ...(files as object), tls: sourceTls === true });
 }
 
-const FORM = 'write it as redis://[USER@]HOST[:PORT][/DATABASE]';
+const FORM = 'use the form redis://[USER@]HOST[:PORT][/DATABASE]';
 
 interface RedisUrl extends Omit<RedisServer, 'method'> {
   readonly database: number | undefined;
@@ -423,15 +425,15 @@ function isRedisUrl(text: string): boolean {
   return /^(redis|valkey)s?:\/\//i.test(text);
 }
 
-/** Throws INVALID_ARGUMENT, without the text: it may have a password. */
+/** Throws INVALID_ARGUMENT. The error doesn't quote the URL, which may contain a password. */
 function readRedisUrl(text: string, options: SourceOptions): RedisUrl {
   const url = URL.canParse(text) ? new URL(text) : null;
   if (url === null || url.hostname === '' || url.search !== '' || !/^\/?\d{0,9}$/.test(url.pathname))
-    throw usageError('the address of the source is not valid', FORM);
+    throw usageError('the source URL is not valid', FORM);
   if (url.password !== '') {
     throw usageError(
-      'the address has a password, and others can read command lines',
-      'give it by --source-password-file FILE, or in QUORATE_SOURCE_PASSWORD',
+      'the URL contains a password, which other users could see in the process list',
+      'pass it with --source-password-file FILE, or in QUORATE_SOURCE_PASSWORD',
     );
   }
   const files = sourceTlsOf(options) ?? (/^(redis|valkey)s:/.test(url.protocol) ? {} : null);
@@ -447,7 +449,7 @@ function userOf({ username }: URL): string | undefined {
   try {
     return decodeURIComponent(username) || undefined;
   } catch {
-    throw usageError('the user in the address of the source is not valid', 'write % as %25');
+    throw usageError('the user name in the source URL is not valid', 'write % as %25');
   }
 }
 
@@ -455,6 +457,6 @@ function contentOf(file: string | undefined): Buffer | undefined {
   try {
     return file === undefined ? undefined : readFileSync(file);
   } catch (error) {
-    throw usageError(`${file} cannot be read: ${String(error)}`, 'name a file in PEM');
+    throw usageError(`${file} cannot be read: ${String(error)}`, 'specify a PEM file');
   }
 }

@@ -1,4 +1,4 @@
-/** `quorate events`, `clients` and `slowlog`: what all nodes have recorded. */
+/** `quorate events`, `clients` and `slowlog`: show what the nodes have recorded. */
 import { InvalidArgumentError, Option, type Command } from 'commander';
 
 import { QuorateError } from '../../base/errors/index.js';
@@ -22,11 +22,11 @@ const KIND_WIDTH = Math.max(...KINDS.map((kind) => kind.length));
 const EVENTS_MAX = 2000;
 const EVENTS_DEFAULT = 50;
 const FOLLOW_EVERY_MS = 1000;
-const STALE = 'the meta group has no leader that answers, so the newest events may be missing';
+const STALE = "the meta group's leader is unavailable, so the newest events may be missing";
 
 const EVENTS_HELP = `
-The cluster keeps ${EVENTS_MAX} events. When many of one kind happen at once, they are folded into one line.
-Times are UTC. Kinds: ${KINDS.join(', ')}.`;
+The cluster keeps the last ${EVENTS_MAX} events. A burst of events of the same kind is collapsed into one line.
+Times are in UTC. Kinds: ${KINDS.join(', ')}.`;
 
 interface EventsOptions {
   readonly since?: number;
@@ -37,15 +37,15 @@ interface EventsOptions {
 
 export function defineEvents(events: Command, { cluster }: CommandSetup): void {
   events
-    .option('--since <DURATION>', 'only events of the last 30m, 1h, 7d, …', durationMs)
+    .option('--since <DURATION>', 'only events newer than this, such as 30m, 1h or 7d', durationMs)
     .option('--kind <A,B,…>', 'only events of these kinds', kindsOf)
     .option(
       '--limit <COUNT>',
-      `the newest so many (default: ${EVENTS_DEFAULT}, or all with --since)`,
+      `number of recent events to show (default: ${EVENTS_DEFAULT}, or all with --since)`,
       countBetween(1, EVENTS_MAX),
     )
     .addOption(
-      new Option('-f, --follow', 'then print new events until Ctrl-C; as JSON, a line each').conflicts(
+      new Option('-f, --follow', 'keep printing new events until Ctrl-C; with --json, one event per line').conflicts(
         'watch',
       ),
     );
@@ -53,8 +53,8 @@ export function defineEvents(events: Command, { cluster }: CommandSetup): void {
     .define(events, showEvents, {
       examples: [
         'quorate events --since 1h                         # what happened in the last hour',
-        'quorate events --kind node_down,alert --follow    # wait for trouble',
-        'quorate events --follow --json                    # a line for each event, for programs',
+        'quorate events --kind node_down,alert --follow    # watch for problems',
+        'quorate events --follow --json                    # one line per event, for scripts',
       ],
       watches: true,
     })
@@ -64,7 +64,7 @@ export function defineEvents(events: Command, { cluster }: CommandSetup): void {
 function kindsOf(text: string): string[] {
   const kinds = text.split(',');
   if (kinds.every((kind) => KINDS.includes(kind))) return kinds;
-  throw new InvalidArgumentError(`Expected some of ${KINDS.join(', ')}.`);
+  throw new InvalidArgumentError(`Expected one or more of ${KINDS.join(', ')}.`);
 }
 
 async function showEvents(run: CommandRun, options: EventsOptions): Promise<void> {
@@ -72,14 +72,14 @@ async function showEvents(run: CommandRun, options: EventsOptions): Promise<void
   const sinceMs = since === undefined ? 0 : Math.max(0, Date.now() - since);
   const first = await run.call('events', { afterId: 0, sinceMs, limit, kinds, forwarded: false });
   if (options.follow === true) return followEvents(run, first, kinds);
-  const lines = first.events.length === 0 ? ['there are no such events'] : first.events.map(describeEvent);
+  const lines = first.events.length === 0 ? ['no matching events'] : first.events.map(describeEvent);
   if (run.options.json === true) return run.print(first, []);
-  // Not `run.print`, which would cut the texts off at the width of the terminal.
+  // Avoids `run.print`, which would truncate the text to the terminal's width.
   for (const line of lines) run.deps.print(line);
   if (first.isStale) run.printNote(STALE);
 }
 
-/** Goes on at another node when one fails. */
+/** Switches to another node if one fails. */
 async function followEvents(run: CommandRun, first: EventsResponse, kinds: readonly string[]): Promise<void> {
   const { deps } = run;
   const interrupt = new Interrupt(deps.tty);
@@ -113,22 +113,23 @@ async function followEvents(run: CommandRun, first: EventsResponse, kinds: reado
 }
 
 function describeEvent({ atMs, severity, kind, text, count }: ClusterEvent): string {
-  const more = count > 1 ? ` (and ${count - 1} more of this kind before it)` : '';
+  const more = count > 1 ? ` (and ${count - 1} earlier of the same kind)` : '';
   return `${timeText(atMs)} ${severity.padEnd(7)} ${kind.padEnd(KIND_WIDTH)} ${lineOf(text)}${more}`;
 }
 
-const CLIENTS_HEADER = ['node', 'by', 'address', 'user', 'age', 'idle', 'waiting', 'last', 'name', 'library'];
+const CLIENTS_HEADER = ['node', 'protocol', 'address', 'user', 'age', 'idle', 'waiting', 'last', 'name', 'library'];
 const CLIENTS_HELP = `
-waiting: commands without an answer. last: the last command. Of gRPC and HTTP only the first five columns are known.`;
+waiting: commands that haven't been answered yet. last: the most recent command.
+For gRPC and HTTP clients, only the first five columns are available.`;
 
-/** `quorate clients`: the connections of clients to all nodes. */
+/** `quorate clients`: lists the client connections on all nodes. */
 export function defineClients(clients: Command, { cluster }: CommandSetup): void {
-  clients.option('--limit <COUNT>', 'the busiest so many', countBetween(1, 10_000), 50);
+  clients.option('--limit <COUNT>', 'maximum number of clients to show, busiest first', countBetween(1, 10_000), 50);
   cluster
     .define(clients, showClients, {
       examples: [
-        'quorate clients                        # the busiest first',
-        'quorate clients --limit 5000 --json    # for programs',
+        'quorate clients                        # busiest first',
+        'quorate clients --limit 5000 --json    # for scripts',
       ],
       watches: true,
     })
@@ -159,20 +160,20 @@ function clientRow(client: ClientInfo): string[] {
   ];
 }
 
-const SLOWLOG_HEADER = ['time', 'took', 'node', 'by', 'user', 'client', 'command'];
+const SLOWLOG_HEADER = ['time', 'took', 'node', 'protocol', 'user', 'client', 'command'];
 const COMMAND_LENGTH_MAX = 60;
 const SLOWLOG_HELP = `
-A command is slow when it takes 10 ms from its arrival to its answer; CONFIG SET slowlog-log-slower-than changes that
-at a node. Each node keeps 128 commands until it stops. Arguments are shown to users who may read all keys.`;
+A command is slow if it takes at least 10 ms from arrival to reply. CONFIG SET slowlog-log-slower-than changes the threshold
+on one node. Each node keeps its last 128 slow commands in memory. Only users who can read all keys see the arguments.`;
 
-/** `quorate slowlog`: the slow commands of all nodes and all protocols. */
+/** `quorate slowlog`: lists slow commands from all nodes and protocols. */
 export function defineSlowlog(slowlog: Command, { cluster }: CommandSetup): void {
-  slowlog.option('--limit <COUNT>', 'the newest so many', countBetween(1, 1000), 20);
+  slowlog.option('--limit <COUNT>', 'maximum number of commands to show, newest first', countBetween(1, 1000), 20);
   cluster
     .define(slowlog, showSlowCommands, {
       examples: [
-        'quorate slowlog                       # the newest first',
-        'quorate slowlog --limit 500 --json    # for programs',
+        'quorate slowlog                       # newest first',
+        'quorate slowlog --limit 500 --json    # for scripts',
       ],
       watches: true,
     })
@@ -184,7 +185,7 @@ async function showSlowCommands(run: CommandRun, { limit }: { readonly limit: nu
   const data = commands.map((slow) => ({ ...slow, args: slow.args.map((bytes) => lineOf(bytes)) }));
   const table =
     commands.length === 0
-      ? ['no command was slow']
+      ? ['no slow commands']
       : alignColumns([SLOWLOG_HEADER, ...commands.map(slowCommandRow)]);
   run.print({ commands: data, silentNodes }, [...table, ...silenceLines(silentNodes)]);
 }
@@ -199,6 +200,6 @@ function slowCommandRow(slow: SlowCommandInfo): string[] {
   const hasName = slow.clientName !== '' && slow.clientName !== `(${protocol})`;
   const client = hasName ? `${address} ${cellOf(slow.clientName)}` : address;
   const took = `${(durationMicros / 1000).toFixed(1)} ms`;
-  // The time of day is enough: the log reaches back only a short while, and the command needs the space.
+  // The time of day is enough, because the log covers only a short period. That leaves more space for the command.
   return [timeText(atMs).slice(11), took, String(node), protocol, cellOf(user), client, shown];
 }

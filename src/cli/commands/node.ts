@@ -1,4 +1,4 @@
-/** `quorate node`: the nodes of a cluster, from admission to removal. */
+/** `quorate node`: manages a cluster's nodes, from admission to removal. */
 import type { Command } from 'commander';
 
 import { QuorateError } from '../../base/errors/index.js';
@@ -11,10 +11,10 @@ import { EXIT } from '../runtime/exit-codes.js';
 import { requestPlan } from '../runtime/plans.js';
 
 const HELP = `
-A node joins when it is started with --join, and with a token where it needs one (\`quorate join-token\`).
-To take one away, \`drain\` it: that moves its leaders and replicas
-to other nodes, while it still forwards requests. \`remove\` drains it and then ends its membership: it can't
-come back with the same data directory.`;
+To add a node, start it with --join, and with a join token if it needs one (\`quorate join-token\`).
+To take a node out of service, \`drain\` it. That moves its leaders and replicas to other nodes, while it keeps forwarding
+requests. \`remove\` drains the node and then removes it from the cluster. A removed node can't rejoin with the same data
+directory.`;
 
 export function define(node: Command, { cluster }: CommandSetup): void {
   node.addHelpText('after', HELP);
@@ -27,34 +27,34 @@ export function define(node: Command, { cluster }: CommandSetup): void {
     { examples: ['quorate node list --endpoint 10.0.0.1:7600,10.0.0.2:7600'], watches: true },
   );
   cluster
-    .define(node.command('show').description("show a node's own status, and its replicas"), showNode, {
+    .define(node.command('show').description("show a node's own status and its replicas"), showNode, {
       examples: [
         'quorate node show 3',
-        'quorate node show --endpoint 10.0.0.3:7600  # also without a cluster',
+        'quorate node show --endpoint 10.0.0.3:7600  # also works before the node has joined a cluster',
       ],
       watches: true,
     })
-    .argument('[NODE]', 'number of the node (default: the node at the endpoint)', idNumber);
+    .argument('[NODE]', "the node's id (default: the node at the endpoint)", idNumber);
   cluster
     .define(node.command('can-stop').description('check that a node can stop without an outage'), canStop, {
       examples: ['quorate node can-stop 3 && kill -TERM PID'],
     })
-    .argument('<NODE>', 'number of the node', idNumber)
+    .argument('<NODE>', "the node's id", idNumber)
     .addHelpText(
       'after',
-      '\nExit codes: 0 every shard keeps its quorum without the node; 1 some shard does not.',
+      '\nExit codes: 0 every shard keeps its quorum without the node; 1 at least one shard would lose it.',
     );
   const takeIn = (name: string, summary: string, action: 'admit' | 'undrain'): Command =>
     cluster
       .define(
         node.command(name).description(summary),
         (run, id: number) => {
-          const nothingToMove = `node ${id} may have replicas`;
+          const nothingToMove = `node ${id} can now host replicas`;
           return requestPlan(run, { action, node: id }, { follows: false, nothingToMove });
         },
         { examples: [`quorate node ${name} 4`] },
       )
-      .argument('<NODE>', 'number of the node', idNumber);
+      .argument('<NODE>', "the node's id", idNumber);
   const empty = (action: 'drain' | 'remove', summary: string): Command =>
     cluster
       .define(
@@ -67,12 +67,12 @@ export function define(node: Command, { cluster }: CommandSetup): void {
           waits: 'by default',
         },
       )
-      .argument('<NODE>', 'number of the node', idNumber)
+      .argument('<NODE>', "the node's id", idNumber)
       .option('--dry-run', 'only show what would be moved');
-  takeIn('add', 'admit a node that waits for it, where `admission` is manual', 'admit');
+  takeIn('add', 'admit a node that is waiting to join, if the `admission` setting is manual', 'admit');
   empty('drain', 'move leaders and replicas off a node');
-  takeIn('undrain', 'take a drained node back', 'undrain');
-  empty('remove', 'drain a node and end its membership, for good');
+  takeIn('undrain', 'put a drained node back into service', 'undrain');
+  empty('remove', 'drain a node and permanently remove it from the cluster');
 }
 
 async function canStop(run: CommandRun, node: number): Promise<number> {
@@ -88,7 +88,7 @@ async function canStop(run: CommandRun, node: number): Promise<number> {
   return answer.canStop ? EXIT.done : EXIT.failed;
 }
 
-/** The node is found without the coordinator, so that this works while there is none. */
+/** Finds the node without asking the coordinator, so that this also works when there is no coordinator. */
 async function showNode(run: CommandRun, id: number | undefined): Promise<void> {
   let status = await run.call('status', {});
   if (id !== undefined && id !== status.nodeId) {

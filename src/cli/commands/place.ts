@@ -21,13 +21,12 @@ interface PlaceOptions {
 /** To choose a shard, the cluster reads the names of all keys. */
 const CHANGE = { timeoutMs: 600_000 };
 const SHARD_HELP =
-  'the shard to use (default: the one that has most of the keys, or else one with few placements)';
+  'the shard to use (default: the shard that has most of the keys, or else one with few placements)';
 const GROUP_HELP = `
-A placement puts all keys of a prefix or a database in one shard. Scripts that use keys without declaring them, as BullMQ's
-do, need that. Transactions and commands with several keys work across shards, but are faster within one.
-
+A placement keeps all keys with a prefix, or all keys of a database, in one shard. Scripts that use keys without declaring
+them, such as BullMQ's, require this. Transactions and multi-key commands work across shards, but are faster within one.
 Existing keys are moved to that shard while clients keep writing, and the command shows the progress. A cluster with one
-shard needs no placements until you split it. Running the command again is harmless. See docs/guides/placement.md.`;
+shard needs no placements until you split it. It is safe to run the command again. See docs/guides/placement.md.`;
 
 export function define(group: Command, { cluster }: CommandSetup): void {
   group.addHelpText('after', GROUP_HELP);
@@ -51,7 +50,7 @@ export function define(group: Command, { cluster }: CommandSetup): void {
     );
     if (ofDatabase)
       command.option('--database <N>', `the database that ${preset.title} uses (default: 0)`, number);
-    else command.option('--prefix <PREFIX>', `how its keys begin (default: ${preset.prefix})`, prefixOf);
+    else command.option('--prefix <PREFIX>', `the queue's key prefix (default: ${preset.prefix})`, prefixOf);
     command.option('--shard <ID>', SHARD_HELP, number);
   }
   cluster
@@ -63,7 +62,7 @@ export function define(group: Command, { cluster }: CommandSetup): void {
         examples: ['quorate place prefix limiter: --shard 3', 'quorate place prefix spring:session:'],
       },
     )
-    .argument('<PREFIX>', 'how the keys begin', prefixOf)
+    .argument('<PREFIX>', 'the key prefix', prefixOf)
     .option('--shard <ID>', SHARD_HELP, number);
   cluster
     .define(
@@ -71,14 +70,14 @@ export function define(group: Command, { cluster }: CommandSetup): void {
       (run, database: number, options: PlaceOptions) => add(run, { database, prefix: '' }, options),
       { ...CHANGE, examples: ['quorate place database 1'] },
     )
-    .argument('<N>', 'the number that clients give to SELECT, from 0 to 15', number)
+    .argument('<N>', 'the database number that clients pass to SELECT, from 0 to 15', number)
     .option('--shard <ID>', SHARD_HELP, number);
   cluster.define(group.command('list').description('show all placements and their shards'), list, {
     examples: ['quorate place list'],
     watches: true,
   });
   cluster
-    .define(group.command('remove').description('spread keys over all shards again'), remove, {
+    .define(group.command('remove').description('remove a placement and spread its keys over all shards again'), remove, {
       ...CHANGE,
       examples: [
         'quorate place remove bullmq',
@@ -87,13 +86,13 @@ export function define(group: Command, { cluster }: CommandSetup): void {
       ],
     })
     .addArgument(
-      new Argument('<KIND>', 'what was placed').choices([
+      new Argument('<KIND>', 'the kind of placement').choices([
         'prefix',
         'database',
         ...Object.keys(PLACEMENT_PRESETS),
       ]),
     )
-    .argument('[VALUE]', 'the prefix, or the number of the database');
+    .argument('[VALUE]', 'the prefix or the database number');
 }
 
 function number(text: string): number {
@@ -101,7 +100,7 @@ function number(text: string): number {
   return Number(text);
 }
 
-/** Rules write a prefix with a star, so that form is accepted too. */
+/** Rules write a prefix with a trailing `*`, so accept that form too. */
 function prefixOf(text: string): string {
   return text.replace(/\*$/, '');
 }
@@ -122,7 +121,7 @@ async function change(run: CommandRun, request: PlaceRequest): Promise<PlaceResp
     throw new QuorateError('REFUSED', outcomeLine(ended), {
       next: 'fix the cause, and run the command again',
     });
-  // This changes nothing more, but returns only when all reachable nodes know of the change.
+  // Repeating the request changes nothing, but it returns only once every reachable node has seen the change.
   return { ...(await place(run, request)), isChanged: true };
 }
 
@@ -148,7 +147,7 @@ function outcomeOf(
   if (placement === undefined)
     throw new QuorateError(
       'REFUSED',
-      `the placement of ${describePlaced(keys)} was removed at the same time`,
+      `the placement of ${describePlaced(keys)} was removed by a concurrent request`,
     );
   const line = `${describePlaced(keys)} ${isChanged ? 'is now' : 'was already'} placed in shard ${placement.shard}`;
   return { result: { ...placement, isChanged }, line };
@@ -177,7 +176,7 @@ async function remove(run: CommandRun, kind: string, value: string | undefined):
   const hasRule = preset !== undefined && keys.database === undefined;
   run.print({ ...keys, isChanged }, [
     `${describePlaced(keys)} ${isChanged ? 'is no longer' : 'was not'} placed`,
-    ...(hasRule ? [`its rule stays; to remove that too: quorate rules remove '${keys.prefix}*'`] : []),
+    ...(hasRule ? [`its rule was kept; to remove that too: quorate rules remove '${keys.prefix}*'`] : []),
   ]);
 }
 

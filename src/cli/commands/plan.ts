@@ -1,4 +1,4 @@
-/** `quorate plan` shows and steers what the coordinator is doing, and `quorate rebalance` asks for a plan. */
+/** `quorate plan` shows and controls the coordinator's plans. `quorate rebalance` requests a new plan. */
 import type { Command } from 'commander';
 
 import { QuorateError } from '../../base/errors/index.js';
@@ -13,13 +13,13 @@ import type { CommandSetup } from '../runtime/command-setup.js';
 import { followToEnd, requestPlan } from '../runtime/plans.js';
 
 const PLAN_HELP = `
-Everything that moves replicas or keys is a plan: a drain, a removal, a repair, a split, a merge. The cluster carries it
-out by itself, also when no command waits for it, and keeps the last 32 plans that ended.`;
+Every operation that moves replicas or keys is a plan: a drain, a removal, a repair, a split or a merge. The cluster runs
+a plan in the background, even if no command is waiting for it, and remembers the last 32 finished plans.`;
 
 export function definePlan(plan: Command, { cluster }: CommandSetup): void {
   plan.addHelpText('after', PLAN_HELP);
   cluster.define(
-    plan.command('list').description('show running plans, and the last that ended'),
+    plan.command('list').description('show running and recently finished plans'),
     async (run) => {
       const { plans } = await run.call('cluster', { forwarded: false });
       run.print({ plans: plans.map(planData) }, plans.length === 0 ? ['no plans'] : describePlans(plans));
@@ -28,11 +28,11 @@ export function definePlan(plan: Command, { cluster }: CommandSetup): void {
   );
   cluster
     .define(plan.command('show').description('show the progress of a plan'), showPlan, {
-      examples: ['quorate plan show 7 --wait  # follows it to its end'],
+      examples: ['quorate plan show 7 --wait  # wait until the plan finishes'],
       waits: 'on request',
       watches: true,
     })
-    .argument('<PLAN>', 'number of the plan', idNumber);
+    .argument('<PLAN>', "the plan's id", idNumber);
   const steer = (action: 'pause' | 'resume' | 'abort', summary: string): Command =>
     cluster
       .define(
@@ -40,10 +40,10 @@ export function definePlan(plan: Command, { cluster }: CommandSetup): void {
         (run, id: number) => requestPlan(run, { action, plan: id }, { follows: false }),
         { examples: [`quorate plan ${action} 7`], asks: action === 'abort', waits: 'on request' },
       )
-      .argument('<PLAN>', 'number of the plan', idNumber);
-  steer('pause', 'start no more moves, or stop copying keys; moves under way continue');
+      .argument('<PLAN>', "the plan's id", idNumber);
+  steer('pause', 'stop starting new moves and stop copying keys; moves in progress continue');
   steer('resume', 'continue a paused plan');
-  steer('abort', 'undo what can be undone, and finish the rest');
+  steer('abort', 'roll back what can be rolled back, and finish the rest');
 }
 
 async function showPlan(run: CommandRun, id: number): Promise<number | void> {
@@ -76,7 +76,7 @@ function doneText(plan: PlanInfo): string {
   return `${Math.floor(100 * sentShare(plan))}%${isOver(plan) ? '' : ` (${handOver.phase})`}`;
 }
 
-/** `quorate rebalance`: asks for a plan that evens out replicas and leaders. */
+/** `quorate rebalance`: requests a plan that spreads replicas and leaders evenly. */
 export function defineRebalance(rebalance: Command, { cluster }: CommandSetup): void {
   cluster
     .define(

@@ -1,6 +1,6 @@
 /**
- * `quorate recover-meta`: lets the meta group continue from one node's copy, when most of the others are lost
- * for good.
+ * `quorate recover-meta`: recovers the meta group from one node's replica after a majority of its replicas is
+ * permanently lost.
  */
 import type { Command } from 'commander';
 
@@ -16,28 +16,28 @@ interface Options {
 }
 
 const NOTES = `
-The meta group keeps the cluster's own state, on up to five nodes. While a majority of them can be started there
-is nothing to recover. If not: stop a node that has a replica of it (quorate node show tells), run this on its
-data directory, and start the node. Then quorate shard recover brings back shards that lost their majority, too.`;
+The meta group stores the cluster's metadata on up to five nodes. You need this command only if a majority of those nodes
+can never be started again. In that case, stop a node that has a replica of the meta group (see quorate node show), run
+this command on its data directory, and start the node. Then use quorate shard recover for shards that also lost quorum.`;
 
 export function define(recoverMeta: Command, { deps, setExitCode }: CommandSetup): void {
   withExamples(recoverMeta, 'quorate recover-meta --data ./n1 --dry-run', 'quorate recover-meta --data ./n1')
-    .requiredOption('--data <DIR>', 'data directory of the node, which must not run')
-    .option('--dry-run', 'only show which nodes answer, and what would be lost')
+    .requiredOption('--data <DIR>', "the node's data directory; the node must be stopped")
+    .option('--dry-run', 'only show which nodes respond and what would be lost')
     .option('--json', 'print as JSON')
-    .option('--yes', 'do it without asking')
+    .option('--yes', 'skip the confirmation prompt')
     .addHelpText('after', `${NOTES}\n\n${EXIT_HELP}`)
     .action(async ({ data, dryRun = false, ...options }: Options) => {
       const run = new CommandRun(deps, { ...options, endpoint: [] }, 0);
       const found = await deps.recoverMeta(data, true);
       if (!dryRun && !found.isAlone) {
-        const danger = `the cluster continues with the state that node ${found.nodeId} has`;
+        const danger = `the cluster will continue from the metadata on node ${found.nodeId}`;
         await run.confirm(danger, () => Promise.resolve(found.losses));
         await deps.recoverMeta(data, false);
       }
       const name = `node ${found.nodeId} of cluster ${found.clusterId}`;
       const isDone = found.isAlone || !dryRun;
-      const result = isDone ? `${name} leads the meta group alone: start it` : `${name} would continue alone`;
+      const result = isDone ? `${name} is now the meta group's only member; start the node` : `${name} would become the meta group's only member`;
       run.print(found, [...found.losses, result]);
       setExitCode(EXIT.done);
     });

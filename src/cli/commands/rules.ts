@@ -28,18 +28,18 @@ interface SetOptions {
   readonly redeliver?: true;
 }
 
-const PATTERN_HELP = "a prefix and *, in quotes: 'session:*'";
+const PATTERN_HELP = "a prefix followed by *, in quotes: 'session:*'";
 const SET_HELP = `
-A rule holds for existing keys too, in all databases. It replaces the whole rule with the same pattern.
-Each shard gets its part of --max-memory. At that limit writes are refused, unless --evict lets keys go.
-With --max-disk the least used keys go to disk when the prefix or the node has no more memory, and come back when they
-are used. Writes are then refused, or keys evicted, only when that limit is reached too (docs/guides/cold-tier.md).
-With --redeliver, an element that was popped through a node that died before it confirmed the reply is put back, so a
-job may run twice but isn't lost (docs/guides/rules.md).`;
+A rule applies to new and existing keys in all databases. It completely replaces any rule with the same pattern.
+--max-memory is divided among the shards. At that limit, writes are rejected unless --evict allows eviction.
+With --max-disk, the least used keys move to disk when the prefix or the node runs out of memory, and move back when they
+are accessed. Writes are then rejected, or keys evicted, only once the disk limit is reached too (docs/guides/cold-tier.md).
+With --redeliver, a popped element is put back if the client's node crashes before confirming the reply. A job may then
+run twice, but it is never lost (docs/guides/rules.md).`;
 
 export function define(rules: Command, { cluster }: CommandSetup): void {
   cluster.define(
-    rules.command('list').description('show all rules, and the memory that their keys use'),
+    rules.command('list').description('show all rules and how much memory their keys use'),
     list,
     {
       examples: ['quorate rules list'],
@@ -47,7 +47,7 @@ export function define(rules: Command, { cluster }: CommandSetup): void {
     },
   );
   cluster
-    .define(rules.command('set').description('make or replace the rule for a prefix'), set, {
+    .define(rules.command('set').description('create or replace the rule for a prefix'), set, {
       examples: [
         "quorate rules set 'tenant7:*' --max-memory 1gb",
         "quorate rules set 'session:*' --ttl 30m --max-memory 1gb --evict lru",
@@ -58,18 +58,18 @@ export function define(rules: Command, { cluster }: CommandSetup): void {
       asks: true,
     })
     .argument('<PATTERN>', PATTERN_HELP)
-    .option('--ttl <TIME>', 'longest time to live, also of keys that are written without one')
-    .option('--max-memory <SIZE>', 'most memory for these keys in the whole cluster, without copies')
+    .option('--ttl <TIME>', 'maximum TTL; also applies to keys written without a TTL')
+    .option('--max-memory <SIZE>', 'memory limit for these keys across the cluster, not counting replication')
     .option(
       '--max-disk <SIZE>',
-      'let as much go to disk when memory has no room; whole cluster, without copies',
+      'how much can move to disk when memory is full, across the cluster, not counting replication',
     )
-    .option('--evict <POLICY>', 'never, lfu, lru, or volatile (lru among the keys that expire)')
-    .option('--redeliver', "put a popped element back if the client's node dies before it replies")
+    .option('--evict <POLICY>', 'never, lfu, lru, or volatile (lru among keys with a TTL)')
+    .option('--redeliver', "put a popped element back if the client's node crashes before it replies")
     .addHelpText('after', SET_HELP);
   cluster
     .define(
-      rules.command('remove').description('remove a rule; its keys stay, with their expiries'),
+      rules.command('remove').description('remove a rule; existing keys and their TTLs are kept'),
       remove,
       {
         examples: ["quorate rules remove 'session:*'"],
@@ -104,7 +104,7 @@ async function set(
   const former = (await readRules(run)).find((other) => other.pattern === pattern);
   const losses = lossesOf(rule, former);
   if (losses.length > 0)
-    await run.confirm(`keys that match ${pattern}, existing ones too, ${losses.join(' and ')}`);
+    await run.confirm(`keys that match ${pattern}, including existing keys, ${losses.join(' and ')}`);
   await run.call('config', { action: 'set', name: RULE_SETTING + pattern, value: describeRule(rule) });
   run.print(rule, [
     `set ${ruleArguments(rule)}`,
@@ -112,14 +112,14 @@ async function set(
   ]);
 }
 
-/** How the rule may delete keys that the former one kept. */
+/** Describes how the new rule can delete keys that the previous rule kept. */
 function lossesOf(
   { ttlMs, maxMemoryBytes, maxDiskBytes, evict }: PrefixRule,
   former: PrefixRule | undefined,
 ): string[] {
   const losses: string[] = [];
   if (ttlMs !== null && ttlMs < (former?.ttlMs ?? Infinity))
-    losses.push(`expire within ${describeDurationMs(ttlMs)}`);
+    losses.push(`will expire within ${describeDurationMs(ttlMs)}`);
   const isLower =
     (maxMemoryBytes ?? Infinity) < (former?.maxMemoryBytes ?? Infinity) ||
     (maxDiskBytes ?? 0) < (former?.maxDiskBytes ?? 0);
@@ -143,7 +143,7 @@ async function list(run: CommandRun): Promise<void> {
   const cluster = await run.call('cluster', { forwarded: false });
   const shards = shardsWithSlots(cluster).length;
   if (stored.length === 0)
-    return run.print({ shards, rules: [] }, ['there are no rules: `quorate rules set` makes one']);
+    return run.print({ shards, rules: [] }, ['there are no rules; create one with `quorate rules set`']);
   const nodes = cluster.nodes.filter(({ state, isAlive }) => isAlive && state !== 'removed');
   const reports = ruleReportsOf(
     await Promise.all(nodes.map(({ id, addresses }) => statusOf(run, id, addresses.grpc))),
@@ -174,14 +174,14 @@ async function list(run: CommandRun): Promise<void> {
 async function statusOf(run: CommandRun, id: number, address: string): Promise<StatusResponse | null> {
   const status = await orFailure(run.statusOfNode(id, address));
   if (!QuorateError.is(status)) return status;
-  run.printNote(`the shards that node ${id} leads are not counted: ${status.message}`);
+  run.printNote(`shards led by node ${id} are not counted: ${status.message}`);
   return null;
 }
 
 function rowOf(rule: RuleReport, shards: number, hasTier: boolean, hasQueues: boolean): string[] {
   const { ttlMs, maxMemoryBytes, maxDiskBytes, appliedShards, fullShards } = rule;
   const progress =
-    appliedShards < shards ? `counted in ${appliedShards} of ${count(shards, 'shard')}` : 'in force';
+    appliedShards < shards ? `counted in ${appliedShards} of ${count(shards, 'shard')}` : 'active';
   return [
     rule.pattern,
     ttlMs === null ? '-' : describeDurationMs(ttlMs),

@@ -1,4 +1,4 @@
-/** `quorate server`: runs a node. There is one flag for each setting, made from the table of settings. */
+/** `quorate server`: runs a node. Each setting has a flag, which is generated from the settings table. */
 import { Option, type Command } from 'commander';
 
 import {
@@ -12,36 +12,35 @@ import { withExamples, type CommandSetup } from '../runtime/command-setup.js';
 
 const EXAMPLES = [
   'quorate server --data ./data --single',
-  '    A cluster of one node that founds itself.',
+  '    A single-node cluster that initializes itself.',
   'quorate server --data ./data --single --processes auto',
-  '    The same on all cores of this machine.',
+  '    The same, using all CPU cores.',
   'quorate server --data ./n1 --grpc 127.0.0.1:7600',
   'quorate server --data ./n2 --grpc 127.0.0.1:7601 --join 127.0.0.1:7600',
   'quorate server --data ./n3 --grpc 127.0.0.1:7602 --join 127.0.0.1:7600',
   'quorate init --endpoint 127.0.0.1:7600',
-  '    Three nodes, made one cluster.',
+  '    Three nodes, combined into one cluster.',
   'quorate server --data ./n1 --resp 127.0.0.1:7379 --resp 127.0.0.1:7479,routing=moved',
-  '    Two RESP listeners: one for any client, one for clients of Redis Cluster.',
+  '    Two RESP listeners: one for any Redis client, and one for Redis Cluster clients.',
   'quorate server --storage memory --single',
-  '    A throw-away cache: nothing is written to disk.',
+  '    A throwaway cache that writes nothing to disk.',
   'quorate server --data ./n2',
-  '    Starts a node again: identity and settings are in its data directory.',
+  '    Restarts a node. Its identity and settings are stored in its data directory.',
 ];
 
 const NOTES = `
-Every setting can also be given in quorate.yaml (as raft: { tickMs: 50 }) or in the environment (as
-QUORATE_RAFT_TICK_MS). Flags take precedence over the environment, then comes the file, then what the data
-directory stores.
-Exit codes: 2 usage, 69 port in use, 70 internal error, 74 disk, 78 refused directory or cluster.`;
+You can also put any setting in quorate.yaml (as raft: { tickMs: 50 }) or in the environment (as QUORATE_RAFT_TICK_MS).
+The order of precedence is flags, the environment, the file, and then the values stored in the data directory.
+Exit codes: 2 usage error, 69 port in use, 70 internal error, 74 disk error, 78 unusable data directory or cluster.`;
 
 export function define(server: Command, { deps, setExitCode }: CommandSetup): void {
   withExamples(server, ...EXAMPLES)
     .addHelpText('after', NOTES)
     .optionsGroup('Settings:');
   for (const name of SETTING_NAMES) if (SETTINGS[name].everyday) server.addOption(optionOf(name));
-  server.option('--config <FILE>', 'settings file (default: ./quorate.yaml, if there is one)');
-  server.option('--print-config', 'print the settings and where each comes from, and start nothing');
-  server.option('--json', 'print them as JSON');
+  server.option('--config <FILE>', 'settings file (default: ./quorate.yaml, if it exists)');
+  server.option('--print-config', 'print the settings and where each one comes from, then exit');
+  server.option('--json', 'with --print-config: print as JSON');
   server.addOption(new Option('--watch-parent').hideHelp());
   server.optionsGroup('Tuning:');
   for (const name of SETTING_NAMES) if (!SETTINGS[name].everyday) server.addOption(optionOf(name));
@@ -58,7 +57,7 @@ export function define(server: Command, { deps, setExitCode }: CommandSetup): vo
   });
 }
 
-/** Values stay text: settings/ parses those of flags, environment and file by the same rules. */
+/** Values stay strings, because settings/ parses flags, environment variables and the file by the same rules. */
 function optionOf(name: SettingName): Option {
   const { kind, argument, help } = SETTINGS[name];
   if (kind === 'boolean') return new Option(`--${flagOf(name)} [${argument}]`, help).preset('true');
@@ -74,7 +73,7 @@ function withDefault(name: SettingName, help: string): string {
   return value === undefined || help.includes('(default') ? help : `${help} (default: ${value})`;
 }
 
-/** Commander names options by their flags in camelCase. */
+/** Commander stores each option under its flag name in camelCase. */
 function flagsFrom(options: Readonly<Record<string, unknown>>): Map<SettingName, string> {
   const flags = new Map<SettingName, string>();
   for (const name of SETTING_NAMES) {

@@ -1,4 +1,4 @@
-/** `quorate shard`: where the shards are, which nodes lead them, and actions on single shards. */
+/** `quorate shard`: shows where shards are and which nodes lead them, and operates on individual shards. */
 import { InvalidArgumentError, type Command } from 'commander';
 
 import { QuorateError } from '../../base/errors/index.js';
@@ -23,32 +23,32 @@ import { requestPlan } from '../runtime/plans.js';
 import { ShardProgress } from '../runtime/progress.js';
 import { defineHandOvers } from './hand-overs.js';
 
-/** The node waits `--timeout` for the replicas; the command waits this much longer for the node's answer. */
+/** The node waits up to `--timeout` for the replicas. The CLI waits this much longer for the node's response. */
 const ANSWER_MS = 2_000;
 
-const EACH_SHARD = { timeoutMs: 60_000, timeoutHelp: 'how long each shard may take' };
+const EACH_SHARD = { timeoutMs: 60_000, timeoutHelp: 'how long to wait for each shard' };
 
 /** Ids are never reused, so they can exceed the number of shards. */
 const shardNumber = idNumber;
 
 function shardOrAll(text: string): number | 'all' {
   if (text === 'all') return 'all';
-  if (!/^\d+$/.test(text)) throw new InvalidArgumentError('Expected the number of a shard, or all.');
+  if (!/^\d+$/.test(text)) throw new InvalidArgumentError('Expected a shard id, or all.');
   return shardNumber(text);
 }
 
-/** Numbers of the shards. All of them are those that the asked node knows: that works without a coordinator. */
+/** Resolves `which` to shard ids. `all` means the shards that the queried node knows, so no coordinator is needed. */
 async function shardsOf(run: CommandRun, which: number | 'all'): Promise<number[]> {
   if (which !== 'all') return [which];
   const { shards = [] } = parseStatus(await run.call('status', {})) as { shards?: { id: number }[] };
-  if (shards.length === 0) throw new QuorateError('NOT_INITIALISED', 'the node knows no shards yet');
+  if (shards.length === 0) throw new QuorateError('NOT_INITIALISED', "the node doesn't know about any shards yet");
   return shards.map(({ id }) => id);
 }
 
-/** `quorate shard`: where the shards are, who leads them, and what can be done with a single one. */
+/** Defines `quorate shard` and its subcommands. */
 export function define(shard: Command, { cluster }: CommandSetup): void {
   cluster.define(
-    shard.command('list').description('show all shards: their leaders, and where their replicas are'),
+    shard.command('list').description('show all shards with their leaders and replicas'),
     async (run) => {
       const { shards, plans } = await run.call('cluster', { forwarded: false });
       run.print({ shards }, describeShards({ shards, plans }));
@@ -60,35 +60,35 @@ export function define(shard: Command, { cluster }: CommandSetup): void {
       examples: ['quorate shard show 5'],
       watches: true,
     })
-    .argument('<SHARD>', 'number of the shard', shardNumber);
+    .argument('<SHARD>', "the shard's id", shardNumber);
   defineHandOvers(shard, cluster);
   cluster
     .define(
-      shard.command('migrate').description('move a replica from one node to another, while clients write'),
+      shard.command('migrate').description('move a replica from one node to another without downtime'),
       (run, group: number, { from, to, dryRun }: { from: number; to: number; dryRun?: boolean }) =>
         requestPlan(run, { action: 'migrate', group, from, to }, { follows: true, dryRun }),
       { examples: ['quorate shard migrate 5 --from 1 --to 4'], waits: 'by default' },
     )
-    .argument('<SHARD>', 'number of the shard', shardNumber)
+    .argument('<SHARD>', "the shard's id", shardNumber)
     .requiredOption('--from <NODE>', 'the node that has the replica', idNumber)
-    .requiredOption('--to <NODE>', 'the node that gets it', idNumber)
+    .requiredOption('--to <NODE>', 'the node to move it to', idNumber)
     .option('--dry-run', 'only show what would be moved');
   cluster
     .define(
-      shard.command('transfer').description('transfer the leadership to another replica'),
+      shard.command('transfer').description("transfer a shard's leadership to another replica"),
       async (run, group: number, { to = 0 }: { to?: number }) => {
         const answer = await run.call('transfer', { group, node: to, forwarded: false });
-        run.print(answer, [`node ${answer.leader} leads shard ${group}, after ${answer.tookMs} ms`]);
+        run.print(answer, [`node ${answer.leader} now leads shard ${group} (took ${answer.tookMs} ms)`]);
       },
       { examples: ['quorate shard transfer 5 --to 2'] },
     )
-    .argument('<SHARD>', 'number of the shard', shardNumber)
-    .option('--to <NODE>', 'the node that is to lead (default: the one whose log is longest)', idNumber);
+    .argument('<SHARD>', "the shard's id", shardNumber)
+    .option('--to <NODE>', 'the new leader (default: the node with the longest log)', idNumber);
   cluster
     .define(
       shard
         .command('recover')
-        .description('continue from one replica, when most of the others are lost for good'),
+        .description('recover a shard from one replica after it has permanently lost quorum'),
       (run, group: number, { from, dryRun }: { from: number; dryRun?: boolean }) =>
         requestPlan(run, { action: 'recover', group, replica: from }, { follows: true, dryRun }),
       {
@@ -97,9 +97,9 @@ export function define(shard: Command, { cluster }: CommandSetup): void {
         waits: 'by default',
       },
     )
-    .argument('<SHARD>', 'number of the shard', shardNumber)
-    .requiredOption('--from <REPLICA>', 'the replica to continue from: quorate shard show', idNumber)
-    .option('--dry-run', 'only show which replicas answer, and what would be lost');
+    .argument('<SHARD>', "the shard's id", shardNumber)
+    .requiredOption('--from <REPLICA>', 'the replica to recover from (see quorate shard show)', idNumber)
+    .option('--dry-run', 'only show which replicas respond and what would be lost');
   defineSkip(shard.command('skip'), cluster);
   defineVerify(shard.command('verify'), cluster);
   defineCheckpoint(shard.command('checkpoint'), cluster);
@@ -140,9 +140,9 @@ function describeShard({
 
 const SKIP_HELP = `
 Use this when a bug makes every replica of a shard halt at the same request. \`quorate doctor\` prints the
-full command. The request has no effect, and the other requests in its entry run normally. The command is
-rejected if a replica has applied the request, or may have.
-If the replicas halted right after an upgrade, go back to the old build instead: it may have applied and
+full command. The skipped request has no effect, and the other requests in its log entry run normally. The command is
+rejected if any replica has applied the request, or may have applied it.
+If the replicas halted right after an upgrade, roll back to the old build instead, because that build may have applied and
 acknowledged the request.`;
 
 interface SkipOptions {
@@ -166,10 +166,10 @@ function defineSkip(skip: Command, cluster: ClusterCommands): void {
         ),
       { examples: ['quorate shard skip 5 --entry 1234 --request 0'], asks: true },
     )
-    .argument('<SHARD>', 'number of the shard', shardNumber)
+    .argument('<SHARD>', "the shard's id", shardNumber)
     .requiredOption('--entry <INDEX>', 'index of the log entry', countBetween(1, Number.MAX_SAFE_INTEGER))
-    .requiredOption('--request <POSITION>', 'position in the entry, from 0', countBetween(0, 2 ** 32 - 1))
-    .option('--without-node <NODES>', 'give up the replicas on these lost nodes, such as 2,3', (text) =>
+    .requiredOption('--request <POSITION>', "the request's position in the entry, starting at 0", countBetween(0, 2 ** 32 - 1))
+    .option('--without-node <NODES>', 'abandon the replicas on these lost nodes, such as 2,3', (text) =>
       text.split(',').map(idNumber),
     )
     .option('--dry-run', 'only check whether the request can be skipped')
@@ -177,21 +177,18 @@ function defineSkip(skip: Command, cluster: ClusterCommands): void {
 }
 
 const VERIFY_HELP = `
-The shard's leader appends a mark to its log. Every replica, learners too, reports the hash of its state at the
-mark, and hashes all its items again from memory, in small slices beside its other work. Verdicts on replicas:
-  equal        the same state as most replicas, and its memory is sound
-  differs      another state than most replicas have
-  rotten       its memory does not hold what was written there
-  unreachable  it did not answer in time: nothing is known of it
-Exit codes: 0 every replica is equal; 1 a replica differs or is rotten, or a shard could not be asked; 5 all
-replicas that answered are equal, and others did not answer.`;
+The shard's leader appends a marker to its log. Every replica, including learners, reports its state hash at that marker,
+and rehashes all its items from memory in the background. Each replica gets one of these verdicts:
+  equal        its state matches the majority's, and its memory is intact
+  differs      its state differs from the majority's
+  rotten       its memory is corrupt: it no longer contains what was written
+  unreachable  it didn't respond in time, so its state is unknown
+Exit codes: 0 every replica is equal; 1 a replica differs or is rotten, or a shard couldn't be checked; 5 all replicas
+that responded are equal, but some didn't respond.`;
 
-/**
- * `quorate shard verify`: checks that the replicas of a shard have the same state, and that their memory is
- * sound.
- */
+/** `quorate shard verify`: checks that a shard's replicas have the same state and that their memory is intact. */
 function defineVerify(verify: Command, cluster: ClusterCommands): void {
-  verify.description('compare the replicas of a shard, and check their memory');
+  verify.description("compare a shard's replicas and check for memory corruption");
   cluster
     .define(
       verify,
@@ -222,13 +219,12 @@ function defineVerify(verify: Command, cluster: ClusterCommands): void {
       },
       { ...EACH_SHARD, examples: ['quorate shard verify 5', 'quorate shard verify all --json'] },
     )
-    .argument('[SHARD]', 'number of the shard, or all', shardOrAll, 'all')
+    .argument('[SHARD]', "the shard's id, or all", shardOrAll, 'all')
     .addHelpText('after', VERIFY_HELP);
 }
 
 /**
- * With `isOneOfAll` a shard that can't be verified, for want of a leader, gives a line that says so instead of
- * an error.
+ * With `isOneOfAll`, a shard that can't be verified (because it has no leader) returns a message instead of throwing.
  */
 async function verifyOne(
   run: CommandRun,
@@ -245,9 +241,9 @@ async function verifyOne(
 }
 
 function verifyInterrupted(group: number): QuorateError {
-  const what = `interrupted: the replicas of shard ${group} finish the comparison by themselves, which changes nothing`;
+  const what = `interrupted: the replicas of shard ${group} will finish the comparison on their own, which changes nothing`;
   return new QuorateError('OUTCOME_UNKNOWN', what, {
-    next: `\`quorate shard verify ${group}\` compares them again`,
+    next: `run \`quorate shard verify ${group}\` to compare them again`,
   });
 }
 
@@ -255,7 +251,7 @@ function isEqual({ replicas }: VerifyResponse): boolean {
   return replicas.every(({ verdict }) => verdict === 'equal');
 }
 
-/** A replica that answered differs or is rotten. */
+/** Whether any replica that responded differs or is rotten. */
 function isUnequal({ replicas }: VerifyResponse): boolean {
   return replicas.some((replica) => hasAnswered(replica) && replica.verdict !== 'equal');
 }
@@ -264,17 +260,17 @@ function hasAnswered({ verdict }: ReplicaVerdict): boolean {
   return verdict !== 'unreachable';
 }
 
-/** `equal at index 77` or `NOT equal at index 77`, and which replicas did not answer. */
+/** `equal at index 77` or `NOT equal at index 77`, plus the replicas that didn't respond. */
 function summaryOf(answer: VerifyResponse): string {
   const { index, differsFrom, replicas } = answer;
   const silent = replicas.filter((replica) => !hasAnswered(replica));
-  const since = differsFrom === 0 ? '' : `, different from index ${differsFrom} on`;
+  const since = differsFrom === 0 ? '' : `, different since index ${differsFrom}`;
   const compared = `${isUnequal(answer) ? 'NOT equal' : 'equal'} at index ${index}${since}`;
   if (silent.length === 0) return compared;
   const number = silent.length === 1 ? 'one replica' : `${silent.length} replicas`;
   const names = silent.map(({ replica, node }) => `replica ${replica} on node ${node}`).join(', ');
   const others = silent.length === replicas.length ? 'nothing was compared' : `the others are ${compared}`;
-  return `${number} did not answer (${names}); ${others}`;
+  return `${number} did not respond (${names}); ${others}`;
 }
 
 function describeVerified(answer: VerifyResponse): string[] {
@@ -293,19 +289,19 @@ function describeVerified(answer: VerifyResponse): string[] {
 }
 
 const CHECKPOINT_HELP = `
-Every replica of the shard, learners too, writes a checkpoint of its state, beside its other work and one at a
-time on a node. A restart then replays only the log behind it, and the log before the older of two checkpoints
-can be deleted. Outcomes:
+Every replica of the shard, including learners, writes a checkpoint of its state in the background. Each node writes one
+checkpoint at a time. After that, a restart replays only the log entries after the checkpoint, and entries before the
+second-newest checkpoint can be deleted. Outcomes:
   written      a new checkpoint is on disk
-  current      the newest one held everything already
-  empty        nothing was ever applied: there is nothing to write
-  refused      the replica can't write one; the last column says why
-  unreachable  it did not answer in time; it may still be writing
-Exit codes: 0 no replica refused or was unreachable; 1 one did or was.`;
+  current      the latest checkpoint was already up to date
+  empty        the replica has never applied anything, so there is nothing to write
+  refused      the replica can't write a checkpoint; the last column shows why
+  unreachable  the replica didn't respond in time; it may still be writing
+Exit codes: 0 success; 1 at least one replica refused or was unreachable.`;
 
-/** `quorate shard checkpoint`: lets every replica of a shard write its state to disk now. */
+/** `quorate shard checkpoint`: makes every replica of a shard write its state to disk now. */
 function defineCheckpoint(checkpoint: Command, cluster: ClusterCommands): void {
-  checkpoint.description('let all replicas of a shard write a checkpoint now');
+  checkpoint.description('write a checkpoint on every replica of a shard now');
   cluster
     .define(
       checkpoint,
@@ -332,17 +328,17 @@ function defineCheckpoint(checkpoint: Command, cluster: ClusterCommands): void {
       },
       {
         ...EACH_SHARD,
-        examples: ['quorate shard checkpoint all  # before all nodes are stopped: they start sooner'],
+        examples: ['quorate shard checkpoint all  # before stopping all nodes, so that they restart faster'],
       },
     )
-    .argument('<SHARD>', 'number of the shard, or all', shardOrAll)
+    .argument('<SHARD>', "the shard's id, or all", shardOrAll)
     .addHelpText('after', CHECKPOINT_HELP);
 }
 
 function checkpointInterrupted(group: number): QuorateError {
-  const what = `interrupted: the nodes finish the checkpoints of shard ${group}, and begin none of another shard`;
+  const what = `interrupted: the nodes will finish the checkpoints of shard ${group}, but won't start any for other shards`;
   return new QuorateError('OUTCOME_UNKNOWN', what, {
-    next: `\`quorate shard checkpoint ${group}\` shows whether they are written`,
+    next: `run \`quorate shard checkpoint ${group}\` to see whether they were written`,
   });
 }
 

@@ -1,4 +1,4 @@
-/** `quorate status`: the cluster in a line, what is wrong with it, its nodes, shards and running plans. */
+/** `quorate status`: shows a one-line summary of the cluster, its problems, nodes, shards and running plans. */
 import type { Command } from 'commander';
 
 import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
@@ -28,15 +28,15 @@ export function define(status: Command, { cluster }: CommandSetup): void {
       examples: ['quorate status --watch', "quorate status --json | jq '.troubles'"],
       watches: true,
     })
-    .addHelpText('after', '\nFor one node alone, also while it belongs to no cluster: quorate node show.');
+    .addHelpText('after', '\nTo inspect a single node, even before it has joined a cluster, use quorate node show.');
 }
 
-/** With more shards than this the table is left out. */
+/** The shard table is omitted if there are more shards than this. */
 const SHARDS_SHOWN = 32;
-/** How long a node may take to show that it is up. */
+/** How long to wait when checking whether a node is up. */
 const PROBE_MS = 3_000;
 
-/** Failures of a cluster without a coordinator. */
+/** The errors that a cluster returns when it has no coordinator. */
 const NO_COORDINATOR: ReadonlySet<ErrorReason> = new Set([
   'NOT_INITIALISED',
   'SHARD_LEADER_UNKNOWN',
@@ -67,7 +67,7 @@ async function showStatus(run: CommandRun): Promise<number> {
   return EXIT.done;
 }
 
-/** Asks each node whether it is up. If that shows no outage, the user sees the status of the asked node, and the error. */
+/** Checks whether each node is up. If that reveals no outage, prints the queried node's status and throws the error. */
 async function showWithoutCoordinator(run: CommandRun, error: QuorateError): Promise<number> {
   const status = await run.call('status', {}, PROBE_MS).catch(() => Promise.reject(error));
   const nodes = await Promise.all(
@@ -108,7 +108,7 @@ function summary({
   replicas,
 }: ClusterResponse): string {
   const members = nodes.filter(({ state }) => state !== 'removed').length;
-  const size = `${count(members, 'node')}, ${count(shardsWithSlots({ shards }).length, 'shard')}, ${count(replicas, 'replica')} of each`;
+  const size = `${count(members, 'node')}, ${count(shardsWithSlots({ shards }).length, 'shard')}, ${count(replicas, 'replica')} per shard`;
   return `cluster ${clusterId}: ${size}, version ${clusterVersion}, coordinated by node ${coordinator}`;
 }
 
@@ -124,7 +124,7 @@ function describeCluster({ nodes, shards, plans }: ClusterResponse, width: numbe
   const table =
     shards.length <= SHARDS_SHOWN
       ? describeShards({ shards, plans })
-      : [`${count(shardsWithSlots({ shards }).length, 'shard')}: quorate shard list shows them`];
+      : [`${count(shardsWithSlots({ shards }).length, 'shard')}; run quorate shard list to see them`];
   return [
     '',
     ...describeNodes(nodes.filter(({ state }) => state !== 'removed')),

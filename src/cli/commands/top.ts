@@ -1,6 +1,6 @@
 /**
- * `quorate top`: rates and latencies of all nodes, computed from two reads of their metrics, or the cluster's hot and
- * big keys.
+ * `quorate top`: shows every node's throughput and latency, computed from two reads of its metrics, or the cluster's
+ * hot and big keys.
  */
 import type { Command } from 'commander';
 
@@ -18,12 +18,16 @@ import { repeat, type CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
 
 const HELP = `
-ops/s: commands of clients that the node answered. p50, p99: their latency, as the upper bound of its bucket.
-leads: groups that it leads. lag: log entries that the slowest replica is behind a leader here. log p99: time to
-write and fsync the log. cold: keys and values on disk, if a rule has --max-disk. cold reads/s: reads that found them.
-
-With --keys: hot keys are estimated from a sample of the last minute, of all protocols, scripts and transactions. Big
-keys are searched in small steps while you look. Keys that you may not read are shown as (hidden).`;
+Columns:
+  ops/s         client commands that the node answered
+  p50, p99      their latency, as the upper bound of the histogram bucket
+  leads         Raft groups that the node leads
+  lag           log entries by which the slowest replica trails a leader on this node
+  log p99       time to write and fsync the log
+  cold          size of the keys and values on disk, if a rule sets --max-disk
+  cold reads/s  reads that were served from disk
+With --keys, hot keys are estimated from a sample of the last minute's commands, including scripts and transactions. Big
+keys are found by an incremental scan while the command runs. Keys that you aren't allowed to read are shown as (hidden).`;
 
 interface TopOptions {
   readonly keys?: boolean;
@@ -34,14 +38,14 @@ interface TopOptions {
 export function define(top: Command, { cluster }: CommandSetup): void {
   top
     .option('--keys', 'show hot keys and big keys instead of nodes')
-    .option('--limit <COUNT>', 'with --keys: so many of each', countBetween(1, 100), 10)
-    .option('--once', 'look once, and end');
+    .option('--limit <COUNT>', 'with --keys: how many hot keys and big keys to show', countBetween(1, 100), 10)
+    .option('--once', 'print once and exit');
   cluster
     .define(top, watch, {
       examples: [
         'quorate top                                                   # until Ctrl-C',
-        'quorate top --keys                                            # the hottest and the biggest keys',
-        "quorate top --json | jq -c '[.nodes[].operationsPerSecond]'   # a line a second, for programs",
+        'quorate top --keys                                            # the hottest and biggest keys',
+        "quorate top --json | jq -c '[.nodes[].operationsPerSecond]'   # one line per second, for scripts",
       ],
     })
     .addHelpText('after', HELP);
@@ -55,7 +59,7 @@ async function watch(run: CommandRun, { keys, limit, once = false }: TopOptions)
   return once ? look(run) : repeat(run, EVERY_MS, look);
 }
 
-/** Reads the first pages, and returns the function that shows the loads since its last call. */
+/** Reads the initial metrics, and returns a function that shows the load since its previous call. */
 async function beginLoads(run: CommandRun): Promise<(frame: CommandRun) => Promise<void>> {
   let before = await readPages(run, await run.call('cluster', { forwarded: false }));
   await run.deps.tty.sleep(EVERY_MS);
@@ -105,7 +109,7 @@ export interface NodeLoad {
   readonly operationsPerSecond: number;
   readonly readsPerSecond: number;
   readonly writesPerSecond: number;
-  /** Latency of clients' commands, as the upper bound of its bucket; 0: there were none. */
+  /** Client command latency, as the upper bound of its histogram bucket. 0 if there were no commands. */
   readonly p50Ms: number;
   readonly p99Ms: number;
   readonly leaders: number;
@@ -121,7 +125,7 @@ export interface NodeLoad {
 
 export function loadOf(id: NodeId, before: PageAt, now: PageAt): NodeLoad {
   const seconds = (now.atMs - before.atMs) / 1000;
-  // After a restart counters begin at 0 again.
+  // Counters reset to 0 when a node restarts.
   const rate = (name: string): number =>
     seconds <= 0 ? 0 : Math.max(0, Math.round((now.metrics.sum(name) - before.metrics.sum(name)) / seconds));
   const latencyMs = (name: string, part: number): number =>
@@ -146,12 +150,12 @@ const HEADER = ['node', 'ops/s', 'p99', 'leads', 'lag', 'p50', 'reads/s', 'write
 /** These are shown only while there are cold keys. */
 const COLD_HEADER = ['cold', 'cold reads/s'];
 
-/** The most important columns first: a narrow terminal cuts the others off. */
+/** The most important columns come first, because a narrow terminal truncates the rest. */
 export function describeLoads(ids: readonly NodeId[], loads: readonly NodeLoad[]): string[] {
   const hasCold = loads.some(({ coldBytes }) => coldBytes > 0);
   const rows = ids.map((id) => {
     const load = loads.find((other) => other.id === id);
-    if (load === undefined) return [String(id), 'silent'];
+    if (load === undefined) return [String(id), 'no response'];
     return [
       String(id),
       String(load.operationsPerSecond),
@@ -175,11 +179,11 @@ function msText(ms: number): string {
 }
 
 const KEY_LENGTH_MAX = 40;
-/** The rates of a shorter window would be inflated. */
+/** A shorter window would inflate the rates. */
 const WINDOW_MS_MIN = 1000;
 const SEARCH_CALLS_MAX = 200;
 
-/** `waitsForSearch`: asks until the search for big keys has gone through all keys. */
+/** With `waitsForSearch`, polls until the scan for big keys has covered all keys. */
 async function showTopKeys(run: CommandRun, limit: number, waitsForSearch: boolean): Promise<void> {
   const ask = (): Promise<TopKeysResponse> =>
     run.call('topKeys', { limit, withBigKeys: true, forwarded: false });
@@ -198,14 +202,14 @@ async function showTopKeys(run: CommandRun, limit: number, waitsForSearch: boole
 }
 
 function describeHot({ isSampling, windowMs, reads, writes, hot }: TopKeysResponse): string[] {
-  if (!isSampling) return ['hot keys: not measured; `quorate config set keys.sampling on` begins to'];
-  if (reads + writes === 0) return ['hot keys: no key was used in the last minute'];
+  if (!isSampling) return ['hot keys: not measured; turn sampling on with `quorate config set keys.sampling on`'];
+  if (reads + writes === 0) return ['hot keys: no keys were accessed in the last minute'];
   const spanMs = Math.max(windowMs, WINDOW_MS_MIN);
   const rate = (uses: number): string => {
     const perSecond = (1000 * uses) / spanMs;
     return perSecond.toFixed(perSecond > 0 && perSecond < 10 ? 2 : 0);
   };
-  const title = `hot keys of the last ${durationText(spanMs)}, among ${rate(reads)} reads/s and ${rate(writes)} writes/s`;
+  const title = `hot keys in the last ${durationText(spanMs)}, out of ${rate(reads)} reads/s and ${rate(writes)} writes/s`;
   if (hot.length === 0) return [`${title}: none stands out`];
   const rows = hot.map((row) => [
     keyText(row),
@@ -222,7 +226,7 @@ function describeHot({ isSampling, windowMs, reads, writes, hot }: TopKeysRespon
 
 function describeBig(answer: TopKeysResponse): string[] {
   const { big, totalKeys } = answer;
-  const title = isSearching(answer) ? searchText(answer) : `big keys, among ${count(totalKeys, 'key')}`;
+  const title = isSearching(answer) ? searchText(answer) : `big keys, out of ${count(totalKeys, 'key')}`;
   const ttlText = (expiresMs: number): string =>
     expiresMs === 0 ? '-' : durationText(Math.max(0, expiresMs - Date.now()));
   const rows = big.map((row) => [
@@ -242,7 +246,7 @@ function isSearching({ searchedKeys, totalKeys }: TopKeysResponse): boolean {
 }
 
 function searchText({ searchedKeys, totalKeys }: TopKeysResponse): string {
-  return `big keys: ${searchedKeys} of ${totalKeys} keys are searched`;
+  return `big keys: scanned ${searchedKeys} of ${totalKeys} keys`;
 }
 
 function keyText({ key, isHidden, database }: HotKey | BigKey): string {

@@ -1,4 +1,4 @@
-/** `quorate upgrade`: shows how far an upgrade of the cluster is, and ends it. */
+/** `quorate upgrade`: shows the progress of a rolling upgrade, and finalizes it. */
 import type { Command } from 'commander';
 
 import { describeVersions, QuorateError, type GroupId, type NodeId } from '../../base/index.js';
@@ -9,27 +9,27 @@ import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
 
 const HELP = `
-The cluster version says which builds may take part, and what they may use. To upgrade, take the nodes one after
-the other: stop one, start it with the new build, wait until it is ready. Until the end the cluster behaves as
-before, and each node may go back to the old build. \`quorate upgrade finish\` ends the upgrade: from then on
-the features of the new build are in use, and older builds are refused. There is no way back from there.`;
+The cluster version determines which builds can join and which features they can use. For a rolling upgrade, go through
+the nodes one at a time: stop the node, start it with the new build, and wait until it is ready. Until you finalize the
+upgrade, the cluster behaves as before and any node can be rolled back. \`quorate upgrade finish\` finalizes it: the new
+features are enabled and older builds are rejected. This can't be undone.`;
 
 const FINISH_HELP = `
-Refused when a node last started with a build that does not know the new version: the error names it. It may be
-repeated.`;
+Fails if any node last started with a build that doesn't support the new version. The error names that node.
+It is safe to run the command again.`;
 
 export function define(upgrade: Command, { cluster }: CommandSetup): void {
   upgrade.addHelpText('after', HELP);
   cluster.define(
     upgrade
       .command('status')
-      .description('show the version in force, what each node knows, and which shards are behind'),
+      .description('show the active cluster version, the versions that each node supports, and lagging shards'),
     showUpgrade,
     { examples: ['quorate upgrade status'], watches: true },
   );
   cluster
     .define(
-      upgrade.command('finish').description('put the newest version in force, for good'),
+      upgrade.command('finish').description('permanently activate the newest cluster version'),
       finishUpgrade,
       { examples: ['quorate upgrade finish'], asks: true },
     )
@@ -46,14 +46,14 @@ async function finishUpgrade(run: CommandRun): Promise<void> {
   const before = await run.call('upgrade', { action: 'status' });
   const { clusterVersion, target } = before;
   if (target === clusterVersion) {
-    run.print(asJson(before), [`nothing to finish: version ${clusterVersion} is in force`]);
+    run.print(asJson(before), [`nothing to finish: version ${clusterVersion} is already active`]);
     return;
   }
   await run.confirm(
-    `this takes the cluster from version ${clusterVersion} to ${target}, and older builds can't come back`,
+    `this upgrades the cluster from version ${clusterVersion} to ${target}, and you can't roll back to older builds afterward`,
   );
   const after = await run.call('upgrade', { action: 'finish' });
-  run.print(asJson(after), [`version ${after.clusterVersion} is in force; older builds are refused`]);
+  run.print(asJson(after), [`version ${after.clusterVersion} is active; older builds are now rejected`]);
 }
 
 function asJson({ clusterVersion, target, nodes }: UpgradeResponse): Record<string, unknown> {
@@ -76,31 +76,31 @@ function describeUpgrade(state: UpgradeState): string[] {
   const rows = nodes.map(({ id, address, versions }) => [
     `  node ${id}`,
     address,
-    `knows ${describeVersions(versions)}`,
+    `supports ${describeVersions(versions)}`,
   ]);
   return [
-    `version ${clusterVersion} is in force`,
+    `version ${clusterVersion} is active`,
     ...alignColumns(rows),
     nextStep(clusterVersion, target, tooOld(state)),
   ];
 }
 
 function nextStep(clusterVersion: number, target: number, old: readonly number[]): string {
-  if (target === clusterVersion) return 'no upgrade is under way';
+  if (target === clusterVersion) return 'no upgrade is in progress';
   if (old.length === 0)
-    return `every node knows version ${target}: \`quorate upgrade finish\` puts it in force`;
-  return `version ${target} waits for node ${old.join(', ')}: start ${old.length === 1 ? 'it' : 'them'} with the newer build`;
+    return `every node supports version ${target}; run \`quorate upgrade finish\` to activate it`;
+  return `version ${target} is waiting for node ${old.join(', ')}: restart ${old.length === 1 ? 'it' : 'them'} with the newer build`;
 }
 
 export interface ShardsBehind {
   readonly shardsBehind: readonly { readonly shard: GroupId; readonly clusterVersion: number }[];
-  /** Nodes that did not answer. Nothing is known of the shards that they lead. */
+  /** Nodes that didn't respond. The versions of the shards that they lead are unknown. */
   readonly silentNodes: readonly NodeId[];
 }
 
 /**
- * Finds shards whose logs have not reached the cluster version yet. Only a shard's leader knows that for sure,
- * so every node is asked for its status, which tells of the shards that it leads.
+ * Finds shards whose logs haven't reached the cluster version yet. Only a shard's leader knows that for sure, so this
+ * queries every node's status, which lists the shards that the node leads.
  */
 async function findShardsBehind(
   run: CommandRun,
@@ -128,7 +128,7 @@ function describeShardsBehind({ shardsBehind, silentNodes }: ShardsBehind): stri
     ({ shard, clusterVersion }) => `  shard ${shard}  is still at ${clusterVersion}`,
   );
   for (const node of silentNodes)
-    lines.push(`  node ${node}  does not answer: nothing is known of the shards that it leads`);
+    lines.push(`  node ${node}  is not responding, so the versions of the shards that it leads are unknown`);
   return lines;
 }
 

@@ -11,9 +11,9 @@ import { readSecret } from '../runtime/secrets.js';
 
 const NEW_PASSWORD = [
   '--new-password-file <FILE>',
-  'file with the new password (default: QUORATE_NEW_PASSWORD, or it is asked for)',
+  'file with the new password (default: QUORATE_NEW_PASSWORD, or prompt for it)',
 ] as const;
-const STILL_OPEN = 'Clients still need no login. Once all of them have a user: quorate user disable default';
+const STILL_OPEN = 'Clients can still connect without logging in. Once every client has a user, run: quorate user disable default';
 
 interface UserOptions extends RightOptions {
   readonly role?: readonly string[];
@@ -31,13 +31,13 @@ export function defineUser(user: Command, { cluster }: CommandSetup): void {
   const named = (name: string, description: string): Command =>
     user.command(name).description(description).argument('<NAME>', 'name of the user');
 
-  cluster.define(user.command('list').description('show all users with their rights'), listUsers, {
+  cluster.define(user.command('list').description('show all users and their permissions'), listUsers, {
     examples: ['quorate user list'],
   });
   cluster.define(
     withUserOptions(named('add', 'add a user'))
       .option(...NEW_PASSWORD)
-      .option('--no-password', 'the user logs in by tokens or certificates alone'),
+      .option('--no-password', 'allow login only with tokens or certificates'),
     add,
     {
       examples: [
@@ -48,24 +48,24 @@ export function defineUser(user: Command, { cluster }: CommandSetup): void {
   );
   cluster.define(
     withUserOptions(
-      named('set', 'change a user: roles, patterns or subjects that are given replace the earlier ones'),
+      named('set', 'change a user; the roles, patterns or subjects that you specify replace the existing ones'),
     ),
     async (run, name: string, options: UserOptions) => change(run, name, await userRulesOf(options)),
     { examples: ['quorate user set shop --max-requests 5000 --max-bytes 10mb'] },
   );
   cluster.define(
-    named('password', "change a user's password, and close the connections that used another one")
+    named('password', "change a user's password, and close connections that used an old password")
       .option(...NEW_PASSWORD)
-      .option('--keep-old', 'the old passwords stay valid, until this is repeated without the option'),
+      .option('--keep-old', 'keep the old passwords valid until you run this again without the option'),
     async (run, name: string, options: UserOptions) =>
       change(run, name, [...(options.keepOld ? [] : ['resetpass']), await passwordRule(run, name, options)]),
     { examples: ['quorate user password shop'] },
   );
   cluster.define(
-    named('disable', "refuse a user's logins, and close its connections"),
+    named('disable', "block a user's logins and close their connections"),
     (run, name: string) => change(run, name, ['off']),
     {
-      examples: ['quorate user disable default   # from now on every client has to log in'],
+      examples: ['quorate user disable default   # require every client to log in'],
     },
   );
   cluster.define(
@@ -75,7 +75,7 @@ export function defineUser(user: Command, { cluster }: CommandSetup): void {
       examples: ['quorate user enable shop'],
     },
   );
-  cluster.define(named('remove', 'remove a user, and close its connections'), removeUser, {
+  cluster.define(named('remove', 'remove a user and close their connections'), removeUser, {
     examples: ['quorate user remove shop'],
     asks: true,
   });
@@ -84,18 +84,18 @@ export function defineUser(user: Command, { cluster }: CommandSetup): void {
 function withUserOptions(command: Command): Command {
   command.option(
     '--role <ROLE>',
-    'admin, operator, writer, reader, monitor, or one of your own; may be repeated',
+    'admin, operator, writer, reader, monitor, or a custom role; can be repeated',
     repeated,
   );
   return withRightOptions(command)
     .option(
       '--subject <SUBJECT>',
-      'a certificate with this subject logs in as the user, such as CN=alice',
+      'let certificates with this subject log in as the user, such as CN=alice',
       repeated,
     )
-    .option('--max-connections <COUNT>', 'connections at each node; 0: no limit')
-    .option('--max-requests <COUNT>', 'requests a second at each node; 0: no limit')
-    .option('--max-bytes <SIZE>', 'bytes of requests and replies a second at each node; 0: no limit');
+    .option('--max-connections <COUNT>', 'maximum connections per node; 0 means no limit')
+    .option('--max-requests <COUNT>', 'maximum requests per second per node; 0 means no limit')
+    .option('--max-bytes <SIZE>', 'maximum request and reply bytes per second per node; 0 means no limit');
 }
 
 async function userRulesOf(options: UserOptions): Promise<string[]> {
@@ -121,14 +121,14 @@ async function passwordRule(
   if (given) return `>${given}`;
   const { ask } = run.deps.tty;
   if (ask === null) {
-    throw new QuorateError('INVALID_ARGUMENT', `there is no terminal to ask for a new password of ${name}`, {
-      next: 'give it by --new-password-file FILE, or in QUORATE_NEW_PASSWORD',
+    throw new QuorateError('INVALID_ARGUMENT', `can't prompt for a new password for ${name} without a terminal`, {
+      next: 'pass it with --new-password-file FILE, or in QUORATE_NEW_PASSWORD',
     });
   }
-  const password = await ask(`New password of ${name}: `, 'hidden');
-  if (password !== '' && password === (await ask('Once more: ', 'hidden'))) return `>${password}`;
-  throw new QuorateError('INVALID_ARGUMENT', 'the password is empty, or the two differ', {
-    next: 'repeat the command',
+  const password = await ask(`New password for ${name}: `, 'hidden');
+  if (password !== '' && password === (await ask('Confirm password: ', 'hidden'))) return `>${password}`;
+  throw new QuorateError('INVALID_ARGUMENT', "the password is empty, or the passwords don't match", {
+    next: 'run the command again',
   });
 }
 
@@ -153,9 +153,9 @@ async function change(run: CommandRun, name: string, rules: readonly string[]): 
 }
 
 async function removeUser(run: CommandRun, name: string): Promise<void> {
-  await run.confirm(`user ${name} is removed with its tokens, and its connections are closed`);
+  await run.confirm(`user ${name} and their tokens will be removed, and their connections will be closed`);
   await callUsers(run, 'removeUser', { name });
-  run.print({ removed: name }, [`user ${name} is removed`]);
+  run.print({ removed: name }, [`removed user ${name}`]);
 }
 
 async function show(run: CommandRun, users: UsersResponse['users'], name: string): Promise<void> {
@@ -163,7 +163,7 @@ async function show(run: CommandRun, users: UsersResponse['users'], name: string
   run.print(shown[0], await linesOf(shown));
 }
 
-/** `quorate role`: rights under a name, which several users can have. */
+/** `quorate role`: manages named sets of permissions that several users can share. */
 export function defineRole(role: Command, { cluster }: CommandSetup): void {
   const named = (name: string, description: string): Command =>
     role.command(name).description(description).argument('<NAME>', 'name of the role');
@@ -174,7 +174,7 @@ export function defineRole(role: Command, { cluster }: CommandSetup): void {
   cluster.define(withRightOptions(named('set', 'add a role, or replace its rules')), setRole, {
     examples: ["quorate role set sessions --read 'session:*'"],
   });
-  cluster.define(named('remove', 'remove a role that no user has'), removeRole, {
+  cluster.define(named('remove', "remove a role that isn't assigned to any user"), removeRole, {
     examples: ['quorate role remove sessions'],
   });
 }
@@ -192,33 +192,33 @@ async function setRole(run: CommandRun, name: string, options: RightOptions): Pr
 
 async function removeRole(run: CommandRun, name: string): Promise<void> {
   await callUsers(run, 'removeRole', { name });
-  run.print({ removed: name }, [`role ${name} is removed`]);
+  run.print({ removed: name }, [`removed role ${name}`]);
 }
 
 const DEFAULT_TTL = '90d';
 
-/** `quorate token`: random secrets with a name and an end, by which programs log in as a user. */
+/** `quorate token`: manages named, expiring random secrets that programs use to log in as a user. */
 export function defineToken(token: Command, { cluster }: CommandSetup): void {
   const named = (name: string, description: string): Command =>
     token
       .command(name)
       .description(description)
-      .argument('<USER>', 'the user that it logs in as')
+      .argument('<USER>', 'the user that the token logs in as')
       .argument('<NAME>', 'name of the token');
 
-  cluster.define(token.command('list').description('show the names and ends of all tokens'), listTokens, {
+  cluster.define(token.command('list').description('show all tokens and when they expire'), listTokens, {
     examples: ['quorate token list'],
   });
   cluster.define(
-    named('create', 'make a token and print it; it is never shown again').addOption(
-      new Option('--ttl <DURATION>', 'how long it is valid')
+    named('create', "create a token and print it; it can't be shown again").addOption(
+      new Option('--ttl <DURATION>', 'how long the token is valid')
         .argParser(durationMs)
         .default(durationMs(DEFAULT_TTL), DEFAULT_TTL),
     ),
     create,
     { examples: ['quorate token create shop checkout --ttl 30d'] },
   );
-  cluster.define(named('revoke', 'end a token now, and close its connections'), revoke, {
+  cluster.define(named('revoke', 'revoke a token immediately and close its connections'), revoke, {
     examples: ['quorate token revoke shop checkout'],
   });
 }
@@ -242,14 +242,14 @@ async function create(
   { ttl }: { readonly ttl: number },
 ): Promise<void> {
   const { token } = await callUsers(run, 'createToken', { name: user, tokenName: name, lifetimeMs: ttl });
-  // Not as a line of text, which a narrow terminal would break.
+  // Bypasses `run.print`, which would wrap the token on a narrow terminal.
   if (run.options.json === true) run.printData({ user, name, token });
   else run.deps.print(token);
 }
 
 async function revoke(run: CommandRun, user: string, name: string): Promise<void> {
   await callUsers(run, 'revokeToken', { name: user, tokenName: name });
-  run.print({ user, revoked: name }, [`token ${name} of ${user} is revoked`]);
+  run.print({ user, revoked: name }, [`revoked token ${name} of user ${user}`]);
 }
 
 function callUsers(
@@ -274,12 +274,12 @@ function repeated(value: string, earlier: readonly string[] = []): string[] {
 
 function withRightOptions(command: Command): Command {
   return command
-    .option('--read <PATTERN>', 'keys that may be read; may be repeated', repeated)
-    .option('--write <PATTERN>', 'keys that may be read and written; may be repeated', repeated)
-    .option('--channel <PATTERN>', 'channels to publish and subscribe to; may be repeated', repeated)
+    .option('--read <PATTERN>', 'keys that can be read; can be repeated', repeated)
+    .option('--write <PATTERN>', 'keys that can be read and written; can be repeated', repeated)
+    .option('--channel <PATTERN>', 'channels to publish and subscribe to; can be repeated', repeated)
     .option(
       '--rules <WORDS>',
-      "further rules in the words of Redis' ACL SETUSER, such as '+get -keys ~a:*'",
+      "additional rules in the syntax of Redis' ACL SETUSER, such as '+get -keys ~a:*'",
       ruleWords,
     );
 }
@@ -288,7 +288,7 @@ function ruleWords(text: string): string[] {
   const words = text.match(/\S+/g) ?? [];
   if (words.some((word) => /^[><]/.test(word))) {
     throw new InvalidArgumentError(
-      'Others can read a command line: set passwords by `quorate user password`.',
+      'Other users can see command lines, so set passwords with `quorate user password`.',
     );
   }
   return words;
@@ -306,7 +306,7 @@ async function rulesOf({ read = [], write = [], channel = [], rules = [] }: Righ
   return ['resetkeys', 'resetchannels', '-@all', ...patterns, ...DATA_COMMANDS, ...rules];
 }
 
-/** A line for each user or role: without the words that allow nothing, and with one name for the usual commands. */
+/** One line per user or role. Omits rules that grant nothing, and abbreviates the usual set of data commands. */
 async function linesOf(all: readonly { name: string; rules: readonly string[] }[]): Promise<string[]> {
   const { DATA_COMMANDS } = await import('../../access/index.js');
   const describe = (rules: readonly string[]): string =>
@@ -314,6 +314,6 @@ async function linesOf(all: readonly { name: string; rules: readonly string[] }[
       .filter((rule) => rule !== 'resetchannels' && rule !== '-@all')
       .map((rule) => (rule.startsWith('#') ? 'password' : rule))
       .join(' ')
-      .replace(DATA_COMMANDS.join(' '), '(commands on data)');
+      .replace(DATA_COMMANDS.join(' '), '(data commands)');
   return alignColumns(all.map(({ name, rules }) => [name, describe(rules)]));
 }

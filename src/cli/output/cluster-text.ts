@@ -1,4 +1,4 @@
-/** Nodes, shards and plans as text. */
+/** Formats nodes, shards and plans as text. */
 import { describeVersions, hasSlots } from '../../base/index.js';
 import type { Outage } from '../../operations/health.js';
 import {
@@ -64,14 +64,14 @@ export function describeShards({ shards, plans }: Pick<ClusterResponse, 'shards'
     ...alignColumns([['shard', 'slots', 'leader', 'on nodes'], ...rows]),
     ...(target === undefined
       ? []
-      : [`shard ${target} gets its slots when plan ${filling?.id} has copied their keys`]),
+      : [`shard ${target} gets its slots once plan ${filling?.id} has copied their keys`]),
     ...(unused.length === 0 ? [] : [`${noun} ${rangesText(unused)} ${verb} no slots, and will be deleted`]),
   ];
 }
 
 const BAR_COLUMNS = 20;
 const BAR_FITS_COLUMNS = 60;
-/** As JSON, where a group is called shard. */
+/** The plan's JSON form, in which `group` is renamed to `shard`. */
 export function planData({ moves, ...plan }: PlanInfo): unknown {
   return { ...plan, moves: moves.map(({ group, ...move }) => ({ shard: group, ...move })) };
 }
@@ -81,7 +81,7 @@ export function describePlan(plan: PlanInfo): string[] {
   if (handOver !== undefined) return describeHandOver(plan, handOver);
   const bytes = moves.reduce((sum, move) => sum + move.totalBytes, 0);
   const size = bytes === 0 ? '' : `, ${bytesText(bytes)}`;
-  // The progress line of a running plan has the time.
+  // For a running plan, the progress line shows the remaining time instead.
   const leftMs = plan.id === 0 ? Math.max(0, ...moves.map((move) => move.leftMs)) : 0;
   const time = leftMs === 0 ? '' : `, about ${durationText(leftMs)}`;
   const state = plan.id === 0 ? 'would have' : `${plan.state},`;
@@ -92,7 +92,7 @@ export function describePlan(plan: PlanInfo): string[] {
   ];
 }
 
-/** One line about a hand-over that has not begun. */
+/** A one-line description of a hand-over that hasn't started. */
 export function previewLine(kind: string, handOver: HandOverInfo): string {
   const { nodes, totalKeys: keys, totalBytes: bytes } = handOver;
   const where = nodes.length === 0 ? '' : ` on node${nodes.length === 1 ? '' : 's'} ${nodes.join(', ')}`;
@@ -119,7 +119,7 @@ function copiedText({ sentKeys, sentBytes, totalBytes, isCommitted }: HandOverIn
   return `${count(sentKeys, 'key')}, ${bytesText(sentBytes)}${total}`;
 }
 
-/** The last line of a command that followed a plan to its end. */
+/** The final line printed by a command that waited for a plan to finish. */
 export function outcomeLine(plan: PlanInfo): string {
   const { handOver } = plan;
   const line = `${planName(plan)}: ${plan.state}`;
@@ -147,9 +147,9 @@ function nodesOf(placements: MoveInfo['add']): string {
 }
 
 export interface ProgressLineOptions {
-  /** Width of the terminal; 0: there is none. */
+  /** The terminal's width, or 0 without a terminal. */
   readonly columns?: number;
-  /** Estimated time until the plan is done; 0: unknown. */
+  /** Estimated time until the plan finishes, or 0 if unknown. */
   readonly leftMs?: number;
 }
 
@@ -165,11 +165,11 @@ export function progressLine(
   const bar = ` [${'='.repeat(filled)}${'-'.repeat(BAR_COLUMNS - filled)}]`;
   const open = moves.filter(({ phase }) => !isMoveOver(phase));
   const done = moves.length - open.length;
-  // A move has an estimate of its own once it has begun. Before, the caller's estimate is used.
+  // A move has its own estimate once it has started. Until all have started, use the caller's estimate.
   const isAllBegun = moves.every(({ phase }) => phase !== 'planned');
   const leftMs =
     isAllBegun && handOver === undefined ? Math.max(0, ...open.map((move) => move.leftMs)) : estimatedMs;
-  // A move that has sent everything keeps its last rate, which does not count.
+  // A move that has sent everything still reports its last rate, so ignore that rate.
   const rate = sum(({ phase, bytesPerSecond }) => (SENT_PHASES.has(phase) ? 0 : bytesPerSecond));
   const behind = open.reduce((total, move) => total + move.entriesBehind, 0);
   return [
@@ -206,7 +206,7 @@ function phasesOf(moves: readonly MoveInfo[]): string {
     : ` (${[...counts].map(([phase, amount]) => `${amount} ${phase}`).join(', ')})`;
 }
 
-/** Columns of the table of replicas; the JSON has more fields. */
+/** The columns of the replica table. The JSON output has more fields. */
 const COLUMNS = [
   'group',
   'replica',
@@ -219,7 +219,7 @@ const COLUMNS = [
   'suspect',
 ] as const;
 
-/** The fields of the answer, and those of the JSON in it. */
+/** Merges the response's fields with those of the JSON embedded in it. */
 export function wholeStatus(status: StatusResponse): Record<string, unknown> {
   const { clusterId, nodeId, ready, missing } = status;
   return { clusterId, nodeId, ready, missing, ...parseStatus(status) };
@@ -227,7 +227,7 @@ export function wholeStatus(status: StatusResponse): Record<string, unknown> {
 
 export function describeStatus(status: StatusResponse): string[] {
   const lines = [
-    `cluster  ${status.clusterId === '' ? 'none: waits to be part of one (quorate init)' : status.clusterId}`,
+    `cluster  ${status.clusterId === '' ? 'none: waiting to join a cluster (quorate init)' : status.clusterId}`,
     `node     ${status.nodeId === 0 ? '-' : status.nodeId}`,
     `ready    ${status.ready ? 'yes' : 'no'}`,
     ...status.missing.map((missing) => `missing  ${missing}`),
@@ -240,7 +240,7 @@ export function describeStatus(status: StatusResponse): string[] {
   const failures = diskFailuresOf(status);
   if (failures > 0) {
     lines.push(
-      `disk     failed its checks ${count(failures, 'time')} within a week; what to do: quorate doctor`,
+      `disk     failed its checks ${count(failures, 'time')} within a week; run quorate doctor for advice`,
     );
   }
   const { replicas, nodes } = parseStatus(status);

@@ -17,9 +17,9 @@ export function indent(lines: readonly string[]): string[] {
 }
 
 /**
- * Fits lines to a terminal of `width` columns (0: no limit); returns what each line becomes. Tables lose their
- * last columns, which matter least. Sentences are left for the terminal to wrap. With `isScreen` they are
- * broken here, since a screen that is drawn over has to know its height.
+ * Fits lines to a terminal that is `width` columns wide (0 means no limit), and returns the output lines for each input
+ * line. Tables lose their last columns, which matter least. Sentences are left for the terminal to wrap, except with
+ * `isScreen`: they are then wrapped here, because a screen that is redrawn must know its height.
  */
 export function fitLines(lines: readonly string[], width: number, isScreen = false): string[][] {
   if (width === 0) return lines.map((line) => [line]);
@@ -29,7 +29,7 @@ export function fitLines(lines: readonly string[], width: number, isScreen = fal
   });
 }
 
-/** Columns of a table are separated by at least two blanks, words by one. */
+/** Table columns are separated by at least two spaces, and words by one. */
 function isRow(line: string): boolean {
   return /\S {2,}\S/.test(line);
 }
@@ -41,7 +41,7 @@ function tableAround(lines: readonly string[], at: number): readonly string[] {
   return lines.slice(from, to);
 }
 
-/** Cuts the row at the last gap that all rows of the table share; if there is none, at the width. */
+/** Truncates the row at the last column gap that all rows share, or at `width` if there is no such gap. */
 function fitRow(row: string, table: readonly string[], width: number): string {
   if (table.every((line) => line.length <= width)) return row;
   const isGap = (at: number): boolean => table.every((line) => line.slice(at, at + 2).trim() === '');
@@ -50,7 +50,7 @@ function fitRow(row: string, table: readonly string[], width: number): string {
   return `${row.slice(0, end > 0 ? end : width - 2).trimEnd()} …`;
 }
 
-/** Breaks a line between words; the next lines get the indentation of the first. */
+/** Wraps a line between words. Continuation lines are indented like the first line. */
 function breakLine(line: string, width: number): string[] {
   const [indentation = ''] = /^( *[!-] )?( *)/.exec(line) ?? [];
   const below = ' '.repeat(indentation.length);
@@ -71,11 +71,11 @@ export function timeText(atMs: WallMs): string {
   return Number.isNaN(date.getTime()) ? String(atMs) : date.toISOString().replace(/\.\d+Z$/, 'Z');
 }
 
-/** A cell of a table with text that a client has chosen. */
+/** Formats a table cell whose text comes from a client. */
 export function cellOf(text: string): string {
   return text === '' ? '-' : lineOf(text);
 }
 
 export function silenceLines(silentNodes: readonly NodeId[]): string[] {
-  return silentNodes.length === 0 ? [] : [`! node ${silentNodes.join(', ')} gave no answer, and is left out`];
+  return silentNodes.length === 0 ? [] : [`! node ${silentNodes.join(', ')} did not respond and is not included`];
 }

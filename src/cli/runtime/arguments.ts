@@ -1,6 +1,6 @@
 /**
- * Argument parsers, and the TLS and login options. A parser returns the value, or throws an error that says what was
- * expected. No option takes a secret, because other users can read command lines.
+ * Argument parsers, and the TLS and login options. A parser returns the value, or throws an error that describes what
+ * was expected. No option takes a secret, because other users can read command lines.
  */
 import { InvalidArgumentError, Option, type Command } from 'commander';
 import { isAddress } from '../../base/addresses/index.js';
@@ -19,7 +19,7 @@ export function countBetween(min: number, max: number): (text: string) => number
   };
 }
 
-/** Number of a node, a replica or a plan. Whether it exists, the cluster knows. */
+/** The id of a node, replica or plan. The cluster checks whether it exists. */
 export const idNumber = countBetween(1, 0xffff_ffff);
 
 /** `500ms`, `30s`, `2m`, `1h`, `30d`; a bare number means seconds. */
@@ -29,12 +29,12 @@ export function durationMs(text: string): number {
   return Number(match[1]) * (MS_PER[match[2] ?? 's'] ?? 1);
 }
 
-/** One address, or several with commas between them. */
+/** Parses one or more comma-separated addresses. */
 export function endpoints(text: string): string[] {
   const addresses = text.split(',');
   const isEndpoint = (address: string): boolean => isAddress(address) && !address.endsWith(':0');
   if (addresses.every(isEndpoint)) return addresses;
-  throw new InvalidArgumentError('Expected HOST:PORT, for example 127.0.0.1:7600, or several: A,B.');
+  throw new InvalidArgumentError('Expected HOST:PORT, such as 127.0.0.1:7600, or a comma-separated list of them.');
 }
 
 export interface TlsOptions {
@@ -46,15 +46,15 @@ export interface TlsOptions {
 
 export function withTlsOptions(command: Command): Command {
   return command
-    .option('--tls', 'encrypt, and trust the CAs of this machine')
-    .addOption(new Option('--tls-ca <FILE>', 'encrypt, and trust the CA in this file').env('QUORATE_TLS_CA'))
+    .option('--tls', 'connect with TLS, trusting the system CAs')
+    .addOption(new Option('--tls-ca <FILE>', 'connect with TLS, trusting the CA in this file').env('QUORATE_TLS_CA'))
     .addOption(
-      new Option('--tls-cert <FILE>', 'certificate to show, where nodes ask for one').env('QUORATE_TLS_CERT'),
+      new Option('--tls-cert <FILE>', 'client certificate, if the nodes require one').env('QUORATE_TLS_CERT'),
     )
-    .addOption(new Option('--tls-key <FILE>', 'its key').env('QUORATE_TLS_KEY'));
+    .addOption(new Option('--tls-key <FILE>', 'private key for --tls-cert').env('QUORATE_TLS_KEY'));
 }
 
-/** Null: nothing is to be encrypted. */
+/** Returns null if the options don't ask for TLS. */
 export function tlsFilesOf({ tls, tlsCa: ca, tlsCert: cert, tlsKey: key }: TlsOptions): TlsFiles | null {
   return tls === true || ca !== undefined || cert !== undefined ? { ca, cert, key } : null;
 }
@@ -70,12 +70,12 @@ export function withLoginOptions(command: Command): Command {
     .addOption(
       new Option(
         '--user <NAME>',
-        'log in; asks for the password, unless a file or QUORATE_PASSWORD has it',
+        'log in as this user; prompts for the password unless it is in a file or QUORATE_PASSWORD',
       ).env('QUORATE_USER'),
     )
     .addOption(new Option('--password-file <FILE>', 'file with the password').env('QUORATE_PASSWORD_FILE'))
     .addOption(
-      new Option('--token-file <FILE>', 'log in with the token in this file, or in QUORATE_TOKEN').env(
+      new Option('--token-file <FILE>', 'log in with the token in this file; or set QUORATE_TOKEN').env(
         'QUORATE_TOKEN_FILE',
       ),
     );

@@ -1,6 +1,6 @@
 /**
- * What the command line uses of the outside: where it prints, how it reaches nodes, how it starts one.
- * `quorate.ts` passes the real ones, tests pass their own.
+ * The command line's external dependencies: where it prints, how it reaches nodes and how it starts a node.
+ * `quorate.ts` passes the real implementations, and tests pass their own.
  */
 import type { NodeId } from '../../base/index.js';
 import type { CacheClient, ConnectOptions } from '../../client/index.js';
@@ -8,12 +8,12 @@ import type { BackupAdapters } from '../../operations/backup.js';
 import type { ControlClient, Entropy, LoginOptions } from '../../ports/index.js';
 import type { LoadResult, SettingName } from '../../settings/index.js';
 
-/** What `quorate server` was given on the command line. */
+/** The arguments of `quorate server`. */
 export interface ServerRequest {
   readonly flags: ReadonlyMap<SettingName, string>;
-  /** Path of the settings file; null: quorate.yaml, if there is one. */
+  /** The settings file's path. Null means quorate.yaml, if it exists. */
   readonly configPath: string | null;
-  /** The server ends when its standard input ends: then the process that started it is gone. */
+  /** Exit when standard input closes, which means that the parent process is gone. */
   readonly watchParent: boolean;
 }
 
@@ -21,51 +21,52 @@ export interface CliDeps {
   /** Version of this program. */
   readVersion(): Promise<string>;
   readonly control: ControlClient;
-  /** Encrypts everything that is sent to nodes from now on. Rejects with INVALID_ARGUMENT if the files can't be used. */
+  /** Uses TLS for all later calls to nodes. Rejects with INVALID_ARGUMENT if the files can't be used. */
   useTls(files: TlsFiles): Promise<void>;
-  /** Logs in with all calls. To be called before the first one. */
+  /** Sends these credentials with every call. Must be called before the first call. */
   useLogin(login: LoginOptions): Promise<void>;
   /**
-   * A client of the SDK, with the certificates and the login of `control`, unless it is for another cluster. Rejects as `connect` of
-   * the SDK does.
+   * Creates an SDK client. It uses the same certificates and credentials as `control`, unless `cluster` is `'other'`.
+   * Rejects with the same errors as the SDK's `connect`.
    */
   connect(options: ConnectOptions, cluster?: 'other'): Promise<CacheClient>;
-  /** File with the contexts of this user; null: there can be none. */
+  /** The file that stores this user's contexts, or null if there is nowhere to store them. */
   readonly contextsFile: string | null;
-  /** gRPC addresses to try when the user names none. */
+  /** The gRPC addresses to try if the user specifies none. */
   defaultEndpoints(): Promise<readonly string[]>;
   /** Writes a line to standard output. */
   print(line: string): void;
-  /** Writes to standard output, and resolves when that has taken all of it. Resolves with the error if it can't. */
+  /**
+   * Writes to standard output, and resolves once all the data has been accepted. On failure, resolves with the error.
+   */
   write(data: Uint8Array | string): Promise<Error | null>;
   /** Standard input; null if it is a terminal. */
   input(): AsyncIterable<Uint8Array> | null;
-  /** False once the reader of standard output is gone: printing is pointless then. */
+  /** False once the reader of standard output has closed it, so there is no point in printing more. */
   hasReader(): boolean;
   /** Writes a line to standard error. */
   printError(line: string): void;
   readonly tty: Tty;
   readonly entropy: Pick<Entropy, 'bytes'>;
-  /** A page of a node's HTTP listener; null: there was no answer. */
+  /** Fetches a page from a node's HTTP listener. Resolves to null if the node doesn't respond. */
   readPage(address: string, path: string): Promise<string | null>;
-  /** The settings with which such a server would run. */
+  /** Loads the settings that a server started with this request would use. */
   readSettings(request: Omit<ServerRequest, 'watchParent'>): Promise<LoadResult>;
-  /** Runs a node in this process; resolves with the exit code once it has ended. */
+  /** Runs a node in this process, and resolves with the exit code once the node has stopped. */
   runServer(request: ServerRequest): Promise<number>;
-  /** Lets the meta group continue from the copy in a stopped node's directory; `isDry`: changes nothing. */
+  /** Recovers the meta group from the replica in a stopped node's directory. With `isDry`, changes nothing. */
   recoverMeta(folder: string, isDry: boolean): Promise<RecoveredMeta>;
-  /** What makes certificates. */
   loadCertificateMaker(): Promise<CertificateMaker>;
   loadBackupAdapters(): Promise<BackupAdapters>;
-  /** Resolves to a .tar.gz with these texts, by their paths. */
+  /** Packs the files, which are keyed by path, into a .tar.gz archive. */
   packArchive(files: ReadonlyMap<string, string>): Promise<Uint8Array>;
-  /** Loads the chaos harness and runs it, with the certificates and the login of `control`. */
+  /** Loads and runs the chaos harness, with the same certificates and credentials as `control`. */
   runChaos(request: ChaosRequest): Promise<ChaosOutcome>;
   /** Command and leading arguments that run this program again. */
   readonly self: readonly [string, ...string[]];
 }
 
-/** The options of `quorate chaos`, as they were typed. The harness checks them. */
+/** The options of `quorate chaos`, exactly as typed. The harness validates them. */
 export type ChaosFlags = Readonly<
   Partial<
     Record<'nodes' | 'minutes' | 'seed' | 'faults' | 'workload' | 'report', string> &
@@ -75,11 +76,13 @@ export type ChaosFlags = Readonly<
 
 export interface ChaosRequest {
   readonly flags: ChaosFlags;
-  /** The gRPC addresses of all nodes of a marked cluster; null: the harness starts a cluster. */
+  /**
+   * The gRPC addresses of all nodes of a cluster that allows chaos tests. If null, the harness starts its own cluster.
+   */
   readonly endpoints: readonly string[] | null;
-  /** How the line begins that repeats the run. */
+  /** The start of the command line that reproduces the run. */
   readonly command: string;
-  /** Gets the lines of the summary. */
+  /** Receives each line of the summary. */
   readonly print: (line: string) => void;
 }
 
@@ -88,16 +91,16 @@ export type ChaosOutcome =
   | { readonly kind: 'usage' | 'failed'; readonly problem: string }
   | { readonly kind: 'interrupted' };
 
-/** Files in PEM. */
+/** Paths of PEM files. */
 export interface TlsFiles {
-  /** Undefined: the CAs that this machine trusts. */
+  /** If undefined, the system CAs are trusted. */
   readonly ca?: string | undefined;
-  /** What this client shows of itself. */
+  /** The client certificate. */
   readonly cert?: string | undefined;
   readonly key?: string | undefined;
 }
 
-/** In PEM. */
+/** Both are PEM-encoded. */
 export interface KeyAndCertificate {
   readonly cert: string;
   readonly key: string;
@@ -105,7 +108,7 @@ export interface KeyAndCertificate {
 
 export interface CertificateMaker {
   makeAuthority(name: string, days: number): Promise<KeyAndCertificate>;
-  /** `hosts`: at which a node is reached; empty: the certificate is a client's. */
+  /** `hosts` lists a node's host names and IP addresses. It is empty for a client certificate. */
   issueCertificate(
     authority: KeyAndCertificate,
     request: { readonly name: string; readonly hosts: readonly string[]; readonly days: number },
@@ -115,32 +118,32 @@ export interface CertificateMaker {
 export interface RecoveredMeta {
   readonly clusterId: string;
   readonly nodeId: NodeId;
-  /** The node is the only member of the meta group already: there is nothing to recover. */
+  /** The node is already the meta group's only member, so there is nothing to recover. */
   readonly isAlone: boolean;
-  /** What is lost by the recovery, in words. */
+  /** Human-readable descriptions of what the recovery loses. */
   readonly losses: readonly string[];
 }
 
 export interface Screen {
-  /** Draws over what was drawn before. Lines that don't fit are cut off. */
+  /** Replaces the previous output. Lines that don't fit are truncated. */
   draw(lines: readonly string[]): void;
 }
 
-/** The terminal at which the user sits, if there is one, and the clock. */
+/** The user's terminal, if there is one, and the clock. */
 export interface Tty {
-  /** Asks on standard error; null where there is no user to answer. */
+  /** Prompts on standard error. Null if the session isn't interactive. */
   readonly ask: ((question: string, echo?: 'hidden') => Promise<string>) | null;
-  /** Columns of standard error; 0: it is no terminal, and what is written there stays. */
+  /** The width of standard error. 0 if it isn't a terminal, in which case output can't be overwritten. */
   readonly columns: number;
-  /** Columns of standard output; 0: it is no terminal, or its width is unknown. */
+  /** The width of standard output. 0 if it isn't a terminal or its width is unknown. */
   readonly width: number;
-  /** Replaces the progress line on standard error. Only where `columns` is above 0. */
+  /** Replaces the progress line on standard error. Use only if `columns` is greater than 0. */
   showProgress(line: string): void;
-  /** Standard output, where it is a terminal that can be drawn on; else null. */
+  /** Standard output if it is a terminal that can be redrawn, otherwise null. */
   readonly screen: Screen | null;
-  /** Highlights text on standard output, where colours are wanted. */
+  /** Highlights text on standard output, if colors are enabled. */
   emphasise(text: string): string;
-  /** Ctrl-C calls the listener instead of ending the process, until the returned function is called. */
+  /** Makes Ctrl-C call the listener instead of killing the process, until the returned function is called. */
   onInterrupt(listener: () => void): () => void;
   monoMs(): number;
   sleep(ms: number): Promise<void>;

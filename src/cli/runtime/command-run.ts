@@ -1,6 +1,6 @@
 /**
- * One run of a command against a cluster, once or repeatedly with `--watch`. Results go to standard output, and
- * everything else to standard error.
+ * Runs a command against a cluster, either once or repeatedly with `--watch`. Results go to standard output, and
+ * everything else goes to standard error.
  */
 import { QuorateError } from '../../base/errors/index.js';
 import { AdminClient, Interrupt } from '../../operations/cluster.js';
@@ -12,11 +12,11 @@ import { EXIT } from './exit-codes.js';
 import { nextStepOf } from './failures.js';
 import { readLogin } from './secrets.js';
 
-/** The options that every such command takes. */
+/** The options that every cluster command takes. */
 export interface CommonOptions extends TlsOptions, LoginFlags {
   /** Name of the context (contexts.ts). */
   readonly context?: string;
-  /** Undefined when the user named no endpoint. */
+  /** Undefined if the user specified no endpoint. */
   readonly endpoint?: readonly string[];
   readonly timeout?: number;
   readonly json?: boolean;
@@ -26,7 +26,7 @@ export interface CommonOptions extends TlsOptions, LoginFlags {
 }
 
 export class CommandRun extends AdminClient {
-  /** One refresh under `--watch`: JSON is printed on one line, and text replaces the previous output. */
+  /** True for one refresh under `--watch`. JSON is then printed on one line, and text replaces the previous output. */
   private isFrame = false;
 
   constructor(
@@ -50,7 +50,7 @@ export class CommandRun extends AdminClient {
     );
   }
 
-  /** The same run, for one refresh under `--watch`. */
+  /** Returns a copy of this run for one refresh under `--watch`. */
   asFrame(print: (line: string) => void): CommandRun {
     const frame = new CommandRun({ ...this.deps, print }, this.options, this.timeoutMs);
     frame.isFrame = true;
@@ -58,7 +58,7 @@ export class CommandRun extends AdminClient {
     return frame;
   }
 
-  /** Adds what the user gave to another command, so that it reaches the same cluster. */
+  /** Appends the user's connection options to a suggested command, so that it reaches the same cluster. */
   asTyped(command: string): string {
     if (!command.startsWith('quorate ') || / --(data|help)\b/.test(command)) return command;
     const { context, endpoint, tls, tlsCa, tlsCert, tlsKey, user, passwordFile, tokenFile } = this.options;
@@ -77,29 +77,29 @@ export class CommandRun extends AdminClient {
   }
 
   /**
-   * Returns the error with a next step that can be pasted into a shell. `list`: the command that shows the valid
+   * Returns the error with a next step that can be pasted into a shell. `list` is the command that shows the valid
    * names.
    */
   explained(error: QuorateError, list: string): QuorateError {
     const isUnknownName = error.code === 'INVALID_ARGUMENT' && error.details['next'] === undefined;
-    const next = isUnknownName ? `\`${list}\` shows what there is` : nextStepOf(error);
+    const next = isUnknownName ? `run \`${list}\` to see the valid names` : nextStepOf(error);
     const typed = next.replace(/`(quorate [^`]+)`/g, (_, command: string) => `\`${this.asTyped(command)}\``);
     return new QuorateError(error.code, error.message, { ...error.details, next: typed });
   }
 
-  /** The result of the command, on standard output: as JSON if that was asked for, else as lines. */
+  /** Prints the command's result on standard output: as JSON with `--json`, otherwise as lines of text. */
   print(data: unknown, lines: readonly string[]): void {
     this.printData(data);
     this.printLines(lines);
   }
 
-  /** Only with `--json`. */
+  /** Prints only with `--json`. */
   printData(data: unknown): void {
     if (this.options.json === true)
       this.deps.print(JSON.stringify(data, withPlainNames, this.isFrame ? 0 : 2));
   }
 
-  /** Only without `--json`. Lines that begin with `!` are highlighted. */
+  /** Prints only without `--json`. Lines that start with `!` are highlighted. */
   printLines(lines: readonly string[]): void {
     if (this.options.json === true) return;
     const { print, tty } = this.deps;
@@ -110,14 +110,14 @@ export class CommandRun extends AdminClient {
     }
   }
 
-  /** A line that is no part of the result, on standard error. */
+  /** Prints a line that isn't part of the result, on standard error. */
   printNote(line: string): void {
     this.deps.printError(line);
   }
 
   /**
-   * Asks before something that is hard to undo, unless `--yes` was given. The user is shown what `preview`
-   * returns first. Throws `REFUSED` if the answer is no, or there is no user to ask.
+   * Asks for confirmation before an action that is hard to undo, unless `--yes` was given. The lines from `preview` are
+   * shown first. Throws `REFUSED` if the answer is no, or if the session isn't interactive.
    */
   async confirm(what: string, preview?: () => Promise<readonly string[]>): Promise<void> {
     if (this.options.yes === true) return;
@@ -125,20 +125,20 @@ export class CommandRun extends AdminClient {
     if (ask === null) {
       throw new QuorateError(
         'REFUSED',
-        `${what}: nothing was done, since there is no terminal to confirm it`,
+        `${what}: nothing was changed, because there is no terminal to ask for confirmation`,
         {
-          next: 'repeat it with --yes',
+          next: 'run the command again with --yes',
         },
       );
     }
     if (preview !== undefined) (await preview()).forEach((line) => this.printNote(line));
-    const answer = await ask(`${what}. Go on? [y/N] `);
+    const answer = await ask(`${what}. Continue? [y/N] `);
     if (/^\s*y(es)?\s*$/i.test(answer)) return;
-    throw new QuorateError('REFUSED', 'not confirmed: nothing was done', { next: 'answer y, or give --yes' });
+    throw new QuorateError('REFUSED', 'not confirmed, so nothing was changed', { next: 'answer y, or pass --yes' });
   }
 }
 
-/** In JSON `isAlive` is called `alive`. */
+/** Drops the `is` prefix in JSON output: `isAlive` becomes `alive`. */
 function withPlainNames(_key: string, value: unknown): unknown {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return value;
   return Object.fromEntries(
@@ -151,7 +151,7 @@ function withPlainNames(_key: string, value: unknown): unknown {
 
 const WATCH_MS = 2_000;
 
-/** By the group of commands: what lists the names that they accept. */
+/** For each command group, the command that lists the valid names. */
 const LISTS: Readonly<Record<string, string>> = {
   node: 'quorate node list',
   shard: 'quorate shard list',
@@ -162,7 +162,7 @@ const LISTS: Readonly<Record<string, string>> = {
   config: 'quorate config list',
 };
 
-/** Resolves to the exit code. `group`: the word before the command's own, as in `quorate node list`. */
+/** Resolves to the exit code. `group` is the parent command's name, such as `node` in `quorate node list`. */
 export async function runOnCluster(
   deps: CliDeps,
   { group, options, timeoutMs }: { group: string; options: CommonOptions; timeoutMs: number },
@@ -177,7 +177,7 @@ export async function runOnCluster(
   }
 }
 
-/** Applies the context that counts, if there is one. Options take precedence over it. */
+/** Applies the selected context, if there is one. Options take precedence over the context. */
 async function inContext(deps: CliDeps, options: CommonOptions): Promise<CliDeps> {
   const { contextsFile: file, control } = deps;
   const known = file === null ? null : readContexts(file);
@@ -196,8 +196,8 @@ async function inContext(deps: CliDeps, options: CommonOptions): Promise<CliDeps
 }
 
 /**
- * Runs the body again and again, until Ctrl-C or until the reader of the output is gone. On a terminal each
- * output is drawn over the one before; elsewhere they follow each other, in JSON a line each.
+ * Runs the body repeatedly, until Ctrl-C or until the output is closed. On a terminal, each refresh replaces the
+ * previous one. Otherwise the refreshes are printed one after another, with one line each for JSON.
  */
 export async function repeat(
   run: CommandRun,
@@ -218,13 +218,13 @@ export async function repeat(
         await Promise.race([body(frame), interrupt.came]);
         hasSucceeded = true;
       } catch (error) {
-        // A cluster that answered may answer again. One that never did is most likely the wrong address.
+        // A cluster that has responded before may recover. If it has never responded, the address is most likely wrong.
         if (!hasSucceeded || !QuorateError.is(error)) throw error;
         if (screen === null) run.printNote(`quorate: ${error.message} (${error.code})`);
         else
           lines = [
-            `no answer: ${error.message}`,
-            ...before.filter((line) => !line.startsWith('no answer: ')),
+            `no response: ${error.message}`,
+            ...before.filter((line) => !line.startsWith('no response: ')),
           ];
       }
       if (interrupt.hasCome) break;
@@ -238,12 +238,12 @@ export async function repeat(
   }
 }
 
-/** Writes to standard output, as slowly as its reader reads. Returns false if the reader is gone, which is no failure. */
+/** Writes to standard output with backpressure. Returns false if the reader has closed it, which is not an error. */
 export async function writeOut(run: CommandRun, data: Uint8Array | string): Promise<boolean> {
   const error: NodeJS.ErrnoException | null = await run.deps.write(data);
   if (error === null) return true;
   if (error.code === 'EPIPE' || error.code === 'ECONNRESET') return false;
   throw new QuorateError('INTERNAL', `standard output can't be written: ${error.message}`, {
-    next: 'the output is incomplete: check where it goes, and repeat the command',
+    next: 'the output is incomplete; check its destination and run the command again',
   });
 }

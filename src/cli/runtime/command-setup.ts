@@ -10,52 +10,48 @@ import { EXIT_HELP } from './exit-codes.js';
 
 export interface CommandSetup {
   readonly deps: CliDeps;
-  /** Defines commands that ask a cluster. */
+  /** Defines commands that connect to a cluster. */
   readonly cluster: ClusterCommands;
   setExitCode(code: number): void;
   /** Adds all commands to a program, with their options. */
   defineAll(program: Command): Promise<void>;
 }
 
-/** Adds arguments, options, subcommands and an action to a command that has its name and description. */
+/** Adds arguments, options, subcommands and an action to a command that already has its name and description. */
 export type DefineCommand = (command: Command, setup: CommandSetup) => void;
 
 const TIMEOUT_MS = 10_000;
 const ENDPOINT_HELP =
-  'gRPC addresses of nodes: the first that answers is asked (default: the current context, those of `quorate dev` here, or ports 7600 to 7602)';
+  'gRPC addresses of nodes; the first one that responds is used (default: the current context, the `quorate dev` cluster in this directory, or ports 7600 to 7602)';
 
-/**
- * Which of the common options have a meaning for a command. The others are accepted, and left out of its help.
- */
+/** Describes which common options apply to a command. The other options are accepted but hidden from its help. */
 export interface CommandTraits {
   readonly examples: readonly string[];
-  /** For one call, without `--timeout`. */
+  /** The default timeout for one call. */
   readonly timeoutMs?: number;
   readonly timeoutHelp?: string;
-  /** It changes nothing, and takes `--watch`. */
+  /** The command is read-only and accepts `--watch`. */
   readonly watches?: boolean;
-  /** It asks for confirmation. */
+  /** The command asks for confirmation. */
   readonly asks?: boolean;
   /**
-   * Whether it follows a plan to its end without `--wait` and `--no-wait`. `own`: it has a `--wait` of its own.
+   * Whether the command waits for its plan if neither `--wait` nor `--no-wait` is given. `own` means that the command
+   * defines its own `--wait`.
    */
   readonly waits?: 'by default' | 'on request' | 'own';
 }
 
-const ANSWER_HELP = 'how long to wait for the answer';
-const PLAN_HELP = 'how long to wait for an answer, and if given for the end of the plan';
+const ANSWER_HELP = 'how long to wait for a response';
+const PLAN_HELP = 'how long to wait for a response; if set, it also limits the wait for the plan';
 
-/**
- * Defines commands that ask a cluster, with the options that all of them take. The code that runs a command is
- * loaded only when that command is called.
- */
+/** Defines commands that connect to a cluster, with the options that all of them take. */
 export class ClusterCommands {
   constructor(
     private readonly deps: CliDeps,
     private readonly setExitCode: (code: number) => void,
   ) {}
 
-  /** `body` gets the command's arguments, then its options. It returns the exit code; none means 0. */
+  /** `body` receives the command's arguments followed by its options. It returns the exit code, or nothing for 0. */
   define<A extends unknown[]>(
     command: Command,
     body: (run: CommandRun, ...words: A) => Promise<number | void>,
@@ -66,7 +62,7 @@ export class ClusterCommands {
     const timeoutHelp = traits.timeoutHelp ?? (followsPlans ? PLAN_HELP : ANSWER_HELP);
     withLoginOptions(withTlsOptions(withExamples(command, ...examples)))
       .addOption(
-        new Option('--context <NAME>', 'cluster by its name (quorate context)').env('QUORATE_CONTEXT'),
+        new Option('--context <NAME>', 'the saved cluster to connect to (see quorate context)').env('QUORATE_CONTEXT'),
       )
       .addOption(
         new Option('--endpoint <A,B,…>', ENDPOINT_HELP).env('QUORATE_ENDPOINTS').argParser(endpoints),
@@ -77,7 +73,7 @@ export class ClusterCommands {
         ),
       )
       .option('--json', 'print as JSON')
-      .addOption(new Option('--yes', 'do it without asking').hideHelp(asks !== true))
+      .addOption(new Option('--yes', 'skip the confirmation prompt').hideHelp(asks !== true))
       .addHelpText('afterAll', `\n${EXIT_HELP}`)
       .action(async (...given: unknown[]) => {
         const { runOnCluster } = await import('./command-run.js');
@@ -87,17 +83,17 @@ export class ClusterCommands {
         const context = { group: command.parent?.name() ?? '', options, timeoutMs };
         this.setExitCode(await runOnCluster(this.deps, context, (run) => body(run, ...words)));
       });
-    if (watches === true) command.option('--watch', 'look again every 2 seconds, until Ctrl-C');
+    if (watches === true) command.option('--watch', 'refresh every 2 seconds until Ctrl-C');
     if (waits === 'own') return command;
     return command
-      .addOption(new Option('--wait', 'follow the plan to its end').hideHelp(waits !== 'on request'))
+      .addOption(new Option('--wait', 'wait for the plan to finish').hideHelp(waits !== 'on request'))
       .addOption(
-        new Option('--no-wait', "don't follow the plan to its end").hideHelp(waits !== 'by default'),
+        new Option('--no-wait', "don't wait for the plan to finish").hideHelp(waits !== 'by default'),
       );
   }
 }
 
-/** A context that is named on the command line counts for more than addresses and files that the environment names. */
+/** A context given on the command line overrides addresses and files from the environment. */
 function dropOvertaken(command: Command): void {
   if (command.getOptionValueSource('context') !== 'cli') return;
   for (const name of ['endpoint', 'tlsCa', 'tlsCert', 'tlsKey', 'user', 'passwordFile', 'tokenFile']) {
@@ -105,7 +101,10 @@ function dropOvertaken(command: Command): void {
   }
 }
 
-/** For a command that needs no cluster, next to others that do: a script can pass the same connection options to all of them. */
+/**
+ * Lets an offline command accept and ignore connection options, so that a script can pass the same options to it and to
+ * its sibling commands.
+ */
 export function ignoringConnectionOptions(command: Command): Command {
   const known = command.options.length;
   withLoginOptions(withTlsOptions(command))
@@ -119,25 +118,22 @@ export function ignoringConnectionOptions(command: Command): Command {
 
 const EXAMPLES = new WeakMap<Command, readonly string[]>();
 
-/** The part behind `#` says what an example is for. Returns the command. */
+/** Attaches examples to the command and returns it. The text after `#` explains each example. */
 export function withExamples(command: Command, ...lines: readonly string[]): Command {
   EXAMPLES.set(command, lines);
   return command;
 }
 
-/** A command's own; of a group, one of each of its commands. */
+/** Returns a command's own examples. For a command group, returns one example from each subcommand. */
 export function examplesOf(command: Command): readonly string[] {
   return EXAMPLES.get(command) ?? command.commands.flatMap((child) => examplesOf(child).at(-1) ?? []);
 }
 
-/**
- * Adds their examples to the help of all commands below this one. A usage error names the command whose help
- * tells more.
- */
+/** Adds examples to the help of every command below `parent`. Also makes usage errors point to the right `--help`. */
 export function addExamplesToHelp(parent: Command, path = 'quorate'): void {
   for (const command of parent.commands) {
     const name = `${path} ${command.name()}`;
-    command.showHelpAfterError(`  next: \`${name} --help\` shows what it accepts`);
+    command.showHelpAfterError(`  next: run \`${name} --help\` for usage`);
     const lines = examplesOf(command);
     if (lines.length > 0)
       command.addHelpText('before', ['Examples:', ...lines.map((line) => `  ${line}`), ''].join('\n'));

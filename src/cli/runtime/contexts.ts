@@ -1,8 +1,9 @@
 /**
- * Contexts: clusters that the user has given a name, each with the addresses of its nodes and what encrypts the way there. So
- * commands need no options, and find the cluster while any of its nodes runs.
+ * A context is a named cluster with its node addresses and TLS files. With a context, commands need no connection
+ * options, and they find the cluster as long as any of its nodes is running.
  *
- * They are in a file of the user. Each command that hears of the cluster's nodes adds them, so that the next command knows them.
+ * Contexts are stored in a per-user file. Whenever a command receives the cluster's node list, it saves the addresses
+ * for the next command.
  */
 import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -13,18 +14,18 @@ import type { TlsFiles } from './cli-deps.js';
 import type { LoginFlags } from './arguments.js';
 
 export interface Context {
-  /** gRPC addresses that the user named. */
+  /** The gRPC addresses that the user specified. */
   readonly endpoints: readonly string[];
-  /** Those of all nodes, as the cluster told them last. */
+  /** The gRPC addresses of all nodes, as last reported by the cluster. */
   readonly nodes: readonly string[];
-  /** Null: nothing is encrypted. The paths are absolute. */
+  /** Null if TLS isn't used. The paths are absolute. */
   readonly tls: TlsFiles | null;
-  /** The user, and the file with its secret. The secret itself is never kept here. */
+  /** The user, and the file that contains the password or token. The secret itself is never stored here. */
   readonly login?: LoginFlags;
 }
 
 export interface Contexts {
-  /** Name of the context that counts where none is named; empty: none does. */
+  /** The name of the context to use by default. Empty if there is none. */
   readonly current: string;
   readonly contexts: Readonly<Record<string, Context>>;
 }
@@ -41,13 +42,13 @@ export function readContexts(file: string): Contexts {
   try {
     return { ...NONE, ...(JSON.parse(text) as Contexts) };
   } catch {
-    throw new QuorateError('INVALID_ARGUMENT', `${file} is damaged`, {
-      next: 'correct or remove it, and name the clusters again: quorate context set',
+    throw new QuorateError('INVALID_ARGUMENT', `${file} is corrupt`, {
+      next: 'fix or delete the file, then add the clusters again with quorate context set',
     });
   }
 }
 
-/** Readable for this user alone. */
+/** Only the current user can read the file. */
 export function writeContexts(file: string, contexts: Contexts): void {
   mkdirSync(path.dirname(file), { recursive: true });
   writeFileSync(`${file}.${process.pid}`, `${JSON.stringify(contexts, null, 2)}\n`, { mode: 0o600 });
@@ -59,14 +60,14 @@ export function contextNamed({ contexts }: Contexts, name: string): Context {
   const found = Object.hasOwn(contexts, name) ? contexts[name] : undefined;
   if (found !== undefined) return found;
   const names = Object.keys(contexts).join(', ') || 'none';
-  throw new QuorateError('INVALID_ARGUMENT', `there is no context ${name}; there are: ${names}`, {
-    next: '`quorate context list` shows all of them',
+  throw new QuorateError('INVALID_ARGUMENT', `there is no context ${name}; known: ${names}`, {
+    next: '`quorate context list` shows all contexts',
   });
 }
 
 /**
- * The name of the context that a command uses: the one that the user named, or else the one to which the endpoints belong, or else
- * the current one. Empty: none.
+ * Chooses a command's context: the one that the user named, otherwise the one that contains the given endpoints,
+ * otherwise the current one. Returns an empty string if there is none.
  */
 export function chooseContext(
   { current, contexts }: Contexts,
@@ -84,7 +85,7 @@ export function addressesOf({ endpoints, nodes }: Context): readonly string[] {
   return [...new Set([...endpoints, ...nodes])];
 }
 
-/** The same client, which keeps the addresses of the cluster's nodes in the context when it hears them. */
+/** Wraps the client so that it saves the node addresses from cluster responses in the context. */
 export function learningNodes(client: ControlClient, file: string, name: string): ControlClient {
   return {
     call: (address, method, request, deadlineMs, done) =>

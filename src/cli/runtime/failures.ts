@@ -1,4 +1,4 @@
-/** How a failed command ends: its exit code, and what it prints, as text or JSON. */
+/** Maps a command's failure to an exit code, and prints it as text or JSON. */
 import { CommanderError } from 'commander';
 
 import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
@@ -21,26 +21,26 @@ const EXIT_BY_CODE: Partial<Record<ErrorReason, number>> = {
   UNAVAILABLE: EXIT.unreachable,
 };
 
-const MAY_BE_DONE = 'it may have been done all the same: look with `quorate status`, then repeat it';
+const MAY_BE_DONE = 'the command may still have taken effect; check with `quorate status` before you retry';
 
 const NEXT_BY_CODE: Partial<Record<ErrorReason, string>> = {
-  INVALID_ARGUMENT: '`quorate status` shows what there is, --help what a command accepts',
+  INVALID_ARGUMENT: 'check the names with `quorate status`, and the usage with --help',
   REFUSED: 'nothing was changed; `quorate status` shows the state of the cluster',
   ALREADY_INITIALISED: '`quorate status` shows the cluster',
-  NOT_INITIALISED: '`quorate init` makes a cluster of the nodes that wait for one',
-  UNSUPPORTED_VERSION: '`quorate upgrade status` shows which versions the nodes know',
+  NOT_INITIALISED: 'run `quorate init` to create a cluster from the waiting nodes',
+  UNSUPPORTED_VERSION: '`quorate upgrade status` shows which versions the nodes support',
   UNAUTHENTICATED:
-    'log in with --user NAME or --token-file FILE; docs/operations/security.md says what to do about a lost password',
-  PERMISSION_DENIED: 'log in as another user, or ask an administrator for a role that has this right',
-  QUOTA_EXCEEDED: 'repeat it in a moment',
+    'log in with --user NAME or --token-file FILE; if you lost the password, see docs/operations/security.md',
+  PERMISSION_DENIED: 'log in as another user, or ask an administrator for a role with this permission',
+  QUOTA_EXCEEDED: 'try again in a moment',
   DEADLINE_EXCEEDED: MAY_BE_DONE,
   OUTCOME_UNKNOWN: MAY_BE_DONE,
-  UNAVAILABLE: 'check that a node runs there, or name others: --endpoint A,B',
+  UNAVAILABLE: 'check that a node is running at that address, or try other nodes with --endpoint A,B',
   SHARD_LEADER_UNKNOWN:
-    'repeat it in a moment; if it fails again, `quorate node show` tells what the node waits for',
+    'try again in a moment; if it still fails, `quorate node show` shows what the node is waiting for',
 };
 
-/** What the user can do about it: the error's own advice, or else that for its code. */
+/** Returns the user's next step: the error's own advice, or the default advice for its code. */
 export function nextStepOf({ code, details }: QuorateError): string {
   const { next } = details;
   return typeof next === 'string'
@@ -49,8 +49,7 @@ export function nextStepOf({ code, details }: QuorateError): string {
 }
 
 /**
- * Prints the failure and returns the exit code. An error of unknown kind is a bug: it is thrown on, with its
- * stack.
+ * Prints the failure and returns the exit code. An unrecognized error is a bug, so it is rethrown with its stack trace.
  */
 export function reportFailure(thrown: unknown, isJson: boolean, deps: CliDeps): number {
   if (thrown instanceof CommanderError) {

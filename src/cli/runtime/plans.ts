@@ -1,6 +1,6 @@
 /**
- * Asks the coordinator for a plan, confirms dangerous ones, and follows the plan to its end. The plan does not depend
- * on the command: if the wait ends early, the error says how to find the plan again.
+ * Requests a plan from the coordinator, confirms dangerous plans, and waits for the plan to finish. The plan runs
+ * independently of the command. If the wait stops early, the error explains how to find the plan again.
  */
 import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
 import { Interrupt } from '../../operations/cluster.js';
@@ -11,10 +11,10 @@ import type { CommandRun } from './command-run.js';
 import { EXIT } from './exit-codes.js';
 
 export interface PlanRequestOptions {
-  /** Whether the plan is followed to its end, without `--wait` and `--no-wait`. */
+  /** Whether to wait for the plan if neither `--wait` nor `--no-wait` is given. */
   readonly follows: boolean;
   readonly dryRun?: boolean | undefined;
-  /** What is printed when nothing has to be moved. */
+  /** The message to print if nothing needs to be moved. */
   readonly nothingToMove?: string;
 }
 
@@ -25,7 +25,7 @@ export async function requestPlan(
   options: PlanRequestOptions,
 ): Promise<number> {
   const danger = dangerOf(request);
-  const { follows, dryRun = false, nothingToMove = 'nothing has to be moved' } = options;
+  const { follows, dryRun = false, nothingToMove = 'nothing needs to be moved' } = options;
   const ask = (isDry: boolean): Promise<ManageResponse> =>
     run.call('manage', { ...request, dryRun: isDry, forwarded: false });
   if (danger !== undefined && !dryRun) {
@@ -42,7 +42,7 @@ export async function requestPlan(
   return followToEnd(run, plan, problems);
 }
 
-/** Waits until the plan has ended, and prints how. Resolves to the exit code. */
+/** Waits for the plan to finish, and prints the outcome. Resolves to the exit code. */
 export async function followToEnd(
   run: CommandRun,
   plan: PlanInfo,
@@ -65,10 +65,10 @@ function notPossible(problem: string): string {
   return `not possible: ${problem}`;
 }
 
-/** Between two polls: short at first, since some plans are done at once. */
+/** The polling interval starts short, because some plans finish immediately. */
 const FIRST_POLL_MS = 100;
 const POLL_MS_MAX = 1_000;
-/** A cluster without a coordinator soon elects another one. */
+/** How long to tolerate a missing coordinator. The cluster normally elects a new one quickly. */
 const SILENCE_MS_MAX = 60_000;
 
 const TRANSIENT: ReadonlySet<ErrorReason> = new Set([
@@ -79,7 +79,7 @@ const TRANSIENT: ReadonlySet<ErrorReason> = new Set([
   'NODE_REMOVED',
 ]);
 
-/** Returns the plan as it ended. */
+/** Resolves to the finished plan. */
 export async function followPlan(run: CommandRun, plan: PlanInfo): Promise<PlanInfo> {
   const { tty } = run.deps;
   const beganMs = tty.monoMs();
@@ -95,14 +95,14 @@ export async function followPlan(run: CommandRun, plan: PlanInfo): Promise<PlanI
       await Promise.race([tty.sleep(pollMs), interrupt.came]);
       if (interrupt.hasCome) throw stoppedWaiting(plan, 'interrupted');
       if (tty.monoMs() - beganMs > timeoutMs)
-        throw stoppedWaiting(plan, `not done within ${timeoutMs / 1000} s`);
+        throw stoppedWaiting(plan, `not finished within ${timeoutMs / 1000} s`);
       pollMs = Math.min(POLL_MS_MAX, pollMs * 2);
       const found = await findPlan(run, plan.id);
       if (found !== null) {
         answeredMs = tty.monoMs();
         latest = found;
       } else if (tty.monoMs() - answeredMs > SILENCE_MS_MAX)
-        throw stoppedWaiting(plan, 'no coordinator answers');
+        throw stoppedWaiting(plan, 'the coordinator is not responding');
     }
     return latest;
   } finally {
@@ -111,7 +111,7 @@ export async function followPlan(run: CommandRun, plan: PlanInfo): Promise<PlanI
   }
 }
 
-/** The same for a plan that has just begun, of which only the id and the kind are known. */
+/** Like `followPlan`, for a plan that has just started and is known only by its id and kind. */
 export function followPlanWithId(run: CommandRun, id: number, kind: string): Promise<PlanInfo> {
   return followPlan(run, {
     id,
@@ -125,11 +125,11 @@ export function followPlanWithId(run: CommandRun, id: number, kind: string): Pro
   });
 }
 
-/** Null while no coordinator answers. */
+/** Returns null while the coordinator is unavailable. */
 async function findPlan(run: CommandRun, id: number): Promise<PlanInfo | null> {
   try {
     const { nodes, plans } = await run.call('cluster', { forwarded: false });
-    // The node that was asked may be the one that the plan removes.
+    // The plan may remove the very node that was queried.
     run.addAddresses(nodes.filter(({ isAlive }) => isAlive).map(({ addresses }) => addresses.grpc));
     const plan = plans.find((other) => other.id === id);
     if (plan !== undefined) return plan;
@@ -137,33 +137,33 @@ async function findPlan(run: CommandRun, id: number): Promise<PlanInfo | null> {
     if (QuorateError.is(error) && TRANSIENT.has(error.code)) return null;
     throw error;
   }
-  throw new QuorateError('OUTCOME_UNKNOWN', `plan ${id} ended, and so many after it that it was forgotten`, {
+  throw new QuorateError('OUTCOME_UNKNOWN', `plan ${id} has finished, but its outcome is no longer in the plan history`, {
     next: '`quorate status` shows the state of the cluster',
   });
 }
 
 function stoppedWaiting(plan: PlanInfo, why: string): QuorateError {
-  return new QuorateError('OUTCOME_UNKNOWN', `${why}: the cluster goes on with ${planName(plan)} by itself`, {
-    next: `\`quorate plan show ${plan.id}\` shows how far it is, \`quorate plan abort ${plan.id}\` ends it`,
+  return new QuorateError('OUTCOME_UNKNOWN', `${why}: ${planName(plan)} continues in the background`, {
+    next: `check its progress with \`quorate plan show ${plan.id}\`, or cancel it with \`quorate plan abort ${plan.id}\``,
   });
 }
 
-/** Without a terminal: how often a line is printed although no phase changed. */
+/** Without a terminal, how often to print a line even if no phase has changed. */
 const LINE_MS = 10_000;
-/** Before this share of the plan is done, its pace says little about the rest. */
+/** The fraction of the plan that must be done before its pace gives a useful estimate. */
 const TELLING_SHARE = 0.05;
-/** A plan whose moves are over ends within a second, unless a replica is left that has nowhere to go. */
+/** A plan finishes within a second of its last move, unless a remaining replica has no node to move to. */
 const ENDING_MS = 3_000;
 
 /**
- * Progress of a plan, on standard error: on a terminal one line that is drawn again and again; elsewhere a new
- * line whenever a move enters another phase, and from time to time.
+ * Shows a plan's progress on standard error. On a terminal, one line is redrawn. Otherwise, a new line is printed
+ * periodically and whenever a move enters a new phase.
  */
 class PlanProgress {
   private phases = '';
   private shownMs = -Infinity;
   private first: { readonly atMs: number; readonly share: number } | null = null;
-  /** When the last of its moves was over; null: some are not. */
+  /** When the plan's last move finished. Null while some moves are unfinished. */
   private overSinceMs: number | null = null;
 
   constructor(private readonly run: CommandRun) {}
@@ -173,7 +173,7 @@ class PlanProgress {
     const nowMs = tty.monoMs();
     const progress = progressLine(plan, { columns: tty.columns, leftMs: this.leftMsOf(plan, nowMs) });
     const line = this.isStuck(plan, nowMs)
-      ? `${progress}, what is left on node ${plan.node} has nowhere to go yet`
+      ? `${progress}, no node can take the remaining replicas of node ${plan.node} yet`
       : progress;
     if (tty.columns > 0) {
       tty.showProgress(line.slice(0, tty.columns - 1));
@@ -194,7 +194,7 @@ class PlanProgress {
     if (tty.columns > 0) tty.showProgress('');
   }
 
-  /** Estimated from the progress since the first call; 0 until there is enough of it. */
+  /** Estimates the remaining time from the progress since the first call. Returns 0 until there is enough progress. */
   private leftMsOf(plan: PlanInfo, nowMs: number): number {
     const share = sentShare(plan);
     this.first ??= { atMs: nowMs, share };

@@ -1,13 +1,10 @@
-/**
- * Prints the settings with which a node would run if it was started here: lines of a quorate.yaml, and the
- * origin of each value.
- */
+/** Prints the settings that a node started here would use, in quorate.yaml syntax, with the origin of each value. */
 import { QuorateError } from '../../base/errors/index.js';
 import { describeSettings } from '../../settings/index.js';
 import { alignColumns } from '../output/tables.js';
 import type { CliDeps, ServerRequest } from './cli-deps.js';
 
-/** Throws all problems of the settings as one error. */
+/** Throws one error that lists all invalid settings. */
 export async function printSettings(
   deps: CliDeps,
   request: Omit<ServerRequest, 'watchParent'>,
@@ -15,7 +12,7 @@ export async function printSettings(
 ): Promise<void> {
   const read = await deps.readSettings(request);
   if (!read.ok) {
-    const next = 'correct what is named above; `quorate server --help` lists the settings';
+    const next = 'fix the problems above; `quorate server --help` lists the settings';
     const code = read.reason === 'usage' ? 'INVALID_ARGUMENT' : 'REFUSED';
     throw new QuorateError(code, read.problems.join('\n  '), { next });
   }

@@ -1,14 +1,14 @@
-/** Progress of a command that waits long for answers, on standard error. */
+/** Shows the progress of long-running commands on standard error. */
 import { describeProgress, type OnProgress } from '../../operations/progress.js';
 import { durationText } from '../../operations/text.js';
 import type { CliDeps } from './cli-deps.js';
 import type { CommandRun } from './command-run.js';
 
-/** A command that is done sooner prints no progress. */
+/** A command that finishes sooner than this prints no progress. */
 const QUIET_MS = 1_000;
 const REDRAW_MS = 1_000;
 
-/** How often an operation's status is drawn on a terminal, and printed elsewhere. */
+/** How often progress is redrawn on a terminal, and how often it is printed without one. */
 const DRAW_MS = 250;
 const PRINT_MS = { transfer: 10_000, other: 30_000 };
 
@@ -32,7 +32,7 @@ export function progressPrinter({ tty, printError }: CliDeps, isJson = false): O
     dueMs ??= nowMs + (isWaiting ? QUIET_MS : everyMs);
     if (nowMs < dueMs) return;
     isDrawn = tty.columns > 0;
-    // The line of a wait never changes, so a log gets it once.
+    // A waiting message never changes, so print it only once if there is no terminal.
     dueMs = isWaiting && !isDrawn ? Infinity : nowMs + everyMs;
     if (isDrawn) tty.showProgress(describeProgress(progress).slice(0, tty.columns - 1));
     else if (!isWaiting || !isJson) printError(describeProgress(progress));
@@ -40,8 +40,8 @@ export function progressPrinter({ tty, printError }: CliDeps, isJson = false): O
 }
 
 /**
- * Returns the answer. On a terminal, `line` is drawn again and again until the answer comes, and then removed.
- * Elsewhere it is printed once, but not with `--json`.
+ * Waits for `answer` and returns it. On a terminal, `line` is redrawn until then, and is cleared afterward. Without a
+ * terminal, the line is printed once, except with `--json`.
  */
 export async function showProgress<T>(
   run: CommandRun,
@@ -66,7 +66,7 @@ export async function showProgress<T>(
   return answer;
 }
 
-/** Progress of a command that handles one shard after the other. */
+/** Shows the progress of a command that handles one shard at a time. */
 export class ShardProgress {
   private done = 0;
   private readonly beganMs: number;
@@ -78,14 +78,14 @@ export class ShardProgress {
     this.beganMs = run.deps.tty.monoMs();
   }
 
-  /** Returns the answer for the next shard. */
+  /** Waits for the next shard's response and returns it. */
   async next<T>(answer: Promise<T>): Promise<T> {
     const { tty } = this.run.deps;
     const eachMs = this.done === 0 ? 0 : (tty.monoMs() - this.beganMs) / this.done;
     const endMs = this.beganMs + eachMs * this.total;
     const line = (): string => {
       if (this.total === 1)
-        return `the replicas have been at work for ${durationText(tty.monoMs() - this.beganMs)}`;
+        return `waiting for the replicas (${durationText(tty.monoMs() - this.beganMs)} so far)`;
       const leftMs = endMs - tty.monoMs();
       return `shard ${this.done + 1} of ${this.total}${leftMs > 0 ? `, ${durationText(leftMs)} left` : ''}`;
     };

@@ -1,11 +1,11 @@
-/** Reads passwords and tokens: from files, the environment, or the terminal. */
+/** Reads passwords and tokens from files, the environment or the terminal. */
 import { readFileSync } from 'node:fs';
 import { QuorateError } from '../../base/errors/index.js';
 import type { LoginOptions } from '../../ports/index.js';
 import type { LoginFlags } from './arguments.js';
 import type { Tty } from './cli-deps.js';
 
-/** Options count first, then the environment, then the context. Null: the command doesn't log in. */
+/** Options take precedence, then the environment, then the context. Returns null if there are no credentials. */
 export async function readLogin(
   given: LoginFlags,
   ofContext: LoginFlags,
@@ -21,13 +21,13 @@ export async function readLogin(
   const found =
     fromFiles(given) ?? fromEnvironment ?? (user === ofContext.user ? fromFiles(ofContext) : null);
   if (found !== null || user === undefined) return found;
-  if (tty.ask !== null) return { user, password: await tty.ask(`Password of ${user}: `, 'hidden') };
-  throw new QuorateError('INVALID_ARGUMENT', `there is no terminal to ask for the password of ${user}`, {
-    next: 'give it by --password-file FILE, or in QUORATE_PASSWORD',
+  if (tty.ask !== null) return { user, password: await tty.ask(`Password for ${user}: `, 'hidden') };
+  throw new QuorateError('INVALID_ARGUMENT', `can't prompt for ${user}'s password without a terminal`, {
+    next: 'pass it with --password-file FILE, or in QUORATE_PASSWORD',
   });
 }
 
-/** The content of the file, without the end of its line. */
+/** Returns the file's content without the trailing newline. */
 export function readSecret(file: string): string {
   let problem = 'it is empty';
   try {
@@ -36,7 +36,7 @@ export function readSecret(file: string): string {
   } catch (error) {
     problem = (error as NodeJS.ErrnoException).code ?? String(error);
   }
-  throw new QuorateError('INVALID_ARGUMENT', `no secret can be read from ${file}: ${problem}`, {
-    next: 'name a file that holds the password or token',
+  throw new QuorateError('INVALID_ARGUMENT', `can't read a secret from ${file}: ${problem}`, {
+    next: 'specify a file that contains the password or token',
   });
 }

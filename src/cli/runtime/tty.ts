@@ -6,7 +6,7 @@ const BOLD_RED = '\u001b[1;31m';
 const PLAIN = '\u001b[0m';
 const COLUMNS = 80;
 const ROWS = 24;
-/** While wrapping is off, the terminal cuts long lines off. */
+/** With wrapping off, the terminal truncates long lines. */
 const [NO_WRAP, WRAP] = ['\u001b[?7l', '\u001b[?7h'];
 const HOME = '\u001b[H';
 const CLEAR_REST_OF_LINE = '\u001b[K';
@@ -14,15 +14,15 @@ const CLEAR_BELOW = '\u001b[J';
 
 export function ttyOfProcess(): Tty {
   const { stdout, stderr } = process;
-  // A dumb terminal can't draw over a line.
+  // A dumb terminal can't overwrite a line.
   const isDumb = process.env['TERM'] === 'dumb';
   const hasColours = stdout.isTTY && !isDumb && (process.env['NO_COLOR'] ?? '') === '';
   return {
-    /** To look at standard input takes longer than to print help. */
+    /** A getter, because initializing standard input takes longer than printing the help. */
     get ask() {
       return process.stdin.isTTY && stderr.isTTY ? ask : null;
     },
-    /** Read for each line, since windows change. Some terminals say 0 when they don't know. */
+    /** Read every time, because the window can be resized. Some terminals report 0 if they don't know their width. */
     get columns() {
       return stderr.isTTY && !isDumb ? stderr.columns || COLUMNS : 0;
     },
@@ -44,7 +44,7 @@ export function ttyOfProcess(): Tty {
   };
 }
 
-/** The cursor ends below the last line, where the shell continues. */
+/** Leaves the cursor below the last line, where the shell prompt will appear. */
 function drawn(lines: readonly string[], rows: number): string {
   const hidden = lines.length - (rows - 1);
   const shown = hidden > 0 ? [...lines.slice(0, rows - 2), `… ${hidden + 1} more lines`] : lines;
@@ -54,14 +54,14 @@ function drawn(lines: readonly string[], rows: number): string {
 
 async function ask(question: string, echo?: 'hidden'): Promise<string> {
   const { createInterface } = await import('node:readline/promises');
-  // Without an output, what is typed is not shown.
+  // Without an output stream, readline doesn't echo the input.
   const lines = createInterface({
     input: process.stdin,
     terminal: true,
     ...(echo ? {} : { output: process.stderr }),
   });
   if (echo) process.stderr.write(question);
-  // Without a listener of its own readline would swallow Ctrl-C.
+  // Without a SIGINT listener, readline would swallow Ctrl-C.
   lines.on('SIGINT', () => process.kill(process.pid, 'SIGINT'));
   try {
     return await lines.question(question);

@@ -1,9 +1,9 @@
 /**
- * The nodes of a local cluster as child processes.
+ * Runs the nodes of a local cluster as child processes.
  *
- * Each leads a process group of its own, so that Ctrl-C reaches only this process, which stops them in order.
- * Each has a pipe from this process as standard input, and ends when that is closed: so none is left, however
- * this process ends.
+ * Each child has its own process group, so Ctrl-C reaches only this process, which then shuts the children down
+ * gracefully. Each child's standard input is a pipe from this process, and the child exits when the pipe closes. That
+ * way no child is left behind, no matter how this process exits.
  */
 import { spawn, type ChildProcess } from 'node:child_process';
 import { closeSync, openSync, readdirSync, readFileSync, readlinkSync, realpathSync } from 'node:fs';
@@ -12,7 +12,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { must } from '../../../base/index.js';
 import type { PlannedNode } from './plan.js';
 
-/** With the default `shutdown.timeoutMs` a node stops in less time. */
+/** Longer than a node takes to shut down with the default `shutdown.timeoutMs`. */
 const STOP_MS_MAX = 40_000;
 
 export interface Ending {
@@ -33,7 +33,7 @@ export class NodeProcess {
     readonly node: PlannedNode,
     self: readonly [string, ...string[]],
     others: readonly PlannedNode[],
-    /** Further flags of `quorate server`. */
+    /** Additional flags for `quorate server`. */
     flags: readonly string[],
     onEnd: (child: NodeProcess, ending: Ending) => void,
   ) {
@@ -43,12 +43,12 @@ export class NodeProcess {
     this.process = spawn(command, [...leading, ...this.words, '--watch-parent'], {
       stdio: ['pipe', log, log],
       detached: true,
-      // The nodes divide the machine's memory.
+      // The nodes share the machine's memory.
       env: { ...environmentWithoutTls(), QUORATE_NODES_HERE: String(others.length + 1) },
     });
     closeSync(log);
     this.pid = this.process.pid ?? 0;
-    this.process.stdin?.on('error', () => undefined); // it ended first
+    this.process.stdin?.on('error', () => undefined); // the child has already exited
     this.ended = new Promise((resolve) => {
       const finish = (ending: Ending): void => {
         if (this.ending) return;
@@ -61,7 +61,7 @@ export class NodeProcess {
     });
   }
 
-  /** Stops the node in order; kills it if that takes too long. */
+  /** Shuts the node down gracefully, and kills it if that takes too long. */
   async stop(): Promise<void> {
     if (this.ending) return;
     this.process.kill('SIGTERM');
@@ -74,13 +74,13 @@ export class NodeProcess {
     if (!this.ending) this.process.kill('SIGKILL');
   }
 
-  /** Why it ended. */
+  /** Describes why the process exited. */
   describeEnding(): string {
     const { code, signal } = must(this.ending, 'ending');
     return signal === null ? `exit code ${code}` : `killed by ${signal}`;
   }
 
-  /** The last line of its log, which names the reason why it ended. */
+  /** The last line of the node's log, which explains why it exited. */
   lastLogLine(): string {
     try {
       const lines = readFileSync(this.node.logFile, 'utf8').trimEnd().split('\n');
@@ -91,7 +91,9 @@ export class NodeProcess {
   }
 }
 
-/** Every address is given by flag, so that a later start with other `--base-*` ports changes the stored ones. */
+/**
+ * Passes every address as a flag, so that restarting with different `--base-*` ports overrides the stored addresses.
+ */
 function serverWords(node: PlannedNode, others: readonly PlannedNode[]): string[] {
   const words = ['server', '--data', node.folder];
   const { grpc, peer, resp, moved, http } = node.addresses;
@@ -111,12 +113,12 @@ function serverWords(node: PlannedNode, others: readonly PlannedNode[]): string[
   return words;
 }
 
-/** The command that starts a node again; its settings are in its data directory. */
+/** The command that restarts a node. The node's settings are stored in its data directory. */
 export function restartCommand(self: readonly string[], node: PlannedNode): string {
   return commandLine(self, ['server', '--data', node.folder]);
 }
 
-/** The command that runs this program with some arguments, as one would type it in the current folder. */
+/** The command line that runs this program with `words`, as a user would type it in the current directory. */
 export function commandLine(self: readonly string[], words: readonly string[]): string {
   return [...self.map(shorten), ...words].map(quote).join(' ');
 }
@@ -130,7 +132,7 @@ function quote(word: string): string {
   return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
 }
 
-/** The variables with which clients find their certificates would give the nodes those of a client. */
+/** The TLS variables are meant for clients. If the nodes inherited them, they would use a client's certificate. */
 function environmentWithoutTls(): NodeJS.ProcessEnv {
   return Object.fromEntries(
     Object.entries(process.env).filter(([name]) => !/^QUORATE_(TLS_|AUTH_ADMIN_)/.test(name)),

@@ -1,7 +1,7 @@
 /**
- * The folder of a local cluster. It has the cluster's shape (`dev-settings.json`, which also marks the folder
- * as one of `quorate dev`), the list of running nodes (`dev.json`, which exists only while the cluster is
- * ready), and a data directory and a log for each node. Files are replaced atomically.
+ * A local cluster's directory. It contains the cluster's shape (`dev-settings.json`, which also marks the directory as
+ * belonging to `quorate dev`), the list of running nodes (`dev.json`, which exists only while the cluster is ready),
+ * and a data directory and a log for each node. Files are replaced atomically.
  */
 import {
   existsSync,
@@ -24,7 +24,7 @@ const RUNNING_FILE = 'dev.json';
 const OUR_NAMES =
   /^(n\d+|n\d+\.log(\.old)?|dev\.json|dev-settings\.json|dev\.json\.tmp|dev-settings\.json\.tmp)$/;
 const FORMAT = 1;
-/** A larger log is renamed at the next start, and replaces the one that was renamed before. */
+/** A larger log is rotated at the next start, replacing the previously rotated log. */
 const LOG_BYTES_MAX = 16 * 1024 * 1024;
 
 export interface RunningNode {
@@ -51,12 +51,12 @@ export function inspectFolder(data: string): FolderState {
   const foreign = names.find((name) => !OUR_NAMES.test(name));
   if (foreign !== undefined || !names.includes(SHAPE_FILE)) {
     const found = foreign ?? names[0] ?? '';
-    return { kind: 'foreign', problem: `${data} is not a local cluster's directory (it holds "${found}")` };
+    return { kind: 'foreign', problem: `${data} is not a local cluster's directory (it contains "${found}")` };
   }
   return readShape(path.join(data, SHAPE_FILE));
 }
 
-/** Whether a node has run on disk here. A cluster in memory leaves only logs, and no shape that has to be kept. */
+/** Whether any node has stored data here. An in-memory cluster leaves only logs, so its shape needn't be preserved. */
 export function hasNodeData(data: string): boolean {
   return nodeFolders(data).length > 0;
 }
@@ -73,7 +73,7 @@ function readShape(file: string): FolderState {
   } catch (error) {
     return {
       kind: 'foreign',
-      problem: `${file} is damaged: ${error instanceof Error ? error.message : String(error)}`,
+      problem: `${file} is corrupt: ${error instanceof Error ? error.message : String(error)}`,
     };
   }
   const { format, nodes, shards, replicas } = stored;
@@ -81,17 +81,17 @@ function readShape(file: string): FolderState {
     return { kind: 'foreign', problem: `${file} has format ${format}, written by a newer version` };
   }
   if (typeof nodes !== 'number' || typeof shards !== 'number' || typeof replicas !== 'number') {
-    return { kind: 'foreign', problem: `${file} is damaged` };
+    return { kind: 'foreign', problem: `${file} is corrupt` };
   }
   return { kind: 'ours', shape: { nodes, shards, replicas } };
 }
 
-/** Returns a process of this folder's cluster that still runs; 0 if there is none. */
+/** Returns the pid of a running node of this directory's cluster, or 0 if there is none. */
 export function findRunning(data: string): number {
   return readRunning(data).find((node) => isServer(node.pid, node.data))?.pid ?? 0;
 }
 
-/** The gRPC addresses of this folder's cluster if any of its nodes runs; else none. */
+/** The gRPC addresses of this directory's cluster. Empty if none of its nodes is running. */
 export function runningEndpoints(data: string): string[] {
   return findRunning(data) === 0 ? [] : readRunning(data).map(({ grpc }) => grpc);
 }
@@ -103,24 +103,22 @@ function readRunning(data: string): RunningNode[] {
     };
     return nodes;
   } catch {
-    return []; // no list, or a damaged one
+    return []; // the list is missing or corrupt
   }
 }
 
-/** Whether the process is a node with that data directory, and not another process that got its pid. */
+/** Whether the process is a node with that data directory, rather than an unrelated process that reused the pid. */
 function isServer(pid: number, folder: string): boolean {
   try {
     process.kill(pid, 0);
     const words = readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0');
     return words.includes('server') && words.some((word) => path.resolve(word) === path.resolve(folder));
   } catch {
-    return false; // ended, or of another user; the lock of the data directory still protects it
+    return false; // exited, or owned by another user; the data directory's lock still protects it
   }
 }
 
-/**
- * Removes the files of the local cluster, and no others. Only to be called if `inspectFolder` returned `ours`.
- */
+/** Removes only the local cluster's files. Call this only if `inspectFolder` returned `ours`. */
 export function wipeFolder(data: string): void {
   for (const name of readdirSync(data)) {
     if (OUR_NAMES.test(name)) rmSync(path.join(data, name), { recursive: true, force: true });

@@ -6,15 +6,15 @@ import { withExamples, type CommandSetup } from '../../runtime/command-setup.js'
 import { DEV_DATA } from './data-folder.js';
 import type { DevListener, DevOptions } from './plan.js';
 
-/** The listener for Redis Cluster's clients has the node's RESP port plus this. */
+/** The listener for Redis Cluster clients uses the node's RESP port plus this offset. */
 const MOVED_PORT_OFFSET = 100;
-/** `--join` takes 64 addresses. */
+/** `--join` accepts at most 64 addresses. */
 const NODES_MAX = 64;
 
 const NOTES = `
-Ctrl-C stops all nodes in order; a second Ctrl-C ends them at once.
-Exit codes: 0 stopped, 1 failed, 2 usage, 69 port in use, 78 refused directory; or the exit code of a node that
-ended while it started.`;
+Ctrl-C shuts all nodes down gracefully. A second Ctrl-C kills them immediately.
+Exit codes: 0 stopped, 1 failed, 2 usage error, 69 port in use, 78 unusable directory. If a node exits during startup,
+its exit code is used.`;
 
 interface Flags {
   readonly nodes?: number;
@@ -36,7 +36,7 @@ export function define(dev: Command, { deps, setExitCode }: CommandSetup): void 
   const port = countBetween(1, 65535);
   withExamples(
     dev,
-    'quorate dev --nodes 5  # the data stay in ./data/dev',
+    'quorate dev --nodes 5  # data is kept in ./data/dev',
     'quorate dev --fresh  # starts with an empty cluster',
     'quorate dev --storage memory  # keeps no data on disk',
     'quorate dev --processes auto  # one server on all cores, behind one address',
@@ -48,29 +48,29 @@ export function define(dev: Command, { deps, setExitCode }: CommandSetup): void 
     )
     .option(
       '--processes <auto|COUNT>',
-      'processes of each node; auto: the nodes share out the cores',
+      'processes per node; auto divides the CPU cores among the nodes',
       (text) => (text === 'auto' ? text : String(countBetween(1, NODES_MAX)(text))),
     )
     .option('--shards <COUNT>', 'number of shards to start with (default: 1)', countBetween(1, 4096))
     .option(
       '--replicas <COUNT>',
-      'replicas of each shard (default: 3, or the number of nodes if that is lower)',
+      'replicas per shard (default: 3, or the number of nodes if that is lower)',
       countBetween(1, 9),
     )
-    .option('--base-grpc <PORT>', 'gRPC port of the first node; the second has the next one', port, 7600)
-    .option('--base-peer <PORT>', 'port for links between nodes', port, 7650)
-    .option('--base-resp <PORT>', "port for Redis' protocol", port, 7379)
-    .option('--base-moved <PORT>', "port for Redis Cluster's clients (default: the RESP port + 100)", port)
-    .option('--base-http <PORT>', 'port for the console, the HTTP API and metrics', port, 7700)
+    .option('--base-grpc <PORT>', 'gRPC port of the first node; each additional node uses the next port', port, 7600)
+    .option('--base-peer <PORT>', 'first port for connections between nodes', port, 7650)
+    .option('--base-resp <PORT>', 'first port for Redis clients', port, 7379)
+    .option('--base-moved <PORT>', 'first port for Redis Cluster clients (default: the RESP port + 100)', port)
+    .option('--base-http <PORT>', 'first port for the console, the HTTP API and metrics', port, 7700)
     .option(
       '--base-process <PORT>',
-      'first of the ports that processes have for themselves (default: the gRPC port + 10000)',
+      'first port of the range that individual processes use (default: the gRPC port + 10000)',
       port,
     )
-    .option('--data <DIR>', 'directory of the local cluster', DEV_DATA)
-    .option('--fresh', 'delete what is in that directory first')
+    .option('--data <DIR>', 'data directory for the local cluster', DEV_DATA)
+    .option('--fresh', 'delete the existing cluster in that directory first')
     .addOption(
-      new Option('--storage <WHERE>', 'with memory, only logs are written, and each start is empty')
+      new Option('--storage <WHERE>', 'with memory, only log files are written, and the cluster starts empty every time')
         .choices(['disk', 'memory'])
         .default('disk'),
     )

@@ -1,11 +1,11 @@
 /**
- * The life of a local cluster:
+ * The lifecycle of a local cluster:
  *
- *   check folder and ports -> start nodes -> they listen -> (first time) init -> every node ready
- *     -> write dev.json -> print the addresses -> report nodes that end -> stop the rest in order
+ *   check directory and ports -> start nodes -> wait until they listen -> init (first run only) -> wait until ready
+ *     -> write dev.json -> print the addresses -> report nodes that exit -> shut down the rest gracefully
  *
- * If a node ends before the cluster is ready, the others are stopped, and the reason is printed. Later the
- * others continue, as in any cluster.
+ * If a node exits before the cluster is ready, the other nodes are stopped and the reason is printed. If a node exits
+ * later, the other nodes keep running, as in any cluster.
  */
 import { createServer } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -52,11 +52,11 @@ const POLL_MS = 100;
 const STATUS_DEADLINE_MS = 2_000;
 const INIT_WAIT_MS = 30_000;
 const INIT_DEADLINE_MS = 60_000;
-/** If the start takes longer, it prints what it waits for. */
+/** If startup takes longer than this, print what it is waiting for. */
 const PROGRESS_MS = 2_000;
 /** The ports that the processes of one server may need. */
 const PROCESS_PORTS_MAX = PROCESSES_MAX * PORTS_PER_PROCESS;
-const OTHER_FOLDER = 'name another directory with --data DIR';
+const OTHER_FOLDER = 'choose a different directory with --data DIR';
 
 export async function runLocalCluster(options: DevOptions, deps: CliDeps): Promise<number> {
   const prepared = await prepare(options);
@@ -83,12 +83,12 @@ async function prepare(options: DevOptions): Promise<Prepared> {
     const problem = `${options.data} is in use by process ${runningPid}`;
     return {
       problem,
-      next: `stop the cluster that runs there, or ${OTHER_FOLDER}`,
+      next: `stop the cluster that is running there, or ${OTHER_FOLDER}`,
       exitCode: EXIT_CODES.refused,
     };
   }
   const stored = folder.kind === 'ours' && !options.fresh && hasNodeData(options.data) ? folder.shape : null;
-  // A cluster in memory leaves the data of an earlier one on disk as they are.
+  // An in-memory cluster leaves an earlier cluster's data on disk untouched.
   const isInMemory = options.storage === 'memory';
   const kept = isInMemory ? null : stored;
   const asked =
@@ -132,7 +132,7 @@ class LocalCluster {
     });
     const unwatch = watchForEnd({
       onEnd: (why) => {
-        this.printNote(`${why}: stopping the nodes in order (Ctrl-C again ends them at once)`);
+        this.printNote(`${why}: shutting down the nodes gracefully (press Ctrl-C again to kill them)`);
         this.finish();
       },
       onEndNow: () => {
@@ -143,8 +143,8 @@ class LocalCluster {
     this.printNote(
       `starting ${count(this.shape.nodes, 'node')} ` +
         (this.isInMemory
-          ? `in memory, their logs in ${this.options.data}`
-          : `in ${this.options.data}, their logs beside their folders`),
+          ? `in memory, with logs in ${this.options.data}`
+          : `with data and logs in ${this.options.data}`),
     );
     this.children = this.nodes.map(
       (node) =>
@@ -169,7 +169,7 @@ class LocalCluster {
     return this.options.storage === 'memory';
   }
 
-  /** Without `--processes` a server goes on with what its directory stores. */
+  /** Without `--processes`, a server uses the value stored in its data directory. */
   private processFlags({ number }: PlannedNode): string[] {
     const { processes, basePorts, baseProcessPort = basePorts.grpc + PROCESS_PORTS_OFFSET } = this.options;
     if (processes === undefined) return [];
@@ -220,12 +220,12 @@ class LocalCluster {
   private async found(): Promise<void> {
     const { shards, replicas } = this.shape;
     const first = this.nodes[0]?.addresses.grpc ?? '';
-    this.printNote(`founding the cluster: ${count(shards, 'shard')}, ${count(replicas, 'replica')} of each`);
+    this.printNote(`creating the cluster: ${count(shards, 'shard')}, ${count(replicas, 'replica')} per shard`);
     const request = { shards, replicas, waitMs: INIT_WAIT_MS, allowFewer: false };
     await callControl(this.deps.control, first, 'init', request, INIT_DEADLINE_MS);
   }
 
-  /** Returns the statuses of all nodes once each fulfils the condition; null if the run has ended meanwhile. */
+  /** Returns all nodes' statuses once every node meets the condition, or null if the run ends first. */
   private async waitForAll(
     what: string,
     isReady: (status: StatusResponse) => boolean,
@@ -236,7 +236,7 @@ class LocalCluster {
       const statuses = answers.filter((status) => status !== null);
       const waiting = answers.findIndex((status) => status === null || !isReady(status));
       if (waiting < 0) return statuses;
-      const missing = answers[waiting]?.missing.join(', ') ?? 'no answer yet';
+      const missing = answers[waiting]?.missing.join('no response yet ') ?? 'no answer yet';
       this.printProgress(`waiting for node ${waiting + 1} ${what}${missing === '' ? '' : `: ${missing}`}`);
       await sleep(POLL_MS);
     }
@@ -247,8 +247,8 @@ class LocalCluster {
       return await callControl(this.deps.control, node.addresses.grpc, 'status', {}, STATUS_DEADLINE_MS);
     } catch (error) {
       if (!QuorateError.is(error)) throw error;
-      if (!isAccessError(error)) return null; // not listening yet, or busy with its start
-      // The cluster has got users since it was founded. Whether a node is ready needs no login.
+      if (!isAccessError(error)) return null; // not listening yet, or still starting
+      // Users have been added since the cluster was created. The readiness endpoint needs no login.
       const ready = (await this.deps.readPage(node.addresses.http, '/readyz')) !== null;
       return { clusterId: 'unknown', nodeId: node.number, ready, missing: [], json: '{}' };
     }
@@ -259,26 +259,26 @@ class LocalCluster {
     const { number } = child.node;
     if (this.phase === 'starting') {
       this.deps.printError(
-        `quorate: node ${number} ended while starting (${child.describeEnding()}); the last line of its log:`,
+        `quorate: node ${number} exited during startup (${child.describeEnding()}). The last line of its log is:`,
       );
       this.deps.printError(`  ${child.lastLogLine()}`);
       this.deps.printError(
-        `  next: fix that, then repeat the command; the whole log is in ${child.node.logFile}`,
+        `  next: fix the problem and run the command again; the full log is in ${child.node.logFile}`,
       );
       this.exitCode = child.ending?.code ?? EXIT.failed;
       this.finish();
       return;
     }
     this.deps.printError(
-      `quorate: node ${number} (pid ${child.pid}) ended: ${child.describeEnding()}. The others continue. Start it again with`,
+      `quorate: node ${number} (pid ${child.pid}) exited: ${child.describeEnding()}. The other nodes keep running. Restart it with:`,
     );
     const { self } = this.deps;
     this.deps.printError(
       `  ${this.isInMemory ? commandLine(self, child.words) : restartCommand(self, child.node)}`,
     );
     if (this.children.every((other) => other.ending) && findServers(this.vacatedFolders()).length === 0) {
-      this.deps.printError('quorate: every node has ended');
-      this.deps.printError('  next: repeat the command to start them again; --fresh would wipe their data');
+      this.deps.printError('quorate: all nodes have exited');
+      this.deps.printError('  next: run the command again to restart them; adding --fresh would delete their data');
       this.exitCode = EXIT.failed;
       this.finish();
     }
@@ -288,29 +288,32 @@ class LocalCluster {
     if (this.phase === 'stopping') return;
     const message = error instanceof Error ? error.message : String(error);
     this.deps.printError(`quorate: the cluster could not be started: ${message}`);
-    this.deps.printError(`  next: read the logs in ${this.options.data}/n*.log, then repeat the command`);
+    this.deps.printError(`  next: check the logs in ${this.options.data}/n*.log, then run the command again`);
     this.exitCode = EXIT.failed;
     this.finish();
   }
 
-  /** All at the same time, so that none tries to transfer its leaderships to another one. */
+  /** Stops all nodes at the same time, so that they don't try to transfer leadership to each other. */
   private async stopAll(): Promise<void> {
     const restarted = this.vacatedFolders();
     await Promise.all([stopServers(restarted), ...this.children.map((child) => child.stop())]);
     forgetRunning(this.options.data);
-    this.printNote('all nodes have ended');
+    this.printNote('all nodes have stopped');
   }
 
-  /** The data directories that no child runs on. The user may have restarted or added those nodes by hand. */
+  /** The data directories that no child process is using. The user may have restarted or added those nodes by hand. */
   private vacatedFolders(): string[] {
     if (!this.wasReady) return [];
     const inUse = this.children.filter(({ ending }) => !ending).map(({ node }) => node.folder);
-    // A node in memory creates no directory.
+    // An in-memory node creates no directory.
     const all = new Set([...this.nodes.map(({ folder }) => folder), ...nodeFolders(this.options.data)]);
     return [...all].filter((folder) => !inUse.includes(folder));
   }
 
-  /** Shards may have been split or merged since the cluster was created. A status that needs a login has none. */
+  /**
+   * Shards may have been split or merged since the cluster was created. If the status needs a login, it lists no
+   * shards.
+   */
   private shardCount(status: StatusResponse | undefined): number {
     const { shards } = (status ? parseStatus(status) : {}) as { shards?: { slots: [number, number] }[] };
     return shards?.filter(({ slots: [first, last] }) => first <= last).length ?? this.shape.shards;
@@ -321,7 +324,7 @@ class LocalCluster {
     const { nodes = [] } = (status ? parseStatus(status) : {}) as { nodes?: { state: string }[] };
     const processes = nodes.filter(({ state }) => state === 'up').length;
     if (processes > this.nodes.length)
-      this.printNote(`${processes} processes serve these addresses; \`quorate status\` lists each as a node`);
+      this.printNote(`${processes} processes serve these addresses; \`quorate status\` lists each process as a node`);
   }
 
   private printAddresses(): void {
@@ -339,14 +342,14 @@ class LocalCluster {
     if (!first || !last) return;
     const lines = [
       '',
-      'Try, in another terminal:',
+      'Try this in another terminal:',
       `  redis-cli -p ${first.ports.resp} set greeting hello`,
       `  redis-cli -p ${last.ports.resp} get greeting`,
       `  redis-cli -c -p ${first.ports.moved} get greeting`,
       `  ${commandLine(this.deps.self, ['status', '--endpoint', first.addresses.grpc])}`,
       `  curl http://${first.addresses.http}/metrics`,
       '',
-      `Ctrl-C stops all nodes; their data ${this.isInMemory ? 'are lost then' : `stay in ${this.options.data}`}.`,
+      `Ctrl-C stops all nodes. Their data ${this.isInMemory ? 'will be lost' : `is kept in ${this.options.data}`}.`,
     ];
     for (const line of lines) this.deps.printError(line);
   }
@@ -359,7 +362,7 @@ class LocalCluster {
     this.printNote(line);
   }
 
-  /** On standard error: programs that start a cluster read standard output. */
+  /** Prints to standard error, because programs that start a cluster parse standard output. */
   private printNote(line: string): void {
     this.deps.printError(`quorate: ${line}`);
   }
@@ -370,13 +373,13 @@ const PARENT_POLL_MS = 500;
 const SAME_SIGNAL_MS = 500;
 
 /**
- * Is notified of Ctrl-C, SIGTERM and a closed terminal, and under `npm start` of the exit of npm's shell, which does
- * not forward signals.
+ * Is notified of Ctrl-C, SIGTERM and a closed terminal. Under `npm start` it is also notified when npm's shell exits,
+ * because that shell doesn't forward signals.
  */
 export interface EndWatcher {
-  /** The first request to end. */
+  /** Called for the first request to stop. */
   readonly onEnd: (why: string) => void;
-  /** The second request: end at once. */
+  /** Called for the second request, which means stop immediately. */
   readonly onEndNow: () => void;
 }
 
@@ -393,7 +396,7 @@ function watchForEnd(watcher: EndWatcher): () => void {
     }
   };
   const onInterrupt = (): void => ask('interrupted');
-  const onTerminate = (): void => ask('asked to end');
+  const onTerminate = (): void => ask('received a termination signal');
   process.on('SIGINT', onInterrupt);
   process.on('SIGTERM', onTerminate);
   process.on('SIGHUP', onTerminate);
@@ -401,7 +404,7 @@ function watchForEnd(watcher: EndWatcher): () => void {
     process.env['npm_lifecycle_event'] === undefined
       ? () => undefined
       : watchParent(() => {
-          if (askedAtMs === null) ask('npm is gone');
+          if (askedAtMs === null) ask('npm has exited');
         });
   return () => {
     process.off('SIGINT', onInterrupt);
@@ -421,7 +424,7 @@ function watchParent(onGone: () => void): () => void {
   return () => clearInterval(timer);
 }
 
-/** Returns a problem with the first port in use; null if all are free. */
+/** Describes the first port that is in use, or returns null if all ports are free. */
 async function findPortInUse(nodes: readonly PlannedNode[]): Promise<Refusal | null> {
   for (const node of nodes) {
     for (const listener of DEV_LISTENERS) {
@@ -431,7 +434,7 @@ async function findPortInUse(nodes: readonly PlannedNode[]): Promise<Refusal | n
       const why = code === 'EADDRINUSE' ? 'is in use' : `can't be listened on (${code})`;
       return {
         problem: `port ${port} on ${DEV_HOST} (${listener} of node ${node.number}) ${why}`,
-        next: `stop what uses it, or choose others with --base-${listener}`,
+        next: `stop the program that uses it, or choose different ports with --base-${listener}`,
       };
     }
   }

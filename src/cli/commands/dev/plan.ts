@@ -1,11 +1,11 @@
-/** The shape of a local cluster, and the ports and folder of each node. Pure. */
+/** Pure functions that compute a local cluster's shape and each node's ports and directory. */
 import path from 'node:path';
 
 /** The listeners of each node. `resp` forwards commands; `moved` redirects clients, as Redis Cluster does. */
 export const DEV_LISTENERS = ['grpc', 'peer', 'resp', 'moved', 'http'] as const;
 export type DevListener = (typeof DEV_LISTENERS)[number];
 
-/** It can't be changed once the data directory exists. */
+/** The shape can't be changed once the data directory exists. */
 export interface ClusterShape {
   readonly nodes: number;
   readonly shards: number;
@@ -13,14 +13,16 @@ export interface ClusterShape {
 }
 
 export interface DevOptions {
-  /** What was given on the command line. The rest comes from the data directory, or from the defaults. */
+  /** The values given on the command line. The rest come from the data directory or the defaults. */
   readonly asked: Partial<ClusterShape>;
   readonly basePorts: Readonly<Record<DevListener, number>>;
   readonly data: string;
   readonly fresh: boolean;
-  /** `memory`: the directory has only the nodes' logs. Default: disk. */
+  /** With `memory`, the directory contains only the nodes' logs. Default: disk. */
   readonly storage?: 'disk' | 'memory';
-  /** For `--processes` of each server, and the first port of their own. Default: as at the last start, or one. */
+  /**
+   * Each server's `--processes`, and the first port of the per-process range. Default: same as the last start, or 1.
+   */
   readonly processes?: string | undefined;
   readonly baseProcessPort?: number | undefined;
 }
@@ -38,7 +40,7 @@ const DEFAULT_NODES = 3;
 const DEFAULT_SHARDS = 1;
 const DEFAULT_REPLICAS = 3;
 
-/** Why a cluster is not started, and what to do about it. */
+/** Why a cluster can't be started, and what to do about it. */
 export interface Refusal {
   readonly problem: string;
   readonly next: string;
@@ -48,9 +50,7 @@ export type ShapeResult =
   | { readonly ok: true; readonly shape: ClusterShape }
   | ({ readonly ok: false; readonly kind: 'usage' | 'refused' } & Refusal);
 
-/**
- * Returns the stored shape, unless the command line contradicts it. Without one: what was given, and defaults.
- */
+/** Returns the stored shape, unless the command line contradicts it. If none is stored, uses the flags and defaults. */
 export function decideShape(
   asked: Partial<ClusterShape>,
   stored: ClusterShape | null,
@@ -60,9 +60,9 @@ export function decideShape(
     for (const key of ['nodes', 'shards', 'replicas'] as const) {
       if (asked[key] !== undefined && asked[key] !== stored[key]) {
         const problem =
-          `${data} holds a cluster with --nodes ${stored.nodes} --shards ${stored.shards} --replicas ${stored.replicas}, ` +
-          `which --${key} ${asked[key]} does not fit`;
-        const next = `leave --${key} out, name another directory with --data DIR, or wipe this one with --fresh`;
+          `${data} contains a cluster with --nodes ${stored.nodes} --shards ${stored.shards} --replicas ${stored.replicas}, ` +
+          `which conflicts with --${key} ${asked[key]}`;
+        const next = `omit --${key}, choose a different directory with --data DIR, or delete the existing cluster with --fresh`;
         return { ok: false, kind: 'refused', problem, next };
       }
     }
@@ -74,8 +74,8 @@ export function decideShape(
     return {
       ok: false,
       kind: 'usage',
-      problem: `--replicas ${replicas} needs at least as many --nodes, not ${nodes}`,
-      next: `repeat it with --nodes ${replicas}, or with --replicas ${nodes}`,
+      problem: `--replicas ${replicas} needs at least that many nodes, but --nodes is ${nodes}`,
+      next: `use --nodes ${replicas} or --replicas ${nodes}`,
     };
   }
   return { ok: true, shape: { nodes, shards: asked.shards ?? DEFAULT_SHARDS, replicas } };
@@ -94,7 +94,7 @@ export function planNodes(options: DevOptions, nodeCount: number): PlannedNode[]
   });
 }
 
-/** Finds two listeners on one port, or a port that does not exist; null if there is no problem. */
+/** Detects two listeners on the same port, or a port that is out of range. Returns null if there is no problem. */
 export function checkPorts(nodes: readonly PlannedNode[]): Refusal | null {
   const owners = new Map<number, string>();
   for (const node of nodes) {
@@ -103,7 +103,7 @@ export function checkPorts(nodes: readonly PlannedNode[]): Refusal | null {
       const owner = `${listener} of node ${node.number}`;
       if (port > 65535) {
         return {
-          problem: `port ${port} (${owner}) does not exist`,
+          problem: `port ${port} (${owner}) is out of range`,
           next: `choose a lower --base-${listener}`,
         };
       }
