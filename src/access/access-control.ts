@@ -1,8 +1,9 @@
 /**
- * Logs clients in, for all listeners of a node, and ends their logins when the table of users no longer allows them.
+ * Authenticates clients for all of a node's listeners, and revokes their logins when the user table no longer allows
+ * them.
  *
- * Invariant: the user of every open login exists, is enabled, and accepts the login's proof. Only a token may have expired since
- * the last `poll`.
+ * Invariant: the user of every open login exists, is enabled, and accepts the login's proof. The only exception is a
+ * token that has expired since the last `poll`.
  */
 import {
   ByteWriter,
@@ -31,13 +32,13 @@ import {
   type UserTable,
 } from './user-table.js';
 
-/** A password that was right needs no scrypt for this long after its last use. */
+/** How long after its last use a correct password is accepted without running scrypt again. */
 const REMEMBER_MS = 10 * 60_000;
 const SHARING_MAX = 10_000;
 const NO_PROOF: Proof = { kind: 'none', value: '' };
 
 export interface Credentials {
-  /** With a token, `default` stands for the token's user. */
+  /** With a token, `default` means whichever user owns the token. */
   readonly user: string;
   /** A password or a token. */
   readonly secret: Uint8Array;
@@ -50,15 +51,15 @@ export interface LoginRefusal {
 
 const NO_LOGIN: LoginRefusal = {
   code: 'UNAUTHENTICATED',
-  message: 'the cluster needs a login: a user with a password, or a token',
+  message: 'authentication required: log in with a user and password, or with a token',
 };
 const WRONG: LoginRefusal = {
   code: 'UNAUTHENTICATED',
-  message: 'the user, password or token is wrong, has expired, or is disabled',
+  message: 'invalid user, password or token; the token may have expired, or the user may be disabled',
 };
 const TOO_MANY: LoginRefusal = {
   code: 'QUOTA_EXCEEDED',
-  message: 'too many logins from this address have failed',
+  message: 'too many failed logins from this address',
 };
 
 export interface AccessDeps {
@@ -71,9 +72,9 @@ export interface AccessDeps {
 }
 
 export interface AccessOptions {
-  /** Users without a password may come from other machines, too. */
+  /** Lets users without a password connect from other machines too. */
   readonly isInsecure: boolean;
-  /** Clients on this machine that don't log in may do everything. */
+  /** Gives full access to local clients that don't log in. */
   readonly isRecovery: boolean;
 }
 
@@ -92,18 +93,21 @@ export class AccessControl {
   readonly deletions = new RecentDeletions();
   readonly passwords: PasswordHasher;
   readonly refusals: Readonly<Record<'login' | 'permission' | 'quota', Counter>>;
-  /** Is told of wrong credentials. `user` is empty for a name that no user has. */
+  /** Called when a login has wrong credentials. `user` is empty if no user has that name. */
   onLoginRefused: (user: string, client: Client) => void = () => undefined;
   private readonly principals = new Map<string, Principal>();
   private readonly recovery = new Principal('(recovery)');
   private readonly byToken = new Map<string, Principal>();
   private readonly bySubject = new Map<string, Principal>();
-  /** The scrypt of passwords that were right, by a fast hash of salt and password. */
+  /** Caches the scrypt hashes of correct passwords, keyed by a fast hash of the salt and password. */
   private readonly remembered = new Map<string, { readonly hash: string; readonly usedMs: MonoMs }>();
   private readonly queue: LoginQueue;
-  /** Logins with the same host, user and secret share a place in the queue: all connections of a program may come at once. */
+  /**
+   * Logins with the same host, user and secret share one queue entry, because an application may open all its
+   * connections at once.
+   */
   private readonly sharing = new Map<string, WaitingLogin[]>();
-  /** When the first token of an open login expires. */
+  /** The earliest expiry time among the tokens of open logins. */
   private nextExpiryMs = Infinity;
 
   constructor(
@@ -118,7 +122,7 @@ export class AccessControl {
     const counter = (reason: string): Counter =>
       deps.metrics.counter(
         'access_refused_total',
-        'Logins that failed, and requests beyond rights or quotas',
+        'Failed logins, and requests rejected because of permissions or quotas',
         { reason },
       );
     this.refusals = { login: counter('login'), permission: counter('permission'), quota: counter('quota') };
@@ -140,7 +144,7 @@ export class AccessControl {
     return user !== undefined && user.isEnabled && user.acceptsAnyPassword;
   }
 
-  /** Puts a table in force, also for open connections. To be called again when the audit trail has other rules. */
+  /** Applies a user table, including to open connections. Call it again whenever the audit rules change. */
   setTable(table: UserTable): void {
     const before = [...this.principals.values()].map((principal) => ({
       principal,
@@ -164,7 +168,7 @@ export class AccessControl {
     }
   }
 
-  /** To be called a few times a second. */
+  /** Must be called a few times per second. */
   poll(nowMs: MonoMs): void {
     this.queue.forgetIdle(nowMs);
     this.audit.poll(nowMs);
@@ -175,18 +179,21 @@ export class AccessControl {
     for (const principal of this.principals.values()) this.endInvalidLogins(principal);
   }
 
-  /** Logs a client in that has sent no credentials: by its certificate, or else as `default`. */
+  /** Logs in a client that sent no credentials, using its certificate or else as `default`. */
   logInUnasked(client: Client): Login | LoginRefusal {
     const login = this.unaskedLogin(client);
     return login === null ? NO_LOGIN : this.open(login);
   }
 
-  /** Whether the client needs no credentials. It is not logged in by this. */
+  /** Whether the client could log in without credentials. Doesn't log it in. */
   acceptsUnasked(client: Client): boolean {
     return this.unaskedLogin(client) !== null;
   }
 
-  /** `done` is called before this returns if the credentials are known to be right. Every login needs a `logOut`. */
+  /**
+   * Calls `done` synchronously if the credentials are already known to be correct. Every login needs a matching
+   * `logOut`.
+   */
   logIn(client: Client, { user, secret }: Credentials, done: LoginDone): void {
     const digest = this.passwords.sha256(secret);
     const { host } = splitAddress(client.address);
@@ -197,7 +204,7 @@ export class AccessControl {
       : (this.validLogin(this.principals.get(user), client, NO_PROOF) ??
         (this.queue.mayPass(host, user) ? this.rememberedLogin(client, user, digest) : null));
     if (quick !== null) return done(this.open(quick));
-    // An unknown name is not recorded: it may be a password in the wrong place.
+    // Don't record an unknown user name, because it may be a password typed in the wrong field.
     const name = isToken ? owner.name : this.principals.has(user) ? user : '';
     const proof =
       decodeUtf8(secret, 0, Math.min(secret.length, TOKEN_PREFIX.length)) === TOKEN_PREFIX
@@ -236,7 +243,7 @@ export class AccessControl {
     });
   }
 
-  /** Opens a login again after `logOut`, if the table still allows it. */
+  /** Reopens a login after `logOut`, if the table still allows it. */
   resume(login: Login): Login | LoginRefusal {
     return login.proof.kind === 'recovery' || this.problemOf(login) === '' ? this.open(login) : NO_LOGIN;
   }
@@ -271,7 +278,7 @@ export class AccessControl {
     return { code: 'QUOTA_EXCEEDED', message };
   }
 
-  /** An unknown user takes as long as a known one, so that names can't be found out. */
+  /** Takes as long for an unknown user as for a known one, so that timing doesn't reveal user names. */
   private checkPassword(
     client: Client,
     user: string,
@@ -318,7 +325,7 @@ export class AccessControl {
     }
   }
 
-  /** Why the login is not valid, as the end of a sentence about its user; '' if it is valid. */
+  /** Why the login is invalid, phrased to follow "user NAME". Empty if the login is valid. */
   private problemOf({ principal, client, proof: { kind, value } }: Login): string {
     const { user } = principal;
     if (this.principals.get(user.name) !== principal) return 'was removed';
@@ -333,7 +340,7 @@ export class AccessControl {
       return '';
     }
     if (user.acceptsAnyPassword && (this.options.isInsecure || isLocal(client))) return '';
-    return user.passwordHashes.includes(value) ? '' : 'has another password now';
+    return user.passwordHashes.includes(value) ? '' : 'has a different password now';
   }
 }
 
@@ -345,9 +352,8 @@ const BASE64 = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/
 const COLON = 0x3a;
 
 /**
- * Reads the header `authorization` of HTTP and gRPC: `Bearer TOKEN`, or `Basic` with USER:PASSWORD in Base64.
- *
- * Null if the header has neither form.
+ * Parses the HTTP or gRPC `authorization` header: `Bearer TOKEN`, or `Basic` with USER:PASSWORD in Base64. Returns null
+ * if the header has neither form.
  */
 export function credentialsOf(header: string): Credentials | null {
   const token = /^bearer +(\S{1,4096})$/i.exec(header)?.[1];

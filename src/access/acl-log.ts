@@ -1,4 +1,7 @@
-/** The latest denials at this node, for any protocol, as ACL LOG shows them. Equal ones are counted in one entry. */
+/**
+ * This node's most recent access denials on any protocol, as shown by ACL LOG. Identical denials share one entry with a
+ * count.
+ */
 import type { MonoMs } from '../base/index.js';
 import type { Clock } from '../ports/index.js';
 
@@ -7,10 +10,10 @@ const ENTRIES_MAX = 128;
 export interface Denial {
   readonly reason: 'auth' | 'command' | 'key' | 'channel';
   readonly context: 'toplevel' | 'multi';
-  /** The command, key or channel, with a character for each byte. */
+  /** The command, key or channel, with one character per byte. */
   readonly object: string;
   readonly user: string;
-  /** The client that was denied last. */
+  /** The most recently denied client. */
   readonly clientInfo: string;
 }
 
@@ -20,7 +23,7 @@ interface Entry extends Denial {
 }
 
 export class AclLog {
-  /** The oldest first. */
+  /** Oldest first. */
   private readonly entries = new Map<string, Entry>();
 
   constructor(private readonly clock: Clock) {}

@@ -1,6 +1,6 @@
 /**
- * The rights for administration over gRPC and HTTP. Each is named like the Redis command that does the same, or else like a
- * subcommand of `quorate`. Operations on keys take their rights from the command registry.
+ * The permissions for administration over gRPC and HTTP. Each is named after the equivalent Redis command, or else as a
+ * subcommand of `quorate`. Permissions for key operations come from the command registry.
  */
 import type { Act } from '../kv/acl/index.js';
 
@@ -11,22 +11,25 @@ export const ACTS = {
   changeSettings: administrative('config|set'),
   listClients: { name: 'client|list', categories: ['admin', 'slow', 'dangerous', 'connection'] },
   listUsers: administrative('acl|list'),
-  /** A user who may change users can get every other right. So this also stands for all that decides who gets in. */
+  /**
+   * A user who can change users can grant themselves any other permission, so this also covers everything else that
+   * controls access.
+   */
   changeAccess: administrative('acl|setuser'),
   status: administrative('quorate|status'),
   metrics: administrative('quorate|metrics'),
   events: administrative('quorate|events'),
-  /** Nodes, replicas, leaders, plans and checkpoints. */
+  /** Manages nodes, replicas, leaders, plans and checkpoints. */
   manage: administrative('quorate|manage'),
-  /** Recovery of a shard, which may lose writes. */
+  /** Recovers a shard, which may lose writes. */
   recover: administrative('quorate|recover'),
-  /** Tells who asked to delete any key: users and their addresses. */
+  /** Reveals the user and address of the client that deleted any key. */
   traceKey: administrative('quorate|trace'),
-  /** Reads all keys, and the hashes of all passwords. */
+  /** Reads all keys and all password hashes. */
   backup: administrative('quorate|backup'),
   /** Writes any key. */
   restore: administrative('quorate|restore'),
-  /** Reads logs and settings of nodes, changes what they log, profiles them, and traces clients. */
+  /** Reads nodes' logs and settings, changes log levels, profiles nodes and traces clients. */
   debug: administrative('quorate|debug'),
   upgrade: administrative('quorate|upgrade'),
 } as const satisfies Record<string, Act>;

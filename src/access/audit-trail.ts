@@ -1,38 +1,38 @@
 /**
- * The audit trail of a node: a line of JSON for each event, never with a value or a secret.
+ * A node's audit trail: one JSON line per event, never containing a value or a secret.
  *
- * Administrative acts, refusals and commands on data have a file each, so that a flood of one kind pushes out no other. A
- * flood of refusals is summed up. No command waits for the
- * trail. Lines that find no room, or can't be written, are counted, and the next line that can be written says how many they were.
+ * Administrative actions, access denials and data commands each have their own file, so that a flood of one kind can't
+ * push out the others. A flood of denials is summarized. Commands never wait for the audit trail. Lines that overflow
+ * the queue or can't be written are counted, and the next successful write reports how many were lost.
  */
 import { encodeUtf8, equalBytes, type Counter, type MetricsRegistry, type MonoMs } from '../base/index.js';
 import type { AuditFileName, AuditFiles, AuditLine, Clock, Logger } from '../ports/index.js';
 import { splitAddress, type AuditRule } from '../settings/index.js';
 import type { Client } from './principal.js';
 
-/** Lines of one file that wait to be written. */
+/** The maximum number of queued lines per file. */
 const WAITING_MAX = 4096;
-/** Characters of all details in one line. */
+/** The maximum total length of the details in one line, in characters. */
 export const ADMIN_DETAILS_LENGTH_MAX = 8192;
 const DETAILS_LENGTH_MAX: Readonly<Record<AuditFileName, number>> = {
   admin: ADMIN_DETAILS_LENGTH_MAX,
   access: 256,
   data: 2048,
 };
-/** Refusals of one host in one period that get a line each. */
+/** How many denials per host and period are recorded individually. */
 const REFUSALS_OF_HOST_MAX = 20;
 const PERIOD_MS = 10_000;
 const HOSTS_MAX = 1024;
 const WARN_EVERY_MS = 60_000;
 
 export interface AuditEvent {
-  /** Empty if the client is no known user. */
+  /** Empty if the client isn't a known user. */
   readonly user: string;
   readonly client: Pick<Client, 'protocol' | 'address'>;
   readonly act: string;
-  /** Keys, or the arguments of an administrative act. */
+  /** Keys, or the arguments of an administrative action. */
   readonly details: readonly string[];
-  /** Absent for logins and logouts, which belong to a connection. */
+  /** Absent for logins and logouts, which belong to a connection rather than a request. */
   readonly correlationId?: string;
 }
 
@@ -52,7 +52,7 @@ interface CountingRule {
 export class AuditTrail {
   private readonly writers: Readonly<Record<AuditFileName, Writer>>;
   private rules: readonly CountingRule[] = [];
-  /** Refusals in this period, by host. */
+  /** The number of denials in this period, by host. */
   private readonly refusals = new Map<string, number>();
   private periodEndMs: MonoMs = 0;
 
@@ -64,7 +64,7 @@ export class AuditTrail {
     };
   }
 
-  /** Says which commands on data are recorded. */
+  /** Sets which data commands are recorded. */
   setRules(rules: readonly AuditRule[]): void {
     this.rules = rules.map((rule) => ({ rule, prefix: encodeUtf8(rule.prefix), seen: 0 }));
   }
@@ -78,8 +78,8 @@ export class AuditTrail {
   }
 
   /**
-   * Whether this use of a key is to be recorded. `bytes`: null for a command that may touch any key. `isPrefix`: the command covers
-   * all keys that begin with the bytes, so it also matches rules with a longer prefix.
+   * Whether to record this access to a key. `bytes` is null for a command that can touch any key. With `isPrefix`, the
+   * command covers all keys that start with the bytes, so it also matches rules with a longer prefix.
    */
   samples(user: string, bytes: Uint8Array | null, start = 0, end = 0, isPrefix = false): boolean {
     for (const counting of this.rules) {
@@ -92,7 +92,7 @@ export class AuditTrail {
     return false;
   }
 
-  /** `result`: `ok`, or the code of the error. */
+  /** `result` is `ok` or an error code. */
   record(
     file: AuditFileName,
     { user, client, act, details, correlationId }: AuditEvent,
@@ -112,7 +112,7 @@ export class AuditTrail {
     this.writers[file].add({ wallMs: this.deps.clock.wallMs(), fields });
   }
 
-  /** Calls `done` once nothing waits to be written. */
+  /** Calls `done` once all queued lines are written. */
   flush(done: () => void): void {
     const { admin, access, data } = this.writers;
     this.sumUpRefusals();
@@ -123,7 +123,7 @@ export class AuditTrail {
     if (nowMs >= this.periodEndMs) this.sumUpRefusals();
   }
 
-  /** Returns the number of the host's refusals in this period. */
+  /** Counts a denial, and returns the host's total for this period. */
   private countRefusal(address: string): number {
     const { refusals } = this;
     const nowMs = this.deps.clock.monoMs();
@@ -144,7 +144,7 @@ export class AuditTrail {
   }
 }
 
-/** The details that fit, without control characters, which JSON would make six times as long. */
+/** Truncates the details to fit. Also replaces control characters, which JSON escaping would make six times as long. */
 function shorten(details: readonly string[], lengthMax: number): string[] {
   const shown: string[] = [];
   let room = lengthMax;
@@ -159,7 +159,7 @@ function shorten(details: readonly string[], lengthMax: number): string[] {
 class Writer {
   private waiting: AuditLine[] = [];
   private isWriting = false;
-  /** Lost lines that the file doesn't tell of yet. */
+  /** The number of lost lines that haven't been reported in the file yet. */
   private untoldCount = 0;
   private warnedMs = -Infinity;
   private readonly onIdle: (() => void)[] = [];
@@ -169,11 +169,11 @@ class Writer {
     private readonly file: AuditFileName,
     private readonly deps: AuditDeps,
   ) {
-    this.lost = deps.metrics.counter('audit_lost_total', 'Lines that the audit trail has lost', { file });
+    this.lost = deps.metrics.counter('audit_lost_total', 'Audit trail lines that were lost', { file });
   }
 
   add(line: AuditLine): void {
-    if (this.waiting.length >= WAITING_MAX) return this.lose(1, 'they come faster than the disk takes them');
+    if (this.waiting.length >= WAITING_MAX) return this.lose(1, 'events arrive faster than the disk can write them');
     this.waiting.push(line);
     if (!this.isWriting) this.write();
   }
@@ -203,6 +203,6 @@ class Writer {
     const nowMs = this.deps.clock.monoMs();
     if (nowMs - this.warnedMs < WARN_EVERY_MS) return;
     this.warnedMs = nowMs;
-    this.deps.logger.error('the audit trail loses lines', { file: this.file, why });
+    this.deps.logger.error('the audit trail is losing lines', { file: this.file, why });
   }
 }

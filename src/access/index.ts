@@ -1,4 +1,4 @@
-/** Who a client is, what it may do, and the record of what it did (docs/decisions/0045-users.md). */
+/** Authentication, authorization and the audit trail (docs/decisions/0045-users.md). */
 export { AccessControl, credentialsOf, type Credentials, type LoginRefusal } from './access-control.js';
 export type { Denial } from './acl-log.js';
 export { ACTS } from './acts.js';

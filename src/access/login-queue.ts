@@ -1,10 +1,10 @@
 /**
- * Lets logins wait that can't be decided at once, so that guessing is slow and takes nothing from other clients.
+ * Queues logins that can't be decided immediately, so that password guessing is slow and doesn't affect other clients.
  *
- * Each host has a line. One attempt is checked at a time, that of the host with the fewest failures. A failure is answered late,
- * and the host's line stands still until then.
+ * Each host has its own queue (a `Line`). One attempt is checked at a time, starting with the host that has the fewest
+ * failures. The reply to a failed attempt is delayed, and the host's queue is blocked until then.
  *
- * Invariants: every attempt is answered once. Hosts and attempts that wait are bounded.
+ * Invariants: every attempt gets exactly one reply. The numbers of hosts and waiting attempts are bounded.
  */
 import type { MonoMs } from '../base/index.js';
 import type { Clock, Timers } from '../ports/index.js';
@@ -16,23 +16,23 @@ const FORGET_MS = 60_000;
 const HOSTS_MAX = 4096;
 const WAITING_MAX = 20_000;
 const WAITING_OF_HOST_MAX = 256;
-/** After this many failures a host's line is no longer than this. */
+/** After this many failures, a host's queue is also limited to this length. */
 const FAILURES_TOLERATED = 4;
 
 export interface Attempt {
-  /** The user whose password is tried; empty if there is no such user. */
+  /** The user whose password is being tried. Empty if there is no such user. */
   readonly user: string;
-  /** Calls `done` once, and may do so before it returns. */
+  /** Calls `done` exactly once, possibly synchronously. */
   check(done: (isRight: boolean) => void): void;
-  /** `isChecked` is false if there were too many attempts. */
+  /** `isChecked` is false if the attempt was rejected unchecked because there were too many attempts. */
   refuse(isChecked: boolean): void;
 }
 
 class Line {
   readonly waiting: Attempt[] = [];
-  /** Users that were tried since the line was empty. */
+  /** The users that were tried since the queue was last empty. */
   readonly users = new Set<string>();
-  /** An attempt is being checked, or its failure is being delayed. */
+  /** True while an attempt is being checked, or the reply to a failed attempt is being delayed. */
   isBusy = false;
   failures = 0;
   failedMs: MonoMs = 0;
@@ -44,14 +44,14 @@ class Line {
 
 export class LoginQueue {
   private readonly lines = new Map<string, Line>();
-  /** Lines whose first attempt may be checked, in the order in which they got there. */
+  /** The queues whose first attempt can be checked, in the order in which they became ready. */
   private readonly ready = new Set<Line>();
   private waitingCount = 0;
   private isChecking = false;
 
   constructor(private readonly deps: { readonly clock: Clock; readonly timers: Timers }) {}
 
-  /** Whether a password that is known to be right may be accepted without waiting. */
+  /** Whether a password that is already known to be correct can skip the queue. */
   mayPass(host: string, user: string): boolean {
     const line = this.lines.get(host);
     return line === undefined ? this.lines.size < HOSTS_MAX : !line.users.has(user);
@@ -73,7 +73,7 @@ export class LoginQueue {
     this.checkNext();
   }
 
-  /** Forgets hosts that have no attempt under way and no recent failure. To be called from time to time. */
+  /** Forgets hosts that have no pending attempts and no recent failures. Must be called periodically. */
   forgetIdle(nowMs: MonoMs): void {
     const isCrowded = this.lines.size > HOSTS_MAX / 2;
     for (const [host, { isBusy, waiting, failures, failedMs }] of this.lines) {

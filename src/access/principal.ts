@@ -1,4 +1,4 @@
-/** A user as one node knows it while it runs, and the logins of that user's connections. */
+/** A user's runtime state on one node, and the logins of that user's connections. */
 import type { MonoMs } from '../base/index.js';
 import type { Permissions } from '../kv/acl/index.js';
 import type { User } from './user-table.js';
@@ -9,20 +9,20 @@ export interface Client {
   readonly address: string;
   /** The name that a gRPC client chose for itself, if any. */
   readonly name?: string | undefined;
-  /** The subject of its verified certificate; empty without one. */
+  /** The subject of the client's verified certificate, or empty if it has none. */
   readonly subject: string;
-  /** When it logged in. Redis clients don't say, since their connections know. */
+  /** When the client logged in. Not set for Redis clients, whose connections track this themselves. */
   readonly sinceMs?: MonoMs;
-  /** The user has other rights now. */
+  /** Called when the user's permissions have changed. */
   onRightsChanged?(): void;
-  /** The login is over, and nothing more may be served under it. */
+  /** Called when the login is revoked. No more requests may be served under it. */
   onLoginEnded?(why: string): void;
 }
 
-/** What a client has shown. A login lasts as long as the user accepts that. */
+/** The credential that a client presented. A login stays valid as long as the user still accepts this credential. */
 export interface Proof {
   readonly kind: 'none' | 'password' | 'token' | 'certificate' | 'recovery';
-  /** The stored hash, or the subject. */
+  /** The stored hash, or the certificate's subject. */
   readonly value: string;
 }
 
@@ -35,7 +35,7 @@ export interface Login {
 export class Principal {
   user!: User;
   permissions!: Permissions;
-  /** Whether single commands need a look: for rules, quotas or the audit trail. */
+  /** Whether each command must be checked against permissions, quotas or audit rules. */
   isChecked = false;
   readonly logins = new Set<Login>();
   private readonly requests = new TokenBucket();
@@ -51,13 +51,16 @@ export class Principal {
     this.permissions = permissions;
     this.requests.setRate(requestsPerSecondMax);
     this.bytes.setRate(bytesPerSecondMax);
-    this.tooManyRequests = this.quotaText(`${requestsPerSecondMax} requests a second`);
-    this.tooManyBytes = this.quotaText(`${bytesPerSecondMax} bytes a second`);
+    this.tooManyRequests = this.quotaText(`${requestsPerSecondMax} requests per second`);
+    this.tooManyBytes = this.quotaText(`${bytesPerSecondMax} bytes per second`);
     this.isChecked =
       isAudited || !permissions.allowsEverything || requestsPerSecondMax + bytesPerSecondMax > 0;
   }
 
-  /** Counts a request of this size. Returns '', or why the request is refused; then it doesn't count. */
+  /**
+   * Charges a request of this size to the quotas and returns ''. If a quota is exhausted, charges nothing and returns
+   * the reason.
+   */
   chargeRequest(bytes: number, nowMs: MonoMs): string {
     if (this.requests.isEmpty(nowMs)) return this.tooManyRequests;
     if (this.bytes.isEmpty(nowMs)) return this.tooManyBytes;
@@ -70,7 +73,7 @@ export class Principal {
     this.bytes.take(bytes);
   }
 
-  /** Why the user may not have another connection; '' if it may. */
+  /** Why the user can't open another connection, or '' if they can. */
   refusalOfConnection(): string {
     const { connectionsMax } = this.user;
     const hasRoom = connectionsMax === 0 || this.logins.size < connectionsMax;
@@ -78,13 +81,13 @@ export class Principal {
   }
 
   private quotaText(quota: string): string {
-    return `user ${this.name} has used up its quota of ${quota} at this node`;
+    return `user ${this.name} has reached the quota of ${quota} on this node`;
   }
 }
 
 /**
- * A token bucket that holds what one second brings, or `burstSeconds`. It may be overdrawn, since the size of a reply is known only afterwards, and
- * a request may be larger than the bucket. Then it is empty for longer.
+ * A token bucket whose capacity is `burstSeconds` (default 1) times its rate. It can be overdrawn, because a reply's
+ * size is known only afterward and a request can be larger than the bucket. An overdrawn bucket stays empty for longer.
  */
 export class TokenBucket {
   private perSecond = 0;
@@ -93,7 +96,7 @@ export class TokenBucket {
 
   constructor(private readonly burstSeconds = 1) {}
 
-  /** 0: no limit. With another rate the bucket is full. */
+  /** 0 means no limit. Changing the rate refills the bucket. */
   setRate(perSecond: number): void {
     if (perSecond === this.perSecond) return;
     this.perSecond = perSecond;

@@ -1,22 +1,23 @@
 /**
- * The last requests to delete keys that clients have sent to this node, for `quorate explain`
- * (docs/decisions/0050-who-deleted.md). It is a ring of fixed size: adding a request allocates nothing.
+ * The most recent delete requests that clients sent to this node, for `quorate explain`
+ * (docs/decisions/0050-who-deleted.md). They are kept in a fixed-size ring buffer, so adding a request allocates
+ * nothing.
  *
- * A request is added when it is admitted. Whether it deleted anything is not known here.
+ * A request is added when it is admitted, so this class doesn't know whether it actually deleted anything.
  */
 import { hashBytes, type MonoMs } from '../base/index.js';
 import type { DeletionRequest } from '../ports/index.js';
 import type { Login } from './principal.js';
 
 export const RECENT_DELETIONS_MAX = 8192;
-/** Requests in one answer, of the key and of all keys each. */
+/** The maximum number of results, counted separately for requests that name the key and requests for all keys. */
 const FOUND_MAX = 8;
 
 export class RecentDeletions {
   private readonly hashes = new Int32Array(RECENT_DELETIONS_MAX);
   private readonly isOfAllKeys = new Uint8Array(RECENT_DELETIONS_MAX);
   private readonly timesMs = new Float64Array(RECENT_DELETIONS_MAX);
-  // Strings that exist already. A login would keep its whole connection in memory.
+  // Stores existing strings rather than the login, which would keep its whole connection in memory.
   private readonly commands = new Array<string>(RECENT_DELETIONS_MAX).fill('');
   private readonly users = this.commands.slice();
   private readonly addresses = this.commands.slice();
@@ -34,7 +35,10 @@ export class RecentDeletions {
     this.isOfAllKeys[this.add(login, command, nowMs)] = 1;
   }
 
-  /** The newest requests that name this key, and the newest for all keys. Of those that a client repeated only the last. */
+  /**
+   * Returns the newest requests that name this key, and the newest that cover all keys. Repeats from one client appear
+   * once.
+   */
   find(key: Uint8Array, nowMs: MonoMs): DeletionRequest[] {
     const hash = hashBytes(key) | 0;
     const [ofKey, ofAllKeys] = [new Map<string, DeletionRequest>(), new Map<string, DeletionRequest>()];

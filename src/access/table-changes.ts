@@ -1,6 +1,6 @@
 /**
- * Makes the next table of users from the present one and an administrator's request. A request takes effect as a whole or not
- * at all, and never leaves the cluster without a user who can change users.
+ * Computes the next user table from the current one and an administrator's request. A request is applied atomically,
+ * and never leaves the cluster without a user who can manage users.
  */
 import { encodeUtf8, QuorateError, toHex } from '../base/index.js';
 import type { Clock, Entropy, PasswordHasher, UsersRequest } from '../ports/index.js';
@@ -34,7 +34,7 @@ const TOKEN_BYTES = 32;
 const RULES_LENGTH_MAX = ADMIN_DETAILS_LENGTH_MAX / 2;
 const TOKEN_LIFETIME_MS_MAX = 3650 * 86_400_000;
 
-/** A request of the control call `users` that changes something. */
+/** A modifying request of the `users` control call. */
 export interface UserChange extends Partial<UsersRequest> {
   readonly action: Exclude<UsersRequest['action'], 'list'>;
   readonly name: string;
@@ -49,13 +49,13 @@ export interface ChangeDeps {
 
 export interface ChangedTable {
   readonly table: UserTable;
-  /** The token that was created; else empty. */
+  /** The newly created token, or empty. */
   readonly token: string;
 }
 
 type Done = (outcome: ChangedTable | QuorateError) => void;
 
-/** The table of a cluster that is founded with a password for the user `admin`. */
+/** Builds the initial table of a cluster that is created with a password for the user `admin`. */
 export function firstTable(password: string, deps: ChangeDeps, done: Done): void {
   const closed = { users: [blankUser(DEFAULT_USER)], roles: [] };
   changeTable(
@@ -66,7 +66,7 @@ export function firstTable(password: string, deps: ChangeDeps, done: Done): void
   );
 }
 
-/** An error about a single rule has the details `rule` and `problem`. `done` may be called before this returns. */
+/** An error about a single rule has the details `rule` and `problem`. `done` may be called synchronously. */
 export function changeTable(table: UserTable, change: UserChange, deps: ChangeDeps, done: Done): void {
   const known = usersOf(table).find(({ name }) => name === change.name) ?? blankUser(change.name);
   const user = { ...known, salt: known.salt || toHex(deps.entropy.bytes(SALT_BYTES)) };
@@ -75,7 +75,7 @@ export function changeTable(table: UserTable, change: UserChange, deps: ChangeDe
   if (words.join(' ').length > RULES_LENGTH_MAX || passwordWords.length > LIST_LENGTH_MAX) {
     return done(
       invalid(
-        `a change has at most ${RULES_LENGTH_MAX} characters of rules and ${LIST_LENGTH_MAX} passwords`,
+        `a change can have at most ${RULES_LENGTH_MAX} characters of rules and ${LIST_LENGTH_MAX} passwords`,
       ),
     );
   }
@@ -90,7 +90,7 @@ export function changeTable(table: UserTable, change: UserChange, deps: ChangeDe
       return done(error);
     }
     if (hasAdministrator(next)) return done({ table: next, token });
-    done(refused('no user would be left who can log in and change users: first add one with the role admin'));
+    done(refused('this would leave no user who can log in and manage users; first add a user with the admin role'));
   });
 }
 
@@ -108,7 +108,7 @@ function hashPasswords(
   });
 }
 
-/** What was drawn and computed for a change. */
+/** The random values and hashes that are computed before a change is applied. */
 interface Prepared {
   readonly user: User;
   readonly hashes: ReadonlyMap<string, string>;
@@ -126,7 +126,7 @@ function apply(table: UserTable, change: UserChange, prepared: Prepared, deps: C
     return withRole(table, name, rules);
   }
   const exists = usersOf(table).some((other) => other.name === name);
-  if (exists && action === 'addUser') throw refused(`there is a user ${name} already`);
+  if (exists && action === 'addUser') throw refused(`user ${name} already exists`);
   if (!exists && action !== 'addUser' && action !== 'setUser') throw invalid(`there is no user ${name}`);
   const others = without(table.users, name);
   if (action === 'removeUser') {
@@ -153,9 +153,9 @@ function applyWords<T>(first: T, words: readonly string[], next: (value: T, word
   }, first);
 }
 
-/** `rules`: null removes the role. */
+/** Passing null as `rules` removes the role. */
 function withRole(table: UserTable, name: string, rules: readonly string[] | null): UserTable {
-  if (BUILT_IN_ROLES.has(name)) throw refused(`the role ${name} is built in, and can't be changed`);
+  if (BUILT_IN_ROLES.has(name)) throw refused(`role ${name} is built in and can't be changed`);
   const others = without(table.roles, name);
   if (rules !== null) return { ...table, roles: [...others, { name, rules }] };
   if (others.length === table.roles.length) throw invalid(`there is no role ${name}`);
@@ -169,14 +169,14 @@ function tokensAfter(change: UserChange, { user, token }: Prepared, deps: Change
   checkName(name);
   if (change.action === 'revokeToken') {
     if (user.tokens.some((known) => known.name === name)) return without(user.tokens, name);
-    throw invalid(`user ${user.name} has no token ${name}`);
+    throw invalid(`user ${user.name} has no token named ${name}`);
   }
   const nowMs = Math.floor(deps.clock.wallMs());
   const valid = user.tokens.filter(({ expiresMs }) => expiresMs > nowMs);
   if (valid.some((known) => known.name === name))
-    throw refused(`user ${user.name} has a token ${name} already`);
+    throw refused(`user ${user.name} already has a token named ${name}`);
   if (lifetimeMs < 1000 || lifetimeMs > TOKEN_LIFETIME_MS_MAX) {
-    throw invalid('a token is valid for at least a second, and at most 3650 days');
+    throw invalid("a token's lifetime must be between 1 second and 3650 days");
   }
   return [...valid, { name, hash: deps.passwords.sha256(encodeUtf8(token)), expiresMs: nowMs + lifetimeMs }];
 }
@@ -190,7 +190,7 @@ function hasAdministrator(table: UserTable): boolean {
 }
 
 function checkName(name: string): void {
-  if (!NAME.test(name)) throw invalid('a name consists of 1 to 64 letters, digits and . _ - + @');
+  if (!NAME.test(name)) throw invalid('a name must have 1 to 64 characters: letters, digits and . _ - + @');
 }
 
 function without<T extends { readonly name: string }>(list: readonly T[], name: string): T[] {

@@ -1,16 +1,16 @@
 /**
- * Parses the arguments of `ACL SETUSER`, which express every change to a user: Redis' own, and ours for roles,
- * subjects and quotas.
+ * Parses the arguments of `ACL SETUSER`, which can express every change to a user. These are Redis' own arguments, plus
+ * our extensions for roles, subjects and quotas.
  */
 import { isChannelRule, isCommandRule, isKeyRule } from '../kv/acl/index.js';
 import { parseByteSize } from '../settings/index.js';
 import { ACTS } from './acts.js';
 import { blankUser, rulesOfRole, type User, type UserTable } from './user-table.js';
 
-// Rules that allow commands, keys and channels, in the language of Redis' ACL. A list of them is stored in these forms alone:
+// Rules that allow commands, keys and channels, in Redis ACL syntax. They are stored only in these forms:
 //
-//   +get  -config|set  +@read    commands and categories; the last rule that fits a command decides
-//   ~a:*  %R~a:*  %W~a:*         keys that may be read and written, only read, only written
+//   +get  -config|set  +@read    commands and categories; the last matching rule wins
+//   ~a:*  %R~a:*  %W~a:*         keys with read and write access, read-only access, write-only access
 //   &news:*                      channels
 
 const RULE_LENGTH_MAX = 256;
@@ -27,7 +27,7 @@ const OWN_NAMES: ReadonlySet<string> = new Set([
   ...Object.values(ACTS).map(({ name }) => name),
 ]);
 
-/** A rule can't be applied. The message has Redis' words where Redis has some. */
+/** An invalid rule. The message uses Redis' wording where Redis has an equivalent error. */
 export class RuleError extends Error {
   override readonly name = 'RuleError';
 }
@@ -35,7 +35,7 @@ export class RuleError extends Error {
 /** Whether Redis has such a command, `command|subcommand` or `@category`. */
 export type IsRedisName = (name: string) => boolean;
 
-/** The rules after one more word. Throws `RuleError`. */
+/** Returns the rules with one more word applied. Throws `RuleError`. */
 export function withRule(
   rules: readonly string[],
   word: string,
@@ -44,7 +44,7 @@ export function withRule(
   const keyword = word.toLowerCase();
   if (keyword === 'resetkeys') return rules.filter((rule) => !isKeyRule(rule));
   if (keyword === 'resetchannels') return rules.filter((rule) => !isChannelRule(rule));
-  // Valkey lists this for every user. All users may use all databases here.
+  // Valkey lists this for every user. In Quorate, every user can use all databases.
   if (keyword === 'alldbs') return rules;
   if (keyword === 'resetdbs' || keyword.startsWith('db='))
     throw new RuleError('Restricting a user to some databases is not supported');
@@ -55,8 +55,8 @@ export function withRule(
 }
 
 function storedForm(word: string, isRedisName: IsRedisName): string {
-  if (word.length > RULE_LENGTH_MAX) throw new RuleError(`A rule has at most ${RULE_LENGTH_MAX} characters`);
-  // The replacement character stands for bytes that were no UTF-8.
+  if (word.length > RULE_LENGTH_MAX) throw new RuleError(`A rule can have at most ${RULE_LENGTH_MAX} characters`);
+  // The replacement character indicates bytes that weren't valid UTF-8.
   if (/[\s\p{Cc}\uFFFD]/u.test(word)) throw new RuleError('Syntax error');
   if (isChannelRule(word)) return word;
   if (isKeyRule(word)) {
@@ -78,7 +78,7 @@ function isReplacedBy(rule: string, added: string): boolean {
 
 // The other arguments: flags, passwords, selectors, roles, subjects and quotas.
 
-/** Passwords, subjects, selectors or roles of one user. */
+/** The maximum number of passwords, subjects, selectors or roles per user. */
 export const LIST_LENGTH_MAX = 16;
 const QUOTAS: ReadonlyMap<string, 'connectionsMax' | 'requestsPerSecondMax' | 'bytesPerSecondMax'> = new Map([
   ['connections', 'connectionsMax'],
@@ -93,7 +93,7 @@ const KEYWORDS = new Map<string, Partial<User>>([
   ['clearselectors', { selectors: [] }],
   ['resetroles', { roles: [] }],
   ['resetsubjects', { subjects: [] }],
-  // Payloads of RESTORE are always checked.
+  // RESTORE payloads are always checked.
   ['sanitize-payload', {}],
   ['skip-sanitize-payload', {}],
 ]);
@@ -110,7 +110,10 @@ export function isPasswordWord(word: string): boolean {
   return /^[><#!]/.test(word);
 }
 
-/** The word as the audit trail shows it. One that is no rule may be a password that lacks its `>`. */
+/**
+ * The word as shown in the audit trail. A word that isn't a rule is redacted, because it may be a password without its
+ * `>`.
+ */
 export function auditedRule(word: string): string {
   const isRule =
     /^([-+~%&(]|(db|role|subject|connections|requests|bytes)=|((reset|all|no)(keys|channels|commands|dbs)?\)?|\))$)/i.test(
@@ -119,12 +122,12 @@ export function auditedRule(word: string): string {
   return isRule || isPasswordWord(word) || KEYWORDS.has(word.toLowerCase()) ? hideSecret(word) : '(redacted)';
 }
 
-/** The word as errors may show it. */
+/** Redacts any password in the word, for use in error messages. */
 export function hideSecret(word: string): string {
   return word.replace(/(^|[ (])([><#!]).*/s, '$1$2(redacted)');
 }
 
-/** A selector may come as several words: `(+get` and `~a:*)`. */
+/** A selector can arrive as several words, such as `(+get` and `~a:*)`. */
 export function joinSelectors(words: readonly string[]): string[] {
   const joined: string[] = [];
   for (const word of words) {
@@ -135,7 +138,7 @@ export function joinSelectors(words: readonly string[]): string[] {
   return joined;
 }
 
-/** The user after one more word. Throws `RuleError`. */
+/** Returns the user with one more word applied. Throws `RuleError`. */
 export function withUserRule(user: User, word: string, context: RuleContext): User {
   if (word.toLowerCase() === 'reset') return { ...blankUser(user.name), salt: user.salt, cost: user.cost };
   return { ...user, ...(KEYWORDS.get(word.toLowerCase()) ?? changeBy(user, word, context)) };
@@ -151,9 +154,9 @@ function changeBy(user: User, word: string, context: RuleContext): Partial<User>
     return { roles: including(user.roles, value) };
   }
   if (name === 'subject') {
-    if (!value.includes('=')) throw new RuleError('Expected the subject of a certificate, such as CN=alice');
+    if (!value.includes('=')) throw new RuleError('Expected a certificate subject, such as CN=alice');
     const owner = table.users.find((other) => other.name !== user.name && other.subjects.includes(value));
-    if (owner !== undefined) throw new RuleError(`User ${owner.name} has this subject`);
+    if (owner !== undefined) throw new RuleError(`User ${owner.name} already has this subject`);
     return { subjects: including(user.subjects, value) };
   }
   const quota = QUOTAS.get(name);
@@ -184,11 +187,11 @@ function selectorOf(text: string, isRedisName: IsRedisName): string {
 
 function including(list: readonly string[], item: string): readonly string[] {
   if (list.includes(item)) return list;
-  if (list.length >= LIST_LENGTH_MAX) throw new RuleError(`A user has at most ${LIST_LENGTH_MAX} of these`);
+  if (list.length >= LIST_LENGTH_MAX) throw new RuleError(`A user can have at most ${LIST_LENGTH_MAX} of these`);
   return [...list, item];
 }
 
-/** The words that make this user, in Redis' order. No hash is shown. */
+/** The rules that define this user, in the order that Redis uses. Password hashes are redacted. */
 export function describeUser(user: User): string[] {
   const { rules } = user;
   return [

@@ -1,24 +1,24 @@
-/** The users and roles of a cluster. proto/quorate/stored/v1/users.proto defines how they are stored. */
+/** A cluster's users and roles. proto/quorate/stored/v1/users.proto defines how they are stored. */
 import { USER, type User, type UserTable } from './generated/users.js';
 import { Permissions } from '../kv/acl/index.js';
 
 export { USER_TABLE, type User, type UserTable } from './generated/users.js';
 
-/** The user of clients that don't log in. */
+/** The user for clients that don't log in. */
 export const DEFAULT_USER = 'default';
-/** Every token begins with this, so that it can be told from a password, and found where it has leaked. */
+/** Every token starts with this prefix, so that it can be distinguished from a password and detected if it leaks. */
 export const TOKEN_PREFIX = 'qrt_';
-/** scrypt's N is two to the power of this, which takes 32 MiB. */
+/** The base-2 logarithm of scrypt's N. This cost uses 32 MiB. */
 const PASSWORD_COST = 15;
 
 export const NO_USERS: UserTable = { users: [], roles: [] };
 
-/** A user who is disabled and may do nothing. */
+/** A disabled user with no permissions. */
 export function blankUser(name: string): User {
   return { ...USER.create(), name, cost: PASSWORD_COST };
 }
 
-/** The user `default` until it is changed. */
+/** The initial definition of the user `default`. */
 export const OPEN_DEFAULT_USER: User = {
   ...blankUser(DEFAULT_USER),
   isEnabled: true,
@@ -26,7 +26,7 @@ export const OPEN_DEFAULT_USER: User = {
   rules: ['~*', '&*', '+@all'],
 };
 
-/** All users in the order of their names, with `default` even if it isn't stored. */
+/** All users, sorted by name. Includes `default` even if it isn't stored. */
 export function usersOf({ users }: UserTable): readonly User[] {
   const all = users.some(({ name }) => name === DEFAULT_USER) ? users : [OPEN_DEFAULT_USER, ...users];
   return all.toSorted((a, b) => (a.name < b.name ? -1 : 1));
@@ -50,7 +50,7 @@ export function permissionsOf(table: UserTable, user: User): Permissions {
 
 // The built-in roles, which every cluster has.
 
-/** What client libraries send by themselves, whatever the program does. */
+/** Commands that client libraries send on their own, regardless of what the application does. */
 const CONNECTION = '+@connection +info +time +cluster +acl|whoami';
 const READ =
   '+@read +@transaction +eval_ro +evalsha_ro +script|load +script|exists +@pubsub -publish -spublish';
@@ -60,13 +60,15 @@ const MONITOR =
 const OPERATE =
   '+quorate|manage +quorate|upgrade +config +client +latency +slowlog|reset +save +bgsave +bgrewriteaof';
 
-/** The commands of a program that reads and writes. Its patterns of keys say where it may do which. */
+/**
+ * The commands that a typical application needs. The user's key patterns determine which keys it can read and write.
+ */
 export const DATA_COMMANDS =
   `${CONNECTION} +@read +@write +@transaction +@scripting +@pubsub -@admin -flushall -flushdb -swapdb -script|flush`.split(
     ' ',
   );
 
-/** The rules of each role, by its name. */
+/** Each role's rules, by role name. */
 export const BUILT_IN_ROLES: ReadonlyMap<string, readonly string[]> = new Map([
   ['admin', ['~*', '&*', '+@all']],
   ['operator', `${MONITOR} ${OPERATE}`.split(' ')],

@@ -14,10 +14,10 @@ export type { Period } from './backups/cuts.js';
 export { DownloadedArchive, UploadedArchive, type Tar } from './backups/tar-archive.js';
 export { Target, type BackupAdapters, type BackupStore } from './backups/target.js';
 
-/** `bytes` is the size of the whole folder. */
+/** `bytes` is the size of the backup's whole directory. */
 export interface BackupListing extends Partial<BackupSummary> {
   readonly id: string;
-  /** `complete`: all files are there. */
+  /** `complete` means that all files exist. */
   readonly state: 'complete' | 'damaged' | 'unreadable' | 'unfinished';
   readonly problem: string | null;
   /** How many restorable cuts an archive has added to the backup, and the time of the last one. */
@@ -27,12 +27,12 @@ export interface BackupListing extends Partial<BackupSummary> {
 
 export interface TargetListing {
   readonly backups: readonly BackupListing[];
-  /** The periods that archives can restore, and those in between. */
+  /** The periods that archives can restore, and the gaps between them. */
   readonly windows: readonly Period[];
   readonly gaps: readonly Period[];
 }
 
-/** Reads only the backups' own manifests and the list of files, and needs no cluster and no key. */
+/** Reads only the file list and each backup's first manifest. Needs no cluster and no key. */
 export async function listBackups(target: Target): Promise<TargetListing> {
   const catalogue = await target.catalogue();
   const backups = [
@@ -60,12 +60,15 @@ export async function listBackups(target: Target): Promise<TargetListing> {
 
 export interface Verification extends BackupSummary {
   readonly good: boolean;
-  /** False for an encrypted backup without its key: then only sizes and CRCs were checked. */
+  /** False for an encrypted backup without its key, in which case only sizes and CRCs were checked. */
   readonly keysRead: boolean;
   readonly troubles: readonly string[];
 }
 
-/** Reads everything that a restore would read, without a cluster, and names every damaged file. `onKey` sees each key of the cut. */
+/**
+ * Reads everything that a restore would read, without a cluster, and reports every corrupt file. Calls `onKey` for each
+ * key.
+ */
 export async function verifyBackup(
   clock: Pick<AdminPorts, 'monoMs' | 'sleep'>,
   options: Pick<BackupOptions, 'target' | 'secret'> & CutChoice & Partial<Pick<KeyVisitor, 'onKey'>>,

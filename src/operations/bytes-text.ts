@@ -1,7 +1,10 @@
-/** Keys and values as text. Any client may have written them, so none of their bytes may control a terminal. */
+/**
+ * Formats keys and values as text. Any client could have written them, so their bytes must never be able to control a
+ * terminal.
+ */
 import { isUtf8 } from 'node:buffer';
 
-/** Control characters, and those that break lines or turn the direction of text. */
+/** Control characters, line separators and bidirectional text controls. */
 const UNSAFE = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu;
 const SHORT_ESCAPES: Readonly<Record<string, string>> = { '\n': '\\n', '\r': '\\r', '\t': '\\t' };
 
@@ -10,7 +13,10 @@ const hexEscape = (byte: number): string => `\\x${byte.toString(16).padStart(2, 
 const escapeOf = (character: string): string =>
   SHORT_ESCAPES[character] ?? [...Buffer.from(character)].map(hexEscape).join('');
 
-/** One line. Plain text stays as it is; anything else stands in double quotes, with `\n`, `\xff` and the like. */
+/**
+ * Formats the input as one line. Plain text is unchanged. Anything else is put in double quotes, with escapes such as
+ * `\n` and `\xff`.
+ */
 export function lineOf(given: Uint8Array | string): string {
   const bytes = typeof given === 'string' ? Buffer.from(given) : asBuffer(given);
   const isText = isUtf8(bytes);
@@ -21,20 +27,20 @@ export function lineOf(given: Uint8Array | string): string {
   return `"${ascii.replace(UNSAFE, escapeOf)}"`;
 }
 
-/** A value for a terminal, with a line break at its end. Text keeps its lines and tabs. */
+/** Formats a value for a terminal, with a trailing newline. Text keeps its newlines and tabs. */
 export function terminalTextOf(bytes: Uint8Array): string {
   const text = asBuffer(bytes).toString();
   if (!isUtf8(bytes) || text.replace(/[\n\t]/g, '').search(UNSAFE) >= 0) return `${lineOf(bytes)}\n`;
   return text.endsWith('\n') ? text : `${text}\n`;
 }
 
-/** A field for JSON: `name` with the text, or `nameBase64` for bytes that are no UTF-8. */
+/** A JSON field: `name` for text, or `nameBase64` for bytes that aren't valid UTF-8. */
 export function fieldOf(name: string, bytes: Uint8Array): Record<string, string> {
   const buffer = asBuffer(bytes);
   return isUtf8(bytes) ? { [name]: buffer.toString() } : { [`${name}Base64`]: buffer.toString('base64') };
 }
 
-/** One line of JSON, with its line break. It also escapes the control characters that JSON allows. */
+/** One line of JSON with a trailing newline. Also escapes the control characters that JSON would allow unescaped. */
 export function jsonLineOf(data: unknown): string {
   const escape = (character: string): string => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
   return `${JSON.stringify(data).replace(UNSAFE, escape)}\n`;

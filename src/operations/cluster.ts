@@ -1,6 +1,7 @@
 /**
- * How an operation reaches its cluster. Every operation is a function `(admin, options, onProgress) -> result` on an
- * `AdminClient`, whose ports come from the command line or from a node's HTTP API (docs/decisions/0089-operations.md).
+ * Connects operations to their cluster. Every operation is a function `(admin, options, onProgress) -> result` that
+ * takes an `AdminClient`, whose ports come from the command line or from a node's HTTP API
+ * (docs/decisions/0089-operations.md).
  */
 import { QuorateError, type ErrorReason, type NodeId } from '../base/index.js';
 import type { CacheClient, ConnectOptions } from '../client/index.js';
@@ -12,60 +13,68 @@ import type {
   StatusResponse,
 } from '../ports/index.js';
 
-/** Default timeouts. For backups and restores: how long to retry without progress. For copies: one call, which outlasts an election. */
+/**
+ * Default timeouts. For backups and restores, this is how long to retry without progress. For copies, it limits one
+ * call and is longer than an election.
+ */
 export const TIMEOUTS_MS = { backup: 60_000, copy: 30_000, promotion: 30_000 } as const;
-/** Nodes that are asked at the same time. */
+/** How many nodes are queried concurrently. */
 const ASKED_AT_ONCE = 64;
-/** How long one of several nodes may take to show that it is there. */
+/** How long to wait for each node when probing several endpoints. */
 const PROBE_MS = 2_000;
 
 const LOST_ANSWERS: ReadonlySet<ErrorReason> = new Set(['DEADLINE_EXCEEDED', 'OUTCOME_UNKNOWN']);
 
-const NOTHING_CHANGED = 'nothing was changed; check that node, or name others: --endpoint A,B';
+const NOTHING_CHANGED = 'nothing was changed; check that node, or try other nodes with --endpoint A,B';
 
-const MAY_BE_DONE = 'a write may have been applied all the same: read the key before you repeat it';
+const MAY_BE_DONE = 'the write may still have been applied; read the key before you retry';
 
-const SEE_HELP = '--help shows what the command accepts';
+const SEE_HELP = 'run the command with --help for usage';
 
-/** Where the advice for commands on the cluster doesn't fit. */
+/** Advice for data commands, where the default advice for cluster commands doesn't apply. */
 const NEXT_BY_CODE: Partial<Record<ErrorReason, string>> = {
   INVALID_ARGUMENT: SEE_HELP,
   OUTCOME_UNKNOWN: MAY_BE_DONE,
-  DEADLINE_EXCEEDED: '`quorate status` shows whether all shards have a leader; --timeout waits longer',
-  OUT_OF_MEMORY: 'nothing was written; `quorate doctor` says how to get more memory',
+  DEADLINE_EXCEEDED: 'check with `quorate status` that every shard has a leader, or raise --timeout',
+  OUT_OF_MEMORY: 'nothing was written; run `quorate doctor` for advice on memory',
   PREFIX_FULL: 'nothing was written; `quorate rules list` shows the limit',
   READ_ONLY: 'nothing was written; `quorate status` shows why the cluster is read-only',
-  TOO_LARGE: 'nothing was written; docs/reference/settings.md has the limits',
+  TOO_LARGE: 'nothing was written; see docs/reference/settings.md for the limits',
 };
 
 export interface AdminPorts {
   readonly control: ControlClient;
-  /** Rejects as `connect` of the SDK does. */
+  /** Rejects with the same errors as the SDK's `connect`. */
   connect(options: ConnectOptions): Promise<CacheClient>;
-  /** gRPC addresses to try if the caller has named none. */
+  /** The gRPC addresses to try if the caller specified none. */
   defaultEndpoints(): Promise<readonly string[]>;
   readonly entropy: Pick<Entropy, 'bytes'>;
   monoMs(): number;
   sleep(ms: number): Promise<void>;
-  /** Called before a step that is hard to undo; rejects to prevent it. Without this port, the step is taken. */
+  /**
+   * Called before a step that is hard to undo, and rejects to prevent it. If this port is absent, the step goes ahead.
+   */
   confirm?(what: string): Promise<void>;
-  /** Calls the listener if the caller gives up, until the returned function is called. Without this port, it never does. */
+  /**
+   * Calls the listener if the caller cancels, until the returned function is called. If this port is absent, there is
+   * no cancellation.
+   */
   onInterrupt?(listener: () => void): () => void;
 }
 
-/** Makes control calls at any node of one cluster that answers. */
+/** Sends control calls to any responsive node of one cluster. */
 export class AdminClient {
-  /** The node that answered last. */
+  /** The node that responded most recently. */
   private address: string | null = null;
   private addresses: readonly string[];
-  /** The cluster to which the first answer belonged; empty before that. */
+  /** The cluster id from the first response. Empty until then. */
   protected clusterId = '';
 
   constructor(
     readonly ports: AdminPorts,
-    /** For one call. */
+    /** The timeout for one call. */
     readonly timeoutMs: number,
-    /** Undefined if the caller has named none. */
+    /** Undefined if the caller specified none. */
     private readonly endpoints?: readonly string[],
   ) {
     this.addresses = endpoints ?? [];
@@ -78,33 +87,33 @@ export class AdminClient {
     return client;
   }
 
-  /** The node's own status. Fails if another node has its address now. */
+  /** Returns the node's own status. Fails if a different node now has that address. */
   async statusOfNode(id: NodeId, address: string): Promise<StatusResponse> {
     const status = await this.at(address).call('status', {});
     if (status.nodeId === id) return status;
     const found = status.nodeId === 0 ? 'a node that belongs to no cluster' : `node ${status.nodeId}`;
     throw new QuorateError(
       'UNAVAILABLE',
-      `node ${id} is not at ${address} any more: ${found} answers there`,
+      `node ${id} is no longer at ${address}: ${found} responds there instead`,
       {
-        next: 'check where it runs, and whether it runs: quorate node list',
+        next: 'check whether and where it is running with quorate node list',
       },
     );
   }
 
-  /** Nodes to ask when none of the endpoints answers any more. */
+  /** Adds fallback addresses to use if none of the endpoints responds anymore. */
   addAddresses(addresses: readonly string[]): void {
     this.addresses = [...new Set([...this.addresses, ...addresses])];
   }
 
-  /** The address of the node that is asked. */
+  /** The address of the node that calls are sent to. */
   async chosenAddress(): Promise<string> {
     return (this.address ??= await this.findNode());
   }
 
   /**
-   * Asks the first address that answers; after a failure that one is the last choice. An interrupt during a call that
-   * changes something rejects with `interrupted()`.
+   * Calls the first address that responds. After a failure, that address moves to the end of the list. If a call that
+   * changes something is interrupted, it rejects with `interrupted()`.
    */
   async call<M extends ControlMethod>(
     method: M,
@@ -139,15 +148,16 @@ export class AdminClient {
     if (clusterId === '') return;
     if (this.clusterId === '') this.clusterId = clusterId;
     if (this.clusterId === clusterId) return;
-    const what = `${address} belongs to cluster ${clusterId} now; earlier answers were from cluster ${this.clusterId}`;
+    const what = `${address} now belongs to cluster ${clusterId}, but earlier responses came from cluster ${this.clusterId}`;
     throw new QuorateError('WRONG_CLUSTER', what, {
-      next: 'check which node runs there; name others of your cluster: --endpoint A,B',
+      next: 'check which node is running there, or specify other nodes of your cluster with --endpoint A,B',
     });
   }
 
   /**
-   * The first address that answers and belongs to a cluster. It is looked for before the call, so that no call
-   * is made twice. All are asked at once, which shows whether one of them belongs to another cluster.
+   * Finds the first address that responds and belongs to a cluster. This happens before the actual call, so that no
+   * call is sent twice. All addresses are probed at once, which also reveals whether any of them belongs to another
+   * cluster.
    */
   private async findNode(): Promise<string> {
     if (this.addresses.length === 0) this.addresses = await this.ports.defaultEndpoints();
@@ -164,15 +174,15 @@ export class AdminClient {
     );
     const other = members.find(({ status }) => status?.clusterId !== members[0]?.status?.clusterId);
     if (other !== undefined) {
-      const named = members.map(({ address, status }) => `${address} of ${status?.clusterId}`).join(', ');
-      throw new QuorateError('WRONG_CLUSTER', `the endpoints are of different clusters: ${named}`, {
-        next: 'nothing was done; name nodes of one cluster',
+      const named = members.map(({ address, status }) => `${address} in ${status?.clusterId}`).join(', ');
+      throw new QuorateError('WRONG_CLUSTER', `the endpoints belong to different clusters: ${named}`, {
+        next: 'nothing was changed; specify nodes from only one cluster',
       });
     }
-    // A node that refuses the user runs, and the call itself will say what is missing.
+    // A node that denies access is running, and the actual call will report what is missing.
     const found = members[0] ?? answering[0] ?? answers.find(({ isRefused }) => isRefused);
     if (found !== undefined) return found.address;
-    throw new QuorateError('UNAVAILABLE', `none of ${this.addresses.join(', ')} answers`);
+    throw new QuorateError('UNAVAILABLE', `no response from ${this.addresses.join(', ')}`);
   }
 
   private async probe(address: string): Promise<{ status: StatusResponse | null; isRefused: boolean }> {
@@ -204,14 +214,14 @@ function isReadOnly(method: ControlMethod, request: object): boolean {
 function interruptedCall(): QuorateError {
   return new QuorateError(
     'OUTCOME_UNKNOWN',
-    'interrupted: the cluster may still do what it was asked to do',
+    'interrupted: the cluster may still carry out the request',
     {
       next: '`quorate status` shows the state of the cluster',
     },
   );
 }
 
-/** Runs the work with an SDK client, at the node that control calls go to. */
+/** Runs `work` with an SDK client that is connected to the same node as the control calls. */
 export async function withCache<T>(admin: AdminClient, work: (cache: CacheClient) => Promise<T>): Promise<T> {
   let cache: CacheClient | null = null;
   try {
@@ -233,12 +243,12 @@ export function usageError(message: string, next = SEE_HELP): QuorateError {
   return new QuorateError('INVALID_ARGUMENT', message, { next });
 }
 
-/** Whether a node has refused the user, and not the request. */
+/** Whether the node rejected the user rather than the request. */
 export function isAccessError({ code }: QuorateError): boolean {
   return code === 'UNAUTHENTICATED' || code === 'PERMISSION_DENIED' || code === 'QUOTA_EXCEEDED';
 }
 
-/** Resolves to the `QuorateError` in the place of rejecting with it. */
+/** Resolves to the `QuorateError` instead of rejecting with it. */
 export async function orFailure<T>(work: Promise<T>): Promise<T | QuorateError> {
   try {
     return await work;
@@ -248,7 +258,7 @@ export async function orFailure<T>(work: Promise<T>): Promise<T | QuorateError> 
   }
 }
 
-/** Asks many nodes, a few at a time. The results are in the order of the nodes. */
+/** Queries many nodes with limited concurrency. The results are in the same order as the nodes. */
 export async function askInTurns<N, T>(nodes: readonly N[], ask: (node: N) => Promise<T>): Promise<T[]> {
   const results: T[] = [];
   const left = nodes.entries();
@@ -270,12 +280,15 @@ export function callControl<M extends ControlMethod>(
     control.call(address, method, request, deadlineMs, (failure, response) => {
       if (response) resolve(response);
       else if (failure?.isTimeout === true) reject(new QuorateError('DEADLINE_EXCEEDED', failure.message));
-      else reject(new QuorateError(failure?.code ?? 'INTERNAL', failure?.message ?? 'no answer'));
+      else reject(new QuorateError(failure?.code ?? 'INTERNAL', failure?.message ?? 'no response'));
     });
   });
 }
 
-/** Notices that the caller gives up, for example by Ctrl-C. What the cluster was asked to do continues. */
+/**
+ * Detects that the caller has canceled, for example with Ctrl-C. Work that the cluster has already been asked to do
+ * continues.
+ */
 export class Interrupt {
   readonly came: Promise<void>;
   /** Stops listening. */
@@ -293,7 +306,9 @@ export class Interrupt {
   }
 }
 
-/** The answer. If an interrupt comes first, rejects with `interrupted()`, which says what goes on in the cluster. */
+/**
+ * Waits for `answer`. If interrupted first, rejects with `interrupted()`, which explains what continues in the cluster.
+ */
 export async function unlessInterrupted<T>(
   ports: Pick<AdminPorts, 'onInterrupt'>,
   answer: Promise<T>,

@@ -1,4 +1,7 @@
-/** Runs a continuous archive: a backup, then a cut at each interval, and from time to time a new backup (docs/decisions/0118-archive.md). */
+/**
+ * Runs a continuous archive: a full backup, then a cut at each interval, and periodically a new full backup
+ * (docs/decisions/0118-archive.md).
+ */
 import { QuorateError } from '../../base/errors/index.js';
 import { META_GROUP } from '../../base/index.js';
 import { isAccessError, orFailure, type AdminClient } from '../cluster.js';
@@ -9,9 +12,9 @@ import { beginBackup, TARGET_LENGTH_MAX, type BackupOptions, type BackupResult }
 import { TargetError } from './errors.js';
 import { cutIdOf, keysOf } from './manifest.js';
 
-/** Every change of the cluster's record is sent to all nodes. */
+/** Progress is reported rarely, because every change to the cluster's record is sent to all nodes. */
 const REPORT_MS = 60_000;
-/** The pause after a failed backup, or a cut that the target didn't take, doubles up to this. */
+/** The maximum backoff after a failed backup, or after a cut that couldn't be written to the target. */
 const RETRY_MS_MAX = 60_000;
 
 export interface ArchiveOptions extends BackupOptions {
@@ -30,13 +33,16 @@ export interface ArchivedCutSummary {
 export interface ArchiveListener {
   isStopped(): boolean;
   readonly onProgress: OnProgress;
-  /** The cut can be restored now. `backup` is set if it begins a new backup. */
+  /** Called once the cut can be restored. `backup` is set if the cut starts a new backup. */
   onCut(cut: ArchivedCutSummary, backup: BackupResult | null): void;
-  /** The archive tries again. */
+  /** Called after a failure. The archive keeps retrying. */
   onFailure(error: QuorateError): void;
 }
 
-/** Runs until it is stopped. It rejects only if the user is refused at the start, since the command is most likely wrong. */
+/**
+ * Runs until it is stopped. Rejects only if access is denied at the start, because the command is then most likely
+ * wrong.
+ */
 export function runArchive(
   admin: AdminClient,
   options: ArchiveOptions,
@@ -53,13 +59,13 @@ interface OpenBackup {
 
 class Archiver {
   private current: OpenBackup | null = null;
-  /** The next backup is written while the current one still gets cuts, so that there is no gap between them. */
+  /** The next backup is written while cuts are still added to the current one, so that there is no gap between them. */
   private renewal: Promise<OpenBackup | null> | null = null;
   private isRenewalOver = false;
   private backupDueMs = 0;
   private reportDueMs = 0;
   private failures = 0;
-  /** In a row. Each attempt pauses writes, and may cost a node a checkpoint. */
+  /** Consecutive cuts that the target rejected. Each attempt pauses writes and may make a node write a checkpoint. */
   private refusedCuts = 0;
   private isFirst = true;
 
@@ -105,7 +111,7 @@ class Archiver {
     const beganMs = admin.ports.monoMs();
     try {
       const calls = await ClusterCalls.connect(admin);
-      // From now on the cluster expects an archive, and raises its alert if no cut follows.
+      // From now on the cluster expects an archive, and fires its alert if no cut follows.
       if (this.current === null)
         await this.report(calls, '', (await calls.askLeader(META_GROUP, 'backupBegin', {})).nowMs);
       const { writer, result } = await beginBackup(calls, options, options.interval, listener.onProgress);
@@ -133,14 +139,14 @@ class Archiver {
       this.current = null;
       this.backupDueMs = 0;
       throw lostFile(this.options.target, {
-        message: `backup ${manifest.id} was removed, so a new one begins`,
+        message: `backup ${manifest.id} was removed, so a new backup is being started`,
       });
     }
     const id = cutIdOf(manifest);
     this.listener.onCut({ id, cutMs: manifest.cutMs, pauseMs, keys: keysOf(manifest) }, null);
     if (!isReportDue) return;
     await this.report(calls, id, manifest.cutMs);
-    // Nodes that have joined or come back must keep logs too.
+    // Nodes that have since joined or restarted must retain their logs too.
     await calls.reload(0);
     this.reportDueMs = this.admin.ports.monoMs() + REPORT_MS;
   }
@@ -150,7 +156,7 @@ class Archiver {
     await calls.askLeader(META_GROUP, 'archiveProgress', { id, target, cutMs });
   }
 
-  /** Null after a failure. */
+  /** Returns null after a failure. */
   private async attempt<T>(work: Promise<T>): Promise<T | null> {
     const outcome = await orFailure(work);
     if (!QuorateError.is(outcome)) return outcome;

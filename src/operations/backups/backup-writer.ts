@@ -1,6 +1,7 @@
 /**
- * Writes one backup's folder: a checkpoint of each shard, the logs from there to a cut, and last the cut's manifest. An archive then
- * adds cut after cut (docs/decisions/0117-cuts.md and 0118-archive.md). No other writer ever adds to the same folder.
+ * Writes one backup's directory: a checkpoint of each shard, the logs from each checkpoint up to a cut, and finally the
+ * cut's manifest. An archive then keeps adding cuts (docs/decisions/0117-cuts.md and 0118-archive.md). No other writer
+ * ever adds to the same directory.
  */
 import { QuorateError } from '../../base/errors/index.js';
 import {
@@ -34,25 +35,30 @@ import {
 import { checkCheckpoint } from './shard-content.js';
 import { checkFile, cipherNameOf, type Target } from './target.js';
 
-/** The first attempt at a cut gives up within the 50 ms that a pause should take at most. Later ones get longer. */
+/**
+ * The first attempt at a cut gives up within 50 ms, which is the target for the longest pause. Retries get more time.
+ */
 const FIRST_PAUSE_MS = 45;
-/** A node's timer may be late, so it gets only this share of the longest pause. */
+/** A node's timer can fire late, so the node gets only this fraction of the maximum pause. */
 const TIMER_SHARE = 0.9;
-/** Copying checkpoints is interrupted this often to fetch the logs, so that the nodes needn't keep much of them. */
+/** Checkpoint copying is interrupted this often to fetch the logs, so that the nodes don't have to retain much log. */
 const CATCH_UP_MS = 30_000;
-/** A tenth of the time for which nodes keep logs. */
+/** One tenth of the time for which nodes retain logs. */
 const RENEW_MS = 30_000;
 const KEEP_CALL_MS = 2000;
-/** How often one cut may lose the log of the same shard. */
+/** How many times one cut may find that the same shard's log is gone. */
 const LOSSES_MAX = 3;
-/** A busy node takes a while for each page, so several logs are read at a time. Each holds up to one part in memory. */
+/**
+ * A busy node takes a while to serve each page, so several logs are read at once. Each buffers up to one part in
+ * memory.
+ */
 const LOGS_AT_ONCE = 16;
 const PART_BYTES = LOG_PART_BYTES_MAX / 4;
 const LOG_FILE_BYTES = 8 * 1024 * 1024;
 
 type Cut = ControlMethods['backupCut']['response'];
 
-/** What the folder has of one shard. */
+/** What the backup's directory contains for one shard. */
 interface Chain {
   readonly checkpoint: ShardBackup['checkpoint'];
   readonly end: LogPosition;
@@ -79,14 +85,14 @@ export class BackupWriter {
   private wanted: readonly GroupId[];
   /** The shard whose checkpoint is being copied. */
   private copying: GroupId | null = null;
-  /** These three are of the next manifest. */
+  /** These three fields describe the next manifest. */
   private cut = 0;
   private logs: BackupFile[] = [];
   private fileCount = 0;
   private serial = 0;
   private lastCutMs = 0;
   private meta: { readonly bytes: Uint8Array; readonly file: BackupFile } | null = null;
-  /** A manifest whose write has failed. It may exist all the same, so its number can't be used for another one. */
+  /** A manifest whose write failed. It may exist anyway, so its number can't be reused. */
   private unwritten: (WrittenCut & { readonly name: string }) | null = null;
   private users: { readonly version: number; readonly table: Uint8Array } | null = null;
   private firstManifest: BackupFile | null = null;
@@ -101,7 +107,9 @@ export class BackupWriter {
     };
   }
 
-  /** After a failure it may be called again, and goes on. `check` sees the manifest before it is written. */
+  /**
+   * Can be called again after a failure, and then resumes. `check` is called with the manifest before it is written.
+   */
   async addCut(check?: (manifest: Manifest) => Promise<void>): Promise<WrittenCut> {
     const { target } = this;
     const written = (this.unwritten ??= await this.prepareCut());
@@ -113,14 +121,14 @@ export class BackupWriter {
     return written;
   }
 
-  /** False if the backup's own manifest is gone or damaged, so that no later cut can be restored. */
+  /** False if the backup's first manifest is missing or corrupt, in which case no later cut can be restored. */
   async isStillThere(): Promise<boolean> {
     const { name = '', bytes = 0 } = this.firstManifest ?? {};
     const manifest = await this.target.readManifest(name, bytes);
     return manifest !== null && !QuorateError.is(manifest);
   }
 
-  /** Lets the nodes drop the logs. */
+  /** Lets the nodes discard the logs that they retained for this backup. */
   close(): Promise<void> {
     this.chains.clear();
     this.copying = null;
@@ -166,7 +174,7 @@ export class BackupWriter {
     }
   }
 
-  /** Asks for the table of users only at first and after a change, since each such request is audited. */
+  /** Requests the user table only the first time and after it changes, because each such request is audited. */
   private async takeCutWithUsers(): Promise<Cut> {
     const known = this.users;
     if (known !== null) {
@@ -195,8 +203,8 @@ export class BackupWriter {
       } catch (error) {
         if (!QuorateError.is(error) || error.code !== 'DEADLINE_EXCEEDED') throw error;
         this.pauseMs = 2 * pauseMsMax;
-        throw new QuorateError(error.code, `no cut could be taken: ${error.message}`, {
-          next: '`quorate doctor` looks for slow nodes and disks; if nodes are far apart, raise --max-pause',
+        throw new QuorateError(error.code, `couldn't take a consistent cut: ${error.message}`, {
+          next: 'run `quorate doctor` to check for slow nodes and disks; if nodes are far apart, raise --max-pause',
         });
       }
     });
@@ -204,7 +212,7 @@ export class BackupWriter {
 
   /** Extends the chains to the cut, but only if all files could be written. Returns the shards whose logs were gone. */
   private async copyLogs(cut: Cut): Promise<GroupId[]> {
-    // An archive begins early with the target of a split, so that it has no gap at the commit.
+    // An archive starts copying a split's target shard early, so that there is no gap when the split commits.
     const shards = cut.shards.filter(
       ({ position, isFilling }) => hasSlots(position) || (isFilling && this.options.intervalMs > 0),
     );
@@ -231,7 +239,7 @@ export class BackupWriter {
       await files.flush();
       for (const file of files.written) await this.readBack(file);
     } catch (error) {
-      // The next attempt copies the same entries again, so these files would only fill the target.
+      // The next attempt copies the same entries again, so these files would only waste space.
       await Promise.allSettled(files.written.map(({ name }) => this.target.remove(name)));
       throw error;
     }
@@ -244,7 +252,7 @@ export class BackupWriter {
     return lost;
   }
 
-  /** Null if the log is gone. */
+  /** Returns null if the log is gone. */
   private async copyParts(shard: CutShard, from: LogPosition, files: LogFiles): Promise<LogPart[] | null> {
     const parts: LogPart[] = [];
     const pages: Uint8Array[] = [];
@@ -281,7 +289,7 @@ export class BackupWriter {
       this.chains.set(position.id, { ...chain, log: [] });
       return [{ ...position, committed, skipped, checkpoint: chain.checkpoint, log: chain.log }];
     });
-    // Another node, with a slower clock, may have taken this cut.
+    // Another node with a slower clock may have taken this cut.
     this.lastCutMs = Math.max(cut.timeMs, this.lastCutMs + 1);
     const manifest: Manifest = {
       ...{ format: MANIFEST_FORMAT, id, cut: this.cut++, clusterId: this.calls.cluster.clusterId },
@@ -307,7 +315,10 @@ export class BackupWriter {
       );
   }
 
-  /** Tells all nodes, since any replica may have to serve the log. A node that misses this costs at most another checkpoint. */
+  /**
+   * Notifies all nodes, because any replica may have to serve the log. If a node misses this, the cost is at most one
+   * more checkpoint.
+   */
   private async keepLogs(): Promise<void> {
     const { calls, chains, copying } = this;
     this.renewedAtMs = this.nowMs;
@@ -324,13 +335,13 @@ export class BackupWriter {
   }
 }
 
-/** Packs parts of the shards' logs into few files. */
+/** Packs parts of the shards' logs into a small number of files. */
 class LogFiles {
   readonly written: BackupFile[] = [];
   private name: string | null = null;
   private packed: Uint8Array[] = [];
   private packedBytes = 0;
-  /** Parts take turns, since each one's key depends on its offset. */
+  /** Parts are packed one at a time, because each part's encryption key depends on its offset. */
   private turn: Promise<unknown> = Promise.resolve();
 
   constructor(
@@ -338,7 +349,7 @@ class LogFiles {
     private readonly newName: () => string,
   ) {}
 
-  /** The part is in the target only after `flush`. After a failure, all later parts fail too. */
+  /** The part reaches the target only after `flush`. After a failure, all later parts fail too. */
   add(records: Uint8Array): Promise<LogPart> {
     const part = this.turn.then(() => this.pack(records));
     this.turn = part;
@@ -378,12 +389,12 @@ async function lostIfDamaged(target: Target, reading: Promise<void>): Promise<vo
 }
 
 export function lostFile(target: Target, { message }: { readonly message: string }): TargetError {
-  const next = 'find out what removes or changes files there, and repeat the command';
+  const next = 'find out what is deleting or changing files there, then run the command again';
   return new TargetError('BAD_BACKUP', `${target.name} has lost a file: ${message}`, next);
 }
 
 function tooSlow(shard: GroupId): QuorateError {
-  return new QuorateError('UNAVAILABLE', `shard ${shard} drops its log faster than it is copied`, {
-    next: "raise --rate or the nodes' log.bytesMax, and check that their disks have room",
+  return new QuorateError('UNAVAILABLE', `shard ${shard} is discarding its log faster than it can be copied`, {
+    next: "raise --rate or the nodes' log.bytesMax, and check their free disk space",
   });
 }

@@ -1,4 +1,4 @@
-/** Takes pieces of exact lengths from chunks that arrive in any lengths. */
+/** Reads exact numbers of bytes from a stream of arbitrarily sized chunks. */
 import { concatBytes } from '../../base/index.js';
 
 export class ChunkReader {
@@ -9,7 +9,7 @@ export class ChunkReader {
     this.chunks = chunks[Symbol.asyncIterator]();
   }
 
-  /** Returns fewer bytes only at the end. */
+  /** Returns fewer bytes only at the end of the stream. */
   async take(count: number): Promise<Uint8Array> {
     const parts: Uint8Array[] = [];
     let missing = count;
@@ -27,13 +27,13 @@ export class ChunkReader {
     while (this.rest.length === 0) {
       const next = await this.chunks.next();
       if (next.done === true) return true;
-      // A plain view: `subarray` of a Buffer is slow.
+      // Use a plain Uint8Array, because `Buffer.subarray` is slow.
       this.rest = new Uint8Array(next.value.buffer, next.value.byteOffset, next.value.length);
     }
     return false;
   }
 
-  /** Lets the source free what it holds. */
+  /** Lets the source release its resources. */
   async close(): Promise<void> {
     await this.chunks.return?.();
   }

@@ -1,6 +1,6 @@
 /**
- * Calls of backups and restores to the nodes that hold a group. While nodes fail and replicas move, work is tried again with a new
- * map, until it has made no progress for the client's timeout.
+ * Sends backup and restore calls to the nodes that host a group. When nodes fail or replicas move, the work is retried
+ * with a fresh cluster map, until it has made no progress for the client's timeout.
  */
 import { QuorateError, type ErrorReason } from '../../base/errors/index.js';
 import { KeyPlacements, META_GROUP, hasSlots, toHex, type GroupId, type NodeId } from '../../base/index.js';
@@ -8,12 +8,14 @@ import type { ClusterResponse, ControlMethod, ControlMethods, ShardInfo } from '
 import { callControl, type AdminClient } from '../cluster.js';
 import { TargetError } from './errors.js';
 
-/** For one call: a node that has stopped must not use up all the time. */
+/** The limit for one call, so that an unresponsive node can't use up the whole timeout. */
 const CALL_MS_MAX = 10_000;
 const PAUSE_MS_MIN = 20;
 const PAUSE_MS_MAX = 1000;
 
-/** `OUT_OF_MEMORY` passes when a shard gets a larger share of the memory, or its checkpoint ends. */
+/**
+ * Transient errors. `OUT_OF_MEMORY` clears when the shard gets a larger share of the memory or finishes its checkpoint.
+ */
 const PASSING: ReadonlySet<ErrorReason> = new Set([
   'UNAVAILABLE',
   'NOT_LEADER',
@@ -39,18 +41,18 @@ export class ClusterCalls {
 
   private constructor(
     readonly admin: AdminClient,
-    /** As the coordinator described it last. */
+    /** The coordinator's latest description of the cluster. */
     public cluster: ClusterResponse,
   ) {}
 
-  /** Fails at once if no node answers, and waits if the cluster is only electing its coordinator. */
+  /** Fails immediately if no node responds, but waits if the cluster is just electing its coordinator. */
   static async connect(admin: AdminClient): Promise<ClusterCalls> {
     const { clusterId } = await admin.call('status', {}, Math.min(admin.timeoutMs, CALL_MS_MAX));
     const cluster = await (clusterId === '' ? describe(admin) : persist(admin, () => describe(admin)));
     return new ClusterCalls(admin, cluster);
   }
 
-  /** Those that have slots. */
+  /** The shards that own slots. */
   get shards(): readonly ShardInfo[] {
     return this.cluster.shards.filter((shard) => shard.id !== META_GROUP && hasSlots(shard));
   }
@@ -73,8 +75,8 @@ export class ClusterCalls {
   }
 
   /**
-   * Followers are asked first, since they have less to do. After a failure it is the next replica's turn. Null if the shard has
-   * been retired.
+   * Tries followers first, because they are less busy, and moves to the next replica after a failure. Returns null if
+   * the shard has been retired.
    */
   atReplica<T>(group: GroupId, work: (address: string) => Promise<T>): Promise<T | null> {
     return this.persist((attempt) => {
@@ -84,7 +86,7 @@ export class ClusterCalls {
     });
   }
 
-  /** The nodes of the shard's followers that are alive, and then that of its leader. Empty for an unknown shard. */
+  /** The nodes of the shard's live followers, followed by its leader's node. Empty for an unknown shard. */
   nodesOf(group: GroupId): NodeId[] {
     const shard = this.shardOf(group);
     if (shard === undefined) return [];
@@ -95,7 +97,7 @@ export class ClusterCalls {
     return [...followers.map(({ node }) => node), shard.leader];
   }
 
-  /** Hexadecimal digits. */
+  /** Returns hexadecimal digits. */
   randomId(bytes = 16): string {
     return toHex(this.admin.ports.entropy.bytes(bytes));
   }
@@ -113,16 +115,16 @@ export class ClusterCalls {
     });
   }
 
-  /** Gets a description of the cluster that has at least this map version. */
+  /** Fetches a description of the cluster with at least this map version. */
   reload(mapVersion: number): Promise<void> {
     return persist(this.admin, async () => {
       this.cluster = await describe(this.admin);
       if (this.cluster.mapVersion < mapVersion)
-        throw new QuorateError('STALE_MAP', 'the coordinator has an old map of the cluster');
+        throw new QuorateError('STALE_MAP', "the coordinator's cluster map is out of date");
     });
   }
 
-  /** Without a coordinator the known map may still be right. */
+  /** If there is no coordinator, keeps the current map, which may still be correct. */
   private refresh(): Promise<void> {
     this.refreshing ??= describe(this.admin)
       .then(
@@ -152,7 +154,7 @@ async function describe(admin: AdminClient): Promise<ClusterResponse> {
   return cluster;
 }
 
-/** The time counts from the first failure, since one attempt may rightly take long. */
+/** The timeout starts at the first failure, because a single attempt can legitimately take a long time. */
 async function persist<T>(
   { ports, timeoutMs }: AdminClient,
   work: (attempt: number) => Promise<T>,

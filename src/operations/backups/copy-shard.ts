@@ -1,4 +1,4 @@
-/** Reads a shard's checkpoint and its log from the nodes, and turns to another replica when one fails. */
+/** Reads a shard's checkpoint and log from the nodes, switching to another replica if one fails. */
 import { QuorateError } from '../../base/errors/index.js';
 import type { GroupId } from '../../base/index.js';
 import type { ControlMethods, CutShard, LogPosition } from '../../ports/index.js';
@@ -10,7 +10,7 @@ import type { Target } from './target.js';
 
 const POLL_MS_MIN = 10;
 const POLL_MS_MAX = 250;
-/** Many times what the checkpoint of the largest shard takes. */
+/** Many times longer than checkpointing the largest shard takes. */
 const CHECKPOINT_MS_MAX = 1_800_000;
 
 type Page = ControlMethods['backupRead']['response'];
@@ -23,7 +23,7 @@ export interface CopyDeps {
   readonly key: BackupKey | null;
 }
 
-/** `newName` names the file of each attempt. Null if the shard has been retired. */
+/** `newName` returns the file name for each attempt. Resolves to null if the shard has been retired. */
 export function copyCheckpoint(
   deps: CopyDeps,
   shard: GroupId,
@@ -38,7 +38,8 @@ export function copyCheckpoint(
     try {
       return await copyPages(deps, address, shard, handle, newName());
     } catch (error) {
-      // The answer is not waited for: the node may be gone, and else closes the file by itself some minutes later.
+      // Don't wait for the response. The node may be gone, and if it isn't, it closes the file on its own after a few
+      // minutes.
       calls.ask(address, 'backupRead', { handle, offset: 0, release: true }).catch(() => undefined);
       throw error;
     }
@@ -64,13 +65,13 @@ async function copyPages(
       offset += page.length;
       crc = target.adapters.crc32(page, crc);
       yield page;
-      // What a checkpoint costs its node depends on the keys and values, however well they compress.
+      // A checkpoint's cost to its node depends on the uncompressed size of the keys and values.
       pace.add(page.length * Math.max(1, dataBytes / fileBytes));
       await pace.throttle();
     }
     if (crc === first.crc) return;
-    throw new QuorateError('UNAVAILABLE', `the checkpoint of shard ${shard} at ${address} is damaged`, {
-      next: '`quorate doctor` looks at the disks of the nodes',
+    throw new QuorateError('UNAVAILABLE', `the checkpoint of shard ${shard} at ${address} is corrupt`, {
+      next: "run `quorate doctor` to check the nodes' disks",
     });
   }
   return { ...(await target.write(name, pages(), key, fileBytes)), index, term };
@@ -83,7 +84,7 @@ async function firstPage({ calls, pace }: CopyDeps, address: string, handle: num
   for (;;) {
     const waitedMs = ports.monoMs() - beganMs;
     if (waitedMs > CHECKPOINT_MS_MAX)
-      throw new QuorateError('DEADLINE_EXCEEDED', `${address} writes no checkpoint`);
+      throw new QuorateError('DEADLINE_EXCEEDED', `${address} didn't write its checkpoint in time`);
     await ports.sleep(Math.min(POLL_MS_MAX, POLL_MS_MIN + waitedMs / 4));
     const page = await calls.ask(address, 'backupRead', { handle, offset: 0, release: false });
     if (page.isReady) return page;
@@ -91,7 +92,10 @@ async function firstPage({ calls, pace }: CopyDeps, address: string, handle: num
   }
 }
 
-/** Passes on the records from `from` up to the cut. False if no replica has them any more, or they don't lead to the cut. */
+/**
+ * Passes the records from `from` up to the cut to `onRecords`. Returns false if no replica still has them, or if they
+ * don't lead to the cut.
+ */
 export async function copyLog(
   calls: ClusterCalls,
   { position: { id: shard, index, term }, leader }: CutShard,
@@ -100,7 +104,7 @@ export async function copyLog(
 ): Promise<boolean> {
   const { clusterId } = calls.cluster;
   let node = leader;
-  /** The node that answered last is asked first. */
+  /** Tries the node that last responded first. */
   const readPage = async (
     request: LogCall['request'],
     attempt: number,

@@ -1,4 +1,4 @@
-/** Makes one backup, records it in the cluster, and removes old ones (docs/decisions/0055-backups.md). */
+/** Creates one backup, records it in the cluster, and removes old backups (docs/decisions/0055-backups.md). */
 import { QuorateError } from '../../base/errors/index.js';
 import { META_GROUP } from '../../base/index.js';
 import type { AdminClient } from '../cluster.js';
@@ -20,23 +20,23 @@ import {
 } from './manifest.js';
 import { forEachFile, missingFiles, unfinishedIds, type Target } from './target.js';
 
-/** The cluster's record of the target is for people, and has little room. */
+/** The cluster stores the target's name only for display, and has little space for it. */
 export const TARGET_LENGTH_MAX = 400;
 const ID_SUFFIX_BYTES = 4;
-/** A younger backup without a manifest may be one that another command is still writing. */
+/** A backup without a manifest that is younger than this may still be in progress in another command. */
 const WRITING_MS_MAX = 24 * 3_600_000;
 
 export interface BackupOptions {
   readonly target: Target;
-  /** Null: the backup is not encrypted. */
+  /** Null for an unencrypted backup. */
   readonly secret: string | null;
-  /** Bytes a second, for checkpoints. */
+  /** The rate limit for checkpoints, in bytes per second. */
   readonly rate: number;
-  /** The interval of the caller's schedule in milliseconds. The cluster uses it to tell when a backup is overdue. */
+  /** The interval of the caller's schedule, in milliseconds. The cluster uses it to detect an overdue backup. */
   readonly every?: number;
-  /** Afterwards, remove all but this many backups. */
+  /** The number of backups to keep. Older ones are removed afterward. */
   readonly keep?: number;
-  /** How many milliseconds a cut may pause writes. */
+  /** The longest that a cut may pause writes, in milliseconds. */
   readonly maxPause?: number;
 }
 
@@ -44,7 +44,7 @@ export interface BackupSummary {
   readonly id: string;
   readonly clusterId: string;
   readonly beganMs: number;
-  /** The moment that the backup holds. */
+  /** The point in time that the backup captures. */
   readonly cutMs: number;
   readonly encrypted: boolean;
   readonly shards: number;
@@ -53,7 +53,9 @@ export interface BackupSummary {
 }
 
 export interface BackupResult {
-  /** `pauseMs` is how long the cut paused writes. `troubles` are failures after the backup was complete. */
+  /**
+   * `pauseMs` is how long the cut paused writes. `troubles` lists failures that happened after the backup was complete.
+   */
   readonly summary: BackupSummary & {
     readonly pauseMs: number;
     readonly target: string;
@@ -83,14 +85,17 @@ export async function createBackup(
   return (await beginBackup(await ClusterCalls.connect(admin), options, 0, onProgress)).result;
 }
 
-/** With an `intervalMs` the writer stays open for more cuts. After a failure nothing is left, if the target lets files be removed. */
+/**
+ * With an `intervalMs`, the writer stays open for more cuts. A failed backup leaves no files behind, provided that the
+ * target allows deletes.
+ */
 export async function beginBackup(
   calls: ClusterCalls,
   { target, secret, rate, every = 0, keep, maxPause = CUT_PAUSE_MS }: BackupOptions,
   intervalMs: number,
   onProgress: OnProgress,
 ): Promise<{ writer: BackupWriter; result: BackupResult }> {
-  // A target that can't be reached costs the cluster nothing.
+  // Check the target first, so that an unreachable target causes no work for the cluster.
   await target.sizes();
   const { nowMs: beganMs } = await calls.askLeader(META_GROUP, 'backupBegin', {});
   const id = backupIdAt(beganMs, calls.randomId(ID_SUFFIX_BYTES));
@@ -121,7 +126,7 @@ export async function beginBackup(
   const { bytes: readBytes, elapsedMs } = pace;
   if (intervalMs === 0) await writer.close();
 
-  // From here on the backup is whole, whatever fails.
+  // The backup is complete at this point, even if a later step fails.
   const troubles: string[] = [];
   const noting = (what: string) => (error: unknown) => {
     if (!QuorateError.is(error)) throw error;
@@ -131,11 +136,11 @@ export async function beginBackup(
   const last = { id, target: target.name.slice(0, TARGET_LENGTH_MAX), beganMs, everyMs: every };
   await calls
     .askLeader(META_GROUP, 'backupDone', last)
-    .catch(noting('the cluster does not know of the backup'));
+    .catch(noting("the backup couldn't be recorded in the cluster"));
   const removed =
     keep === undefined
       ? []
-      : await removeOldBackups(target, manifest, keep).catch(noting('old backups are still there'));
+      : await removeOldBackups(target, manifest, keep).catch(noting("old backups couldn't be removed"));
   const summary = { ...summaryOf(manifest), pauseMs, target: target.name, removed, troubles };
   return { writer, result: { summary, readBytes, elapsedMs } };
 }
@@ -145,16 +150,21 @@ async function removeFilesOf(target: Target, id: string): Promise<void> {
     await target.remove(manifestName(id));
     for (const name of (await target.sizes()).keys()) if (backupIdOf(name) === id) await target.remove(name);
   } catch (error) {
-    // The failure of the backup is the one to report. Files without a manifest do no harm.
+    // Report the backup's own failure instead. Files without a manifest are harmless.
     if (!QuorateError.is(error)) throw error;
   }
 }
 
 /**
- * Keeps the newest `keep` backups of this cluster that have all their files, any archive that was still taking cuts when the oldest of
- * those was made, and all backups of other clusters. Archives and plain backups neither count nor remove each other. `newest` was just
- * made, and stays even if a wrong clock has given it an early time. A manifest is removed first, so no cut is ever listed without its
- * files. Returns the removed ids.
+ * Removes old backups and returns their ids. It keeps:
+ *
+ * - the newest `keep` backups of this cluster that have all their files
+ * - any archive that was still taking cuts when the oldest of those backups was created
+ * - all backups of other clusters
+ * - `newest`, which was just created, even if a wrong clock gave it an early time
+ *
+ * Archives and plain backups are counted separately and never remove each other. The manifest is removed first, so a
+ * cut is never listed without its files.
  */
 async function removeOldBackups(target: Target, newest: Manifest, keep: number): Promise<string[]> {
   const catalogue = await target.catalogue();
@@ -178,7 +188,7 @@ async function removeOldBackups(target: Target, newest: Manifest, keep: number):
   const names = [...old, ...unfinishedIds(catalogue).filter((each) => each < firstWriting)].flatMap((id) =>
     (catalogue.folders.get(id) ?? []).filter((name) => name !== manifestName(id)),
   );
-  // An archive's folder has thousands of files, and a new archive takes no cut until they are gone.
+  // Remove files concurrently. An archive has thousands of them, and a new archive takes no cuts until they are gone.
   await forEachFile(names, (name) => target.remove(name));
   return old;
 }

@@ -1,4 +1,7 @@
-/** The cuts in a target: which moments can be restored, which cut is meant, and what it consists of (docs/decisions/0118-archive.md). */
+/**
+ * The cuts in a target: which points in time can be restored, which cut the user means, and which files it needs
+ * (docs/decisions/0118-archive.md).
+ */
 import { QuorateError } from '../../base/errors/index.js';
 import { askInTurns } from '../cluster.js';
 import { timeText } from '../text.js';
@@ -16,18 +19,18 @@ import {
 } from './manifest.js';
 import { chooseManifest, missingFiles, requireKnownVersion, type Catalogue, type Target } from './target.js';
 
-/** Two cuts have a gap between them if they are more than this many intervals apart, and more than this time. */
+/** There is a gap between two cuts if their distance exceeds both this many intervals and this time. */
 const GAP_INTERVALS = 3;
 const GAP_MS_MIN = 10_000;
 
 export interface CutChoice {
-  /** The id of a backup, or of one of its cuts. With `at`, any backup of the cluster that is meant. */
+  /** The id of a backup or of one of its cuts. With `at`, any backup of the intended cluster. */
   readonly backup?: string;
   /** In milliseconds since 1970. */
   readonly at?: number;
 }
 
-/** A cut, as far as the names of the files tell. */
+/** What the file names alone reveal about a cut. */
 export interface ListedCut extends Pick<Manifest, 'id' | 'cut' | 'cutMs'> {
   /** The name of its manifest. */
   readonly name: string;
@@ -40,7 +43,10 @@ export interface Period {
   readonly toMs: number;
 }
 
-/** A backup's cuts, oldest first. Each builds on the one before, so they end where a file is missing; `problem` then says so. */
+/**
+ * A backup's cuts, oldest first. Each cut builds on the previous one, so the list stops at the first missing file,
+ * which `problem` reports.
+ */
 export function cutsOf(
   catalogue: Catalogue,
   backup: Manifest,
@@ -60,7 +66,7 @@ export function cutsOf(
     if (cut !== cuts.length || (fileCounts.get(cut) ?? 0) < fileCount)
       return {
         cuts,
-        problem: damaged(`${id}/${cuts.length}.*`, 'is incomplete: a file of that cut is missing'),
+        problem: damaged(`${id}/${cuts.length}.*`, "is incomplete: one of that cut's files is missing"),
       };
     cuts.push({ id, cut, cutMs, name, backup });
   }
@@ -74,7 +80,7 @@ function cutsOfCluster(catalogue: Catalogue, clusterId: string): ListedCut[] {
     .sort((a, b) => a.cutMs - b.cutMs);
 }
 
-/** For how long after it a cut stands for the cluster's state. A backup without an archive stands only for its own moment. */
+/** How long after its time a cut still represents the cluster's state. This is 0 for a backup without an archive. */
 export function reachMsOf({ backup: { intervalMs } }: ListedCut): number {
   return intervalMs === 0 ? 0 : Math.max(GAP_MS_MIN, GAP_INTERVALS * intervalMs);
 }
@@ -92,7 +98,7 @@ function windowsOf(cuts: readonly ListedCut[]): Period[] {
   return windows;
 }
 
-/** What the archives in a target can restore, and the gaps in between; by cluster, and oldest first. */
+/** The periods that a target's archives can restore, and the gaps between them, grouped by cluster and oldest first. */
 export function periodsIn(catalogue: Catalogue): { windows: Period[]; gaps: Period[] } {
   const clusterIds = new Set(catalogue.manifests.map(({ clusterId }) => clusterId));
   const windows = [...clusterIds].flatMap((clusterId) => windowsOf(cutsOfCluster(catalogue, clusterId)));
@@ -103,7 +109,7 @@ export function periodsIn(catalogue: Catalogue): { windows: Period[]; gaps: Peri
   return { windows, gaps };
 }
 
-/** Without a choice it is the newest cut. If that is damaged, an older one must not take its place unnoticed. */
+/** Defaults to the newest cut. If that cut is corrupt, this throws rather than silently using an older one. */
 export function chooseCut(
   target: Target,
   catalogue: Catalogue,
@@ -148,7 +154,7 @@ function notCovered(cuts: readonly ListedCut[], atMs: number, target: Target): T
       ? 'before the first cut'
       : after === undefined
         ? 'after the last cut'
-        : 'in a gap of the archive';
+        : 'in a gap in the archive';
   return new TargetError(
     'REFUSED',
     `${timeText(atMs)} is ${where}`,
@@ -160,14 +166,14 @@ function nearest(before: ListedCut | undefined, after: ListedCut | undefined): s
   const choices = [before, after].flatMap((cut) =>
     cut === undefined ? [] : `--backup ${cutIdOf(cut)} (${timeText(cut.cutMs)})`,
   );
-  return choices.length === 0 ? null : `choose the nearest cut, without --at: ${choices.join(', or ')}`;
+  return choices.length === 0 ? null : `omit --at and choose the nearest cut: ${choices.join(', or ')}`;
 }
 
 function seeList(target: Target): string {
-  return `quorate backup list ${target.name} shows what is there`;
+  return `run quorate backup list ${target.name} to see the available backups`;
 }
 
-/** If the work finds a damaged file, its error names the nearest cuts that don't need that file. */
+/** If `work` finds a corrupt file, adds the nearest cuts that don't need that file to the error. */
 export async function namingIntactCuts<T>(catalogue: Catalogue, work: () => Promise<T>): Promise<T> {
   try {
     return await work();
@@ -188,7 +194,10 @@ export async function namingIntactCuts<T>(catalogue: Catalogue, work: () => Prom
   }
 }
 
-/** The cut's manifest, completed from those before it: each shard has its whole log. With a key, all of them must be authentic. */
+/**
+ * Merges the cut's manifest with the earlier ones, so that each shard has its whole log. With a key, all of them must
+ * be authentic.
+ */
 export async function openCut(
   target: Target,
   catalogue: Catalogue,
@@ -198,7 +207,7 @@ export async function openCut(
   const later = await askInTurns(cutsOf(catalogue, backup).cuts.slice(1, cut + 1), async ({ name }) => {
     const manifest = await target.readManifest(name, catalogue.sizes.get(name) ?? 0);
     if (manifest === null || QuorateError.is(manifest)) throw manifest ?? damaged(name, 'is missing');
-    if (key !== null && !isSignedBy(manifest, key)) throw damaged(name, 'is not what was signed');
+    if (key !== null && !isSignedBy(manifest, key)) throw damaged(name, "doesn't match its signature");
     return manifest;
   });
   const all = [backup, ...later];
@@ -214,14 +223,17 @@ export async function openCut(
   return { ...last, shards, logs: all.flatMap((each) => each.logs).filter(({ name }) => used.has(name)) };
 }
 
-/** The highest version in the target: also after this cut, and in other clusters, which may have been restored from the same one. */
+/**
+ * The highest key version in the target. Includes later cuts and other clusters, which may have been restored from the
+ * same cluster.
+ */
 export async function highestVersionIn(
   target: Target,
   catalogue: Catalogue,
   chosen: Manifest,
 ): Promise<number> {
   const newest = await askInTurns(catalogue.manifests, async (backup) => {
-    // Names sort by the number of the cut. A damaged one doesn't hide those after it.
+    // Names sort by cut number. Skip corrupt manifests, so that they don't hide the remaining ones.
     for (const name of (catalogue.folders.get(backup.id) ?? []).toReversed()) {
       if (parseCutName(name) === null) continue;
       const manifest = await target.readManifest(name, catalogue.sizes.get(name) ?? 0);

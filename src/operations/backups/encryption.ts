@@ -1,12 +1,13 @@
 /**
- * Encrypts the files of a backup with a key of the user's.
+ * Encrypts a backup's files with the user's key.
  *
  *   file      16 random bytes | segment…
- *   segment   65,536 bytes in AES-256-GCM, fewer in the last one | 16 bytes of its tag
- *   nonce     u64 number of the segment | u32 1 for the last one, else 0
+ *   segment   65,536 bytes in AES-256-GCM (fewer in the last segment) | 16-byte tag
+ *   nonce     u64 segment number | u32 1 for the last segment, otherwise 0
  *
- * scrypt makes a root key from the user's secret and the manifest's salt. HKDF derives the key of a file from it, with the file's
- * random bytes and its name. So no file can stand in for another, and none can be cut short.
+ * scrypt derives a root key from the user's secret and the manifest's salt. HKDF derives each file's key from the root
+ * key, the file's random bytes and its name. As a result, a file can't be swapped for another or truncated without
+ * detection.
  */
 import { createCipheriv, createDecipheriv, createHmac, hkdfSync, randomBytes, scryptSync } from 'node:crypto';
 
@@ -23,7 +24,7 @@ const SCRYPT = { N: 2 ** 15, r: 8, p: 1, maxmem: 64 * 1024 * 1024 };
 export class BackupKey {
   private readonly root: Buffer;
 
-  /** `salt` is in hexadecimal digits. */
+  /** `salt` is hex-encoded. */
   constructor(
     secret: string,
     readonly salt = randomBytes(SALT_BYTES).toString('hex'),
@@ -31,7 +32,7 @@ export class BackupKey {
     this.root = scryptSync(secret, Buffer.from(salt, 'hex'), KEY_BYTES, SCRYPT);
   }
 
-  /** The HMAC of a manifest, in hexadecimal digits. */
+  /** Returns a manifest's hex-encoded HMAC. */
   sign(text: string): string {
     return createHmac('sha256', this.derive(new Uint8Array(0), 'manifest'))
       .update(text)
@@ -55,7 +56,7 @@ export class BackupKey {
     }
   }
 
-  /** Yields only bytes that are authentic. */
+  /** Yields only authenticated bytes. */
   async *decrypt(name: string, chunks: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
     const input = new ChunkReader(chunks);
     try {
@@ -64,7 +65,7 @@ export class BackupKey {
         const segment = await input.take(SEGMENT_BYTES + TAG_BYTES);
         isLast = await input.isAtEnd();
         const plain = openSegment(key, nonceOf(number, isLast), segment);
-        if (plain === null) throw damaged(name, `is damaged: segment ${number} is not what was encrypted`);
+        if (plain === null) throw damaged(name, `is corrupt: segment ${number} failed authentication`);
         yield plain;
       }
     } finally {

@@ -1,4 +1,4 @@
-/** Failures of a backup's files and of its target. Unlike failures of the cluster, these are not worth retrying. */
+/** Errors for problems with a backup's files or its target. */
 import {
   QuorateError,
   UnknownSnapshotFormat,
@@ -7,14 +7,14 @@ import {
 } from '../../base/index.js';
 import { UnknownCheckpointVersion } from '../../codec/index.js';
 
-/** Failures of a backup's files and of its target. Unlike failures of the cluster, these are not worth another attempt. */
+/** Unlike cluster errors, these errors aren't worth retrying. */
 export class TargetError extends QuorateError {
   constructor(code: ErrorReason, message: string, next: string) {
     super(code, message, { next });
   }
 }
 
-/** Damage in one file. */
+/** One file is corrupt or missing. */
 export class DamageError extends TargetError {
   constructor(
     readonly file: string,
@@ -24,20 +24,20 @@ export class DamageError extends TargetError {
   }
 }
 
-const USE_ANOTHER = 'use another backup: quorate backup list shows them, and --backup ID chooses one';
+const USE_ANOTHER = 'use another backup: list them with quorate backup list, and choose one with --backup ID';
 
-/** `what` continues the name of the file, as in "is missing". */
+/** `what` follows the file name in the message, as in "is missing". */
 export function damaged(file: string, what: string): TargetError {
   return new DamageError(file, what);
 }
 
 export function ofNewerProgram(file: string, what: string): TargetError {
-  const next = 'use the version of quorate that made the backup, or a newer one';
+  const next = 'use the version of quorate that created the backup, or a newer one';
   return new TargetError('UNSUPPORTED_VERSION', `${file} ${what}`, next);
 }
 
 export function ofOlderFormat(file: string, found: number, known: number): TargetError {
-  // The commands are in the message, because those in `next` get this cluster's endpoint.
+  // The commands go in the message, because commands in `next` get this cluster's endpoint appended.
   const what =
     `${file} has format ${found}, and this build reads only format ${known}. Nothing was changed. To keep the data, ` +
     'restore it with the old build and run `quorate export` there, then run `quorate import` with this build';
@@ -45,7 +45,7 @@ export function ofOlderFormat(file: string, found: number, known: number): Targe
   return new TargetError('UNSUPPORTED_VERSION', what, next);
 }
 
-/** `doing`: such as `writing FILE`. An error that comes from the cluster or from a check stays as it is. */
+/** `doing` is a phrase such as `writing FILE`. Errors from the cluster or from a check are returned unchanged. */
 export function asTargetError(error: unknown, doing: string, target: string): QuorateError {
   if (QuorateError.is(error)) return error;
   const { code = '', name, message } = error as NodeJS.ErrnoException;
@@ -54,11 +54,11 @@ export function asTargetError(error: unknown, doing: string, target: string): Qu
     return new TargetError(
       'DISK_FULL',
       what,
-      'the target is full: make room, or keep fewer backups (--keep)',
+      'the target is full: free up space, or keep fewer backups (--keep)',
     );
   const next = target.startsWith('s3://')
     ? 'check the bucket, and AWS_REGION, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT_URL (docs/operations/backups.md)'
-    : 'check the folder, and that this user may read and write there';
+    : 'check that the directory exists and that this user can read and write it';
   return new TargetError('UNAVAILABLE', what, next);
 }
 
@@ -78,5 +78,5 @@ export function asDamage(name: string, error: unknown): QuorateError {
   );
   return isNewer
     ? ofNewerProgram(name, `can't be read: ${message}`)
-    : damaged(name, `is damaged: ${message}`);
+    : damaged(name, `is corrupt: ${message}`);
 }

@@ -1,13 +1,13 @@
 /**
- * Keeps keys in their shards while a restore runs: later hand-overs wait for it, and it waits for one that was requested
- * before it (docs/decisions/0115-changing-shards.md).
+ * Keeps keys in their shards while a restore runs. Later hand-overs wait for the restore, and the restore waits for a
+ * hand-over that was requested before it (docs/decisions/0115-changing-shards.md).
  */
 import { META_GROUP, QuorateError } from '../../base/index.js';
 import type { ControlMethods } from '../../ports/index.js';
 import type { OnProgress } from '../progress.js';
 import type { ClusterCalls } from './cluster-calls.js';
 
-/** A quarter of the time for which the cluster keeps a hold. */
+/** A quarter of the time after which the cluster lets a hold expire. */
 const RENEW_MS = 15_000;
 const POLL_MS = 250;
 const WAIT_MS_MAX = 600_000;
@@ -26,7 +26,7 @@ export class HandOverHold {
     this.id = calls.randomId();
   }
 
-  /** `calls.shards` is right for all of `work`, if `confirm` succeeds at its end. */
+  /** If `confirm` succeeds at the end of `work`, then `calls.shards` was accurate the whole time. */
   static async during<T>(
     calls: ClusterCalls,
     onProgress: OnProgress,
@@ -42,22 +42,22 @@ export class HandOverHold {
     }
   }
 
-  /** Reports progress. The hold is renewed only by progress and by calls, so a command that hangs doesn't block the cluster. */
+  /** Reports progress. Only progress and calls renew the hold, so a hung command doesn't block the cluster. */
   readonly onProgress: OnProgress = (progress) => {
     if (progress.kind === 'transfer' && this.refusal !== null) throw this.refusal;
     this.renewIfDue();
     this.report(progress);
   };
 
-  /** Rejects unless the hold has lasted until now. */
+  /** Rejects if the hold has lapsed at any point. */
   async confirm(): Promise<void> {
     await this.ask('renew').catch((error: unknown) => {
       if (!QuorateError.is(error) || error.code !== 'REFUSED') throw error;
-      throw (this.refusal = new QuorateError('REFUSED', error.message, { next: 'repeat the command' }));
+      throw (this.refusal = new QuorateError('REFUSED', error.message, { next: 'run the command again' }));
     });
   }
 
-  /** Tries once. After a failure the hold expires. */
+  /** Tries only once. If that fails, the hold expires on its own. */
   async release(): Promise<void> {
     const { calls, id } = this;
     if (this.renewedAtMs === Infinity) return;
@@ -84,16 +84,16 @@ export class HandOverHold {
       const what = `plan ${runningPlan} is ${doing} keys between shards`;
       const isPaused = plan?.state === 'paused';
       if (isPaused || ports.monoMs() >= endMs) {
-        const end = isPaused ? `\`quorate plan resume ${runningPlan}\`` : 'wait for it';
+        const end = isPaused ? `\`quorate plan resume ${runningPlan}\`` : 'wait for it to finish';
         throw new QuorateError(
           'REFUSED',
-          `the restore can't begin: ${what}${isPaused ? ', and is paused' : ''}`,
+          `the restore can't start: ${what}${isPaused ? ', and is paused' : ''}`,
           {
-            next: `${end}, or \`quorate plan abort ${runningPlan}\`; then repeat the command`,
+            next: `${end}, or \`quorate plan abort ${runningPlan}\`; then run the command again`,
           },
         );
       }
-      if (isFirst) this.report({ kind: 'note', text: `${what}: the restore begins when it ends` });
+      if (isFirst) this.report({ kind: 'note', text: `${what}; the restore starts when the plan finishes` });
       await ports.sleep(POLL_MS);
     }
   }
@@ -102,7 +102,7 @@ export class HandOverHold {
     const nowMs = this.calls.admin.ports.monoMs();
     if (nowMs - this.renewedAtMs < RENEW_MS) return;
     this.renewedAtMs = nowMs;
-    // Whatever fails here, the last `confirm` decides.
+    // Failures can be ignored here, because the final `confirm` detects a lost hold.
     this.confirm().catch(() => undefined);
   }
 

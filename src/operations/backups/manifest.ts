@@ -1,7 +1,8 @@
 /**
- * Manifests, and the names of files (docs/internals/formats.md). A backup exists once its `manifest.json` does, which describes its first cut.
- * An archive adds a manifest for each later cut, which lists only the new parts of the logs. In every format the last field is the CRC
- * of the bytes before it, so damage is not taken for another format.
+ * Manifests and file names (docs/internals/formats.md). A backup exists once its `manifest.json` exists, which
+ * describes its first cut. An archive adds a manifest for each later cut, which lists only the new log parts. In every
+ * format version, the last field is the CRC of the bytes before it, so corruption isn't mistaken for a different
+ * format.
  */
 import { SLOT_COUNT } from '../../base/index.js';
 import type { Crc32, CutShard, LogPosition, ShardAtCut } from '../../ports/index.js';
@@ -14,67 +15,70 @@ export const LOG_PART_BYTES_MAX = 8 * 1024 * 1024;
 /** Older formats had no random suffix. */
 const ID = String.raw`\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}Z(?:-[0-9a-f]{8})?`;
 const DATA = String.raw`(?:\d+-\d+\.)?(?:meta|log|shard-\d+\.ckpt)`;
-/** Files with other names are not ours, and are never read or removed. */
+/** Files with other names don't belong to us, and are never read or removed. */
 const FILE_NAME = new RegExp(String.raw`^(${ID})/(?:manifest\.json|\d+\.\d+\.\d+\.cut|${DATA})(?:\.tmp)?$`);
 const CUT_NAME = /\/(\d+)\.(\d+)\.(\d+)\.cut$/;
 const CRC_FIELD = /,\n {2}"crc32": (\d+)\n\}\n$/;
 
 export interface BackupFile {
-  /** Within the target. It begins with the id of the backup. */
+  /** The path within the target. It starts with the backup's id. */
   readonly name: string;
-  /** Both are of the bytes as they are stored. */
+  /** The size and CRC of the stored bytes, after any compression and encryption. */
   readonly bytes: number;
   readonly crc32: number;
-  /** Set if these bytes are only a part of the file. */
+  /** Set if these bytes are only part of the file. */
   readonly offset?: number;
 }
 
-/** Records of one shard's log, compressed and encrypted by themselves. A record may continue in the shard's next part. */
+/** Records from one shard's log, compressed and encrypted as a unit. A record can continue in the shard's next part. */
 export interface LogPart extends BackupFile {
   readonly offset: number;
   readonly plainBytes: number;
 }
 
-/** A shard at the cut. Keys that had expired by its `timeMs` may still be in the files, and count in `keys`. */
+/** A shard at the cut. Keys that had expired by its `timeMs` may still be in the files, and are included in `keys`. */
 export interface ShardBackup extends ShardAtCut, Pick<CutShard, 'committed' | 'skipped'> {
   readonly checkpoint: BackupFile & LogPosition;
-  /** The entries from the checkpoint to the cut. If the cut before has the same checkpoint, a stored manifest omits its parts. */
+  /**
+   * The entries from the checkpoint to the cut. If the previous cut has the same checkpoint, the stored manifest omits
+   * that cut's parts.
+   */
   readonly log: readonly LogPart[];
 }
 
 export interface Manifest {
   readonly format: number;
   readonly id: string;
-  /** 0 for the backup itself; an archive counts on from there. */
+  /** 0 for the backup itself. An archive's later cuts count up from there. */
   readonly cut: number;
   readonly clusterId: string;
   readonly clusterVersion: number;
   readonly programVersion: string;
-  /** When the backup began, and the moment that this manifest describes. */
+  /** When the backup started, and the point in time that this manifest describes. */
   readonly beganMs: number;
   readonly cutMs: number;
-  /** The time between the cuts of an archive; 0 if none follow. */
+  /** The time between an archive's cuts, or 0 for a plain backup. */
   readonly intervalMs: number;
   readonly meta: BackupFile;
-  /** The files that hold parts of logs. A stored manifest omits those of earlier cuts. */
+  /** The files that contain log parts. The stored manifest omits the files of earlier cuts. */
   readonly logs: readonly BackupFile[];
-  /** Those that have slots, in the order of their slots. */
+  /** The shards that own slots, in slot order. */
   readonly shards: readonly ShardBackup[];
-  /** `hmac` is that of the manifest without this field, as JSON without blanks. */
+  /** `hmac` covers the manifest without this field, as JSON without whitespace. */
   readonly encryption?: { readonly cipher: string; readonly salt: string; readonly hmac: string };
 }
 
-/** Ids sort by time. The random suffix gives each writer a folder of its own. */
+/** Ids sort by time. The random suffix gives each writer its own directory. */
 export function backupIdAt(wallMs: number, suffix: string): string {
   return `${new Date(wallMs).toISOString().replaceAll(':', '-')}-${suffix}`;
 }
 
-/** What `--backup` takes to name exactly this cut. */
+/** The `--backup` value that selects exactly this cut. */
 export function cutIdOf({ id, cut }: Pick<Manifest, 'id' | 'cut'>): string {
   return cut === 0 ? id : `${id}@${cut}`;
 }
 
-/** The id of the backup that has the file; null if no backup has such a file. */
+/** The id of the backup that a file belongs to, or null if the name isn't a backup file's. */
 export function backupIdOf(file: string): string | null {
   return FILE_NAME.exec(file)?.[1] ?? null;
 }
@@ -85,12 +89,12 @@ export function manifestName(id: string): string {
 
 const padded = (cut: number): string => String(cut).padStart(6, '0');
 
-/** `serial` is never used again, so a write that failed can't arrive late and replace a good file. */
+/** `serial` is never reused, so a failed write that arrives late can't replace a good file. */
 export function dataName(id: string, cut: number, serial: number, kind: string): string {
   return cut === 0 && kind !== 'log' ? `${id}/${kind}` : `${id}/${padded(cut)}-${serial}.${kind}`;
 }
 
-/** The name has all that a listing needs. `fileCount` files were written for the cut. */
+/** The name contains everything that a listing needs. `fileCount` is the number of files written for the cut. */
 export function cutName({ id, cut, cutMs }: Manifest, fileCount: number): string {
   return cut === 0 ? manifestName(id) : `${id}/${padded(cut)}.${cutMs}.${fileCount}.cut`;
 }
@@ -139,23 +143,23 @@ export function encodeManifest(manifest: Manifest, crc32: Crc32): Uint8Array {
   return Buffer.from(`${fields},\n  "crc32": ${crc32(Buffer.from(fields))}\n}\n`);
 }
 
-/** Throws `BAD_BACKUP`, or `UNSUPPORTED_VERSION` for an undamaged manifest of another format. */
+/** Throws `BAD_BACKUP`, or `UNSUPPORTED_VERSION` for an intact manifest in another format. */
 export function decodeManifest(name: string, bytes: Uint8Array, crc32: Crc32): Manifest {
-  // In this encoding a character is a byte.
+  // In latin1, each character is one byte.
   const end = CRC_FIELD.exec(Buffer.from(bytes).toString('latin1'));
   const fields = bytes.subarray(0, end?.index ?? 0);
-  if (end?.[1] !== String(crc32(fields))) throw damaged(name, 'is damaged: its CRC is wrong');
+  if (end?.[1] !== String(crc32(fields))) throw damaged(name, "is corrupt: its CRC doesn't match");
   const manifest = parse(`${Buffer.from(fields).toString()}}`);
   if (manifest !== null && manifest.format < MANIFEST_FORMAT)
     throw ofOlderFormat(name, manifest.format, MANIFEST_FORMAT);
   if (manifest !== null && manifest.format !== MANIFEST_FORMAT)
     throw ofNewerProgram(
       name,
-      `has format ${manifest.format}, and this program knows format ${MANIFEST_FORMAT}`,
+      `has format ${manifest.format}, but this build supports format ${MANIFEST_FORMAT}`,
     );
-  if (manifest === null || !isWellFormed(manifest)) throw damaged(name, 'is no manifest of a backup');
+  if (manifest === null || !isWellFormed(manifest)) throw damaged(name, 'is not a backup manifest');
   if (cutName(manifest, parseCutName(name)?.fileCount ?? 0) !== name)
-    throw damaged(name, `is that of backup ${cutIdOf(manifest)}`);
+    throw damaged(name, `belongs to backup ${cutIdOf(manifest)}`);
   return manifest;
 }
 
@@ -167,7 +171,7 @@ function parse(text: string): Manifest | null {
   }
 }
 
-/** The argument comes from a file, and may lack anything that its type promises. */
+/** The argument comes from a file, so it may not match its declared type. */
 function isWellFormed(manifest: Manifest): boolean {
   const areCounts = (...numbers: number[]): boolean =>
     numbers.every((n) => Number.isSafeInteger(n) && n >= 0);

@@ -1,4 +1,4 @@
-/** Selects the keys that a restore writes, with their names and times to live, and sends them to the leaders in batches. */
+/** Selects the keys to restore, determines their names and TTLs, and sends them to the leaders in batches. */
 import { QuorateError } from '../../base/errors/index.js';
 import {
   ByteWriter,
@@ -30,7 +30,7 @@ export interface SelectionOptions {
   readonly ttl: 'keep' | 'rebase';
 }
 
-/** Gets each key that is to be written. The views are valid during the call. */
+/** Receives each key to write. The views are valid only during the call. */
 export type RecordSink = (
   kind: KeyRecordKind,
   database: number,
@@ -40,15 +40,15 @@ export type RecordSink = (
 ) => void;
 
 export class KeySelection {
-  /** Keys that were passed on, those of them without an expiry, and the bytes of their keys and values. */
+  /** The number of selected keys, how many of them have no TTL, and the total size of their keys and values. */
   keys = 0;
   lastingKeys = 0;
   bytes = 0;
   expiredKeys = 0;
-  /** Element N counts the keys that were passed on with at least 2^N ms to live, and less than twice that. */
+  /** Element N counts the selected keys whose remaining TTL is at least 2^N ms and less than 2^(N+1) ms. */
   private readonly lifetimes = new Float64Array(64);
   private readonly prefix: Uint8Array;
-  /** Null: keys keep their names. */
+  /** Null if keys keep their names. */
   private readonly into: Uint8Array | null;
   private readonly isRebased: boolean;
   private readonly name = new ByteWriter();
@@ -84,7 +84,7 @@ export class KeySelection {
     else this.sink(KeyRecordKind.put, database, expiryMs, key, item);
   }
 
-  /** At least this many of the keys with an expiry are still alive so long after `nowMs`. */
+  /** A lower bound on how many of the keys with a TTL are still alive `elapsedMs` after `nowMs`. */
   keysOutliving(elapsedMs: number): number {
     return this.lifetimes.reduce((sum, keys, power) => (2 ** power > elapsedMs ? sum + keys : sum), 0);
   }
@@ -96,7 +96,7 @@ export class KeySelection {
     name.bytes(into);
     name.bytes(key.keyBytes, prefixEnd, key.keyEnd);
     if (name.length > KEY_BYTES_MAX) {
-      const what = `with the prefix of --into a key would have ${name.length} bytes, and ${KEY_BYTES_MAX} are the most`;
+      const what = `with the --into prefix, a key would be ${name.length} bytes long, but the maximum is ${KEY_BYTES_MAX}`;
       throw new QuorateError('INVALID_ARGUMENT', what, { next: 'choose a shorter prefix' });
     }
     renamed.keyBytes = name.buffer;
@@ -105,27 +105,29 @@ export class KeySelection {
   }
 }
 
-/** A batch is applied in one go, which takes a millisecond or two. */
+/** A batch is applied without yielding, which takes a millisecond or two. */
 const BATCH_BYTES = 128 * 1024;
 const BATCH_KEYS_MAX = 1000;
 const IN_FLIGHT_MAX = 8;
-/** Keys that wait for their batch to fill up, in all shards together. */
+/** The limit for keys that are waiting for their batch to fill up, across all shards. */
 const HELD_BYTES_MAX = 32 * 1024 * 1024;
-/** A larger value is sent in pieces, since a node may take no message above 1 MiB. */
+/** Larger values are sent in pieces, because a node may reject messages above 1 MiB. */
 const PIECE_BYTES = 960 * 1024;
 
-/** A large collection is begun again if the reply to one of its pieces is lost, or its staging key is evicted. */
+/**
+ * Writing a large collection starts over if the reply to one of its pieces is lost, or if its staging key is evicted.
+ */
 const STAGING_ATTEMPTS_MAX = 8;
 
 type ShardCall = ControlMethods['restoreShard'];
 
-/** A collection of several pieces. */
+/** A collection that needs several pieces. */
 interface LargeCollection {
   readonly slot: Slot;
   readonly kind: KeyRecordKind;
   readonly database: number;
   readonly ms: number;
-  /** With the key that it is to get. */
+  /** Already has its final key. */
   readonly item: Item;
 }
 
@@ -135,7 +137,7 @@ interface Batch {
   keys: number;
 }
 
-/** Sorts the keys of a restore by the shards of the cluster, and sends them to the leaders in batches, several at a time. */
+/** Groups the restored keys by shard and sends them to the leaders in batches, several at a time. */
 export class BatchWriter {
   /** Keys that the cluster has confirmed as written. */
   writtenKeys = 0;
@@ -179,11 +181,11 @@ export class BatchWriter {
     this.heldBytes += bytes;
   };
 
-  /** Sends the batches that are full. Resolves when there is room for more; rejects if a batch has failed. */
+  /** Sends the full batches. Resolves when more keys can be added, and rejects if a batch has failed. */
   async send(): Promise<void> {
     if (this.heldBytes > HELD_BYTES_MAX) this.closeAll();
     for (const batch of this.full.splice(0)) {
-      // A node takes the pieces of one value at a time.
+      // A node accepts the pieces of only one value at a time.
       const isAlone = batch.records.length > PIECE_BYTES;
       await this.untilInFlight(isAlone ? 0 : IN_FLIGHT_MAX - 1);
       const sent: Promise<void> = this.write(batch.shard, batch.records.view(), batch.keys)
@@ -198,7 +200,7 @@ export class BatchWriter {
     this.close();
   }
 
-  /** Frees the large collections that it holds. */
+  /** Frees any large collections that are still buffered. */
   close(): void {
     for (const { item } of this.large.splice(0)) releaseKept(item);
   }
@@ -225,7 +227,9 @@ export class BatchWriter {
     if (this.failure !== null) throw this.failure.error;
   }
 
-  /** A shard refuses a batch that is larger than all its memory. With a cold tier its keys fit all the same. */
+  /**
+   * Splits the batch if the shard rejects it as larger than its whole memory. With a cold tier, the keys can still fit.
+   */
   private async write(shard: GroupId, records: Uint8Array, keys: number): Promise<void> {
     try {
       await this.writeWhole(shard, records);
@@ -244,13 +248,13 @@ export class BatchWriter {
       if (await this.writePieces(collection)) return;
     throw new QuorateError(
       'OUT_OF_MEMORY',
-      'a large collection was evicted or deleted each time that it was being written',
+      'a large collection was evicted or deleted during every attempt to write it',
     );
   }
 
   /**
-   * Returns false if the staging key was lost. There is one such key for each slot, so the first piece replaces whatever a killed run
-   * has left of this collection.
+   * Returns false if the staging key was lost. There is one staging key per slot, so the first piece overwrites
+   * anything that a killed run left behind for this collection.
    */
   private async writePieces({ slot, kind, database, ms, item }: LargeCollection): Promise<boolean> {
     const key = encodeUtf8(`${hashTagOf(slot)}quorate-restore`);

@@ -1,10 +1,13 @@
-/** The cluster's record of a restore, as one run of the command holds it (docs/decisions/0056-restores.md). */
+/** The cluster's record of a restore, which is owned by one run of the command (docs/decisions/0056-restores.md). */
 import { QuorateError } from '../../base/errors/index.js';
 import { EMPTY_BYTES, META_GROUP } from '../../base/index.js';
 import type { RestoreState } from '../../ports/index.js';
 import type { ClusterCalls } from './cluster-calls.js';
 
-/** A node that has not heard of a change by then is cut off. Its commands fail at the leaders, which have. */
+/**
+ * A node that hasn't seen a change after this long is partitioned. Its commands fail at the leaders, which have seen
+ * the change.
+ */
 const SPREAD_MS_MAX = 10_000;
 const LOOK_MS = 20;
 const GET = { action: 'get', expected: '', restore: null, users: EMPTY_BYTES } as const;
@@ -15,7 +18,7 @@ export class RestoreRecord {
     public state: RestoreState,
   ) {}
 
-  /** Stores the record under a new id, in place of `former`. From then on an earlier run can write no more. */
+  /** Replaces `former` with a record that has a new id. From then on, an earlier run can no longer write. */
   static async take(
     calls: ClusterCalls,
     former: RestoreState | null,
@@ -33,7 +36,7 @@ export class RestoreRecord {
     this.state = state;
   }
 
-  /** Ends the restore. `users` are added in the same call, since this run may not be let in afterwards. */
+  /** Finishes the restore. `users` are added in the same call, because this run may lose access afterward. */
   async remove(users: Uint8Array = EMPTY_BYTES): Promise<void> {
     await this.store(this.state.id, null, users);
     await this.untilNodesSee((id) => id !== this.state.id);
@@ -47,7 +50,7 @@ export class RestoreRecord {
     await this.calls.askLeader(META_GROUP, 'restoreState', { action: 'set', expected, restore, users });
   }
 
-  /** A node that doesn't answer, or refuses this user, is not waited for. */
+  /** Doesn't wait for nodes that don't respond or that deny this user access. */
   private async untilNodesSee(isRight: (id: string) => boolean): Promise<void> {
     const { calls } = this;
     const { ports } = calls.admin;
@@ -73,7 +76,7 @@ export async function clusterTimeMs(calls: ClusterCalls): Promise<number> {
   return (await calls.askLeader(META_GROUP, 'restoreState', GET)).nowMs;
 }
 
-/** The keys in all shards. With the id of a restore, each leader counts only once it knows that restore. */
+/** Counts the keys in all shards. Given a restore id, each leader counts only once it knows about that restore. */
 export async function countKeys(
   calls: ClusterCalls,
   restore = '',
@@ -98,7 +101,7 @@ export async function clearShards(calls: ClusterCalls, restore: string): Promise
     });
 }
 
-/** From then on every shard uses only versions above `version`. */
+/** Makes every shard use only versions above `version` from now on. */
 export async function skipVersions(calls: ClusterCalls, restore: string, version: number): Promise<void> {
   for (const { id: shard } of calls.shards) {
     const request = { action: 'skip_versions', shard, restore, records: EMPTY_BYTES, piece: null } as const;

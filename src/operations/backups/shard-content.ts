@@ -1,4 +1,7 @@
-/** Rebuilds one shard from its files, with the state machine that the nodes use, and reads its keys (docs/decisions/0117-cuts.md). */
+/**
+ * Rebuilds one shard from its backup files, using the same state machine as the nodes, and reads its keys
+ * (docs/decisions/0117-cuts.md).
+ */
 import {
   appendCommand,
   APPENDED_ENTRY_BYTES_MAX,
@@ -39,15 +42,18 @@ import { backupIdOf, manifestName, type BackupFile, type LogPart, type ShardBack
 import { requestAhead, type BackupAdapters, type Target } from './target.js';
 
 export interface KeyVisitor {
-  /** `expiryMs` is 0 for a key that never expires. The views are valid during the call. */
+  /** `expiryMs` is 0 for a key that never expires. The views are valid only during the call. */
   onKey(database: number, expiryMs: number, item: KeyView & ValueView): void;
-  /** Called every few milliseconds. Reading waits for it. */
+  /** Called every few milliseconds. Reading pauses until it resolves. */
   onPause(): Promise<void> | void;
 }
 
 const CHUNK_BYTES = 128 * 1024;
 
-/** Takes the memory of the shard. Rejects with `BAD_BACKUP`, before the first key, unless the state is the one noted at the cut. */
+/**
+ * Needs as much memory as the shard. Rejects with `BAD_BACKUP`, before the first key, if the state differs from the one
+ * recorded at the cut.
+ */
 export async function readShard(
   target: Target,
   shard: ShardBackup,
@@ -73,7 +79,7 @@ export async function readShard(
     await replay(target, shard, key, kv, pause);
     if (kv.stateHash() !== shard.stateHash) {
       const name = manifestName(backupIdOf(shard.checkpoint.name) ?? '');
-      throw damaged(name, `has files that give shard ${shard.id} another state than it had at the cut`);
+      throw damaged(name, `has files that don't reproduce the state that shard ${shard.id} had at the cut`);
     }
     await finishTransactions(shard, kv, pause);
     await visitKeys(kv, visitor);
@@ -134,7 +140,7 @@ async function replay(
     const { index, term, length } = decoding(name, () => readEntryRecordHead(head));
     const data = await input.take(Math.min(length, APPENDED_ENTRY_BYTES_MAX));
     if (index !== next || data.length !== length)
-      throw damaged(name, `lacks entry ${next} of shard ${shard.id}`);
+      throw damaged(name, `is missing entry ${next} of shard ${shard.id}`);
     decoding(name, () => kv.apply(index, term, data, null));
     for (; kv.isApplying; await onPause()) decoding(name, () => kv.continueApply());
     bytes += ENTRY_RECORD_HEAD_BYTES + length;
@@ -144,12 +150,12 @@ async function replay(
   }
 }
 
-/** A prepared part has changed nothing yet. It counts if its home had committed the transaction at the cut. */
+/** A prepared part hasn't changed anything yet. Apply it if its home shard had committed the transaction at the cut. */
 async function finishTransactions(shard: ShardBackup, kv: Kv, onPause: KeyVisitor['onPause']): Promise<void> {
   let { index } = shard;
   for (const name of shard.committed) {
     const part = kv.transactions.prepared.get(name);
-    if (part === undefined) throw damaged(`shard ${shard.id}`, `lacks the prepared transaction ${name}`);
+    if (part === undefined) throw damaged(`shard ${shard.id}`, `is missing the prepared transaction ${name}`);
     const [command, entry] = [new ByteWriter(32), new ByteWriter(64)];
     encodeFinish(command, part.id, true);
     beginEntry(entry);
@@ -160,7 +166,7 @@ async function finishTransactions(shard: ShardBackup, kv: Kv, onPause: KeyVisito
   }
 }
 
-/** A snapshot has the keys of all databases and tiers, and its reader leaves out the strays of a hand-over. */
+/** A snapshot includes the keys of all databases and tiers, and its reader skips stray keys left by a hand-over. */
 async function visitKeys(kv: Kv, visitor: KeyVisitor): Promise<void> {
   const source = kv.snapshot();
   const reader = new SnapshotReader((database, item) => visitor.onKey(database, item.expiryMs, item));
@@ -176,7 +182,7 @@ async function visitKeys(kv: Kv, visitor: KeyVisitor): Promise<void> {
   }
 }
 
-/** The plain chunks of a checkpoint file. Each is checked before it is yielded, and valid until the next one. */
+/** Yields a checkpoint file's decompressed chunks. Each is verified first, and stays valid only until the next one. */
 async function* snapshotChunks(
   name: string,
   bytes: AsyncIterable<Uint8Array>,
@@ -196,12 +202,12 @@ async function* snapshotChunks(
       if (isFooter(section)) break;
       const packed = await input.take(section.packedBytes);
       if (section.number !== number || !isFrameWhole(body, packed, section.crc, crc32))
-        throw new RangeError(`frame ${number} has a wrong CRC`);
+        throw new RangeError(`frame ${number} has the wrong CRC`);
       const plain = compressor.decompress(packed, section.plainBytes);
-      if (crc32(plain) !== section.plainCrc) throw new RangeError(`frame ${number} has wrong plain bytes`);
+      if (crc32(plain) !== section.plainCrc) throw new RangeError(`frame ${number} has the wrong CRC after decompression`);
       yield plain;
     }
-    if (!(await input.isAtEnd())) throw new RangeError('bytes follow its footer');
+    if (!(await input.isAtEnd())) throw new RangeError('there is extra data after its footer');
   } catch (error) {
     throw asDamage(name, error);
   } finally {

@@ -1,4 +1,4 @@
-/** A tar archive in the place of a folder of backups: one that is being downloaded, and one that was uploaded. */
+/** Tar archives that act as a backup directory: one that is being downloaded, and one that was uploaded. */
 import { QuorateError } from '../../base/errors/index.js';
 import { DOWNLOADED } from '../health.js';
 import { asChunks, joinChunks } from './chunk-reader.js';
@@ -6,14 +6,17 @@ import { backupIdOf } from './manifest.js';
 import type { BackupStore } from './target.js';
 
 const BLOCK_BYTES = 512;
-/** Room for the header of an entry, with the extended headers that some programs put before it. */
+/** Enough for an entry's header, including the extended headers that some programs put before it. */
 const HEADERS_BYTES_MAX = 16 * 1024;
 
-/** A restore reads these files whole: each of `meta`, and the manifests of one name together. */
+/**
+ * A restore reads some files fully into memory. This limits each `meta` file, and the total of all manifests with the
+ * same name.
+ */
 const HELD_BYTES_MAX = 32 * 1024 * 1024;
 const ENTRIES_MAX = 200_000;
 
-/** What archives need of a tar library (adapters/disk/backup/archive.ts). */
+/** The functions that archives need from a tar library (adapters/disk/backup/archive.ts). */
 export interface Tar {
   createTarWriter(send: (bytes: Uint8Array) => Promise<void>): {
     add(name: string, bytes: number, wallMs: number, chunks: AsyncIterable<Uint8Array>): Promise<void>;
@@ -24,7 +27,7 @@ export interface Tar {
   ): Promise<{ name: string; offset: number; bytes: number; isFile: boolean } | null>;
 }
 
-/** Sends each file as it is written. Nothing can be read, and nothing taken back. */
+/** Streams each file as it is written. Files can't be read back or removed. */
 export class DownloadedArchive implements BackupStore {
   readonly name = DOWNLOADED;
   readonly isWriteOnly = true;
@@ -40,7 +43,7 @@ export class DownloadedArchive implements BackupStore {
   }
 
   read(name: string): never {
-    throw new QuorateError('INTERNAL', `${name} was sent, and can't be read`);
+    throw new QuorateError('INTERNAL', `${name} was already sent and can't be read back`);
   }
 
   async write(name: string, chunks: AsyncIterable<Uint8Array>, bytes?: number): Promise<void> {
@@ -62,7 +65,10 @@ interface Content {
   read(start: number, end: number): AsyncIterable<Uint8Array>;
 }
 
-/** Of two entries with one name the later counts. Folders above that of a backup, and files of other names, are passed over. */
+/**
+ * If two entries have the same name, the later one wins. Parent directories of a backup and unrelated files are
+ * ignored.
+ */
 export class UploadedArchive implements BackupStore {
   readonly name = 'the archive';
 
@@ -82,10 +88,10 @@ export class UploadedArchive implements BackupStore {
       const entry = await tar.readTarEntry(head);
       if (entry === null)
         throw unusable(
-          offset === 0 ? 'is no tar archive, or a compressed one' : `is damaged or cut off at byte ${offset}`,
+          offset === 0 ? 'is not a tar archive, or is compressed' : `is corrupt or truncated at byte ${offset}`,
         );
       offset += entry.offset;
-      if (offset + entry.bytes > content.bytes) throw unusable('is cut off');
+      if (offset + entry.bytes > content.bytes) throw unusable('is truncated');
       const name = entry.name.split('/').slice(-2).join('/');
       if (entry.isFile && backupIdOf(name) !== null) files.set(name, { offset, bytes: entry.bytes });
       offset += Math.ceil(entry.bytes / BLOCK_BYTES) * BLOCK_BYTES;
@@ -95,7 +101,7 @@ export class UploadedArchive implements BackupStore {
       const kind = name.endsWith('/meta') ? name : name.slice(name.indexOf('/') + 1);
       held.set(kind, (held.get(kind) ?? 0) + bytes);
       if (!/\.(ckpt|log)/.test(kind) && (held.get(kind) ?? 0) > HELD_BYTES_MAX)
-        throw unusable(`has more in files such as ${name} than a node reads into its memory`);
+        throw unusable(`has more data in files such as ${name} than a node will load into memory`);
     }
     return new UploadedArchive(content, files);
   }
@@ -115,12 +121,12 @@ export class UploadedArchive implements BackupStore {
   }
 
   remove(name: string): Promise<never> {
-    return Promise.reject(new QuorateError('INTERNAL', `${name} of an upload can't be changed`));
+    return Promise.reject(new QuorateError('INTERNAL', `${name} is part of an upload and can't be changed`));
   }
 }
 
 function unusable(what: string): QuorateError {
-  return new QuorateError('BAD_BACKUP', `the body ${what}: nothing was restored`, {
-    next: 'send what POST /v1/admin/backup has returned, or what `tar c` makes of the folder of a backup',
+  return new QuorateError('BAD_BACKUP', `the request body ${what}; nothing was restored`, {
+    next: "send the output of POST /v1/admin/backup, or a backup's directory packed with `tar c`",
   });
 }

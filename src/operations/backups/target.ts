@@ -1,4 +1,7 @@
-/** The place where backups are kept: finds them, chooses one, and writes and reads their files with CRCs and encryption. */
+/**
+ * The place where backups are stored. Lists and selects backups, and writes and reads their files with CRCs and
+ * encryption.
+ */
 import { QuorateError } from '../../base/errors/index.js';
 import { KNOWN_VERSIONS } from '../../base/index.js';
 import {
@@ -22,47 +25,53 @@ import {
   type Manifest,
 } from './manifest.js';
 
-/** That of 16,384 shards with all their files is smaller. */
+/** Larger than the manifest of 16,384 shards with all their files. */
 const MANIFEST_BYTES_MAX = 64 * 1024 * 1024;
 
 /** Each request to S3 takes a round trip, and an archive has tens of thousands of small parts. */
 const REQUESTS_AT_ONCE = 16;
 
 export interface BackupAdapters {
-  /** `target` is `s3://BUCKET/PATH`, or the path of a folder. */
+  /** `target` is `s3://BUCKET/PATH` or a directory path. */
   openStore(target: string): Promise<BackupStore>;
   readonly crc32: Crc32;
   readonly compressor: Compressor;
-  /** These two are for replaying a log: its scripts, and the cold keys of one shard. */
+  /** These two are needed to replay a log: one for its scripts, and one for a shard's cold keys. */
   readonly createSha1: CreateSha1;
   openColdStore(): ColdStore & { close(): void };
 }
 
-/** The files of backups, with names such as `ID/meta`. Errors are those of the system, or of the store's library. */
+/**
+ * Stores backup files under names such as `ID/meta`. Errors come straight from the operating system or the store's
+ * library.
+ */
 export interface BackupStore {
-  /** The target, as it can be named from any folder. */
+  /** The target's name, in a form that works from any working directory. */
   readonly name: string;
-  /** Files can't be read back, as in a download. */
+  /** True if files can't be read back, as in a download. */
   readonly isWriteOnly?: boolean;
   /** The size of each file, by its name. */
   list(): Promise<ReadonlyMap<string, number>>;
-  /** `bytes` is the size that the file should have, or with an `offset` the size of the part to read. */
+  /** `bytes` is the file's expected size or, with an `offset`, the size of the part to read. */
   read(name: string, bytes: number, offset?: number): AsyncIterable<Uint8Array>;
-  /** The file appears whole and durable, or not at all. The chunks must not change afterwards. `bytes`: its size, if that is known. */
+  /**
+   * Writes the file atomically and durably. The chunks must not be modified afterward. `bytes` is the file's size, if
+   * known.
+   */
   write(name: string, chunks: AsyncIterable<Uint8Array>, bytes?: number): Promise<void>;
-  /** A file that is not there is no error. */
+  /** Removing a missing file is not an error. */
   remove(name: string): Promise<void>;
 }
 
-/** What a target holds at one moment. */
+/** A listing of a target's contents at one point in time. */
 export interface Catalogue {
-  /** The sizes of the files of backups, by name. */
+  /** The size of each backup file, by name. */
   readonly sizes: ReadonlyMap<string, number>;
-  /** Their names, by the id of the backup. */
+  /** The file names, by backup id. */
   readonly folders: ReadonlyMap<string, readonly string[]>;
-  /** Those of the backups themselves, oldest first. */
+  /** Each backup's first manifest, oldest first. */
   readonly manifests: readonly Manifest[];
-  /** By id: why a manifest can't be used. */
+  /** Why a manifest can't be used, by backup id. */
   readonly unreadable: ReadonlyMap<string, QuorateError>;
 }
 
@@ -74,8 +83,8 @@ export class Target {
 
   static async open(deps: { loadBackupAdapters(): Promise<BackupAdapters> }, name: string): Promise<Target> {
     if (name === '' || /^(?!s3:\/\/[^/])[a-zA-Z\d]+:\/\//.test(name)) {
-      const next = 'name a folder, or s3://BUCKET/PATH';
-      throw new TargetError('INVALID_ARGUMENT', `backups can't be kept at "${name}"`, next);
+      const next = 'specify a directory, or s3://BUCKET/PATH';
+      throw new TargetError('INVALID_ARGUMENT', `backups can't be stored at "${name}"`, next);
     }
     const adapters = await deps.loadBackupAdapters();
     return new Target(await adapters.openStore(name), adapters);
@@ -111,7 +120,7 @@ export class Target {
     return { sizes, folders, manifests, unreadable };
   }
 
-  /** Null: another process has just removed it. */
+  /** Returns null if another process has just removed the manifest. */
   async readManifest(name: string, size: number): Promise<Manifest | QuorateError | null> {
     if (size > MANIFEST_BYTES_MAX) return damaged(name, 'is too large for a manifest');
     try {
@@ -127,7 +136,7 @@ export class Target {
     return this.write(name, asChunks(encodeManifest(manifest, this.adapters.crc32)), null);
   }
 
-  /** `plainBytes`: what the chunks will have together, if that is known. */
+  /** `plainBytes` is the total size of the chunks, if known. */
   async write(
     name: string,
     chunks: AsyncIterable<Uint8Array>,
@@ -143,7 +152,7 @@ export class Target {
     return file;
   }
 
-  /** The content of a file; without a key, its stored bytes. Its size and CRC are checked after the last chunk. */
+  /** Reads a file, and decrypts it if a key is given. The size and CRC are checked after the last chunk. */
   read(file: BackupFile, key: BackupKey | null): AsyncIterable<Uint8Array> {
     return key?.decrypt(cipherNameOf(file), this.readStored(file)) ?? this.readStored(file);
   }
@@ -158,7 +167,7 @@ export class Target {
         : asTargetError(error, `reading ${name}`, this.name);
     }
     if (found.bytes !== bytes) throw damaged(name, `has ${found.bytes} bytes instead of ${bytes}`);
-    if (found.crc32 !== crc32) throw damaged(name, 'is damaged: its CRC is wrong');
+    if (found.crc32 !== crc32) throw damaged(name, "is corrupt: its CRC doesn't match");
   }
 
   remove(name: string): Promise<void> {
@@ -185,7 +194,7 @@ export class Target {
   }
 }
 
-/** Each part of a file has a key of its own. */
+/** Each part of a file has its own encryption key. */
 export function cipherNameOf({ name, offset }: Pick<BackupFile, 'name' | 'offset'>): string {
   return offset === undefined ? name : `${name}@${offset}`;
 }
@@ -195,7 +204,7 @@ function isMissing(error: unknown): boolean {
   return code === 'ENOENT' || name === 'NoSuchKey';
 }
 
-/** Files that are not there, or have another size. */
+/** Returns an error for each file that is missing or has the wrong size. */
 export function missingFiles(files: readonly BackupFile[], sizes: Catalogue['sizes']): TargetError[] {
   return files.flatMap(({ name, bytes }) => {
     const size = sizes.get(name);
@@ -204,14 +213,17 @@ export function missingFiles(files: readonly BackupFile[], sizes: Catalogue['siz
   });
 }
 
-/** Ids of backups that have files and no manifest: they are being written, were interrupted, or have lost their manifest. */
+/**
+ * The ids of backups that have files but no manifest. They are in progress, were interrupted, or have lost their
+ * manifest.
+ */
 export function unfinishedIds({ sizes, folders }: Catalogue): string[] {
   return [...folders.keys()].filter((id) => !sizes.has(manifestName(id)));
 }
 
 /**
- * The manifest with this id; without one, the newest. A newest manifest that is damaged is an error, since an older backup must not
- * take its place unnoticed.
+ * Returns the manifest with this id, or the newest one by default. If the newest manifest is corrupt, this throws
+ * rather than silently using an older backup.
  */
 export function chooseManifest(
   target: Target,
@@ -226,7 +238,7 @@ export function chooseManifest(
   const manifest = manifests.find((each) => each.id === wanted);
   const unfinished = unfinishedIds(catalogue);
   if (manifest === undefined) {
-    const next = `quorate backup list ${target.name} shows what is there`;
+    const next = `run quorate backup list ${target.name} to see the available backups`;
     const without = id === undefined ? unfinished.at(-1) : unfinished.find((each) => each === id);
     if (without !== undefined)
       throw new TargetError('BAD_BACKUP', `backup ${without} is unfinished: it has no manifest`, next);
@@ -242,26 +254,29 @@ export function requireKnownVersion(name: string, { clusterVersion }: Manifest):
   if (clusterVersion <= KNOWN_VERSIONS.max) return;
   throw ofNewerProgram(
     name,
-    `is of cluster version ${clusterVersion}, and this program knows up to ${KNOWN_VERSIONS.max}`,
+    `has cluster version ${clusterVersion}, but this build supports versions up to ${KNOWN_VERSIONS.max}`,
   );
 }
 
-/** Null for a backup that is not encrypted. With a secret the backup has to be encrypted: else anyone could have put it there. */
+/**
+ * Returns null for an unencrypted backup. If a secret is given, the backup must be encrypted, because otherwise anyone
+ * could have planted it.
+ */
 export function keyFor(manifest: Manifest, secret: string | null): BackupKey | null {
   const { id, encryption } = manifest;
   if (encryption === undefined) {
     if (secret === null) return null;
-    const next = 'if you trust it, leave out --key-file and QUORATE_BACKUP_KEY_FILE';
+    const next = 'if you trust the backup, omit --key-file and unset QUORATE_BACKUP_KEY_FILE';
     throw new TargetError('REFUSED', `a key was given, but backup ${id} is not encrypted`, next);
   }
-  const next = 'name the file with the key that it was made with: --key-file FILE';
+  const next = 'pass the key that the backup was created with: --key-file FILE';
   if (secret === null) throw new TargetError('REFUSED', `backup ${id} is encrypted`, next);
   const key = new BackupKey(secret, encryption.salt);
   if (isSignedBy(manifest, key)) return key;
-  throw new TargetError('REFUSED', `the key does not fit backup ${id}, or its manifest was changed`, next);
+  throw new TargetError('REFUSED', `wrong key for backup ${id}, or its manifest was modified`, next);
 }
 
-/** Yields the results in the order of the files, while the requests for the next few are already under way. */
+/** Yields the results in file order, while the requests for the next few files are already in flight. */
 export async function* requestAhead<F, T>(
   files: readonly F[],
   request: (file: F) => Promise<T>,
@@ -270,7 +285,7 @@ export async function* requestAhead<F, T>(
   try {
     for (const file of files) {
       const result = request(file);
-      // A failure is thrown when it is its turn.
+      // A failure is thrown later, when this result is reached.
       result.catch(() => undefined);
       if (pending.push(result) === REQUESTS_AT_ONCE) yield await (pending.shift() as Promise<T>);
     }
@@ -280,7 +295,7 @@ export async function* requestAhead<F, T>(
   }
 }
 
-/** Makes several requests at a time, and stops after a failure. */
+/** Runs several requests at a time, and stops after a failure. */
 export async function forEachFile<F>(
   files: readonly F[],
   request: (file: F) => Promise<void>,
@@ -289,7 +304,7 @@ export async function forEachFile<F>(
   while ((await results.next()).done !== true);
 }
 
-/** Reads a file to its end, which checks it. `onBytes` is told of the progress. */
+/** Verifies a file by reading it to the end. Reports progress to `onBytes`. */
 export async function checkFile(
   target: Target,
   file: BackupFile,

@@ -1,6 +1,6 @@
 /**
- * A command's hold on the cluster that it fills: decides whether it may, makes the cluster read-only for all others, and
- * notices when that has ended (docs/decisions/0058-import-and-follow.md).
+ * A command's claim on the cluster that it copies data into. The claim decides whether the copy is allowed, makes the
+ * cluster read-only for everyone else, and detects when it has been revoked (docs/decisions/0058-import-and-follow.md).
  */
 import { QuorateError } from '../../base/errors/index.js';
 import { BulkClient } from '../../client/index.js';
@@ -18,16 +18,19 @@ import {
 import type { Tally } from './tally.js';
 import { ALL_SLOTS, DATABASES, KeySample, Target, type DatabaseChoice } from './target.js';
 
-/** How the reason of every follower begins. */
+/** Every follower's read-only reason starts with this text. */
 export const FOLLOWING = 'it follows ';
 
 export interface ClaimOptions {
-  /** What refused clients and `quorate status` are told. A command with the same reason and choice resumes an earlier one. */
+  /**
+   * Shown to rejected clients and in `quorate status`. A command with the same reason and choice resumes an earlier
+   * run.
+   */
   readonly reason: string;
   readonly choice: DatabaseChoice | null;
-  /** What to do with a cluster that has keys: leave it alone, delete them, or add to them while clients go on writing. */
+  /** What to do if the cluster has keys: refuse to start, delete them, or add to them while clients keep writing. */
   readonly mode: 'refuse' | 'replace' | 'merge';
-  /** The options that the refusal suggests. */
+  /** The options to suggest when the copy is rejected. */
   readonly advice: string;
   /** The source's name, if the command keeps following it. */
   readonly follows?: string;
@@ -36,7 +39,7 @@ export interface ClaimOptions {
 export interface CopyOptions {
   readonly merge?: boolean;
   readonly replace?: boolean;
-  /** The only database of the source that is copied. */
+  /** If set, only this source database is copied. */
   readonly database?: number | undefined;
   readonly toDatabase?: number;
 }
@@ -47,23 +50,26 @@ export function claimOptionsOf({
   toDatabase,
   database: from,
 }: CopyOptions): Omit<ClaimOptions, 'reason'> {
-  if (merge === true && replace === true) throw usageError('--merge and --replace exclude each other');
+  if (merge === true && replace === true) throw usageError("--merge and --replace can't be used together");
   if (from === undefined && toDatabase !== undefined) throw usageError('--to-database needs --database');
   const choice: DatabaseChoice | null = from === undefined ? null : { from, to: toDatabase ?? from };
   if (choice !== null && choice.to >= DATABASES.length)
     throw usageError(
-      `Quorate has the databases 0 to ${DATABASES.length - 1}`,
-      'name one of them with --to-database',
+      `Quorate has databases 0 to ${DATABASES.length - 1}`,
+      'choose one of them with --to-database',
     );
   const mode = merge === true ? 'merge' : replace === true ? 'replace' : 'refuse';
   return { choice, mode, advice: '--merge adds to its keys, and --replace deletes them' };
 }
 
 export class Claim {
-  /** The setting as it was before this command; null: the cluster was writable. */
+  /** The read-only setting from before this command started. Null if the cluster was writable. */
   former: ReadOnlySetting | null = null;
   private wasEmpty = false;
-  /** Every token that this command has tried to store: an answer may have been lost. */
+  /**
+   * Every token that this command has tried to store. Any of them may be current, because a response may have been
+   * lost.
+   */
   private readonly tokens = new Set<number>();
   private target: Target | null = null;
   private writer = 0;
@@ -87,17 +93,17 @@ export class Claim {
     return choice === null ? reason : `${reason} (database ${choice.from} into ${choice.to})`;
   }
 
-  /** The present token; 0 when merging. */
+  /** The current writer token, or 0 when merging. */
   get token(): number {
     return this.writer;
   }
 
-  /** Whether this command has sent no key to the cluster. */
+  /** True if this command hasn't sent any keys to the cluster. */
   get isUnused(): boolean {
     return this.target?.isEmpty ?? this.wasEmpty;
   }
 
-  /** Changes nothing. Rejects with REFUSED if the cluster has something to lose, and the user has not agreed to that. */
+  /** Changes nothing. Rejects with REFUSED if the cluster would lose data and the user hasn't agreed to that. */
   async check(): Promise<void> {
     const { admin, options } = this;
     this.former = await readOnlyOf(admin);
@@ -111,7 +117,7 @@ export class Claim {
     }
     if (options.mode === 'merge' || (this.wasEmpty && this.former === null)) return;
     if (options.mode === 'refuse')
-      throw new QuorateError('REFUSED', 'the cluster has keys', {
+      throw new QuorateError('REFUSED', 'the cluster is not empty', {
         next: `nothing was changed; ${options.advice}`,
       });
     await admin.ports.confirm?.(
@@ -136,11 +142,14 @@ export class Claim {
   /** Reads back a sample of the written keys, and reports those that the cluster has dropped, for example by eviction. */
   async checkWritten(tally: Tally): Promise<void> {
     const { checked, lost } = await this.sample.check(this.bulk);
-    const doubt = `${lost} of ${checked} keys that were read back are gone or incomplete: check the cluster's memory, eviction policy and rules`;
+    const doubt = `${lost} of ${checked} keys that were read back are missing or incomplete; check the cluster's memory, eviction policy and rules`;
     tally.setDoubt('lost keys', lost === 0 ? null : doubt);
   }
 
-  /** Stores a new token, so that no write under an earlier one is applied any more. Rejects as `verify` does. */
+  /**
+   * Stores a new token, so that writes with an earlier token are no longer applied. Rejects with the same errors as
+   * `verify`.
+   */
   async renew(tally: Tally): Promise<Target> {
     const { admin, bulk, options } = this;
     await bulk.syncClock();
@@ -156,10 +165,10 @@ export class Claim {
         this.wasEmpty = !(await hasKeys(bulk));
         if (!this.wasEmpty && this.former === null && options.mode === 'refuse') {
           await this.release();
-          throw new QuorateError('REFUSED', 'clients write to the cluster', { next: options.advice });
+          throw new QuorateError('REFUSED', 'clients are writing to the cluster', { next: options.advice });
         }
       }
-      // Stored before the first write, so that the cluster remembers it however it becomes writable.
+      // Store this before the first write, so that the cluster remembers it no matter how it becomes writable.
       if (options.follows !== undefined && !this.hasMarked)
         await setCopyNote(admin, 'followed', options.follows);
       this.hasMarked = options.follows !== undefined;
@@ -179,7 +188,7 @@ export class Claim {
     if (setting === null) throw new Promoted();
     if (this.tokens.has(setting.writer)) return setting;
     throw new QuorateError('REFUSED', `another command has taken over the cluster: ${setting.reason}`, {
-      next: 'this one writes no more; `quorate status` shows the state of the cluster',
+      next: 'this command has stopped writing; `quorate status` shows the state of the cluster',
     });
   }
 
@@ -191,7 +200,10 @@ export class Claim {
     await makeWritable(this.admin, this.bulk, setting);
   }
 
-  /** After a failure: releases a cluster that is as it was found, or else adds to the error what state it is in. */
+  /**
+   * Handles a failure. Releases the cluster if it is still unchanged, and otherwise adds the cluster's state to the
+   * error.
+   */
   async explain(error: unknown): Promise<unknown> {
     if (
       !QuorateError.is(error) ||
@@ -211,7 +223,7 @@ export class Claim {
       error.code === 'OUT_OF_MEMORY' ||
       error.details['lastReason'] === 'OUT_OF_MEMORY';
     const first = isFull ? 'give the cluster more memory (`quorate doctor`)' : error.details['next'];
-    const next = `${first === undefined ? '' : `${first}; `}${state}: repeat the command to finish the copy`;
+    const next = `${first === undefined ? '' : `${first}; `}${state}: run the command again to finish the copy`;
     return new QuorateError(error.code, error.message, { next });
   }
 }
@@ -224,12 +236,12 @@ async function hasKeys(bulk: BulkClient): Promise<boolean> {
 export class Promoted extends QuorateError {
   constructor() {
     super('REFUSED', 'the cluster was promoted before the copy was complete', {
-      next: 'clients may write to it now; --merge adds the keys all the same',
+      next: 'clients can write to it now; use --merge to add the keys anyway',
     });
   }
 }
 
-/** Gives a command that copies data a client for batches, and the addresses of all nodes, since it may outlive any of them. */
+/** Runs `work` with a bulk client. Also learns all node addresses, because a copy may outlive any single node. */
 export async function withBulk<T>(admin: AdminClient, work: (bulk: BulkClient) => Promise<T>): Promise<T> {
   const { nodes } = await admin.call('cluster', { forwarded: false });
 

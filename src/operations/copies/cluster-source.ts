@@ -1,8 +1,9 @@
 /**
- * A Quorate cluster as the source of a mirror: its change feed names the keys, and a shard whose changes are missing is copied anew.
+ * A Quorate cluster as a mirror's source. Its change feed identifies the changed keys, and a shard whose changes were
+ * missed is copied again.
  *
- * A copy goes by slots, so it may miss keys that a hand-over moves meanwhile. It counts only once a later probe has shown that there
- * was no such hand-over; otherwise all slots are copied.
+ * A copy works by slot range, so it can miss keys that a hand-over moves at the same time. The copy therefore counts as
+ * complete only after a later probe shows that no such hand-over happened. Otherwise, all slots are copied.
  */
 import type { KeyPlacements } from '../../base/index.js';
 import { clockOffsetOf, type BulkClient } from '../../client/index.js';
@@ -25,11 +26,11 @@ export interface ClusterSourceDeps {
 
 /** The copies that aren't known to be complete yet. */
 interface OpenCopies {
-  /** The last one is of all slots, and so doesn't depend on the shards' ranges. */
+  /** The latest copy covers all slots, so it doesn't depend on the shards' ranges. */
   hasAllSlots: boolean;
-  /** Those in force when they began. */
+  /** The placements that were active when the copies started. */
   readonly placements: KeyPlacements;
-  /** The time of the first probe after they ended. */
+  /** The time of the first probe after the copies finished. */
   probedAt: number;
 }
 
@@ -63,11 +64,11 @@ export class ClusterSource implements Source {
       onChanges: ({ shard: id, events, resync, handedOver, position: reached }) => {
         epoch = Math.max(epoch, reached.epoch);
         for (const { type, database, key } of events) if (type !== CLEARED) mirror.onChanged(database, key);
-        // A flush concerns the slots of this shard, and the target's shards may have other ones.
+        // A flush applies to this shard's slots, and the target's shards may have different ranges.
         const isFlushed = events.some(({ type }) => type === CLEARED);
         if (resync)
           this.deps.note(
-            `shard ${id} of the source no longer has all changes since the last one here: copying it anew`,
+            `source shard ${id} no longer has all the changes that this cluster needs, so it is being copied again`,
           );
         const shard = bulk.mapVersion < epoch ? undefined : bulk.shards.find((known) => known.id === id);
         if (handedOver && this.copies?.hasAllSlots === false) this.copy(mirror, ALL_SLOTS);
@@ -102,7 +103,7 @@ export class ClusterSource implements Source {
     }
   }
 
-  /** Makes the target's keys in these slots equal to the source's. */
+  /** Makes the target's keys in these slots match the source's. */
   private copy(mirror: Mirror, slots: SlotRange): void {
     const { bulk } = this.deps;
     this.copies ??= { hasAllSlots: false, placements: bulk.placements, probedAt: Infinity };

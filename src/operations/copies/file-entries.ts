@@ -1,4 +1,4 @@
-/** Reads the keys of an RDB file or of an export, and notices files that hold only a part of a server's data. */
+/** Reads the keys from an RDB file or an export, and detects files that contain only part of a server's data. */
 import { isError, QuorateError } from '../../base/errors/index.js';
 import { SLOT_COUNT, slotOfKey } from '../../base/index.js';
 import { COPIED_VALUE_BYTES_MAX } from '../../client/index.js';
@@ -7,7 +7,7 @@ import { count } from '../text.js';
 import type { SourceEntry, Tally } from './tally.js';
 import { ExportReader, MalformedExport } from './json-lines.js';
 
-/** Input is read in slices of this size, because compression can make each byte of it a hundred. */
+/** Input is read in slices of this size, because decompression can expand it a hundredfold. */
 const SLICE_BYTES = 256 * 1024;
 const RDB_FIRST_BYTES = Buffer.from('RV');
 /** A command, a timestamp annotation, or a manifest's first word. */
@@ -15,13 +15,13 @@ const AOF_FIRST_BYTES = Buffer.from('*#f');
 /** A snapshot that a server has streamed, as to `redis-cli --rdb -`, ends with this marker. */
 const END_MARKER = /^[0-9a-f]{40}$/;
 const END_MARKER_BYTES = 40;
-/** So many slots, spread by a hash, practically never leave a gap of this size. */
+/** With this many hashed slots in use, a gap of this size practically never occurs by chance. */
 const USED_SLOTS_MIN = 500;
 const SLOT_GAP_MIN = SLOT_COUNT / 4;
-const AOF = 'it is an append-only file, or a part of one';
-const TRAILING = 'bytes follow its end, as in an append-only file';
+const AOF = 'it is an append-only file, or part of one';
+const TRAILING = 'it has trailing data, like an append-only file';
 
-/** Gets what the user should know about a snapshot. `isDoubt`: data is or may be missing. */
+/** Receives notes for the user about a snapshot. `isDoubt` means that data is or may be missing. */
 export type Report = (line: string, isDoubt: boolean) => void;
 
 export function reportTo(note: (line: string) => void, tally: Tally): Report {
@@ -29,8 +29,8 @@ export function reportTo(note: (line: string) => void, tally: Tally): Report {
 }
 
 /**
- * Rejects with INVALID_ARGUMENT if the input can't be read or is damaged. That may turn out only at its end. `valueBytesMax` bounds the
- * memory for one key.
+ * Rejects with INVALID_ARGUMENT if the input is unreadable or corrupt, which may become apparent only at its end.
+ * `valueBytesMax` limits the memory used for one key.
  */
 export async function* entriesOf(
   name: string,
@@ -60,14 +60,14 @@ export async function* entriesOf(
     }
     if (!isError(error) || !('syscall' in error)) throw error;
     throw new QuorateError('INVALID_ARGUMENT', `${name} cannot be read: ${error.message}`, {
-      next: 'name an RDB file, an export, or a server as redis://HOST:PORT',
+      next: 'specify an RDB file, an export, or a server as redis://HOST:PORT',
     });
   }
 }
 
-/** Reports on a snapshot that was read to its end. */
+/** Reports on a snapshot that has been read completely. */
 export function reportSnapshot({ hasChecksum, functionLibraries }: RdbReader, report: Report): void {
-  if (!hasChecksum) report('the snapshot has no checksum, so damage may have gone unnoticed', false);
+  if (!hasChecksum) report("the snapshot has no checksum, so corruption can't be detected", false);
   if (functionLibraries > 0)
     report(`${count(functionLibraries, 'function library', 'function libraries')} skipped`, true);
 }
@@ -82,7 +82,7 @@ function adviceFor(problem: string): string {
     return 'load the whole AOF into a Redis server, and import from that server';
   if (/unknown (type|opcode)/.test(problem))
     return 'if a newer server wrote it, import from that server with --method scan';
-  return 'copy the file again, or make a new one; it must be an RDB file or lines of `quorate export`, and not compressed';
+  return 'copy the file again or create a new one; it must be an uncompressed RDB file or the output of `quorate export`';
 }
 
 class RdbFile {
@@ -114,7 +114,7 @@ class RdbFile {
       );
   }
 
-  /** Before Redis 7.4, nothing else shows that a cluster node wrote the file. */
+  /** Before Redis 7.4, a gap in the slots is the only sign that a cluster node wrote the file. */
   private hasSlotGap(): boolean {
     const slots = [...this.usedSlots].sort((a, b) => a - b);
     const gapAfter = (slot: number, i: number): number =>

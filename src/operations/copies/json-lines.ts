@@ -1,13 +1,13 @@
 /**
- * The format of `quorate export`: one object of JSON on each line (docs/internals/formats.md).
+ * The format of `quorate export`: one JSON object per line (docs/internals/formats.md).
  *
  *   {"format":"quorate-export","version":1,"clusterId":…,"begunAt":…}
- *   {"database":0,"key":"greeting","value":"hello","expiresAtMs":…}       keyBase64, valueBase64 for bytes that are no UTF-8
+ *   {"database":0,"key":"greeting","value":"hello","expiresAtMs":…}    keyBase64, valueBase64 if not valid UTF-8
  *   {"database":0,"key":"jobs","type":"list","elements":["a",{"base64":"/w=="}],"more":true}
- *   {"database":0,"key":"jobs","type":"list","elements":["c"]}          a collection continues after a line with `more`
- *   {"end":true,"keys":1,"crc64":…}                                       the checksum is that of all lines before
+ *   {"database":0,"key":"jobs","type":"list","elements":["c"]}        a collection continues after a line with `more`
+ *   {"end":true,"keys":1,"crc64":…}                                    the checksum covers all previous lines
  *
- * Lines of keys alone can be imported, too. A file that has the first line must have the last.
+ * A file with only key lines can be imported too. A file that has the header line must also have the trailer line.
  */
 import { isUtf8 } from 'node:buffer';
 
@@ -28,15 +28,15 @@ import { fieldOf, jsonLineOf } from '../bytes-text.js';
 const FORMAT = 'quorate-export';
 const VERSION = 1;
 const NEWLINE = 0x0a;
-/** JSON may need six bytes for one. */
+/** JSON escaping can turn one byte into six. */
 const ESCAPE_BYTES_MAX = 6;
-/** Enough for all of a line but its value. */
+/** Enough for everything in a line except its value. */
 const LINE_REST_BYTES_MAX = 1024 * 1024;
 const KEY_FIELDS = ['database', 'key', 'keyBase64', 'expiresAtMs'];
 const STRING_FIELDS = new Set([...KEY_FIELDS, 'value', 'valueBase64']);
 const COLLECTION_FIELDS = new Set([...KEY_FIELDS, 'type', 'elements', 'more']);
 
-const NOT_CONTINUED = 'does not continue the collection of the line before it';
+const NOT_CONTINUED = "does not continue the previous line's collection";
 
 export class MalformedExport extends Error {}
 
@@ -50,7 +50,7 @@ export class ExportWriter {
     );
   }
 
-  /** Keys that are absent get no line. */
+  /** Missing keys are skipped. */
   lines(states: readonly KeyState[]): Buffer {
     let text = '';
     for (const { database, key, value, piece, expiresAtMs } of states) {
@@ -78,7 +78,7 @@ export class ExportWriter {
   }
 }
 
-/** An element is a string if it has only one, and else an array. */
+/** An element with one part is written as a string, and an element with several parts as an array. */
 function fieldsOfPiece(piece: Uint8Array): object {
   const jsonOf = (bytes: Uint8Array): unknown => {
     const { text, textBase64 } = fieldOf('text', bytes);
@@ -92,7 +92,7 @@ function fieldsOfPiece(piece: Uint8Array): object {
 
 type KeyFields = Pick<KeyState, 'database' | 'key' | 'expiresAtMs'>;
 
-/** Reads lines that come in pieces of any size. Throws `MalformedExport`. */
+/** Parses an export that arrives in chunks of any size. Throws `MalformedExport`. */
 export class ExportReader {
   private readonly crc = new Crc64();
   private partial: Uint8Array[] = [];
@@ -124,12 +124,12 @@ export class ExportReader {
     return states;
   }
 
-  /** Returns the key of a last line that has no line break. */
+  /** Returns the key from the last line, if that line has no trailing newline. */
   finish(): KeyState[] {
     const states: KeyState[] = [];
     this.readLine(Buffer.concat(this.partial), states);
     if ((this.hasHead && !this.hasEnd) || this.open !== null)
-      throw new MalformedExport(`it is cut off after ${this.keys} keys`);
+      throw new MalformedExport(`it is truncated after ${this.keys} keys`);
     return states;
   }
 
@@ -138,8 +138,8 @@ export class ExportReader {
     const text = line.toString().trim();
     if (text !== '') {
       const fields = isUtf8(line) ? parseObject(text) : null;
-      if (fields === null) this.refuse('is no object of JSON, or is cut off');
-      if (this.hasEnd) this.refuse('follows the last line of an export');
+      if (fields === null) this.refuse('is not a JSON object, or is truncated');
+      if (this.hasEnd) this.refuse("comes after the export's last line");
       if ('elements' in fields) this.readElements(fields, states);
       else if (this.open !== null) this.refuse(NOT_CONTINUED);
       else if ('format' in fields) this.readHead(fields);
@@ -155,24 +155,24 @@ export class ExportReader {
   private readHead({ format, version }: Record<string, unknown>): void {
     if (format !== FORMAT || this.lineNumber !== 1) this.refuse('is not the first line of an export');
     if (version !== VERSION)
-      this.refuse(`has the version ${JSON.stringify(version)}, and this program knows ${VERSION}`);
+      this.refuse(`has version ${JSON.stringify(version)}, but this build supports version ${VERSION}`);
     this.hasHead = true;
   }
 
   private readEnd({ end, keys, crc64 }: Record<string, unknown>): void {
     if (end !== true || keys !== this.keys)
-      this.refuse(`counts ${JSON.stringify(keys)} keys, and there are ${this.keys}`);
-    if (crc64 !== this.crc.toString()) this.refuse('has another checksum than the lines before it');
+      this.refuse(`reports ${JSON.stringify(keys)} keys, but there are ${this.keys}`);
+    if (crc64 !== this.crc.toString()) this.refuse("has a checksum that doesn't match the previous lines");
     this.hasEnd = true;
   }
 
   private readElements(fields: Record<string, unknown>, states: KeyState[]): void {
     const { type, elements, more = false } = fields;
     const given = this.keyOf(fields, COLLECTION_FIELDS);
-    if (!isCollectionType(type)) this.refuse('needs list, hash, set, zset or stream as type');
+    if (!isCollectionType(type)) this.refuse('must have a "type" of list, hash, set, zset or stream');
     if (!Array.isArray(elements) || elements.length === 0)
-      this.refuse('needs an array with one or more elements');
-    if (typeof more !== 'boolean') this.refuse('needs true or false as more');
+      this.refuse('must have a non-empty array in "elements"');
+    if (typeof more !== 'boolean') this.refuse('must have true or false in "more"');
     const open = (this.open ??= { key: given, type, pieces: new PieceWriter(type) });
     const { key, pieces } = open;
     if (type !== open.type || key.database !== given.database || !equalBytes(key.key, given.key))
@@ -202,13 +202,13 @@ export class ExportReader {
   private numberOf(fields: Record<string, unknown>, name: string): number {
     const number = fields[name] ?? 0;
     if (typeof number === 'number' && Number.isSafeInteger(number) && number >= 0) return number;
-    return this.refuse(`needs a whole number as ${name}`);
+    return this.refuse(`must have a whole number in "${name}"`);
   }
 
   private fieldBytesOf(fields: Record<string, unknown>, name: string): Buffer {
     return (
       this.bytesOf(fields[name], fields[`${name}Base64`], name) ??
-      this.refuse(`needs either a string as ${name}, or Base64 as ${name}Base64`)
+      this.refuse(`must have either a string in "${name}" or Base64 in "${name}Base64"`)
     );
   }
 
@@ -216,11 +216,11 @@ export class ExportReader {
     const base64 = (json as { base64?: unknown } | null)?.base64;
     return (
       this.bytesOf(base64 === undefined ? json : undefined, base64, 'elements') ??
-      this.refuse('needs strings, or objects with base64, in its elements')
+      this.refuse('must have only strings or base64 objects in "elements"')
     );
   }
 
-  /** Null unless exactly one of the two is given, and valid. */
+  /** Returns null unless exactly one of `text` and `base64` is given and valid. */
   private bytesOf(text: unknown, base64: unknown, name: string): Buffer | null {
     if (typeof text === 'string' && /\p{Cs}/u.test(text)) this.refuse(`has an unpaired surrogate in ${name}`);
     if (typeof text === 'string' && base64 === undefined) return Buffer.from(text);

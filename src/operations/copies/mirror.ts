@@ -1,68 +1,74 @@
 /**
- * Keeps a target equal to a source that goes on changing (docs/decisions/0058-import-and-follow.md).
+ * Keeps a target in sync with a source that keeps changing (docs/decisions/0058-import-and-follow.md).
  *
- * The source says which keys have changed. The mirror reads what they hold now, and writes that. Each read and its write are done
- * before the next begins, so an older value never replaces a newer one, and a key may be named any number of times.
+ * The source reports which keys have changed. The mirror reads their current values and writes them to the target. Each
+ * read and its write finish before the next read starts, so an older value never replaces a newer one, and a key can
+ * safely be reported any number of times.
  *
- * A large collection is read whole after each change. So that a busy one doesn't hold up all other keys, such collections are
- * copied together, with pauses in between. Only the rounds that copy them prove progress.
+ * A large collection is read in full after each change. To keep a busy collection from delaying all other keys, large
+ * collections are copied together, with pauses in between. Only the rounds that copy them count as progress.
  */
 import type { SourceEntry } from './tally.js';
 import type { KeyPage, SlotRange, Target } from './target.js';
 
-/** With so many changed keys waiting, the source stops taking changes. */
+/** The source stops accepting changes while this many changed keys are waiting. */
 const CHANGED_KEYS_MAX = 200_000;
 const BATCH_KEYS_MIN = 16;
 const BATCH_KEYS_MAX = 8000;
 const BATCH_BYTES = 8 * 1024 * 1024;
 const IDLE_MS = 20;
-/** After large collections were copied, they wait this many times as long as that took. */
+/** After copying large collections, wait this many times as long as the copy took before copying them again. */
 const LARGE_PAUSE_FACTOR = 4;
 
-/** A point in the source's changes. */
+/** A position in the source's stream of changes. */
 export interface SourceProgress {
-  /** What the source needs to go on from here, as data for JSON. */
+  /** JSON-serializable data that the source needs to resume from here. */
   readonly position: unknown;
-  /** All writes that the source had answered by this time lie before the position. In milliseconds since the epoch. */
+  /**
+   * Every write that the source had acknowledged by this time is before the position. In milliseconds since the epoch.
+   */
   readonly completeAtMs: number;
 }
 
 export interface Source {
-  /** Names the source to users, and tells it from others. It has no secret. */
+  /** Identifies the source to users and distinguishes it from other sources. Contains no secrets. */
   readonly name: string;
   /**
-   * Tells the mirror of all changes behind the position, or has it copy what the position doesn't cover. It ends by rejecting:
-   * when something fails, or when the signal has fired.
+   * Reports all changes after the position to the mirror, or makes the mirror copy whatever the position doesn't cover.
+   * Never resolves. It rejects on a failure or when the signal fires.
    */
   feed(mirror: Mirror, position: unknown, signal: AbortSignal): Promise<never>;
-  /** What the keys hold now, in any order. */
+  /** Returns the keys' current values, in any order. */
   read(database: number, keys: readonly Uint8Array[]): Promise<SourceEntry[]>;
-  /** Up to where it has told the mirror of all changes; null while it can't say. */
+  /** The position up to which all changes have been reported to the mirror. Null while that is unknown. */
   progress(): SourceProgress | null;
-  /** From now on, progress must not rest on changes that may have been missed. Sources with a reliable feed omit this. */
+  /**
+   * After this call, progress must not depend on changes that may have been missed. Sources with a reliable feed omit
+   * this method.
+   */
   recheck?(): void;
 }
 
-/** Goes through keys page by page, and returns the size of each page. */
+/** Iterates over keys page by page, and yields the size of each page. */
 type Scan = AsyncGenerator<number>;
 
 export class Mirror {
-  /** The target has everything before this point; null until its copy is complete. */
+  /** The target has everything before this position. Null until the initial copy is complete. */
   applied: SourceProgress | null = null;
-  /** A promotion is waiting, so large collections are copied without a pause. */
+  /** True while a promotion is waiting, so that large collections are copied without pauses. */
   isUrgent = false;
-  /** The keys that had several pieces when they were read last, as `largeIdOf` names them. */
+  /** The keys that had several pieces when they were last read, identified by `largeIdOf`. */
   private readonly large = new Set<string>();
-  /** By the target's clock. */
+  /** On the target's clock. */
   private largeDueMs = 0;
   private largeSpentMs = 0;
-  /** By database. Keys are strings with one character for each byte. */
+  /** Changed keys by database, as strings with one character per byte. */
   private changed = new Map<number, Set<string>>();
   private changedCount = 0;
   private readonly scans = new Map<string, Scan>();
-  /** Keys may be on their way to the target. */
+  /** True once keys may be in flight to the target. */
   private hasRead = false;
-  /** A key was put off in this round, so the round proves no progress. */
+  /** A key was deferred in this round, so the round doesn't count as progress. */
   private hasDeferred = false;
   private batchKeys = BATCH_KEYS_MIN;
   private lastWrite: Promise<void> = Promise.resolve();
@@ -90,7 +96,7 @@ export class Mirror {
     this.changedCount += keys.size;
   }
 
-  /** The key was not read. It is tried again in the next round. */
+  /** Marks a key that couldn't be read, so that it is retried in the next round. */
   defer(database: number, key: Uint8Array): void {
     this.hasDeferred = true;
     this.onChanged(database, key);
@@ -100,27 +106,30 @@ export class Mirror {
     while (this.isFull && !signal.aborted) await this.sleep(IDLE_MS);
   }
 
-  /** Copies all these keys. A copy of the same name that is under way begins again. */
+  /** Copies all these keys. If a copy with the same name is in progress, it starts over. */
   copy(name: string, pages: AsyncIterable<KeyPage>): void {
     this.scans.set(`copy ${name}`, this.scan(pages, 'copy'));
   }
 
-  /** Deletes the target's keys in these slots that the source doesn't have. Returns false if the target has keys of others. */
+  /**
+   * Deletes the target's keys in these slots that the source doesn't have. Returns false if the target also has keys
+   * from other writers.
+   */
   prune(slots: SlotRange): boolean {
     const { target } = this;
-    // Skipped keys aren't in the target, and may be gone as well.
+    // Skipped keys aren't in the target, but they may have been deleted from the source too.
     for (const { database, key } of target.tally.skippedKeys()) this.onChanged(database, key);
     if (target.isExclusive && (this.hasRead || !target.isEmpty))
       this.scans.set(`prune ${slots.firstSlot}`, this.scan(target.keysIn(slots), 'prune'));
     return target.isExclusive;
   }
 
-  /** Writes entries of a snapshot. The source must tell of all changes behind that snapshot afterwards. */
+  /** Writes entries from a snapshot. The source must then report all changes made after that snapshot. */
   load(entries: readonly SourceEntry[]): Promise<void> {
     return this.inTurn(() => this.target.write(entries, false));
   }
 
-  /** Works until the signal fires, or something fails. */
+  /** Runs until the signal fires or something fails. */
   async run(signal: AbortSignal): Promise<never> {
     for (;;) {
       signal.throwIfAborted();
@@ -154,7 +163,7 @@ export class Mirror {
     }
   }
 
-  /** Scans get as much work as changes have got, so that neither starves. */
+  /** Gives scans as much work as the changes got, so that neither starves. */
   private async advanceScans(keyCount: number): Promise<void> {
     let done = 0;
     for (const [name, scan] of this.scans) {
@@ -206,7 +215,7 @@ export class Mirror {
     return hasLarge;
   }
 
-  /** After a failure nothing more is written. */
+  /** Runs writes one at a time. After a failure, nothing more is written. */
   private inTurn(work: () => Promise<void>): Promise<void> {
     return (this.lastWrite = this.lastWrite.then(work));
   }
@@ -220,7 +229,7 @@ function largeIdOf(database: number, key: Uint8Array): string {
   return `${database} ${nameOf(key)}`;
 }
 
-/** Runs the source, the mirror and `watch` together, until one of them ends. */
+/** Runs the source, the mirror and `watch` concurrently, until one of them stops. */
 export async function runMirror(
   source: Source,
   mirror: Mirror,

@@ -1,6 +1,7 @@
 /**
- * Makes a cluster read-only for all but this command, and writable again (docs/decisions/0057-read-only-cluster.md). Each switch is
- * made only if the setting still has the value that the command saw, so two commands never undo each other unnoticed.
+ * Makes a cluster read-only for everyone except this command, and writable again
+ * (docs/decisions/0057-read-only-cluster.md). Each change is a compare-and-set on the setting, so two commands never
+ * silently undo each other's change.
  */
 import { randomInt } from 'node:crypto';
 
@@ -15,20 +16,20 @@ const OFF = 'off';
 const POLL_MS = 50;
 const WRITER_MAX = 2 ** 48 - 1;
 
-/** Null: the cluster is writable. */
+/** Returns null if the cluster is writable. */
 export async function readOnlyOf(admin: AdminClient): Promise<ReadOnlySetting | null> {
   const { settings } = await admin.call('config', { action: 'get', name: NAME, value: '' });
   return parseReadOnly(settings[0]?.value ?? OFF);
 }
 
-/** A token for the setting and for `BulkClient.write`. */
+/** Generates a writer token for the setting and for `BulkClient.write`. */
 export function drawWriter(): number {
   return randomInt(1, WRITER_MAX);
 }
 
 /**
- * Stores the setting. When this resolves, no shard applies a write of a client, or of an
- * earlier writer. `seen` is what `readOnlyOf` returned. Rejects with REFUSED if the setting has changed since.
+ * Stores the setting. Once this resolves, no shard applies writes from clients or from an earlier writer. `seen` is
+ * what `readOnlyOf` returned. Rejects with REFUSED if the setting has changed since then.
  */
 export async function becomeWriter(
   admin: AdminClient,
@@ -43,7 +44,9 @@ export async function becomeWriter(
   }
 }
 
-/** Resolves when no shard applies a write of the former writer any more. Rejects as `becomeWriter` does. */
+/**
+ * Resolves once no shard applies the previous writer's writes anymore. Rejects with the same errors as `becomeWriter`.
+ */
 export async function makeWritable(
   admin: AdminClient,
   bulk: BulkClient,
@@ -54,7 +57,10 @@ export async function makeWritable(
     await admin.ports.sleep(POLL_MS);
 }
 
-/** The time up to which the writer has copied its source, in milliseconds since the epoch; 0: it has no complete copy. */
+/**
+ * The time up to which the writer has copied its source, in milliseconds since the epoch. 0 if it has no complete copy
+ * yet.
+ */
 export async function copiedUpToOf(admin: AdminClient): Promise<number> {
   const { settings } = await admin.call('config', { action: 'get', name: PROGRESS, value: '' });
   return Number(settings[0]?.value) || 0;
@@ -65,10 +71,10 @@ export async function setCopiedUpTo(admin: AdminClient, timeMs: number): Promise
   await admin.call('config', { action: 'set', name: PROGRESS, value });
 }
 
-/** The texts that a follower and `promote` keep in the cluster (docs/decisions/0076-verified-copies.md). */
+/** The notes that a follower and `promote` store in the cluster (docs/decisions/0076-verified-copies.md). */
 type CopyNote = 'problems' | 'check' | 'followed';
 
-/** Null: it isn't set. */
+/** Returns null if the note isn't set. */
 export async function copyNoteOf(admin: AdminClient, note: CopyNote): Promise<string | null> {
   const { settings } = await admin.call('config', { action: 'get', name: `${NAME}.${note}`, value: '' });
   const value = settings[0]?.value ?? OFF;
@@ -102,7 +108,7 @@ function textOf(setting: ReadOnlySetting | null): string {
 }
 
 function changedMeanwhile(): QuorateError {
-  return new QuorateError('REFUSED', 'another command has changed the setting readOnly meanwhile', {
+  return new QuorateError('REFUSED', 'another command changed the readOnly setting at the same time', {
     next: '`quorate status` shows whether the cluster is read-only, and why',
   });
 }

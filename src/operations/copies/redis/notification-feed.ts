@@ -1,8 +1,10 @@
 /**
- * Hears a Redis server's changes through keyspace notifications, where it refuses PSYNC, as most managed services do. They are lost
- * with the connection, so each run scans all keys. FLUSHALL, FLUSHDB and SWAPDB send none: their counters in INFO show them.
+ * Receives a Redis server's changes through keyspace notifications, for servers that reject PSYNC, as most managed
+ * services do. Notifications are lost when the connection drops, so each run scans all keys. FLUSHALL, FLUSHDB and
+ * SWAPDB send no notifications, so they are detected from their counters in INFO.
  *
- * If the server hides its settings or those counters, some changes may go unreported. Then only a full scan counts as progress.
+ * If the server hides its settings or those counters, some changes may go unreported. In that case, only a full scan
+ * counts as progress.
  */
 import { QuorateError } from '../../../base/errors/index.js';
 import { ErrorReply, listOf, textOf, type RedisConnection, type Reply } from './redis-connection.js';
@@ -18,18 +20,18 @@ const CHANNEL = /^__key(event|space)@(\d+)__:/;
 export class NotificationFeed implements ServerFeed {
   readonly position = null;
   completeAtMs = 0;
-  /** How often the commands that send no notifications have run. */
+  /** The call counts of the commands that send no notifications. */
   private unnotified = '';
   private isScanDue = true;
-  /** When `recheck` was last called. Only a scan that is dated later satisfies it. */
+  /** When `recheck` was last called. Only a scan that starts later satisfies it. */
   private recheckedAtMs = 0;
-  /** When the last scan began, and when it was last seen running. */
+  /** When the last scan started, and when it was last seen running. */
   private scan = { beganMs: 0, runningMs: 0 };
   /** Whether the server is known to send any notifications. */
   private isProven = false;
-  /** The server's count of changes at the first poll; null before it. */
+  /** The server's change count at the first poll. Null until then. */
   private firstChanges: number | null = null;
-  /** The PING whose answer is awaited. All notifications of earlier writes come before that. */
+  /** The outstanding PING. All notifications for earlier writes arrive before its reply. */
   private ping: {
     readonly atMs: number;
     readonly isAfterWrites: boolean;
@@ -44,14 +46,16 @@ export class NotificationFeed implements ServerFeed {
     private readonly classes: string | null,
   ) {}
 
-  /** Rejects with INVALID_ARGUMENT if the server sends too few notifications. It changes no setting of the server. */
+  /**
+   * Rejects with INVALID_ARGUMENT if the required notifications aren't enabled. Never changes the server's settings.
+   */
   static async open(deps: ServerFeedDeps): Promise<NotificationFeed> {
     const control = await deps.servers.at(deps.address);
     const classes = await classesOf(control);
     const feed = new NotificationFeed(deps, control, await deps.servers.connectTo(deps.address), classes);
     if (classes === null)
       deps.note(
-        `${deps.address} does not show whether ${SETTING} is EA, so only full scans prove that the copy is current`,
+        `can't check whether ${SETTING} is EA on ${deps.address}, so only full scans can prove that the copy is up to date`,
       );
     else if (!/[KE]/.test(classes) || !classes.includes('A'))
       throw feed.notNotified(`has ${SETTING} "${classes}"`);
@@ -75,7 +79,7 @@ export class NotificationFeed implements ServerFeed {
     if (this.ping !== null) return;
     const atMs = Date.now();
     if (this.classes !== null && (await classesOf(this.control)) !== this.classes)
-      throw new QuorateError('UNAVAILABLE', `${SETTING} of ${this.deps.address} has changed`);
+      throw new QuorateError('UNAVAILABLE', `${SETTING} has changed on ${this.deps.address}`);
     const calls = await this.control.info('commandstats');
     const unnotified = UNNOTIFIED.map((name) => calls.get(name)?.split(',')[0]).join();
     if (unnotified !== this.unnotified) [this.isScanDue, this.firstChanges] = [true, null];
@@ -106,8 +110,8 @@ export class NotificationFeed implements ServerFeed {
     const [kind, , channel, message] = listOf(reply) as readonly Buffer[];
     if (textOf(kind) === 'pong' && ping !== null) {
       if (ping.isAfterWrites && !this.isProven)
-        throw this.notNotified('has taken writes, and sent no notification');
-      // The scan begins when the subscriptions are known to be in force.
+        throw this.notNotified('accepted writes but sent no notifications');
+      // Start the scan only once the subscriptions are known to be active.
       if (this.isScanDue) {
         deps.prune();
         deps.copyAll();
@@ -129,7 +133,7 @@ export class NotificationFeed implements ServerFeed {
       'INVALID_ARGUMENT',
       `${this.deps.address} ${problem}, so its changes cannot be followed`,
       {
-        next: `switch notifications on: CONFIG SET ${SETTING} EA, or the same in the parameters of the managed service`,
+        next: `enable notifications with CONFIG SET ${SETTING} EA, or in the managed service's parameters`,
       },
     );
   }

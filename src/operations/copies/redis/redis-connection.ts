@@ -1,6 +1,7 @@
 /**
- * A connection to a Redis server, in RESP2. Replies are pulled, so a caller that is busy holds the server back. The raw bytes can be
- * read, too: replication sends a snapshot between two replies, which no client library passes on.
+ * A RESP2 connection to a Redis server. Replies are pulled, so a busy caller applies backpressure to the server. The
+ * raw bytes are accessible too, because replication sends a snapshot between two replies, and no client library exposes
+ * that.
  */
 import net from 'node:net';
 import tls from 'node:tls';
@@ -9,7 +10,7 @@ import { QuorateError } from '../../../base/errors/index.js';
 import type { LoginOptions } from '../../../ports/index.js';
 import { lineOf } from '../../bytes-text.js';
 
-/** An error that the server has sent. */
+/** An error reply from the server. */
 export class ErrorReply {
   constructor(readonly text: string) {}
 }
@@ -20,9 +21,9 @@ export type RedisCommand = readonly (string | Uint8Array)[];
 
 export interface ConnectionSettings {
   readonly login: LoginOptions;
-  /** Null: nothing is encrypted. */
+  /** Null if TLS isn't used. */
   readonly tls: tls.ConnectionOptions | null;
-  /** How long the server may be silent while a reply is due. */
+  /** How long the server may stay silent while a reply is expected. */
   readonly timeoutMs: number;
 }
 
@@ -32,11 +33,11 @@ const CRLF = Buffer.from('\r\n');
 const INCOMPLETE = Symbol('incomplete');
 
 export class RedisConnection {
-  /** The bytes of all replies that `nextReply` has returned. */
+  /** The total size of all replies that `nextReply` has returned. */
   replyBytes = 0;
   private buffer: Buffer = Buffer.alloc(0);
   private at = 0;
-  /** The reply at hand is known to need so many bytes of the buffer. */
+  /** How many bytes the buffer must have before the current reply can be parsed. */
   private neededBytes = 0;
   private readonly chunks: AsyncIterator<Buffer>;
   private lastCall: Promise<unknown> = Promise.resolve();
@@ -47,11 +48,14 @@ export class RedisConnection {
     private readonly timeoutMs: number,
   ) {
     this.chunks = socket[Symbol.asyncIterator]() as AsyncIterator<Buffer>;
-    socket.on('error', () => undefined); // the next read has it
-    socket.on('timeout', () => socket.destroy(new Error(`no answer within ${timeoutMs} ms`)));
+    socket.on('error', () => undefined); // the next read reports the error
+    socket.on('timeout', () => socket.destroy(new Error(`no reply within ${timeoutMs} ms`)));
   }
 
-  /** Logs in. The connection lasts until the signal fires. Rejects with UNAVAILABLE or UNAUTHENTICATED. */
+  /**
+   * Connects and logs in. The connection stays open until the signal fires. Rejects with UNAVAILABLE or
+   * UNAUTHENTICATED.
+   */
   static async open(
     address: string,
     settings: ConnectionSettings,
@@ -85,7 +89,7 @@ export class RedisConnection {
     this.socket.write(text, 'latin1');
   }
 
-  /** The replies, errors included. Callers may overlap: they take turns. */
+  /** Returns the replies, including error replies. Concurrent calls run one after another. */
   pipeline(commands: readonly RedisCommand[]): Promise<Reply[]> {
     const replies = this.lastCall.then(async () => {
       this.socket.setTimeout(this.timeoutMs);
@@ -110,7 +114,7 @@ export class RedisConnection {
     return reply;
   }
 
-  /** For a command that a managed service may have renamed or forbidden; undefined if it has. */
+  /** For commands that a managed service may have renamed or disabled. Returns undefined in that case. */
   async callIfAllowed(...command: RedisCommand): Promise<Reply | undefined> {
     const [reply = null] = await this.pipeline([command]);
     if (!(reply instanceof ErrorReply)) return reply;
@@ -118,7 +122,7 @@ export class RedisConnection {
     return undefined;
   }
 
-  /** The fields of a section of INFO. Empty if the server hides it. */
+  /** The fields of an INFO section. Empty if the server hides the section. */
   async info(section: string): Promise<Map<string, string>> {
     const lines = textOf(await this.callIfAllowed('INFO', section))
       .split(/\r?\n/)
@@ -128,22 +132,25 @@ export class RedisConnection {
     );
   }
 
-  /** The error for a command that the server has refused. */
+  /** Builds the error for a command that the server rejected. */
   refusal(command: string, { text }: ErrorReply): QuorateError {
-    const message = `${this.address} refuses ${command}: ${lineOf(text)}`;
+    const message = `${this.address} rejected ${command}: ${lineOf(text)}`;
     if (command === 'AUTH' || text.startsWith('NOAUTH')) {
       return new QuorateError('UNAUTHENTICATED', message, {
-        next: 'give the login of the source: --source-password-file FILE, and --source-user NAME if it has users',
+        next: "pass the source's credentials with --source-password-file FILE, and --source-user NAME if it has users",
       });
     }
     if (!text.startsWith('NOPERM'))
       return new QuorateError('UNAVAILABLE', message, { next: 'check the source' });
     return new QuorateError('PERMISSION_DENIED', message, {
-      next: 'docs/guides/migration.md lists the rights that the user of the source needs',
+      next: "see docs/guides/migration.md for the permissions that the source's user needs",
     });
   }
 
-  /** The next reply; undefined until `receive` has brought all of it. Bulk strings stay valid. */
+  /**
+   * Returns the next reply, or undefined until `receive` has delivered all of it. Bulk strings stay valid after later
+   * reads.
+   */
   nextReply(): Reply | undefined {
     const start = this.at;
     const reply = this.parse(0);
@@ -152,7 +159,7 @@ export class RedisConnection {
     return reply === INCOMPLETE ? undefined : reply;
   }
 
-  /** The next line that isn't empty. A server sends empty ones while it makes a snapshot. */
+  /** Returns the next non-empty line. A server sends empty lines while it is creating a snapshot. */
   async line(): Promise<string> {
     for (;;) {
       while (this.buffer[this.at] === CRLF[1]) this.at++;
@@ -164,7 +171,7 @@ export class RedisConnection {
     }
   }
 
-  /** At least one byte, and at most so many. */
+  /** Returns between 1 and `countMax` bytes. */
   async bytes(countMax: number): Promise<Buffer> {
     if (this.at === this.buffer.length) await this.receive();
     const bytes = this.buffer.subarray(this.at, this.at + countMax);
@@ -172,7 +179,7 @@ export class RedisConnection {
     return bytes;
   }
 
-  /** Gives back the last bytes that `bytes` has returned. */
+  /** Pushes back the last `count` bytes that `bytes` returned. */
   unread(count: number): void {
     this.at -= count;
   }
@@ -183,7 +190,7 @@ export class RedisConnection {
     let missing = this.neededBytes - this.buffer.length;
     do {
       const chunk = await this.chunks.next().catch((error: Error) => this.fail(error.message));
-      if (chunk.done === true) this.fail('it has closed the connection');
+      if (chunk.done === true) this.fail('it closed the connection');
       parts.push(chunk.value);
       missing -= chunk.value.length;
     } while (missing > 0);
@@ -227,7 +234,7 @@ export class RedisConnection {
 
   private fail(problem: string): never {
     this.socket.destroy();
-    throw new QuorateError('UNAVAILABLE', `the source at ${this.address} fails: ${problem.trim()}`, {
+    throw new QuorateError('UNAVAILABLE', `the source at ${this.address} failed: ${problem.trim()}`, {
       next: 'check its address, and whether it needs TLS (rediss://, --source-tls-ca)',
     });
   }
@@ -248,19 +255,19 @@ function socketTo(address: string, settings: ConnectionSettings): net.Socket {
   }
 }
 
-/** Errors that pass: the server allows the command, but not now. */
+/** Transient errors: the server allows the command, but can't run it right now. */
 export const TRANSIENT = /^(LOADING|NOMASTERLINK|BUSY|TRYAGAIN|MASTERDOWN|CLUSTERDOWN)/;
 
-const NO_RESP = 'it does not speak the protocol of Redis';
+const NO_RESP = "it doesn't use the Redis protocol";
 
-/** A string or a number as text; empty for other replies. */
+/** Converts a string or number reply to text. Returns an empty string for other replies. */
 export function textOf(reply: Reply | undefined): string {
   return Buffer.isBuffer(reply) || typeof reply === 'string' || typeof reply === 'number'
     ? reply.toString()
     : '';
 }
 
-/** Empty if the reply is no array. */
+/** Returns an empty array if the reply isn't an array. */
 export function listOf(reply: Reply | undefined): readonly Reply[] {
   return Array.isArray(reply) ? (reply as readonly Reply[]) : [];
 }

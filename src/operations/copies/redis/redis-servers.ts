@@ -1,6 +1,6 @@
 /**
- * The servers that hold the source's keys: one, or the primaries of a Redis Cluster. Lists their keys, and reads each
- * from the right server.
+ * The servers that hold the source's keys: a single server, or the primaries of a Redis Cluster. Lists their keys, and
+ * reads each key from the server that owns it.
  */
 import { QuorateError } from '../../../base/errors/index.js';
 import { SLOT_COUNT, slotOfKey } from '../../../base/index.js';
@@ -22,23 +22,23 @@ import {
 const REDIRECT = /^(MOVED|ASK) \d+ (\S+)/;
 const REDIRECTS_MAX = 5;
 const NOT_ALLOWED = /^(ERR unknown|NOPERM)/;
-const NO_DUMP = 'it is not a string, and the source refuses DUMP';
-/** In CLUSTER NODES, a slot that is moving from this node to the one with this id. */
+const NO_DUMP = 'it is not a string, and the source rejects DUMP';
+/** Matches a slot in CLUSTER NODES that is moving from this node to the node with the captured id. */
 const MIGRATING = /\[\d+->-(\w+)\]/g;
 
 export class RedisServers {
   /** Addresses, in ascending order. */
   primaries: readonly string[];
-  /** The primary that the source replicates, as of the last `check`; null if the source is no replica. */
+  /** The primary that the source replicates, as of the last `check`. Null if the source isn't a replica. */
   upstream: string | null = null;
-  /** Set this if no feed reports changes: a scan alone misses keys that move between servers. */
+  /** Set this if no feed reports changes, because a scan alone misses keys that move between servers. */
   needsStableSlots = false;
   private isCluster = false;
   /** How far each server's clock is ahead of the target's; null if the server doesn't show its clock. */
   private readonly clocks = new Map<string, number | null>();
   private readonly addressOfSlot = new Array<string>(SLOT_COUNT);
   private readonly connections = new Map<string, Promise<RedisConnection>>();
-  /** PEXPIRETIME, which came with Redis 7, is exact however long a reply takes. */
+  /** PEXPIRETIME, added in Redis 7, is exact no matter how long the reply takes. */
   private hasExpireTime = true;
 
   private constructor(
@@ -50,7 +50,7 @@ export class RedisServers {
     this.primaries = [seed];
   }
 
-  /** All connections last until the signal fires. `nowMs` is the target's clock. */
+  /** All connections stay open until the signal fires. `nowMs` is the target's clock. */
   static async find(
     seed: string,
     settings: ConnectionSettings,
@@ -59,13 +59,13 @@ export class RedisServers {
   ): Promise<RedisServers> {
     const servers = new RedisServers(seed, settings, signal, nowMs);
     const first = await servers.at(seed);
-    // Without INFO, a replica or a cluster node could not be told from a whole data set.
+    // INFO is required. Without it, a replica or a cluster node can't be distinguished from a complete data set.
     await first.call('INFO', 'server');
     const info = await first.info('server');
     const mode = info.get('redis_mode') ?? info.get('server_mode');
     if (mode === 'sentinel') {
       throw new QuorateError('INVALID_ARGUMENT', `${seed} is a sentinel`, {
-        next: 'name the primary that it watches',
+        next: 'specify the primary that it monitors',
       });
     }
     const enabled = (await first.info('cluster')).get('cluster_enabled');
@@ -85,16 +85,18 @@ export class RedisServers {
     return connection;
   }
 
-  /** A connection of its own, for a stream. */
+  /** Opens a dedicated connection, for streaming. */
   connectTo(address: string): Promise<RedisConnection> {
     return RedisConnection.open(address, this.settings, this.signal);
   }
 
-  /** Rejects with UNAVAILABLE if the known servers don't have all current data, and compares their clocks again. */
+  /**
+   * Rejects with UNAVAILABLE if the known servers don't have all current data. Also measures their clock offsets again.
+   */
   async check(): Promise<void> {
     const slots = this.needsStableSlots ? this.addressOfSlot.join() : null;
     if (this.isCluster && (await this.readSlots()).join() !== this.primaries.join())
-      throw unavailable('the source has other primaries now');
+      throw unavailable("the source's primaries have changed");
     if (slots !== null && slots !== this.addressOfSlot.join())
       throw unavailable('the source has moved slots');
     await Promise.all(this.primaries.map((address) => this.checkServer(address)));
@@ -113,7 +115,7 @@ export class RedisServers {
     if (isReplica && info.get('master_link_status') !== 'up')
       throw unavailable(
         `${address} is a replica that is not in sync with its primary`,
-        'name the primary instead',
+        'specify the primary instead',
       );
     if (!this.isCluster) {
       this.upstream = isReplica ? `${info.get('master_host')}:${info.get('master_port')}` : null;
@@ -163,7 +165,7 @@ export class RedisServers {
     const connection = await this.at(address);
     const aheadMs = this.aheadMsOf(address);
     const hasExpireTime = this.hasExpireTime && aheadMs !== null;
-    // A key that is being moved is served only after ASKING, which does no harm to others.
+    // A key that is being migrated is served only after ASKING, which is harmless for other keys.
     const asking = redirects > 0 ? [['ASKING']] : [];
     const commands = keys.flatMap((key) => [
       ...asking,
@@ -172,7 +174,7 @@ export class RedisServers {
       [hasExpireTime ? 'PEXPIRETIME' : 'PTTL', key],
     ]);
     const all = await inDatabase(connection, database, commands);
-    // The target has keys in a database that the source lacks.
+    // The target has keys in a database that doesn't exist on the source.
     if (all === null) return keys.map((key) => ({ database, key, value: null, expiresAtMs: 0 }));
     const replies = all.filter((_, i) => redirects === 0 || i % 2 === 1);
     const nowMs = Math.floor(this.nowMs());
@@ -220,13 +222,13 @@ export class RedisServers {
     return [...primaries].sort();
   }
 
-  /** A server leaves out a host that is the one by which it was reached. */
+  /** A server omits the host if it is the same one that the client connected to. */
   private withHost(address: string): string {
     return address.startsWith(':') ? this.seed.slice(0, this.seed.lastIndexOf(':')) + address : address;
   }
 }
 
-/** The entry's value is a payload of DUMP. */
+/** The entry's value is a DUMP payload. */
 function entriesOfDump(entry: SourceEntry): SourceEntry[] {
   try {
     const entries =
@@ -235,7 +237,7 @@ function entriesOfDump(entry: SourceEntry): SourceEntry[] {
   } catch (error) {
     if (!(error instanceof MalformedRdb)) throw error;
     return [
-      { ...entry, value: null, type: 'unknown', problem: 'its DUMP has an unknown type, or is damaged' },
+      { ...entry, value: null, type: 'unknown', problem: 'its DUMP payload has an unknown type or is corrupt' },
     ];
   }
 }
@@ -249,7 +251,10 @@ const SCAN_COUNT = '2000';
 const PROBED_DATABASES_MAX = 1024;
 const NO_SUCH_DATABASE = /^ERR .*(out of range|invalid DB index|not allowed in cluster mode)/i;
 
-/** Runs commands in a database; null if the server has no such database. Calls share the connection, so each leaves it in database 0. */
+/**
+ * Runs commands in a database, or returns null if the server has no such database. The connection is shared, so each
+ * call switches back to database 0.
+ */
 async function inDatabase(
   connection: RedisConnection,
   database: number,
@@ -263,7 +268,10 @@ async function inDatabase(
   throw connection.refusal('SELECT', selected);
 }
 
-/** Each key that exists during the whole scan comes at least once. What can't be verified becomes a doubt of the target's tally. */
+/**
+ * Yields every key that exists throughout the scan at least once. Anything that can't be verified is recorded as a
+ * doubt in the target's tally.
+ */
 export async function* scanKeys(connection: RedisConnection, target: Target): AsyncGenerator<KeyPage> {
   for (const database of await databasesOf(connection, target)) {
     const before = await censusOf(connection, database);
@@ -287,7 +295,9 @@ export async function* scanKeys(connection: RedisConnection, target: Target): As
   }
 }
 
-/** The wanted databases that may have keys. Some services leave INFO keyspace empty, so each database is also asked. */
+/**
+ * The selected databases that may have keys. Some services leave INFO keyspace empty, so each database is also probed.
+ */
 async function databasesOf(connection: RedisConnection, target: Target): Promise<number[]> {
   const listed = [...(await connection.info('keyspace')).keys()].filter((name) => /^db\d+$/.test(name));
   const databases = new Set([0, ...listed.map((name) => Number(name.slice(2)))]);
@@ -301,7 +311,7 @@ async function databasesOf(connection: RedisConnection, target: Target): Promise
     if (selected instanceof ErrorReply) {
       if (TRANSIENT.test(selected.text)) throw connection.refusal('SELECT', selected);
       if (!NO_SUCH_DATABASE.test(selected.text) && listed.length === 0 && target.wants(database))
-        doubt = `${connection.address} refuses SELECT and lists no databases, so only database 0 was read`;
+        doubt = `${connection.address} rejects SELECT and lists no databases, so only database 0 was read`;
       break;
     }
     if (size !== 0) databases.add(database);
@@ -311,11 +321,11 @@ async function databasesOf(connection: RedisConnection, target: Target): Promise
 }
 
 interface Census {
-  /** NaN if the server doesn't say. */
+  /** NaN if the server doesn't report it. */
   readonly keys: number;
-  /** Keys that DBSIZE may count although SCAN hides them: a replica keeps expired keys until its primary deletes them. */
+  /** Keys that DBSIZE may count but SCAN hides, because a replica keeps expired keys until its primary deletes them. */
   readonly hidden: number;
-  /** Counters that grow when keys come or go. */
+  /** Counters that increase when keys are added or removed. */
   readonly changes: readonly number[];
 }
 
@@ -338,9 +348,9 @@ async function censusOf(connection: RedisConnection, database: number): Promise<
 
 function doubtOf(seen: number, before: Census, after: Census): string | null {
   const counted = Math.min(before.keys, after.keys);
-  if (Number.isNaN(counted)) return 'the server refuses DBSIZE, so the scan could not be verified';
-  // Each change during the scan can explain one key. A counter that was reset explains any number.
+  if (Number.isNaN(counted)) return 'the server rejects DBSIZE, so the scan could not be verified';
+  // Each change during the scan can account for one missing key. A counter that was reset can account for any number.
   const growth = after.changes.map((now, i) => now - (before.changes[i] ?? 0));
   const explained = growth.reduce((sum, grown) => sum + (grown < 0 ? Infinity : grown), before.hidden);
-  return seen + explained >= counted ? null : `SCAN returned ${seen} keys, and DBSIZE counts ${counted}`;
+  return seen + explained >= counted ? null : `SCAN returned ${seen} keys, but DBSIZE reports ${counted}`;
 }

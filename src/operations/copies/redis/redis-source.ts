@@ -1,4 +1,4 @@
-/** A Redis or Valkey server, or a cluster of them, as the source of a mirror. Each primary has a feed of its own. */
+/** A Redis or Valkey server or cluster as a mirror's source. Each primary has its own feed. */
 import { setMaxListeners } from 'node:events';
 
 import { QuorateError } from '../../../base/errors/index.js';
@@ -25,7 +25,7 @@ export interface RedisServer extends Omit<ConnectionSettings, 'timeoutMs'> {
 }
 
 export interface RedisSourceOptions extends RedisServer, ConnectionSettings {
-  /** False: one copy is enough, so no notifications are needed. */
+  /** False for a one-time copy, which needs no notifications. */
   readonly follows: boolean;
 }
 
@@ -34,14 +34,14 @@ export interface RedisSourceDeps {
   note(line: string): void;
 }
 
-/** By the address of each primary. */
+/** Keyed by each primary's address. */
 type Positions = Readonly<Record<string, ReplicationPosition | null>>;
 
 export class RedisSource implements Source {
   readonly name: string;
   private servers: RedisServers | null = null;
   private feeds = new Map<string, ServerFeed>();
-  /** Where to ask for the primaries: the first that answers. */
+  /** The addresses to query for the list of primaries. The first one that responds is used. */
   private seeds: readonly string[];
 
   constructor(
@@ -52,7 +52,7 @@ export class RedisSource implements Source {
     this.seeds = [options.address];
   }
 
-  /** Rejects if a server can't be reached, refuses the login, or doesn't have all data. */
+  /** Rejects if a server is unreachable, rejects the login, or doesn't have all the data. */
   async verify(): Promise<void> {
     const ended = new AbortController();
     try {
@@ -69,11 +69,11 @@ export class RedisSource implements Source {
     this.servers = servers;
     const reportUpstream = (): void => {
       const { upstream } = servers;
-      const doubt = `the source is a replica of ${upstream}, and may lack the latest writes: follow the primary instead`;
+      const doubt = `the source is a replica of ${upstream} and may be missing the latest writes; follow the primary instead`;
       mirror.target.tally.setDoubt('replica', upstream !== null && this.options.follows ? doubt : null);
     };
     reportUpstream();
-    // A primary that is gone may have had changes that were not read.
+    // If a primary has disappeared, it may have had changes that were never read.
     const isSameShape = Object.keys(position ?? {}).join() === servers.primaries.join();
     const follow = async (address: string): Promise<never> => {
       const from = isSameShape ? ((position as Positions)[address] ?? null) : null;
@@ -147,7 +147,7 @@ export class RedisSource implements Source {
       ...{ address, servers, mirror, signal, note },
       prune: () => {
         if (!mirror.prune(ALL_SLOTS) && mirror.applied !== null)
-          note(`${address} has dropped keys without naming them; with --merge they stay in the cluster`);
+          note(`${address} deleted keys without reporting which ones; with --merge, they stay in the cluster`);
       },
       copyAll: () => mirror.copy(address, pages()),
     };
