@@ -1,8 +1,7 @@
 #!/usr/bin/env node
 /**
- * The program: runs the command line with the real terminal and network, and exits with its exit code. Modules
- * are loaded when a command needs them, since the server and gRPC take longer to load than `--help` takes to
- * print.
+ * The program's entry point. It runs the command line with the real terminal and network, and exits with its exit code.
+ * Modules are loaded on demand, because loading the server and gRPC takes longer than printing `--help`.
  */
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -13,17 +12,17 @@ import type { ChaosOutcome, ChaosRequest } from './cli/index.js';
 import type { ClientTlsOptions, ConnectOptions } from './client/index.js';
 import type { ControlClient } from './ports/index.js';
 
-// A reader that stops reading (`quorate status | head`) is no error.
+// A reader that closes the pipe early (`quorate status | head`) is not an error.
 let hasReader = true;
 process.stdout.on('error', () => (hasReader = false));
 process.stderr.on('error', () => undefined);
 
 let connected: Promise<ControlClient> | null = null;
-/** Null: nothing is encrypted. */
+/** Null if TLS isn't used. */
 let certificates: Certificates | null = null;
-/** The header of that name; empty: the command doesn't log in. */
+/** The `authorization` header. Empty if the command doesn't log in. */
 let authorization = '';
-/** The same two, as the SDK takes them. */
+/** The certificates and credentials in the form that the SDK takes. */
 let sdkOptions: Partial<ConnectOptions> = {};
 
 const control: ControlClient = {
@@ -46,9 +45,9 @@ async function readPage(address: string, page: string): Promise<string | null> {
   if (certificates !== null) {
     const { readEncryptedPage } = await import('./adapters/index.js');
     const text = await readEncryptedPage(certificates, `https://${address}${page}`, headers, PAGE_MS);
-    if (text !== null) return text; // else the HTTP listener may do without TLS
+    if (text !== null) return text; // otherwise, the HTTP listener may not use TLS
   }
-  // A secret that was to be encrypted doesn't leave this machine in the clear.
+  // If the user asked for TLS, credentials must not leave this machine unencrypted.
   const maySend = certificates === null || /^(127\.[\d.]+|localhost|\[::1\]):\d+$/.test(address);
   try {
     const answer = await fetch(`http://${address}${page}`, {
@@ -57,11 +56,11 @@ async function readPage(address: string, page: string): Promise<string | null> {
     });
     return answer.ok ? await answer.text() : null;
   } catch {
-    return null; // refused, broken or late: callers need not know which
+    return null; // refused, reset or timed out; callers don't need to know which
   }
 }
 
-/** Where the system keeps settings of a user. */
+/** The contexts file, in the user's configuration directory by default. */
 function contextsFile(): string | null {
   const { QUORATE_CONTEXTS: named, XDG_CONFIG_HOME: settings, HOME: home } = process.env;
   if (named) return named;
@@ -108,7 +107,7 @@ const exitCode = await runCommandLine(process.argv.slice(2), {
     return problem === null ? read : { ok: false, reason: 'usage', problems: [problem] };
   },
   runServer: async (request) => {
-    // First, since loading the server already needs much processor time.
+    // Do this first, because just loading the server uses a lot of CPU.
     const { lowerHelperPriority, lowerPriorityWhileStarting } = await import('./adapters/start/index.js');
     lowerPriorityWhileStarting();
     lowerHelperPriority();
@@ -119,7 +118,7 @@ const exitCode = await runCommandLine(process.argv.slice(2), {
   packArchive: async (files) => (await import('./adapters/disk/backup/index.js')).packArchive(files),
   loadBackupAdapters: () => import('./adapters/disk/backup/index.js'),
   runChaos: async (request) => {
-    // The harness is built apart, so that none of it is in the program.
+    // The harness is built separately, so that the program doesn't contain it.
     const harness = (await import(new URL('../chaos/harness.js', import.meta.url).href)) as ChaosHarness;
     return harness.runChaosCommand(request, fileURLToPath(import.meta.url), sdkOptions);
   },

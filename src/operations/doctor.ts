@@ -1,4 +1,7 @@
-/** The doctor: collects facts from all nodes, and finds everything that is wrong, with the commands that fix it. It changes nothing. */
+/**
+ * Implements `quorate doctor`: collects facts from all nodes, and reports every problem with the commands that fix it.
+ * It changes nothing.
+ */
 import type { AdminClient } from './cluster.js';
 import { findCoordinators, findInCluster, findUnequalSettings } from './findings/cluster-findings.js';
 import { collectFacts, isItself, type Facts, type FactSources } from './findings/facts.js';
@@ -22,9 +25,9 @@ export type { Finding } from './findings/finding.js';
 export interface Examination {
   readonly clusterId: string;
   readonly nodeCount: number;
-  /** Null while every shard serves. */
+  /** Null if every shard is available. */
   readonly outage: Outage | null;
-  /** The worst first. */
+  /** Most severe first. */
   readonly findings: readonly Finding[];
 }
 
@@ -38,7 +41,10 @@ export async function examineCluster(sources: FactSources): Promise<Examination>
   };
 }
 
-/** Sources that ask each node at its own address. Without `metricsPageOf`, the metrics come from the node's report. */
+/**
+ * Returns sources that query each node at its own address. Without `metricsPageOf`, the metrics come from the node's
+ * report.
+ */
 export function factSourcesOf(admin: AdminClient, metricsPageOf?: FactSources['metricsPageOf']): FactSources {
   const fromReport = ({ id, grpc }: Member): Promise<string | null> =>
     admin

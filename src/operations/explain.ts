@@ -1,6 +1,7 @@
 /**
- * Explains where a key lives and what it holds, or why it is gone. The SDK reads the key itself. Control calls add the
- * nodes, the rules and the senders of deletions; if a right or a node is missing for them, `notes` says so.
+ * Explains where a key is stored and what it contains, or why it is missing. The SDK reads the key itself. Control
+ * calls add the nodes, the rules and the clients that sent deletes. If a call fails because of a missing permission or
+ * node, `notes` explains that.
  */
 import { QuorateError } from '../base/errors/index.js';
 import type { NodeId } from '../base/index.js';
@@ -15,21 +16,24 @@ const LOCK_FAILURES: readonly string[] = ['UNAVAILABLE', 'OVERLOADED', 'DEADLINE
 
 export interface Explanation {
   readonly key: string;
-  /** `invalidated`: the key is stored, but programs don't get it. */
+  /** `invalidated` means that the key is stored but isn't returned to applications. */
   readonly state: 'present' | 'invalidated' | 'absent';
   readonly slot: number;
   readonly shard: number;
   readonly leader: Placement | null;
   readonly replicas: readonly Placement[];
-  /** These five are null for an absent key, and `elements` also for a string. `bytes` is the size of the stored value. */
+  /**
+   * These five fields are null for a missing key. `elements` is also null for a string. `bytes` is the stored value's
+   * size.
+   */
   readonly type: string | null;
   readonly elements: number | null;
   readonly version: number | null;
   readonly ttlMs: number | null;
   readonly bytes: number | null;
-  /** Null for an absent key, for one that no rule lets go to disk, and if the leader could not be asked. */
+  /** Null if the key is missing, if no rule lets it move to disk, or if the leader couldn't be queried. */
   readonly tier: 'memory' | 'disk' | null;
-  /** Null if they could not be read. */
+  /** Null if the rules couldn't be read. */
   readonly rules: readonly PrefixRule[] | null;
   readonly entry: ExplainedEntry | null;
   readonly gone: Gone | null;
@@ -37,14 +41,14 @@ export interface Explanation {
 }
 
 export interface Placement {
-  /** Null if the user may not list the nodes. */
+  /** Null if the user isn't allowed to list the nodes. */
   readonly node: NodeId | null;
   readonly address: string;
 }
 
 export interface ExplainedEntry extends Pick<InspectedEntry, 'kind' | 'codec' | 'freshMs'> {
   readonly compressed: boolean;
-  /** `gone` says what became of the marker of a tag whose state is `hard`. */
+  /** For a tag whose state is `hard`, `gone` explains what happened to the tag's marker key. */
   readonly tags: readonly { name: string; state: 'valid' | 'soft' | 'hard'; gone: Gone | null }[];
 }
 
@@ -52,9 +56,9 @@ export interface Gone {
   readonly cause: Removal['cause'] | 'never_seen';
   readonly version: number | null;
   readonly existed: boolean;
-  /** The changes that the shard's leader keeps; null if that is not known. */
+  /** The number of changes that the shard's leader retains, or null if unknown. */
   readonly keptChanges: number | null;
-  /** For `deleted` and `cleared`, newest first; null if no node was asked. */
+  /** The matching requests for `deleted` and `cleared`, newest first. Null if no node was queried. */
   readonly requests: readonly Deletion[] | null;
 }
 
@@ -72,11 +76,14 @@ interface Place {
 
 export interface ExplainOptions {
   readonly key: Uint8Array;
-  /** False: a namespace's entry counts as plain bytes, so its tags are not read. */
+  /** If false, a namespace entry is treated as plain bytes, so its tags aren't read. */
   readonly withEntry?: boolean;
   /** The cluster's nodes, if the caller knows them. */
   readonly nodes?: readonly Node[];
-  /** Names of rights that the user is known to lack. Those calls are not made, so they leave no refusal in the audit trail. */
+  /**
+   * Permissions that the user is known to lack. Those calls are skipped, so that they leave no denials in the audit
+   * trail.
+   */
   readonly lacks?: { readonly rules: string | null; readonly trace: string | null };
 }
 
@@ -132,18 +139,21 @@ export async function explainKey(admin: AdminClient, options: ExplainOptions): P
   };
 }
 
-/** A key that a stuck transaction has locked can't be read. Throws an error that says so, or else the given one. */
+/**
+ * A key that is locked by a stuck transaction can't be read. Throws an error that explains this, or else rethrows
+ * `error`.
+ */
 async function blameLock(admin: AdminClient, key: Uint8Array, error: unknown): Promise<never> {
   if (!QuorateError.is(error) || !LOCK_FAILURES.includes(error.code)) throw error;
   const answer = await orFailure(admin.call('transactions', { forwarded: false }));
   const stuck = QuorateError.is(answer) ? [] : answer.stuck;
   const part = stuck.find(({ keys }) => keys.some((name) => Buffer.from(name).equals(key)));
   if (part === undefined) throw error;
-  const message = `the key is locked in shard ${part.shard} by a transaction that waits for shard ${part.home}`;
-  throw new QuorateError('UNAVAILABLE', message, { next: '`quorate doctor` says how to release it' });
+  const message = `the key is locked in shard ${part.shard} by a transaction that is waiting for shard ${part.home}`;
+  throw new QuorateError('UNAVAILABLE', message, { next: 'run `quorate doctor` to see how to release the lock' });
 }
 
-/** Control calls without which the explanation is only shorter. */
+/** Optional control calls. If one fails, the explanation just has less detail. */
 class OptionalCalls {
   readonly notes = new Set<string>();
 
@@ -154,14 +164,14 @@ class OptionalCalls {
 
   async nodes(): Promise<Node[]> {
     const call = this.admin.call('cluster', { forwarded: false });
-    const cluster = await this.orNote(call, 'the nodes are not known, so none was asked about deletions');
+    const cluster = await this.orNote(call, "couldn't list the nodes, so none was asked about deletes");
     return cluster === null ? [] : membersOf(cluster);
   }
 
   async rules(): Promise<PrefixRule[] | null> {
-    if (this.isDenied('rules', 'which rules hold')) return null;
+    if (this.isDenied('rules', 'which rules apply')) return null;
     const call = this.admin.call('config', { action: 'list', name: RULE_SETTING, value: '' });
-    const config = await this.orNote(call, 'the rules are not known');
+    const config = await this.orNote(call, "couldn't read the rules");
     return config && rulesOf(config.settings);
   }
 
@@ -171,7 +181,7 @@ class OptionalCalls {
     return answer === undefined ? null : answer.isCold ? 'disk' : 'memory';
   }
 
-  /** Adds to a removal what the nodes remember. */
+  /** Adds the nodes' records of recent deletes to a removal. */
   async trace(
     nodes: readonly Node[],
     { key, shard, leader }: Place,
@@ -197,17 +207,17 @@ class OptionalCalls {
     return { ...gone, keptChanges, requests: requests.slice(0, REQUESTS_SHOWN_MAX) };
   }
 
-  /** One answer, or none. */
+  /** Returns an array with one response, or an empty array. */
   private async traceAt({ id: node, grpc: address }: Node, key: Uint8Array, shard: number) {
     if (this.lacks.trace !== null) return [];
     const call = this.admin.at(address).call('traceKey', { key, shard });
-    const answer = await this.orNote(call, `what node ${node} remembers is not known`);
+    const answer = await this.orNote(call, `couldn't read node ${node}'s recent deletes`);
     return answer === null ? [] : [{ ...answer, node, address }];
   }
 
   private isDenied(call: 'rules' | 'trace', what: string): boolean {
     const right = this.lacks[call];
-    if (right !== null) this.notes.add(`${what} is not shown without the right +${right}`);
+    if (right !== null) this.notes.add(`showing ${what} requires the permission +${right}`);
     return right !== null;
   }
 

@@ -1,4 +1,6 @@
-/** Exports keys with their values and expiries as lines of JSON (copies/json-lines.ts), which an import reads back. */
+/**
+ * Exports keys with their values and expiry times as JSON Lines (copies/json-lines.ts), which an import can read back.
+ */
 import { QuorateError } from '../base/index.js';
 import { BulkClient } from '../client/index.js';
 import { withCache, type AdminClient } from './cluster.js';
@@ -28,12 +30,15 @@ export function exportKeys(
     if (await reporting(admin.ports, onProgress, status, (signal) => options.write(chunks, signal)))
       return { keys: tally.keys, bytes: tally.bytes };
     throw new QuorateError('REFUSED', 'interrupted: the export is not complete', {
-      next: 'repeat the command',
+      next: 'run the command again',
     });
   });
 }
 
-/** A cluster that is still being filled has only some of its keys. Users who may not read settings can't be warned. */
+/**
+ * A cluster that is still being copied into has only some of its keys. Users who can't read settings can't be warned
+ * about that.
+ */
 async function refuseIfUnfinished(admin: AdminClient): Promise<void> {
   const setting = await readOnlyOf(admin).catch((error: unknown) => {
     if (QuorateError.is(error) && error.code === 'PERMISSION_DENIED') return null;
@@ -41,11 +46,14 @@ async function refuseIfUnfinished(admin: AdminClient): Promise<void> {
   });
   if (setting === null || setting.writer === 0 || (await copiedUpToOf(admin)) !== 0) return;
   throw new QuorateError('REFUSED', `the cluster has only some of its keys: ${setting.reason}`, {
-    next: 'let the copy finish, or accept it as it is with `quorate promote --force`',
+    next: 'wait for the copy to finish, or accept it as is with `quorate promote --force`',
   });
 }
 
-/** Each chunk has the keys of one answer. The first line waits for the first answer, so a user without the right gets nothing. */
+/**
+ * Each chunk has the keys from one response. The header is held back until the first response, so a user without
+ * permission gets no output.
+ */
 async function* exportChunks(
   bulk: BulkClient,
   { prefix = '', database }: ExportOptions,

@@ -1,7 +1,7 @@
 /**
- * Keeps a cluster a read-only copy of a source, and promotes it (docs/decisions/0058-import-and-follow.md). The
- * follower reports its progress to the cluster. After a failure it resumes from the last position that is known to be
- * applied.
+ * Keeps a cluster in sync as a read-only copy of a source, and promotes it (docs/decisions/0058-import-and-follow.md).
+ * The follower reports its progress to the cluster. After a failure, it resumes from the last position that is known to
+ * be applied.
  */
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -34,7 +34,10 @@ import { Tally, type CopySummary } from './copies/tally.js';
 import type { DatabaseChoice } from './copies/target.js';
 import { notesTo, reporting, type OnProgress, type Status } from './progress.js';
 
-/** The setting `readOnly.check` is this word and a number, first from `promote` and then from the follower. */
+/**
+ * The `readOnly.check` setting holds one of these words and a number. `promote` sets the first, and the follower
+ * replies with the second.
+ */
 const CHECK = { requested: 'requested', done: 'done' } as const;
 
 const LOOK_MS = 50;
@@ -42,7 +45,7 @@ const PROMOTION_POLL_MS = 100;
 
 const REPORT_MS = 2000;
 const RETRY_MS = 2000;
-/** Another attempt would fail in the same way. */
+/** Errors that a retry wouldn't fix. */
 const FINAL: ReadonlySet<ErrorReason> = new Set([
   'INVALID_ARGUMENT',
   'UNAUTHENTICATED',
@@ -59,12 +62,12 @@ export interface FollowResult {
     /** In ISO 8601; null if the first copy has not finished. */
     readonly copiedUpTo: string | null;
   };
-  /** It was interrupted, and has left the cluster read-only. */
+  /** True if the command was interrupted and left the cluster read-only. */
   readonly staysReadOnly: boolean;
 }
 
 interface FollowOptions {
-  /** Where to keep the position; null: nowhere. */
+  /** Where to save the position. Returns null to not save it. */
   stateFileOf(clusterId: string): string | null;
 }
 
@@ -99,10 +102,10 @@ export function followCluster(
     try {
       const from = new BulkClient(client);
       if (from.clusterId === bulk.clusterId)
-        throw usageError('a cluster cannot follow itself', 'name the copy by --context or --endpoint');
+        throw usageError('a cluster cannot follow itself', 'select the copy with --context or --endpoint');
       const note = notesTo(onProgress);
       const source = new ClusterSource({ bulk: from, sleep: admin.ports.sleep, note });
-      const advice = 'check that it is the copy, and not the source; --replace deletes its keys';
+      const advice = 'check that you selected the copy and not the source; --replace deletes its keys';
       const deps = { admin, bulk, source, tally: new Tally(undefined, note), onProgress };
       return await follow(deps, { ...options, ...claimOptionsOf(options), advice });
     } finally {
@@ -161,25 +164,27 @@ export interface FollowingDeps {
   readonly tally: Tally;
   note(line: string): void;
   readonly stateFile: StateFile;
-  /** By the clock that the source's times are of. */
+  /** The current time on the clock that the source's timestamps use. */
   wallMs(): number;
 }
 
 /**
- * Runs a mirror for a command: until the copy is complete, or until the cluster is promoted. It reports the progress to the user and
- * to the cluster, and after a failure it begins again at the last position that is certain.
+ * Runs a mirror until the copy is complete or the cluster is promoted. Reports progress to the user and to the cluster,
+ * and after a failure restarts from the last confirmed position.
  */
 class Following {
-  /** The cluster has all writes up to this time, in milliseconds since the epoch; 0: this run knows of no complete copy. */
+  /**
+   * The cluster has all writes up to this time, in milliseconds since the epoch. 0 until this run has a complete copy.
+   */
   completeAtMs = 0;
   private position: unknown = null;
   private mirror: Mirror | null = null;
-  /** What the cluster was last told about the copy's problems; undefined before the first report. */
+  /** The problems that were last reported to the cluster. Undefined before the first report. */
   private reportedProblems: string | null | undefined;
 
   constructor(private readonly deps: FollowingDeps) {}
 
-  /** Resolves when the cluster was promoted. */
+  /** Resolves once the cluster has been promoted. */
   async run(signal: AbortSignal): Promise<void> {
     const { admin, claim, stateFile, note } = this.deps;
     if (claim.isResumed) this.position = stateFile.positionOf(claim.former?.writer ?? 0);
@@ -192,9 +197,9 @@ class Following {
         if (signal.aborted || !QuorateError.is(error) || FINAL.has(error.code) || this.mirror === null)
           throw error;
         if (error.code === 'READ_ONLY' && claim.token === 0) throw error;
-        // The next attempt finds out why the token is no longer in force.
+        // The next attempt will find out why the token is no longer valid.
         const isNews = error.message !== lastFailure || this.mirror.applied !== null;
-        if (error.code !== 'READ_ONLY' && isNews) note(`${error.message}; trying again`);
+        if (error.code !== 'READ_ONLY' && isNews) note(`${error.message}; retrying`);
         lastFailure = error.message;
         this.position = this.mirror.applied?.position ?? this.position;
         this.mirror.applied = null;
@@ -219,14 +224,17 @@ class Following {
     await runMirror(source, mirror, this.position, signal, (ended) => this.report(mirror, ended));
   }
 
-  /** Only this process knows what was skipped. So an incomplete copy keeps no position, and a restart finds it all again. */
+  /**
+   * Only this process knows what was skipped, so an incomplete copy saves no position. A restart then finds the skipped
+   * keys again.
+   */
   private storePosition(token: number, position: unknown): void {
     this.deps.stateFile.store(token, this.deps.tally.isComplete ? position : null);
   }
 
   /**
-   * Answers a request of `promote` once the copy is complete up to a time after the request was seen. That covers all writes before
-   * the start of `promote`, whatever the clocks of the two machines say.
+   * Answers a `promote` request once the copy is complete up to a time after the request was seen. That covers all
+   * writes from before `promote` started, regardless of any clock skew between the two machines.
    */
   private async report(mirror: Mirror, ended: AbortSignal): Promise<void> {
     const { admin, claim, note, source, tally } = this.deps;
@@ -261,7 +269,7 @@ class Following {
           }
           mirror.isUrgent = request !== null;
         } catch (error) {
-          // Copying goes on while the meta group is away.
+          // Keep copying while the meta group is unavailable.
           if (!QuorateError.is(error) || FINAL.has(error.code)) throw error;
         }
       }
@@ -274,7 +282,7 @@ class Following {
     }
   }
 
-  /** The problems are stored first, so the cluster never has a time without them. */
+  /** Stores the problems first, so that the cluster never shows a progress time without its problems. */
   private async tellCluster(completeAtMs: number | null): Promise<void> {
     const { admin, claim, tally } = this.deps;
     await claim.verify();
@@ -292,16 +300,16 @@ class Following {
 const STATE_FILE_VERSION = 1;
 
 /**
- * The file in which a follower keeps its position. It only saves work: without it, or with one that is damaged or of another writer or database,
- * the follower copies everything anew.
+ * The file in which a follower saves its position. It is only an optimization: if the file is missing, is corrupt or
+ * belongs to another writer or database, the follower copies everything again.
  *
- *   { "version": 1, "writer": token in the target's setting readOnly, "position": as the source defines it, or null,
+ *   { "version": 1, "writer": token from the target's readOnly setting, "position": defined by the source, or null,
  *     "choice": { "from": database, "to": database }, only if one database is copied }
  */
 export class StateFile {
   private hasWarned = false;
 
-  /** `file` null: nothing is kept. */
+  /** If `file` is null, nothing is saved. */
   constructor(
     readonly file: string | null,
     private readonly warn: (line: string) => void,
@@ -332,7 +340,7 @@ export class StateFile {
       renameSync(`${this.file}.${process.pid}`, this.file);
     } catch (error) {
       if (!this.hasWarned)
-        this.warn(`the position can't be kept, so a new start will copy everything: ${String(error)}`);
+        this.warn(`the position can't be saved, so a restart will copy everything again: ${String(error)}`);
       this.hasWarned = true;
     }
   }
@@ -343,18 +351,18 @@ export class StateFile {
 }
 
 export interface PromotionResult {
-  /** `promoted` is false if the cluster was writable already. `problems` says what the copy lacks. */
+  /** `promoted` is false if the cluster was already writable. `problems` describes what the copy is missing. */
   readonly summary: {
     readonly promoted: boolean;
     readonly copiedUpTo: string | null;
     readonly problems: string | null;
   };
   readonly clusterId: string;
-  /** How complete the copy is, as a sentence; null if nothing was copying to the cluster. */
+  /** Describes how complete the copy is. Null if nothing was being copied to the cluster. */
   readonly copy: string | null;
 }
 
-/** Waits until the follower has caught up, for at most the client's timeout, and then lets clients write. */
+/** Waits up to the client's timeout for the follower to catch up, then makes the cluster writable. */
 export function promote(
   admin: AdminClient,
   { force }: { readonly force?: boolean | undefined },
@@ -372,7 +380,7 @@ export function promote(
     if (hasWriter && (force === true || copy.problems !== null))
       await admin.ports.confirm?.(`Promoting now: ${copyText(copy)}`);
 
-    // The follower draws a new token after each failure.
+    // The follower generates a new token after each failure.
     const present = await readOnlyOf(admin);
     await makeWritable(admin, bulk, present?.reason === found.reason ? present : found);
     await setCopiedUpTo(admin, 0);
@@ -383,7 +391,7 @@ export function promote(
 }
 
 interface CopyState {
-  /** 0: the first copy has not finished. */
+  /** 0 if the initial copy hasn't finished. */
   readonly upToMs: number;
   readonly problems: string | null;
 }
@@ -404,7 +412,7 @@ async function untilCaughtUp(admin: AdminClient, onProgress: OnProgress): Promis
         'REFUSED',
         `the follower has not caught up: ${copyText(await copyStateOf(admin))}`,
         {
-          next: 'nothing was changed; check that it runs and reaches its source, or wait longer with --timeout (with --method scan it copies all keys again); `quorate promote --force` does without it',
+          next: 'nothing was changed. Check that the follower is running and can reach its source, or raise --timeout (with --method scan, it copies all keys again). To promote without waiting, run `quorate promote --force`',
         },
       );
     }
@@ -413,7 +421,7 @@ async function untilCaughtUp(admin: AdminClient, onProgress: OnProgress): Promis
   }
 }
 
-/** A node that reads a setting gets the newest map with it. One that can't be reached learns of it from the others. */
+/** Reading a setting makes a node fetch the latest map. Unreachable nodes get it from the other nodes later. */
 async function tellAllNodes(admin: AdminClient): Promise<void> {
   const { nodes } = await admin.call('cluster', { forwarded: false });
   const request = { action: 'get', name: 'readOnly', value: '' } as const;
@@ -425,6 +433,6 @@ async function tellAllNodes(admin: AdminClient): Promise<void> {
 
 function copyText({ upToMs, problems }: CopyState): string {
   const upTo = new Date(upToMs).toISOString();
-  if (problems === null) return `it has all writes of its source up to ${upTo}`;
+  if (problems === null) return `it has all writes from its source up to ${upTo}`;
   return `the copy is not complete: ${problems}${upToMs === 0 ? '' : `; other changes are copied up to ${upTo}`}`;
 }

@@ -1,22 +1,24 @@
 /**
- * What is wrong with a cluster, judged from the answer of one node. The command line, the doctor and the web console
- * share this. Pure.
+ * Pure functions that find a cluster's problems from one node's response. The command line, `quorate doctor` and the
+ * web console share them.
  */
 import { hasSlots } from '../base/index.js';
 import type { ClusterResponse, NodeInfo, RestoreState, ShardInfo } from '../ports/index.js';
 import { count, rangesText } from './text.js';
 
-/** The shards that hold keys: not the meta group, nor a shard that a split is filling or a merge has emptied. */
+/**
+ * The shards that hold keys. Excludes the meta group, and shards that a split is still filling or a merge has emptied.
+ */
 export function shardsWithSlots({ shards }: Pick<ClusterResponse, 'shards'>): ShardInfo[] {
   return shards.filter((shard) => shard.id !== 0 && hasSlots(shard));
 }
 
-/** Groups that do not work as they should, each in the worst list that applies. The meta group is shard 0. */
+/** Unhealthy groups, each in the most severe list that applies. The meta group is shard 0. */
 export interface WeakShards {
-  /** Too few replicas are alive for a leader. */
+  /** Too few replicas are alive to elect a leader. */
   readonly lost: readonly ShardInfo[];
   readonly leaderless: readonly ShardInfo[];
-  /** Fewer replicas are alive than there should be. */
+  /** Fewer replicas are alive than configured. */
   readonly short: readonly ShardInfo[];
 }
 
@@ -37,7 +39,10 @@ export function findWeakShards({ nodes, shards, replicas }: ClusterResponse): We
   return weak;
 }
 
-/** `silent`: nodes that the caller can't reach. The coordinator takes some seconds to notice that. */
+/**
+ * `silent` lists the nodes that the caller can't reach. The coordinator takes a few seconds to notice that they are
+ * down.
+ */
 export function outageOfCluster(
   { nodes, shards }: ClusterResponse,
   silent: readonly number[] = [],
@@ -52,7 +57,7 @@ export function outageOfCluster(
   );
 }
 
-/** `the meta group and shards 1-2`; null: there are none. */
+/** Returns text such as `the meta group and shards 1-2`, or null for an empty list. */
 export function namesOf(shards: readonly ShardInfo[]): string | null {
   const real = shards
     .map(({ id }) => id)
@@ -69,18 +74,18 @@ export function problemsOf(cluster: ClusterResponse): string[] {
   const weak = findWeakShards(cluster);
   const [lost, leaderless, few] = [namesOf(weak.lost), namesOf(weak.leaderless), namesOf(weak.short)];
   return [
-    ...(restore ? [`${describeRestore(restore)}; unless it is running: ${continueRestore(restore)}`] : []),
+    ...(restore ? [`${describeRestore(restore)}; if it is no longer running, resume it: ${continueRestore(restore)}`] : []),
     ...members.filter(({ isAlive }) => !isAlive).map(deadNode),
     ...(lost === null
       ? []
       : [
-          `${lost}: too few replicas are alive to serve: bring their nodes back, or see quorate shard recover --help`,
+          `${lost}: too few replicas are alive for a quorum; restart their nodes, or see quorate shard recover --help`,
         ]),
     ...(leaderless === null ? [] : [`${leaderless}: no leader at the moment`]),
     ...(few === null ? [] : [`${few}: fewer than ${count(replicas, 'replica')} alive`]),
     ...members
       .filter(({ state }) => state === 'joining')
-      .map(({ id }) => `node ${id} waits to be admitted: quorate node add ${id}`),
+      .map(({ id }) => `node ${id} is waiting to be admitted: quorate node add ${id}`),
     ...plans
       .filter(({ state }) => state === 'paused')
       .map(({ id }) => `plan ${id} is paused: quorate plan resume ${id}`),
@@ -88,7 +93,7 @@ export function problemsOf(cluster: ClusterResponse): string[] {
 }
 
 function deadNode({ id, addresses, replicas }: NodeInfo): string {
-  return `node ${id} (${addresses.grpc}) does not answer; it has ${count(replicas, 'replica')}`;
+  return `node ${id} (${addresses.grpc}) is not responding; it has ${count(replicas, 'replica')}`;
 }
 
 export function describeRestore({
@@ -98,19 +103,19 @@ export function describeRestore({
   shardsTotal,
   options,
 }: RestoreState): string {
-  const effect = closesCluster ? 'the cluster refuses all clients' : `only some keys of ${options} are there`;
+  const effect = closesCluster ? 'the cluster rejects all clients' : `only some of the keys for ${options} have been restored`;
   return `the restore of backup ${backup} is unfinished, with ${shardsDone} of its ${count(shardsTotal, 'shard')} done: ${effect}`;
 }
 
 /** The target that the cluster records for a backup that was downloaded. */
 export const DOWNLOADED = 'POST /v1/admin/backup';
 
-/** The command that goes on with a restore. */
+/** The command that resumes a restore. */
 export function continueRestore({ source, backup, options }: RestoreState): string {
   return `quorate restore ${source} --backup ${backup} ${options}`.trimEnd();
 }
 
-/** What one node knows of the cluster. Its status has these fields, also while there is no coordinator. */
+/** What one node knows about the cluster. Its status has these fields even if there is no coordinator. */
 export interface KnownCluster {
   readonly nodes?: readonly { readonly id: number; readonly state: string }[];
   /** The meta group is ignored, since clients don't need it. */
@@ -119,11 +124,11 @@ export interface KnownCluster {
     readonly slots?: readonly [first: number, last: number];
     readonly replicas: readonly { readonly node: number; readonly isLearner: boolean }[];
   }[];
-  /** Shards that have had no working leader for some seconds. */
+  /** Shards that have had no working leader for several seconds. */
   readonly unserved?: readonly number[];
 }
 
-/** The headline that `quorate status`, `quorate doctor` and the console show first while clients are not served. */
+/** The headline that `quorate status`, `quorate doctor` and the console show first during an outage. */
 export interface Outage {
   readonly headline: string;
   /** Which keys are affected. */
@@ -131,7 +136,7 @@ export interface Outage {
   readonly next: string;
 }
 
-/** Null while every shard serves. `down`: the nodes that don't answer. */
+/** Returns null if every shard is available. `down` lists the nodes that don't respond. */
 export function outageOf(known: KnownCluster, down: readonly number[]): Outage | null {
   const { nodes = [], unserved = [] } = known;
   const shards = (known.shards ?? []).filter(
@@ -149,12 +154,12 @@ export function outageOf(known: KnownCluster, down: readonly number[]): Outage |
   const effect = `clients can't read or write ${isTotal ? 'any keys' : `the keys of ${named}`}`;
   if (lost.length === 0) {
     const headline = `${state}: no working leader for ${affected.length} of ${count(shards.length, 'shard')}`;
-    return { headline, effect, next: 'an election takes a few seconds; if this lasts, run `quorate doctor`' };
+    return { headline, effect, next: 'an election takes a few seconds; if this persists, run `quorate doctor`' };
   }
   const members = nodes.filter((node) => node.state !== 'removed').length;
   return {
     headline: `${state}: ${down.length} of ${count(members, 'node')} ${down.length === 1 ? 'is' : 'are'} down`,
     effect,
-    next: `start node ${down.join(', ')} again, or restore the network to them. If they are gone for good, \`quorate doctor\` shows how to recover`,
+    next: `restart node ${down.join(', ')}, or restore network connectivity. If the nodes are permanently lost, \`quorate doctor\` shows how to recover`,
   };
 }

@@ -1,4 +1,4 @@
-/** A one-time import from any source: the checks, the claim on the cluster, and the copy. */
+/** Runs a one-time import from any source: checks the source, claims the cluster and copies the keys. */
 import { QuorateError } from '../base/errors/index.js';
 import { NO_PLACEMENTS } from '../base/index.js';
 import { COPIED_VALUE_BYTES_MAX, type KeyState } from '../client/index.js';
@@ -17,7 +17,9 @@ export type { Method, RedisServer } from './copies/redis/redis-source.js';
 export type { CopySummary } from './copies/tally.js';
 export { DATABASES } from './copies/target.js';
 
-/** What a small cluster is assumed to take each second. A dry run writes nothing, so it can't measure that. */
+/**
+ * The assumed per-second write rate of a small cluster. A dry run writes nothing, so it can't measure the real rate.
+ */
 export const ASSUMED_RATE = { keys: 50_000, bytes: 20 * 1024 * 1024 } as const;
 const POLL_MS = 50;
 
@@ -25,7 +27,7 @@ const POLL_MS = 50;
 export interface ImportFile {
   readonly name: string;
   read(): AsyncIterable<Uint8Array>;
-  /** Such a file is read twice, so that nothing of a damaged one is written. */
+  /** If true, the file is checked in a first pass, so that nothing from a corrupt file is written. */
   readonly isRereadable: boolean;
   /** Fetches the file, once the cluster is known to accept the import. */
   fetch?(): Promise<void>;
@@ -34,7 +36,7 @@ export interface ImportFile {
 
 export interface ImportOptions extends CopyOptions {
   readonly source: ImportFile | RedisServer;
-  /** Gets a line of JSON for each key that is left out. */
+  /** Receives a JSON line for each skipped key. */
   readonly onSkipped?: (line: string) => void;
 }
 
@@ -46,7 +48,7 @@ export interface ImportResult extends CopySummary {
 export interface ImportEstimate extends CopySummary {
   readonly source: string;
   readonly dryRun: true;
-  /** For each replica of the data. */
+  /** The memory needed for one replica of the data. */
   readonly memoryBytes: number;
   readonly readMs: number;
   readonly estimatedMs: number;
@@ -54,7 +56,7 @@ export interface ImportEstimate extends CopySummary {
 
 interface Input {
   readonly name: string;
-  /** Checks that it can be read, before the cluster is touched. */
+  /** Checks that the input is readable, before the cluster is changed. */
   verify(): Promise<void>;
   copyTo(target: Target, signal: AbortSignal): Promise<void>;
 }
@@ -102,7 +104,7 @@ export function importKeys(
   });
 }
 
-/** A dry run: reads the source once, and makes no call to the cluster. */
+/** Does a dry run, which reads the source once and makes no calls to the cluster. */
 export async function estimateImport(
   admin: AdminClient,
   options: ImportOptions,
@@ -112,7 +114,7 @@ export async function estimateImport(
   const { source } = options;
   const tally = new Tally(options.onSkipped);
   const target = dryRunTarget(tally, claimOptionsOf(options).choice);
-  // SCAN spares the server a snapshot.
+  // With SCAN, the server doesn't have to create a snapshot.
   const input = inputOf(admin, 'address' in source ? { ...source, method: 'scan' } : source, onProgress);
   const beganMs = ports.monoMs();
   const status = (): Status => ({ kind: 'read', keys: tally.keys, bytes: tally.bytes });
@@ -161,14 +163,14 @@ function inputOf(
   };
 }
 
-/** Reads the entries of a file to their end, which checks it. */
+/** Verifies a file by reading all its entries. */
 export async function checkEntries(file: AsyncIterable<readonly SourceEntry[]>): Promise<void> {
   for await (const entries of file) void entries;
 }
 
 /**
- * The next entries are read while the last ones are written. Existing keys are deleted only once the input has produced a key or
- * ended properly, so a pipe from a failed command deletes nothing.
+ * Reads the next entries while the previous ones are being written. Existing keys are deleted only once the input has
+ * produced a key or ended properly, so a pipe from a failed command deletes nothing.
  */
 async function copyEntries(
   file: AsyncIterable<readonly SourceEntry[]>,

@@ -1,6 +1,6 @@
 /**
- * Parses a node's metrics page. Gives sums over labels, and quantiles of histograms, also of the time since an
- * earlier page.
+ * Parses a node's metrics page. Computes sums over labels and histogram quantiles, optionally relative to an earlier
+ * page.
  */
 
 interface Sample {
@@ -24,7 +24,7 @@ export class MetricsPage {
     }
   }
 
-  /** The values of all rows of a metric, or of those with a label such as `quantile="0.99"`. */
+  /** The values of all of a metric's series, or only of those with a label such as `quantile="0.99"`. */
   values(name: string, label = ''): number[] {
     return (this.samples.get(name) ?? [])
       .filter(({ labels }) => labels.includes(label))
@@ -40,8 +40,8 @@ export class MetricsPage {
   }
 
   /**
-   * Upper bound of the bucket in which the quantile lies; 0: nothing was measured. `quantile`: 0 to 1. With
-   * `since`, only of what was measured after that page.
+   * Returns the upper bound of the bucket that contains the quantile (0 to 1), or 0 if there are no observations. With
+   * `since`, only observations after that page count.
    */
   quantile(name: string, quantile: number, since?: MetricsPage): number {
     const counts = this.buckets(name);

@@ -1,4 +1,4 @@
-/** Reads the JSON in a node's status, and asks several nodes at once. None of this needs a coordinator. */
+/** Parses the JSON in a node's status, and queries several nodes at once. None of this needs a coordinator. */
 import { QuorateError, type NodeId } from '../base/index.js';
 import type { ClusterResponse, StatusResponse } from '../ports/index.js';
 import { describeRule, sumOfReports, type PrefixRule, type RuleReport } from '../settings/rules/index.js';
@@ -16,7 +16,7 @@ export function diskFailuresOf(status: StatusResponse): number {
   return typeof diskFailures === 'number' ? diskFailures : 0;
 }
 
-/** Addresses that don't lead where they should (node/cluster/addresses.ts). */
+/** Addresses that don't reach the expected node (node/cluster/addresses.ts). */
 export function addressProblemsOf(status: StatusResponse): readonly string[] {
   const { addressProblems } = parseStatus(status);
   return Array.isArray(addressProblems) ? addressProblems.filter(isText) : [];
@@ -32,21 +32,21 @@ export function isText(value: unknown): value is string {
   return typeof value === 'string' && value !== '';
 }
 
-/** The reports of all nodes that answered. */
+/** The rule reports of all nodes that responded. */
 export function ruleReportsOf(statuses: readonly (StatusResponse | null)[]): RuleReport[] {
   return statuses.flatMap((status) =>
     status === null ? [] : ((parseStatus(status) as { rules?: RuleReport[] }).rules ?? []),
   );
 }
 
-/** The usage of a rule in the whole cluster. Nodes that still have other options for its prefix don't count. */
+/** A rule's usage across the cluster. Ignores nodes that still have different options for its prefix. */
 export function usageOf(rule: PrefixRule, reports: readonly RuleReport[]): RuleReport {
   const isSame = (other: PrefixRule): boolean =>
     other.pattern === rule.pattern && describeRule(other) === describeRule(rule);
   return sumOfReports(rule, reports.filter(isSame));
 }
 
-/** The rule as the words after `quorate rules set`. */
+/** Formats the rule as arguments for `quorate rules set`. */
 export function ruleArguments(rule: PrefixRule): string {
   return `'${rule.pattern}' ${describeRule(rule)
     .replace(/(\S+)=/g, '--$1 ')
@@ -65,7 +65,7 @@ export function membersOf({ nodes }: ClusterResponse): Member[] {
     .map(({ id, addresses }) => ({ id, grpc: addresses.grpc, http: addresses.http }));
 }
 
-/** The members that one node knows of; this needs no coordinator. */
+/** The members that one node knows about. This needs no coordinator. */
 export function membersKnownTo(status: StatusResponse): Member[] {
   const { nodes = [] } = parseStatus(status) as { nodes?: (Member & { state: string })[] };
   return nodes.filter(({ state }) => state !== 'removed');
@@ -75,10 +75,10 @@ export type NodeAnswer<T> =
   | { readonly node: NodeId; readonly answer: T }
   | { readonly node: NodeId; readonly problem: string };
 
-/** All members, or the one that the user named. */
+/** All members, or only the one that the user specified. */
 export async function membersFor(admin: AdminClient, node?: NodeId): Promise<Member[]> {
   const members = membersKnownTo(await admin.call('status', {}));
-  if (members.length === 0) throw new QuorateError('NOT_INITIALISED', 'the node belongs to no cluster yet');
+  if (members.length === 0) throw new QuorateError('NOT_INITIALISED', "the node hasn't joined a cluster yet");
   const named = members.filter(({ id }) => node === undefined || id === node);
   if (named.length > 0) return named;
   throw new QuorateError('INVALID_ARGUMENT', `the cluster has no node ${node}`, {
@@ -86,7 +86,7 @@ export async function membersFor(admin: AdminClient, node?: NodeId): Promise<Mem
   });
 }
 
-/** Rejects if the request is wrong, or the user may not make it: then all nodes would say the same. */
+/** Rejects if the request is invalid or access is denied, because all nodes would return the same error. */
 export function askEach<T>(
   members: readonly Member[],
   ask: (member: Member) => Promise<T>,

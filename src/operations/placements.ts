@@ -1,10 +1,10 @@
-/** Changes key placements, and gives a job queue's prefix its rule (docs/guides/placement.md). */
+/** Changes key placements, and sets the rule for a job queue's prefix (docs/guides/placement.md). */
 import { QuorateError } from '../base/errors/index.js';
 import type { PlaceRequest, PlaceResponse } from '../ports/index.js';
 import { describeRule, readRule, RULE_SETTING, rulesOf, type PrefixRule } from '../settings/rules/index.js';
 import type { AdminClient } from './cluster.js';
 
-/** Two programs may place their keys at the same time, or right after the cluster has started. */
+/** Transient errors. Two applications may place their keys at the same time, or right after the cluster has started. */
 const PASSING: readonly string[] = ['OVERLOADED', 'NOT_LEADER', 'SHARD_LEADER_UNKNOWN'];
 const PATIENCE_MS = 15_000;
 const PAUSE_MS = 200;
@@ -22,7 +22,7 @@ async function callPatiently(admin: AdminClient, request: PlaceRequest): Promise
   }
 }
 
-/** Makes the call, and adds the next step to its failure. */
+/** Makes the call, and adds a next step to any error. */
 export async function place(admin: AdminClient, request: PlaceRequest): Promise<PlaceResponse> {
   try {
     return await callPatiently(admin, request);

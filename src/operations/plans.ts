@@ -1,22 +1,22 @@
 /**
- * What the command line and the web console both say about plans: their names, their progress, and what needs
- * confirmation. Pure.
+ * Pure functions that describe plans for both the command line and the web console: their names, their progress and
+ * what needs confirmation.
  */
 import type { AdminRequest, HandOverInfo, MoveInfo, PlanInfo } from '../ports/index.js';
 
-/** What an administrator has to confirm before the plan begins; undefined if the request is not dangerous. */
+/** The warning that an administrator must confirm before the plan starts. Undefined if the request isn't dangerous. */
 export function dangerOf(request: AdminRequest): string | undefined {
   switch (request.action) {
     case 'drain':
-      return `node ${request.node} gives all its replicas to others`;
+      return `node ${request.node} will move all its replicas to other nodes`;
     case 'remove':
-      return `node ${request.node} leaves the cluster for good`;
+      return `node ${request.node} will be permanently removed from the cluster`;
     case 'abort':
-      return `plan ${request.plan} stops for good, and what it has not finished stays as it was`;
+      return `plan ${request.plan} will be canceled, and its unfinished steps won't take effect`;
     case 'recover':
-      return `shard ${request.group} continues from replica ${request.replica} alone, and what only the others had is lost`;
+      return `shard ${request.group} will be recovered from replica ${request.replica} alone, and writes that only the other replicas had will be lost`;
     case 'skip':
-      return `request ${request.position} of entry ${request.index} in shard ${request.group} becomes an error permanently`;
+      return `request ${request.position} of entry ${request.index} in shard ${request.group} will permanently become an error`;
     default:
       return undefined;
   }
@@ -39,7 +39,10 @@ export function planName({ id, kind, node }: PlanInfo): string {
   return id === 0 ? what : `plan ${id} (${what})`;
 }
 
-/** The share of the data that has arrived, from 0 to 1. A plan without moves waits for some, or is over. */
+/**
+ * The fraction of the data that has been sent, from 0 to 1. A plan without moves is either waiting for some or
+ * finished.
+ */
 export function sentShare(plan: PlanInfo): number {
   const { moves, handOver } = plan;
   if (handOver !== undefined) return copiedShare(handOver);
@@ -47,7 +50,7 @@ export function sentShare(plan: PlanInfo): number {
   return moves.reduce((total, move) => total + sentPart(move), 0) / moves.length;
 }
 
-/** The total is an estimate, so only the commit makes it 1. */
+/** The total is only an estimate, so the fraction reaches 1 only at the commit. */
 function copiedShare({ isCommitted, sentBytes, totalBytes }: HandOverInfo): number {
   if (isCommitted) return 1;
   return totalBytes === 0 ? 0 : Math.min(0.99, sentBytes / totalBytes);

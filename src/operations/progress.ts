@@ -2,12 +2,12 @@
 import { Interrupt, type AdminPorts } from './cluster.js';
 import { bytesText, count, durationText, keysText, rateText } from './text.js';
 
-/** Rate limits of backups and restores, in bytes a second. */
+/** Rate limits for backups and restores, in bytes per second. */
 export const RATE_MIN = 1024;
 export const BACKUP_RATE = 32 * 1024 * 1024;
-/** Defaults of an archive: the time between its cuts, and between its full backups. */
+/** An archive's default times between cuts and between full backups. */
 export const ARCHIVE_DEFAULTS_MS = { interval: 10_000, every: 6 * 3_600_000 } as const;
-/** By default a cut pauses writes for less than this, even if the node that takes it dies. */
+/** By default, a cut pauses writes for less than this, even if the node that is taking it crashes. */
 export const CUT_PAUSE_MS = 200;
 /** After a pause, work may exceed its rate limit for this long. */
 const BURST_MS = 100;
@@ -19,7 +19,7 @@ interface Copied {
   readonly bytes: number;
 }
 
-/** The state of a running step. Each one replaces the one before. */
+/** The state of a running step. Each status replaces the previous one. */
 export type Status =
   | { readonly kind: 'transfer'; readonly step: Step; readonly bytes: number; readonly elapsedMs: number }
   | { readonly kind: 'checking'; readonly source: string }
@@ -39,7 +39,7 @@ interface Step {
   readonly total: number;
 }
 
-/** A `note` should be kept, as in a log. `idle` means that the last status no longer holds. */
+/** A `note` should be kept, like a log line. `idle` means that the last status no longer applies. */
 export type Progress = Status | { readonly kind: 'note'; readonly text: string } | { readonly kind: 'idle' };
 export type OnProgress = (progress: Progress) => void;
 
@@ -65,7 +65,7 @@ export function describeProgress(status: Status): string {
       return 'waiting for the follower to catch up';
     default: {
       const lag = status.kind === 'copying' ? '' : `lag under ${durationText(status.lagMs)}, `;
-      return `${status.kind}: ${lag}${keysText(status)} written, ${count(status.deleted, 'deletion')}`;
+      return `${status.kind === 'copying anew' ? 'copying again' : status.kind}: ${lag}${keysText(status)} written, ${count(status.deleted, 'deletion')}`;
     }
   }
 }
@@ -74,7 +74,10 @@ export function notesTo(onProgress: OnProgress): (text: string) => void {
   return (text) => onProgress({ kind: 'note', text });
 }
 
-/** Reports the status regularly until the work is done. Returns false after an interrupt, which also fires the signal. */
+/**
+ * Reports the status periodically until the work is done. Returns false after an interrupt, which also fires the
+ * signal.
+ */
 export async function reporting(
   ports: AdminPorts,
   onProgress: OnProgress,
@@ -117,7 +120,7 @@ export class Pace {
     return this.clock.monoMs() - this.beganMs;
   }
 
-  /** `done` of `total` steps are finished, and the next one begins. */
+  /** `done` of `total` steps are finished, and the next one is starting. */
   step(verb: string, unit: Step['unit'], done: number, total: number): void {
     this.current = { verb, unit, done, total };
     this.add(0);
@@ -131,13 +134,13 @@ export class Pace {
       this.onProgress({ kind: 'transfer', step: this.current, bytes: this.bytes, elapsedMs: this.elapsedMs });
   }
 
-  /** Waits until the bytes so far are within the rate. */
+  /** Waits until the bytes counted so far are within the rate limit. */
   async throttle(): Promise<void> {
     const aheadMs = this.allowedAtMs - this.clock.monoMs();
     if (aheadMs >= 1) await this.clock.sleep(aheadMs);
   }
 
-  /** For work that only computes: lets the process do other things now and then. It may be a node's. */
+  /** Lets CPU-bound work yield to the event loop periodically, because it may be running inside a node's process. */
   async yieldIfDue(): Promise<void> {
     if (this.clock.monoMs() - this.yieldedAtMs < YIELD_MS) return;
     await this.clock.sleep(0);

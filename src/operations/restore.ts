@@ -1,6 +1,6 @@
 /**
- * Restores a backup: first the checks, then the record in the cluster, the keys, and last the settings and users
- * (docs/decisions/0056-restores.md).
+ * Restores a backup. It runs the checks, records the restore in the cluster, writes the keys, and finally restores the
+ * settings and users (docs/decisions/0056-restores.md).
  */
 import { QuorateError, type ErrorReason } from '../base/errors/index.js';
 import { EMPTY_BYTES } from '../base/index.js';
@@ -41,27 +41,27 @@ import { continueRestore, describeRestore } from './health.js';
 import { notesTo, Pace, type OnProgress } from './progress.js';
 import { count, shellWord, timeText } from './text.js';
 
-/** Progress is recorded at most this often, since all nodes are told of it. */
+/** Progress is recorded at most this often, because each update is sent to all nodes. */
 const RECORD_MS = 1000;
-/** Keys that expire within this time may already be gone at a leader whose clock is ahead. */
+/** Keys that expire within this time may already have expired on a leader whose clock is ahead. */
 const CLOCK_MARGIN_MS = 60_000;
 
-/** The old cluster may have gone on after its last cut. */
+/** The old cluster may have kept accepting writes after its last cut. */
 const VERSION_MARGIN = 1_000_000_000;
 
-/** What has to be done before the restore can go on. */
+/** What the user has to do before the restore can resume. */
 const REMEDIES: Partial<Record<ErrorReason, string>> = {
   OUT_OF_MEMORY: 'give the nodes more memory, add nodes, or split a shard that is at its size limit; then ',
   TOO_LARGE: 'give the nodes more memory; then ',
   PREFIX_FULL: 'raise the limit that `quorate rules list` shows; then ',
-  DISK_FULL: 'free or add disk space; then ',
+  DISK_FULL: 'free up or add disk space; then ',
 };
 
 export interface RestoreOptions extends SelectionOptions, CutChoice {
   readonly replace?: boolean;
   readonly settings: boolean;
   readonly users: boolean;
-  /** Bytes a second. */
+  /** In bytes per second. */
   readonly rate: number;
 
   readonly dryRun?: boolean;
@@ -70,16 +70,16 @@ export interface RestoreOptions extends SelectionOptions, CutChoice {
 /** Where the backup is. */
 export interface RestoreSource {
   readonly target: Target;
-  /** Null without a key. */
+  /** Null if no key was given. */
   readonly secret: string | null;
-  /** Both as words of a command line, for the command that goes on with the restore. */
+  /** The target and key file as command-line arguments, for the command that resumes the restore. */
   readonly words: string;
 }
 
 export interface RestoreResult {
   readonly summary: {
     readonly backup: string;
-    /** The moment that was restored. */
+    /** The point in time that was restored. */
     readonly cutMs: number;
     readonly clusterId: string;
     readonly dryRun: boolean;
@@ -92,7 +92,7 @@ export interface RestoreResult {
     readonly settingsLeftOut: Settings;
     readonly users: boolean;
   };
-  /** It continued an unfinished restore. */
+  /** True if this run resumed an unfinished restore. */
   readonly isResumed: boolean;
   readonly elapsedMs: number;
 }
@@ -107,15 +107,15 @@ interface Job {
   readonly key: BackupKey | null;
   readonly options: RestoreOptions;
   readonly nowMs: number;
-  /** The restore that this one continues. */
+  /** The unfinished restore that this run resumes. */
   readonly former: RestoreState | null;
   readonly settings: SettingsPlan;
   readonly users: Uint8Array;
-  /** They count as settings. */
+  /** Placements are treated as settings. */
   readonly placements: MetaBackup['placements'];
 }
 
-/** Refuses what can be refused without the backup, so that a large one is not uploaded in vain. */
+/** Runs the checks that don't need the backup, so that a large backup isn't uploaded for nothing. */
 export async function refuseEarly(admin: AdminClient, options: RestoreOptions): Promise<void> {
   checkRestoreOptions(options);
   const calls = await ClusterCalls.connect(admin);
@@ -138,15 +138,15 @@ async function checkAndRestore(job: Job): Promise<RestoreResult> {
   const { admin } = job.calls;
   if (options.dryRun === true) return dryRun(job);
   if (options.replace === true)
-    await admin.ports.confirm?.(`keys that begin with "${options.into}" will be overwritten`);
+    await admin.ports.confirm?.(`keys that start with "${options.into}" will be overwritten`);
   await checkFiles(job);
   return unlessInterrupted(admin.ports, restore(job), () => {
-    const next = 'the same command goes on, and `quorate restore --abort` gives up';
+    const next = 'run the same command to resume, or `quorate restore --abort` to cancel';
     return new QuorateError('OUTCOME_UNKNOWN', 'interrupted: the restore is unfinished', { next });
   });
 }
 
-/** Everything that can refuse the restore without reading all files. */
+/** Runs every check that doesn't have to read all the files. */
 async function prepare(
   admin: AdminClient,
   options: RestoreOptions & RestoreSource,
@@ -188,14 +188,14 @@ async function prepare(
 
 export function checkRestoreOptions({ replace, into }: RestoreOptions): void {
   if (replace === true && into === undefined)
-    throw usageError('--replace needs --into', '`quorate restore --help` shows what it accepts');
+    throw usageError('--replace needs --into', 'run `quorate restore --help` for usage');
 }
 
-/** The restore that this one continues; null if there is none. Throws if another one is unfinished. */
+/** Returns the restore that this run resumes, or null if there is none. Throws if a different restore is unfinished. */
 function unfinishedRestore({ cluster }: ClusterCalls, options: RestoreOptions): RestoreState | null {
   const former = cluster.restore ?? null;
   if (former === null) return null;
-  // With --at, the backup only names the cluster.
+  // With --at, the backup only identifies the cluster.
   const isSame = options.at !== undefined || (options.backup ?? former.backup) === former.backup;
   if (isSame && optionWords(options) === former.options) return former;
   throw new QuorateError('REFUSED', describeRestore(former), { next: waysOn(former) });
@@ -210,7 +210,7 @@ async function requireReady(
   if (into === undefined && former === null) requireEmpty(calls, await countKeys(calls));
 }
 
-/** Without --backup the newest backup is used, but only if the user can't have meant another one. */
+/** Without --backup, the newest backup is used, but only if the user couldn't have meant a different one. */
 function requireObviousChoice(
   { cluster }: ClusterCalls,
   manifests: readonly Manifest[],
@@ -221,15 +221,15 @@ function requireObviousChoice(
   const subject = `the ${at === undefined ? 'newest backup' : 'cut at that time'}, ${cutIdOf(newest)}`;
   const refuse = (why: string, others: readonly Manifest[]): never => {
     const choices = [...others, newest].map(
-      (each) => `--backup ${cutIdOf(each)} (${count(keysOf(each), 'key')} of cluster ${each.clusterId})`,
+      (each) => `--backup ${cutIdOf(each)} (${count(keysOf(each), 'key')} from cluster ${each.clusterId})`,
     );
     throw new QuorateError('REFUSED', `${subject}, ${why}: nothing was restored`, {
-      next: `choose one: ${choices.join(', or ')}; \`quorate backup list\` shows all`,
+      next: `choose one: ${choices.join(', or ')}; \`quorate backup list\` shows all backups`,
     });
   };
   if (at === undefined && keysOf(newest) === 0 && newest.cut > 0)
     throw new QuorateError('REFUSED', `the newest cut, ${cutIdOf(newest)}, is empty: nothing was restored`, {
-      next: `choose an earlier moment with --at TIME, or this one with --backup ${cutIdOf(newest)}; \`quorate backup list\` shows the periods`,
+      next: `choose an earlier time with --at TIME, or this cut with --backup ${cutIdOf(newest)}; \`quorate backup list\` shows the restorable periods`,
     });
   const filled = manifests.findLast((each) => keysOf(each) > 0);
   if (at === undefined && keysOf(newest) === 0 && filled !== undefined)
@@ -237,15 +237,15 @@ function requireObviousChoice(
   const ofOthers = manifests.filter(({ clusterId }) => clusterId !== newest.clusterId);
   const others = [...new Map(ofOthers.map((each) => [each.clusterId, each])).values()];
   if (others.length === 0) return;
-  const why = `is of cluster ${newest.clusterId}, and there are also backups of other clusters`;
+  const why = `is from cluster ${newest.clusterId}, and there are also backups from other clusters`;
   if (into === undefined || newest.clusterId !== cluster.clusterId) refuse(why, others);
-  note(`${subject}, ${why}, which --backup ID chooses`);
+  note(`${subject}, ${why}; use --backup ID to choose one of those`);
 }
 
 function requireWritable({ cluster }: ClusterCalls): void {
   if (cluster.readOnly === '') return;
   throw new QuorateError('REFUSED', `the cluster is read-only: ${cluster.readOnly}`, {
-    next: '`quorate config reset readOnly` lets it take writes',
+    next: 'make it writable with `quorate config reset readOnly`',
   });
 }
 
@@ -253,7 +253,7 @@ function requireEmpty({ cluster }: ClusterCalls, keys: number): void {
   if (keys === 0) return;
   throw new QuorateError(
     'REFUSED',
-    `cluster ${cluster.clusterId} has ${count(keys, 'key')}: nothing was restored`,
+    `cluster ${cluster.clusterId} already has ${count(keys, 'key')}: nothing was restored`,
     {
       next: 'restore into a new cluster, or into this one with --prefix PREFIX --into PREFIX',
     },
@@ -312,7 +312,7 @@ async function restoreHeld(job: Job, hold: HandOverHold): Promise<RestoreResult>
       await checkCount(job, record, selection);
       await record.update({ isFinishing: true });
     }
-    // This run may not be let in once the users are restored.
+    // This run may lose access once the users are restored.
     await hold.release();
     await writeSettings(calls, job.settings.restored);
     await record.remove(job.users);
@@ -329,7 +329,9 @@ async function restoreHeld(job: Job, hold: HandOverHold): Promise<RestoreResult>
   return resultOf(job, selection, writer.writtenKeys, pace);
 }
 
-/** Placements come before the keys, so that no key has to be moved. Those that the new cluster has itself stay. */
+/**
+ * Placements are restored before the keys, so that no keys have to be moved. The new cluster's own placements are kept.
+ */
 async function restorePlacements({ calls, placements }: Job): Promise<void> {
   if (placements.length === 0) return;
   const own = await calls.placements();
@@ -360,9 +362,9 @@ async function begin({
     source: sourceWords,
   });
   if (former !== null)
-    onProgress({ kind: 'note', text: `going on after ${former.shardsDone} of ${former.shardsTotal} shards` });
+    onProgress({ kind: 'note', text: `resuming after ${former.shardsDone} of ${former.shardsTotal} shards` });
   else if (record.state.closesCluster) {
-    // A client may have written since the first look.
+    // A client may have written since the first check.
     const keys = await countKeys(calls, record.state.id);
     if (keys > 0) await record.remove();
     requireEmpty(calls, keys);
@@ -409,7 +411,7 @@ async function select(
   await pause();
 }
 
-/** Keys may have been evicted, or lost with a shard that was recovered. Then the next run writes all of them again. */
+/** Keys may have been evicted, or lost when a shard was recovered. If so, the next run writes all keys again. */
 async function checkCount(
   { calls, nowMs }: Job,
   record: RestoreRecord,
@@ -419,14 +421,14 @@ async function checkCount(
   const demand = async (expected: number, kept: number, which: string): Promise<void> => {
     if (kept >= expected) return;
     await record.update({ shardsDone: 0, lastingKeys: 0 });
-    const what = `the backup has ${count(expected, 'key')} ${which}, and the cluster has kept only ${kept}`;
+    const what = `the backup has ${count(expected, 'key')} ${which}, but the cluster has kept only ${kept}`;
     throw new QuorateError('OUT_OF_MEMORY', what);
   };
   const keys = await countKeys(calls, id);
-  // A rule can give keys an expiry, or shorten the one that they have.
-  if (await hasTtlRule(calls)) return demand(lastingKeys, keys, 'without an expiry');
-  // Keys with an expiry must not make up for lost ones without.
-  await demand(lastingKeys, await countKeys(calls, id, 'count_lasting'), 'without an expiry');
+  // A rule can give keys a TTL, or shorten their existing TTL.
+  if (await hasTtlRule(calls)) return demand(lastingKeys, keys, 'without a TTL');
+  // Keys with a TTL must not hide the loss of keys without one.
+  await demand(lastingKeys, await countKeys(calls, id, 'count_lasting'), 'without a TTL');
   const elapsedMs = (await clusterTimeMs(calls)) - nowMs + CLOCK_MARGIN_MS;
   await demand(lastingKeys + selection.keysOutliving(elapsedMs), keys, 'that have not expired');
 }
@@ -435,9 +437,9 @@ function requireMatch({ manifest, options: { prefix } }: Job, { keys, expiredKey
   if (prefix === undefined || keys + expiredKeys > 0) return;
   throw new QuorateError(
     'REFUSED',
-    `backup ${cutIdOf(manifest)} has no key that begins with "${prefix}": nothing was restored`,
+    `backup ${cutIdOf(manifest)} has no keys that start with "${prefix}": nothing was restored`,
     {
-      next: 'check the prefix, or choose an earlier moment with --at TIME or --backup ID; `quorate backup list` shows them',
+      next: 'check the prefix, or choose an earlier time with --at TIME or --backup ID; `quorate backup list` shows the options',
     },
   );
 }
@@ -464,7 +466,10 @@ function resultOf(
   return { summary, isResumed: job.former !== null, elapsedMs: pace.elapsedMs };
 }
 
-/** `aborted` is the backup whose restore was given up. `effect` says what that does; null if no restore is unfinished. */
+/**
+ * `aborted` is the backup whose restore was canceled. `effect` describes the result, and is null if there is no
+ * unfinished restore.
+ */
 export async function abortRestore(
   admin: AdminClient,
   { dryRun: isDry = false }: Pick<RestoreOptions, 'dryRun'>,
@@ -473,14 +478,14 @@ export async function abortRestore(
   const former = calls.cluster.restore ?? null;
   if (former === null) return { aborted: null, effect: null };
   if (former.isFinishing)
-    throw new QuorateError('REFUSED', 'the restore has written all keys, and can only be finished', {
+    throw new QuorateError('REFUSED', 'the restore has already written all keys, so it can only be finished', {
       next: waysOn(former),
     });
   if (former.closesCluster) requireWritable(calls);
   const outcome = former.closesCluster
-    ? 'all keys of the cluster are removed'
-    : 'the keys that it has written stay';
-  const what = `the restore of backup ${former.backup} is given up, and ${outcome}`;
+    ? 'all keys in the cluster are removed'
+    : 'the keys that it has already written are kept';
+  const what = `the restore of backup ${former.backup} is canceled, and ${outcome}`;
   if (isDry) return { aborted: null, effect: what };
   await admin.ports.confirm?.(what);
   const record = await RestoreRecord.take(calls, former, { ...former, shardsDone: 0, lastingKeys: 0 });
@@ -498,7 +503,10 @@ export async function abortRestore(
   return { aborted: former.backup, effect: what };
 }
 
-/** The options that decide what is written, as words of a command line. A restore goes on only with the same ones. */
+/**
+ * The options that determine what is written, as command-line arguments. A restore can resume only with the same
+ * options.
+ */
 function optionWords({ at, prefix, into, replace, ttl, settings, users }: RestoreOptions): string {
   return [
     ...(at === undefined ? [] : [`--at ${timeText(at)}`]),
@@ -512,11 +520,14 @@ function optionWords({ at, prefix, into, replace, ttl, settings, users }: Restor
 }
 
 function waysOn(state: RestoreState): string {
-  const goOn = `\`${continueRestore(state)}\` goes on`;
-  return state.isFinishing ? goOn : `${goOn}, and \`quorate restore --abort\` gives up`;
+  const goOn = `resume with \`${continueRestore(state)}\``;
+  return state.isFinishing ? goOn : `${goOn}, or cancel with \`quorate restore --abort\``;
 }
 
-/** These fit the machines and the networks of the old cluster, or its role. An `allow` list could lock everybody out of the new one. */
+/**
+ * Settings that are specific to the old cluster's machines, networks or role. An `allow` list could lock everyone out
+ * of the new cluster.
+ */
 const OF_THE_OLD_CLUSTER = /^(replicas$|memory\.|allow\.|chaos\.|readOnly)/;
 
 type Settings = MetaBackup['settings'];
@@ -526,7 +537,7 @@ export interface SettingsPlan {
   readonly leftOut: Settings;
 }
 
-/** What the new cluster has set itself stays. */
+/** Settings that the new cluster has already changed are kept. */
 async function planSettings(calls: ClusterCalls, settings: Settings): Promise<SettingsPlan> {
   if (settings.length === 0) return { restored: [], leftOut: [] };
   const rows = [...(await listSettings(calls, '')), ...(await listSettings(calls, RULE_SETTING))];
@@ -539,12 +550,12 @@ async function planSettings(calls: ClusterCalls, settings: Settings): Promise<Se
   return { restored: settings.filter(isRestored), leftOut: settings.filter((each) => !isRestored(each)) };
 }
 
-/** The rules with a cold tier. They come before the keys, which may not fit into memory. */
+/** The rules with a cold tier. They are restored before the keys, which might not otherwise fit in memory. */
 function tierRules(settings: Settings): Settings {
   return settings.filter(({ name, value }) => name.startsWith(RULE_SETTING) && value.includes('max-disk='));
 }
 
-/** Whether a rule of the cluster gives keys an expiry when they are written. */
+/** Whether any of the cluster's rules gives keys a TTL when they are written. */
 async function hasTtlRule(calls: ClusterCalls): Promise<boolean> {
   return (await listSettings(calls, RULE_SETTING)).some(({ value }) => value.includes('ttl='));
 }

@@ -9,7 +9,7 @@ import { count } from './text.js';
 
 const EVENTS_MAX = 2000;
 
-/** The files of the archive by their names, and why others are missing. */
+/** The archive's files by name, and the reasons that other files are missing. */
 class Bundle {
   readonly files = new Map<string, string>();
   readonly missing: { readonly name: string; readonly problem: string }[] = [];
@@ -22,7 +22,7 @@ class Bundle {
 }
 
 export interface SupportBundle {
-  /** The texts by their paths in the archive. */
+  /** The file contents, by path in the archive. */
   readonly files: ReadonlyMap<string, string>;
   readonly missing: Bundle['missing'];
 }
@@ -63,7 +63,7 @@ async function collectOfNodes(admin: AdminClient, members: readonly Member[], bu
   const statuses = members.map(({ id, grpc }) =>
     bundle.addJson(`node-${id}/status.json`, async () => parseStatus(await admin.statusOfNode(id, grpc))),
   );
-  // A node that the others can't reach may still answer this machine, and the other way round.
+  // A node that the other nodes can't reach may still be reachable from this machine, and vice versa.
   const asked = askEach(members, ({ id, grpc }) =>
     admin
       .at(grpc)
@@ -84,7 +84,7 @@ async function collectOfNodes(admin: AdminClient, members: readonly Member[], bu
   }
 }
 
-/** The present time in UTC, for the name of a file. */
+/** The current time in UTC, for use in a file name. */
 export function timeStamp(): string {
   return new Date().toISOString().replace(/[-:]|\.\d+/g, '');
 }

@@ -1,4 +1,4 @@
-/** Counts, sizes and durations as text. Pure. */
+/** Pure functions that format counts, sizes and durations. */
 const UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
 
 /** `1 shard`, `3 shards`. */
@@ -6,7 +6,7 @@ export function count(amount: number, one: string, many = `${one}s`): string {
   return `${amount} ${amount === 1 ? one : many}`;
 }
 
-/** The meta group has number 0. */
+/** The meta group has id 0. */
 export function shardName(id: number): string {
   return id === 0 ? 'meta' : String(id);
 }
@@ -36,7 +36,7 @@ export function rangesText(numbers: readonly number[]): string {
   return runs.map(([from, to]) => (from === to ? `${from}` : `${from}-${to}`)).join(', ');
 }
 
-/** The text as one word of a shell's command line. */
+/** Quotes the text as one shell word. */
 export function shellWord(text: string): string {
   return /^[\w:./@%+=,-]+$/.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`;
 }
@@ -50,7 +50,7 @@ export function keysText({ keys, bytes }: { readonly keys: number; readonly byte
   return `${count(keys, 'key')} (${bytesText(bytes)})`;
 }
 
-/** In UTC, with milliseconds, as `quorate restore --at` takes it. */
+/** In UTC with milliseconds, as accepted by `quorate restore --at`. */
 export function timeText(wallMs: number): string {
   return new Date(wallMs).toISOString();
 }

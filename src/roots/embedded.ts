@@ -1,4 +1,7 @@
-/** Composition root of the package's entry `quorate/embedded`: a node inside the application's process (docs/guides/embedding.md). */
+/**
+ * The composition root of `quorate/embedded`, which runs a node inside the application's process
+ * (docs/guides/embedding.md).
+ */
 /// <reference lib="esnext.disposable" preserve="true" />
 import path from 'node:path';
 
@@ -26,44 +29,58 @@ import type { ClientOptions, LogEntry, NodeUrls, Settings } from './in-process/o
 export type { ClientOptions, LogEntry, Settings } from './in-process/options.js';
 
 export interface StartNodeOptions {
-  /** The data directory. It is made if there is none. A node that has run in it before goes on as a member of its cluster. */
+  /**
+   * The data directory, which is created if it doesn't exist. If a node has used it before, that node rejoins its
+   * cluster.
+   */
   readonly dataDir?: string;
-  /** `memory`, in place of `dataDir`: no files are written, and each start is a new, empty node. Default: `disk`. */
+  /** Use `memory` instead of `dataDir` to write no files. Each start is then a new, empty node. Default: `disk`. */
   readonly storage?: 'disk' | 'memory';
-  /** gRPC addresses of nodes of the cluster to join. Without any, a new node founds a cluster of its own. */
+  /** The gRPC addresses of nodes in the cluster to join. If there are none, a new node creates its own cluster. */
   readonly join?: readonly string[];
-  /** From `quorate join-token`, where the cluster demands one. */
+  /** A token from `quorate join-token`, if the cluster requires one. */
   readonly joinToken?: string;
-  /** Without `grpc`, the node listens on free ports of 127.0.0.1. `logLevel` is `warn`. All other defaults are a server's. */
+  /**
+   * Node settings. Without `grpc`, the node listens on free ports on 127.0.0.1. `logLevel` defaults to `warn`. All
+   * other defaults are the same as for a server.
+   */
   readonly settings?: Settings;
-  /** For `node.client`, such as its login. */
+  /** Options for `node.client`, such as its credentials. */
   readonly client?: ClientOptions;
-  /** Gets the node's log. Default: lines of JSON on standard error. */
+  /** Receives the node's log entries. By default, they are written to standard error as JSON lines. */
   readonly log?: (entry: LogEntry) => void;
-  /** How long the start waits for the cluster. Default: 30 s. */
+  /** How long to wait for the cluster at startup. Default: 30 s. */
   readonly deadline?: Duration;
 }
 
 export interface EmbeddedNode extends NodeUrls {
-  /** As in `quorate status`. It changes when a cluster in memory is lost, and begins anew. */
+  /** The node's id, as shown by `quorate status`. It changes if an in-memory cluster is lost and starts over. */
   readonly id: number;
-  /** A connected client. It is closed by `stop`, and not by a fatal error: other nodes may still serve it. */
+  /** A connected client. `stop` closes it, but a fatal error doesn't, because other nodes may still serve it. */
   readonly client: CacheClient;
   /**
-   * Resolves when the node has ended and its files and ports are closed: with null after `stop`, else with the fatal error. Its
-   * `details.reason` is `disk`, `port_in_use`, `refused`, `removed` or `internal`. It never rejects.
+   * Resolves once the node has stopped and its files and ports are closed. The value is null after `stop`, and
+   * otherwise the fatal error, whose `details.reason` is `disk`, `port_in_use`, `refused`, `removed` or `internal`. It
+   * never rejects.
    */
   readonly ended: Promise<QuorateError | null>;
-  /** Stops in order: transfers leaderships, answers the calls under way, and closes `client`. May be called several times. */
+  /**
+   * Shuts down gracefully: transfers leaderships, finishes in-flight calls and closes `client`. Safe to call more than
+   * once.
+   */
   stop(): Promise<void>;
   /** The same as `stop`, for `await using`. */
   [Symbol.asyncDispose](): Promise<void>;
 }
 
 /**
- * Starts a node, and resolves when it is ready for clients. Rejects with a `QuorateError`, and leaves nothing running:
- * INVALID_ARGUMENT for wrong options or settings; REFUSED for a data directory that is in use or can't be used; UNAVAILABLE for an
- * address in use, a failing disk, or a cluster that is not ready by the deadline; and as `connect` of the SDK does.
+ * Starts a node, and resolves when it is ready for clients. On failure, nothing is left running, and it rejects with a
+ * `QuorateError`:
+ *
+ * - INVALID_ARGUMENT: invalid options or settings
+ * - REFUSED: the data directory is in use or unusable
+ * - UNAVAILABLE: an address is in use, the disk is failing, or the cluster isn't ready by the deadline
+ * - any error of the SDK's `connect`
  */
 export async function startNode(options: StartNodeOptions): Promise<EmbeddedNode> {
   checkOptionNames(options, [
@@ -85,7 +102,7 @@ export async function startNode(options: StartNodeOptions): Promise<EmbeddedNode
     log = writeToStandardError,
   } = options;
   if (storage === 'memory' && dataDir !== undefined)
-    throw invalidOption('dataDir', 'a node in memory has no data directory: leave it out');
+    throw invalidOption('dataDir', 'an in-memory node has no data directory, so omit this option');
   if (storage === 'disk' && (typeof dataDir !== 'string' || dataDir === ''))
     throw invalidOption('dataDir', 'expected the path of a directory');
   const deadlineMs = parseDuration('deadline', options.deadline ?? READY_MS_DEFAULT);
@@ -94,7 +111,7 @@ export async function startNode(options: StartNodeOptions): Promise<EmbeddedNode
   if (own !== undefined)
     throw invalidOption(
       'settings',
-      `${own} follows from the options dataDir, storage and join: leave it out`,
+      `${own} is determined by the options dataDir, storage and join, so omit it`,
     );
 
   const reserved = given.has('grpc') ? null : await reserveAddresses();
@@ -144,16 +161,16 @@ function writeToStandardError({ level, event, fields }: LogEntry): void {
   );
 }
 
-/** An embedded node through all its starts: when its cluster in memory is lost, a new node takes its place. */
+/** An embedded node across restarts. If its in-memory cluster is lost, a new node replaces it. */
 class RenewedNode {
-  /** The present start. The caller starts the first one. */
+  /** The current instance. The caller starts the first one. */
   current: InProcessNode;
-  /** Resolves once the last start has ended: with the fatal error, or with null after `stop`. */
+  /** Resolves once the last instance has stopped, with the fatal error or with null after `stop`. */
   readonly ended: Promise<QuorateError | null>;
   private isLost = false;
   private isStopped = false;
 
-  /** Throws as `InProcessNode` does. */
+  /** Throws the same errors as `InProcessNode`. */
   constructor(
     private readonly loaded: LoadedSettings,
     private readonly deps: Omit<InProcessNodeDeps, 'onClusterLost'>,
@@ -190,7 +207,7 @@ class RenewedNode {
         if (QuorateError.is(error)) return error;
         throw error;
       }
-      this.current.start().catch(() => undefined); // `ended` tells of a failure
+      this.current.start().catch(() => undefined); // `ended` reports any failure
     }
   }
 }

@@ -1,25 +1,27 @@
-/** Counts the keys that a command copies, and names those that it skips and whatever else may be missing. */
+/** Counts the keys that a command copies, and records skipped keys and anything else that may be missing. */
 import type { KeyState } from '../../client/index.js';
 import { fieldOf, jsonLineOf, lineOf } from '../bytes-text.js';
 import { count } from '../text.js';
 
-/** A key as a source has it. One that has a `type` and no value exists, but can't be copied. */
+/** A key as read from a source. A key with a `type` but no value exists but can't be copied. */
 export interface SourceEntry extends KeyState {
-  /** As Redis' TYPE names it. */
+  /** The type name that Redis' TYPE returns. */
   readonly type?: string;
-  /** Why it has no value; default: Quorate doesn't have the type. Earlier pieces of it are void. */
+  /**
+   * Why the key has no value. The default reason is an unsupported type. Earlier pieces of the key must be discarded.
+   */
   readonly problem?: string;
 }
 
 const EXAMPLES_MAX = 3;
-/** So many skipped keys are remembered, so that one that changes again and again is counted once. */
+/** This many skipped keys are remembered, so that a key that changes repeatedly is counted only once. */
 const REMEMBERED_MAX = 100_000;
 const KEY_BYTES_SHOWN_MAX = 60;
 const ID_KEY_BYTES_MAX = 1024;
 
 export type KeyName = Pick<KeyState, 'database' | 'key'>;
 
-/** A key for maps. Null if the key is too long to be kept in one. */
+/** An id for use as a map key. Null if the key is too long to keep in a map. */
 export function keyIdOf({ database, key }: KeyName): string | null {
   if (key.length > ID_KEY_BYTES_MAX) return null;
   return `${database} ${Buffer.from(key.buffer, key.byteOffset, key.length).toString('latin1')}`;
@@ -31,9 +33,9 @@ export function keyOfId(id: string): KeyName {
 }
 
 interface Skipped {
-  /** The type of the keys, or what is wrong with them. */
+  /** The keys' type, or what is wrong with them. */
   readonly reason: string;
-  /** The cluster has their type. */
+  /** True if the type is supported, but the keys were rejected for another reason. */
   readonly rejected: boolean;
   keys: number;
   readonly examples: string[];
@@ -60,7 +62,10 @@ export class Tally {
   private readonly announced = new Set<string>();
   private readonly doubts = new Map<string, string>();
 
-  /** `onSkipped` gets a line of JSON for each key that is left out, and `onNewReason` a sentence for the first of each kind. */
+  /**
+   * `onSkipped` receives a JSON line for each skipped key. `onNewReason` receives a message the first time each reason
+   * occurs.
+   */
   constructor(
     private readonly onSkipped: (line: string) => void = () => undefined,
     private readonly onNewReason: (sentence: string) => void = () => undefined,
@@ -71,7 +76,9 @@ export class Tally {
     return this.skipped.size === 0 && this.doubts.size === 0;
   }
 
-  /** Records why the copy may lack data, or with null that it no longer does. Each topic has one text at a time. */
+  /**
+   * Records why the copy may be missing data, or clears that doubt if `text` is null. Each topic has at most one text.
+   */
   setDoubt(topic: string, text: string | null): void {
     if (text !== null && !this.doubts.has(topic)) this.onNewReason(text);
     if (text === null) this.doubts.delete(topic);
@@ -83,7 +90,7 @@ export class Tally {
     return [...this.remembered.keys()].map(keyOfId);
   }
 
-  /** The source has deleted the key, or it has been copied after all. */
+  /** Called when the source has deleted a skipped key, or the key has been copied after all. */
   unskip(name: KeyName): void {
     const id = this.remembered.size === 0 ? '' : (keyIdOf(name) ?? '');
     const skipped = this.remembered.get(id);
@@ -130,7 +137,7 @@ export class Tally {
     };
   }
 
-  /** Everything that is skipped or in doubt, in one line; null if the copy is complete. */
+  /** Describes everything that was skipped or is in doubt, in one line. Null if the copy is complete. */
   problemsText(): string | null {
     const skipped = [...this.skipped.values()].map(
       ({ reason, keys, examples }) =>

@@ -1,4 +1,4 @@
-/** Where a copy goes: sorts out what Quorate can't hold, writes the rest, and counts both. */
+/** The destination of a copy. Filters out keys that Quorate can't store, writes the rest, and counts both. */
 import { sizeOfPiece, SLOT_COUNT, slotOfKey } from '../../base/index.js';
 import type { BulkClient, KeyState, RejectedKey } from '../../client/index.js';
 import { KEY_BYTES_MAX } from '../../kv/index.js';
@@ -21,30 +21,30 @@ export interface KeyPage {
   readonly keys: readonly Uint8Array[];
 }
 
-/** The one database that is copied, and the one that gets its keys. */
+/** The source database to copy, and the target database that receives its keys. */
 export interface DatabaseChoice {
   readonly from: number;
   readonly to: number;
 }
 
-/** A cluster, or what stands for one in a dry run. */
+/** A cluster, or a stand-in for a dry run. */
 export type KeyStore = Pick<
   BulkClient,
   'placements' | 'keysOf' | 'write' | 'isStaging' | 'dropStaged' | 'clusterMs'
 >;
 
 export interface TargetOptions {
-  /** The token in the setting `readOnly`; 0: the cluster has other writers, whose keys must stay. */
+  /** The writer token from the `readOnly` setting. 0 if the cluster has other writers, whose keys must be kept. */
   readonly writer: number;
-  /** Null: all databases, each into that of its number. */
+  /** If null, every database is copied into the database with the same number. */
   readonly choice: DatabaseChoice | null;
   readonly isEmpty: boolean;
-  /** Gets the keys that are written. */
+  /** Receives the keys that are written. */
   readonly sample: KeySample | null;
 }
 
 export class Target {
-  /** It has no keys, and none were sent to it. */
+  /** True if the target has no keys and none have been sent to it. */
   isEmpty: boolean;
 
   constructor(
@@ -55,24 +55,24 @@ export class Target {
     this.isEmpty = options.isEmpty;
   }
 
-  /** Whether all its keys are the source's, so that those which the source lacks are to be deleted. */
+  /** Whether all of the target's keys come from the source. If so, keys that the source doesn't have are deleted. */
   get isExclusive(): boolean {
     return this.options.writer !== 0;
   }
 
-  /** The time by the cluster's clock, to which all expiry times that are written here must refer. */
+  /** The current time on the cluster's clock. All expiry times written here must use this clock. */
   get nowMs(): number {
     return this.store.clusterMs;
   }
 
-  /** Whether the keys of this database of the source are wanted. */
+  /** Whether this source database is being copied. */
   wants(database: number): boolean {
     return this.options.choice === null || this.options.choice.from === database;
   }
 
   /**
-   * Writes the entries that have a value. With `deletes`, the keys of all others are deleted; else what the cluster has under
-   * these keys stays.
+   * Writes the entries that have a value. With `deletes`, the keys of the other entries are deleted. Otherwise they are
+   * left unchanged.
    */
   async write(entries: readonly SourceEntry[], deletes: boolean): Promise<void> {
     const { nowMs } = this;
@@ -97,14 +97,14 @@ export class Target {
         error.message,
         true,
       );
-    // An older value of such a key must not look like the present one.
+    // Delete rejected keys, so that an older value isn't mistaken for the current one.
     if (deletes || this.isExclusive)
       await this.send(
         rejected.map(({ state: { database, key } }) => ({ database, key, value: null, expiresAtMs: 0 })),
       );
   }
 
-  /** Its keys with these hash slots, with the numbers that their databases have in the source. */
+  /** The target's keys in these hash slots, with their database numbers as in the source. */
   async *keysIn({ firstSlot, lastSlot }: SlotRange): AsyncGenerator<KeyPage> {
     const { choice, writer } = this.options;
     const isInside = (key: Uint8Array): boolean =>
@@ -117,7 +117,7 @@ export class Target {
     }
   }
 
-  /** Deletes all keys of the databases that are copied to. */
+  /** Deletes all keys in the target databases. */
   async clear(): Promise<void> {
     for await (const { database, keys } of this.keysIn(ALL_SLOTS))
       await this.write(
@@ -126,7 +126,7 @@ export class Target {
       );
   }
 
-  /** Null: the key has no place in the cluster. */
+  /** Returns null if the key can't be stored in the cluster. */
   private stateOf(entry: SourceEntry, nowMs: number): KeyState | null {
     const { key, value, type, piece, problem } = entry;
     const expiresAtMs = Math.min(entry.expiresAtMs, EXPIRES_AT_MS_MAX);
@@ -135,7 +135,7 @@ export class Target {
     const isExpired = expiresAtMs !== 0 && expiresAtMs <= nowMs;
     const misfit =
       database >= DATABASES.length
-        ? `the database has a number above ${DATABASES.length - 1}`
+        ? `the database number is above ${DATABASES.length - 1}`
         : key.length > KEY_BYTES_MAX
           ? `the key is longer than ${KEY_BYTES_MAX} bytes`
           : null;
@@ -174,16 +174,16 @@ export function onTargetClock<T extends KeyState>(entries: T[], aheadMs: number)
 }
 
 const KEYS_MAX = 10_000;
-/** A key that expires this soon may be gone for that reason, since the nodes' clocks differ. */
+/** A key that expires this soon may already have expired, because the nodes' clocks differ. */
 const EXPIRY_MARGIN_MS = 10_000;
 
 /**
- * An evenly spread sample of the keys that a copy has written, and its large collections. Reading it back shows whether the cluster
- * has kept them, with all their elements.
+ * An evenly spread sample of the keys that a copy has written, plus its large collections. Reading the sample back
+ * shows whether the cluster has kept the keys with all their elements.
  */
 export class KeySample {
   private readonly written = new Map<string, { readonly expiresAtMs: number; readonly size: number }>();
-  /** The length that each unfinished collection has so far, by the `key` of its states. */
+  /** The length so far of each unfinished collection, keyed by the `key` of its states. */
   private readonly sizes = new WeakMap<Uint8Array, number>();
   private stride = 1;
   private seen = 0;
@@ -212,7 +212,7 @@ export class KeySample {
       if (i % 2 === 1) this.written.delete(dropped);
   }
 
-  /** Writes may continue meanwhile. */
+  /** Writes can continue during the check. */
   async check(bulk: Pick<BulkClient, 'sizesOf' | 'clusterMs'>): Promise<{ checked: number; lost: number }> {
     const before = new Map(this.written);
     const keys = [...before.keys()].map(keyOfId);

@@ -9,12 +9,13 @@ import { isItself, nodesText, replicasOn, unservedBy, type Facts, type NodeFacts
 import { notice, wrong, type Finding } from './finding.js';
 import { findInShards } from './shard-findings.js';
 
-/** With fewer replicas no failure of a node is survived. */
+/** With fewer replicas than this, a shard can't survive a node failure. */
 const SAFE_REPLICAS = 3;
 
 export function findInCluster(facts: Facts): Finding[] {
   const { cluster, settings } = facts;
-  // A coordinator that lost its majority may still answer for a while. Without one, nothing else can be repaired.
+  // A coordinator that has lost quorum may still respond for a while. Without a coordinator, nothing else can be
+  // repaired.
   if (cluster === null || findWeakShards(cluster).lost.some(({ id }) => id === META_GROUP))
     return [withoutCoordinator(facts)];
   return [
@@ -33,8 +34,8 @@ function judgePlans({ plans }: ClusterResponse): Finding[] {
     .map(({ id, kind }) =>
       wrong(
         'plan_paused',
-        `plan ${id} (${kind}) is paused, and waits for an administrator`,
-        'resume it, or abort it',
+        `plan ${id} (${kind}) is paused and waiting for an administrator`,
+        'resume or abort the plan',
         `quorate plan resume ${id}`,
       ),
     );
@@ -44,10 +45,10 @@ function findStuckHandOver({ plans }: ClusterResponse): Finding[] {
   return plans.flatMap(({ id, kind, handOver }) => {
     if (handOver === undefined || handOver.stalledMs < STUCK_MS) return [];
     const { phase, stalledMs, note, isCommitted } = handOver;
-    const what = `plan ${id} (${kind}) has made no progress for ${durationText(stalledMs)} in the phase ${phase}${note && `: ${note}`}`;
+    const what = `plan ${id} (${kind}) has made no progress for ${durationText(stalledMs)} in the ${phase} phase${note && `: ${note}`}`;
     if (phase === 'cleaning' || isCommitted)
-      return wrong('hand_over_stuck', what, 'it ends once both shards have a leader', 'quorate shard list');
-    const next = 'it continues once the cause is fixed; to give it up, and leave the keys where they are';
+      return wrong('hand_over_stuck', what, 'it will finish once both shards have a leader', 'quorate shard list');
+    const next = 'it will continue once the cause is fixed. To cancel it and leave the keys where they are';
     return wrong('hand_over_stuck', what, next, `quorate plan abort ${id}`);
   });
 }
@@ -57,17 +58,17 @@ function judgeVersions({ nodes, clusterVersion }: ClusterResponse): Finding[] {
   const newest = Math.max(clusterVersion, ...members.map(({ versions }) => versions.max));
   if (newest === clusterVersion) return [];
   const old = members.filter(({ versions }) => versions.max < newest).map(({ id }) => id);
-  const what = `version ${clusterVersion} is in force, and some nodes know ${newest}`;
+  const what = `the cluster is at version ${clusterVersion}, but some nodes support version ${newest}`;
   if (old.length === 0)
     return [
       notice(
         'upgrade_unfinished',
         what,
-        'finish the upgrade; there is no way back',
+        "finish the upgrade; this can't be undone",
         'quorate upgrade finish',
       ),
     ];
-  const next = `go on with the upgrade: start ${nodesText(old)} with the newer build`;
+  const next = `continue the upgrade by restarting ${nodesText(old)} with the newer build`;
   return [notice('upgrade_unfinished', what, next, 'quorate upgrade status')];
 }
 
@@ -78,24 +79,24 @@ function* judgeSettings(
   const members = nodes.filter(({ state }) => state === 'up').length;
   if (members < replicas) {
     const next = 'start more nodes with --join';
-    const what = `${count(replicas, 'replica')} of each shard are wanted, on ${count(members, 'node')}`;
+    const what = `each shard should have ${count(replicas, 'replica')}, but the cluster has only ${count(members, 'node')}`;
     yield notice('nodes_few', what, next);
   }
   if (replicas < SAFE_REPLICAS) {
     const next =
-      members < SAFE_REPLICAS ? 'start more nodes with --join; with three' : 'there are nodes enough';
-    const what = `${count(replicas, 'replica')} of each shard: no failure of a node is survived`;
+      members < SAFE_REPLICAS ? 'start more nodes with --join. Once there are three, raise the number of replicas' : 'there are enough nodes, so raise the number of replicas';
+    const what = `with ${count(replicas, 'replica')} per shard, the cluster can't survive a node failure`;
     yield notice('replicas_few', what, next, `quorate config set replicas ${SAFE_REPLICAS}`);
   }
   if (settings.get('repair.afterMs') === 'off') {
-    const what = 'replicas of a node that stays down are not rebuilt elsewhere';
-    yield notice('repair_off', what, 'unless that is intended', 'quorate config reset repair.afterMs');
+    const what = 'automatic repair is off, so the replicas of a node that stays down are not rebuilt elsewhere';
+    yield notice('repair_off', what, 'unless this is intended, turn it back on', 'quorate config reset repair.afterMs');
   }
   if (settings.get('rebalance') === 'manual') {
-    const next = 'after nodes were added or removed';
+    const next = 'rebalance manually after you add or remove nodes';
     yield notice(
       'rebalance_manual',
-      'replicas are not moved by themselves to even out the nodes',
+      'automatic rebalancing is off, so replicas are not moved to even out the load',
       next,
       'quorate rebalance',
     );
@@ -105,8 +106,8 @@ function* judgeSettings(
 type Settings = Readonly<Record<string, string | number>>;
 
 /**
- * Settings of the nodes themselves that differ although they must not: with leases on, a leader may then answer
- * reads from an outdated state (docs/decisions/0007-reads.md).
+ * Finds node settings that must be the same on all nodes but aren't. With leases enabled, a leader could then serve
+ * stale reads (docs/decisions/0007-reads.md).
  */
 export function findUnequalSettings({ clusterId, nodes }: Facts): Finding[] {
   const reports = nodes.flatMap(({ id, status }) => {
@@ -128,13 +129,13 @@ export function findUnequalSettings({ clusterId, nodes }: Facts): Finding[] {
   if (unequal.length === 0) return [];
   const what = unequal.join('; ');
   if (reports.every(({ settings }) => settings['reads'] !== 'lease')) {
-    const next = 'start the nodes with the same value, one after the other, before any gets --reads lease';
-    return [notice('settings_unequal', `nodes differ in settings that leases need equal: ${what}`, next)];
+    const next = 'restart the nodes one at a time with the same value, before you use --reads lease on any of them';
+    return [notice('settings_unequal', `nodes differ in settings that must match for lease reads: ${what}`, next)];
   }
   const next =
-    'start all nodes with --reads quorum, one after the other; then, if leases are wanted, make the others equal, and last start all with --reads lease';
+    'restart the nodes one at a time with --reads quorum. If you want leases, then make the other settings match, and finally restart the nodes with --reads lease';
   return [
-    wrong('settings_unequal', `reads under leases may be out of date, since nodes differ: ${what}`, next),
+    wrong('settings_unequal', `lease reads may be stale because the nodes' settings differ: ${what}`, next),
   ];
 }
 
@@ -147,7 +148,7 @@ export function findCoordinators({ clusterId, nodes }: Facts): Finding[] {
   const reportedBy = new Map<NodeId, NodeId[]>();
   for (const { id, status } of nodes) {
     if (status?.clusterId !== clusterId) continue;
-    // A node that has just started doesn't know yet.
+    // A node that has just started doesn't know the coordinator yet.
     const { coordinator } = parseStatus(status);
     if (typeof coordinator !== 'number' || coordinator === 0) continue;
     reportedBy.set(coordinator, [...(reportedBy.get(coordinator) ?? []), id]);
@@ -158,12 +159,12 @@ export function findCoordinators({ clusterId, nodes }: Facts): Finding[] {
   );
   const leading = [...reportedBy].filter(([coordinator, ids]) => ids.includes(coordinator)).map(([id]) => id);
   if (leading.length < 2) {
-    const what = `nodes differ about which node coordinates the cluster: ${reports.join('; ')}`;
+    const what = `nodes disagree about which node is the coordinator: ${reports.join('; ')}`;
     return [
       notice(
         'coordinators_differ',
         what,
-        'after an election this lasts for a moment: look again',
+        'this is normal for a moment after an election, so check again',
         'quorate doctor',
       ),
     ];
@@ -172,15 +173,15 @@ export function findCoordinators({ clusterId, nodes }: Facts): Finding[] {
   return [
     wrong(
       'coordinators_two',
-      `${names} both coordinate the cluster, and acknowledge changes of which the other one never learns (${reports.join('; ')})`,
-      'let them reach each other: within seconds one gives way, and its log names what is lost. If none does, stop the one whose ' +
-        'changes you can do without, and start it with an empty data directory',
+      `${names} are both acting as coordinator, and each accepts changes that the other never sees (${reports.join('; ')})`,
+      'restore connectivity between them. One steps down within seconds, and logs what was lost. If neither does, stop the node whose ' +
+        'changes you can afford to lose, and restart it with an empty data directory',
       'quorate doctor',
     ),
   ];
 }
 
-/** An election is under way, or most nodes with a replica of the meta group are down. */
+/** Either an election is in progress, or most nodes with a meta group replica are down. */
 function withoutCoordinator({ nodes }: Facts): Finding {
   const copies = nodes.flatMap(replicasOn).filter(({ group }) => group === META_GROUP);
   const homes = copies[0]?.configuration.homes ?? [];
@@ -191,8 +192,8 @@ function withoutCoordinator({ nodes }: Facts): Finding {
   if (hasMajority || nodes.some(hasLeader)) {
     return wrong(
       'no_coordinator',
-      'no node coordinates at the moment',
-      'look again in some seconds',
+      'the cluster has no coordinator at the moment',
+      'check again in a few seconds',
       'quorate doctor',
     );
   }
@@ -202,24 +203,27 @@ function withoutCoordinator({ nodes }: Facts): Finding {
   const last = home === undefined ? 'a node that has a replica' : `node ${home}`;
   return wrong(
     'meta_group_lost',
-    `most replicas of the meta group are down: no answer from ${nodesText(named)}`,
-    `start ${nodesText(named)} again on the same data directories, which loses nothing${joinHint(nodes)}. ` +
-      `Only if they are gone for good: stop ${last}, and run there, on its data directory`,
+    `most replicas of the meta group are down: no response from ${nodesText(named)}`,
+    `restart ${nodesText(named)} with the same data directories${joinHint(nodes)}, which loses no data. ` +
+      `Only if they are permanently lost, stop ${last} and run this on its data directory`,
     'quorate recover-meta --data DIR',
   );
 }
 
-/** The node knows a leader of the meta group, or did some seconds ago: then it is too early to recover it. */
+/**
+ * Whether the node knows a meta group leader, or knew one a few seconds ago. If so, it is too early to recover the
+ * group.
+ */
 function hasLeader(node: NodeFacts): boolean {
   return unservedBy(node)?.includes(META_GROUP) === false;
 }
 
 function joinHint(nodes: readonly NodeFacts[]): string {
   const answering = nodes.find(({ status }) => status !== null);
-  return answering === undefined ? '' : ` (where addresses changed, with --join ${answering.address})`;
+  return answering === undefined ? '' : ` (if addresses have changed, add --join ${answering.address})`;
 }
 
-/** What is wrong with single members of the cluster: down, cut off, replaced by another node, or not in use. */
+/** Finds members that are down, partitioned, replaced by another node or not in use. */
 function findInMembers(cluster: ClusterResponse, { nodes, clusterId }: Facts): Finding[] {
   return cluster.nodes
     .filter(({ state }) => state !== 'removed')
@@ -230,7 +234,7 @@ function findInMembers(cluster: ClusterResponse, { nodes, clusterId }: Facts): F
     });
 }
 
-/** Returns the finding for a member that other nodes can't reach; null when they reach it. */
+/** Returns the finding for a member that other nodes can't reach, or null if they can reach it. */
 function judgeReachability(
   member: NodeInfo,
   cluster: ClusterResponse,
@@ -243,8 +247,8 @@ function judgeReachability(
     return [
       wrong(
         'connection_broken',
-        `node ${id} runs, and ${nodesText(deafNodes)} hears nothing of it`,
-        `let ${addresses.peer} be reached from there, and theirs from it: look for a broken route or a firewall`,
+        `node ${id} is running, but ${nodesText(deafNodes)} can't reach it`,
+        `make sure that ${addresses.peer} and the other nodes' peer addresses are reachable in both directions; check routes and firewalls`,
       ),
     ];
   }
@@ -256,21 +260,21 @@ function judgeReachability(
 
 function nodeAway(member: NodeInfo, cluster: ClusterResponse): Finding {
   const { id, addresses, replicas } = member;
-  const what = `node ${id} (${addresses.grpc}) does not answer; it has ${count(replicas, 'replica')}`;
-  const again = 'start it again on its data directory';
+  const what = `node ${id} (${addresses.grpc}) is not responding; it has ${count(replicas, 'replica')}`;
+  const again = 'restart it with the same data directory';
   const needing = shardsThatNeed(member, cluster);
-  if (needing !== null) return wrong('node_away', what, `${again}: ${needing} can't go on without it`);
+  if (needing !== null) return wrong('node_away', what, `${again}; ${needing} can't regain quorum without it`);
   return wrong(
     'node_away',
     what,
-    `${again}; if it is gone for good${replacementFirst(member, cluster)}`,
+    `${again}. If it is permanently lost, ${replacementFirst(member, cluster)}remove it`,
     removal(member),
   );
 }
 
 /**
- * Another node answers at the address of a member that is down. Most often the member's data directory was
- * lost.
+ * A different node responds at the address of a member that is down. This usually means that the member's data
+ * directory was lost.
  */
 export function addressTaken(
   member: NodeInfo,
@@ -282,21 +286,21 @@ export function addressTaken(
   const owner = otherCluster === '' ? 'no cluster' : `cluster ${otherCluster}`;
   const what =
     otherCluster === cluster.clusterId
-      ? `node ${otherNode} runs where node ${id} was`
-      : `at ${addresses.grpc}, where node ${id} should be, is a node of ${owner}`;
-  const again = `if node ${id} still has its data directory, start it on that`;
+      ? `node ${otherNode} is running at node ${id}'s address`
+      : `node ${id} should be at ${addresses.grpc}, but the node there belongs to ${owner}`;
+  const again = `if you still have node ${id}'s data directory, start the node with it`;
   const needing = shardsThatNeed(member, cluster);
-  if (needing !== null) return wrong('address_taken', what, `${again}: ${needing} can't go on without it`);
+  if (needing !== null) return wrong('address_taken', what, `${again}; ${needing} can't regain quorum without it`);
   return wrong(
     'address_taken',
     what,
-    `${again}; if not${replacementFirst(member, cluster)}`,
+    `${again}. Otherwise, ${replacementFirst(member, cluster)}remove it`,
     removal(member),
   );
 }
 
 /**
- * Shards without a majority that have a replica on the node. Its copy may be the only one, so it must not be
+ * The shards without quorum that have a replica on the node. That replica may be the only copy, so the node must not be
  * removed.
  */
 function shardsThatNeed({ id }: NodeInfo, cluster: ClusterResponse): string | null {
@@ -305,10 +309,10 @@ function shardsThatNeed({ id }: NodeInfo, cluster: ClusterResponse): string | nu
   );
 }
 
-/** `node remove` is refused when too few nodes would be left. */
+/** `node remove` is rejected if too few nodes would remain. */
 function replacementFirst({ id }: NodeInfo, { nodes, replicas }: ClusterResponse): string {
   const others = nodes.filter((other) => other.state === 'up' && other.id !== id).length;
-  return others < replicas ? ', start another one with --join, and then' : '';
+  return others < replicas ? 'start a replacement with --join and then ' : '';
 }
 
 function removal({ id }: NodeInfo): string {
@@ -320,17 +324,17 @@ function judgeState({ id, state, isUnsteady }: NodeInfo): Finding[] {
     return [
       wrong(
         'node_joining',
-        `node ${id} waits to be admitted`,
-        'if it belongs here',
+        `node ${id} is waiting to be admitted`,
+        'if it belongs in this cluster, admit it',
         `quorate node add ${id}`,
       ),
     ];
   if (isUnsteady) {
-    const what = `node ${id} was down so often that for an hour it gets no replicas that only even out the nodes`;
-    return [notice('node_unsteady', what, 'once it is stable again', 'quorate rebalance')];
+    const what = `node ${id} has been down so often that rebalancing won't move replicas to it for an hour`;
+    return [notice('node_unsteady', what, 'once it is stable again, rebalance the cluster', 'quorate rebalance')];
   }
   if (state !== 'drained') return [];
-  const next = 'take it back, or end its membership';
+  const next = 'put it back into service, or remove it from the cluster';
   const commands = [`quorate node undrain ${id}`, `quorate node remove ${id}`];
   return [notice('node_drained', `node ${id} is drained`, next, ...commands)];
 }

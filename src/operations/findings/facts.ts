@@ -1,4 +1,6 @@
-/** Collects the facts that the doctor judges: the coordinator's answer, and every node's status and metrics. */
+/**
+ * Collects the facts that `quorate doctor` evaluates: the coordinator's response, and every node's status and metrics.
+ */
 import { QuorateError, type NodeId, type SlotRange } from '../../base/index.js';
 import type { Advice, ClusterResponse, StatusResponse, StuckTransaction } from '../../ports/index.js';
 import { orFailure, type AdminClient } from '../cluster.js';
@@ -14,9 +16,9 @@ import {
 
 export interface NodeFacts {
   readonly id: NodeId;
-  /** Address of its gRPC listener. */
+  /** The address of the node's gRPC listener. */
   readonly address: string;
-  /** Null when the node does not answer the machine on which the command runs. */
+  /** Null if the node doesn't respond to the machine that runs the command. */
   readonly status: StatusResponse | null;
   readonly metrics: MetricsPage | null;
 }
@@ -27,16 +29,19 @@ export interface Facts {
   readonly cluster: ClusterResponse | null;
   /** Members of the cluster. */
   readonly nodes: readonly NodeFacts[];
-  /** Settings of the cluster by name; none without a coordinator. */
+  /** The cluster settings by name. Empty if there is no coordinator. */
   readonly settings: ReadonlyMap<string, string>;
   readonly advice: readonly Advice[];
   readonly stuck: readonly StuckTransaction[];
 }
 
-/** Where the facts come from: the command line asks over the network, and a node asks for a client of its HTTP API. */
+/**
+ * Where the facts come from. The command line fetches them over the network, and a node fetches them on behalf of an
+ * HTTP API client.
+ */
 export interface FactSources extends Pick<AdminClient, 'call'> {
   statusOf(member: Member): Promise<StatusResponse>;
-  /** Resolves to null if the node does not answer. */
+  /** Resolves to null if the node doesn't respond. */
   metricsPageOf(member: Member): Promise<string | null>;
 }
 
@@ -46,7 +51,7 @@ export async function collectFacts(sources: FactSources): Promise<Facts> {
     const problems = [...addressProblemsOf(asked), ...secretProblemsOf(asked)].map(
       (problem) => `; ${problem}`,
     );
-    throw new QuorateError('NOT_INITIALISED', `the node belongs to no cluster yet${problems.join('')}`);
+    throw new QuorateError('NOT_INITIALISED', `the node hasn't joined a cluster yet${problems.join('')}`);
   }
   const cluster = await orNull(sources.call('cluster', { forwarded: false }));
   const config = cluster && (await orNull(sources.call('config', { action: 'list', name: '', value: '' })));
@@ -97,13 +102,13 @@ export function replicasOn({ status }: NodeFacts): readonly ReportedReplica[] {
   return (parseStatus(status) as { replicas?: ReportedReplica[] }).replicas ?? [];
 }
 
-/** Groups that the node can't serve; null: unknown. */
+/** The groups that the node can't serve, or null if unknown. */
 export function unservedBy({ status }: NodeFacts): readonly number[] | null {
   if (status === null) return null;
   return (parseStatus(status) as { unserved?: number[] }).unserved ?? null;
 }
 
-/** Whether the answer came from the node itself, and not from another node at its address. */
+/** Whether the response came from the expected node, rather than from another node at its address. */
 export function isItself({ id, status }: NodeFacts, clusterId: string): boolean {
   return status !== null && status.clusterId === clusterId && status.nodeId === id;
 }

@@ -82,12 +82,15 @@ export type FindingKind = (typeof FINDING_KINDS)[number];
 
 export interface Finding {
   readonly kind: FindingKind;
-  /** `wrong` needs an administrator; `notice` is a choice or a passing state that one should know. */
+  /**
+   * `wrong` is a problem that needs an administrator. `notice` is a configuration choice or temporary state worth
+   * knowing about.
+   */
   readonly severity: 'wrong' | 'notice';
   readonly what: string;
-  /** What to do about it. The harmless way comes first; a command that may lose data is the last resort. */
+  /** What to do about it. The safe option comes first, and a command that may lose data is the last resort. */
   readonly next: string;
-  /** Commands to run for it, in this order, as they stand. */
+  /** Commands that can be run as is, in this order. */
   readonly commands: readonly string[];
 }
 

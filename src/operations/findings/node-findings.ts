@@ -1,6 +1,6 @@
 /**
- * Findings about single nodes: their replicas, clocks, disks, memory and certificates. The thresholds are those of the
- * alerts (docs/reference/metrics.md). Counters start at zero when a node restarts.
+ * Findings about individual nodes: their replicas, clocks, disks, memory and certificates. The thresholds match the
+ * alerts (docs/reference/metrics.md). Counters reset to zero when a node restarts.
  */
 import type { NodeId } from '../../base/index.js';
 import type { ClusterResponse, NodeInfo } from '../../ports/index.js';
@@ -15,16 +15,16 @@ import { notice, wrong, type Finding } from './finding.js';
 const LAG_SECONDS_MAX = 30;
 const LOOP_SECONDS_MAX = 0.2;
 const CLOCK_SECONDS_MAX = 0.25;
-const CORRECT_ADDRESS = 'start the node there, or start this one with the right address';
+const CORRECT_ADDRESS = 'start the expected node at that address, or restart this node with the correct address';
 
 export function findInNodes({ cluster, clusterId, nodes, settings }: Facts): Finding[] {
   const weak = cluster && findWeakShards(cluster);
-  // A node that is not ready then waits for something that has a finding already.
+  // In these cases, a node that isn't ready is waiting for something that already has a finding.
   const isExplained = weak === null || weak.lost.length + weak.leaderless.length > 0;
   const dead = new Set(cluster?.nodes.filter(({ isAlive }) => !isAlive).map(({ id }) => id));
   return nodes.flatMap((node) => {
     const isSilent = dead.has(node.id) || (cluster === null && node.status === null);
-    // There is a finding about the cluster already, but the secret may be the reason.
+    // A cluster finding already covers this node, but the cluster secret may be the cause.
     if (isSilent) return judgeSecret(node);
     const { id, metrics } = node;
     const failing = judgeFailures(node, cluster);
@@ -48,7 +48,7 @@ export function findInNodes({ cluster, clusterId, nodes, settings }: Facts): Fin
 
 function judgeSecret({ id, status }: NodeFacts): Finding[] {
   const next =
-    'the nodes connect by themselves once that is done; a file with a join token is read without a restart';
+    'the nodes connect automatically once this is fixed; a join token file is picked up without a restart';
   const problems = status === null ? [] : secretProblemsOf(status);
   return problems.map((problem) => wrong('secret_missing', `node ${id}: ${problem}`, next));
 }
@@ -60,11 +60,11 @@ function judgeStatus(
   isExplained: boolean,
 ): Finding[] {
   if (status === null) {
-    const next = 'the other nodes reach it: check the network between it and this machine';
+    const next = 'the other nodes can reach it, so check the network between it and this machine';
     return [
       notice(
         'node_unreachable',
-        `node ${id} (${address}) does not answer here`,
+        `node ${id} (${address}) is not reachable from this machine`,
         next,
         `quorate node show --endpoint ${address}`,
       ),
@@ -78,7 +78,7 @@ function judgeStatus(
   const found = problems.map((problem) => judge('address_wrong', `node ${id}: ${problem}`, CORRECT_ADDRESS));
   const missing = status.missing.filter((what) => ![...problems, ...secretProblemsOf(status)].includes(what));
   if (missing.length > 0 && !isExplained) {
-    const next = 'it gets ready by itself once that is done';
+    const next = 'it becomes ready automatically once this is resolved';
     found.push(
       wrong(
         'node_not_ready',
@@ -89,8 +89,8 @@ function judgeStatus(
     );
   }
   if (metrics === null) {
-    const next = 'nothing is known of its disk and its clock: open its HTTP listener to this machine';
-    found.push(notice('metrics_missing', `node ${id} shows no metrics here`, next));
+    const next = "its disk and clock can't be checked; make its HTTP listener reachable from this machine";
+    found.push(notice('metrics_missing', `node ${id}'s metrics are not available from this machine`, next));
   }
   return found;
 }
@@ -101,37 +101,39 @@ function judgeClients(id: number, metrics: MetricsPage): Finding[] {
   return [
     notice(
       'open_files_few',
-      `node ${id}: ${count(refused, 'client connection')} refused since its start, for lack of open files`,
-      'raise its limit of open files (`ulimit -n`), or look for clients that leave connections open',
+      `node ${id}: ${count(refused, 'client connection')} rejected since startup because of the open file limit`,
+      'raise its open file limit (`ulimit -n`), or look for clients that leak connections',
     ),
   ];
 }
 
-/** Compares with the median of all clocks, its own included: of three, only the one that is wrong is reported. */
+/**
+ * Compares with the median of all clocks, including the node's own. With three nodes, only the wrong one is reported.
+ */
 function judgeClock(id: number, metrics: MetricsPage): Finding[] {
   const offsets = [0, ...metrics.values('clock_offset_seconds')].sort((a, b) => a - b);
   const median = offsets[offsets.length >> 1] ?? 0;
   if (Math.abs(median) <= CLOCK_SECONDS_MAX) return [];
-  const off = `${Math.round(Math.abs(median) * 1000)} ms ${median > 0 ? 'behind' : 'ahead of'} the others`;
+  const off = `${Math.round(Math.abs(median) * 1000)} ms ${median > 0 ? 'behind' : 'ahead of'} the other nodes`;
   return [
     wrong(
       'clock_off',
-      `node ${id}: its clock is ${off}; past 500 ms it leads nothing`,
-      'repair the time service of its machine',
+      `node ${id}: its clock is ${off}; beyond 500 ms, it can't be a leader`,
+      'fix time synchronization on its machine',
       'chronyc tracking',
     ),
   ];
 }
 
-/** What the checks that replicas make of each other have found. */
+/** Findings from the consistency checks that replicas run on each other. */
 function* judgeChecks(id: number, metrics: MetricsPage): Iterable<Finding> {
   const inconsistent = metrics.sum('shard_inconsistent');
   if (inconsistent > 0) {
     yield wrong(
       'shards_inconsistent',
-      `node ${id} found a damaged or different replica in ${count(inconsistent, 'shard')}`,
-      'it is rebuilt by itself if the other replicas are a majority. If this stays, start the nodes that are down, ' +
-        'and restart the node of the odd replica, which then loads its state from disk again',
+      `node ${id} found a corrupt or diverged replica in ${count(inconsistent, 'shard')}`,
+      'the replica is rebuilt automatically if the other replicas form a majority. If this persists, start any nodes that are down, ' +
+        "and restart the affected replica's node so that it reloads its state from disk",
       'quorate shard verify all',
     );
   }
@@ -140,37 +142,37 @@ function* judgeChecks(id: number, metrics: MetricsPage): Iterable<Finding> {
     yield wrong(
       'fencing_stopped',
       `node ${id}: ${count(stopped, 'replica')} failed again after repeated rebuilds, so rebuilding has stopped`,
-      'test the memory of its machine, check that it runs the same build as the others, and restart it',
+      'run a memory test on its machine, check that it runs the same build as the other nodes, and restart it',
     );
   }
   const fenced = metrics.sum('replicas_fenced_total');
   if (fenced > 0) {
     yield notice(
       'replicas_fenced',
-      `node ${id}: ${count(fenced, 'replica')} had a damaged or different state since its start, and had to be rebuilt`,
-      'test the memory of its machine; if that is sound, report the lines of its log that say "suspect"',
+      `node ${id}: ${count(fenced, 'replica')} had to be rebuilt since startup because of corrupt or diverged state`,
+      'run a memory test on its machine; if that passes, report a bug with the log lines that contain "suspect"',
     );
   }
 }
 
-/** `isNodeDown`: a node is down. Its replicas are behind, too, but there is a finding about the node already. */
+/** If `isNodeDown`, the down node's replicas are lagging too, but that node already has its own finding. */
 function* judgeReplicas(id: number, metrics: MetricsPage, isNodeDown: boolean): Iterable<Finding> {
   yield* judgeChecks(id, metrics);
   const suspect = metrics.sum('suspect_replicas');
   if (suspect > 0) {
-    const next = 'they are replaced by themselves while their shards have a majority';
+    const next = 'they are replaced automatically as long as their shards have quorum';
     yield wrong(
       'replicas_suspect',
-      `node ${id}: ${count(suspect, 'replica')} may have lost what they acknowledged`,
+      `node ${id}: ${count(suspect, 'replica')} may have lost acknowledged writes`,
       next,
       'quorate shard list',
     );
   }
   if (!isNodeDown && metrics.max('replication_lag_seconds') > LAG_SECONDS_MAX) {
-    const next = 'look at the disk and the load of the nodes that have them';
+    const next = 'check the disk and the load on the nodes with the lagging replicas';
     yield wrong(
       'replicas_behind',
-      `node ${id} leads shards of which a replica is more than ${LAG_SECONDS_MAX} s behind`,
+      `node ${id} leads shards with a replica that is more than ${LAG_SECONDS_MAX} s behind`,
       next,
       `quorate node show ${id}`,
     );
@@ -178,19 +180,19 @@ function* judgeReplicas(id: number, metrics: MetricsPage, isNodeDown: boolean): 
   if (metrics.max('event_loop_delay_seconds', 'quantile="0.99"') > LOOP_SECONDS_MAX) {
     yield notice(
       'loop_slow',
-      `node ${id}: the process is late by more than 200 ms`,
-      'give it more processor, or the cluster more nodes',
+      `node ${id}: its event loop is delayed by more than 200 ms`,
+      'give it more CPU, or add nodes to the cluster',
     );
   }
 }
 
 const LOG_WRITE_SECONDS_MAX = 0.1;
-/** The first failure is repaired in place, and may stay the only one. */
+/** The first failure is repaired in place, and may never recur. */
 const FAILURES_MIN = 2;
 
 /**
- * A disk that failed its checks repeatedly. The node then asks by itself to be drained; the finding says how
- * far that is, and what is left to do. Returns null when the disk is sound, as far as is known.
+ * Reports a disk that has failed its checks repeatedly. Such a node asks to be drained automatically, so the finding
+ * shows the drain's progress and the remaining steps. Returns null if the disk appears healthy.
  */
 function judgeFailures({ id, status }: NodeFacts, cluster: ClusterResponse | null): Finding | null {
   const failures = status === null ? 0 : diskFailuresOf(status);
@@ -201,76 +203,76 @@ function judgeFailures({ id, status }: NodeFacts, cluster: ClusterResponse | nul
     return wrong(
       'disk_failing',
       what,
-      'its replicas move to other nodes; then replace the disk',
+      'its replicas are moving to other nodes; replace the disk afterward',
       'quorate plan list',
     );
   if (own?.state === 'drained') {
     const next =
-      'it is empty: end its membership, replace the disk, and start it with an empty directory and --join';
+      'it has been drained. Remove it from the cluster, replace the disk, and start it with an empty data directory and --join';
     return wrong('disk_failing', what, next, `quorate node remove ${id}`);
   }
   return wrong('disk_failing', what, howToEmpty(id, cluster), `quorate node drain ${id}`);
 }
 
-/** The advice that goes with `quorate node drain`, which is refused when there are too few other nodes. */
+/** The advice that accompanies `quorate node drain`, which is rejected if there are too few other nodes. */
 function howToEmpty(id: NodeInfo['id'], cluster: ClusterResponse | null): string {
   const first = cluster !== null && isNeeded(cluster, id) ? 'start another node with --join, then ' : '';
-  return `${first}empty the node, and replace the disk`;
+  return `${first}drain the node and replace the disk`;
 }
 
 function isNeeded({ nodes, replicas }: ClusterResponse, id: NodeInfo['id']): boolean {
   return nodes.filter((node) => node.state === 'up' && node.id !== id).length < replicas;
 }
 
-/** `isFailing`: there is a finding of `judgeFailures` already. */
+/** `isFailing` means that `checkFailures` has already reported this disk. */
 function* judgeDisk(
   id: number,
   metrics: MetricsPage,
   cluster: ClusterResponse | null,
   isFailing: boolean,
 ): Iterable<Finding> {
-  const look = 'look for what else uses the disk; if it is going, empty the node';
+  const look = 'check what else is using the disk; if the disk is failing, drain the node';
   const drain = `quorate node drain ${id}`;
   const free = metrics.sum('disk_free_bytes');
   const reserve = metrics.sum('disk_reserve_bytes');
-  const space = `${bytesText(free)} of its disk are free`;
-  const more = 'free or add space; it takes writes again by itself';
+  const space = `only ${bytesText(free)} of disk space is free`;
+  const more = 'free up or add disk space; the node then accepts writes again automatically';
   if (free < reserve)
     yield wrong(
       'disk_full',
-      `node ${id} refuses writes: ${space}, and ${bytesText(reserve)} are its reserve`,
+      `node ${id} is rejecting writes: ${space}, and it reserves ${bytesText(reserve)}`,
       more,
     );
   else if (free < 2 * reserve) {
     yield wrong(
       'disk_nearly_full',
-      `node ${id}: ${space}; it refuses writes below ${bytesText(reserve)}`,
-      'free or add space',
+      `node ${id}: ${space}; it rejects writes below ${bytesText(reserve)}`,
+      'free up or add disk space',
     );
   }
   if (metrics.sum('log_corrupt_records_total') > 0 && !isFailing) {
     yield wrong(
       'log_damaged',
-      `node ${id}: its disk returned other data than was written`,
-      `its replicas are replaced by themselves. If it happens again, ${howToEmpty(id, cluster)}`,
+      `node ${id}: its disk returned corrupt data`,
+      `its replicas are replaced automatically. If it happens again, ${howToEmpty(id, cluster)}`,
       drain,
     );
   }
   if (metrics.sum('log_write_stalled') > 0)
-    yield wrong('log_stalled', `node ${id}: its disk does not respond`, look, drain);
+    yield wrong('log_stalled', `node ${id}: its disk is not responding`, look, drain);
   else if (metrics.quantile('log_fsync_seconds', 0.99) > LOG_WRITE_SECONDS_MAX) {
     yield notice(
       'log_slow',
-      `node ${id}: since its start one log write in a hundred took longer than 100 ms`,
-      'look for what else uses its disk, and whether it is still so',
+      `node ${id}: more than 1% of its log writes since startup took longer than 100 ms`,
+      'check what else is using its disk, and whether writes are still slow',
       'quorate top',
     );
   }
   if (metrics.sum('snapshots_failed_total') > 0) {
     yield notice(
       'checkpoints_failed',
-      `node ${id}: checkpoints failed since its start`,
-      'its log names the reason; try again',
+      `node ${id}: some checkpoints have failed since startup`,
+      'check its log for the cause, then try again',
       'quorate shard checkpoint all',
     );
   }
@@ -283,16 +285,16 @@ function* judgeDisk(
   } else if (metrics.sum('log_sync_disabled') > 0) {
     yield notice(
       'log_not_synced',
-      `node ${id}: \`log.sync\` is false, and acknowledged writes die with the power`,
-      'start it with --log-sync true',
+      `node ${id}: \`log.sync\` is false, so a power failure can lose acknowledged writes`,
+      'restart it with --log-sync true',
     );
   }
 }
 
-/** Settings of the cluster that lower the limits of the nodes; the value `node` means that they don't. */
+/** Cluster settings that lower the nodes' own limits. The value `node` means that they aren't set. */
 const LIMITS = ['memory.max', 'memory.maxItems'] as const;
 
-/** Full memory: writes are refused, or keys evicted. The eviction policy decides which of the two. */
+/** When memory is full, either writes are rejected or keys are evicted, depending on the eviction policy. */
 function* judgeMemory(id: NodeId, metrics: MetricsPage, settings: Facts['settings']): Iterable<Finding> {
   const full = metrics.sum('shards_out_of_memory');
   const evicted = metrics.sum('cache_evicted_total');
@@ -301,19 +303,19 @@ function* judgeMemory(id: NodeId, metrics: MetricsPage, settings: Facts['setting
   );
   const more =
     resets.length > 0
-      ? 'let the nodes give their tables more memory'
-      : 'start the nodes with a higher --memory-max, or more nodes with --join';
+      ? "raise or reset the cluster's memory limits"
+      : 'restart the nodes with a higher --memory-max, or add nodes with --join';
   if (full > 0) {
-    const what = `node ${id} refuses writes: memory is full for ${count(full, 'shard')} that it leads`;
+    const what = `node ${id} is rejecting writes: memory is full in ${count(full, 'shard')} that it leads`;
     if (resets.length > 0) yield wrong('memory_full', what, more, ...resets);
     else {
-      const next = `${more}. Only if keys may be evicted`;
+      const next = `${more}. If it is acceptable to evict keys, you can turn on eviction instead`;
       yield wrong('memory_full', what, next, 'quorate config set eviction.policy lru');
     }
   }
   if (evicted > 0) {
-    const what = `node ${id}: ${count(evicted, 'key')} went before their time since its start, to make room`;
-    const next = `if every key has to stay, ${more}. To refuse writes instead`;
+    const what = `node ${id}: ${count(evicted, 'key')} evicted since startup to free memory`;
+    const next = `if you need to keep every key, ${more}. To reject writes instead of evicting keys`;
     yield notice('keys_evicted', what, next, 'quorate config set eviction.policy none');
   }
 }
@@ -324,19 +326,19 @@ const WRONG_DAYS = 7;
 const RENEW =
   'renew its certificate (`quorate cert node`), or the CA if that expires first (`quorate cert show FILE`); the node reloads the files';
 
-/** What is wrong with the certificates of a node. A node without TLS has no such metrics. */
+/** Checks a node's certificates. A node without TLS doesn't have these metrics. */
 function judgeCertificates(id: number, metrics: MetricsPage): Finding[] {
   const found: Finding[] = [];
   if (metrics.sum('tls_files_unusable') > 0) {
     const next =
-      'its log names the files and the reason. It uses the old ones, but would not start again: fix the files before any restart';
+      'its log shows which files and why. It is still using the old certificates but would fail to start, so fix the files before you restart it';
     found.push(wrong('certificates_unusable', `node ${id} can't use its new certificates`, next));
   }
   const days = Math.floor(Math.min(...metrics.values('tls_certificate_seconds_left')) / DAY_SECONDS);
   if (days >= NOTICE_DAYS) return found;
   const what =
     days < 0
-      ? `node ${id}: its certificate or CA has expired, and new connections fail`
+      ? `node ${id}: its certificate or CA has expired, so new connections fail`
       : `node ${id}: its certificate or CA expires in ${count(days, 'day')}`;
   const judge = days < WRONG_DAYS ? wrong : notice;
   return [...found, judge('certificate_expires', what, RENEW)];

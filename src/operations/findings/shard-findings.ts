@@ -1,4 +1,4 @@
-/** Shards that are unavailable, or have too few replicas. */
+/** Findings about shards that are unavailable or under-replicated. */
 import { hasSlots, areSameSlots, META_GROUP } from '../../base/index.js';
 import type { ClusterResponse, ShardInfo } from '../../ports/index.js';
 import { count } from '../text.js';
@@ -6,9 +6,9 @@ import { findWeakShards, namesOf } from '../health.js';
 import { nodesText, replicasOn, unservedBy, type Facts, type NodeFacts } from './facts.js';
 import { wrong, type Finding } from './finding.js';
 
-const TOO_FEW = 'too few replicas are alive to serve';
+const TOO_FEW = 'too few replicas are alive for a quorum';
 const TOO_FEW_TO_RETIRE =
-  'no slots, so no keys are affected; but too few replicas are alive to retire it, and until then its nodes cannot be removed';
+  "no keys are affected because it has no slots, but too few replicas are alive to retire it, and its nodes can't be removed until then";
 
 export function findInShards(cluster: ClusterResponse, { nodes }: Facts): Finding[] {
   const { lost, leaderless, short } = findWeakShards(cluster);
@@ -25,12 +25,12 @@ export function findInShards(cluster: ClusterResponse, { nodes }: Facts): Findin
   if (emptied.length > 0) found.push(withoutMajority(emptied, TOO_FEW_TO_RETIRE, cluster, nodes));
   if (damaged.length > 0) {
     const next =
-      'nothing brings them back by itself. What is lost by going on from the replica that has most, this shows first';
+      "this doesn't recover automatically. First check what you would lose by recovering from the most complete replica";
     const what = `${namesOf(damaged)}: most replicas may have lost acknowledged writes, and there is no leader`;
     found.push(wrong('shards_damaged', what, next, ...recoveries(damaged, nodes)));
   }
   if (passing.length > 0) {
-    const next = 'an election takes some seconds; if it stays so, look at the nodes that have replicas';
+    const next = 'an election takes a few seconds; if this persists, check the nodes that host the replicas';
     const what = `${namesOf(passing)}: no leader at the moment`;
     found.push(wrong('shards_leaderless', what, next, 'quorate shard list'));
   }
@@ -45,13 +45,13 @@ function isEmptied(shard: ShardInfo, { plans }: ClusterResponse): boolean {
   return shard.id !== META_GROUP && !hasSlots(shard) && !isTarget;
 }
 
-/** Shards whose leader has other slots than the map gives them, although no hand-over explains that. */
+/** Finds shards whose leader owns different slots than the map assigns, with no hand-over to explain it. */
 function findOtherOwnership(
   { shards, plans, mapVersion }: ClusterResponse,
   nodes: readonly NodeFacts[],
 ): Finding[] {
   const open = plans.find(({ handOver, endedMs }) => handOver !== undefined && endedMs === 0)?.handOver;
-  // A higher epoch is of a hand-over that began after the coordinator answered.
+  // A higher epoch comes from a hand-over that started after the coordinator responded.
   const leaders = nodes
     .flatMap(replicasOn)
     .filter(({ role, ownership }) => role === 'leader' && (ownership?.epoch ?? 0) <= mapVersion);
@@ -65,14 +65,16 @@ function findOtherOwnership(
       ),
   );
   if (differing.length === 0) return [];
-  const what = `${namesOf(differing)}: the leader has other slots than the shard map says, so some keys are unavailable`;
+  const what = `${namesOf(differing)}: the leader's slots don't match the shard map, so some keys are unavailable`;
   const next =
-    'this follows `quorate recover-meta` on a replica that missed a hand-over. Start every node that you still have, and let it ' +
-    'reach the coordinator: the map is then corrected from the newest one. Do not remove nodes or recover shards before that';
+    'this happens after `quorate recover-meta` on a replica that missed a hand-over. Start every node that you still have, and make sure that it can ' +
+    "reach the coordinator. The map is then corrected from the newest copy. Don't remove nodes or recover shards before that";
   return [wrong('ownership_differs', what, next, 'quorate node list')];
 }
 
-/** Names the furthest request at which a replica halted. Replicas that halted earlier are rebuilt once it is resolved. */
+/**
+ * Reports the latest request at which a replica halted. Replicas that halted earlier are rebuilt once it is resolved.
+ */
 function findHalted({ id }: ShardInfo, nodes: readonly NodeFacts[]): Finding[] {
   const replicas = nodes.flatMap((node) =>
     replicasOn(node)
@@ -85,7 +87,7 @@ function findHalted({ id }: ShardInfo, nodes: readonly NodeFacts[]): Finding[] {
   const { index, position } = last;
   const where = nodesText(halts.filter((halt) => halt.index === index).map(({ node }) => node));
   const what = `shard ${id}: applying entry ${index} failed on ${where}`;
-  const report = 'This is a bug: report the log line "apply threw"';
+  const report = 'This is a bug, so please report the log line "apply threw"';
   const healthy = replicas.find(({ halt, applied }) => halt === undefined && applied >= index);
   if (healthy !== undefined) {
     const { voters } = healthy.configuration;
@@ -98,7 +100,7 @@ function findHalted({ id }: ShardInfo, nodes: readonly NodeFacts[]): Finding[] {
     return [wrong('replicas_halted', what, `${report}. Another replica applied the entry, ${remedy}`)];
   }
   const down = `${what}, and the shard is unavailable`;
-  const next = `${report}. If it began with an upgrade, go back to the old build`;
+  const next = `${report}. If it started after an upgrade, roll back to the old build`;
   if (position < 0)
     return [wrong('replicas_halted', down, `${next}. Otherwise restart the nodes with a fixed build`)];
   const skip = `quorate shard skip ${id} --entry ${index} --request ${position}`;
@@ -115,37 +117,40 @@ function withoutMajority(
   const homes = new Set(lost.flatMap(({ replicas }) => replicas.map(({ node }) => node)));
   const away = members.filter(({ id, isAlive }) => homes.has(id) && !isAlive).map(({ id }) => id);
   const running = away.filter((id) => nodes.some((node) => node.id === id && node.status?.nodeId === id));
-  // They have the missing replicas. To recover without them would lose data for nothing but a broken connection.
+  // These nodes have the missing replicas. Recovering without them would lose data over a mere connection problem.
   if (running.length > 0)
     return wrong(
       'shards_lost',
       what,
-      `${nodesText(running)} runs: let the others reach it, which loses nothing`,
+      `${nodesText(running)} is running; restore the other nodes' connectivity to it, which loses no data`,
     );
   const commands = recoveries(lost, nodes);
-  const again = `start ${nodesText(away)} again, which loses nothing`;
-  if (commands.length === 0) return wrong('shards_lost', what, `${again}. Nobody else has a copy`);
-  return wrong('shards_lost', what, `${again}. Only if they are gone for good, look first`, ...commands);
+  const again = `restart ${nodesText(away)}, which loses no data`;
+  if (commands.length === 0) return wrong('shards_lost', what, `${again}. No other node has a copy`);
+  return wrong('shards_lost', what, `${again}. Only if they are permanently lost, check what a recovery would lose`, ...commands);
 }
 
 function withFewReplicas(few: readonly ShardInfo[], { nodes, replicas }: ClusterResponse): Finding {
   const alive = nodes.filter(({ state, isAlive }) => state === 'up' && isAlive).length;
   const next =
     alive < replicas
-      ? 'start the node that is away again, or another one with --join'
-      : 'they get new ones once their node is back, was removed, or was away for `repair.afterMs`';
+      ? 'restart the node that is down, or add another one with --join'
+      : 'the replicas are restored once their node comes back, is removed, or has been down for `repair.afterMs`';
   const what = `${namesOf(few)}: fewer than ${count(replicas, 'replica')} alive`;
   return wrong('shards_short', what, next, 'quorate plan list');
 }
 
-/** The nodes with its replicas say that it has no leader. They know it before the coordinator does. */
+/** Whether the shard's own nodes report that it has no leader. They notice this before the coordinator does. */
 function isUnserved({ id, replicas }: ShardInfo, nodes: readonly NodeFacts[]): boolean {
   const homes = replicas.filter(({ isLearner }) => !isLearner).map(({ node }) => node);
   const answering = nodes.filter((node) => homes.includes(node.id) && node.status?.nodeId === node.id);
   return answering.length > 0 && answering.every((node) => unservedBy(node)?.includes(id) === true);
 }
 
-/** A replica whose disk lost data takes no part until it is replaced, which needs a majority of sound ones. */
+/**
+ * A replica whose disk lost data doesn't participate until it is replaced, and replacing it needs a majority of healthy
+ * replicas.
+ */
 function isDamaged({ id, replicas }: ShardInfo, nodes: readonly NodeFacts[]): boolean {
   const voters = replicas.filter(({ isLearner }) => !isLearner);
   const suspect = nodes.flatMap(replicasOn).filter((own) => own.group === id && own.suspect !== null);
@@ -153,8 +158,8 @@ function isDamaged({ id, replicas }: ShardInfo, nodes: readonly NodeFacts[]): bo
 }
 
 /**
- * The command that recovers each shard from the replica with the longest log, a sound one if there is any.
- * Shards without a replica that answers are left out.
+ * The commands that recover each shard from the replica with the longest log, preferring healthy replicas. Shards with
+ * no responding replica are omitted.
  */
 function recoveries(shards: readonly ShardInfo[], nodes: readonly NodeFacts[]): string[] {
   const all = nodes.flatMap(replicasOn);

@@ -32,12 +32,12 @@ export function findInAccess({ nodes }: Facts): Finding[] {
   const found: Finding[] = [];
   const what =
     open === ''
-      ? 'there are users, but clients on the machines of nodes need no login'
-      : `other machines need no login at ${open}`;
+      ? "the cluster has users, but clients on the nodes' own machines can connect without logging in"
+      : `other machines can connect without logging in to ${open}`;
   if (reports.some(({ hasUsers, isOpen }) => hasUsers && isOpen)) {
-    found.push(notice('login_optional', what, 'once all clients log in, refuse the others', CLOSE));
+    found.push(notice('login_optional', what, 'once all clients log in, disable anonymous access', CLOSE));
   } else if (open !== '') {
-    const next = 'add an administrator, and a user for each program (docs/operations/security.md)';
+    const next = 'add an administrator, and a user for each application (docs/operations/security.md)';
     found.push(notice('users_none', what, next, 'quorate user add admin --role admin'));
   }
   if (plain !== '') {
@@ -46,8 +46,8 @@ export function findInAccess({ nodes }: Facts): Finding[] {
     found.push(notice('tls_off', `other machines can connect without TLS to ${plain}`, next));
   }
   for (const { id } of reports.filter(({ isRecovery }) => isRecovery)) {
-    const next = 'start it again without auth.recovery';
-    found.push(wrong('recovery_on', `node ${id} lets every client on its machine do everything`, next));
+    const next = 'restart it without auth.recovery';
+    found.push(wrong('recovery_on', `node ${id} gives full access to every client on its machine`, next));
   }
   return [...found, ...nodes.flatMap(judgeAuditTrail)];
 }
@@ -55,16 +55,16 @@ export function findInAccess({ nodes }: Facts): Finding[] {
 function judgeAuditTrail({ id, metrics }: NodeFacts): Finding[] {
   const lost = metrics?.sum('audit_lost_total') ?? 0;
   if (lost === 0) return [];
-  const next = 'its log says why: make audit.folder writable, or record less (audit.data)';
+  const next = 'its log shows why. Make audit.folder writable, or record fewer commands (audit.data)';
   return [
-    notice('audit_lost', `node ${id} has lost lines of its audit trail since it was started: ${lost}`, next),
+    notice('audit_lost', `node ${id} has lost ${count(lost, 'audit trail line')} since startup`, next),
   ];
 }
 
-const UNFINISHED = '`quorate restore --abort` gives it up. Unless it is still running, go on with it';
-const NOT_EXPECTED = 'if none is expected: quorate config set backup.ageMsMax off';
+const UNFINISHED = 'cancel it with `quorate restore --abort`, or resume it if it is no longer running';
+const NOT_EXPECTED = "if you don't expect backups: quorate config set backup.ageMsMax off";
 
-/** Backups that are old, and restores that are unfinished. */
+/** Finds overdue backups and unfinished restores. */
 export function findInBackups({ cluster }: Facts): Finding[] {
   const { restore, backup } = cluster ?? {};
   if (restore)
@@ -72,45 +72,45 @@ export function findInBackups({ cluster }: Facts): Finding[] {
   if (backup === undefined || backup.ageMsMax === 0) return [];
   const { last, ageMs, ageMsMax } = backup;
   if (last === null) {
-    const next = `make one with \`quorate backup create TARGET\`; ${NOT_EXPECTED}`;
-    return [wrong('backup_old', 'the cluster has no backup, although backup.ageMsMax asks for one', next)];
+    const next = `create one with \`quorate backup create TARGET\`; ${NOT_EXPECTED}`;
+    return [wrong('backup_old', 'the cluster has no backup, but backup.ageMsMax requires one', next)];
   }
   if (ageMs <= ageMsMax) return [];
-  const isOld = `is ${durationText(ageMs)} old, and should be at most ${durationText(ageMsMax)}`;
-  const findOut = `find out why no backups are made (${NOT_EXPECTED})`;
+  const isOld = `is ${durationText(ageMs)} old, but the limit is ${durationText(ageMsMax)}`;
+  const findOut = `find out why backups have stopped (${NOT_EXPECTED})`;
   if (last.target === DOWNLOADED)
     return [
       wrong(
         'backup_old',
         `the last backup, ${last.id}, ${isOld}`,
-        `${findOut}. Make one now, as before by ${DOWNLOADED}`,
+        `${findOut}. Create one now with ${DOWNLOADED}, as before`,
       ),
     ];
   return [
     wrong(
       'backup_old',
       `the last backup, ${last.id} in ${last.target}, ${isOld}`,
-      `${findOut}. Make one now, with --key-file if the others have a key`,
+      `${findOut}. Create one now, adding --key-file if your backups are encrypted`,
       `quorate backup create ${shellWord(last.target)}`,
     ),
   ];
 }
 
-/** An archive that has stopped, or can't keep up. */
+/** Finds an archive that has stopped or can't keep up. */
 export function findInArchive({ cluster }: Facts): Finding[] {
   const { archive = null, archiveLagMs = 0, archiveLagMsMax = 0 } = cluster?.backup ?? {};
   if (archive === null || archiveLagMsMax === 0 || archiveLagMs <= archiveLagMsMax) return [];
   return [
     wrong(
       'archive_behind',
-      `the archive in ${archive.target} has had no cut for ${durationText(archiveLagMs)}, so that time can't be restored`,
-      'check that `quorate backup archive` is running, and what it prints: the target may be full or slow. ' +
-        'If no archive is expected: quorate config set archive.lagMsMax off',
+      `the archive in ${archive.target} has had no new cut for ${durationText(archiveLagMs)}, so that period can't be restored`,
+      'check that `quorate backup archive` is running, and read its output; the target may be full or slow. ' +
+        "If you don't expect an archive: quorate config set archive.lagMsMax off",
     ),
   ];
 }
 
-/** Prefixes that have reached the memory limit of their rule, and refuse writes. */
+/** Finds prefixes that have reached their rule's memory limit and are rejecting writes. */
 export function findFullPrefixes({ nodes }: Facts): Finding[] {
   const reports = ruleReportsOf(nodes.map(({ status }) => status));
   const full = new Map(
@@ -128,9 +128,9 @@ export function findFullPrefixes({ nodes }: Facts): Finding[] {
         : { ...rule, maxDiskBytes: raisedBytes - maxMemoryBytes };
     return wrong(
       'prefix_full',
-      `writes to ${pattern} are refused: the prefix is full in ${count(fullShards, 'shard')}, ` +
-        `and uses ${bytesText(usedBytes + diskBytes)} of ${bytesText(limitBytes)} in all`,
-      'each shard has its part of the limit. Delete keys with this prefix, or raise the limit',
+      `writes to ${pattern} are being rejected: the prefix is full in ${count(fullShards, 'shard')}, ` +
+        `and uses ${bytesText(usedBytes + diskBytes)} of ${bytesText(limitBytes)} in total`,
+      'the limit is divided among the shards. Delete keys with this prefix, or raise the limit',
       `quorate rules set ${ruleArguments(raised)}`,
     );
   });
@@ -145,15 +145,15 @@ export function findCrossShardTransactions({ nodes }: Facts): Finding[] {
   if (total === 0) return [];
   const what =
     `${count(total, 'MULTI transaction')} spanned several shards on a listener with transactions=fast since the nodes started. These are not atomic: ` +
-    'other clients and backups can see a part of one';
+    'other clients and backups can see a partially applied transaction';
   const next =
-    'remove that option from the listener, or give the keys of a transaction a common hash tag, as in {user1}:name (docs/guides/redis.md)';
+    "remove that option from the listener, or give each transaction's keys the same hash tag, as in {user1}:name (docs/guides/redis.md)";
   return [notice('transactions_cross_shard', what, next)];
 }
 
 const KEYS_NAMED_MAX = 8;
 
-/** One finding for each home that other shards are waiting for. */
+/** Returns one finding for each home shard that other shards are waiting for. */
 export function findStuckTransactions({ stuck, cluster }: Facts): Finding[] {
   return [...new Set(stuck.map(({ home }) => home))].map((home) => {
     const parts = stuck.filter((part) => part.home === home);
@@ -165,11 +165,11 @@ export function findStuckTransactions({ stuck, cluster }: Facts): Finding[] {
       .filter((node) => cluster?.nodes.find(({ id }) => id === node)?.isAlive !== true);
     const isLost = away.length > 0 && 2 * away.length >= voters.length;
     const what =
-      `transactions have kept keys of shard ${shards.join(', ')} locked for ${durationText(Math.max(...parts.map(({ ageMs }) => ageMs)))}, ` +
+      `transactions have kept keys in shard ${shards.join(', ')} locked for ${durationText(Math.max(...parts.map(({ ageMs }) => ageMs)))}, ` +
       `and commands on them fail with TRYAGAIN: ${lockedKeysText(parts)}. ` +
-      `Only shard ${home} knows whether they committed, and ${isLost ? 'it has no majority' : "it doesn't answer"}`;
+      `Only shard ${home} knows whether they committed, and ${isLost ? 'it has lost quorum' : "it isn't responding"}`;
     const next = isLost
-      ? `start ${nodesText(away)} again, which releases the locks and loses nothing. If that is impossible, \`quorate shard recover\` of shard ${home} releases them too, but may leave a transaction half applied. To see its replicas`
+      ? `restart ${nodesText(away)}, which releases the locks and loses no data. If that is impossible, running \`quorate shard recover\` on shard ${home} also releases them, but may leave a transaction half applied. To see its replicas`
       : `the locks are released as soon as shard ${home} has a leader that the other nodes can reach. Fix the other findings, and check that shard`;
     return wrong('transactions_stuck', what, next, `quorate shard show ${home}`);
   });
@@ -185,11 +185,13 @@ function lockedKeysText(parts: readonly StuckTransaction[]): string {
     ...new Set(names.map((name) => lineOf(name))),
     ...(unnamed === 0
       ? []
-      : [names.length === 0 ? `${count(unnamed, 'key')} that you may not read` : `and ${unnamed} more`]),
+      : [names.length === 0 ? `${count(unnamed, 'key')} that you aren't allowed to read` : `and ${unnamed} more`]),
   ].join(', ');
 }
 
-/** The cluster's advice (node/monitor/advice.ts) as findings. Kinds that only a newer build knows are left out. */
+/**
+ * Converts the cluster's advice (node/monitor/advice.ts) to findings. Kinds that only a newer build knows are omitted.
+ */
 export function findAdvice({ advice }: Facts): Finding[] {
   return advice.flatMap(({ kind, subject, what, next, commands }) => {
     const known = FINDING_KINDS.find((each) => each === kind);

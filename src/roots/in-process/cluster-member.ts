@@ -1,4 +1,4 @@
-/** One node of a test cluster, through all its starts: its data directory, its addresses, and its side of a partition. */
+/** One node of a test cluster across restarts: its data directory, its addresses and its side of a partition. */
 import { META_GROUP, type GroupId, type NodeId, type QuorateError } from '../../base/index.js';
 import type { NodePorts, NodeStatus } from '../../node/index.js';
 import type {
@@ -25,18 +25,18 @@ const ignore = (): void => undefined;
 
 export class ClusterMember {
   readonly urls: NodeUrls;
-  /** 0 until the cluster is founded. */
+  /** 0 until the cluster is created. */
   id: NodeId = 0;
-  /** Members with the same number reach each other. */
+  /** Members with the same number can reach each other. */
   side = 0;
-  /** The shard map that the node had last. */
+  /** The node's most recent shard map. */
   map: RoutingMap | null = null;
   private node: InProcessNode | null = null;
   private network: PartitionedNetwork | null = null;
-  /** The last change that was asked for is a start. */
+  /** True if the most recently requested change is a start. */
   private isWanted = false;
   private earlierFailure: QuorateError | null = null;
-  /** The last change that was asked for. Each waits for the one before. */
+  /** The most recently requested change. Each change waits for the previous one. */
   private changing: Promise<unknown> = Promise.resolve();
 
   constructor(
@@ -50,7 +50,7 @@ export class ClusterMember {
     return this.node?.isRunning ?? false;
   }
 
-  /** The first fatal error of any start. */
+  /** The first fatal error, across all restarts. */
   get failure(): QuorateError | null {
     return this.earlierFailure ?? this.node?.failure ?? null;
   }
@@ -64,18 +64,18 @@ export class ClusterMember {
     return this.node?.isRunning === true ? this.node.status() : null;
   }
 
-  /** What a cluster in memory still has to do before it can lose another node; one sentence for each thing. */
+  /** What an in-memory cluster still has to do before it can lose another node, with one sentence per item. */
   unfinished(): string[] {
     if (this.loaded.settings.storage === 'disk' || !this.isWanted) return [];
     const status = this.status();
-    if (status === null) return [`node ${this.id} begins anew`];
+    if (status === null) return [`node ${this.id} is restarting`];
     const { memberWith } = this.deps;
     return status.replicas
       .filter(({ configuration }) => configuration.homes.some(({ node }) => memberWith(node) === undefined))
-      .map(({ group }) => `group ${group} has a replica of a node that has restarted`);
+      .map(({ group }) => `group ${group} still lists a replica on a node that has restarted`);
   }
 
-  /** Kills the node first, if it runs. */
+  /** Kills the node first if it is running. */
   start(): Promise<void> {
     this.isWanted = true;
     return this.change(async () => {
@@ -98,7 +98,7 @@ export class ClusterMember {
       this.node = new InProcessNode(this.loaded, {
         clock,
         log: (entry) => log({ ...entry, fields: { node: this.id, ...entry.fields } }),
-        // If the start fails, `failure` says why.
+        // If the start fails, `failure` has the reason.
         onClusterLost: () => void (this.isWanted && this.start().catch(ignore)),
         changePorts: (ports) => ({ ...ports, ...network.wrap(ports), observer }),
       });
@@ -108,7 +108,7 @@ export class ClusterMember {
 
   kill(): Promise<void> {
     this.isWanted = false;
-    void this.node?.kill(); // at once, also in the middle of a stop
+    void this.node?.kill(); // immediately, even in the middle of a graceful shutdown
     return this.change(() => this.node?.kill());
   }
 
@@ -133,7 +133,10 @@ export function groupsOf(members: readonly ClusterMember[]): GroupId[] {
   return [META_GROUP, ...(members[0]?.map?.shards ?? []).map(({ id }) => id)];
 }
 
-/** Returns the function that finds the leader of a group as it is now: a majority of its voters are on its side, and follow it. */
+/**
+ * Returns a function that finds a group's current leader: the member that a majority of the voters follow, on its side
+ * of any partition.
+ */
 export function findLeaders(members: readonly ClusterMember[]): (group: GroupId) => ClusterMember | null {
   const all = members.flatMap((member) =>
     (member.status()?.replicas ?? []).map((replica) => ({ member, replica })),
@@ -155,16 +158,15 @@ export function findLeaders(members: readonly ClusterMember[]): (group: GroupId)
 }
 
 /**
- * Cuts the network between the nodes of a test cluster. A node is not told the address of a node on another side, so their links
- * break and are not opened again; its control calls to that node fail. Clients still reach every node.
- *
- * The network as one start of a node sees it.
+ * Simulates a network partition for one run of a test cluster's node. The node isn't given the addresses of nodes on
+ * other sides, so its links to them break and aren't reopened, and its control calls to them fail. Clients can still
+ * reach every node.
  */
 class PartitionedNetwork {
   private readonly addresses = new Map<NodeId, string>();
   private peers: PeerNetwork | null = null;
 
-  /** `isCut`: whether an address is on another side now. */
+  /** `isCut` returns whether an address is currently on another side. */
   constructor(private readonly isCut: (address: string) => boolean) {}
 
   wrap({ peers, controlClient, timers }: NodePorts): Pick<NodePorts, 'peers' | 'controlClient'> {
@@ -176,7 +178,7 @@ class PartitionedNetwork {
     return { peers: { ...peers, setAddress }, controlClient: this.wrapCalls(controlClient, timers) };
   }
 
-  /** To be called when the sides have changed. */
+  /** Must be called whenever the sides change. */
   update(): void {
     for (const [node, address] of this.addresses)
       this.peers?.setAddress(node, this.isCut(address) ? '' : address);

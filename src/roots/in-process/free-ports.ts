@@ -1,9 +1,9 @@
 /**
- * Finds addresses on 127.0.0.1 for the listeners of a node, and keeps them for it while it is down.
+ * Finds addresses on 127.0.0.1 for a node's listeners, and keeps them reserved while the node is down.
  *
- * Port 0 would not do: a node advertises its addresses before it listens, and a port that the system has chosen may go to any
- * outgoing connection as soon as the node is killed. So the ports are above those that Linux chooses from, in blocks. A block
- * belongs to the process that listens on its first port.
+ * Port 0 wouldn't work. A node advertises its addresses before it listens, and an ephemeral port can be reused by any
+ * outgoing connection as soon as the node is killed. The ports are therefore allocated in blocks above Linux's
+ * ephemeral range. A block belongs to the process that listens on its first port.
  */
 import { randomInt } from 'node:crypto';
 import { createServer, type Server } from 'node:net';
@@ -23,7 +23,7 @@ export interface ReservedAddresses {
 
 /** Rejects with UNAVAILABLE if no block is free. */
 export async function reserveAddresses(): Promise<ReservedAddresses> {
-  // Not always the same block: clients of its last owner may still be trying to connect.
+  // Start at a random block, because clients of a block's previous owner may still be trying to connect.
   const firstBlock = randomInt(BLOCKS);
   for (let tried = 0; tried < BLOCKS; tried++) {
     const start = PORT_MIN + ((firstBlock + tried) % BLOCKS) * BLOCK_PORTS;
@@ -43,7 +43,7 @@ export async function reserveAddresses(): Promise<ReservedAddresses> {
   }
   throw new QuorateError(
     'UNAVAILABLE',
-    `no ${BLOCK_PORTS} ports in a row are free at ${HOST} from ${PORT_MIN} on: close nodes that are not needed any more`,
+    `there are no ${BLOCK_PORTS} consecutive free ports on ${HOST} at or above ${PORT_MIN}; close nodes that you no longer need`,
   );
 }
 
@@ -52,7 +52,7 @@ function listenOn(port: number): Promise<Server | null> {
   const server = createServer((socket) => socket.destroy()).unref();
   return new Promise((resolve) => {
     server.on('error', () => resolve(null));
-    // Workers of `node:cluster` would else share the port.
+    // Otherwise, `node:cluster` workers would share the port.
     server.listen({ host: HOST, port, exclusive: true }, () => resolve(server));
   });
 }

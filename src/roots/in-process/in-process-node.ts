@@ -1,7 +1,7 @@
 /**
- * One start of a node inside an application's process, for `quorate/embedded` and `quorate/testing`. It is the node of a server,
- * with the same ports. But it leaves the process alone: it installs no handlers, changes no priorities or flags of V8, and a fatal
- * error ends only the node.
+ * One run of a node inside an application's process, for `quorate/embedded` and `quorate/testing`. It is the same node
+ * as in a server, with the same ports, but it leaves the process alone. It installs no handlers and changes no
+ * priorities or V8 flags, and a fatal error stops only the node.
  */
 import { existsSync, realpathSync } from 'node:fs';
 import path from 'node:path';
@@ -30,7 +30,7 @@ import { createNodePorts, resolveMemory, stopMsMaxOf } from '../node-ports.js';
 import { guardPorts, Lifetime } from './lifetime.js';
 import type { LogEntry } from './options.js';
 
-/** How long a start waits for the cluster. */
+/** How long to wait for the cluster at startup. */
 export const READY_MS_DEFAULT = 30_000;
 
 const LEVELS: readonly LogEntry['level'][] = ['debug', 'info', 'warn', 'error'];
@@ -48,20 +48,23 @@ export interface InProcessNodeDeps {
   readonly clock: Clock;
   readonly log: (entry: LogEntry) => void;
   readonly joinToken?: string | undefined;
-  /** Changes the ports before the node gets them. */
+  /** Modifies the ports before they are passed to the node. */
   readonly changePorts?: (ports: NodePorts) => NodePorts;
-  /** The node's cluster was in memory, and is lost. The owner is to kill the node, and start another one. */
+  /** Called when the node's in-memory cluster is lost. The owner should kill the node and start a new one. */
   readonly onClusterLost: () => void;
 }
 
 export class InProcessNode {
-  /** Resolves once the node has ended and everything is closed: with the fatal error, or with null after `stop` or `kill`. */
+  /**
+   * Resolves once the node has stopped and everything is closed, with the fatal error or with null after `stop` or
+   * `kill`.
+   */
   readonly ended: Promise<QuorateError | null>;
-  /** The fatal error, from the moment when it happens. */
+  /** The fatal error, set as soon as it happens. */
   failure: QuorateError | null = null;
   private readonly settings: NodeSettings;
   private readonly life = new Lifetime((thrown) =>
-    this.fail('internal', `a bug ended the node: ${String(thrown)}`, thrown),
+    this.fail('internal', `the node crashed because of a bug: ${String(thrown)}`, thrown),
   );
   private readonly logger: Logger;
   private readonly node: Node;
@@ -88,7 +91,7 @@ export class InProcessNode {
     });
     const real = createNodePorts(settings, {
       clock,
-      // Adapters use `soon` to report that they have closed, which is after the node's end.
+      // Adapters use `soon` to report that they have closed, which happens after the node has stopped.
       timers: { after: life.timers.after, soon: systemTimers.soon },
       environment: { [JOIN_TOKEN_VARIABLE]: joinToken },
       logger,
@@ -113,11 +116,11 @@ export class InProcessNode {
     return this.node.status();
   }
 
-  /** Resolves when the node listens. If it can't, this rejects once everything is closed. */
+  /** Resolves once the node is listening. If it can't listen, this rejects after everything is closed. */
   start(): Promise<void> {
     return new Promise((resolve, reject) => {
       void this.ended.then((failure) =>
-        reject(failure ?? new QuorateError('UNAVAILABLE', 'the node was stopped while it started')),
+        reject(failure ?? new QuorateError('UNAVAILABLE', 'the node was stopped during startup')),
       );
       const onStarted = (error: Error | null): void => {
         if (error === null) resolve();
@@ -127,18 +130,20 @@ export class InProcessNode {
     });
   }
 
-  /** Stops in order, as a server does after SIGTERM. */
+  /** Shuts down gracefully, like a server after SIGTERM. */
   async stop(): Promise<void> {
     const stopMsMax = stopMsMaxOf(this.settings);
     this.life.timers.after(stopMsMax, () => {
-      this.logger.warn('the stop took too long', { stopMsMax });
+      this.logger.warn('graceful shutdown timed out', { stopMsMax });
       void this.kill();
     });
     this.life.run(() => this.node.stop(() => void this.kill()), undefined);
     await this.ended;
   }
 
-  /** Ends the node at once, as SIGKILL ends a server. Writes that the operating system has got are finished. */
+  /**
+   * Stops the node immediately, like SIGKILL. Writes that were already handed to the operating system still complete.
+   */
   async kill(): Promise<void> {
     await this.life.end();
     this.onEnded(this.failure);
@@ -154,8 +159,8 @@ export class InProcessNode {
 }
 
 /**
- * Resolves when nothing is missing any more. `missing` returns one sentence for each thing that is, and may throw. Rejects with
- * UNAVAILABLE after `deadlineMs`.
+ * Resolves once `missing` returns an empty list. `missing` returns one sentence per unmet condition, and may throw.
+ * Rejects with UNAVAILABLE after `deadlineMs`.
  */
 export async function waitUntil(
   what: string,
@@ -185,8 +190,8 @@ function loggerOver(log: (entry: LogEntry) => void, lowest: LogEntry['level'], s
   };
 }
 
-// Keeps two nodes of one process from opening the same data directory. The store's lock can't do that: it belongs to the whole
-// process, and a second attempt to take it even releases it.
+// Keeps two nodes in one process from opening the same data directory. The store's lock can't do that, because it
+// belongs to the whole process, and a second attempt to acquire it even releases it.
 
 /** All copies of this module share the set. */
 const IN_USE = Symbol.for('quorate.dataDirectoriesInUse');
@@ -196,14 +201,14 @@ const inUse = ((globalThis as { [IN_USE]?: Set<string> })[IN_USE] ??= new Set<st
 function claimDataDirectory(folder: string): () => void {
   const real = withoutLinks(path.resolve(folder));
   if (inUse.has(real)) {
-    const message = `the data directory ${folder} is in use by another node of this process: stop that node first`;
+    const message = `the data directory ${folder} is in use by another node in this process; stop that node first`;
     throw new QuorateError('REFUSED', message, { reason: 'refused' });
   }
   inUse.add(real);
   return () => void inUse.delete(real);
 }
 
-/** The end of the path need not exist yet. */
+/** Resolves symbolic links in a path whose last components may not exist yet. */
 function withoutLinks(folder: string): string {
   if (existsSync(folder)) return realpathSync(folder);
   return path.join(withoutLinks(path.dirname(folder)), path.basename(folder));

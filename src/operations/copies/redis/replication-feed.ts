@@ -1,6 +1,6 @@
 /**
- * Hears a Redis server's changes as its replica: PSYNC brings a snapshot, and then every write. After a break the server goes on at
- * the replica's offset, as long as its backlog reaches back to it.
+ * Receives a Redis server's changes by acting as its replica: PSYNC delivers a snapshot and then every write. After a
+ * disconnect, the server resumes from the replica's offset, as long as that offset is still in its backlog.
  */
 import { QuorateError } from '../../../base/errors/index.js';
 import { MalformedRdb, RdbReader } from '../../../base/rdb/index.js';
@@ -11,13 +11,13 @@ import { ErrorReply, listOf, TRANSIENT, type RedisConnection } from './redis-con
 import type { ServerFeed, ServerFeedDeps } from './server-feed.js';
 
 const SLICE_BYTES = 256 * 1024;
-/** A snapshot of unknown length ends with a mark of this length. */
+/** A snapshot of unknown length ends with a marker of this length. */
 const END_MARK_BYTES = 40;
 const PROBES_MAX = 64;
 
 export interface ReplicationPosition {
   readonly id: string;
-  /** Bytes of the stream that were read. */
+  /** The number of stream bytes read so far. */
   readonly offset: number;
   /** The stream names a database only when it changes. */
   readonly database: number;
@@ -29,7 +29,7 @@ export class ReplicationFeed implements ServerFeed {
   private offset: number;
   private database: number;
   private isStreaming = false;
-  /** The offsets that the server had at these times, the oldest first. */
+  /** The server's replication offset at each of these times, oldest first. */
   private probes: { readonly offset: number; readonly atMs: number }[] = [];
 
   private constructor(
@@ -45,18 +45,18 @@ export class ReplicationFeed implements ServerFeed {
     } = from ?? { id: '?', offset: 0, database: 0 });
   }
 
-  /** Returns an error if the server doesn't allow PSYNC, or hides what is needed to use it. */
+  /** Returns an error if the server doesn't allow PSYNC, or hides information that is needed to use it. */
   static async open(
     deps: ServerFeedDeps,
     from: ReplicationPosition | null,
   ): Promise<ReplicationFeed | ErrorReply> {
-    if (deps.servers.aheadMsOf(deps.address) === null) return new ErrorReply('it hides its clock');
+    if (deps.servers.aheadMsOf(deps.address) === null) return new ErrorReply("it doesn't report its time");
     if (!(await (await deps.servers.at(deps.address)).info('replication')).has('master_repl_offset'))
-      return new ErrorReply('it hides its replication offset');
+      return new ErrorReply("it doesn't report its replication offset");
     const connection = await deps.servers.connectTo(deps.address);
-    // Without these the server needs its disk for the snapshot, and a new one after each failover.
+    // Without these capabilities, the server writes the snapshot to disk, and sends a new one after each failover.
     await connection.pipeline([['REPLCONF', 'capa', 'eof', 'capa', 'psync2']]);
-    // Valkey 9 sends its snapshot only to a replica that knows its format.
+    // Valkey 9 sends its snapshot only to a replica that supports its format.
     await connection.pipeline([['REPLCONF', 'version', '9.1.0']]);
     connection.send([['PSYNC', from?.id ?? '?', String(from === null ? -1 : from.offset + 1)]]);
     const answer = await connection.line();
@@ -75,7 +75,7 @@ export class ReplicationFeed implements ServerFeed {
     this.id = id;
     if (kind === '+FULLRESYNC') {
       if (this.from !== null)
-        deps.note(`${deps.address} no longer has all changes since the last one here: copying it anew`);
+        deps.note(`${deps.address} no longer has all the changes that this cluster needs, so it is being copied again`);
       deps.prune();
       await this.loadSnapshot();
       this.offset = Number(offset);
@@ -98,7 +98,7 @@ export class ReplicationFeed implements ServerFeed {
     const atMs = Date.now();
     const info = await (await this.deps.servers.at(this.deps.address)).info('replication');
     if (!this.isStreaming) return;
-    // The server drops a silent replica, and begins the stream only after the first of these.
+    // The server disconnects a silent replica, and starts streaming only after the first ACK.
     this.connection.send([['REPLCONF', 'ACK', String(this.offset)]]);
     // A replica that has lost its primary doesn't have all writes either.
     if (info.get('master_link_status') === 'down') return;
@@ -133,7 +133,7 @@ export class ReplicationFeed implements ServerFeed {
     if (!head.startsWith('$')) throw connection.refusal('PSYNC', new ErrorReply(head.slice(1)));
     const reader = new RdbReader(COPIED_VALUE_BYTES_MAX);
     try {
-      // The next entries are read while the last ones are written.
+      // Read the next entries while the previous ones are being written.
       let writing = Promise.resolve();
       while (!reader.isDone) {
         for (const entries of reader.push(await connection.bytes(SLICE_BYTES))) {
@@ -147,7 +147,7 @@ export class ReplicationFeed implements ServerFeed {
       if (!(error instanceof MalformedRdb)) throw error;
       throw new QuorateError(
         'INVALID_ARGUMENT',
-        `the snapshot of ${deps.address} cannot be read: ${error.message}`,
+        `the snapshot from ${deps.address} cannot be read: ${error.message}`,
         {
           next: 'use --method scan, which needs no snapshot',
         },
@@ -156,7 +156,7 @@ export class ReplicationFeed implements ServerFeed {
     connection.unread(reader.finish().length);
     for (let left = head.startsWith('$EOF:') ? END_MARK_BYTES : 0; left > 0;)
       left -= (await connection.bytes(left)).length;
-    // A replica passes on its primary's stream, which doesn't begin with SELECT.
+    // A replica forwards its primary's stream, which doesn't start with SELECT.
     this.database = reader.streamDatabase;
     reportSnapshot(
       reader,
@@ -166,14 +166,14 @@ export class ReplicationFeed implements ServerFeed {
 }
 
 /**
- * The keys that a command of Redis' replication stream may have changed. Naming too many is harmless, since they are
- * only read again. So a command that `changeOf` doesn't list, such as one of a module or a later version, counts as
- * changing its first argument.
+ * The keys that a command in Redis' replication stream may have changed. Listing too many is harmless, because they are
+ * just read again. A command that `changeOf` doesn't know, such as one from a module or a later version, is therefore
+ * assumed to change its first argument.
  */
 export type Change =
   | { readonly kind: 'keys'; readonly keys: readonly Buffer[]; readonly otherDatabase?: number }
   | { readonly kind: 'select'; readonly database: number }
-  /** Keys were deleted, and not named. */
+  /** Keys were deleted, but the stream doesn't say which. */
   | { readonly kind: 'flush' }
   | { readonly kind: 'swap' };
 
@@ -189,10 +189,10 @@ const WITHOUT_KEYS = new Set([
   'CLUSTER',
 ]);
 const FLUSHES = new Set(['FLUSHALL', 'FLUSHDB', 'SFLUSH', 'TRIMSLOTS']);
-/** Their first two arguments are keys. */
+/** Commands whose first two arguments are keys. */
 const MOVES = new Set(['RENAME', 'RENAMENX', 'RPOPLPUSH', 'LMOVE', 'SMOVE']);
 
-/** `name` is in capitals. */
+/** `name` is in uppercase. */
 function changeOf(name: string, args: readonly Buffer[]): Change {
   const keys = (...list: readonly (Buffer | undefined)[]): Change & { kind: 'keys' } => ({
     kind: 'keys',
@@ -234,7 +234,7 @@ function changeOf(name: string, args: readonly Buffer[]): Change {
     case 'GEORADIUS':
     case 'GEORADIUSBYMEMBER':
       return keys(...behind('STORE', 'STOREDIST'));
-    // Since Redis 5 the stream has the commands of a script instead.
+    // Since Redis 5, the stream contains a script's commands rather than the script.
     case 'EVAL':
     case 'EVALSHA':
       return { kind: 'keys', keys: args.slice(2, 2 + Number(args[1])) };

@@ -1,4 +1,6 @@
-/** What the two ways of hearing a Redis server's changes have in common. */
+/**
+ * The interface shared by the two ways of receiving a Redis server's changes: replication and keyspace notifications.
+ */
 import type { Mirror } from '../mirror.js';
 import type { RedisServers } from './redis-servers.js';
 
@@ -8,20 +10,20 @@ export interface ServerFeedDeps {
   readonly mirror: Mirror;
   readonly signal: AbortSignal;
   note(line: string): void;
-  /** Keys were deleted, and it isn't known which. */
+  /** Called when an unknown set of keys was deleted. */
   prune(): void;
   /** Copies all keys of this server. */
   copyAll(): void;
 }
 
 export interface ServerFeed {
-  /** What a later run needs to go on from here; null if that isn't possible. */
+  /** What a later run needs to resume from here. Null if resuming isn't possible. */
   readonly position: unknown;
-  /** The mirror was told of all writes before this time, in milliseconds since the epoch; 0 at first. */
+  /** All writes before this time have been reported to the mirror. In milliseconds since the epoch, and initially 0. */
   readonly completeAtMs: number;
-  /** Tells the mirror of changes, until the connection ends. */
+  /** Reports changes to the mirror until the connection closes. */
   run(): Promise<never>;
-  /** To be called a few times each second: brings `completeAtMs` forward. */
+  /** Advances `completeAtMs`. Must be called a few times per second. */
   poll(): Promise<void>;
   /** See `Source.recheck`. */
   recheck?(): void;
