@@ -173,7 +173,8 @@ class Writer {
   }
 
   add(line: AuditLine): void {
-    if (this.waiting.length >= WAITING_MAX) return this.lose(1, 'events arrive faster than the disk can write them');
+    if (this.waiting.length >= WAITING_MAX)
+      return this.lose(1, 'events arrive faster than the disk can write them');
     this.waiting.push(line);
     if (!this.isWriting) this.write();
   }

@@ -90,7 +90,11 @@ export function changeTable(table: UserTable, change: UserChange, deps: ChangeDe
       return done(error);
     }
     if (hasAdministrator(next)) return done({ table: next, token });
-    done(refused('this would leave no user who can log in and manage users; first add a user with the admin role'));
+    done(
+      refused(
+        'this would leave no user who can log in and manage users; first add a user with the admin role',
+      ),
+    );
   });
 }
 

@@ -55,7 +55,8 @@ export function withRule(
 }
 
 function storedForm(word: string, isRedisName: IsRedisName): string {
-  if (word.length > RULE_LENGTH_MAX) throw new RuleError(`A rule can have at most ${RULE_LENGTH_MAX} characters`);
+  if (word.length > RULE_LENGTH_MAX)
+    throw new RuleError(`A rule can have at most ${RULE_LENGTH_MAX} characters`);
   // The replacement character indicates bytes that weren't valid UTF-8.
   if (/[\s\p{Cc}\uFFFD]/u.test(word)) throw new RuleError('Syntax error');
   if (isChannelRule(word)) return word;
@@ -187,7 +188,8 @@ function selectorOf(text: string, isRedisName: IsRedisName): string {
 
 function including(list: readonly string[], item: string): readonly string[] {
   if (list.includes(item)) return list;
-  if (list.length >= LIST_LENGTH_MAX) throw new RuleError(`A user can have at most ${LIST_LENGTH_MAX} of these`);
+  if (list.length >= LIST_LENGTH_MAX)
+    throw new RuleError(`A user can have at most ${LIST_LENGTH_MAX} of these`);
   return [...list, item];
 }
 

@@ -212,13 +212,9 @@ function isReadOnly(method: ControlMethod, request: object): boolean {
 }
 
 function interruptedCall(): QuorateError {
-  return new QuorateError(
-    'OUTCOME_UNKNOWN',
-    'interrupted: the cluster may still carry out the request',
-    {
-      next: '`quorate status` shows the state of the cluster',
-    },
-  );
+  return new QuorateError('OUTCOME_UNKNOWN', 'interrupted: the cluster may still carry out the request', {
+    next: '`quorate status` shows the state of the cluster',
+  });
 }
 
 /** Runs `work` with an SDK client that is connected to the same node as the control calls. */

@@ -150,7 +150,9 @@ async function blameLock(admin: AdminClient, key: Uint8Array, error: unknown): P
   const part = stuck.find(({ keys }) => keys.some((name) => Buffer.from(name).equals(key)));
   if (part === undefined) throw error;
   const message = `the key is locked in shard ${part.shard} by a transaction that is waiting for shard ${part.home}`;
-  throw new QuorateError('UNAVAILABLE', message, { next: 'run `quorate doctor` to see how to release the lock' });
+  throw new QuorateError('UNAVAILABLE', message, {
+    next: 'run `quorate doctor` to see how to release the lock',
+  });
 }
 
 /** Optional control calls. If one fails, the explanation just has less detail. */

@@ -74,7 +74,9 @@ export function problemsOf(cluster: ClusterResponse): string[] {
   const weak = findWeakShards(cluster);
   const [lost, leaderless, few] = [namesOf(weak.lost), namesOf(weak.leaderless), namesOf(weak.short)];
   return [
-    ...(restore ? [`${describeRestore(restore)}; if it is no longer running, resume it: ${continueRestore(restore)}`] : []),
+    ...(restore
+      ? [`${describeRestore(restore)}; if it is no longer running, resume it: ${continueRestore(restore)}`]
+      : []),
     ...members.filter(({ isAlive }) => !isAlive).map(deadNode),
     ...(lost === null
       ? []
@@ -103,7 +105,9 @@ export function describeRestore({
   shardsTotal,
   options,
 }: RestoreState): string {
-  const effect = closesCluster ? 'the cluster rejects all clients' : `only some of the keys for ${options} have been restored`;
+  const effect = closesCluster
+    ? 'the cluster rejects all clients'
+    : `only some of the keys for ${options} have been restored`;
   return `the restore of backup ${backup} is unfinished, with ${shardsDone} of its ${count(shardsTotal, 'shard')} done: ${effect}`;
 }
 
@@ -154,7 +158,11 @@ export function outageOf(known: KnownCluster, down: readonly number[]): Outage |
   const effect = `clients can't read or write ${isTotal ? 'any keys' : `the keys of ${named}`}`;
   if (lost.length === 0) {
     const headline = `${state}: no working leader for ${affected.length} of ${count(shards.length, 'shard')}`;
-    return { headline, effect, next: 'an election takes a few seconds; if this persists, run `quorate doctor`' };
+    return {
+      headline,
+      effect,
+      next: 'an election takes a few seconds; if this persists, run `quorate doctor`',
+    };
   }
   const members = nodes.filter((node) => node.state !== 'removed').length;
   return {

@@ -478,9 +478,13 @@ export async function abortRestore(
   const former = calls.cluster.restore ?? null;
   if (former === null) return { aborted: null, effect: null };
   if (former.isFinishing)
-    throw new QuorateError('REFUSED', 'the restore has already written all keys, so it can only be finished', {
-      next: waysOn(former),
-    });
+    throw new QuorateError(
+      'REFUSED',
+      'the restore has already written all keys, so it can only be finished',
+      {
+        next: waysOn(former),
+      },
+    );
   if (former.closesCluster) requireWritable(calls);
   const outcome = former.closesCluster
     ? 'all keys in the cluster are removed'

@@ -1,4 +1,4 @@
-/** The real ports of a node: sockets, disk and random numbers. A server has the same as a node inside an application. */
+/** A node's real ports: sockets, disk and random numbers. Servers and in-process nodes use the same ports. */
 import type { Socket } from 'node:net';
 
 import {
@@ -39,12 +39,15 @@ import type { NodePorts } from '../node/index.js';
 import type { ListenerKind } from '../ports/index.js';
 import { defaultMemoryMax, isLocalNode, memoryPlan, type NodeSettings } from '../settings/index.js';
 
-/** Added to `shutdown.timeoutMs`, for closing files and connections. Acknowledged writes are safe without it. */
+/**
+ * Extra time on top of `shutdown.timeoutMs` for closing files and connections. Acknowledged writes are safe even
+ * without it.
+ */
 const CLOSE_MS_MAX = 5_000;
-/** A low `limits.outputBytesMax` must not have pages of metrics cut each other off. */
+/** Keeps a low `limits.outputBytesMax` from making concurrent metrics responses abort each other. */
 const HTTP_UNSENT_BYTES_MIN = 32 * 1024 * 1024;
 
-/** What depends on the process that the node runs in. */
+/** The dependencies that differ with the process that the node runs in. */
 export interface NodePortsDeps extends Pick<
   NodePorts,
   'clock' | 'timers' | 'logger' | 'fatal' | 'metrics' | 'renderMetrics'
@@ -52,9 +55,9 @@ export interface NodePortsDeps extends Pick<
   readonly tls: NodeTls;
   /** Absent in an embedded node. */
   readonly requestLog?: RequestLog;
-  /** Has OpenTelemetry's variables, and may have the join token, which is removed from it. */
+  /** Provides the OpenTelemetry variables and possibly the join token, which is then deleted from it. */
   readonly environment: Record<string, string | undefined>;
-  /** Sees each connection that a listener accepts. Returns false if it has closed the connection. */
+  /** Called for each connection that a listener accepts. Returns false if it has closed the connection. */
   readonly admit?: (socket: Socket) => boolean;
 }
 
@@ -62,19 +65,19 @@ export interface RealNodePorts extends NodePorts {
   readonly controlClient: ClosableControlClient;
 }
 
-/** Replaces `auto`. `servers` share the machine, and the `processes` of this one share `memory.max`. */
+/** Replaces `auto` with a number. `servers` share the machine, and this server's `processes` share `memory.max`. */
 export function resolveMemory(settings: NodeSettings, servers: number, processes = 1): NodeSettings {
   if (settings.memory.max !== 'auto') return settings;
   const max = processes * defaultMemoryMax(settings.storage, machineMemoryBytes() / servers / processes);
   return { ...settings, memory: { ...settings.memory, max } };
 }
 
-/** How many servers share this machine, as `quorate dev` tells them. */
+/** How many servers share this machine, as set by `quorate dev`. */
 export function nodesHere(): number {
   return Math.max(1, Number(process.env['QUORATE_NODES_HERE']) || 1);
 }
 
-/** How long an orderly stop is waited for. */
+/** How long to wait for a graceful shutdown. */
 export function stopMsMaxOf(settings: NodeSettings): number {
   return settings.shutdown.timeoutMs + CLOSE_MS_MAX;
 }

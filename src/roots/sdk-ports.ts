@@ -1,4 +1,4 @@
-/** The real ports of a client. A client of a test cluster has the same, with another clock and its timers. */
+/** A client's real ports. A test cluster's clients use the same ports, but with a different clock and timers. */
 import {
   authorizationOf,
   createClientCredentials,

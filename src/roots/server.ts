@@ -1,7 +1,7 @@
 /**
- * Composition root of a node's process: reads the settings, creates the adapters, and starts the node. It also
- * decides how the process ends: in order when it is asked to stop, at once with the exit code of the reason
- * after a fatal error (base/assert.ts).
+ * The composition root of a node's process. It reads the settings, creates the adapters and starts the node. It also
+ * decides how the process exits: gracefully when it is asked to stop, or immediately after a fatal error, with that
+ * error's exit code (base/assert.ts).
  */
 import {
   crc32,
@@ -60,11 +60,11 @@ import {
 } from './node-ports.js';
 import { processesOf, runSupervisor } from './supervisor.js';
 
-/** How often a supervised node looks whether it is ready: while it is, and while it is not. */
+/** How often a supervised node reports its readiness, once it is ready and while it is starting. */
 const TELL_READY_MS = 1_000;
 const TELL_STARTING_MS = 100;
 
-/** Runs a server until it has ended; resolves with the exit code. */
+/** Runs a server until it stops, and resolves with the exit code. */
 export async function runServer(request: ServerRequest): Promise<number> {
   const channel = SupervisorChannel.open();
   if (channel !== null) {
@@ -76,13 +76,13 @@ export async function runServer(request: ServerRequest): Promise<number> {
   const read = readSettings({ ...request, environment: process.env });
   if (!read.ok) {
     for (const problem of read.problems) process.stderr.write(`quorate: ${problem}\n`);
-    process.stderr.write('  next: correct what is named above; `quorate server --help` lists the settings\n');
+    process.stderr.write('  next: fix the problems above; `quorate server --help` lists the settings\n');
     return EXIT_CODES[read.reason];
   }
   return runLoaded(read.loaded, request.watchParent);
 }
 
-/** A supervisor and what it asks of this process; or else whether the process that started this one is watched. */
+/** Either the supervisor and its orders for this process, or whether to watch the parent process. */
 type Parent = { readonly channel: SupervisorChannel; readonly order: ProcessOrder } | boolean;
 
 async function runLoaded(loaded: LoadedSettings, parent: Parent): Promise<number> {
@@ -147,15 +147,15 @@ function runNode(
   });
   if (settings.storage === 'memory') {
     logger.warn(
-      'storage is memory: nothing is written to disk, and this node is a new, empty one after a restart',
+      'storage is memory: nothing is written to disk, and this node comes back new and empty after a restart',
     );
   } else if (!settings.log.sync) {
-    logger.warn('unsafe: log.sync is false, a power loss destroys acknowledged writes');
+    logger.warn('unsafe: log.sync is false, so a power failure can lose acknowledged writes');
   }
   if (settings.insecure)
-    logger.warn('insecure: this node may listen beyond its machine without users or TLS');
+    logger.warn('insecure: this node may accept connections from other machines without users or TLS');
 
-  // A node that begins anew needs the join token again, which is taken out of the environment.
+  // Keep a copy, because the join token is removed from the environment, and a node that starts over needs it again.
   const environment = { ...process.env };
   delete process.env[JOIN_TOKEN_VARIABLE];
   let isStopping = false;
@@ -170,7 +170,7 @@ function runNode(
         started.stop((isInTime) => {
           if (isStopping) return;
           if (isInTime) started = start();
-          else fatal('internal', 'the node of a lost cluster did not stop');
+          else fatal('internal', "the node didn't stop after its cluster was lost");
         }),
     });
   let started = start();
@@ -182,7 +182,7 @@ function runNode(
       logger.info('stopping', { why });
       started.stop((isInTime) => {
         if (isInTime) logger.info('stopped');
-        else logger.warn('the stop took too long', { stopMsMax: stopMsMaxOf(settings) });
+        else logger.warn('graceful shutdown timed out', { stopMsMax: stopMsMaxOf(settings) });
         ended(0);
       });
     },
@@ -197,7 +197,7 @@ interface StartNodeDeps extends Pick<NodePortsDeps, 'fatal' | 'environment'> {
 }
 
 interface StartedNode {
-  /** Reads the certificates again; null without TLS. */
+  /** Reloads the certificates. Null without TLS. */
   readonly reload: (() => void) | null;
   stop(done: (isInTime: boolean) => void): void;
 }
@@ -275,17 +275,17 @@ async function jobAdaptersOf({ storage, data }: NodeSettings): Promise<JobAdapte
   return { ...adapters, openScratchFile, openColdStore: () => new adapters.ScratchColdStore(data) };
 }
 
-/** `quorate recover-meta`, on the data directory of a node that does not run. */
+/** Runs `quorate recover-meta` on a stopped node's data directory. */
 export async function recoverMetaIn(folder: string, isDry: boolean): Promise<MetaRecovery> {
   const logger = createPinoLogger({ level: 'error', fields: { pid: process.pid } });
-  // The other nodes are asked with this node's certificate and secret.
+  // The other nodes are queried with this node's certificate and secret.
   const read = readSettings({
     flags: new Map([['data', folder]]),
     configPath: null,
     environment: process.env,
   });
   if (!read.ok) {
-    const next = 'run this with the environment of the node; QUORATE_CONFIG names its settings file';
+    const next = "run this with the node's environment; QUORATE_CONFIG selects its settings file";
     throw new QuorateError('REFUSED', read.problems.join('; '), { next });
   }
   const { settings } = read.loaded;
@@ -318,7 +318,7 @@ export async function recoverMetaIn(folder: string, isDry: boolean): Promise<Met
       else if (QuorateError.is(error)) reject(error);
       else {
         const message = error === null ? 'no result' : describeStartFailure(error, folder);
-        reject(new QuorateError('REFUSED', message, { next: 'stop the node first, if it runs' }));
+        reject(new QuorateError('REFUSED', message, { next: 'if the node is running, stop it first' }));
       }
     });
   });

@@ -1,4 +1,4 @@
-/** Composition root of a server with several processes (docs/decisions/0053-processes.md). Each of them runs server.ts. */
+/** The composition root of a multi-process server (docs/decisions/0053-processes.md). Each process runs server.ts. */
 import {
   createFatal,
   createPinoLogger,
@@ -36,14 +36,17 @@ import {
 import { checkFormat } from '../storage/index.js';
 import { nodesHere, resolveMemory, stopMsMaxOf } from './node-ports.js';
 
-/** A process ends by itself within its time limit. This is added for one that stands still. */
+/** A process normally exits on its own within its time limit. A hung process is killed this much later. */
 const KILL_AFTER_MS = 2_000;
-/** A token that only this server's processes know ends with the supervisor. */
+/**
+ * The internal token can be long-lived, because only this server's processes know it and it disappears with the
+ * supervisor.
+ */
 const OWN_TOKEN_MS = 10 * 365 * 86_400_000;
 
 export interface Processes {
   readonly count: number;
-  /** Those to start: the wanted ones, and surplus ones that still have data. */
+  /** The processes to start: the configured ones, plus surplus ones that still have data. */
   readonly numbers: readonly number[];
 }
 
@@ -54,7 +57,7 @@ export function processesOf(settings: NodeSettings): Processes {
   return { count, numbers: [...wanted, ...stored.filter((number) => number > count)] };
 }
 
-/** Runs the processes until they have ended; resolves with the exit code. */
+/** Runs the processes until they have exited, and resolves with the exit code. */
 export async function runSupervisor(
   loaded: LoadedSettings,
   processes: Processes,
@@ -112,11 +115,16 @@ export async function runSupervisor(
       onStarted: () => {
         if (folders !== null) storeSettings(settings.data, loaded.toStore);
         const { grpc, resp, http, storage } = settings;
-        logger.info('all processes listen', { grpc, resp: resp.map(describeRespListener), http, storage });
+        logger.info('all processes are listening', {
+          grpc,
+          resp: resp.map(describeRespListener),
+          http,
+          storage,
+        });
       },
       onEnded: resolve,
     }));
-    // A second Ctrl-C ends this process at once, and the others with it.
+    // A second Ctrl-C kills this process immediately, and must kill the child processes too.
     process.once('exit', () => started.signal('SIGKILL'));
     onStopRequest(watchParent, settings.tls.cert === '' ? null : () => started.signal('SIGHUP'), (why) => {
       logger.info('stopping', { why });
@@ -127,14 +135,17 @@ export async function runSupervisor(
   });
 }
 
-/** The supervisor writes to the data directory before any node has checked its format. */
+/** Needed because the supervisor writes to the data directory before any node has checked its format. */
 function requireKnownFormat(folder: string): Promise<void> {
   return new Promise((resolve, reject) =>
     checkFormat(nodeFiles, folder, KNOWN_VERSIONS, (error) => (error === null ? resolve() : reject(error))),
   );
 }
 
-/** A single server that other machines can reach without TLS needs no join token, but its processes do, to find each other. */
+/**
+ * A standalone server that other machines can reach without TLS needs no join token, but its processes need one to join
+ * each other.
+ */
 function ownTokenFor(settings: NodeSettings): NodeJS.ProcessEnv {
   const isGiven = settings.joinTokenFile !== '' || Boolean(process.env[JOIN_TOKEN_VARIABLE]);
   if (!settings.single || isGiven || isLocalNode(settings) || tlsOfListener(settings, 'peer') !== null)

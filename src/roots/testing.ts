@@ -1,4 +1,7 @@
-/** Composition root of the package's entry `quorate/testing`: a real cluster inside the process of a test (docs/guides/embedding.md). */
+/**
+ * The composition root of `quorate/testing`, which runs a real cluster inside a test's process
+ * (docs/guides/embedding.md).
+ */
 import { LocalCluster } from './in-process/local-cluster.js';
 import type { TestCluster, TestClusterOptions } from './in-process/test-cluster.js';
 
@@ -6,9 +9,9 @@ export type { ClientOptions, LogEntry, Settings } from './in-process/options.js'
 export type { TestClock, TestCluster, TestClusterOptions, TestNode } from './in-process/test-cluster.js';
 
 /**
- * Starts a cluster on free ports of 127.0.0.1, and resolves when all its shards serve. Rejects with a `QuorateError`:
- * INVALID_ARGUMENT for wrong options or settings, UNAVAILABLE when the cluster is not ready by the deadline. Nothing is left
- * behind then.
+ * Starts a cluster on free ports on 127.0.0.1, and resolves when all its shards are available. On failure, it cleans up
+ * and rejects with a `QuorateError`: INVALID_ARGUMENT for invalid options or settings, or UNAVAILABLE if the cluster
+ * isn't ready by the deadline.
  */
 export function testCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
   return LocalCluster.start(options);

@@ -2,12 +2,11 @@
 import { readTlsOverride, type ClientAuth, type RespListener } from './listeners.js';
 import type { NodeSettings } from './schema.js';
 
-// ---- addresses --------------------------------------------------------------------------------------------------
+// ---- addresses ------------------------------------------------------------------------------------------------------
 //
-// Listening addresses: derives them from the gRPC address, and checks them. Port 0 (a free one, for tests)
-// stays 0.
+// Derives the listening addresses from the gRPC address, and checks them. Port 0 (any free port, for tests) stays 0.
 
-/** Listeners whose address follows from the gRPC one where it isn't given. */
+/** A node's listeners. Addresses that aren't given are derived from the gRPC address. */
 export const LISTENERS = ['grpc', 'peer', 'resp', 'http'] as const;
 export type ListenerName = (typeof LISTENERS)[number];
 
@@ -35,7 +34,7 @@ export function joinAddress(host: string, port: number): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-/** The address that follows from the gRPC one, or null when its port would not exist. */
+/** Derives a listener's address from the gRPC address. Returns null if the port would be out of range. */
 export function deriveAddress(grpc: string, listener: Exclude<ListenerName, 'grpc'>): string | null {
   const { host, port } = splitAddress(grpc);
   if (port === 0) return joinAddress(host, 0);
@@ -47,23 +46,25 @@ export function isLoopback(host: string): boolean {
   return host === 'localhost' || host === '::1' || /^127(\.\d{1,3}){3}$/.test(host);
 }
 
-/** Whether only servers on this machine can reach the node. One that advertises another host is behind a proxy. */
+/** Whether only servers on this machine can reach the node. A node that advertises another host is behind a proxy. */
 export function isLocalNode({ grpc, peer, advertiseHost }: NodeSettings): boolean {
   const addresses = [grpc, peer, ...(advertiseHost === '' ? [] : [`${advertiseHost}:0`])];
   return addresses.every((address) => isLoopback(splitAddress(address).host));
 }
 
-/** All interfaces: valid for listening, but other nodes can't connect to it. */
+/** Whether the host means "all interfaces", which a node can listen on but other nodes can't connect to. */
 export function isUnspecified(host: string): boolean {
   return /^0+(\.0+){0,3}$/.test(host) || /^[0:]*:[0:]*(\.?0)*$/.test(host);
 }
 
-/** Returns the problems of the listening and advertised addresses, one line each. */
+/** Returns any problems with the listening and advertised addresses, one line each. */
 export function checkAddresses(settings: NodeSettings): string[] {
   const problems: string[] = [];
   const advertised = settings.advertiseHost.replace(/^\[(.*)\]$/, '$1');
   if (isUnspecified(advertised) && advertised !== '') {
-    problems.push(`advertiseHost: expected a host that others can reach, got "${settings.advertiseHost}"`);
+    problems.push(
+      `advertiseHost: expected a host that other machines can reach, got "${settings.advertiseHost}"`,
+    );
   }
   if (/[\s/]|:\d+$/.test(settings.advertiseHost) && !settings.advertiseHost.includes('::')) {
     problems.push(`advertiseHost: expected a host without a port, got "${settings.advertiseHost}"`);
@@ -73,21 +74,25 @@ export function checkAddresses(settings: NodeSettings): string[] {
     const { host, port } = splitAddress(address);
     const other = owners.get(address);
     if (other !== undefined && port !== 0) {
-      problems.push(`${listener}: ${address} is used by ${other} already; each listener needs its own`);
+      problems.push(
+        `${listener}: ${address} is already used by ${other}; each listener needs its own address`,
+      );
     }
     owners.set(address, listener);
     if (advertise !== '' && isUnspecified(splitAddress(advertise).host)) {
-      problems.push(`${listener}: expected a host in advertise= that others can reach, got ${advertise}`);
+      problems.push(
+        `${listener}: expected a host in advertise= that other machines can reach, got ${advertise}`,
+      );
     }
     if (!isLoopback(host) && !settings.insecure && !isEncrypted(tls)) {
       problems.push(
-        `${listener}: ${address} can be reached from other machines, and does not demand TLS; give it a certificate ` +
-          '(tls.cert), listen on 127.0.0.1, or accept that with --insecure',
+        `${listener}: ${address} is reachable from other machines but doesn't require TLS; configure a certificate ` +
+          '(tls.cert), listen on 127.0.0.1, or accept the risk with --insecure',
       );
     }
     if (isUnspecified(host) && advertised === '' && advertise === '') {
       problems.push(
-        `${listener}: other nodes can't connect to ${address}; name the host of this one with --advertise-host HOST`,
+        `${listener}: other nodes can't connect to ${address}; specify this node's host with --advertise-host HOST`,
       );
     }
   }
@@ -106,7 +111,7 @@ export function exposedListeners(
 interface ListeningAddress {
   readonly name: ListenerName;
   readonly address: string;
-  /** Empty: derived from `advertiseHost`. */
+  /** If empty, it is derived from `advertiseHost`. */
   readonly advertise: string;
   readonly tls: ListenerTls | null;
 }
@@ -126,27 +131,26 @@ function listeningAddresses(settings: NodeSettings): ListeningAddress[] {
   ];
 }
 
-// ---- listener tls -----------------------------------------------------------------------------------------------
+// ---- listener TLS ---------------------------------------------------------------------------------------------------
 //
-// Puts together what each listener does about TLS: the settings `tls.*`, and behind them what the listener has of its own. Pure:
-// adapters/tls reads the files.
+// Combines the `tls.*` settings with each listener's own overrides. This code is pure; adapters/tls reads the files.
 
 export interface ListenerTls {
-  /** Connections without TLS are accepted, too. */
+  /** Whether connections without TLS are accepted too. */
   readonly isOptional: boolean;
   readonly clientAuth: ClientAuth;
   readonly cert: string;
   readonly key: string;
-  /** Certificates of the CAs that issue those of clients, and of other nodes; empty: none is asked for. */
+  /** The CA certificates for verifying clients and other nodes. If empty, no certificate is requested. */
   readonly ca: string;
 }
 
 export type TlsListenerName = 'grpc' | 'peer' | 'http';
 
-/** Null: the listener does without TLS. */
+/** Returns null if the listener doesn't use TLS. */
 export function tlsOfListener({ tls }: Pick<NodeSettings, 'tls'>, name: TlsListenerName): ListenerTls | null {
   const resolved = resolve(tls, tls[name]);
-  // Links between nodes always check both sides.
+  // Connections between nodes always use mutual TLS.
   return resolved !== null && name === 'peer' ? { ...resolved, clientAuth: 'require' } : resolved;
 }
 
@@ -156,14 +160,14 @@ export function tlsOfResp({ tls }: Pick<NodeSettings, 'tls'>, listener: RespList
 
 function resolve(tls: NodeSettings['tls'], text: string): ListenerTls | null {
   const override = readTlsOverride(text);
-  if (typeof override === 'string') return null; // the schema accepts no such text
+  if (typeof override === 'string') return null; // unreachable, because the schema rejects invalid text
   const { mode, clientAuth, cert, key, ca } = { ...tls, ...override };
   return mode === 'off' || cert === ''
     ? null
     : { isOptional: mode === 'optional', clientAuth, cert, key, ca };
 }
 
-/** Whether the listener takes no connection without TLS. */
+/** Whether the listener requires TLS. */
 export function isEncrypted(tls: ListenerTls | null): boolean {
   return tls !== null && !tls.isOptional;
 }
@@ -173,10 +177,10 @@ export function checkTls(settings: NodeSettings): string[] {
   const { tls } = settings;
   const problems: string[] = [];
   if ((tls.cert === '') !== (tls.key === '')) {
-    problems.push('tls: expected both tls.cert and tls.key, the certificate of this node and its key');
+    problems.push("tls: expected both tls.cert and tls.key, this node's certificate and its private key");
   }
   for (const name of ['cert', 'key', 'ca'] as const) {
-    // The text itself is left out: settings are logged, and a key must not be.
+    // Don't quote the value, because settings are logged and a private key must not be.
     if (tls[name].includes('-----BEGIN'))
       problems.push(`tls.${name}: expected the path of a file, not its content`);
   }
@@ -195,11 +199,11 @@ export function checkTls(settings: NodeSettings): string[] {
   for (const { name, text, own } of listeners) {
     if (own === null) {
       if (text !== '' && text !== 'off')
-        problems.push(`${name}: TLS needs a certificate; give tls.cert and tls.key`);
+        problems.push(`${name}: TLS needs a certificate; set tls.cert and tls.key`);
     } else if (own.clientAuth !== 'none' && own.ca === '') {
       const why =
-        name === 'peer' ? 'links between nodes check both sides' : 'it checks certificates of clients';
-      problems.push(`${name}: ${why}, and needs the certificate of their CA; give tls.ca`);
+        name === 'peer' ? 'connections between nodes use mutual TLS' : 'it verifies client certificates';
+      problems.push(`${name}: ${why}, so it needs the CA's certificate; set tls.ca`);
     }
   }
   return problems;

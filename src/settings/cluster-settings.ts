@@ -1,7 +1,7 @@
 /**
- * Settings of the whole cluster. The meta group stores them as text; they can be changed at run time, and take
- * effect on every node as soon as it learns of the change. One table has all settings, with what each accepts
- * and its default. Settings that this version does not know are stored, too, and ignored.
+ * Cluster-wide settings. The meta group stores them as text. They can be changed at runtime, and take effect on each
+ * node as soon as it receives the change. One table lists every setting with its accepted values and its default.
+ * Settings that this version doesn't know are stored but ignored.
  */
 import { describeByteSize, parseByteSize, parseDurationMs } from './units.js';
 import {
@@ -19,11 +19,11 @@ import {
 import { nearestName } from './nearest.js';
 import type { ListenerKind, Network } from '../ports/index.js';
 
-/** With `none` nothing is evicted, and writes above the memory limit are refused. */
+/** With `none`, nothing is evicted, and writes above the memory limit are rejected. */
 const EVICTION_POLICIES = ['none', 'lru', 'lfu', 'volatile'] as const;
 type EvictionPolicyName = (typeof EVICTION_POLICIES)[number];
 
-/** Whether something happens by itself, or waits for an administrator. */
+/** Whether something happens automatically, or waits for an administrator. */
 const AUTOMATIONS = ['auto', 'manual'] as const;
 type Automation = (typeof AUTOMATIONS)[number];
 
@@ -34,81 +34,86 @@ const NODE = 'node';
 const OFF = 'off';
 const ALL = 'all';
 const AUTO = 'auto';
-/** The meta group stores no longer value. */
+/** The longest value that the meta group stores. */
 const VALUE_LENGTH_MAX = 1024;
 
 export interface ClusterSettings {
   readonly evictionPolicy: EvictionPolicyName;
-  /** Upper bound of every node's `memory.max`; 0: none. */
+  /** A cap on every node's `memory.max`. 0 means no cap. */
   readonly memoryBytesMax: number;
-  /** Upper bound of every node's `memory.maxItems`; 0: none. */
+  /** A cap on every node's `memory.maxItems`. 0 means no cap. */
   readonly memoryItemsMax: number;
-  /** Whether a node that joins may get replicas at once, or only after `quorate node add`. */
+  /** Whether a new node can get replicas immediately, or only after `quorate node add`. */
   readonly admission: Automation;
-  /** Replicas of each shard; 0: as many as were given to `quorate init` (`wantedReplicas` in meta/). */
+  /** Replicas per shard. 0 means the number that was passed to `quorate init` (`wantedReplicas` in meta/). */
   readonly replicas: number;
-  /** Whether replicas move by themselves to even out the nodes. */
+  /** Whether replicas are moved automatically to spread them evenly across the nodes. */
   readonly rebalance: Automation;
-  /** Whether leaders and replicas move by load, and the key operations per second on the busiest node from which they do. */
+  /**
+   * Whether leaders and replicas are moved to balance load, and how many key operations per second the busiest node
+   * needs for that.
+   */
   readonly balancesLoad: boolean;
   readonly loadMin: number;
-  /** How long load is measured before it counts. The other times of balancing are multiples of it. */
+  /** How long load is measured before it is acted on. The other balancing intervals are multiples of this. */
   readonly loadWindowMs: number;
   readonly splitsAutomatically: boolean;
-  /** The size at which a shard should split, and the key operations per second at which it may. */
+  /** The size at which a shard should split, and the key operations per second at which it may split. */
   readonly splitBytes: number;
   readonly splitLoad: number;
-  /** Moves of replicas in which a node takes part at the same time. */
+  /** The maximum number of concurrent replica moves that involve one node. */
   readonly movesPerNodeMax: number;
-  /** Upper bound of every node's `snapshot.bytesPerSecondMax`; 0: none. */
+  /** A cap on every node's `snapshot.bytesPerSecondMax`. 0 means no cap. */
   readonly movesBytesPerSecondMax: number;
-  /** The longest pause of writes when a leadership is transferred for a move. */
+  /** The longest write pause when leadership is transferred for a move. */
   readonly movesPauseMsMax: number;
   /** How fast a split, merge or placement copies keys. */
   readonly shardsCopyBytesPerSecondMax: number;
   /** How long a merged shard is kept without slots. */
   readonly shardsRetireAfterMs: number;
-  /** How long a node is down until its replicas are rebuilt elsewhere; Infinity: never. */
+  /** How long a node must be down before its replicas are rebuilt elsewhere. Infinity means never. */
   readonly repairAfterMs: number;
-  /** Time between two comparisons of a group's replicas, and between two rehashes of their tables; Infinity: never. */
+  /** How often a group's replicas are compared, and how often their tables are rehashed. Infinity means never. */
   readonly verifyCompareMs: number;
   readonly verifyRehashMs: number;
-  /** The age from which the last backup counts as old; 0: never; null: it follows from the backup's schedule. */
+  /** The age at which the last backup is overdue. 0 means never, and null derives it from the backup's schedule. */
   readonly backupAgeMsMax: number | null;
-  /** The lag from which an archive counts as behind; 0: never. */
+  /** The lag at which an archive is reported as behind. 0 means never. */
   readonly archiveLagMsMax: number;
-  /** Which keyspace notifications Redis clients get (cluster-values.ts); empty: none. */
+  /** Which keyspace notifications Redis clients get (cluster-values.ts). Empty means none. */
   readonly keyspaceEvents: string;
-  /** Whether nodes sample the use of keys, for hot keys, the load of slots and advice. */
+  /** Whether nodes sample key accesses, for hot keys, slot load and advice. */
   readonly samplesKeys: boolean;
   /** The key prefixes that the `prefix_*` metrics report, in addition to the prefixes of rules. */
   readonly metricsPrefixes: readonly string[];
-  /** Whether Redis clients may load and run scripts. Only front ends read this, never apply. */
+  /** Whether Redis clients may load and run scripts. Only the listeners check this, never the state machine. */
   readonly scriptsEnabled: boolean;
-  /** The networks that may connect to each listener; null: all. */
+  /** The networks that may connect to each listener. Null allows all networks. */
   readonly allowed: Readonly<Record<ListenerKind, readonly Network[] | null>>;
   readonly auditRules: readonly AuditRule[];
-  /** Null: clients may write. */
+  /** Null if clients can write. */
   readonly readOnly: ReadOnlySetting | null;
-  /** The time up to which the writer of a read-only cluster has copied its source, in ms since the epoch; 0: none. */
+  /**
+   * The time up to which a read-only cluster's writer has copied its source, in ms since the epoch. 0 if there is none.
+   */
   readonly copiedUpToMs: number;
 }
 
 interface Row {
   readonly help: string;
   readonly fallback: string;
-  /** The accepted values in words, for errors and help. */
+  /** A description of the accepted values, for errors and help. */
   readonly accepts: string;
-  /** Returns the value as it is stored; null if it is not accepted. */
+  /** Returns the value in its stored form, or null if it is invalid. */
   readonly read: (text: string) => string | null;
 }
 
-/** `read` of a setting that takes a whole number. */
+/** Returns the `read` function for a setting that takes a whole number. */
 function wholeNumber(min: number, max: number): (text: string) => string | null {
   return (text) => (/^\d{1,15}$/.test(text) && +text >= min && +text <= max ? String(+text) : null);
 }
 
-/** `read` of a setting that takes a time, which is stored in milliseconds. */
+/** Returns the `read` function for a setting that takes a duration, which is stored in milliseconds. */
 function timeBetween(minMs: number, maxMs: number): (text: string) => string | null {
   return (text) => {
     const ms = parseDurationMs(text);
@@ -123,23 +128,23 @@ function oneOf(words: readonly string[]): Pick<Row, 'accepts' | 'read'> {
   };
 }
 
-/** `read` of a setting that is stored as it was written: a word, or a text that `parse` accepts. */
+/** Returns the `read` function for a setting that is stored verbatim: either `word`, or text that `parse` accepts. */
 function wordOr(word: string, parse: (text: string) => object | null): Row['read'] {
   return (text) => (text === word || (text.length <= VALUE_LENGTH_MAX && parse(text) !== null) ? text : null);
 }
 
 function allowList(listener: string): Row {
   return {
-    help: `networks that may connect to ${listener}`,
+    help: `networks that are allowed to connect to ${listener}`,
     fallback: ALL,
-    accepts: `networks such as 10.0.0.0/8,fd00::/8,192.168.1.7 in at most ${VALUE_LENGTH_MAX} characters, or ${ALL}`,
+    accepts: `a list of networks such as 10.0.0.0/8,fd00::/8,192.168.1.7 (up to ${VALUE_LENGTH_MAX} characters), or ${ALL}`,
     read: wordOr(ALL, parseNetworks),
   };
 }
 
-/** A setting that takes a time from a second to a month, or `off`. */
+/** A setting that takes a duration from one second to 30 days, or `off`. */
 const TIME_OR_OFF: Pick<Row, 'accepts' | 'read'> = {
-  accepts: `milliseconds from 1000 to 2592000000 (30 days), a time such as 5m, or ${OFF}`,
+  accepts: `milliseconds from 1000 to 2592000000 (30 days), a duration such as 5m, or ${OFF}`,
   read: (text) => (text.toLowerCase() === OFF ? OFF : timeBetween(1000, 2_592_000_000)(text)),
 };
 const ONE_LINE: Pick<Row, 'accepts' | 'read'> = {
@@ -157,14 +162,14 @@ const backupAgeMs = timeBetween(1000, 31_536_000_000);
 
 export const CLUSTER_SETTINGS = {
   'eviction.policy': {
-    help: 'which keys are evicted when memory is full; with none, writes that need memory are refused; volatile is lru among keys with an expiry',
+    help: 'which keys are evicted when memory is full; none rejects writes that need more memory, and volatile is lru among keys with a TTL',
     fallback: 'none',
     ...oneOf(EVICTION_POLICIES),
   },
   'memory.max': {
-    help: "upper bound of every node's memory.max",
+    help: "cluster-wide cap on each node's memory.max",
     fallback: NODE,
-    accepts: `a size of at least 1mb such as 512mb or 2gb, or ${NODE} (each node's own setting alone)`,
+    accepts: `a size of at least 1mb such as 512mb or 2gb, or ${NODE} (use each node's own setting)`,
     read: (text) => {
       if (text.toLowerCase() === NODE) return NODE;
       const bytes = parseByteSize(text);
@@ -172,53 +177,53 @@ export const CLUSTER_SETTINGS = {
     },
   },
   'memory.maxItems': {
-    help: "upper bound of every node's memory.maxItems",
+    help: "cluster-wide cap on each node's memory.maxItems",
     fallback: NODE,
-    accepts: `a number of items from 1 on, or ${NODE} (each node's own setting alone)`,
+    accepts: `a number of at least 1, or ${NODE} (use each node's own setting)`,
     read: (text) => {
       if (text.toLowerCase() === NODE) return NODE;
       return /^[1-9]\d{0,14}$/.test(text) ? text : null;
     },
   },
   admission: {
-    help: 'whether a node that joins may get replicas at once, or after quorate node add',
+    help: 'whether a new node gets replicas immediately (auto), or only after quorate node add (manual)',
     fallback: 'auto',
     ...oneOf(AUTOMATIONS),
   },
   replicas: {
-    help: 'copies of each shard',
+    help: 'number of replicas per shard',
     fallback: '0',
     accepts: 'a number from 1 to 9',
     read: wholeNumber(1, 9),
   },
   rebalance: {
-    help: 'whether replicas move by themselves to even out the nodes',
+    help: 'whether replicas are moved automatically to spread them evenly across the nodes',
     fallback: 'auto',
     ...oneOf(AUTOMATIONS),
   },
   'balance.load': {
-    help: 'whether leaders and replicas move by themselves to even out the load',
+    help: 'whether leaders and replicas are moved automatically to balance the load',
     fallback: 'on',
     ...oneOf(['on', OFF]),
   },
   'balance.loadMin': {
-    help: 'key operations per second on the busiest node below which load is not balanced',
+    help: 'load is balanced only if the busiest node handles at least this many key operations per second',
     fallback: '5000',
     ...OPERATIONS_PER_SECOND,
   },
   'balance.windowMs': {
-    help: 'how long load is measured before it counts; the other times of balancing are multiples of it',
+    help: 'how long load is measured before it is acted on; the other balancing intervals are multiples of this',
     fallback: '60000',
-    accepts: 'milliseconds from 3000 to 3600000, or a time such as 1m',
+    accepts: 'milliseconds from 3000 to 3600000, or a duration such as 1m',
     read: timeBetween(3000, 3_600_000),
   },
   'shards.autoSplit': {
-    help: 'whether shards split and merge by themselves, by size and load; only shards that were split off automatically are merged',
+    help: 'whether shards split and merge automatically based on size and load; only shards that were split off automatically are merged',
     fallback: 'on',
     ...oneOf(['on', OFF]),
   },
   'shards.splitBytes': {
-    help: 'the size at which a shard should split; an alert fires at twice that, or at 2.5 GiB',
+    help: 'the size at which a shard should split; an alert fires at twice this size, or at 2.5 GiB',
     fallback: '1gb',
     accepts: 'a size from 1mb to 2gb',
     read: (text) => {
@@ -232,15 +237,15 @@ export const CLUSTER_SETTINGS = {
     ...OPERATIONS_PER_SECOND,
   },
   'moves.perNodeMax': {
-    help: 'moves of replicas in which a node takes part at the same time',
+    help: 'maximum number of concurrent replica moves per node',
     fallback: '2',
     accepts: 'a number from 1 to 16',
     read: wholeNumber(1, 16),
   },
   'moves.bytesPerSecondMax': {
-    help: "upper bound of every node's snapshot.bytesPerSecondMax",
+    help: "cluster-wide cap on each node's snapshot.bytesPerSecondMax",
     fallback: NODE,
-    accepts: `a size of at least 64kb such as 32mb, or ${NODE} (each node's own setting alone)`,
+    accepts: `a size of at least 64kb such as 32mb, or ${NODE} (use each node's own setting)`,
     read: (text) => {
       if (text.toLowerCase() === NODE) return NODE;
       const bytes = parseByteSize(text);
@@ -248,13 +253,13 @@ export const CLUSTER_SETTINGS = {
     },
   },
   'moves.pauseMsMax': {
-    help: 'longest pause of writes when a leadership is transferred for a move',
+    help: 'the longest that writes are paused when leadership is transferred for a move',
     fallback: '200',
-    accepts: 'milliseconds from 10 to 5000, or a time such as 200ms',
+    accepts: 'milliseconds from 10 to 5000, or a duration such as 200ms',
     read: timeBetween(10, 5000),
   },
   'shards.copyBytesPerSecondMax': {
-    help: 'how fast a split, merge or placement may copy keys to their new shard; under load it slows down to as little as 1/32 of this',
+    help: 'maximum rate at which a split, merge or placement copies keys to their new shard; under load, it slows to as little as 1/32 of this',
     fallback: '32mb',
     accepts: 'a size of at least 1kb, such as 32mb',
     read: (text) => {
@@ -265,44 +270,44 @@ export const CLUSTER_SETTINGS = {
   'shards.retireAfterMs': {
     help: 'how long a merged shard is kept without slots, so that lost replies can be looked up and watches can resume',
     fallback: '600000',
-    accepts: 'milliseconds from 0 to 86400000 (a day), or a time such as 10m',
+    accepts: 'milliseconds from 0 to 86400000 (one day), or a duration such as 10m',
     read: timeBetween(0, 86_400_000),
   },
   'repair.afterMs': {
-    help: 'how long a node is down until its replicas are rebuilt elsewhere',
+    help: 'how long a node must be down before its replicas are rebuilt on other nodes',
     fallback: '300000',
     ...TIME_OR_OFF,
   },
   'verify.compareMs': {
-    help: 'how often the replicas of each shard compare the hashes of their states',
+    help: "how often each shard's replicas compare their state hashes",
     fallback: '60000',
     ...TIME_OR_OFF,
   },
   'verify.rehashMs': {
-    help: 'how often the replicas of each shard hash all their items again, at a low rate, to find damaged memory',
+    help: 'how often each replica rehashes all its items in the background, to detect memory corruption',
     fallback: '600000',
     ...TIME_OR_OFF,
   },
   'backup.ageMsMax': {
-    help: 'the age from which doctor and the alert call the last backup old',
+    help: 'maximum age of the last backup before quorate doctor and the alert report it as overdue',
     fallback: AUTO,
-    accepts: `a time such as 26h, ${OFF}, or ${AUTO} (2.5 intervals of the last backup's schedule; 48h without one)`,
+    accepts: `a duration such as 26h, ${OFF}, or ${AUTO} (2.5 times the last backup's schedule interval, or 48h without a schedule)`,
     read: (text) => [AUTO, OFF].find((word) => word === text.toLowerCase()) ?? backupAgeMs(text),
   },
   'archive.lagMsMax': {
-    help: 'the age of its newest cut from which doctor and the alert report the archive, if there ever was one',
+    help: "maximum age of an archive's newest cut before quorate doctor and the alert report it; applies only if an archive has ever run",
     fallback: '300000',
-    accepts: `a time of at least 3m, or ${OFF}`,
+    accepts: `a duration of at least 3m, or ${OFF}`,
     read: (text) => (text.toLowerCase() === OFF ? OFF : archiveLagMs(text)),
   },
   'notify.keyspaceEvents': {
-    help: 'which keyspace notifications Redis clients get, in the letters of notify-keyspace-events',
+    help: 'which keyspace notifications Redis clients get, using the same letters as notify-keyspace-events',
     fallback: OFF,
-    accepts: `letters of Ag$lshzxeKEtmdn such as KEA, or ${OFF}`,
+    accepts: `letters from Ag$lshzxeKEtmdn such as KEA, or ${OFF}`,
     read: (text) => (text === '' || text.toLowerCase() === OFF ? OFF : readKeyspaceEvents(text)),
   },
   'keys.sampling': {
-    help: 'whether nodes sample the use of keys, for hot keys, the load of slots and advice',
+    help: 'whether nodes sample key accesses, which is needed for hot keys, per-slot load and advice',
     fallback: 'on',
     ...oneOf(['on', OFF]),
   },
@@ -318,39 +323,39 @@ export const CLUSTER_SETTINGS = {
     ...oneOf(['true', 'false']),
   },
   'chaos.allowed': {
-    help: 'whether quorate chaos may put load on this cluster, and play faults in it',
+    help: 'whether quorate chaos may generate load and inject faults in this cluster',
     fallback: OFF,
     ...oneOf(['on', OFF]),
   },
-  'allow.resp': allowList("the listeners for Redis' protocol; NETWORK@PORT counts for one of them"),
+  'allow.resp': allowList('the Redis listeners; NETWORK@PORT applies to only one of them'),
   'allow.grpc': allowList('the gRPC listener'),
   'allow.http': allowList('the HTTP listener'),
-  'allow.peer': allowList('the port for nodes'),
+  'allow.peer': allowList('the peer port, which other nodes use'),
   'audit.data': {
-    help: 'which commands on data the audit trail records',
+    help: 'which data commands the audit trail records',
     fallback: OFF,
-    accepts: `rules such as prefix=session:,user=shop,oneIn=100 with blanks between them, or ${OFF}`,
+    accepts: `space-separated rules such as prefix=session:,user=shop,oneIn=100, or ${OFF}`,
     read: wordOr(OFF, parseAuditRules),
   },
   readOnly: {
-    help: 'refuses the writes of all clients, and tells them this reason',
+    help: 'makes the cluster read-only; clients whose writes are rejected see this value as the reason',
     fallback: OFF,
-    accepts: `a reason in one line of at most ${READ_ONLY_REASON_LENGTH_MAX} characters, or ${OFF}`,
+    accepts: `a one-line reason of at most ${READ_ONLY_REASON_LENGTH_MAX} characters, or ${OFF}`,
     read: readReadOnly,
   },
   'readOnly.copiedUpTo': {
-    help: 'the time up to which a following cluster has all writes of its source; quorate follow keeps it',
+    help: 'the time up to which a following cluster has all writes from its source; maintained by quorate follow',
     fallback: OFF,
     accepts: `milliseconds since the Unix epoch, or ${OFF}`,
     read: (text) => (text === OFF ? OFF : wholeNumber(1, 10 ** 15)(text)),
   },
   'readOnly.problems': {
-    help: 'what a following cluster lacks or could not verify; quorate follow keeps it',
+    help: 'what a following cluster is missing or could not verify; maintained by quorate follow',
     fallback: OFF,
     ...ONE_LINE,
   },
   'readOnly.check': {
-    help: 'the request of quorate promote to the follower to verify the copy, and its answer',
+    help: 'used by quorate promote to ask the follower to verify the copy, and by the follower to reply',
     fallback: OFF,
     ...ONE_LINE,
   },
@@ -368,7 +373,7 @@ export function isClusterSettingName(name: string): name is ClusterSettingName {
   return Object.hasOwn(CLUSTER_SETTINGS, name);
 }
 
-/** Returns the value as it is stored, or a problem that says what is accepted. */
+/** Returns the value in its stored form, or a problem that describes the accepted values. */
 export function readClusterSetting(
   name: string,
   text: string,
@@ -381,7 +386,8 @@ export function readClusterSetting(
 
 export function unknownSetting(name: string): string {
   const near = nearestName(name, CLUSTER_SETTING_NAMES);
-  const hint = near === null ? `there are ${CLUSTER_SETTING_NAMES.join(', ')}` : `did you mean ${near}?`;
+  const hint =
+    near === null ? `the settings are ${CLUSTER_SETTING_NAMES.join(', ')}` : `did you mean ${near}?`;
   return `there is no cluster setting "${name}": ${hint}`;
 }
 
@@ -390,14 +396,14 @@ interface SettingsState {
   readonly settings: readonly { readonly name: string; readonly value: string }[];
 }
 
-/** The settings in force. A stored value that this version does not accept counts as not set. */
+/** The effective settings. A stored value that this version doesn't accept is treated as unset. */
 export function clusterSettingsOf(state: SettingsState): ClusterSettings {
   let known = READ_BEFORE.get(state);
   if (known === undefined) READ_BEFORE.set(state, (known = readSettings(state)));
   return known;
 }
 
-/** A state never changes, and some callers ask for each changed key. */
+/** Cached, because a state is immutable and some callers read the settings for every changed key. */
 const READ_BEFORE = new WeakMap<SettingsState, ClusterSettings>();
 
 function readSettings({ settings }: SettingsState): ClusterSettings {

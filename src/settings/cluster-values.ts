@@ -1,21 +1,21 @@
-/** Parsers for the cluster settings whose values have a syntax of their own. */
+/** Parsers for the cluster settings whose values have their own syntax. */
 import * as z from 'zod';
 import type { Network } from '../ports/index.js';
 
-// ---- access settings --------------------------------------------------------------------------------------------
+// ---- access settings ------------------------------------------------------------------------------------------------
 //
-// Reads the cluster's settings about access: the allow lists of listeners, and the rules of the audit trail.
+// Parses the listeners' allow lists and the audit trail's rules.
 
-/** Which commands on data the audit trail records. */
+/** Selects the data commands that the audit trail records. */
 export interface AuditRule {
-  /** Empty: all keys. */
+  /** Empty matches all keys. */
   readonly prefix: string;
-  /** Empty: all users. */
+  /** Empty matches all users. */
   readonly user: string;
   readonly oneIn: number;
 }
 
-/** `ADDRESS[/BITS][@PORT]`, with commas between several. Null if the text is none. */
+/** Parses a comma-separated list of `ADDRESS[/BITS][@PORT]`. Returns null if the text is invalid. */
 export function parseNetworks(text: string): Network[] | null {
   return allOrNull(text.split(',').map(parseNetwork));
 }
@@ -32,7 +32,10 @@ function parseNetwork(text: string): Network | null {
     : null;
 }
 
-/** `prefix=P,user=U,oneIn=N`, of which any part is enough, with blanks between several rules. Null if the text is none. */
+/**
+ * Parses space-separated rules of the form `prefix=P,user=U,oneIn=N`, where each part is optional. Returns null if the
+ * text is invalid.
+ */
 export function parseAuditRules(text: string): AuditRule[] | null {
   return allOrNull(text.trim().split(/ +/).map(parseAuditRule));
 }
@@ -53,17 +56,17 @@ function allOrNull<T>(items: readonly (T | null)[]): T[] | null {
   return items.includes(null) ? null : (items as T[]);
 }
 
-// ---- keyspace events --------------------------------------------------------------------------------------------
+// ---- keyspace events ------------------------------------------------------------------------------------------------
 //
-// The value of `notify-keyspace-events`, as Redis writes it: `K` and `E` choose the channels, each other letter a class of
-// events, and `A` all classes but `m` and `n`.
+// The value of `notify-keyspace-events`, in Redis' syntax. `K` and `E` select the channels, each other letter selects a
+// class of events, and `A` selects all classes except `m` and `n`.
 
 const CLASSES = 'g$lshzxetd';
-/** Classes and channels of Redis 8. They are accepted and dropped, since there are no such events here. */
+/** Classes and channels added in Redis 8. They are accepted but dropped, because Quorate has no such events. */
 const NEWER = 'ocaSTIV';
 const KNOWN = new Set(`A${CLASSES}KEmn${NEWER}`);
 
-/** Returns the letters in Redis' order; null if there is an unknown one. */
+/** Returns the letters in the order that Redis uses, or null if any letter is unknown. */
 export function readKeyspaceEvents(text: string): string | null {
   const letters = new Set(text);
   for (const letter of letters) if (!KNOWN.has(letter)) return null;
@@ -72,29 +75,29 @@ export function readKeyspaceEvents(text: string): string | null {
   return hasAll ? `A${keep('KEm')}` : keep(`${CLASSES}nKEm`);
 }
 
-/** Whether events of this class are wanted, on some channel. */
+/** Whether events of this class are enabled on at least one channel. */
 export function wantsKeyspaceEvents(events: string, eventClass: string): boolean {
   return (events.includes('A') || events.includes(eventClass)) && /[KE]/.test(events);
 }
 
-// ---- read only --------------------------------------------------------------------------------------------------
+// ---- read-only ------------------------------------------------------------------------------------------------------
 //
-// The value of the cluster setting `readOnly`: why clients may not write, and the token of the one program that may
-// (docs/decisions/0057-read-only-cluster.md). Both are in one setting, so that they change together.
+// The value of the `readOnly` cluster setting: why clients can't write, and the token of the one program that can
+// (docs/decisions/0057-read-only-cluster.md). Both are in one setting, so that they change atomically.
 //
 //   REASON    or    REASON [writer TOKEN]
 
 export interface ReadOnlySetting {
-  /** Clients get it with each refusal, and `quorate status` shows it. */
+  /** Included in each rejected write's error, and shown by `quorate status`. */
   readonly reason: string;
-  /** At most 15 digits; 0: nobody may write. */
+  /** At most 15 digits. 0 means that nobody can write. */
   readonly writer: number;
 }
 
 export const READ_ONLY_REASON_LENGTH_MAX = 200;
 
 const WRITER = / \[writer ([1-9]\d{0,14})\]$/;
-/** The reason becomes a part of an error line of Redis' protocol. */
+/** The reason becomes part of a RESP error line, so it can't contain control characters. */
 const CONTROL_CHARACTER = /\p{Cc}/u;
 const NO = /^(off|no|false|0)$/i;
 const YES = /^(on|yes|true|1)$/i;
@@ -103,14 +106,14 @@ export function readOnlyText({ reason, writer }: ReadOnlySetting): string {
   return writer === 0 ? reason : `${reason} [writer ${writer}]`;
 }
 
-/** Null if the text says that the cluster is writable. */
+/** Returns null if the text means that the cluster is writable. */
 export function parseReadOnly(text: string): ReadOnlySetting | null {
   if (NO.test(text)) return null;
-  const reason = YES.test(text) ? 'an administrator has switched writes off' : text.replace(WRITER, '');
+  const reason = YES.test(text) ? 'an administrator has disabled writes' : text.replace(WRITER, '');
   return { reason, writer: Number(WRITER.exec(text)?.[1] ?? 0) };
 }
 
-/** Returns the value as it is stored; null if it is not accepted. */
+/** Returns the value in its stored form, or null if it is invalid. */
 export function readReadOnly(text: string): string | null {
   const setting = parseReadOnly(text);
   if (setting === null) return 'off';

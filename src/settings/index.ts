@@ -1,4 +1,4 @@
-/** Level 1: settings of a node, and of the cluster. */
+/** Level 1: node settings and cluster settings. */
 export * from './schema.js';
 export {
   addressSchema,

@@ -2,26 +2,27 @@
 import * as z from 'zod';
 import { hasValidPort, HOST_PORT } from '../base/index.js';
 
-// ---- address schema ---------------------------------------------------------------------------------------------
+// ---- address schema -------------------------------------------------------------------------------------------------
 //
-// Addresses among settings: HOST:PORT, where port 0 asks for a free one.
+// An address is HOST:PORT, where port 0 means any free port.
 
 export const addressSchema = z
   .string()
   .regex(HOST_PORT, 'expected HOST:PORT, for example 127.0.0.1:7600')
   .refine(hasValidPort, 'expected a port from 0 to 65535');
 
-// ---- tls override -----------------------------------------------------------------------------------------------
+// ---- TLS override ---------------------------------------------------------------------------------------------------
 //
-// What one listener does otherwise than the settings `tls.*` say: `MODE[,clientAuth=WORD][,cert=FILE,key=FILE][,ca=FILE]`, or
-// a part of that, such as `off` or `clientAuth=require`.
+// How one listener overrides the `tls.*` settings: `MODE[,clientAuth=WORD][,cert=FILE,key=FILE][,ca=FILE]`, or any part
+// of that, such as `off` or `clientAuth=require`.
 
-/** `optional`: connections with and without TLS are accepted at the same port, for the change from one to the other. */
+/** `optional` accepts connections with and without TLS on the same port, for migrating from one to the other. */
 export const TLS_MODES = ['off', 'optional', 'required'] as const;
 export type TlsMode = (typeof TLS_MODES)[number];
 
 /**
- * Whether clients have to show a certificate. With `request` they may do without. One that is shown must be valid in any case.
+ * Whether clients must present a certificate. With `request`, it is optional. A certificate that is presented must
+ * always be valid.
  */
 export const CLIENT_AUTHS = ['none', 'request', 'require'] as const;
 export type ClientAuth = (typeof CLIENT_AUTHS)[number];
@@ -36,10 +37,10 @@ export interface TlsOverride {
 
 export const TLS_OVERRIDE_FORM = `${TLS_MODES.join('|')}[,clientAuth=${CLIENT_AUTHS.join('|')}][,cert=FILE,key=FILE][,ca=FILE]`;
 
-/** The names that may stand before a `=`. */
+/** The names that can appear before `=`. */
 export const TLS_OVERRIDE_NAMES: ReadonlySet<string> = new Set(['clientAuth', 'cert', 'key', 'ca']);
 
-/** Returns the problem as a string if the text is no override. An empty text changes nothing. */
+/** Returns the problem as a string if the text is invalid. An empty text overrides nothing. */
 export function readTlsOverride(text: string): TlsOverride | string {
   const fields = new Map<string, string>();
   for (const part of text.split(',').filter((each) => each !== '')) {
@@ -47,7 +48,7 @@ export function readTlsOverride(text: string): TlsOverride | string {
     const name = equals < 0 ? 'mode' : part.slice(0, equals);
     const value = part.slice(equals + 1);
     const isKnown = name === 'mode' || TLS_OVERRIDE_NAMES.has(name);
-    if (!isKnown || value === '' || fields.has(name)) return `expected ${TLS_OVERRIDE_FORM}; not "${part}"`;
+    if (!isKnown || value === '' || fields.has(name)) return `expected ${TLS_OVERRIDE_FORM}, not "${part}"`;
     fields.set(name, value);
   }
   const mode = fields.get('mode');
@@ -66,15 +67,16 @@ function isOneOf<T extends string>(words: readonly T[], word: string): word is T
   return words.some((each) => each === word);
 }
 
-// ---- resp listeners ---------------------------------------------------------------------------------------------
+// ---- RESP listeners -------------------------------------------------------------------------------------------------
 //
-// Parses RESP listeners: `HOST:PORT[,routing=forward|moved][,transactions=atomic|fast][,advertise=HOST:PORT][,tls=…]`,
-// separated by blanks. In quorate.yaml they may also be a list of such strings, or of objects with `address`,
-// `routing`, `transactions`, `advertise` and `tls`.
+// Parses a space-separated list of RESP listeners:
+// `HOST:PORT[,routing=forward|moved][,transactions=atomic|fast][,advertise=HOST:PORT][,tls=…]`. In quorate.yaml, the
+// value can also be a list of such strings, or of objects with `address`, `routing`, `transactions`, `advertise` and
+// `tls`.
 
 /**
- * What a listener does with a command for a shard that another node leads: `forward` sends it to that node and
- * returns the answer; `moved` redirects the client, as Redis Cluster does.
+ * What a listener does with a command for a shard that another node leads. `forward` sends the command to that node and
+ * returns the reply. `moved` redirects the client, as Redis Cluster does.
  */
 export const RESP_ROUTINGS = ['forward', 'moved'] as const;
 export type RespRouting = (typeof RESP_ROUTINGS)[number];
@@ -83,11 +85,17 @@ export interface RespListener {
   /** HOST:PORT to listen on. */
   readonly address: string;
   readonly routing: RespRouting;
-  /** `fast`: each shard runs its part of a command or transaction by itself. Absent: they are atomic across shards. */
+  /**
+   * With `fast`, each shard runs its part of a command or transaction independently. If absent, they are atomic across
+   * shards.
+   */
   readonly transactions?: 'fast';
-  /** HOST:PORT under which clients and other nodes reach it; empty: derived from `address` and `advertiseHost`. */
+  /**
+   * The HOST:PORT that clients and other nodes use to reach it. If empty, it is derived from `address` and
+   * `advertiseHost`.
+   */
   readonly advertise: string;
-  /** What it does otherwise than the settings `tls.*` say, such as `off`; absent: nothing. */
+  /** This listener's override of the `tls.*` settings, such as `off`. */
   readonly tls?: string;
 }
 
@@ -103,7 +111,7 @@ export type ListenersResult =
   | { readonly ok: true; readonly listeners: readonly RespListener[] }
   | { readonly ok: false; readonly problem: string };
 
-/** `value`: a string, a list of strings or objects, or what `loadSettings` stored. */
+/** `value` is a string, a list of strings or objects, or what `loadSettings` stored. */
 export function readRespListeners(value: unknown): ListenersResult {
   const items: readonly unknown[] =
     typeof value === 'string' ? splitListeners(value) : Array.isArray(value) ? value : [value];
@@ -124,7 +132,7 @@ export function splitListeners(text: string): string[] {
   return text.split(/\s+/).filter((part) => part !== '');
 }
 
-/** As it is given in a flag. */
+/** Formats a listener in the syntax of the `--resp` flag. */
 export function describeRespListener({
   address,
   routing,
@@ -151,8 +159,8 @@ function fromText(text: string): RespListener | string {
     if (name === 'tls') tls.unshift(option.slice(equals + 1));
     else if (TLS_OVERRIDE_NAMES.has(name)) tls.push(option);
     else if (!OPTIONS.has(name)) {
-      return `expected ${FORM}; "${option}" is none of routing=…, transactions=…, advertise=… and tls=…`;
-    } else if (name in fields) return `expected ${name} once, in "${text}"`;
+      return `expected ${FORM}; unknown option "${option}"`;
+    } else if (name in fields) return `expected ${name} only once in "${text}"`;
     else fields[name] = option.slice(equals + 1);
   }
   return fromObject(tls.length === 0 ? fields : { ...fields, tls: tls.join(',') });
@@ -173,7 +181,7 @@ function fromObject(value: unknown): RespListener | string {
     return 'transactions=strict no longer exists, because transactions are atomic across shards by default; remove the option';
   if (transactions !== 'atomic' && transactions !== 'fast')
     return `expected transactions=atomic or transactions=fast, not ${JSON.stringify(transactions)}`;
-  const override = typeof tls === 'string' ? readTlsOverride(tls) : 'expected a text such as off';
+  const override = typeof tls === 'string' ? readTlsOverride(tls) : 'expected a string such as off';
   if (typeof override === 'string') return `tls: ${override}`;
   const listener = {
     address: parsed.data,

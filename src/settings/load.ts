@@ -1,10 +1,11 @@
 /**
- * Combines a node's settings from all sources. In order of precedence: flags, environment, settings file, what
- * the data directory stores, defaults. Pure: the caller reads files and the environment.
+ * Combines a node's settings from all sources. The order of precedence is flags, the environment, the settings file,
+ * the values stored in the data directory, and the defaults. This code is pure; the caller reads the files and the
+ * environment.
  *
- * Settings that were given by flag are stored in the data directory, since a flag may be missing at the next
- * start, unlike the file and the environment. `data` itself is never stored. Stored paths are absolute, and paths in
- * the file are relative to the file.
+ * Settings that were given as flags are stored in the data directory because, unlike the file and the environment, a
+ * flag may be missing at the next start. `data` itself is never stored. Stored paths are absolute, and paths in the
+ * file are relative to the file.
  */
 import { parse as parseYaml, stringify } from 'yaml';
 import { checkAddresses, checkTls, deriveAddress, LISTENERS } from './addresses.js';
@@ -28,7 +29,10 @@ import {
   withAbsolutePaths,
 } from './values.js';
 
-/** The source of a setting's value. `derived`: from the gRPC address. `opentelemetry`: from an `OTEL_*` variable. */
+/**
+ * The source of a setting's value. `derived` means from the gRPC address, and `opentelemetry` from an `OTEL_*`
+ * variable.
+ */
 export type SettingOrigin =
   | 'flag'
   | 'environment'
@@ -39,7 +43,7 @@ export type SettingOrigin =
   | 'default';
 
 export interface SettingsText {
-  /** Name of the file, for errors. */
+  /** The file's name, for error messages. */
   readonly name: string;
   readonly text: string;
 }
@@ -47,18 +51,18 @@ export interface SettingsText {
 export interface SettingsSources {
   readonly flags: ReadonlyMap<SettingName, string>;
   readonly environment: Readonly<Record<string, string | undefined>>;
-  /** quorate.yaml; null when there is none. */
+  /** quorate.yaml, or null if there is none. */
   readonly file: SettingsText | null;
   /** What an earlier start stored in the data directory. */
   readonly stored: SettingsText | null;
-  /** Joins paths into an absolute one, as `path.resolve` does. Absent: paths stay as they were given. */
+  /** Resolves paths to an absolute path, like `path.resolve`. If absent, paths are left unchanged. */
   readonly resolvePath?: (...paths: string[]) => string;
 }
 
 export interface LoadedSettings {
   readonly settings: NodeSettings;
   readonly origins: ReadonlyMap<SettingName, SettingOrigin>;
-  /** To be written to the data directory, and passed as `stored` at the next start. */
+  /** The caller writes this to the data directory, and passes it as `stored` at the next start. */
   readonly toStore: string;
   readonly warnings: readonly string[];
 }
@@ -67,7 +71,7 @@ export type LoadResult =
   | { readonly ok: true; readonly loaded: LoadedSettings }
   | {
       readonly ok: false;
-      /** `refused`: this version can't use the data directory. */
+      /** `refused` means that this version can't use the data directory. */
       readonly reason: 'usage' | 'refused';
       readonly problems: readonly string[];
     };
@@ -77,7 +81,7 @@ const STORED_FORMAT = 1;
 const JOIN_TOKEN = /quorate-join-[0-9a-f]{48}/;
 
 const PREFIX = 'QUORATE_';
-/** Variables with the prefix that are no settings. */
+/** Variables that have the prefix but aren't settings. */
 const OTHER_VARIABLES = new Set([
   JOIN_TOKEN_VARIABLE,
   'QUORATE_CONFIG',
@@ -96,7 +100,7 @@ const OTHER_VARIABLES = new Set([
 interface GivenValue {
   readonly value: unknown;
   readonly origin: SettingOrigin;
-  /** For errors: the flag, variable or file that gave it. */
+  /** The flag, variable or file that the value came from, for error messages. */
   readonly source: string;
 }
 
@@ -109,10 +113,10 @@ class Collector {
 
   /** A later call replaces the value of an earlier one. */
   put(name: SettingName, value: unknown, origin: SettingOrigin, source: string): void {
-    // The value is left out of the message, and of the settings, since both are logged.
+    // Keep the value out of both the message and the settings, because both are logged.
     if (JOIN_TOKEN.test(JSON.stringify(value))) {
       this.problems.push(
-        `${name} (${source}): got a join token; put it into a file for --join-token-file, or into ${JOIN_TOKEN_VARIABLE}`,
+        `${name} (${source}): the value contains a join token; pass the token with --join-token-file or in ${JOIN_TOKEN_VARIABLE} instead`,
       );
     } else this.given.set(name, { value: this.resolvePaths(name, value, origin), origin, source });
   }
@@ -143,7 +147,7 @@ export function loadSettings(sources: SettingsSources): LoadResult {
   deriveAddresses(collector);
   readOpenTelemetry(sources.environment, collector);
 
-  // All problems are reported at once: a value that can't be parsed has its default in the checks that follow.
+  // Report all problems at once. A value that can't be parsed falls back to its default for the following checks.
   const settings = validate(collector);
   const { problems } = collector;
   if (settings !== null) {
@@ -168,7 +172,7 @@ export function dataFolderOf(sources: Omit<SettingsSources, 'stored'>): string {
   return typeof value === 'string' && value !== '' ? value : nodeSettingsSchema.parse({}).data;
 }
 
-/** A node in memory has none: what a data directory stores belongs to another node. */
+/** An in-memory node has no stored settings, because anything in a data directory belongs to another node. */
 export function hasStoredSettings(sources: Omit<SettingsSources, 'stored'>): boolean {
   return givenValue('storage', sources) !== 'memory';
 }
@@ -187,9 +191,9 @@ function readFile(file: SettingsText | null, collector: Collector): void {
   try {
     tree = parseYaml(file.text);
   } catch (error) {
-    // The other lines of the message show the place in the file.
+    // The message's other lines only show the location in the file.
     const [why = ''] = (error instanceof Error ? error.message : String(error)).split('\n');
-    collector.problems.push(`${file.name}: not YAML: ${why.replace(/:$/, '')}`);
+    collector.problems.push(`${file.name}: invalid YAML: ${why.replace(/:$/, '')}`);
     return;
   }
   if (tree !== null && tree !== undefined && (typeof tree !== 'object' || Array.isArray(tree))) {
@@ -206,8 +210,8 @@ function readFile(file: SettingsText | null, collector: Collector): void {
 }
 
 /**
- * A variable whose name is close to a setting's is a spelling mistake, and an error. Other unknown variables
- * give a warning, since orchestrators create some from a service's name.
+ * A variable whose name is close to a setting's is assumed to be a typo, and is an error. Other unknown variables only
+ * cause a warning, because orchestrators generate variables from service names.
  */
 function readEnvironment(
   environment: Readonly<Record<string, string | undefined>>,
@@ -224,7 +228,7 @@ function readEnvironment(
     if (!variable.startsWith(PREFIX) || known.has(variable)) continue;
     const near = nearestName(variable.slice(PREFIX.length), SETTING_NAMES);
     if (near === null) {
-      collector.warnings.push(`the environment variable ${variable} is no setting and is ignored`);
+      collector.warnings.push(`the environment variable ${variable} isn't a setting and is ignored`);
     } else {
       collector.problems.push(`unknown variable ${variable}; did you mean ${environmentVariableOf(near)}?`);
     }
@@ -232,8 +236,8 @@ function readEnvironment(
 }
 
 /**
- * OpenTelemetry's standard variables name the collector if no setting does. A platform may set them for all of its programs, so
- * a value that this node can't use is only a warning.
+ * Takes the collector from OpenTelemetry's standard variables if no setting specifies one. A platform may set these
+ * variables for all its programs, so an unusable value causes only a warning.
  */
 function readOpenTelemetry(environment: SettingsSources['environment'], collector: Collector): void {
   const isOff =
@@ -270,7 +274,7 @@ function readStored(stored: SettingsText | null, collector: Collector): Map<Sett
     typeof tree.settings !== 'object' ||
     tree.settings === null
   ) {
-    collector.problems.push(`${stored.name}: damaged; remove it and give the settings as flags again`);
+    collector.problems.push(`${stored.name}: corrupt; delete it and pass the settings as flags again`);
     return values;
   }
   if (tree.format !== STORED_FORMAT) {
@@ -290,7 +294,7 @@ function encodeStored(
 ): string {
   const toStore: Record<string, unknown> = {};
   for (const name of SETTING_NAMES) {
-    // A recovery lasts for one start.
+    // Recovery mode applies to only one start.
     if (name === 'data' || name === 'storage' || name === 'auth.recovery') continue;
     if (flags.has(name)) toStore[name] = settingOf(settings, name);
     else if (stored.has(name)) toStore[name] = stored.get(name);
@@ -306,7 +310,7 @@ function deriveAddresses(collector: Collector): void {
     const address = deriveAddress(String(grpc.value), listener);
     if (address === null) {
       collector.problems.push(
-        `${listener}: no port can be derived from grpc ${String(grpc.value)}; give --${flagOf(listener)} HOST:PORT`,
+        `${listener}: no port can be derived from grpc ${String(grpc.value)}; set --${flagOf(listener)} HOST:PORT`,
       );
     } else {
       collector.put(listener, address, 'derived', `derived from grpc ${String(grpc.value)}`);
@@ -329,7 +333,10 @@ function validate(collector: Collector): NodeSettings | null {
   return null;
 }
 
-/** Removes prefixes of the validator such as "Too small: ", behind which the message says what is expected. */
+/**
+ * Removes the validator's prefixes, such as "Too small: ", because the rest of the message already says what is
+ * expected.
+ */
 function withoutPrefix(message: string): string {
   return message.replace(/^[A-Z][a-z ]+: (?=expected)/, '');
 }
@@ -345,23 +352,23 @@ function checkCombinations(settings: NodeSettings): string[] {
   }
   if (settings.single && settings.join.length > 0) {
     problems.push(
-      'single: a node that founds its own cluster joins no other; give either --single or --join',
+      "single: a node that creates its own cluster can't also join another; use either --single or --join",
     );
   }
   if (settings.storage === 'memory' && !settings.single && settings.join.length === 0) {
     problems.push(
-      'storage: a node in memory forgets its cluster when it restarts; give it --single, or --join with the addresses of all nodes',
+      'storage: an in-memory node forgets its cluster when it restarts; use --single, or --join with the addresses of all nodes',
     );
   }
   return problems;
 }
 
-/** Higher limits than the default are allowed, but each value is applied in one step of the event loop. */
+/** Limits above the default are allowed, but each value is applied in a single turn of the event loop. */
 function warnAboutLargeValues({ limits }: NodeSettings): string[] {
   const usual = nodeSettingsSchema.parse({}).limits.valueBytesMax;
   if (limits.valueBytesMax <= usual) return [];
   return [
-    `limits.valueBytesMax is ${limits.valueBytesMax}: while values of more than ${usual} bytes are written, ` +
+    `limits.valueBytesMax is ${limits.valueBytesMax}: while a value larger than ${usual} bytes is being written, ` +
       'all other requests wait, and a busy cluster may elect new leaders',
   ];
 }
@@ -379,9 +386,9 @@ export interface DescribedSetting {
   readonly name: SettingName;
   readonly value: unknown;
   readonly origin: SettingOrigin;
-  /** `name: value`, as the file takes it. */
+  /** `name: value`, in the settings file's syntax. */
   readonly yaml: string;
-  /** The origin in words, with the name of the flag or variable. */
+  /** A description of the origin, including the name of the flag or variable. */
   readonly givenBy: string;
 }
 

@@ -1,44 +1,48 @@
 /** How much memory a node uses, and how it divides that memory. */
 import type { NodeSettings } from './schema.js';
 
-// ---- memory plan ------------------------------------------------------------------------------------------------
+// ---- memory plan ----------------------------------------------------------------------------------------------------
 //
-// Divides the memory that a node may use in addition to its tables, so that the process stays below
-// `memory.max` x 1.15 + 256 MiB (docs/decisions/0011-budgets.md). The program itself needs about 120 MiB of the
-// 256. Half of the rest is divided here, and half is left for memory that is not counted: frames, batches,
-// garbage.
+// Divides up the memory that a node may use in addition to its tables, so that the process stays below `memory.max` x
+// 1.15 + 256 MiB (docs/decisions/0011-budgets.md). The program itself needs about 120 MiB of the 256 MiB. Half of the
+// rest is allocated here, and the other half is left for untracked memory: frames, batches and garbage.
 //
-// Invariant: a higher `memory.max` never gives any part less, and no part gets more than it has without a limit.
+// Invariant: raising `memory.max` never reduces any part, and no part gets more than it would have without a limit.
 
 const MIB = 1024 * 1024;
 
 const FIXED_BYTES = 64 * MIB;
-/** Share of `memory.max`: less than half of the additional 15 %. */
+/** A fraction of `memory.max`, less than half of the additional 15%. */
 const GROWING_RATIO = 1 / 16;
 
 /**
- * The log's journal. The entries in it are also in memory until they are drained, and LevelDB's buffers grow with it: together
- * up to twice its size.
+ * Bounds for the log's journal. Its entries also stay in memory until they are drained, and LevelDB's buffers grow with
+ * it. Together they use up to twice the journal's size.
  */
 const JOURNAL_BYTES_MIN = 2 * MIB;
 const JOURNAL_BYTES_MAX = 16 * MIB;
-/** Share of the divided memory for the journal. */
+/** The journal's share of the divided memory. */
 const JOURNAL_SHARE = { tight: 1 / 32, ample: 1 / 8 };
-/** Recent entries of a group's log that are kept in memory, to be sent without reading the disk: at least one entry. */
+/**
+ * Bounds for a group's recent log entries, which are kept in memory so that they can be sent without a disk read. At
+ * least one entry is always kept.
+ */
 const TAIL_BYTES_MIN = MIB / 4;
 const TAIL_BYTES_MAX = 4 * MIB;
-/** Commands that are not answered yet: at least one with a value of the largest size. */
+/** The minimum for in-flight commands, which fits one command with a value of the maximum size. */
 const INFLIGHT_BYTES_MIN = 8 * MIB;
 
-/** Commands that have arrived in part (base/input-budget.ts). A single command of the largest size may exceed it. */
+/**
+ * The limit for partially received commands (base/input-budget.ts). A single command of the maximum size may exceed it.
+ */
 const INPUT_BYTES_MAX = 256 * MIB;
 
-/** From this `memory.max` on garbage fits into the additional 15 %, so V8 keeps its default settings. */
+/** At or above this `memory.max`, garbage fits into the additional 15%, so V8 keeps its default settings. */
 const GARBAGE_FREE_FROM_BYTES = 4096 * MIB;
 
 /**
- * From this `memory.max` on, the old generation may triple between collections, which takes about 70 MiB. By its own rules V8
- * marks the whole heap after every few megabytes of buffers, about once a second under load.
+ * At or above this `memory.max`, the old generation may triple between collections, which costs about 70 MiB. By
+ * default, V8 marks the whole heap after every few megabytes of buffers, which is about once a second under load.
  */
 const RARE_COLLECTIONS_FROM_BYTES = 2048 * MIB;
 
@@ -48,22 +52,22 @@ const FEED_BYTES_MIN = 4 * 1024;
 export interface MemoryPlan {
   /** The size of the log's journal. */
   readonly journalBytes: number;
-  /** Recent log entries of all groups together; `tailBytesMax` gives the part of each. */
+  /** The total for all groups' recent log entries. `tailBytesMax` computes each group's share. */
   readonly tailsBytes: number;
-  /** Change feeds of all groups together; `feedBytesMax` gives the part of each. */
+  /** The total for all groups' change feeds. `feedBytesMax` computes each group's share. */
   readonly feedsBytes: number;
   readonly inflightBytesMax: number;
-  /** Commands that have arrived in part, over all connections. */
+  /** The total for partially received commands on all connections. */
   readonly inputBytesMax: number;
-  /** Whether V8's young generation is kept small, which costs processor time. */
+  /** Whether V8's young generation is kept small, which costs CPU time. */
   readonly keepsYoungGenerationSmall: boolean;
-  /** Whether V8's old generation may grow further between collections, which saves processor time. */
+  /** Whether V8's old generation may grow more between collections, which saves CPU time. */
   readonly collectsOldGenerationRarely: boolean;
-  /** Growth of buffers after which dead ones are collected; Infinity: V8 decides. */
+  /** How much buffer memory may grow before dead buffers are collected. Infinity leaves it to V8. */
   readonly deadBufferBytesMax: number;
 }
 
-/** `memoryMax`: the setting `memory.max`. 0 means no limit, and so does `auto` if the machine's memory is unknown. */
+/** `memoryMax` is the `memory.max` setting. 0 means no limit, and so does `auto` if the machine's memory is unknown. */
 export function memoryPlan(memoryMax: number | 'auto'): MemoryPlan {
   if (memoryMax === 0 || memoryMax === 'auto')
     return {
@@ -91,14 +95,14 @@ export function memoryPlan(memoryMax: number | 'auto'): MemoryPlan {
   };
 }
 
-/** The recent log entries that each group may keep, when the node has this many groups. */
+/** How many bytes of recent log entries each group may keep, if the node has this many groups. */
 export function tailBytesMax({ tailsBytes }: MemoryPlan, groups: number): number {
   return between(TAIL_BYTES_MIN, Math.floor(tailsBytes / Math.max(1, groups)), TAIL_BYTES_MAX);
 }
 
 /**
- * Size of the change feed that each group may keep, when the node has this many groups. `settingBytes`: the
- * setting `feed.bytesMax`.
+ * The size of each group's change feed, if the node has this many groups. `settingBytes` is the `feed.bytesMax`
+ * setting.
  */
 export function feedBytesMax({ feedsBytes }: MemoryPlan, groups: number, settingBytes: number): number {
   const share = Math.max(FEED_BYTES_MIN, Math.floor(feedsBytes / Math.max(1, groups)));
@@ -114,30 +118,31 @@ function powerBelow(value: number): number {
   return 2 ** Math.floor(Math.log2(value));
 }
 
-// ---- machine memory ---------------------------------------------------------------------------------------------
+// ---- machine memory -------------------------------------------------------------------------------------------------
 //
-// Fits a node into the memory of its machine or container: the default of `memory.max`, and the minimum that a node needs
-// (docs/decisions/0085-small-machines.md). Pure. `availableBytes` is always the memory for one process.
+// Fits a node into the memory of its machine or container, by computing the default `memory.max` and checking the
+// minimum that a node needs (docs/decisions/0085-small-machines.md). `availableBytes` is always the memory for one
+// process.
 
 /** What a process needs regardless of its data. */
 const PROCESS_BYTES = 256 * MIB;
 /** One script may allocate 256 MiB on every replica, and the cache of compiled scripts holds 64 MiB. */
 const SCRIPTS_BYTES = 320 * MIB;
 const AVAILABLE_BYTES_MIN = 320 * MIB;
-/** With less, V8's own heap limit may be too low for a script, however small the tables are. */
+/** With less memory, V8's own heap limit may be too low for a script, no matter how small the tables are. */
 export const AVAILABLE_BYTES_FOR_SCRIPTS = 1024 * MIB;
-/** For an embedded node, which starts on any machine. It must not be 0, which means no limit. */
+/** The floor for an embedded node, which starts on any machine. It must not be 0, which would mean no limit. */
 const DEFAULT_BYTES_MIN = 16 * MIB;
 
 type Storage = NodeSettings['storage'];
 
 /**
- * `factor`: bytes of the process for each byte of `memory.max`. `share`: the part of the machine that the default takes at
- * most. A node in memory also holds its log and its checkpoints.
+ * `factor` is how many bytes the process uses per byte of `memory.max`. `share` is the largest fraction of the
+ * machine's memory that the default uses. An in-memory node also has to hold its log and checkpoints.
  */
 const BY_STORAGE = { disk: { factor: 1.15, share: 1 / 2 }, memory: { factor: 4, share: 1 / 6 } } as const;
 
-/** What `memory.max: auto` stands for. More memory never gives less. */
+/** The value of `memory.max: auto`. It never decreases as the available memory grows. */
 export function defaultMemoryMax(storage: Storage, availableBytes: number): number {
   const bytes = Math.min(
     availableBytes * BY_STORAGE[storage].share,
@@ -153,18 +158,18 @@ function fittingBytes(storage: Storage, availableBytes: number): number {
 }
 
 export interface MemoryCheck {
-  /** Why the server must not start; null: it may. */
+  /** Why the server must not start, or null if it can. */
   readonly problem: string | null;
   readonly warnings: readonly string[];
 }
 
-/** `processes`: how many share the server's `memory.max`. */
+/** `processes` is the number of processes that share the server's `memory.max`. */
 export function checkMemory(
   { storage, memory }: NodeSettings,
   processes: number,
   availableBytes: number,
 ): MemoryCheck {
-  const has = `${mibText(availableBytes)} of memory are available to each node on this machine or container`;
+  const has = `${mibText(availableBytes)} of memory is available to each node on this machine or container`;
   if (availableBytes < AVAILABLE_BYTES_MIN) {
     const needs = `${mibText(AVAILABLE_BYTES_MIN)}, or ${mibText(AVAILABLE_BYTES_FOR_SCRIPTS)} with Lua scripts`;
     return {

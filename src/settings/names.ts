@@ -1,8 +1,8 @@
 /**
- * All settings of a node by their dotted names, with the kind of their values and their line in `--help`.
+ * Lists every node setting by its dotted name, with its kind of value and its description in `--help`.
  *
- * The names come from the schema's type, so a setting that is added there does not compile until it is
- * described here. The name also gives the flag (`raft.tickMs` is `--raft-tick-ms`) and the environment variable
+ * The names come from the schema's type, so a setting that is added there doesn't compile until it is described here.
+ * The name also determines the flag (`raft.tickMs` is `--raft-tick-ms`) and the environment variable
  * (`QUORATE_RAFT_TICK_MS`).
  */
 import type { NodeSettings } from './schema.js';
@@ -16,7 +16,7 @@ type LeafNames<T, Prefix extends string> = {
 }[keyof T & string];
 
 export type SettingName = LeafNames<NodeSettings, ''>;
-/** `listeners`: several, separated by blanks; the flag may be repeated instead. */
+/** `listeners` is a space-separated list. Its flag can also be repeated. */
 export type SettingKind = 'text' | 'integer' | 'number' | 'boolean' | 'list' | 'listeners';
 
 export interface SettingDescription {
@@ -36,209 +36,269 @@ function tuning(kind: SettingKind, argument: string, help: string): SettingDescr
   return { kind, argument, help, everyday: false };
 }
 
-/** The variable that holds a join token. It is no setting, so that it is never logged or stored. */
+/** The variable that holds a join token. It is deliberately not a setting, so that it is never logged or stored. */
 export const JOIN_TOKEN_VARIABLE = 'QUORATE_JOIN_TOKEN';
 
 export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
-  data: everyday('text', 'DIR', 'data directory; holds identity, settings and all data'),
+  data: everyday('text', 'DIR', "data directory, which contains the node's identity, settings and data"),
   storage: everyday(
     'text',
     'WHERE',
-    'disk, or memory for tests and throw-away caches: no data directory, and the data are lost when most nodes restart',
+    'disk, or memory for tests and throwaway caches; with memory there is no data directory, and data is lost if most nodes restart',
   ),
   grpc: everyday('text', 'HOST:PORT', 'gRPC address for clients and administrators'),
-  peer: everyday(
-    'text',
-    'HOST:PORT',
-    'address for other nodes only: links and control calls (default: the gRPC port + 50)',
-  ),
+  peer: everyday('text', 'HOST:PORT', 'address for traffic between nodes (default: the gRPC port + 50)'),
   resp: everyday(
     'listeners',
     'LISTENER',
-    "Redis' protocol: HOST:PORT, and behind it ,routing=moved to redirect as Redis Cluster does, " +
-      ',transactions=fast to give up atomicity across shards for speed, ' +
-      ',advertise=HOST:PORT for the address that others use and ,tls=off for one without TLS; may be repeated ' +
+    'Redis listener as HOST:PORT; can be repeated. Append ,routing=moved to redirect like Redis Cluster, ' +
+      ',transactions=fast to trade cross-shard atomicity for speed, ' +
+      ',advertise=HOST:PORT to set the address that clients use, or ,tls=off to disable TLS ' +
       '(default: the gRPC port - 221)',
   ),
-  http: everyday('text', 'HOST:PORT', 'console, API, health, metrics (default: the gRPC port + 100)'),
+  http: everyday(
+    'text',
+    'HOST:PORT',
+    'address for the console, the HTTP API, health checks and metrics (default: the gRPC port + 100)',
+  ),
   httpApi: everyday(
     'text',
     'MODE',
-    'who gets the console and the HTTP API: local (this machine), on (all), off',
+    'who can use the console and the HTTP API: local (this machine only), on (any machine) or off',
   ),
   httpHosts: tuning(
     'text',
     'NAMES',
-    'more names under which the console, the HTTP API and /metrics are reached, such as that of a reverse proxy: NAME[:PORT],...',
+    "additional host names for the console, the HTTP API and /metrics, such as a reverse proxy's: NAME[:PORT],...",
   ),
   processes: everyday(
     'text',
     'auto|COUNT',
-    'processes that share the addresses, data directory and memory of this server; auto: one for each core',
+    "number of processes, which share this server's addresses, data directory and memory; auto means one per CPU core",
   ),
   processPorts: everyday(
     'integer',
     'PORT',
-    'first of the ports that each of several processes has for itself, ten for each (default: the gRPC port + 10000)',
+    'with several processes: start of the port range that they use individually, ten ports per process (default: the gRPC port + 10000)',
   ),
   advertiseHost: everyday(
     'text',
     'HOST',
-    'host under which others reach this node (default: the listening host)',
+    'host that clients and other nodes use to reach this node (default: the listening host)',
   ),
-  join: everyday('list', 'HOST:PORT,…', 'gRPC addresses of nodes to ask for a cluster'),
+  join: everyday('list', 'HOST:PORT,…', 'gRPC addresses of nodes in the cluster to join'),
   joinTokenFile: everyday(
     'text',
     'FILE',
-    'file with a token of `quorate join-token`, to join or found a cluster beyond 127.0.0.1 without TLS; QUORATE_JOIN_TOKEN may hold the token itself',
+    'file with a token from `quorate join-token`, needed to join or create a cluster beyond 127.0.0.1 without TLS; or set QUORATE_JOIN_TOKEN to the token',
   ),
-  single: everyday('boolean', 'true|false', 'found a cluster of this one node, without `quorate init`'),
+  single: everyday('boolean', 'true|false', 'create a single-node cluster, without running `quorate init`'),
   shards: everyday('integer', 'COUNT', 'with --single or --storage memory: number of shards to start with'),
-  replicas: everyday('integer', 'COUNT', 'with --storage memory and --join: replicas of each shard'),
+  replicas: everyday('integer', 'COUNT', 'with --storage memory and --join: replicas per shard'),
   label: everyday(
     'list',
     'NAME=VALUE,…',
-    'failure domains of this node, the widest first, such as zone=a,host=h1; replicas of a shard are placed in different ones',
+    "this node's failure domains, widest first, such as zone=a,host=h1; a shard's replicas are spread across domains",
   ),
-  weight: everyday('number', 'NUMBER', 'share of replicas relative to other nodes, such as 0.5 or 2'),
+  weight: everyday(
+    'number',
+    'NUMBER',
+    "this node's share of the replicas relative to other nodes, such as 0.5 or 2",
+  ),
   insecure: everyday(
     'boolean',
     'true|false',
-    'allow listening beyond this machine without users or without TLS',
+    'allow connections from other machines without users or without TLS',
   ),
   reads: everyday(
     'text',
     'MODE',
-    'quorum, or lease, which relies on the speed of clocks; the same on all nodes',
+    'how leaders confirm reads: quorum, or lease, which relies on bounded clock drift; must be the same on all nodes',
   ),
   logLevel: everyday('text', 'LEVEL', 'debug, info, warn or error'),
-  logFormat: everyday('text', 'FORMAT', 'json, text, or auto, which is text on a terminal'),
+  logFormat: everyday('text', 'FORMAT', 'json, text, or auto (text on a terminal, otherwise json)'),
   logKeys: everyday(
     'text',
     'MODE',
-    'what the log tells of a key: hide, prefix (up to its first colon) or show',
+    'how keys appear in the log: hide, prefix (up to the first colon) or show',
   ),
-  'tls.cert': everyday('text', 'FILE', 'certificate of this node in PEM; with it, all listeners speak TLS'),
-  'tls.key': everyday('text', 'FILE', 'its key'),
-  'tls.ca': everyday('text', 'FILE', 'certificate of the CA that issued those of nodes and clients'),
+  'tls.cert': everyday(
+    'text',
+    'FILE',
+    "this node's PEM certificate; setting it enables TLS on all listeners",
+  ),
+  'tls.key': everyday('text', 'FILE', 'private key for tls.cert'),
+  'tls.ca': everyday('text', 'FILE', 'certificate of the CA that issued the node and client certificates'),
   'tls.mode': everyday(
     'text',
     'MODE',
-    'required, optional to accept connections without TLS, too, while a cluster changes to it, or off',
+    'required, optional (also accept connections without TLS, while migrating a cluster) or off',
   ),
   'tls.clientAuth': everyday(
     'text',
-    'WHETHER',
-    'whether clients show a certificate: none, request or require; other nodes always do',
+    'MODE',
+    'whether clients must present a certificate: none, request or require; other nodes always must',
   ),
   'tls.grpc': tuning(
     'text',
     'TLS',
-    'what the gRPC listener does otherwise: MODE[,clientAuth=…][,cert=FILE,key=FILE][,ca=FILE]',
+    'TLS override for the gRPC listener: MODE[,clientAuth=…][,cert=FILE,key=FILE][,ca=FILE]',
   ),
-  'tls.http': tuning('text', 'TLS', 'the same for the HTTP listener, such as off'),
-  'tls.peer': tuning('text', 'TLS', 'the same for links between nodes'),
+  'tls.http': tuning('text', 'TLS', 'TLS override for the HTTP listener, such as off'),
+  'tls.peer': tuning('text', 'TLS', 'TLS override for connections between nodes'),
   'auth.adminPasswordFile': everyday(
     'text',
     'FILE',
-    'a new cluster needs logins, and begins with the user admin and the password in this file',
+    'make a new cluster require logins, starting with the user admin and the password in this file',
   ),
   'auth.recovery': tuning(
     'boolean',
     'true|false',
-    'for a lost password: clients on this machine may do everything, and allow lists are off',
+    'recover from a lost password: clients on this machine get full access, and allow lists are ignored',
   ),
-  'audit.folder': tuning('text', 'DIR', 'folder of the audit trail (default: audit in the data directory)'),
-  'audit.fileBytesMax': tuning('integer', 'BYTES', 'size at which a file of the audit trail is rotated'),
-  'audit.filesKept': tuning('integer', 'COUNT', 'rotated files of each kind that are kept'),
+  'audit.folder': tuning(
+    'text',
+    'DIR',
+    'directory for the audit trail (default: audit in the data directory)',
+  ),
+  'audit.fileBytesMax': tuning('integer', 'BYTES', 'size at which an audit trail file is rotated'),
+  'audit.filesKept': tuning('integer', 'COUNT', 'number of rotated audit files to keep for each kind'),
   'tracing.endpoint': everyday(
     'text',
     'URL',
-    'OpenTelemetry collector that gets traces by OTLP over HTTP, such as http://collector:4318',
+    'OpenTelemetry collector that receives traces with OTLP over HTTP, such as http://collector:4318',
   ),
   'tracing.headersFile': tuning(
     'text',
     'FILE',
-    'headers for the collector, such as a token: a line NAME: VALUE for each',
+    'file with headers for the collector, such as a token, with one NAME: VALUE per line',
   ),
   'tracing.sampleRatio': tuning(
     'number',
     'RATIO',
-    'share of the requests without a traceparent that is traced',
+    'fraction of requests to trace, among those without a traceparent',
   ),
   'tracing.requestsPerSecondMax': tuning(
     'integer',
     'COUNT',
-    'requests of clients that this node traces in a second',
+    'maximum number of client requests that this node traces per second',
   ),
   'raft.tickMs': tuning('integer', 'MS', "length of a tick, Raft's unit of time"),
   'raft.electionTicks': tuning('integer', 'TICKS', 'ticks without a leader before an election'),
   'raft.heartbeatTicks': tuning('integer', 'TICKS', 'ticks between heartbeats'),
-  'raft.preVote': tuning('boolean', 'true|false', 'ask before raising the term'),
+  'raft.preVote': tuning(
+    'boolean',
+    'true|false',
+    'check that an election can be won before starting it (Raft pre-vote)',
+  ),
   'raft.diskStallMs': tuning(
     'integer',
     'MS',
-    'time limit of a log write, after which the node gives up its leaderships',
+    'if a log write takes longer than this, the node gives up its leaderships',
   ),
   'raft.clockDriftRatio': tuning(
     'number',
     'RATIO',
-    'how much the speeds of two clocks may differ, for leases',
+    "maximum difference between two nodes' clock speeds, which leases rely on",
   ),
-  'raft.quiesce': tuning('boolean', 'true|false', 'idle groups send no heartbeats of their own'),
-  'log.sync': tuning('boolean', 'true|false', 'false is UNSAFE: a power loss destroys acknowledged writes'),
-  'log.checkpointBytes': tuning('integer', 'BYTES', 'log bytes of a group after which a checkpoint is due'),
+  'raft.quiesce': tuning('boolean', 'true|false', 'stop sending heartbeats for idle Raft groups'),
+  'log.sync': tuning(
+    'boolean',
+    'true|false',
+    'fsync every log write; false is UNSAFE, because a power failure can lose acknowledged writes',
+  ),
+  'log.checkpointBytes': tuning(
+    'integer',
+    'BYTES',
+    "write a checkpoint after a group's log has grown by this many bytes",
+  ),
   'log.checkpointEntries': tuning(
     'integer',
     'COUNT',
-    'log entries of a group after which a checkpoint is due, at the latest',
+    'write a checkpoint after at most this many log entries in a group',
   ),
   'log.checkpointIntervalMs': tuning(
     'integer',
     'MS',
-    'age of a checkpoint after which the next is due, if there were writes; 0: never',
+    'write a checkpoint once the last one is this old, if there have been writes; 0 means never',
   ),
-  'log.bytesMax': tuning('integer', 'BYTES', 'log of a group that is kept for slow snapshot receivers'),
+  'log.bytesMax': tuning(
+    'integer',
+    'BYTES',
+    "how much of a group's log is retained for replicas that are slowly receiving a snapshot",
+  ),
   'snapshot.bytesPerSecondMax': tuning(
     'integer',
     'BYTES',
-    'rate limit for checkpoints to other nodes, and for those from them',
+    'rate limit for sending checkpoints to other nodes, and for receiving them',
   ),
   'memory.max': everyday(
     'text',
     'SIZE',
-    'memory for data on this node, or in all its processes together, such as 512mb or 2gb; 0: no limit (default: up to half of the machine; a sixth with --storage memory)',
+    "memory for data on this node, shared by all its processes, such as 512mb or 2gb; 0 means no limit (default: up to half of the machine's memory, or a sixth with --storage memory)",
   ),
-  'memory.maxItems': everyday('integer', 'COUNT', 'number of items on this node; 0: no limit'),
-  'feed.bytesMax': tuning('integer', 'BYTES', "memory of each shard's change feed; 0: none is kept"),
-  'feed.eventsMax': tuning('integer', 'COUNT', "changes that each shard's feed keeps"),
-  'disk.reserveRatio': tuning('number', 'RATIO', 'free share of the disk below which writes are refused'),
-  'disk.reserveBytes': tuning('integer', 'BYTES', 'free bytes below which writes are refused'),
-  'disk.ballastBytes': tuning('integer', 'BYTES', 'size of a file that is deleted when the disk is full'),
+  'memory.maxItems': everyday('integer', 'COUNT', 'maximum number of items on this node; 0 means no limit'),
+  'feed.bytesMax': tuning('integer', 'BYTES', "memory for each shard's change feed; 0 keeps no changes"),
+  'feed.eventsMax': tuning('integer', 'COUNT', "maximum number of changes in each shard's change feed"),
+  'disk.reserveRatio': tuning(
+    'number',
+    'RATIO',
+    'reject writes when less than this fraction of the disk is free',
+  ),
+  'disk.reserveBytes': tuning(
+    'integer',
+    'BYTES',
+    'reject writes when fewer than this many bytes of disk space are free',
+  ),
+  'disk.ballastBytes': tuning(
+    'integer',
+    'BYTES',
+    'size of the ballast file, which is deleted to free space when the disk is full',
+  ),
   'shutdown.timeoutMs': tuning(
     'integer',
     'MS',
-    'time limit for stopping in order: leader transfers and open requests',
+    'time limit for a graceful shutdown, which transfers leaderships and finishes in-flight requests',
   ),
   'shutdown.waitForQuorum': tuning(
     'boolean',
     'true|false',
-    'delay a shutdown, within its timeout, while a shard would lose its quorum',
+    'delay a shutdown, up to its timeout, while it would make a shard lose quorum',
   ),
-  'limits.valueBytesMax': tuning('integer', 'BYTES', 'largest value'),
-  'limits.commandBytesMax': tuning('integer', 'BYTES', 'all arguments of one command'),
-  'limits.connectionsMax': tuning('integer', 'COUNT', 'client connections'),
-  'limits.outputBytesMax': tuning('integer', 'BYTES', 'replies a client may leave unread'),
+  'limits.valueBytesMax': tuning('integer', 'BYTES', 'maximum size of a value'),
+  'limits.commandBytesMax': tuning('integer', 'BYTES', "maximum total size of one command's arguments"),
+  'limits.connectionsMax': tuning('integer', 'COUNT', 'maximum number of client connections'),
+  'limits.outputBytesMax': tuning(
+    'integer',
+    'BYTES',
+    'disconnect a client whose unread replies exceed this size',
+  ),
   'limits.outputSoftBytesMax': tuning(
     'integer',
     'BYTES',
-    'replies a client may leave unread for ten seconds',
+    'disconnect a client whose unread replies exceed this size for ten seconds',
   ),
-  'limits.inflightBytesMax': tuning('integer', 'BYTES', 'memory of commands that are not answered yet'),
-  'limits.requestTimeoutMs': tuning('integer', 'MS', 'time limit of a request'),
-  'limits.grpcConnectionsMax': tuning('integer', 'COUNT', 'gRPC connections, those of tools included'),
-  'limits.grpcStreamsMax': tuning('integer', 'COUNT', 'open calls of one gRPC connection'),
-  'limits.grpcMessageBytesMax': tuning('integer', 'BYTES', 'largest gRPC message, after decompression'),
+  'limits.inflightBytesMax': tuning(
+    'integer',
+    'BYTES',
+    "maximum memory for commands that haven't been answered yet",
+  ),
+  'limits.requestTimeoutMs': tuning('integer', 'MS', 'time limit for a request'),
+  'limits.grpcConnectionsMax': tuning(
+    'integer',
+    'COUNT',
+    'maximum number of gRPC connections, including those from tools',
+  ),
+  'limits.grpcStreamsMax': tuning(
+    'integer',
+    'COUNT',
+    'maximum number of concurrent calls per gRPC connection',
+  ),
+  'limits.grpcMessageBytesMax': tuning(
+    'integer',
+    'BYTES',
+    'maximum size of a gRPC message, after decompression',
+  ),
 };
 
 export const SETTING_NAMES: readonly SettingName[] = Object.keys(SETTINGS) as SettingName[];

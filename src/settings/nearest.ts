@@ -1,16 +1,16 @@
-/** Finds the existing name that is most like a wrong one, to suggest it to the user. */
+/** Finds the valid name that is closest to a misspelled one, to suggest it to the user. */
 
-/** No name is nearly as long, and a comparison takes time for each letter. */
+/** No valid name is anywhere near this long, and the comparison's cost grows with the length. */
 const LENGTH_MAX = 128;
 
-/** Returns the name with the fewest changed letters; null if even that has too many. */
+/** Returns the name with the smallest edit distance, or null if none is close enough. */
 export function nearestName<Name extends string>(wanted: string, names: readonly Name[]): Name | null {
   if (wanted.length > LENGTH_MAX) return null;
   const plain = plainOf(wanted);
   let nearest: Name | null = null;
   let fewest = Math.max(1, Math.floor(plain.length / 4)) + 1;
   for (const name of names) {
-    // The section may have been left out: `tickMs` for `raft.tickMs`.
+    // The user may have omitted the section, as in `tickMs` for `raft.tickMs`.
     const changes = Math.min(changesBetween(plain, plainOf(name)), lastPartOf(name) === plain ? 1 : Infinity);
     if (changes >= fewest) continue;
     fewest = changes;

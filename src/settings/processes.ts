@@ -1,39 +1,42 @@
-/** Derives the settings of each process of a server with `--processes` (docs/decisions/0053-processes.md). Pure. */
+/**
+ * Pure functions that derive each process's settings for a server with `--processes`
+ * (docs/decisions/0053-processes.md).
+ */
 import { LABELS_MAX, MACHINE_LABEL } from '../base/index.js';
 import { joinAddress, splitAddress } from './addresses.js';
 import { AVAILABLE_BYTES_FOR_SCRIPTS } from './memory.js';
 import type { NodeSettings } from './schema.js';
 
-/** Each process has a block of this many ports: for gRPC, other nodes, HTTP, and then its RESP listeners. */
+/** Each process has a block of this many ports: gRPC, peer, HTTP, and then its RESP listeners. */
 export const PORTS_PER_PROCESS = 10;
 const FIRST_RESP_OFFSET = 3;
-/** The first block begins this far above the gRPC port, unless `processPorts` is set. */
+/** The first block starts this far above the gRPC port, unless `processPorts` is set. */
 export const PROCESS_PORTS_OFFSET = 10_000;
 
-/** The most that `auto` starts. Each process costs memory and connections, even if it leads no shard. */
+/** The most processes that `auto` starts. Each one costs memory and connections, even if it leads no shard. */
 const AUTO_PROCESSES_MAX = 16;
 
 export interface Machine {
   readonly id: string;
-  /** How many processes it is to have. They share `memory.max`. */
+  /** The configured number of processes. They share `memory.max`. */
   readonly count: number;
-  /** The numbers of the processes that run, from 1. Those above `count` are leaving. */
+  /** The numbers of the running processes, starting at 1. Processes above `count` are leaving the cluster. */
   readonly numbers: readonly number[];
 }
 
-/** Replaces `auto`: one process for each core that the server may use, as far as the memory allows. */
+/** Resolves `auto` to one process per available core, as far as the memory allows. */
 export function processCount({ processes }: NodeSettings, cores: number, memoryBytes: number): number {
   if (processes !== 'auto') return processes;
   const count = Math.min(cores, memoryBytes / AVAILABLE_BYTES_FOR_SCRIPTS, AUTO_PROCESSES_MAX);
   return Math.max(1, Math.floor(count));
 }
 
-/** The folder of a process within the data directory. */
+/** A process's own directory within the data directory. */
 export function processFolder(data: string, number: number): string {
   return number === 1 ? data : `${data}/processes/${number}`;
 }
 
-/** `server`: the settings of the whole server, with a number in `memory.max`. */
+/** `server` has the whole server's settings, with `memory.max` resolved to a number. */
 export function settingsOfProcess(server: NodeSettings, machine: Machine, number: number): NodeSettings {
   const { memory, audit, advertiseHost } = server;
   const own = (address: string, offset: number, of = number): string =>
@@ -56,7 +59,7 @@ export function settingsOfProcess(server: NodeSettings, machine: Machine, number
       advertise: listener.advertise === '' ? '' : own(listener.advertise, FIRST_RESP_OFFSET + i),
     })),
     join: [...siblings, ...server.join],
-    // The first process founds the cluster, with all its siblings.
+    // The first process creates the cluster, together with all its siblings.
     single: server.single && number === 1,
     replicas: server.single ? 1 : server.replicas,
     label: [...server.label, `${MACHINE_LABEL}${machine.id}`],
@@ -65,29 +68,29 @@ export function settingsOfProcess(server: NodeSettings, machine: Machine, number
   };
 }
 
-/** The addresses that all processes share, or those of one process: HTTP first. */
+/** The client addresses that all processes share, or those of one process, with HTTP first. */
 export function clientAddresses({ http, grpc, resp }: NodeSettings): string[] {
   return [http, grpc, ...resp.map(({ address }) => address)];
 }
 
-/** Why a server can't run processes up to this number, one line each. */
+/** Returns the reasons why a server can't run processes up to this number, one line each. */
 export function checkProcesses(server: NodeSettings, highest: number): string[] {
   const problems: string[] = [];
   const [first, last] = [firstPortOf(server, 1), firstPortOf(server, highest + 1) - 1];
   const ports = [server.peer, ...clientAddresses(server)].map((address) => splitAddress(address).port);
   if (ports.includes(0))
-    problems.push('processes: an address has port 0; several processes need fixed ports');
+    problems.push('processes: an address has port 0, but multiple processes need fixed ports');
   else if (last > 65_535 || ports.some((port) => first <= port && port <= last)) {
     problems.push(
-      `processPorts: ${highest} processes need the ports ${first} to ${last} for themselves; name others with --process-ports FIRST`,
+      `processPorts: ${highest} processes need exclusive use of ports ${first} to ${last}; choose another range with --process-ports FIRST`,
     );
   }
   const respMax = PORTS_PER_PROCESS - FIRST_RESP_OFFSET;
   if (server.resp.length > respMax)
-    problems.push(`resp: with several processes, at most ${respMax} listeners`);
+    problems.push(`resp: with multiple processes, there can be at most ${respMax} listeners`);
   if (server.label.length >= LABELS_MAX || server.label.some((label) => label.startsWith(MACHINE_LABEL)))
     problems.push(
-      `label: with several processes, at most ${LABELS_MAX - 1} labels, and none that begins with ${MACHINE_LABEL}`,
+      `label: with multiple processes, there can be at most ${LABELS_MAX - 1} labels, and none may start with ${MACHINE_LABEL}`,
     );
   return problems;
 }

@@ -1,7 +1,7 @@
 /**
- * The schema of a node's settings: their types, defaults and limits. names.ts describes each of them for
- * `--help`, and load.ts reads them from flags, the environment and a file. Settings that the whole cluster
- * shares are in cluster-settings.ts. Units are in the names. Errors name the setting and what it accepts.
+ * The schema of a node's settings: their types, defaults and limits. names.ts describes each setting for `--help`, and
+ * load.ts reads them from flags, the environment and a file. Cluster-wide settings are in cluster-settings.ts. Setting
+ * names include their unit. Errors name the setting and the values that it accepts.
  */
 import * as z from 'zod';
 import { LABELS_MAX } from '../base/index.js';
@@ -20,15 +20,15 @@ const LABEL = /^[A-Za-z][A-Za-z0-9._-]{0,31}=[A-Za-z0-9][A-Za-z0-9._:/-]{0,63}$/
 const WEIGHT_MAX = 100;
 
 export const labelsSchema = z
-  .array(z.string().regex(LABEL, 'expected NAME=VALUE in letters, digits and . _ -, for example zone=a'))
+  .array(z.string().regex(LABEL, 'expected NAME=VALUE using letters, digits and . _ -, for example zone=a'))
   .max(LABELS_MAX, `expected at most ${LABELS_MAX} labels`)
-  .refine(hasNamesOnce, 'expected each name once, for example zone=a,host=h1');
+  .refine(hasNamesOnce, 'expected each name only once, for example zone=a,host=h1');
 
 function hasNamesOnce(labels: readonly string[]): boolean {
   return new Set(labels.map((label) => label.slice(0, label.indexOf('=')))).size === labels.length;
 }
 
-/** Whether a list that another node sent consists of labels. */
+/** Whether a list that another node sent contains only valid labels. */
 export function isLabels(labels: readonly string[]): boolean {
   return labelsSchema.safeParse(labels).success;
 }
@@ -45,10 +45,10 @@ export function weightInHundredths(weight: number): number {
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
-/** A command must fit into one log entry, and that into one frame between nodes, which has at most 80 MiB. */
+/** A command must fit in one log entry, and an entry must fit in one frame between nodes, which is at most 80 MiB. */
 const COMMAND_BYTES_CEILING = 64 * MIB;
 
-/** All forms that `readRespListeners` accepts become a list. */
+/** Normalizes every form that `readRespListeners` accepts to a list. */
 const respSchema = z
   .unknown()
   .transform((value, context): readonly RespListener[] => {
@@ -59,7 +59,7 @@ const respSchema = z
   })
   .prefault('127.0.0.1:7379');
 
-/** A size, as a number or with a unit; `auto`: by the machine's memory. */
+/** A size, as a number or with a unit. `auto` derives it from the machine's memory. */
 const memorySchema = z
   .unknown()
   .transform((value, context): number | 'auto' => {
@@ -86,7 +86,7 @@ const processesSchema = z
   })
   .prefault(1);
 
-/** What a listener does otherwise than `tls.*` say. */
+/** A listener's override of the `tls.*` settings. */
 const tlsOverrideSchema = z
   .string()
   .check((context) => {
@@ -99,35 +99,36 @@ const tlsOverrideSchema = z
 export const nodeSettingsSchema = z.strictObject({
   /** Data directory. */
   data: z.string().min(1).default('./data'),
-  /** `memory`: nothing is written to `data`, and a node that restarts is a new, empty one. */
+  /** With `memory`, nothing is written to `data`, and a restarted node is a new, empty node. */
   storage: z.enum(['disk', 'memory']).default('disk'),
-  /** Listening addresses. If only `grpc` is given, the other ports follow from its port (addresses.ts). */
+  /** Listening addresses. If only `grpc` is given, the other ports are derived from its port (addresses.ts). */
   grpc: addressSchema.default('127.0.0.1:7600'),
   peer: addressSchema.default('127.0.0.1:7650'),
   resp: respSchema,
   http: addressSchema.default('127.0.0.1:7700'),
-  /** Which clients the HTTP listener serves the API and the console to (docs/decisions/0062-http-api.md). */
+  /** Which clients can use the HTTP API and the console (docs/decisions/0062-http-api.md). */
   httpApi: z.enum(['local', 'on', 'off']).default('local'),
-  /** Further names under which clients without a password reach the HTTP API, with commas between them. */
+  /** Additional comma-separated host names through which clients without a password can reach the HTTP API. */
   httpHosts: z.string().default(''),
-  /** How many nodes the server runs, each in a process of its own (processes.ts); `auto`: one for each core. */
+  /** How many nodes the server runs, each in its own process (processes.ts). `auto` means one per core. */
   processes: processesSchema,
-  /** The first of the ports that these processes have for themselves; 0: derived from the gRPC port. */
+  /** The start of the port range that these processes use individually. 0 derives it from the gRPC port. */
   processPorts: z.int().min(0).max(65_535).default(0),
-  /** Host under which clients and other nodes reach this one; empty: the listening host. */
+  /** The host that clients and other nodes use to reach this node. If empty, the listening host is used. */
   advertiseHost: z.string().default(''),
-  /** gRPC addresses of nodes of the cluster to join. */
+  /** The gRPC addresses of nodes in the cluster to join. */
   join: z.array(addressSchema).max(64).default([]),
-  /** File with a join token. The token itself is no setting, since settings are logged and stored. */
+  /** A file that contains a join token. The token itself isn't a setting, because settings are logged and stored. */
   joinTokenFile: z.string().default(''),
-  /** The node founds a cluster of its own. */
+  /** The node creates its own cluster. */
   single: z.boolean().default(false),
-  /** For a cluster that is founded without `quorate init`: its shards, and unless it is `single`, the replicas of each. */
+  /**
+   * The shards and replicas of a cluster that is created without `quorate init`. `replicas` is ignored with `single`.
+   */
   shards: z.int().min(1).max(4096).default(1),
   replicas: z.int().min(1).max(9).default(3),
   /**
-   * Failure domains of this node, the widest first. Two replicas of a shard are in the same one only if there
-   * is no other.
+   * This node's failure domains, widest first. Two replicas of a shard share a domain only if there is no alternative.
    */
   label: labelsSchema.default([]),
   /** Share of replicas relative to other nodes. */
@@ -137,8 +138,8 @@ export const nodeSettingsSchema = z.strictObject({
     .default(1),
   insecure: z.boolean().default(false),
   /**
-   * How a leader answers reads without an explicit consistency: `quorum` asks a quorum for each; `lease` relies
-   * on clocks whose speeds differ by at most `raft.clockDriftRatio`. It must be the same on all nodes, since a
+   * How a leader serves reads that don't specify a consistency. `quorum` confirms each read with a quorum. `lease`
+   * relies on clock speeds that differ by at most `raft.clockDriftRatio`. It must be the same on all nodes, because a
    * quorum has to grant the lease.
    */
   reads: z.enum(['quorum', 'lease']).default('quorum'),
@@ -146,16 +147,16 @@ export const nodeSettingsSchema = z.strictObject({
   logFormat: z.enum(['auto', 'json', 'text']).default('auto'),
   logKeys: z.enum(['hide', 'prefix', 'show']).default('hide'),
 
-  /** Without `cert` no listener speaks TLS. The files are read again when they change. */
+  /** Without `cert`, no listener uses TLS. The files are reloaded when they change. */
   tls: z
     .strictObject({
-      /** Files in PEM: the node's certificate with those between it and the CA, its key, and the CA's certificate. */
+      /** PEM files: the node's certificate including any intermediates, its private key, and the CA's certificate. */
       cert: z.string().default(''),
       key: z.string().default(''),
       ca: z.string().default(''),
       mode: z.enum(TLS_MODES).default('required'),
       clientAuth: z.enum(CLIENT_AUTHS).default('none'),
-      /** What single listeners do otherwise (listeners.ts). RESP listeners have the same in `resp`. */
+      /** Overrides for individual listeners (listeners.ts). RESP listeners have theirs in `resp`. */
       grpc: tlsOverrideSchema,
       http: tlsOverrideSchema,
       peer: tlsOverrideSchema,
@@ -163,15 +164,20 @@ export const nodeSettingsSchema = z.strictObject({
     .prefault({}),
   auth: z
     .strictObject({
-      /** A cluster that this node founds begins with the user `admin` and this password, and `default` is disabled. */
+      /**
+       * If this node creates a cluster, it starts with the user `admin` and this password, and `default` is disabled.
+       */
       adminPasswordFile: z.string().default(''),
-      /** For a lost password: clients on this machine that don't log in may do everything, and allow lists don't count. */
+      /**
+       * For recovering from a lost password. Local clients that don't log in get full access, and allow lists are
+       * ignored.
+       */
       recovery: z.boolean().default(false),
     })
     .prefault({}),
   audit: z
     .strictObject({
-      /** Empty: `audit` in the data directory. */
+      /** If empty, `audit` in the data directory is used. */
       folder: z.string().default(''),
       fileBytesMax: z
         .int()
@@ -182,12 +188,12 @@ export const nodeSettingsSchema = z.strictObject({
     .prefault({}),
   tracing: z
     .strictObject({
-      /** Empty: nothing is traced. It has no password, since settings are logged and stored. */
+      /** If empty, nothing is traced. The URL can't contain a password, because settings are logged and stored. */
       endpoint: z
         .string()
         .refine(
           (text) => text === '' || (/^https?:\/\/[^/@]+(\/|$)/.test(text) && z.url().safeParse(text).success),
-          'expected a URL without a password, such as http://collector:4318; credentials go into tracing.headersFile',
+          'expected a URL without a password, such as http://collector:4318; put credentials in tracing.headersFile',
         )
         .default(''),
       headersFile: z.string().default(''),
@@ -198,7 +204,7 @@ export const nodeSettingsSchema = z.strictObject({
   raft: z
     .strictObject({
       tickMs: z.int().min(5).max(10_000).default(50),
-      /** Ticks without a leader before an election; the time-out is random in [n, 2n). */
+      /** Ticks without a leader before an election. The actual timeout is random in [n, 2n). */
       electionTicks: z.int().min(3).max(1000).default(6),
       heartbeatTicks: z.int().min(1).max(100).default(2),
       preVote: z.boolean().default(true),
@@ -206,40 +212,42 @@ export const nodeSettingsSchema = z.strictObject({
       diskStallMs: z.int().min(100).max(600_000).default(1_000),
       /** How much the speeds of two nodes' monotonic clocks may differ. */
       clockDriftRatio: z.number().min(0.001).max(0.5).default(0.1),
-      /** Idle groups send no heartbeats; nodes watch each other instead. */
+      /** Idle groups send no heartbeats. Nodes monitor each other instead. */
       quiesce: z.boolean().default(true),
     })
     .prefault({}),
   log: z
     .strictObject({
-      /** Whether each write of the log is fsynced. Without that a power loss destroys acknowledged writes. */
+      /** Whether each log write is fsynced. If not, a power failure can lose acknowledged writes. */
       sync: z.boolean().default(true),
-      /** Bytes of a group's log after which a checkpoint is due (or the last checkpoint's size, if larger). */
+      /**
+       * A checkpoint is due after this many bytes of a group's log, or after the last checkpoint's size if that is
+       * larger.
+       */
       checkpointBytes: z
         .int()
         .min(4 * KIB)
         .default(16 * MIB),
       /**
-       * How much of a group's log is kept for slow receivers of snapshots, in addition to what is kept anyway.
-       * When a receiver needs more, its transfer is restarted, and the limit is doubled for it, up to 8 x
-       * `bytesMax`.
+       * How much extra log a group retains for slow snapshot receivers. If a receiver needs more, its transfer is
+       * restarted and its limit is doubled, up to 8 x `bytesMax`.
        */
       bytesMax: z
         .int()
         .min(64 * KIB)
         .default(512 * MIB),
-      /** Entries of a group's log after which a checkpoint is due. */
+      /** A checkpoint is due after this many entries in a group's log. */
       checkpointEntries: z.int().min(16).default(10_000),
       /**
-       * Age of a group's newest checkpoint at which the next is due, if anything was applied since; 0: never by
-       * age.
+       * A checkpoint is due once a group's newest checkpoint is this old, if anything has been applied since. 0
+       * disables this.
        */
       checkpointIntervalMs: z.int().min(0).default(300_000),
     })
     .prefault({}),
   snapshot: z
     .strictObject({
-      /** Limit for checkpoints that the node sends, and for those that it receives. Higher rates slow clients down. */
+      /** The rate limit for sending checkpoints, and for receiving them. Higher rates slow clients down. */
       bytesPerSecondMax: z
         .int()
         .min(64 * KIB)
@@ -249,19 +257,19 @@ export const nodeSettingsSchema = z.strictObject({
   memory: z
     .strictObject({
       /**
-       * Memory of the tables of all replicas on this node. `auto`: memory.ts decides if the caller
-       * passes the machine's size, else no limit. 0: no limit.
+       * The memory for the tables of all replicas on this node. 0 means no limit. `auto` is resolved by memory.ts if
+       * the caller passes the machine's size, and otherwise means no limit.
        */
       max: memorySchema,
-      /** Items of all replicas on this node; 0: no limit. */
+      /** The maximum number of items in all replicas on this node. 0 means no limit. */
       maxItems: z.int().min(0).default(0),
     })
     .prefault({}),
   feed: z
     .strictObject({
       /**
-       * Maximum memory of each shard's change feed on this node; `memory.max` may allow less (memory.ts).
-       * 0: no changes are kept, and a reader that was disconnected has to read the whole state.
+       * The maximum memory for each shard's change feed on this node, although `memory.max` may allow less (memory.ts).
+       * With 0, no changes are kept, and a reader that was disconnected has to read the whole state again.
        */
       bytesMax: z
         .int()
@@ -274,7 +282,7 @@ export const nodeSettingsSchema = z.strictObject({
     .prefault({}),
   disk: z
     .strictObject({
-      /** Below this share of the disk, or below `reserveBytes`, client writes are refused. */
+      /** Client writes are rejected when free space falls below this fraction of the disk, or below `reserveBytes`. */
       reserveRatio: z.number().min(0).max(0.5).default(0.05),
       reserveBytes: z
         .int()
@@ -290,7 +298,7 @@ export const nodeSettingsSchema = z.strictObject({
   shutdown: z
     .strictObject({
       /**
-       * A node that stops first transfers its leaderships and finishes open requests. After this time it closes
+       * On shutdown, a node first transfers its leaderships and finishes in-flight requests. After this time, it stops
        * anyway.
        */
       timeoutMs: z.int().min(0).max(3_600_000).default(30_000),
@@ -299,13 +307,13 @@ export const nodeSettingsSchema = z.strictObject({
     .prefault({}),
   limits: z
     .strictObject({
-      /** Higher values may block a busy node for so long that new leaders are elected; load.ts warns. */
+      /** Higher values can block a busy node long enough to trigger elections. load.ts warns about that. */
       valueBytesMax: z
         .int()
         .min(1)
         .max(COMMAND_BYTES_CEILING)
         .default(8 * MIB),
-      /** All arguments of one command. */
+      /** The total size of one command's arguments. */
       commandBytesMax: z.int().min(KIB).max(COMMAND_BYTES_CEILING).default(COMMAND_BYTES_CEILING),
       connectionsMax: z.int().min(1).default(10_000),
       outputBytesMax: z
@@ -317,14 +325,14 @@ export const nodeSettingsSchema = z.strictObject({
         .int()
         .min(KIB)
         .default(8 * MIB),
-      /** Memory of commands that are not answered yet. */
+      /** The memory for commands that haven't been answered yet. */
       inflightBytesMax: z
         .int()
         .min(KIB)
         .default(64 * MIB),
       requestTimeoutMs: z.int().min(10).default(5_000),
       grpcConnectionsMax: z.int().min(1).default(10_000),
-      /** Open calls of one gRPC connection, streams included. */
+      /** Concurrent calls per gRPC connection, including streams. */
       grpcStreamsMax: z.int().min(1).max(65_536).default(256),
       /** One gRPC message, after decompression. */
       grpcMessageBytesMax: z

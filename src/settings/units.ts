@@ -1,14 +1,14 @@
 /**
- * Sizes and times with units, as users write them.
+ * Parses and formats sizes and durations with units.
  *
- * A size is a whole number of bytes, or one with a unit. `kb`, `mb`, `gb`, `tb` (and `KiB` and so on) are
- * powers of 1024, bare `k`, `m`, `g`, `t` powers of 1000, as in Redis. A time is a whole number of
- * milliseconds, or one with a unit: `300ms`, `5s`, `5m`, `2h`, `30d`.
+ * A size is a whole number of bytes, or a whole number with a unit. As in Redis, `kb`, `mb`, `gb` and `tb` (and `KiB`
+ * and so on) are powers of 1024, while `k`, `m`, `g` and `t` are powers of 1000. A duration is a whole number of
+ * milliseconds, or a whole number with a unit: `300ms`, `5s`, `5m`, `2h`, `30d`.
  */
 const SIZE = /^(\d{1,15})([kmgt]?)(b|ib)?$/i;
 const POWERS = ['', 'k', 'm', 'g', 't'];
 
-/** Null for anything that is no size, or too large for a safe integer. */
+/** Returns null if the text isn't a size, or is too large for a safe integer. */
 export function parseByteSize(text: string): number | null {
   const match = SIZE.exec(text.trim());
   if (match === null) return null;
@@ -30,7 +30,7 @@ export function describeByteSize(bytes: number): string {
 const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 const DURATION = /^(\d{1,15})(ms|s|m|h|d)?$/;
 
-/** Null for anything that is no time, or too long for a safe integer. */
+/** Returns null if the text isn't a duration, or is too large for a safe integer. */
 export function parseDurationMs(text: string): number | null {
   const match = DURATION.exec(text.trim());
   if (match === null) return null;

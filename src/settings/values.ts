@@ -1,6 +1,6 @@
 /**
- * Converts settings: the text of a flag or an environment variable to a value, and flat dotted names to the
- * nested object that the schema validates, and back.
+ * Converts the text of a flag or environment variable to a setting's value. Also converts between flat dotted names and
+ * the nested object that the schema validates.
  */
 import { parseByteSize, parseDurationMs } from './units.js';
 import { isSettingName, SETTINGS, type SettingName } from './names.js';
@@ -15,13 +15,16 @@ interface Unit {
   readonly expected: string;
 }
 
-/** By the argument's name in `--help`. */
+/** Keyed by the argument's name in `--help`. */
 const UNITS: Readonly<Record<string, Unit>> = {
   BYTES: { parse: parseByteSize, expected: 'a whole number of bytes, or a size such as 64MiB' },
-  MS: { parse: parseDurationMs, expected: 'a whole number of milliseconds, or a time such as 300ms or 5s' },
+  MS: {
+    parse: parseDurationMs,
+    expected: 'a whole number of milliseconds, or a duration such as 300ms or 5s',
+  },
 };
 
-/** Whether the number may have a unit; then it may be a string in quorate.yaml, too. */
+/** Whether the number can have a unit. If so, it can also be a string in quorate.yaml. */
 export function takesUnit(name: SettingName): boolean {
   return SETTINGS[name].argument in UNITS;
 }
@@ -61,7 +64,7 @@ export function splitList(text: string): string[] {
 
 export type FlatSettings = ReadonlyMap<SettingName, unknown>;
 
-/** Converts the tree of a settings file to dotted names. Names that are no settings are returned separately. */
+/** Converts a settings file's tree to dotted names. Names that aren't settings are returned separately. */
 export function flattenSettings(tree: unknown): { known: Map<SettingName, unknown>; unknown: string[] } {
   const known = new Map<SettingName, unknown>();
   const unknown: string[] = [];
@@ -107,8 +110,8 @@ const WITH_TLS_OPTIONS: readonly SettingName[] = ['resp', 'tls.grpc', 'tls.http'
 const TLS_FILE = /(?<=(?:^|,)(?:cert|key|ca)=)[^,]+/g;
 
 /**
- * Makes the paths in a setting absolute, so that a node finds its files whichever directory it is restarted from. `value` is
- * not validated yet; anything that isn't a path is returned as it is.
+ * Makes the paths in a setting absolute, so that a node finds its files no matter which directory it is restarted from.
+ * `value` hasn't been validated yet, so anything that isn't a path is returned unchanged.
  */
 export function withAbsolutePaths(
   name: SettingName,

@@ -159,7 +159,9 @@ interface VerifyFlags {
 export function defineBackup(backup: Command, { cluster, deps, setExitCode }: CommandSetup): void {
   cluster
     .define(
-      backup.command('create').description('back up all keys, users, rules and settings to a directory or to S3'),
+      backup
+        .command('create')
+        .description('back up all keys, users, rules and settings to a directory or to S3'),
       create,
       {
         ...PERSISTENT,
@@ -242,7 +244,8 @@ async function open(
   return { target: await Target.open(deps, name), secret };
 }
 
-const MAKE_KEY = 'use a file that contains a random key on one line; create one with `openssl rand -hex 32 > backup.key`';
+const MAKE_KEY =
+  'use a file that contains a random key on one line; create one with `openssl rand -hex 32 > backup.key`';
 
 /** A shorter secret could be guessed. */
 const SECRET_LENGTH_MIN = 16;
@@ -512,12 +515,15 @@ function describeRestored({ summary, isResumed, elapsedMs }: RestoreResult, { tt
       ? `would restore ${what}; nothing was changed`
       : `restored ${what} in ${durationText(elapsedMs)}, at ${rateText(bytes, elapsedMs)}`,
     `the keys are as of ${timeText(cutMs)}`,
-    existingKeys > 0 && `kept ${count(existingKeys, 'existing key')}; use --replace to overwrite existing keys`,
+    existingKeys > 0 &&
+      `kept ${count(existingKeys, 'existing key')}; use --replace to overwrite existing keys`,
     expiredKeys > 0 &&
       `skipped ${count(expiredKeys, 'expired key')}${ttl === 'keep' ? '; see --ttl rebase' : ''}`,
-    settings.length > 0 && `including these settings and rules: ${settings.map(({ name }) => name).join(', ')}`,
+    settings.length > 0 &&
+      `including these settings and rules: ${settings.map(({ name }) => name).join(', ')}`,
     ...settingsLeftOut.map(
-      ({ name, value }) => `skipped ${name}, which is ${value} in the backup; this cluster keeps its own value`,
+      ({ name, value }) =>
+        `skipped ${name}, which is ${value} in the backup; this cluster keeps its own value`,
     ),
     users && 'including users and roles, except those that already exist in this cluster',
   ].filter((line) => line !== false);

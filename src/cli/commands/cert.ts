@@ -39,7 +39,11 @@ export function define(cert: Command, { deps }: CommandSetup): void {
       .option('--overwrite', 'overwrite existing files')
       .addHelpText('after', `\n${EXIT_HELP}`);
 
-  withOptions(cert.command('ca').description('create a certificate authority (CA): ca.crt and ca.key'), CA_DAYS, 'quorate cert ca')
+  withOptions(
+    cert.command('ca').description('create a certificate authority (CA): ca.crt and ca.key'),
+    CA_DAYS,
+    'quorate cert ca',
+  )
     .option('--name <NAME>', 'name in the certificate (default: Quorate CA, with the date)')
     .action(async ({ dir, days, overwrite, name = defaultName() }: Options & { readonly name?: string }) => {
       const { makeAuthority } = await deps.loadCertificateMaker();
@@ -54,7 +58,11 @@ export function define(cert: Command, { deps }: CommandSetup): void {
     'quorate cert node db1.example.com',
     'quorate cert node 10.0.0.1 db1 db1.example.com  # list every name used to reach the node',
   )
-    .argument('<HOST...>', 'host names and IP addresses that clients and other nodes use to reach the node', hostNames)
+    .argument(
+      '<HOST...>',
+      'host names and IP addresses that clients and other nodes use to reach the node',
+      hostNames,
+    )
     .action(async (hosts: readonly string[], { dir, days, overwrite }: Options) => {
       const [name = ''] = hosts;
       const { issueCertificate } = await deps.loadCertificateMaker();

@@ -85,11 +85,18 @@ async function endpointsIfMarked(run: CommandRun): Promise<string[]> {
   const { clusterId, nodes, readOnly } = await run.call('cluster', { forwarded: false });
   const { settings } = await run.call('config', { action: 'get', name: MARK, value: '' });
   if (settings[0]?.value !== 'on') {
-    throw new QuorateError('REFUSED', `cluster ${clusterId} doesn't allow chaos tests, so nothing was changed`, {
-      next: `if its clients can tolerate extra load and faults, an administrator can run \`quorate config set ${MARK} on\``,
-    });
+    throw new QuorateError(
+      'REFUSED',
+      `cluster ${clusterId} doesn't allow chaos tests, so nothing was changed`,
+      {
+        next: `if its clients can tolerate extra load and faults, an administrator can run \`quorate config set ${MARK} on\``,
+      },
+    );
   }
   if (readOnly !== '')
-    throw new QuorateError('READ_ONLY', `a chaos test needs to write, but the cluster is read-only: ${readOnly}`);
+    throw new QuorateError(
+      'READ_ONLY',
+      `a chaos test needs to write, but the cluster is read-only: ${readOnly}`,
+    );
   return nodes.filter(({ state }) => state !== 'removed').map(({ addresses }) => addresses.grpc);
 }

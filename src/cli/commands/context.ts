@@ -35,12 +35,18 @@ export function define(context: Command, { deps }: CommandSetup): void {
 
   withTlsOptions(
     withExamples(
-      withLoginOptions(context.command('set').description('create or update a context, and make it the current one')),
+      withLoginOptions(
+        context.command('set').description('create or update a context, and make it the current one'),
+      ),
       'quorate context set test --endpoint 10.0.0.1:7600,10.0.0.2:7600',
       'quorate context set shop --endpoint 10.0.1.1:7600 --tls-ca certs/ca.crt --user alice',
     )
       .argument('<NAME>', 'name of the context', contextName)
-      .requiredOption('--endpoint <A,B,…>', "gRPC addresses of one or more of the cluster's nodes", endpoints),
+      .requiredOption(
+        '--endpoint <A,B,…>',
+        "gRPC addresses of one or more of the cluster's nodes",
+        endpoints,
+      ),
   )
     .addHelpText('after', `\n${EXIT_HELP}`)
     .action(
@@ -56,10 +62,7 @@ export function define(context: Command, { deps }: CommandSetup): void {
       },
     );
 
-  withExamples(
-    context.command('use').description('switch to another context'),
-    'quorate context use test',
-  )
+  withExamples(context.command('use').description('switch to another context'), 'quorate context use test')
     .argument('<NAME>', 'name of the context')
     .addHelpText('after', `\n${EXIT_HELP}`)
     .action((name: string) => {

@@ -153,7 +153,10 @@ export function defineLog(log: Command, { cluster }: CommandSetup): void {
   const level = withExamples(log, ...LOG_EXAMPLES)
     .command('level')
     .description('show the log levels, or change them temporarily')
-    .argument('[COMPONENT=LEVEL...]', 'the levels to set; a level without a component applies to all components')
+    .argument(
+      '[COMPONENT=LEVEL...]',
+      'the levels to set; a level without a component applies to all components',
+    )
     .option('--for <DURATION>', 'how long the change lasts, up to 24h (default: 10m)', durationMs)
     .option('--node <ID>', 'only this node', idNumber);
   cluster.define(level, changeLevels, { examples: LOG_EXAMPLES }).addHelpText('after', LOG_HELP);

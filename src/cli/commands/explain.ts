@@ -71,7 +71,8 @@ function stateText({ entry, gone }: Explanation): string {
   const tagsThatAre = (wanted: string): string =>
     (entry?.tags ?? []).flatMap(({ name, state }) => (state === wanted ? [lineOf(name)] : [])).join(', ');
   const [hard, soft] = [tagsThatAre('hard'), tagsThatAre('soft')];
-  if (hard !== '') return `invalidated (hard) by tag ${hard}: it is still stored, but isn't returned to applications`;
+  if (hard !== '')
+    return `invalidated (hard) by tag ${hard}: it is still stored, but isn't returned to applications`;
   if (soft !== '')
     return `invalidated (soft) by tag ${soft}: getOrLoad returns it while it loads a new value`;
   if (entry?.kind === 'nothing') return 'present, as a cached "not found" result from its loader';

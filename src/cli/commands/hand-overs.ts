@@ -103,7 +103,10 @@ function slotRange(text: string): SlotRange {
 function split(run: CommandRun, group: number, flags: SplitFlags): Promise<number> {
   const { at = 0, into: parts = 0, nodes = [], force = false } = flags;
   if (parts > 2 && run.options.wait === false && flags.dryRun !== true)
-    throw usageError('--into has to wait for each split to finish before it starts the next one', 'omit --no-wait');
+    throw usageError(
+      '--into has to wait for each split to finish before it starts the next one',
+      'omit --no-wait',
+    );
   return handOver(run, { action: 'split', group, at, parts, nodes, force }, flags);
 }
 

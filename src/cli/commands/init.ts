@@ -115,7 +115,9 @@ class Founding {
 function interrupted(): QuorateError {
   const what =
     'interrupted: the node keeps waiting for other nodes, and creates the cluster once there are enough';
-  return new QuorateError('OUTCOME_UNKNOWN', what, { next: 'run `quorate status` to see whether the cluster was created' });
+  return new QuorateError('OUTCOME_UNKNOWN', what, {
+    next: 'run `quorate status` to see whether the cluster was created',
+  });
 }
 
 function describeCluster(cluster: InitResponse): string[] {

@@ -140,7 +140,9 @@ export function defineSet(command: Command, { cluster }: CommandSetup): void {
     .argument('[VALUE]', 'the value; if omitted or -, it is read from standard input')
     .option('--ttl <DURATION>', 'time to live (default: the key does not expire)', durationMs)
     .addOption(new Option('--keep-ttl', "keep the key's current TTL").conflicts('ttl'))
-    .addOption(new Option('--if-absent', 'only if the key does not exist').conflicts(['ifPresent', 'ifVersion']))
+    .addOption(
+      new Option('--if-absent', 'only if the key does not exist').conflicts(['ifPresent', 'ifVersion']),
+    )
     .addOption(new Option('--if-present', 'only if the key exists').conflicts('ifVersion'))
     .option('--if-version <N>', 'only if the key has this version', countBetween(0, Number.MAX_SAFE_INTEGER))
     .addHelpText('after', SET_HELP);
@@ -180,8 +182,7 @@ async function writeKey(
 
 async function readInput(run: CommandRun): Promise<Uint8Array> {
   const input = run.deps.input();
-  if (input === null)
-    throw usageError('the value is missing', 'pass it after the key, or on standard input');
+  if (input === null) throw usageError('the value is missing', 'pass it after the key, or on standard input');
   const parts: Uint8Array[] = [];
   let bytes = 0;
   for await (const part of input) {
@@ -297,7 +298,11 @@ export function defineScan(command: Command, { cluster }: CommandSetup): void {
     .option('--prefix <PREFIX>', 'only keys with this prefix')
     .option('--limit <N>', 'maximum number of keys', countBetween(1, Number.MAX_SAFE_INTEGER))
     .option('--after <KEY>', 'only keys that sort after this key')
-    .addOption(new Option('--unordered', 'print keys as they are found, which is faster for large scans').conflicts('after'))
+    .addOption(
+      new Option('--unordered', 'print keys as they are found, which is faster for large scans').conflicts(
+        'after',
+      ),
+    )
     .addHelpText('after', SCAN_HELP);
 }
 

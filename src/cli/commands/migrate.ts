@@ -78,10 +78,16 @@ export function defineImport(command: Command, { cluster }: CommandSetup): void 
       'only read the source, and report the size, the time needed and any skipped keys; no cluster is needed',
     )
     .addOption(
-      new Option('--merge', "add to the cluster's existing keys; the cluster stays writable").conflicts('replace'),
+      new Option('--merge', "add to the cluster's existing keys; the cluster stays writable").conflicts(
+        'replace',
+      ),
     )
     .option('--replace', 'delete keys in the cluster that are not in the source')
-    .option('--database <N>', 'import only this database from the source (default: all)', countBetween(0, 2 ** 31))
+    .option(
+      '--database <N>',
+      'import only this database from the source (default: all)',
+      countBetween(0, 2 ** 31),
+    )
     .option('--to-database <N>', 'import into this database', countBetween(0, DATABASES.length - 1))
     .addOption(new Option('--method <METHOD>', methodHelp).choices(['auto', 'psync', 'scan']).default('auto'))
     .option('--skipped-file <FILE>', 'write the names of all skipped keys to this file as JSON Lines')
@@ -90,7 +96,8 @@ export function defineImport(command: Command, { cluster }: CommandSetup): void 
 
 async function runImport(run: CommandRun, given: string, flags: ImportFlags): Promise<number> {
   const url = isRedisUrl(given) ? readRedisUrl(given, flags) : null;
-  if (flags.follow === true && url === null) throw usageError('--follow works only with a server, not with a file');
+  if (flags.follow === true && url === null)
+    throw usageError('--follow works only with a server, not with a file');
   const source = url === null ? fileOf(run, given) : { ...url, method: flags.method };
   const skippedFile = openSkippedFile(flags.skippedFile);
   const onSkipped = (line: string): void => writeSkipped(skippedFile, line);
@@ -181,7 +188,10 @@ function openSkippedFile(file: string | undefined): number | null {
   try {
     return file === undefined ? null : openSync(file, 'w', 0o600);
   } catch (error) {
-    throw usageError(`${file} cannot be written: ${String(error)}`, 'choose a different file with --skipped-file');
+    throw usageError(
+      `${file} cannot be written: ${String(error)}`,
+      'choose a different file with --skipped-file',
+    );
   }
 }
 

@@ -45,9 +45,10 @@ export function defineEvents(events: Command, { cluster }: CommandSetup): void {
       countBetween(1, EVENTS_MAX),
     )
     .addOption(
-      new Option('-f, --follow', 'keep printing new events until Ctrl-C; with --json, one event per line').conflicts(
-        'watch',
-      ),
+      new Option(
+        '-f, --follow',
+        'keep printing new events until Ctrl-C; with --json, one event per line',
+      ).conflicts('watch'),
     );
   cluster
     .define(events, showEvents, {
@@ -117,14 +118,30 @@ function describeEvent({ atMs, severity, kind, text, count }: ClusterEvent): str
   return `${timeText(atMs)} ${severity.padEnd(7)} ${kind.padEnd(KIND_WIDTH)} ${lineOf(text)}${more}`;
 }
 
-const CLIENTS_HEADER = ['node', 'protocol', 'address', 'user', 'age', 'idle', 'waiting', 'last', 'name', 'library'];
+const CLIENTS_HEADER = [
+  'node',
+  'protocol',
+  'address',
+  'user',
+  'age',
+  'idle',
+  'waiting',
+  'last',
+  'name',
+  'library',
+];
 const CLIENTS_HELP = `
 waiting: commands that haven't been answered yet. last: the most recent command.
 For gRPC and HTTP clients, only the first five columns are available.`;
 
 /** `quorate clients`: lists the client connections on all nodes. */
 export function defineClients(clients: Command, { cluster }: CommandSetup): void {
-  clients.option('--limit <COUNT>', 'maximum number of clients to show, busiest first', countBetween(1, 10_000), 50);
+  clients.option(
+    '--limit <COUNT>',
+    'maximum number of clients to show, busiest first',
+    countBetween(1, 10_000),
+    50,
+  );
   cluster
     .define(clients, showClients, {
       examples: [
@@ -168,7 +185,12 @@ on one node. Each node keeps its last 128 slow commands in memory. Only users wh
 
 /** `quorate slowlog`: lists slow commands from all nodes and protocols. */
 export function defineSlowlog(slowlog: Command, { cluster }: CommandSetup): void {
-  slowlog.option('--limit <COUNT>', 'maximum number of commands to show, newest first', countBetween(1, 1000), 20);
+  slowlog.option(
+    '--limit <COUNT>',
+    'maximum number of commands to show, newest first',
+    countBetween(1, 1000),
+    20,
+  );
   cluster
     .define(slowlog, showSlowCommands, {
       examples: [

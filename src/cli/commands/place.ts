@@ -77,14 +77,18 @@ export function define(group: Command, { cluster }: CommandSetup): void {
     watches: true,
   });
   cluster
-    .define(group.command('remove').description('remove a placement and spread its keys over all shards again'), remove, {
-      ...CHANGE,
-      examples: [
-        'quorate place remove bullmq',
-        'quorate place remove database 1',
-        'quorate place remove prefix jobs:',
-      ],
-    })
+    .define(
+      group.command('remove').description('remove a placement and spread its keys over all shards again'),
+      remove,
+      {
+        ...CHANGE,
+        examples: [
+          'quorate place remove bullmq',
+          'quorate place remove database 1',
+          'quorate place remove prefix jobs:',
+        ],
+      },
+    )
     .addArgument(
       new Argument('<KIND>', 'the kind of placement').choices([
         'prefix',

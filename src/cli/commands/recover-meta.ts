@@ -37,7 +37,9 @@ export function define(recoverMeta: Command, { deps, setExitCode }: CommandSetup
       }
       const name = `node ${found.nodeId} of cluster ${found.clusterId}`;
       const isDone = found.isAlone || !dryRun;
-      const result = isDone ? `${name} is now the meta group's only member; start the node` : `${name} would become the meta group's only member`;
+      const result = isDone
+        ? `${name} is now the meta group's only member; start the node`
+        : `${name} would become the meta group's only member`;
       run.print(found, [...found.losses, result]);
       setExitCode(EXIT.done);
     });

@@ -41,7 +41,8 @@ function shardOrAll(text: string): number | 'all' {
 async function shardsOf(run: CommandRun, which: number | 'all'): Promise<number[]> {
   if (which !== 'all') return [which];
   const { shards = [] } = parseStatus(await run.call('status', {})) as { shards?: { id: number }[] };
-  if (shards.length === 0) throw new QuorateError('NOT_INITIALISED', "the node doesn't know about any shards yet");
+  if (shards.length === 0)
+    throw new QuorateError('NOT_INITIALISED', "the node doesn't know about any shards yet");
   return shards.map(({ id }) => id);
 }
 
@@ -168,7 +169,11 @@ function defineSkip(skip: Command, cluster: ClusterCommands): void {
     )
     .argument('<SHARD>', "the shard's id", shardNumber)
     .requiredOption('--entry <INDEX>', 'index of the log entry', countBetween(1, Number.MAX_SAFE_INTEGER))
-    .requiredOption('--request <POSITION>', "the request's position in the entry, starting at 0", countBetween(0, 2 ** 32 - 1))
+    .requiredOption(
+      '--request <POSITION>',
+      "the request's position in the entry, starting at 0",
+      countBetween(0, 2 ** 32 - 1),
+    )
     .option('--without-node <NODES>', 'abandon the replicas on these lost nodes, such as 2,3', (text) =>
       text.split(',').map(idNumber),
     )

@@ -28,7 +28,10 @@ export function define(status: Command, { cluster }: CommandSetup): void {
       examples: ['quorate status --watch', "quorate status --json | jq '.troubles'"],
       watches: true,
     })
-    .addHelpText('after', '\nTo inspect a single node, even before it has joined a cluster, use quorate node show.');
+    .addHelpText(
+      'after',
+      '\nTo inspect a single node, even before it has joined a cluster, use quorate node show.',
+    );
 }
 
 /** The shard table is omitted if there are more shards than this. */

@@ -38,7 +38,12 @@ interface TopOptions {
 export function define(top: Command, { cluster }: CommandSetup): void {
   top
     .option('--keys', 'show hot keys and big keys instead of nodes')
-    .option('--limit <COUNT>', 'with --keys: how many hot keys and big keys to show', countBetween(1, 100), 10)
+    .option(
+      '--limit <COUNT>',
+      'with --keys: how many hot keys and big keys to show',
+      countBetween(1, 100),
+      10,
+    )
     .option('--once', 'print once and exit');
   cluster
     .define(top, watch, {
@@ -202,7 +207,8 @@ async function showTopKeys(run: CommandRun, limit: number, waitsForSearch: boole
 }
 
 function describeHot({ isSampling, windowMs, reads, writes, hot }: TopKeysResponse): string[] {
-  if (!isSampling) return ['hot keys: not measured; turn sampling on with `quorate config set keys.sampling on`'];
+  if (!isSampling)
+    return ['hot keys: not measured; turn sampling on with `quorate config set keys.sampling on`'];
   if (reads + writes === 0) return ['hot keys: no keys were accessed in the last minute'];
   const spanMs = Math.max(windowMs, WINDOW_MS_MIN);
   const rate = (uses: number): string => {

@@ -23,7 +23,9 @@ export function define(upgrade: Command, { cluster }: CommandSetup): void {
   cluster.define(
     upgrade
       .command('status')
-      .description('show the active cluster version, the versions that each node supports, and lagging shards'),
+      .description(
+        'show the active cluster version, the versions that each node supports, and lagging shards',
+      ),
     showUpgrade,
     { examples: ['quorate upgrade status'], watches: true },
   );

@@ -13,7 +13,8 @@ const NEW_PASSWORD = [
   '--new-password-file <FILE>',
   'file with the new password (default: QUORATE_NEW_PASSWORD, or prompt for it)',
 ] as const;
-const STILL_OPEN = 'Clients can still connect without logging in. Once every client has a user, run: quorate user disable default';
+const STILL_OPEN =
+  'Clients can still connect without logging in. Once every client has a user, run: quorate user disable default';
 
 interface UserOptions extends RightOptions {
   readonly role?: readonly string[];
@@ -48,7 +49,10 @@ export function defineUser(user: Command, { cluster }: CommandSetup): void {
   );
   cluster.define(
     withUserOptions(
-      named('set', 'change a user; the roles, patterns or subjects that you specify replace the existing ones'),
+      named(
+        'set',
+        'change a user; the roles, patterns or subjects that you specify replace the existing ones',
+      ),
     ),
     async (run, name: string, options: UserOptions) => change(run, name, await userRulesOf(options)),
     { examples: ['quorate user set shop --max-requests 5000 --max-bytes 10mb'] },
@@ -121,9 +125,13 @@ async function passwordRule(
   if (given) return `>${given}`;
   const { ask } = run.deps.tty;
   if (ask === null) {
-    throw new QuorateError('INVALID_ARGUMENT', `can't prompt for a new password for ${name} without a terminal`, {
-      next: 'pass it with --new-password-file FILE, or in QUORATE_NEW_PASSWORD',
-    });
+    throw new QuorateError(
+      'INVALID_ARGUMENT',
+      `can't prompt for a new password for ${name} without a terminal`,
+      {
+        next: 'pass it with --new-password-file FILE, or in QUORATE_NEW_PASSWORD',
+      },
+    );
   }
   const password = await ask(`New password for ${name}: `, 'hidden');
   if (password !== '' && password === (await ask('Confirm password: ', 'hidden'))) return `>${password}`;

@@ -77,5 +77,7 @@ export function cellOf(text: string): string {
 }
 
 export function silenceLines(silentNodes: readonly NodeId[]): string[] {
-  return silentNodes.length === 0 ? [] : [`! node ${silentNodes.join(', ')} did not respond and is not included`];
+  return silentNodes.length === 0
+    ? []
+    : [`! node ${silentNodes.join(', ')} did not respond and is not included`];
 }

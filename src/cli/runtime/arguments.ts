@@ -34,7 +34,9 @@ export function endpoints(text: string): string[] {
   const addresses = text.split(',');
   const isEndpoint = (address: string): boolean => isAddress(address) && !address.endsWith(':0');
   if (addresses.every(isEndpoint)) return addresses;
-  throw new InvalidArgumentError('Expected HOST:PORT, such as 127.0.0.1:7600, or a comma-separated list of them.');
+  throw new InvalidArgumentError(
+    'Expected HOST:PORT, such as 127.0.0.1:7600, or a comma-separated list of them.',
+  );
 }
 
 export interface TlsOptions {
@@ -47,7 +49,9 @@ export interface TlsOptions {
 export function withTlsOptions(command: Command): Command {
   return command
     .option('--tls', 'connect with TLS, trusting the system CAs')
-    .addOption(new Option('--tls-ca <FILE>', 'connect with TLS, trusting the CA in this file').env('QUORATE_TLS_CA'))
+    .addOption(
+      new Option('--tls-ca <FILE>', 'connect with TLS, trusting the CA in this file').env('QUORATE_TLS_CA'),
+    )
     .addOption(
       new Option('--tls-cert <FILE>', 'client certificate, if the nodes require one').env('QUORATE_TLS_CERT'),
     )

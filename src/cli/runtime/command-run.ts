@@ -134,7 +134,9 @@ export class CommandRun extends AdminClient {
     if (preview !== undefined) (await preview()).forEach((line) => this.printNote(line));
     const answer = await ask(`${what}. Continue? [y/N] `);
     if (/^\s*y(es)?\s*$/i.test(answer)) return;
-    throw new QuorateError('REFUSED', 'not confirmed, so nothing was changed', { next: 'answer y, or pass --yes' });
+    throw new QuorateError('REFUSED', 'not confirmed, so nothing was changed', {
+      next: 'answer y, or pass --yes',
+    });
   }
 }
 

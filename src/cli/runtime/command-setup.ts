@@ -62,7 +62,9 @@ export class ClusterCommands {
     const timeoutHelp = traits.timeoutHelp ?? (followsPlans ? PLAN_HELP : ANSWER_HELP);
     withLoginOptions(withTlsOptions(withExamples(command, ...examples)))
       .addOption(
-        new Option('--context <NAME>', 'the saved cluster to connect to (see quorate context)').env('QUORATE_CONTEXT'),
+        new Option('--context <NAME>', 'the saved cluster to connect to (see quorate context)').env(
+          'QUORATE_CONTEXT',
+        ),
       )
       .addOption(
         new Option('--endpoint <A,B,…>', ENDPOINT_HELP).env('QUORATE_ENDPOINTS').argParser(endpoints),

@@ -137,9 +137,13 @@ async function findPlan(run: CommandRun, id: number): Promise<PlanInfo | null> {
     if (QuorateError.is(error) && TRANSIENT.has(error.code)) return null;
     throw error;
   }
-  throw new QuorateError('OUTCOME_UNKNOWN', `plan ${id} has finished, but its outcome is no longer in the plan history`, {
-    next: '`quorate status` shows the state of the cluster',
-  });
+  throw new QuorateError(
+    'OUTCOME_UNKNOWN',
+    `plan ${id} has finished, but its outcome is no longer in the plan history`,
+    {
+      next: '`quorate status` shows the state of the cluster',
+    },
+  );
 }
 
 function stoppedWaiting(plan: PlanInfo, why: string): QuorateError {

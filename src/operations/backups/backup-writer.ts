@@ -394,7 +394,11 @@ export function lostFile(target: Target, { message }: { readonly message: string
 }
 
 function tooSlow(shard: GroupId): QuorateError {
-  return new QuorateError('UNAVAILABLE', `shard ${shard} is discarding its log faster than it can be copied`, {
-    next: "raise --rate or the nodes' log.bytesMax, and check their free disk space",
-  });
+  return new QuorateError(
+    'UNAVAILABLE',
+    `shard ${shard} is discarding its log faster than it can be copied`,
+    {
+      next: "raise --rate or the nodes' log.bytesMax, and check their free disk space",
+    },
+  );
 }

@@ -204,7 +204,8 @@ async function* snapshotChunks(
       if (section.number !== number || !isFrameWhole(body, packed, section.crc, crc32))
         throw new RangeError(`frame ${number} has the wrong CRC`);
       const plain = compressor.decompress(packed, section.plainBytes);
-      if (crc32(plain) !== section.plainCrc) throw new RangeError(`frame ${number} has the wrong CRC after decompression`);
+      if (crc32(plain) !== section.plainCrc)
+        throw new RangeError(`frame ${number} has the wrong CRC after decompression`);
       yield plain;
     }
     if (!(await input.isAtEnd())) throw new RangeError('there is extra data after its footer');

@@ -88,7 +88,9 @@ export class UploadedArchive implements BackupStore {
       const entry = await tar.readTarEntry(head);
       if (entry === null)
         throw unusable(
-          offset === 0 ? 'is not a tar archive, or is compressed' : `is corrupt or truncated at byte ${offset}`,
+          offset === 0
+            ? 'is not a tar archive, or is compressed'
+            : `is corrupt or truncated at byte ${offset}`,
         );
       offset += entry.offset;
       if (offset + entry.bytes > content.bytes) throw unusable('is truncated');

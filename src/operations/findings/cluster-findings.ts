@@ -47,7 +47,12 @@ function findStuckHandOver({ plans }: ClusterResponse): Finding[] {
     const { phase, stalledMs, note, isCommitted } = handOver;
     const what = `plan ${id} (${kind}) has made no progress for ${durationText(stalledMs)} in the ${phase} phase${note && `: ${note}`}`;
     if (phase === 'cleaning' || isCommitted)
-      return wrong('hand_over_stuck', what, 'it will finish once both shards have a leader', 'quorate shard list');
+      return wrong(
+        'hand_over_stuck',
+        what,
+        'it will finish once both shards have a leader',
+        'quorate shard list',
+      );
     const next = 'it will continue once the cause is fixed. To cancel it and leave the keys where they are';
     return wrong('hand_over_stuck', what, next, `quorate plan abort ${id}`);
   });
@@ -84,13 +89,21 @@ function* judgeSettings(
   }
   if (replicas < SAFE_REPLICAS) {
     const next =
-      members < SAFE_REPLICAS ? 'start more nodes with --join. Once there are three, raise the number of replicas' : 'there are enough nodes, so raise the number of replicas';
+      members < SAFE_REPLICAS
+        ? 'start more nodes with --join. Once there are three, raise the number of replicas'
+        : 'there are enough nodes, so raise the number of replicas';
     const what = `with ${count(replicas, 'replica')} per shard, the cluster can't survive a node failure`;
     yield notice('replicas_few', what, next, `quorate config set replicas ${SAFE_REPLICAS}`);
   }
   if (settings.get('repair.afterMs') === 'off') {
-    const what = 'automatic repair is off, so the replicas of a node that stays down are not rebuilt elsewhere';
-    yield notice('repair_off', what, 'unless this is intended, turn it back on', 'quorate config reset repair.afterMs');
+    const what =
+      'automatic repair is off, so the replicas of a node that stays down are not rebuilt elsewhere';
+    yield notice(
+      'repair_off',
+      what,
+      'unless this is intended, turn it back on',
+      'quorate config reset repair.afterMs',
+    );
   }
   if (settings.get('rebalance') === 'manual') {
     const next = 'rebalance manually after you add or remove nodes';
@@ -129,8 +142,11 @@ export function findUnequalSettings({ clusterId, nodes }: Facts): Finding[] {
   if (unequal.length === 0) return [];
   const what = unequal.join('; ');
   if (reports.every(({ settings }) => settings['reads'] !== 'lease')) {
-    const next = 'restart the nodes one at a time with the same value, before you use --reads lease on any of them';
-    return [notice('settings_unequal', `nodes differ in settings that must match for lease reads: ${what}`, next)];
+    const next =
+      'restart the nodes one at a time with the same value, before you use --reads lease on any of them';
+    return [
+      notice('settings_unequal', `nodes differ in settings that must match for lease reads: ${what}`, next),
+    ];
   }
   const next =
     'restart the nodes one at a time with --reads quorum. If you want leases, then make the other settings match, and finally restart the nodes with --reads lease';
@@ -263,7 +279,8 @@ function nodeAway(member: NodeInfo, cluster: ClusterResponse): Finding {
   const what = `node ${id} (${addresses.grpc}) is not responding; it has ${count(replicas, 'replica')}`;
   const again = 'restart it with the same data directory';
   const needing = shardsThatNeed(member, cluster);
-  if (needing !== null) return wrong('node_away', what, `${again}; ${needing} can't regain quorum without it`);
+  if (needing !== null)
+    return wrong('node_away', what, `${again}; ${needing} can't regain quorum without it`);
   return wrong(
     'node_away',
     what,
@@ -290,7 +307,8 @@ export function addressTaken(
       : `node ${id} should be at ${addresses.grpc}, but the node there belongs to ${owner}`;
   const again = `if you still have node ${id}'s data directory, start the node with it`;
   const needing = shardsThatNeed(member, cluster);
-  if (needing !== null) return wrong('address_taken', what, `${again}; ${needing} can't regain quorum without it`);
+  if (needing !== null)
+    return wrong('address_taken', what, `${again}; ${needing} can't regain quorum without it`);
   return wrong(
     'address_taken',
     what,
@@ -331,7 +349,9 @@ function judgeState({ id, state, isUnsteady }: NodeInfo): Finding[] {
     ];
   if (isUnsteady) {
     const what = `node ${id} has been down so often that rebalancing won't move replicas to it for an hour`;
-    return [notice('node_unsteady', what, 'once it is stable again, rebalance the cluster', 'quorate rebalance')];
+    return [
+      notice('node_unsteady', what, 'once it is stable again, rebalance the cluster', 'quorate rebalance'),
+    ];
   }
   if (state !== 'drained') return [];
   const next = 'put it back into service, or remove it from the cluster';

@@ -15,7 +15,8 @@ import { notice, wrong, type Finding } from './finding.js';
 const LAG_SECONDS_MAX = 30;
 const LOOP_SECONDS_MAX = 0.2;
 const CLOCK_SECONDS_MAX = 0.25;
-const CORRECT_ADDRESS = 'start the expected node at that address, or restart this node with the correct address';
+const CORRECT_ADDRESS =
+  'start the expected node at that address, or restart this node with the correct address';
 
 export function findInNodes({ cluster, clusterId, nodes, settings }: Facts): Finding[] {
   const weak = cluster && findWeakShards(cluster);

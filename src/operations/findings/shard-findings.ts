@@ -127,7 +127,12 @@ function withoutMajority(
   const commands = recoveries(lost, nodes);
   const again = `restart ${nodesText(away)}, which loses no data`;
   if (commands.length === 0) return wrong('shards_lost', what, `${again}. No other node has a copy`);
-  return wrong('shards_lost', what, `${again}. Only if they are permanently lost, check what a recovery would lose`, ...commands);
+  return wrong(
+    'shards_lost',
+    what,
+    `${again}. Only if they are permanently lost, check what a recovery would lose`,
+    ...commands,
+  );
 }
 
 function withFewReplicas(few: readonly ShardInfo[], { nodes, replicas }: ClusterResponse): Finding {

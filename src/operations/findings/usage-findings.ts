@@ -56,9 +56,7 @@ function judgeAuditTrail({ id, metrics }: NodeFacts): Finding[] {
   const lost = metrics?.sum('audit_lost_total') ?? 0;
   if (lost === 0) return [];
   const next = 'its log shows why. Make audit.folder writable, or record fewer commands (audit.data)';
-  return [
-    notice('audit_lost', `node ${id} has lost ${count(lost, 'audit trail line')} since startup`, next),
-  ];
+  return [notice('audit_lost', `node ${id} has lost ${count(lost, 'audit trail line')} since startup`, next)];
 }
 
 const UNFINISHED = 'cancel it with `quorate restore --abort`, or resume it if it is no longer running';
@@ -185,7 +183,11 @@ function lockedKeysText(parts: readonly StuckTransaction[]): string {
     ...new Set(names.map((name) => lineOf(name))),
     ...(unnamed === 0
       ? []
-      : [names.length === 0 ? `${count(unnamed, 'key')} that you aren't allowed to read` : `and ${unnamed} more`]),
+      : [
+          names.length === 0
+            ? `${count(unnamed, 'key')} that you aren't allowed to read`
+            : `and ${unnamed} more`,
+        ]),
   ].join(', ');
 }
 

@@ -1,9 +1,10 @@
 /**
- * Does for a node inside an application what the operating system does for a process that ends: it stops the node's code, and
- * closes all that the node had open. So a node can be killed, or fail, while the application goes on.
+ * Cleans up after an in-process node the way the operating system cleans up after a process: it stops the node's code
+ * and closes everything that the node had open. A node can therefore be killed, or fail, while the application keeps
+ * running.
  *
- * Invariants: from the call of `end` on, no guarded callback runs and no work begins. When `end` resolves, no work is under way
- * and everything that was held is closed.
+ * Invariants: once `end` has been called, no guarded callback runs and no new work starts. When `end` resolves, no work
+ * is in progress and every held resource is closed.
  */
 import type { Socket } from 'node:net';
 
@@ -34,14 +35,14 @@ export class Lifetime {
   private workCount = 0;
   private onIdle: (() => void) | null = null;
 
-  /** `onThrown` gets what a guarded callback throws, which in a server would be an uncaught exception. */
+  /** `onThrown` receives anything that a guarded callback throws. In a server, that would be an uncaught exception. */
   constructor(private readonly onThrown: (thrown: unknown) => void) {}
 
   get isOver(): boolean {
     return this.ending !== null;
   }
 
-  /** Runs code of the node. Returns `otherwise` if the node has ended, or the code throws. */
+  /** Runs the node's code. Returns `otherwise` if the node has stopped or the code throws. */
   run<T>(code: () => T, otherwise: T): T {
     if (this.isOver) return otherwise;
     try {
@@ -72,7 +73,7 @@ export class Lifetime {
     soon: (run) => systemTimers.soon(this.guard(run)),
   };
 
-  /** Begins work that `end` waits for, such as a write to a file. */
+  /** Starts work that `end` waits for, such as a file write. */
   work<Results extends unknown[]>(done: Callback<Results>, begin: (done: Callback<Results>) => void): void {
     if (this.isOver) return;
     let isOpen = true;
@@ -92,7 +93,7 @@ export class Lifetime {
     }
   }
 
-  /** Has `end` close something, unless the node does so before with the returned function. */
+  /** Registers a resource for `end` to close, unless the node closes it first with the returned function. */
   hold<Results extends unknown[]>(
     close: (done: Callback<Results>) => void,
   ): (done: Callback<Results>) => void {
@@ -104,7 +105,7 @@ export class Lifetime {
       });
   }
 
-  /** Has `end` cut a connection. Returns false if it was cut at once. */
+  /** Registers a connection for `end` to destroy. Returns false if it was destroyed immediately. */
   admit(socket: Socket): boolean {
     if (this.isOver) {
       socket.destroy();
@@ -115,7 +116,7 @@ export class Lifetime {
     return true;
   }
 
-  /** May be called from within a callback of the node, and several times. */
+  /** Safe to call more than once, and from inside one of the node's callbacks. */
   end(): Promise<void> {
     if (this.ending !== null) return this.ending;
     this.ending = this.closeAll();
@@ -124,9 +125,9 @@ export class Lifetime {
     return this.ending;
   }
 
-  /** A file is closed only after its last write, since another file may get its descriptor. */
+  /** Closes a file only after its last write, because another file could reuse its descriptor. */
   private async closeAll(): Promise<void> {
-    await Promise.resolve(); // first the callback of the node that is running returns
+    await Promise.resolve(); // let the node's current callback return first
     if (this.workCount > 0) await new Promise<void>((resolve) => (this.onIdle = resolve));
     await Promise.all([...this.held].map((close) => new Promise<void>((closed) => close(() => closed()))));
   }
@@ -134,7 +135,7 @@ export class Lifetime {
 
 type Listening = (error: Error | null, bound: string, close: CloseListener) => void;
 
-/** Ties the ports of a node to its lifetime: each call from the outside into the node is guarded. */
+/** Ties a node's ports to its lifetime, so that every call into the node is guarded. */
 export function guardPorts(ports: RealNodePorts, life: Lifetime): NodePorts {
   const listen = (done: Listening, begin: (done: Listening) => void): void =>
     life.work(done, (listening) =>
@@ -192,7 +193,10 @@ export function guardPorts(ports: RealNodePorts, life: Lifetime): NodePorts {
   };
 }
 
-/** Guards all methods of a handler of events, whose methods return nothing. If it can't be made, they do nothing. */
+/**
+ * Guards every method of an event handler whose methods return nothing. If creating the handler fails, the methods do
+ * nothing.
+ */
 function guardHandler<Handler extends object>(make: () => Handler, life: Lifetime): Handler {
   const handler = life.run<Handler | null>(make, null) as Record<
     string,
@@ -292,7 +296,7 @@ function guardRpc(handlers: RpcHandlers, life: Lifetime): RpcHandlers {
   };
 }
 
-/** Each method of the cache returns either the function that cancels its call, or the handler of its stream. */
+/** Each cache method returns either a function that cancels its call, or the handler for its stream. */
 function guardCache(cache: CacheHandler, life: Lifetime): CacheHandler {
   const methods = cache as unknown as Record<string, (...call: unknown[]) => object>;
   return new Proxy(cache, {

@@ -1,4 +1,7 @@
-/** The implementation of `testCluster` (../testing.ts): nodes in this process, with their data in a temporary folder. */
+/**
+ * Implements `testCluster` (../testing.ts): nodes that run in this process and keep their data in a temporary
+ * directory.
+ */
 import { mkdtemp, rm } from 'node:fs/promises';
 import os from 'node:os';
 import path from 'node:path';
@@ -18,10 +21,10 @@ import type { TestClock, TestCluster, TestClusterOptions, TestNode } from './tes
 const NODES_MAX = 9;
 const SHARDS_MAX = 256;
 
-/** The data need not survive the machine, and the test needs the memory and the disk more than the nodes do. */
+/** The data doesn't have to survive a machine crash, and the test needs the memory and disk more than the nodes do. */
 const DEFAULT_SETTINGS = {
   log: { sync: false },
-  raft: { diskStallMs: 60_000 }, // all nodes have the same disk, so another leader would not help
+  raft: { diskStallMs: 60_000 }, // all nodes share one disk, so a different leader wouldn't help
   memory: { max: '256mb' },
   shutdown: { waitForQuorum: false }, // tests stop a majority on purpose
   disk: { reserveRatio: 0, reserveBytes: 0, ballastBytes: 0 },
@@ -74,7 +77,7 @@ export class LocalCluster implements TestCluster {
       await cluster.listNodes();
       return cluster;
     } catch (error) {
-      await cluster.close().catch(() => undefined); // the first error says more
+      await cluster.close().catch(() => undefined); // the original error is more useful
       throw error;
     }
   }
@@ -131,7 +134,7 @@ export class LocalCluster implements TestCluster {
     await this.waitUntil(`shard ${shard} has no leader`, () => {
       id = findLeaders(this.members)(shard)?.id ?? 0;
       return id === 0
-        ? ['restart nodes or heal the partition, so that a majority of its replicas reach each other']
+        ? ['restart nodes or heal the partition, so that a majority of its replicas can reach each other']
         : [];
     });
     return this.node(id);
@@ -151,7 +154,7 @@ export class LocalCluster implements TestCluster {
       const leaderOf = findLeaders(this.members);
       const leaderless = groupsOf(this.members).filter((group) => leaderOf(group) === null);
       return [
-        ...(leaderless.length > 0 ? [`no leader for the groups ${leaderless.join(', ')}`] : []),
+        ...(leaderless.length > 0 ? [`no leader for groups ${leaderless.join(', ')}`] : []),
         ...this.members.flatMap((member) => member.unfinished()),
         ...this.members.flatMap((member) =>
           (member.status()?.missing ?? []).map((why) => `node ${member.id}: ${why}`),
@@ -175,7 +178,7 @@ export class LocalCluster implements TestCluster {
     const given = namesGiven(settings);
     const own = OWN_SETTINGS.find((name) => given.has(name));
     if (own !== undefined)
-      throw invalidOption('settings', `${own} can't be set in a test cluster: leave it out`);
+      throw invalidOption('settings', `${own} can't be set in a test cluster, so omit it`);
     if (storage === 'disk') this.folder = await mkdtemp(path.join(os.tmpdir(), 'quorate-test-'));
     const memberWith = (id: number): ClusterMember | undefined =>
       this.members.find((member) => member.id === id);
@@ -184,7 +187,8 @@ export class LocalCluster implements TestCluster {
     for (let i = 0; i < count; i++) this.reserved.push(await reserveAddresses());
     const all = this.reserved.map(({ addresses }) => addresses.grpc);
     for (const [i, { addresses }] of this.reserved.entries()) {
-      // On disk the last one founds the cluster, with all that it is told to join. In memory they do that by themselves.
+      // On disk, the last node creates the cluster with all the nodes in its join list. In memory, the nodes bootstrap
+      // on their own.
       const own =
         this.folder === null
           ? { storage, shards, replicas, join: all }
@@ -205,7 +209,7 @@ export class LocalCluster implements TestCluster {
       control.call(founder.urls.endpoint, 'init', request, deadlineMs, (failure) => {
         control.close();
         if (failure === null) resolve();
-        else reject(new QuorateError(failure.code, `the cluster was not founded: ${failure.message}`));
+        else reject(new QuorateError(failure.code, `the cluster could not be created: ${failure.message}`));
       });
     });
   }
@@ -225,7 +229,7 @@ export class LocalCluster implements TestCluster {
       }));
   }
 
-  /** The nodes are killed: there is nothing that an orderly stop could save. */
+  /** Kills the nodes, because a graceful shutdown would have nothing to preserve. */
   private async closeAll(): Promise<void> {
     await Promise.allSettled(this.clients.map((client) => client.close()));
     await Promise.all(this.members.map((member) => member.kill()));
@@ -246,7 +250,7 @@ export class LocalCluster implements TestCluster {
     if (this.closing !== null) throw new QuorateError('UNAVAILABLE', 'the test cluster is closed');
   }
 
-  /** A node that was removed from its cluster ends too, but the test has asked for that. */
+  /** A node that was removed from its cluster also stops, but the test asked for that. */
   private checkNoFailure(): void {
     for (const { failure } of this.members)
       if (failure !== null && failure.code !== 'NODE_REMOVED') throw failure;
@@ -277,11 +281,12 @@ interface ClientTimer {
 }
 
 /**
- * The time of a test cluster. It runs as real time does, and a test may skip ahead.
+ * A test cluster's clock. It advances in real time, and a test can skip ahead.
  *
- * Nodes and clients see a skip in different ways. For nodes only items and sessions age (`skippedMs` of ports/clock.ts), so that
- * leaders stay. For a client it is as if its process had slept: both of its clocks jump, and the timers that are due fire. So
- * whatever it keeps for a limited time ends together with its counterpart in the cluster.
+ * Nodes and clients experience a skip differently. On nodes, only items and sessions age (`skippedMs` in
+ * ports/clock.ts), so leaders don't change. A client behaves as if its process had been suspended: both of its clocks
+ * jump, and due timers fire. Anything that a client caches for a limited time therefore expires together with its
+ * counterpart in the cluster.
  */
 class SkippingClock {
   private readonly nodeClock = {
@@ -306,12 +311,12 @@ class SkippingClock {
     },
   };
 
-  /** Timers of clients that become due fire before this returns, the earliest first. */
+  /** Client timers that become due fire before this returns, earliest first. */
   skip(durationMs: number): void {
     this.nodeClock.skippedMs += durationMs;
     const nowMs = this.clientMonoMs();
     for (const timer of [...this.clientTimers].sort((a, b) => a.dueMs - b.dueMs)) {
-      if (!this.clientTimers.has(timer)) continue; // an earlier one has cancelled it
+      if (!this.clientTimers.has(timer)) continue; // an earlier timer canceled it
       if (timer.dueMs <= nowMs) this.fire(timer);
       else this.schedule(timer);
     }

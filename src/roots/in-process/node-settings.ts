@@ -1,6 +1,6 @@
 /**
- * The settings of a node inside an application. They come from the application alone: the environment and quorate.yaml may be
- * meant for another node, and nothing is stored in the data directory.
+ * Reads the settings of an in-process node. They come only from the application, because the environment and
+ * quorate.yaml may be meant for another node. Nothing is stored in the data directory.
  */
 import { QuorateError } from '../../base/index.js';
 import { flattenSettings, loadSettings, tlsOfListener, tlsOfResp } from '../../settings/index.js';
@@ -8,7 +8,7 @@ import type { LoadedSettings, NodeSettings } from '../../settings/index.js';
 import { advertisedAddress } from '../../node/index.js';
 import type { NodeUrls, Settings } from './options.js';
 
-/** A setting of a later layer replaces that of an earlier one. Throws INVALID_ARGUMENT with all problems. */
+/** Later layers override earlier ones. Throws INVALID_ARGUMENT with a list of all problems. */
 export function readNodeSettings(...layers: readonly Settings[]): LoadedSettings {
   const flat: Record<string, unknown> = {};
   for (const layer of layers) {
@@ -21,9 +21,10 @@ export function readNodeSettings(...layers: readonly Settings[]): LoadedSettings
   if (!read.ok)
     throw new QuorateError('INVALID_ARGUMENT', read.problems.join('\n'), { argument: 'settings' });
   const { grpc, peer, resp, http, processes } = read.loaded.settings;
-  if (processes !== 1) throw invalidOption('settings', 'processes is for `quorate server`: leave it out');
+  if (processes !== 1)
+    throw invalidOption('settings', 'processes applies only to `quorate server`, so omit it');
   if ([grpc, peer, http, ...resp.map(({ address }) => address)].some((address) => address.endsWith(':0'))) {
-    throw invalidOption('settings', 'an address has port 0: for free ports leave the addresses out');
+    throw invalidOption('settings', 'an address has port 0; to use free ports, omit the addresses');
   }
   return read.loaded;
 }
@@ -33,7 +34,7 @@ export function namesGiven(settings: Settings): ReadonlySet<string> {
   return new Set(flatten(settings).known.keys());
 }
 
-/** A setting that is undefined is left out. */
+/** Settings that are undefined are dropped. */
 function flatten(settings: Settings): ReturnType<typeof flattenSettings> {
   return flattenSettings(JSON.parse(JSON.stringify(settings)));
 }
@@ -42,12 +43,12 @@ export function invalidOption(argument: string, problem: string): QuorateError {
   return new QuorateError('INVALID_ARGUMENT', `${argument}: ${problem}`, { argument });
 }
 
-/** Throws INVALID_ARGUMENT if there is an option that is not among `names`. */
+/** Throws INVALID_ARGUMENT if there is an option that isn't in `names`. */
 export function checkOptionNames(options: unknown, names: readonly string[]): void {
   if (typeof options !== 'object' || options === null) throw invalidOption('options', 'expected an object');
   const unknown = Object.keys(options).find((name) => !names.includes(name));
   if (unknown === undefined) return;
-  const message = `${unknown} is no option: expected ${names.join(', ')}; settings of a node go into "settings"`;
+  const message = `unknown option ${unknown}: expected ${names.join(', ')}; node settings go in "settings"`;
   throw new QuorateError('INVALID_ARGUMENT', message, { argument: unknown });
 }
 

@@ -1,17 +1,17 @@
-/** What an application says about a node in its process, and hears from it. These types are public, and need no other package. */
+/** The options and log entries of an in-process node. These types are public, and depend on no other package. */
 import type { ConnectOptions } from '../../client/index.js';
 
 /** One line of a node's log. */
 export interface LogEntry {
   readonly level: 'debug' | 'info' | 'warn' | 'error';
-  /** A short phrase that stays the same, such as `node is a member`. */
+  /** A short, constant phrase that identifies the kind of event. */
   readonly event: string;
   readonly fields: Readonly<Record<string, unknown>>;
 }
 
 /**
- * Settings of a node as in `quorate.yaml` (docs/reference/settings.md), such as `{ memory: { max: '256mb' }, reads: 'lease' }`. A wrong name
- * or value is refused with INVALID_ARGUMENT.
+ * Node settings in the same form as in `quorate.yaml` (docs/reference/settings.md), such as `{ memory: { max: '256mb'
+ * }, reads: 'lease' }`. An invalid name or value is rejected with INVALID_ARGUMENT.
  */
 export type Settings = Readonly<Record<string, unknown>>;
 
@@ -20,10 +20,10 @@ export type ClientOptions = Omit<ConnectOptions, 'endpoints'>;
 
 /** Where a node listens. */
 export interface NodeUrls {
-  /** HOST:PORT of gRPC, for the SDK and for `quorate --endpoints`. */
+  /** The gRPC address as HOST:PORT, for the SDK and for `quorate --endpoint`. */
   readonly endpoint: string;
-  /** `redis://HOST:PORT` of the first listener for Redis clients; `rediss://` with TLS. */
+  /** The first Redis listener as `redis://HOST:PORT`, or `rediss://` with TLS. */
   readonly redisUrl: string;
-  /** `http://HOST:PORT` of the pages for health and metrics; `https://` with TLS. */
+  /** The address of the health and metrics endpoints as `http://HOST:PORT`, or `https://` with TLS. */
   readonly httpUrl: string;
 }

@@ -1,4 +1,4 @@
-/** The public types of `quorate/testing`. docs/guides/embedding.md shows them in use. */
+/** The public types of `quorate/testing`. See docs/guides/embedding.md for examples. */
 /// <reference lib="esnext.disposable" preserve="true" />
 import type { CacheClient, Duration, Key } from '../../client/index.js';
 import type { ClientOptions, LogEntry, NodeUrls, Settings } from './options.js';
@@ -8,67 +8,85 @@ export interface TestClusterOptions {
   readonly nodes?: number;
   /** From 1 to 256. Default: 1. */
   readonly shards?: number;
-  /** Replicas of each shard. Default: 3, or all nodes if there are fewer. */
+  /** Replicas per shard. Default: 3, or the number of nodes if that is lower. */
   readonly replicas?: number;
-  /** `memory`: no files are written, and a node that restarts is a new, empty one with another id. Default: `disk`, a temporary folder. */
+  /**
+   * With `memory`, no files are written, and a restarted node is a new, empty node with a different id. Default:
+   * `disk`, which uses a temporary directory.
+   */
   readonly storage?: 'disk' | 'memory';
-  /** For every node. Unlike in a server, `log.sync` is false, `memory.max` is 256mb, `raft.diskStallMs` is a minute, and no disk space is reserved. */
+  /**
+   * Settings for every node. Unlike on a server, `log.sync` is false, `memory.max` is 256mb, `raft.diskStallMs` is one
+   * minute, and no disk space is reserved.
+   */
   readonly settings?: Settings;
-  /** Gets the logs of all nodes, each entry with the field `node`. Default: they are dropped. */
+  /** Receives the log entries of all nodes, each with a `node` field. By default, they are discarded. */
   readonly log?: (entry: LogEntry) => void;
-  /** How long the start, `ready` and `leaderOf` wait before they reject with UNAVAILABLE. Default: 30 s. */
+  /** How long startup, `ready` and `leaderOf` wait before they reject with UNAVAILABLE. Default: 30 s. */
   readonly deadline?: Duration;
 }
 
-/** A node keeps its addresses when it is restarted, and its id unless its storage is `memory`. */
+/** A restarted node keeps its addresses. It also keeps its id, unless its storage is `memory`. */
 export interface TestNode extends NodeUrls {
-  /** From 1, as in `quorate status`. */
+  /** The node's id as shown by `quorate status`, starting at 1. */
   readonly id: number;
   readonly isRunning: boolean;
 }
 
-/** The time of the cluster, and of the clients from its `connect`. It runs as real time does. `Date.now()` is not changed. */
+/**
+ * The clock of the cluster and of the clients created by its `connect`. It advances in real time, and doesn't affect
+ * `Date.now()`.
+ */
 export interface TestClock {
   /** Milliseconds since the Unix epoch. */
   now(): number;
   /**
-   * Skips ahead: times to live end, while leaders stay. For clients it is as if their process had slept, so a call that is under
-   * way may reach its deadline. Rejects with INVALID_ARGUMENT.
+   * Skips ahead in time. TTLs expire, but leaders don't change. Clients behave as if their process had been suspended,
+   * so an in-flight call may reach its deadline. Rejects with INVALID_ARGUMENT for an invalid duration.
    */
   advance(duration: Duration): Promise<void>;
 }
 
-/** Where a method takes a node, it also takes the node's id. Anything else is refused with INVALID_ARGUMENT. */
+/** Methods that take a node also accept the node's id. Any other value is rejected with INVALID_ARGUMENT. */
 export interface TestCluster {
-  /** In the order of their ids. */
+  /** Sorted by id. */
   readonly nodes: readonly TestNode[];
   /** The gRPC addresses of all nodes. */
   readonly endpoints: string[];
-  /** That of the first node that runs. Any node serves all keys. */
+  /** The Redis URL of the first running node. Any node can serve all keys. */
   readonly redisUrl: string;
   readonly clock: TestClock;
-  /** Connects a client that follows `clock`, and is closed with the cluster. Rejects as `connect` of the SDK does. */
+  /**
+   * Connects a client that follows `clock` and is closed with the cluster. Rejects with the same errors as the SDK's
+   * `connect`.
+   */
   connect(options?: ClientOptions): Promise<CacheClient>;
-  /** Ends a node at once, as `kill -9` would: its connections break, and its data stays. */
+  /** Stops a node immediately, like `kill -9`. Its connections are dropped, and its data is kept. */
   kill(node: TestNode | number): Promise<void>;
-  /** Stops a node in order, as SIGTERM would: it first transfers its leaderships. */
+  /** Shuts a node down gracefully, like SIGTERM. It transfers its leaderships first. */
   stop(node: TestNode | number): Promise<void>;
-  /** Starts a node again with its data, after killing it if it runs. Resolves when it listens; `ready` waits for more. */
+  /**
+   * Restarts a node with its data, killing it first if it is running. Resolves once it is listening. Use `ready` to
+   * wait until it can serve.
+   */
   restart(node: TestNode | number): Promise<void>;
   /**
-   * Cuts the network between nodes, in place of an earlier partition. Each argument is a side: a node, or an array of nodes. The
-   * nodes that are not named are one more side, so `partition(node)` isolates a node. Clients still reach all nodes.
+   * Partitions the network between nodes, replacing any earlier partition. Each argument is one side: a node or an
+   * array of nodes. The remaining nodes form one more side, so `partition(node)` isolates that node. Clients can still
+   * reach all nodes.
    */
   partition(...sides: readonly (TestNode | number | readonly (TestNode | number)[])[]): void;
-  /** Ends the partition. */
+  /** Removes the partition. */
   heal(): void;
-  /** The id of the shard that has the key. */
+  /** The id of the shard that owns the key. */
   shardOf(key: Key): number;
-  /** Waits until the key's shard has a leader that a majority follows, and resolves with its node. */
+  /** Waits until the key's shard has a leader that a majority follows, and resolves with the leader's node. */
   leaderOf(key: Key): Promise<TestNode>;
-  /** Waits until every shard has such a leader, and every node that runs is ready for clients. */
+  /** Waits until every shard has such a leader and every running node is ready for clients. */
   ready(): Promise<void>;
-  /** Closes clients and nodes, and deletes the data. Then it rejects with the fatal error of a node, if there was one. */
+  /**
+   * Closes the clients and nodes and deletes the data. If a node had a fatal error, it then rejects with that error.
+   */
   close(): Promise<void>;
   /** The same as `close`, for `await using`. */
   [Symbol.asyncDispose](): Promise<void>;

@@ -1,37 +1,38 @@
 /**
- * The entry `quorate/express-session`: a store for express-session. docs/guides/adapters.md shows its use.
+ * `quorate/express-session`: a store for express-session. See docs/guides/adapters.md for examples.
  *
- * A request may still be running when its user logs out. When it ends, it touches or saves the session that it has read. Neither
- * brings the session back: only a session that never was in the store may create its key.
+ * A request may still be running when its user logs out. When that request finishes, it touches or saves the session
+ * that it read. Neither operation brings the session back, because only a session that has never been in the store can
+ * create its key.
  */
 import type { CacheClient, Duration } from '../../sdk.js';
 import { checkClient, checkPrefix, entriesOf, keysOf } from './prefixed-keys.js';
 
 export interface SessionStoreOptions {
-  /** The cluster has each session as JSON under the prefix and its id. Default `sess:`, as with connect-redis. */
+  /** Each session is stored as JSON under this prefix plus its id. Default: `sess:`, the same as connect-redis. */
   readonly prefix?: string;
-  /** How long a session whose cookie has no end lives after its last request. Default one day. */
+  /** How long a session lives after its last request, if its cookie has no expiry. Default: one day. */
   readonly ttl?: Duration;
 }
 
-/** What the store reads of a session. */
+/** The part of a session that the store reads. */
 export interface SessionWithCookie {
   readonly cookie: { readonly expires?: Date | string | null | undefined };
 }
 
-/** What the store uses of the class `Store` of express-session. */
+/** The part of express-session's `Store` class that this store uses. */
 export interface BaseStore {
   createSession(request: never, session: never): object;
 }
 
-/** The methods that are optional in express-session's types. This store has them all. */
+/** The methods that are optional in express-session's types. This store implements all of them. */
 type OptionalMethod = 'all' | 'clear' | 'length' | 'touch';
 
 type Callback<T = void> = (error: unknown, result?: T) => void;
 
 /**
- * Makes a store. `expressSession` is the module itself, whose class `Store` it extends. Callbacks get the client's errors.
- * Throws INVALID_ARGUMENT.
+ * Creates a store. `expressSession` is the module itself, whose `Store` class the store extends. Client errors are
+ * passed to the callbacks. Throws INVALID_ARGUMENT for an invalid client or prefix.
  */
 export function createSessionStore<Store extends BaseStore>(
   expressSession: { readonly Store: abstract new () => Store },
@@ -43,7 +44,7 @@ export function createSessionStore<Store extends BaseStore>(
   /** The id under which a session object was read or written. */
   const storedIds = new WeakMap<object, string>();
 
-  /** The session of a cookie that has ended gets the shortest time. */
+  /** A session whose cookie has already expired gets the shortest possible TTL. */
   function ttlOf({ cookie }: SessionWithCookie): Duration {
     return cookie?.expires ? Math.max(1, new Date(cookie.expires).getTime() - Date.now()) : ttl;
   }
@@ -55,7 +56,7 @@ export function createSessionStore<Store extends BaseStore>(
   }
 
   class QuorateStore extends (expressSession.Store as abstract new () => BaseStore) {
-    /** express-session copies what `get` has returned into the object that it later saves. */
+    /** express-session copies the result of `get` into a new object, which it saves later. */
     override createSession(request: never, stored: never): object {
       const session = super.createSession(request, stored);
       const id = storedIds.get(stored);
@@ -107,11 +108,14 @@ export function createSessionStore<Store extends BaseStore>(
     }
   }
 
-  // The types of express-session declare the same methods, with the application's own type of a session.
+  // express-session's types declare the same methods, but with the application's own session type.
   return new QuorateStore() as never;
 }
 
-/** Calls back outside the promise, so that what the callback throws is an uncaught exception, as with any callback. */
+/**
+ * Runs the callback outside the promise chain, so that anything it throws is an uncaught exception, as with any
+ * callback.
+ */
 function answer<T>(callback: Callback<T> | undefined, work: () => Promise<T>): void {
   work().then(
     (result) => queueMicrotask(() => callback?.(null, result)),

@@ -1,25 +1,25 @@
-/** The entry `quorate/keyv`: a store for Keyv 5, and so for cache-manager. docs/guides/adapters.md shows its use. */
+/** `quorate/keyv`: a store for Keyv 5, and therefore for cache-manager. See docs/guides/adapters.md for examples. */
 import type { CacheClient } from '../../sdk.js';
 import { checkClient, entriesOf, expiryOf } from './prefixed-keys.js';
 
 /**
- * Keeps the values of one `Keyv` under `NAMESPACE:KEY`. Calls reject with the client's errors. `keyv.disconnect()` leaves the
- * client open.
+ * Stores the values of one `Keyv` under `NAMESPACE:KEY`. Calls reject with the client's errors. `keyv.disconnect()`
+ * leaves the client open.
  *
- * It has no `setMany`: Keyv then calls `set` for all entries at once, and the client sends them together.
+ * There is no `setMany`. Keyv then calls `set` for all entries at once, and the client batches them.
  */
 export class KeyvQuorate {
-  /** Keyv offers `iterator()` only for stores whose dialect is on a list of its own. */
+  /** Keyv offers `iterator()` only for stores whose dialect is on its built-in list. */
   readonly opts = { dialect: 'redis' };
-  /** Keyv sets it. So each `Keyv` needs a store of its own; they can share the client. */
+  /** Set by Keyv, so each `Keyv` needs its own store. The stores can share one client. */
   namespace: string | undefined;
 
-  /** Throws INVALID_ARGUMENT. */
+  /** Throws INVALID_ARGUMENT if `cache` isn't a client. */
   constructor(private readonly cache: CacheClient) {
     checkClient(cache);
   }
 
-  /** The text that Keyv has made of the value. Keyv's types call it `Value`. */
+  /** Returns the string that Keyv serialized the value to. Keyv's types call it `Value`. */
   async get<Value = string>(key: string): Promise<Value | undefined> {
     return (await this.cache.get(this.prefix + key, { as: 'string' })) as Value | undefined;
   }
@@ -49,7 +49,7 @@ export class KeyvQuorate {
     return (await this.cache.deleteMany(this.prefixed(keys))).every(Boolean);
   }
 
-  /** Deletes the keys of the namespace, and no others. */
+  /** Deletes only this namespace's keys. */
   async clear(): Promise<void> {
     await this.cache.deletePrefix(this.prefix);
   }
@@ -58,7 +58,7 @@ export class KeyvQuorate {
     return entriesOf(this.cache, this.prefix);
   }
 
-  /** Keyv listens for errors here. There are none besides those of calls. */
+  /** Keyv listens for errors here. This store reports errors only by rejecting calls. */
   on(_event: string, _listener: (error: unknown) => void): this {
     return this;
   }

@@ -1,37 +1,44 @@
-/** What the stores for other libraries share: each keeps its keys behind a prefix, and gets times to live as plain numbers. */
+/**
+ * Helpers shared by the stores for other libraries. Each store keeps its keys under a prefix, and receives TTLs as
+ * plain numbers.
+ */
 import { BatchError, QuorateError, type CacheClient, type ExpiryOptions } from '../../sdk.js';
 
 const PAGE_KEYS = 500;
 
-/** Throws INVALID_ARGUMENT. The usual mistake is a `connect` without `await`. */
+/** Throws INVALID_ARGUMENT if `cache` isn't a client. The usual mistake is calling `connect` without `await`. */
 export function checkClient(cache: CacheClient): void {
   if (typeof cache?.deletePrefix === 'function') return;
   throw new QuorateError(
     'INVALID_ARGUMENT',
-    'cache: this is no client; give the result of `await connect(…)`',
+    'cache: expected a client; pass the result of `await connect(…)`',
     {
       argument: 'cache',
     },
   );
 }
 
-/** Throws INVALID_ARGUMENT for an empty prefix, with which a store would take all keys of the cluster for its own. */
+/**
+ * Throws INVALID_ARGUMENT for an empty prefix, which would make the store treat every key in the cluster as its own.
+ */
 export function checkPrefix(name: string, given: string): void {
   if (typeof given === 'string' && given !== '') return;
-  throw new QuorateError('INVALID_ARGUMENT', `${name}: give a string that is not empty`, { argument: name });
+  throw new QuorateError('INVALID_ARGUMENT', `${name}: expected a non-empty string`, { argument: name });
 }
 
-/** The hosts take 0 for "no end", and allow fractions. A time that has passed becomes the shortest one. */
+/**
+ * The host libraries use 0 for "never expires", and allow fractions. A negative TTL becomes the shortest possible one.
+ */
 export function expiryOf(ttlMs: number | undefined): ExpiryOptions {
   return !ttlMs || ttlMs === Infinity ? {} : { ttl: Math.max(1, Math.ceil(ttlMs)) };
 }
 
-/** The keys with this prefix, without it, in no order. */
+/** Yields the keys with this prefix in no particular order, with the prefix removed. */
 export async function* keysOf(cache: CacheClient, prefix: string): AsyncGenerator<string, void> {
   for await (const key of cache.scan({ prefix, order: 'none' })) yield key.slice(prefix.length);
 }
 
-/** The same with their values. A key that is deleted meanwhile, or isn't a string, is left out. */
+/** Like `keysOf`, but with values. Skips keys that aren't strings or are deleted during the scan. */
 export async function* entriesOf(cache: CacheClient, prefix: string): AsyncGenerator<[string, string], void> {
   const page: string[] = [];
   async function readPage(): Promise<[string, string][]> {

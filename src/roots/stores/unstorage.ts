@@ -1,25 +1,27 @@
-/** The entry `quorate/unstorage`: a driver for unstorage 1. docs/guides/adapters.md shows its use. */
+/** `quorate/unstorage`: a driver for unstorage 1. See docs/guides/adapters.md for examples. */
 import type { CacheClient, Value, Watch } from '../../sdk.js';
 import { checkClient, checkPrefix, expiryOf, keysOf } from './prefixed-keys.js';
 
 export interface ItemOptions {
-  /** The time to live in seconds, as everywhere in unstorage; 0: for ever. Default: the driver's, or else for ever. */
+  /**
+   * The TTL in seconds, as everywhere in unstorage. 0 means no expiry. Default: the driver's TTL, or else no expiry.
+   */
   readonly ttl?: number;
 }
 
 export interface DriverOptions extends ItemOptions {
-  /** The cluster has each key as `BASE:KEY`. Default `unstorage`. */
+  /** Each key is stored as `BASE:KEY`. Default: `unstorage`. */
   readonly base?: string;
   /**
-   * Called when a watch can't name the keys that changed, for which unstorage has no event: a shard was cleared, or changes were
-   * missed. With an error, the watch has ended. Default: nobody is told.
+   * Called when a watch can't identify the changed keys, because a shard was cleared or changes were missed. unstorage
+   * has no event for this. If an error is passed, the watch has stopped. By default, gaps are ignored.
    */
   readonly onWatchGap?: (error?: unknown) => void;
 }
 
 type WatchCallback = (event: 'update' | 'remove', key: string) => unknown;
 
-/** A `Driver` of unstorage. Calls reject with the client's errors. */
+/** An unstorage `Driver`. Calls reject with the client's errors. */
 export interface QuorateDriver {
   readonly name: string;
   readonly flags: { readonly ttl: boolean };
@@ -32,17 +34,17 @@ export interface QuorateDriver {
   setItem(key: string, value: string, options?: ItemOptions): Promise<void>;
   setItemRaw(key: string, value: Value, options?: ItemOptions): Promise<void>;
   removeItem(key: string): Promise<void>;
-  /** The seconds that are left, if the key has an end. */
+  /** Returns the remaining TTL in seconds, if the key has one. */
   getMeta(key: string): Promise<{ ttl?: number } | null>;
   getKeys(base?: string): Promise<string[]>;
   clear(base?: string): Promise<void>;
-  /** Tells the changes of all processes, from the moment at which it resolves. */
+  /** Reports changes from all processes, starting when the promise resolves. */
   watch(callback: WatchCallback): Promise<() => void>;
-  /** Ends the watches, and leaves the client open. */
+  /** Stops all watches, and leaves the client open. */
   dispose(): void;
 }
 
-/** Throws INVALID_ARGUMENT. */
+/** Creates a driver. Throws INVALID_ARGUMENT for an invalid client or `base`. */
 export function quorateDriver(cache: CacheClient, options: DriverOptions = {}): QuorateDriver {
   const { base = 'unstorage', onWatchGap } = options;
   checkClient(cache);
@@ -66,7 +68,7 @@ export function quorateDriver(cache: CacheClient, options: DriverOptions = {}): 
     for await (const event of watch) {
       if (!('key' in event)) onWatchGap?.();
       else if (event.type !== 'touched') {
-        // A callback that throws is an uncaught exception, as with the drivers that listen to events. It doesn't end the loop.
+        // If the callback throws, that is an uncaught exception, as with event-based drivers. It doesn't stop the loop.
         queueMicrotask(() =>
           callback(event.type === 'set' ? 'update' : 'remove', event.key.slice(prefix.length)),
         );

@@ -1,6 +1,6 @@
 /**
- * A second entry: flags of settings and their help, without the schema, which takes longer to load than help
- * takes to print.
+ * A lightweight entry point with the settings' flags and help texts. It omits the schema, because loading the schema
+ * takes longer than printing the help.
  */
 export * from '../names.js';
 export { parseByteSize } from '../units.js';

@@ -1,14 +1,14 @@
 /**
- * Rules by key prefix, as administrators write them. The meta group stores each as a setting of the cluster:
+ * Parses and formats rules by key prefix. The meta group stores each rule as a cluster setting:
  *
  *   rule:session:*  =  ttl=30m max-memory=1gb max-disk=20gb evict=lru redeliver=true
  */
 import { describeByteSize, describeDurationMs, parseByteSize, parseDurationMs } from '../units.js';
 
-/** The name of a rule's setting is this, followed by its pattern. */
+/** A rule's setting is named with this prefix, followed by the rule's pattern. */
 export const RULE_SETTING = 'rule:';
 export const RULES_MAX = 128;
-/** What the meta group's limit for the name of a setting leaves. */
+/** Follows from the meta group's limit on the length of a setting's name. */
 const PREFIX_LENGTH_MAX = 58;
 const TTL_MS_MAX = 3650 * 86_400_000;
 const BYTES_MIN = 1024;
@@ -18,14 +18,14 @@ const PATTERN = /^[^*?[\\'"\s\p{C}]*\*$/u;
 export interface PrefixRule {
   /** The prefix, followed by `*`. */
   readonly pattern: string;
-  /** The longest time to live. Here and below null means that the rule doesn't say. */
+  /** The maximum TTL. Here and below, null means that the rule doesn't set the option. */
   readonly ttlMs: number | null;
-  /** For all shards together. */
+  /** The memory limit for all shards together. */
   readonly maxMemoryBytes: number | null;
-  /** The same for keys that go to disk when memory has no room for them. */
+  /** The limit for keys that move to disk when memory is full, for all shards together. */
   readonly maxDiskBytes: number | null;
   readonly evict: (typeof EVICTIONS)[number] | null;
-  /** An element that was popped through a node that died before it replied is put back. */
+  /** Whether a popped element is put back if the node that popped it crashes before replying. */
   readonly redeliver: boolean;
 }
 
@@ -33,12 +33,12 @@ export type RuleOrProblem =
   | { readonly ok: true; readonly rule: PrefixRule }
   | { readonly ok: false; readonly problem: string };
 
-/** What is wrong with a rule's pattern; null if nothing. */
+/** Describes what is wrong with a rule's pattern, or returns null if it is valid. */
 export function patternProblem(pattern: string): string | null {
   if (PATTERN.test(pattern) && pattern.length <= PREFIX_LENGTH_MAX + 1) return null;
   return (
-    `expected a prefix and one * at its end, such as 'session:*'; got "${pattern}". ` +
-    `A prefix has at most ${PREFIX_LENGTH_MAX} characters, and no blanks, quotes or any of * ? [ \\`
+    `expected a prefix followed by a single *, such as 'session:*'; got "${pattern}". ` +
+    `A prefix can have at most ${PREFIX_LENGTH_MAX} characters, and can't contain spaces, quotes or any of * ? [ \\`
   );
 }
 
@@ -61,10 +61,10 @@ export function readRule(pattern: string, text: string): RuleOrProblem {
       problem: `${name}: expected ${what}; got "${value}"`,
     });
     if (name === 'ttl') {
-      // A bare number may be meant as seconds; taken as milliseconds it would delete the keys.
+      // Reject a bare number. It may be meant as seconds, and treating it as milliseconds would delete the keys.
       const ttlMs = /\d$/.test(value) ? 0 : (parseDurationMs(value) ?? 0);
       if (ttlMs < 1 || ttlMs > TTL_MS_MAX)
-        return expected('a time with a unit such as 90s, 30m or 7d, at most 3650d');
+        return expected('a duration with a unit such as 90s, 30m or 7d, up to 3650d');
       rule = { ...rule, ttlMs };
     } else if (name === 'max-memory') {
       const maxMemoryBytes = parseByteSize(value) ?? 0;
@@ -103,7 +103,7 @@ export function describeRule({ ttlMs, maxMemoryBytes, maxDiskBytes, evict, redel
   ].join(' ');
 }
 
-/** The rules among the cluster's settings. One that this version can't read counts as not set. */
+/** Extracts the rules from the cluster's settings. A rule that this version can't parse is treated as unset. */
 export function rulesOf(
   settings: readonly { readonly name: string; readonly value: string }[],
 ): PrefixRule[] {
@@ -113,23 +113,25 @@ export function rulesOf(
   });
 }
 
-/** A rule with its usage in some shards. A node's status has one for the shards that the node leads. */
+/** A rule with its usage in some shards. A node's status reports the usage in the shards that the node leads. */
 export interface RuleReport extends PrefixRule {
-  /** In memory. */
+  /** The bytes in memory. */
   readonly usedBytes: number;
   readonly diskBytes: number;
-  /** The keys of both tiers, and those of them that are on disk. */
+  /** The number of keys in both tiers, and how many of them are on disk. */
   readonly keys: number;
   readonly coldKeys: number;
-  /** Shards in which the rule is in force, and has been applied to all existing keys. */
+  /** The number of shards in which the rule is active and has been applied to all existing keys. */
   readonly appliedShards: number;
-  /** Shards that refused a write for this rule within the last minute. */
+  /** The number of shards that rejected a write because of this rule within the last minute. */
   readonly fullShards: number;
-  /** The highest share of its part of the limits that one shard uses, of memory and disk together; 0 without a limit. */
+  /**
+   * The highest fraction of its share of the limits (memory plus disk) that any one shard uses. 0 if there is no limit.
+   */
   readonly fullestShardRatio: number;
 }
 
-/** Adds up the reports on a rule from different shards. */
+/** Adds up a rule's reports from different shards. */
 export function sumOfReports(rule: PrefixRule, reports: readonly RuleReport[]): RuleReport {
   const sum = (of: (report: RuleReport) => number): number =>
     reports.reduce((total, report) => total + of(report), 0);

@@ -51,7 +51,10 @@ export function inspectFolder(data: string): FolderState {
   const foreign = names.find((name) => !OUR_NAMES.test(name));
   if (foreign !== undefined || !names.includes(SHAPE_FILE)) {
     const found = foreign ?? names[0] ?? '';
-    return { kind: 'foreign', problem: `${data} is not a local cluster's directory (it contains "${found}")` };
+    return {
+      kind: 'foreign',
+      problem: `${data} is not a local cluster's directory (it contains "${found}")`,
+    };
   }
   return readShape(path.join(data, SHAPE_FILE));
 }

@@ -57,10 +57,19 @@ export function define(dev: Command, { deps, setExitCode }: CommandSetup): void 
       'replicas per shard (default: 3, or the number of nodes if that is lower)',
       countBetween(1, 9),
     )
-    .option('--base-grpc <PORT>', 'gRPC port of the first node; each additional node uses the next port', port, 7600)
+    .option(
+      '--base-grpc <PORT>',
+      'gRPC port of the first node; each additional node uses the next port',
+      port,
+      7600,
+    )
     .option('--base-peer <PORT>', 'first port for connections between nodes', port, 7650)
     .option('--base-resp <PORT>', 'first port for Redis clients', port, 7379)
-    .option('--base-moved <PORT>', 'first port for Redis Cluster clients (default: the RESP port + 100)', port)
+    .option(
+      '--base-moved <PORT>',
+      'first port for Redis Cluster clients (default: the RESP port + 100)',
+      port,
+    )
     .option('--base-http <PORT>', 'first port for the console, the HTTP API and metrics', port, 7700)
     .option(
       '--base-process <PORT>',
@@ -70,7 +79,10 @@ export function define(dev: Command, { deps, setExitCode }: CommandSetup): void 
     .option('--data <DIR>', 'data directory for the local cluster', DEV_DATA)
     .option('--fresh', 'delete the existing cluster in that directory first')
     .addOption(
-      new Option('--storage <WHERE>', 'with memory, only log files are written, and the cluster starts empty every time')
+      new Option(
+        '--storage <WHERE>',
+        'with memory, only log files are written, and the cluster starts empty every time',
+      )
         .choices(['disk', 'memory'])
         .default('disk'),
     )

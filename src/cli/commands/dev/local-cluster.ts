@@ -220,7 +220,9 @@ class LocalCluster {
   private async found(): Promise<void> {
     const { shards, replicas } = this.shape;
     const first = this.nodes[0]?.addresses.grpc ?? '';
-    this.printNote(`creating the cluster: ${count(shards, 'shard')}, ${count(replicas, 'replica')} per shard`);
+    this.printNote(
+      `creating the cluster: ${count(shards, 'shard')}, ${count(replicas, 'replica')} per shard`,
+    );
     const request = { shards, replicas, waitMs: INIT_WAIT_MS, allowFewer: false };
     await callControl(this.deps.control, first, 'init', request, INIT_DEADLINE_MS);
   }
@@ -278,7 +280,9 @@ class LocalCluster {
     );
     if (this.children.every((other) => other.ending) && findServers(this.vacatedFolders()).length === 0) {
       this.deps.printError('quorate: all nodes have exited');
-      this.deps.printError('  next: run the command again to restart them; adding --fresh would delete their data');
+      this.deps.printError(
+        '  next: run the command again to restart them; adding --fresh would delete their data',
+      );
       this.exitCode = EXIT.failed;
       this.finish();
     }
@@ -324,7 +328,9 @@ class LocalCluster {
     const { nodes = [] } = (status ? parseStatus(status) : {}) as { nodes?: { state: string }[] };
     const processes = nodes.filter(({ state }) => state === 'up').length;
     if (processes > this.nodes.length)
-      this.printNote(`${processes} processes serve these addresses; \`quorate status\` lists each process as a node`);
+      this.printNote(
+        `${processes} processes serve these addresses; \`quorate status\` lists each process as a node`,
+      );
   }
 
   private printAddresses(): void {

@@ -237,7 +237,12 @@ function entriesOfDump(entry: SourceEntry): SourceEntry[] {
   } catch (error) {
     if (!(error instanceof MalformedRdb)) throw error;
     return [
-      { ...entry, value: null, type: 'unknown', problem: 'its DUMP payload has an unknown type or is corrupt' },
+      {
+        ...entry,
+        value: null,
+        type: 'unknown',
+        problem: 'its DUMP payload has an unknown type or is corrupt',
+      },
     ];
   }
 }

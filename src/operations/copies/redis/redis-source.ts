@@ -147,7 +147,9 @@ export class RedisSource implements Source {
       ...{ address, servers, mirror, signal, note },
       prune: () => {
         if (!mirror.prune(ALL_SLOTS) && mirror.applied !== null)
-          note(`${address} deleted keys without reporting which ones; with --merge, they stay in the cluster`);
+          note(
+            `${address} deleted keys without reporting which ones; with --merge, they stay in the cluster`,
+          );
       },
       copyAll: () => mirror.copy(address, pages()),
     };

@@ -75,7 +75,9 @@ export class ReplicationFeed implements ServerFeed {
     this.id = id;
     if (kind === '+FULLRESYNC') {
       if (this.from !== null)
-        deps.note(`${deps.address} no longer has all the changes that this cluster needs, so it is being copied again`);
+        deps.note(
+          `${deps.address} no longer has all the changes that this cluster needs, so it is being copied again`,
+        );
       deps.prune();
       await this.loadSnapshot();
       this.offset = Number(offset);
