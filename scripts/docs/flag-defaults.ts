@@ -9,7 +9,7 @@ export function flagDefaults(): string {
     const isPlain = typeof value === 'number' || (typeof value === 'string' && value !== '');
     return isPlain ? [`  ${name.includes('.') ? `'${name}'` : name}: '${value}',`] : [];
   });
-  return `/** Made from the schema by \`npm run docs\`: defaults that \`quorate server --help\` tells. */
+  return `/** Generated from the schema by \`npm run docs\`: the defaults that \`quorate server --help\` shows. */
 import type { SettingName } from '../names.js';
 
 export const FLAG_DEFAULTS: Readonly<Partial<Record<SettingName, string>>> = {

@@ -160,7 +160,7 @@ class Writer {
   private waiting: AuditLine[] = [];
   private isWriting = false;
   /** The number of lost lines that haven't been reported in the file yet. */
-  private untoldCount = 0;
+  private unreportedCount = 0;
   private warnedMs = -Infinity;
   private readonly onIdle: (() => void)[] = [];
   private readonly lost: Counter;
@@ -185,13 +185,13 @@ class Writer {
   }
 
   private write(): void {
-    const { waiting, untoldCount, deps } = this;
-    const loss = { wallMs: deps.clock.wallMs(), fields: { act: 'lost', count: untoldCount } };
+    const { waiting, unreportedCount, deps } = this;
+    const loss = { wallMs: deps.clock.wallMs(), fields: { act: 'lost', count: unreportedCount } };
     this.waiting = [];
     this.isWriting = true;
-    deps.auditFiles.append(this.file, untoldCount > 0 ? [...waiting, loss] : waiting, (error) => {
+    deps.auditFiles.append(this.file, unreportedCount > 0 ? [...waiting, loss] : waiting, (error) => {
       this.isWriting = false;
-      if (error === null) this.untoldCount -= untoldCount;
+      if (error === null) this.unreportedCount -= unreportedCount;
       else this.lose(waiting.length, error.message);
       if (this.waiting.length > 0) this.write();
       else for (const done of this.onIdle.splice(0)) done();
@@ -199,7 +199,7 @@ class Writer {
   }
 
   private lose(count: number, why: string): void {
-    this.untoldCount += count;
+    this.unreportedCount += count;
     this.lost.inc(count);
     const nowMs = this.deps.clock.monoMs();
     if (nowMs - this.warnedMs < WARN_EVERY_MS) return;

@@ -34,28 +34,28 @@ export interface TargetListing {
 
 /** Reads only the file list and each backup's first manifest. Needs no cluster and no key. */
 export async function listBackups(target: Target): Promise<TargetListing> {
-  const catalogue = await target.catalogue();
+  const catalog = await target.catalog();
   const backups = [
-    ...catalogue.manifests.map((manifest): BackupListing => {
-      const { cuts, problem } = cutsOf(catalogue, manifest);
-      const names = catalogue.folders.get(manifest.id) ?? [];
+    ...catalog.manifests.map((manifest): BackupListing => {
+      const { cuts, problem } = cutsOf(catalog, manifest);
+      const names = catalog.folders.get(manifest.id) ?? [];
       return {
         ...summaryOf(manifest),
-        bytes: names.reduce((sum, name) => sum + (catalogue.sizes.get(name) ?? 0), 0),
+        bytes: names.reduce((sum, name) => sum + (catalog.sizes.get(name) ?? 0), 0),
         state: problem === null ? 'complete' : 'damaged',
         problem: problem?.message ?? null,
         cuts: cuts.at(-1)?.cut ?? 0,
         lastCutMs: (cuts.at(-1) ?? manifest).cutMs,
       };
     }),
-    ...[...catalogue.unreadable].map(([id, { message }]): BackupListing => ({
+    ...[...catalog.unreadable].map(([id, { message }]): BackupListing => ({
       id,
       state: 'unreadable',
       problem: message,
     })),
-    ...unfinishedIds(catalogue).map((id): BackupListing => ({ id, state: 'unfinished', problem: null })),
+    ...unfinishedIds(catalog).map((id): BackupListing => ({ id, state: 'unfinished', problem: null })),
   ].sort((a, b) => (a.id < b.id ? -1 : 1));
-  return { backups, ...periodsIn(catalogue) };
+  return { backups, ...periodsIn(catalog) };
 }
 
 export interface Verification extends BackupSummary {
@@ -75,13 +75,13 @@ export async function verifyBackup(
   onProgress: OnProgress,
 ): Promise<Verification> {
   const { target, secret } = options;
-  const catalogue = await target.catalogue();
-  const cut = chooseCut(target, catalogue, options, notesTo(onProgress));
+  const catalog = await target.catalog();
+  const cut = chooseCut(target, catalog, options, notesTo(onProgress));
   const isReadable = cut.backup.encryption === undefined || secret !== null;
   const key = isReadable ? keyFor(cut.backup, secret) : null;
-  const manifest = await openCut(target, catalogue, cut, key);
+  const manifest = await openCut(target, catalog, cut, key);
   const pace = new Pace(clock, onProgress);
-  const problems = new Set(missingFiles(filesOf(manifest), catalogue.sizes).map(({ message }) => message));
+  const problems = new Set(missingFiles(filesOf(manifest), catalog.sizes).map(({ message }) => message));
   const check = (work: Promise<unknown>): Promise<unknown> =>
     work.catch((error: unknown) => {
       if (!QuorateError.is(error) || error.code !== 'BAD_BACKUP') throw error;

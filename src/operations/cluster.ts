@@ -19,7 +19,7 @@ import type {
  */
 export const TIMEOUTS_MS = { backup: 60_000, copy: 30_000, promotion: 30_000 } as const;
 /** How many nodes are queried concurrently. */
-const ASKED_AT_ONCE = 64;
+const CONCURRENCY_MAX = 64;
 /** How long to wait for each node when probing several endpoints. */
 const PROBE_MS = 2_000;
 
@@ -27,14 +27,14 @@ const LOST_ANSWERS: ReadonlySet<ErrorReason> = new Set(['DEADLINE_EXCEEDED', 'OU
 
 const NOTHING_CHANGED = 'nothing was changed; check that node, or try other nodes with --endpoint A,B';
 
-const MAY_BE_DONE = 'the write may still have been applied; read the key before you retry';
+const MAY_HAVE_APPLIED = 'the write may still have been applied; read the key before you retry';
 
 const SEE_HELP = 'run the command with --help for usage';
 
 /** Advice for data commands, where the default advice for cluster commands doesn't apply. */
 const NEXT_BY_CODE: Partial<Record<ErrorReason, string>> = {
   INVALID_ARGUMENT: SEE_HELP,
-  OUTCOME_UNKNOWN: MAY_BE_DONE,
+  OUTCOME_UNKNOWN: MAY_HAVE_APPLIED,
   DEADLINE_EXCEEDED: 'check with `quorate status` that every shard has a leader, or raise --timeout',
   OUT_OF_MEMORY: 'nothing was written; run `quorate doctor` for advice on memory',
   PREFIX_FULL: 'nothing was written; `quorate rules list` shows the limit',
@@ -255,13 +255,13 @@ export async function orFailure<T>(work: Promise<T>): Promise<T | QuorateError> 
 }
 
 /** Queries many nodes with limited concurrency. The results are in the same order as the nodes. */
-export async function askInTurns<N, T>(nodes: readonly N[], ask: (node: N) => Promise<T>): Promise<T[]> {
+export async function mapConcurrently<N, T>(nodes: readonly N[], ask: (node: N) => Promise<T>): Promise<T[]> {
   const results: T[] = [];
   const left = nodes.entries();
   const work = async (): Promise<void> => {
     for (const [i, node] of left) results[i] = await ask(node);
   };
-  await Promise.all(Array.from({ length: Math.min(ASKED_AT_ONCE, nodes.length) }, work));
+  await Promise.all(Array.from({ length: Math.min(CONCURRENCY_MAX, nodes.length) }, work));
   return results;
 }
 
@@ -286,19 +286,19 @@ export function callControl<M extends ControlMethod>(
  * continues.
  */
 export class Interrupt {
-  readonly came: Promise<void>;
+  readonly fired: Promise<void>;
   /** Stops listening. */
-  readonly forget: () => void;
-  hasCome = false;
+  readonly dispose: () => void;
+  hasFired = false;
 
   constructor(ports: Pick<AdminPorts, 'onInterrupt'>) {
-    let resolveCame = (): void => undefined;
-    this.came = new Promise((resolve) => (resolveCame = resolve));
+    let resolveFired = (): void => undefined;
+    this.fired = new Promise((resolve) => (resolveFired = resolve));
     const listener = (): void => {
-      this.hasCome = true;
-      resolveCame();
+      this.hasFired = true;
+      resolveFired();
     };
-    this.forget = ports.onInterrupt?.(listener) ?? (() => undefined);
+    this.dispose = ports.onInterrupt?.(listener) ?? (() => undefined);
   }
 }
 
@@ -311,12 +311,12 @@ export async function unlessInterrupted<T>(
   interrupted: () => QuorateError,
 ): Promise<T> {
   const interrupt = new Interrupt(ports);
-  const rejection = interrupt.came.then(() => {
+  const rejection = interrupt.fired.then(() => {
     throw interrupted();
   });
   try {
     return await Promise.race([answer, rejection]);
   } finally {
-    interrupt.forget();
+    interrupt.dispose();
   }
 }

@@ -4,7 +4,7 @@
  */
 import type { AdminClient } from './cluster.js';
 import { findCoordinators, findInCluster, findUnequalSettings } from './findings/cluster-findings.js';
-import { collectFacts, isItself, type Facts, type FactSources } from './findings/facts.js';
+import { collectFacts, isExpectedNode, type Facts, type FactSources } from './findings/facts.js';
 import type { Finding } from './findings/finding.js';
 import { findInNodes } from './findings/node-findings.js';
 import {
@@ -84,7 +84,7 @@ export function diagnose(facts: Facts): Finding[] {
 
 function findOutage({ cluster, clusterId, nodes }: Facts): Outage | null {
   if (cluster !== null) return outageOfCluster(cluster);
-  const status = nodes.find((node) => isItself(node, clusterId))?.status ?? null;
-  const down = nodes.filter((node) => !isItself(node, clusterId)).map(({ id }) => id);
+  const status = nodes.find((node) => isExpectedNode(node, clusterId))?.status ?? null;
+  const down = nodes.filter((node) => !isExpectedNode(node, clusterId)).map(({ id }) => id);
   return status === null ? null : outageOf(parseStatus(status), down);
 }

@@ -8,7 +8,7 @@ import type { NodeId } from '../base/index.js';
 import { inspectKey, type InspectedEntry, type Removal } from '../client/index.js';
 import type { DeletionRequest } from '../ports/index.js';
 import { RULE_SETTING, rulesOf, type PrefixRule } from '../settings/rules/index.js';
-import { askInTurns, orFailure, withCache, type AdminClient } from './cluster.js';
+import { mapConcurrently, orFailure, withCache, type AdminClient } from './cluster.js';
 import { membersOf, type Member } from './node-status.js';
 
 const REQUESTS_SHOWN_MAX = 5;
@@ -91,7 +91,7 @@ export async function explainKey(admin: AdminClient, options: ExplainOptions): P
   const { key, withEntry = true } = options;
   const { slot, shard, leader, replicas, stored, entry, removal } = await withCache(admin, (cache) =>
     inspectKey(cache, key, { withHistory: true, withEntry }),
-  ).catch((error: unknown) => blameLock(admin, key, error));
+  ).catch((error: unknown) => explainLock(admin, key, error));
   const calls = new OptionalCalls(admin, options.lacks);
   const [nodes, rules] = await Promise.all([options.nodes ?? calls.nodes(), calls.rules()]);
   const placementOf = (address: string): Placement => ({
@@ -143,7 +143,7 @@ export async function explainKey(admin: AdminClient, options: ExplainOptions): P
  * A key that is locked by a stuck transaction can't be read. Throws an error that explains this, or else rethrows
  * `error`.
  */
-async function blameLock(admin: AdminClient, key: Uint8Array, error: unknown): Promise<never> {
+async function explainLock(admin: AdminClient, key: Uint8Array, error: unknown): Promise<never> {
   if (!QuorateError.is(error) || !LOCK_FAILURES.includes(error.code)) throw error;
   const answer = await orFailure(admin.call('transactions', { forwarded: false }));
   const stuck = QuorateError.is(answer) ? [] : answer.stuck;
@@ -194,7 +194,7 @@ class OptionalCalls {
     if (!hasSender && cause !== 'no_trace') return gone;
     if (hasSender && this.isDenied('trace', 'who deleted it')) return gone;
     const asked = nodes.filter(({ grpc }) => hasSender || grpc === leader);
-    const answers = (await askInTurns(asked, (node) => this.traceAt(node, key, shard))).flat();
+    const answers = (await mapConcurrently(asked, (node) => this.traceAt(node, key, shard))).flat();
     const ofLeader = answers.find(({ address }) => address === leader);
     const keptChanges = ofLeader?.keptChanges ?? null;
     if (!hasExisted && ofLeader?.hasAllChanges === true)

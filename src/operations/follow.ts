@@ -23,7 +23,7 @@ import { Mirror, runMirror, type Source } from './copies/mirror.js';
 import {
   copiedUpToOf,
   copyNoteOf,
-  drawWriter,
+  randomWriterToken,
   makeWritable,
   readOnlyOf,
   setCopiedUpTo,
@@ -40,7 +40,7 @@ import { notesTo, reporting, type OnProgress, type Status } from './progress.js'
  */
 const CHECK = { requested: 'requested', done: 'done' } as const;
 
-const LOOK_MS = 50;
+const POLL_MS = 50;
 const PROMOTION_POLL_MS = 100;
 
 const REPORT_MS = 2000;
@@ -242,7 +242,7 @@ class Following {
     const { token } = claim;
     let dueMs = 0;
     let request = null as { readonly text: string; readonly seenAtMs: number } | null;
-    for (; !ended.aborted; await ports.sleep(LOOK_MS)) {
+    for (; !ended.aborted; await ports.sleep(POLL_MS)) {
       const { applied } = mirror;
       const isFirst = applied !== null && this.completeAtMs === 0;
       const isCaughtUp: boolean =
@@ -253,7 +253,7 @@ class Following {
         dueMs = ports.monoMs() + REPORT_MS;
         if (applied !== null) this.storePosition(token, applied.position);
         try {
-          await this.tellCluster(applied?.completeAtMs ?? null);
+          await this.reportToCluster(applied?.completeAtMs ?? null);
           if (isCaughtUp && request !== null)
             await setCopyNote(
               admin,
@@ -283,7 +283,7 @@ class Following {
   }
 
   /** Stores the problems first, so that the cluster never shows a progress time without its problems. */
-  private async tellCluster(completeAtMs: number | null): Promise<void> {
+  private async reportToCluster(completeAtMs: number | null): Promise<void> {
     const { admin, claim, tally } = this.deps;
     await claim.verify();
     if (completeAtMs === null) return;
@@ -384,7 +384,7 @@ export function promote(
     const present = await readOnlyOf(admin);
     await makeWritable(admin, bulk, present?.reason === found.reason ? present : found);
     await setCopiedUpTo(admin, 0);
-    await tellAllNodes(admin);
+    await refreshAllNodes(admin);
     const summary = { promoted: true, copiedUpTo: isoTimeOf(copy.upToMs), problems: copy.problems };
     return { summary, clusterId, copy: hasWriter ? copyText(copy) : null };
   });
@@ -404,7 +404,7 @@ async function copyStateOf(admin: AdminClient): Promise<CopyState> {
 async function untilCaughtUp(admin: AdminClient, onProgress: OnProgress): Promise<void> {
   const { ports } = admin;
   const endMs = ports.monoMs() + admin.timeoutMs;
-  const id = drawWriter();
+  const id = randomWriterToken();
   await setCopyNote(admin, 'check', `${CHECK.requested} ${id}`);
   while ((await copyNoteOf(admin, 'check')) !== `${CHECK.done} ${id}`) {
     if (ports.monoMs() > endMs) {
@@ -422,7 +422,7 @@ async function untilCaughtUp(admin: AdminClient, onProgress: OnProgress): Promis
 }
 
 /** Reading a setting makes a node fetch the latest map. Unreachable nodes get it from the other nodes later. */
-async function tellAllNodes(admin: AdminClient): Promise<void> {
+async function refreshAllNodes(admin: AdminClient): Promise<void> {
   const { nodes } = await admin.call('cluster', { forwarded: false });
   const request = { action: 'get', name: 'readOnly', value: '' } as const;
   const alive = nodes.filter(({ isAlive }) => isAlive);

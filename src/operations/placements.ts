@@ -5,18 +5,19 @@ import { describeRule, readRule, RULE_SETTING, rulesOf, type PrefixRule } from '
 import type { AdminClient } from './cluster.js';
 
 /** Transient errors. Two applications may place their keys at the same time, or right after the cluster has started. */
-const PASSING: readonly string[] = ['OVERLOADED', 'NOT_LEADER', 'SHARD_LEADER_UNKNOWN'];
-const PATIENCE_MS = 15_000;
+const TRANSIENT_CODES: readonly string[] = ['OVERLOADED', 'NOT_LEADER', 'SHARD_LEADER_UNKNOWN'];
+const RETRY_MS_MAX = 15_000;
 const PAUSE_MS = 200;
 
-async function callPatiently(admin: AdminClient, request: PlaceRequest): Promise<PlaceResponse> {
+async function callWithRetries(admin: AdminClient, request: PlaceRequest): Promise<PlaceResponse> {
   const { ports, timeoutMs } = admin;
-  const endMs = ports.monoMs() + Math.min(PATIENCE_MS, timeoutMs);
+  const endMs = ports.monoMs() + Math.min(RETRY_MS_MAX, timeoutMs);
   for (;;) {
     try {
       return await admin.call('place', request);
     } catch (error) {
-      if (!QuorateError.is(error) || !PASSING.includes(error.code) || ports.monoMs() >= endMs) throw error;
+      if (!QuorateError.is(error) || !TRANSIENT_CODES.includes(error.code) || ports.monoMs() >= endMs)
+        throw error;
     }
     await ports.sleep(PAUSE_MS);
   }
@@ -25,7 +26,7 @@ async function callPatiently(admin: AdminClient, request: PlaceRequest): Promise
 /** Makes the call, and adds a next step to any error. */
 export async function place(admin: AdminClient, request: PlaceRequest): Promise<PlaceResponse> {
   try {
-    return await callPatiently(admin, request);
+    return await callWithRetries(admin, request);
   } catch (error) {
     if (!QuorateError.is(error)) throw error;
     if (error.code === 'OUTCOME_UNKNOWN' || error.code === 'OVERLOADED')

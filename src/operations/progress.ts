@@ -91,11 +91,11 @@ export async function reporting(
   };
   void report();
   try {
-    await Promise.race([interrupt.came, work(ended.signal)]);
-    return !interrupt.hasCome;
+    await Promise.race([interrupt.fired, work(ended.signal)]);
+    return !interrupt.hasFired;
   } finally {
     ended.abort();
-    interrupt.forget();
+    interrupt.dispose();
     onProgress({ kind: 'idle' });
   }
 }

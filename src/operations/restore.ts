@@ -7,7 +7,13 @@ import { EMPTY_BYTES } from '../base/index.js';
 import type { ControlMethods, MetaBackup, RestoreState } from '../ports/index.js';
 import { RULE_SETTING } from '../settings/rules/index.js';
 import { ClusterCalls } from './backups/cluster-calls.js';
-import { chooseCut, highestVersionIn, namingIntactCuts, openCut, type CutChoice } from './backups/cuts.js';
+import {
+  chooseCut,
+  highestVersionIn,
+  suggestingIntactCuts,
+  openCut,
+  type CutChoice,
+} from './backups/cuts.js';
 import type { BackupKey } from './backups/encryption.js';
 import { HandOverHold } from './backups/hold.js';
 import {
@@ -33,7 +39,7 @@ import {
   keyFor,
   missingFiles,
   readMeta,
-  type Catalogue,
+  type Catalog,
   type Target,
 } from './backups/target.js';
 import { unlessInterrupted, usageError, type AdminClient } from './cluster.js';
@@ -102,7 +108,7 @@ interface Job {
   readonly sourceWords: string;
   readonly calls: ClusterCalls;
   readonly target: Target;
-  readonly catalogue: Catalogue;
+  readonly catalog: Catalog;
   readonly manifest: Manifest;
   readonly key: BackupKey | null;
   readonly options: RestoreOptions;
@@ -127,9 +133,9 @@ export async function restoreBackup(
   options: RestoreOptions & RestoreSource,
   onProgress: OnProgress,
 ): Promise<RestoreResult> {
-  const catalogue = await options.target.catalogue();
-  return namingIntactCuts(catalogue, async () =>
-    checkAndRestore(await prepare(admin, options, catalogue, onProgress)),
+  const catalog = await options.target.catalog();
+  return suggestingIntactCuts(catalog, async () =>
+    checkAndRestore(await prepare(admin, options, catalog, onProgress)),
   );
 }
 
@@ -150,7 +156,7 @@ async function checkAndRestore(job: Job): Promise<RestoreResult> {
 async function prepare(
   admin: AdminClient,
   options: RestoreOptions & RestoreSource,
-  catalogue: Catalogue,
+  catalog: Catalog,
   onProgress: OnProgress,
 ): Promise<Job> {
   const { target, secret, words } = options;
@@ -158,11 +164,11 @@ async function prepare(
   const calls = await ClusterCalls.connect(admin);
   const former = unfinishedRestore(calls, options);
   const choice = former === null ? options : { backup: former.backup };
-  const cut = chooseCut(target, catalogue, choice, note);
+  const cut = chooseCut(target, catalog, choice, note);
   const key = keyFor(cut.backup, secret);
-  const manifest = await openCut(target, catalogue, cut, key);
-  if (choice.backup === undefined) requireObviousChoice(calls, catalogue.manifests, manifest, options, note);
-  const [missing] = missingFiles(filesOf(manifest), catalogue.sizes);
+  const manifest = await openCut(target, catalog, cut, key);
+  if (choice.backup === undefined) requireObviousChoice(calls, catalog.manifests, manifest, options, note);
+  const [missing] = missingFiles(filesOf(manifest), catalog.sizes);
   if (missing !== undefined) throw missing;
   await requireReady(calls, former, options);
   const isWhole = options.into === undefined;
@@ -174,7 +180,7 @@ async function prepare(
     sourceWords: words,
     calls,
     target,
-    catalogue,
+    catalog,
     manifest,
     key,
     options,
@@ -198,7 +204,7 @@ function unfinishedRestore({ cluster }: ClusterCalls, options: RestoreOptions): 
   // With --at, the backup only identifies the cluster.
   const isSame = options.at !== undefined || (options.backup ?? former.backup) === former.backup;
   if (isSame && optionWords(options) === former.options) return former;
-  throw new QuorateError('REFUSED', describeRestore(former), { next: waysOn(former) });
+  throw new QuorateError('REFUSED', describeRestore(former), { next: resumeAdvice(former) });
 }
 
 async function requireReady(
@@ -303,7 +309,7 @@ async function restoreHeld(job: Job, hold: HandOverHold): Promise<RestoreResult>
   try {
     await writeSettings(calls, tierRules(job.settings.restored));
     if (record.state.closesCluster) {
-      const version = await highestVersionIn(job.target, job.catalogue, manifest);
+      const version = await highestVersionIn(job.target, job.catalog, manifest);
       await skipVersions(calls, record.state.id, version + VERSION_MARGIN);
     }
     await pace.during(() => writeKeys(job, record, selection, writer, pace));
@@ -320,7 +326,7 @@ async function restoreHeld(job: Job, hold: HandOverHold): Promise<RestoreResult>
     if (!QuorateError.is(error)) throw error;
     const message = `the restore of backup ${cutIdOf(manifest)} is unfinished: ${error.message}`;
     throw new QuorateError(error.code, message, {
-      next: (REMEDIES[error.code] ?? '') + waysOn(record.state),
+      next: (REMEDIES[error.code] ?? '') + resumeAdvice(record.state),
     });
   } finally {
     writer.close();
@@ -482,7 +488,7 @@ export async function abortRestore(
       'REFUSED',
       'the restore has already written all keys, so it can only be finished',
       {
-        next: waysOn(former),
+        next: resumeAdvice(former),
       },
     );
   if (former.closesCluster) requireWritable(calls);
@@ -523,16 +529,16 @@ function optionWords({ at, prefix, into, replace, ttl, settings, users }: Restor
   ].join(' ');
 }
 
-function waysOn(state: RestoreState): string {
-  const goOn = `resume with \`${continueRestore(state)}\``;
-  return state.isFinishing ? goOn : `${goOn}, or cancel with \`quorate restore --abort\``;
+function resumeAdvice(state: RestoreState): string {
+  const resume = `resume with \`${continueRestore(state)}\``;
+  return state.isFinishing ? resume : `${resume}, or cancel with \`quorate restore --abort\``;
 }
 
 /**
  * Settings that are specific to the old cluster's machines, networks or role. An `allow` list could lock everyone out
  * of the new cluster.
  */
-const OF_THE_OLD_CLUSTER = /^(replicas$|memory\.|allow\.|chaos\.|readOnly)/;
+const CLUSTER_SPECIFIC = /^(replicas$|memory\.|allow\.|chaos\.|readOnly)/;
 
 type Settings = MetaBackup['settings'];
 
@@ -549,7 +555,7 @@ async function planSettings(calls: ClusterCalls, settings: Settings): Promise<Se
   const isRestored = ({ name, value }: Settings[number]): boolean => {
     const row = present.get(name);
     if (row === undefined) return name.startsWith(RULE_SETTING);
-    return !OF_THE_OLD_CLUSTER.test(name) && (row.isDefault || row.value === value);
+    return !CLUSTER_SPECIFIC.test(name) && (row.isDefault || row.value === value);
   };
   return { restored: settings.filter(isRestored), leftOut: settings.filter((each) => !isRestored(each)) };
 }

@@ -115,12 +115,12 @@ export async function startNode(options: StartNodeOptions): Promise<EmbeddedNode
     );
 
   const reserved = given.has('grpc') ? null : await reserveAddresses();
-  let node: RenewedNode | null = null;
+  let node: RestartingNode | null = null;
   try {
     const membership = { data: dataDir && path.resolve(dataDir), storage, join, single: join.length === 0 };
     const loaded = readNodeSettings({ logLevel: 'warn', ...reserved?.addresses }, settings, membership);
     await loadNodeCertificates(loaded.settings, systemClock.wallMs).testHandshakes();
-    node = new RenewedNode(loaded, { clock: systemClock, log, joinToken });
+    node = new RestartingNode(loaded, { clock: systemClock, log, joinToken });
     const urls = urlsOf(loaded.settings);
     await startAndWait(node.current, deadlineMs);
     const started = node;
@@ -162,7 +162,7 @@ function writeToStandardError({ level, event, fields }: LogEntry): void {
 }
 
 /** An embedded node across restarts. If its in-memory cluster is lost, a new node replaces it. */
-class RenewedNode {
+class RestartingNode {
   /** The current instance. The caller starts the first one. */
   current: InProcessNode;
   /** Resolves once the last instance has stopped, with the fatal error or with null after `stop`. */
@@ -176,7 +176,7 @@ class RenewedNode {
     private readonly deps: Omit<InProcessNodeDeps, 'onClusterLost'>,
   ) {
     this.current = this.create();
-    this.ended = this.renewUntilEnd();
+    this.ended = this.restartUntilStopped();
   }
 
   get id(): NodeId {
@@ -196,7 +196,7 @@ class RenewedNode {
     return new InProcessNode(this.loaded, { ...this.deps, onClusterLost });
   }
 
-  private async renewUntilEnd(): Promise<QuorateError | null> {
+  private async restartUntilStopped(): Promise<QuorateError | null> {
     for (;;) {
       const failure = await this.current.ended;
       if (failure !== null || !this.isLost || this.isStopped) return failure;

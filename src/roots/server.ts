@@ -61,8 +61,8 @@ import {
 import { processesOf, runSupervisor } from './supervisor.js';
 
 /** How often a supervised node reports its readiness, once it is ready and while it is starting. */
-const TELL_READY_MS = 1_000;
-const TELL_STARTING_MS = 100;
+const REPORT_READY_MS = 1_000;
+const REPORT_STARTING_MS = 100;
 
 /** Runs a server until it stops, and resolves with the exit code. */
 export async function runServer(request: ServerRequest): Promise<number> {
@@ -230,11 +230,11 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
     onClusterLost,
     isLeaving: supervised?.order.isLeaving ?? false,
   });
-  let cancelTelling: CancelTimer | undefined;
+  let cancelReport: CancelTimer | undefined;
   const tell = (channel: SupervisorChannel): void => {
     const ready = node.status().missing.every((reason) => reason === OTHER_PROCESSES_START);
     channel.tell(ready ? 'ready' : 'listening');
-    cancelTelling = systemTimers.after(ready ? TELL_READY_MS : TELL_STARTING_MS, () => tell(channel));
+    cancelReport = systemTimers.after(ready ? REPORT_READY_MS : REPORT_STARTING_MS, () => tell(channel));
   };
   node.start((error) => {
     if (error) {
@@ -254,7 +254,7 @@ function startNode(loaded: LoadedSettings, settings: NodeSettings, deps: StartNo
   return {
     reload: tls.reload,
     stop(done) {
-      cancelTelling?.();
+      cancelReport?.();
       supervised?.channel.tell('listening');
       const timer = setTimeout(() => done(false), stopMsMaxOf(settings));
       node.stop(() => {

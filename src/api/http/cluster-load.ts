@@ -9,7 +9,7 @@ import {
   type MonoMs,
   type NodeId,
 } from '../../base/index.js';
-import { askInTurns, orFailure } from '../../operations/cluster.js';
+import { mapConcurrently, orFailure } from '../../operations/cluster.js';
 import type { LoadSample, NodeLoadResponse } from '../../ports/index.js';
 import type { HttpApiDeps } from './deps.js';
 import { callControl } from './node-calls.js';
@@ -116,7 +116,7 @@ export class ClusterLoad {
     const { samples, merge } = SPANS[span];
     const samplesMax = Math.ceil(CLUSTER_SAMPLES_MAX / Math.max(1, members.length));
     const request = { samples: Math.min(samples, samplesMax), merge, withMetricsPage: false };
-    const answers = await askInTurns(members, (node) =>
+    const answers = await mapConcurrently(members, (node) =>
       orFailure(callControl(deps.timers, deps.controlAt(node), 'nodeLoad', request)),
     );
     return loadOf(members, answers, Math.round(deps.clock.wallMs()), merge * LOAD_SAMPLE_MS);

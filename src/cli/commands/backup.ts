@@ -302,7 +302,7 @@ async function archive(run: CommandRun, name: string, flags: ArchiveFlags): Prom
   const { runArchive } = await import('../../operations/backup.js');
   const interrupt = new Interrupt(deps.tty);
   const archiving = runArchive(run, options, {
-    isStopped: () => interrupt.hasCome,
+    isStopped: () => interrupt.hasFired,
     onProgress: progressPrinter(deps),
     onCut(cut, backup) {
       if (run.options.json === true)
@@ -314,7 +314,7 @@ async function archive(run: CommandRun, name: string, flags: ArchiveFlags): Prom
       run.printNote(`  next: ${nextStepOf(error)}; the command keeps trying`);
     },
   });
-  await Promise.race([archiving, interrupt.came]).finally(interrupt.forget);
+  await Promise.race([archiving, interrupt.fired]).finally(interrupt.dispose);
   return EXIT.done;
 }
 
@@ -330,10 +330,10 @@ async function onSchedule(
   const { tty } = run.deps;
   const interrupt = new Interrupt(tty);
   try {
-    for (let isFirst = true; !interrupt.hasCome; isFirst = false) {
+    for (let isFirst = true; !interrupt.hasFired; isFirst = false) {
       let nextMs = tty.monoMs() + everyMs;
       try {
-        await unlessEnded(run, backUpOnce());
+        await raceInterrupt(run, backUpOnce());
       } catch (error) {
         if (!QuorateError.is(error) || (isFirst && isAccessError(error))) throw error;
         const waitMs = Math.min(everyMs, RETRY_MS);
@@ -345,23 +345,23 @@ async function onSchedule(
     }
     return EXIT.done;
   } finally {
-    interrupt.forget();
+    interrupt.dispose();
   }
 }
 
 async function sleepUntil(run: CommandRun, endMs: number, interrupt: Interrupt): Promise<void> {
   const { tty } = run.deps;
-  while (!interrupt.hasCome && tty.monoMs() < endMs)
-    await unlessEnded(run, tty.sleep(Math.min(RETRY_MS, endMs - tty.monoMs())));
+  while (!interrupt.hasFired && tty.monoMs() < endMs)
+    await raceInterrupt(run, tty.sleep(Math.min(RETRY_MS, endMs - tty.monoMs())));
 }
 
 /**
  * Waits for the work or for Ctrl-C. Uses a new promise each time, because racing against one promise that stays pending
  * for months would keep every result in memory.
  */
-async function unlessEnded(run: CommandRun, work: Promise<unknown>): Promise<void> {
+async function raceInterrupt(run: CommandRun, work: Promise<unknown>): Promise<void> {
   const interrupt = new Interrupt(run.deps.tty);
-  await Promise.race([work, interrupt.came]).finally(interrupt.forget);
+  await Promise.race([work, interrupt.fired]).finally(interrupt.dispose);
 }
 
 async function list(deps: CliDeps, name: string, isJson: boolean): Promise<number> {

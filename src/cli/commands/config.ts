@@ -70,7 +70,7 @@ async function showAll(run: CommandRun): Promise<void> {
  */
 const LOSSES: ReadonlyMap<string, (now: Setting, request: ConfigRequest) => Promise<string | null>> = new Map(
   [
-    ['replicas', lossOfCopies],
+    ['replicas', lossOfReplicas],
     ['memory.max', lossOfItems],
     ['memory.maxItems', lossOfItems],
   ],
@@ -88,7 +88,7 @@ async function changeOne(run: CommandRun, request: ConfigRequest): Promise<void>
   await showOne(run, request);
 }
 
-function lossOfCopies(
+function lossOfReplicas(
   { value: now, isDefault }: Setting,
   { action, value }: ConfigRequest,
 ): Promise<string | null> {

@@ -55,8 +55,13 @@ export function define(context: Command, { deps }: CommandSetup): void {
         if (files !== null) await deps.useTls(files);
         const known = readContexts(file());
         const { user, passwordFile, tokenFile } = options;
-        const login = { user, ...withWholePaths({ passwordFile, tokenFile }) };
-        const added = { endpoints: options.endpoint, nodes: [], tls: files && withWholePaths(files), login };
+        const login = { user, ...withAbsolutePaths({ passwordFile, tokenFile }) };
+        const added = {
+          endpoints: options.endpoint,
+          nodes: [],
+          tls: files && withAbsolutePaths(files),
+          login,
+        };
         writeContexts(file(), { current: name, contexts: { ...known.contexts, [name]: added } });
         deps.print(`${name} is the current context`);
       },
@@ -98,7 +103,7 @@ function contextName(word: string): string {
 }
 
 /** The next command may run in a different working directory. */
-function withWholePaths(files: object): Record<string, string> {
+function withAbsolutePaths(files: object): Record<string, string> {
   return Object.fromEntries(
     Object.entries(files).flatMap(([name, file]) =>
       file === undefined ? [] : [[name, path.resolve(String(file))]],

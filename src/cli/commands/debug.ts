@@ -101,7 +101,7 @@ async function traceClient(
   const problems = new Map<number, string>();
   let left = limit;
   try {
-    for (let round = 0; left > 0 && deps.hasReader() && !interrupt.hasCome; round++) {
+    for (let round = 0; left > 0 && deps.hasReader() && !interrupt.hasFired; round++) {
       const nodes = await askEach(members, ({ id }) => run.call('traceClient', { node: id, address }));
       if (round === 0) run.printNote(`tracing ${address}; press Ctrl-C to stop`);
       for (const of of nodes) {
@@ -120,10 +120,10 @@ async function traceClient(
         if (skipped > 0)
           run.printNote(`quorate: node ${of.node} skipped ${skipped} commands because they arrived too fast`);
       }
-      if (left > 0) await Promise.race([deps.tty.sleep(FETCH_EVERY_MS), interrupt.came]);
+      if (left > 0) await Promise.race([deps.tty.sleep(FETCH_EVERY_MS), interrupt.fired]);
     }
   } finally {
-    interrupt.forget();
+    interrupt.dispose();
   }
 }
 

@@ -37,19 +37,19 @@ async function examine(run: CommandRun): Promise<number> {
     ...finding,
     commands: finding.commands.map((command) => run.asTyped(command)),
   }));
-  const isWell = findings.every(({ severity }) => severity !== 'wrong');
+  const isHealthy = findings.every(({ severity }) => severity !== 'wrong');
   const looked = `checked ${count(nodeCount, 'node')} in cluster ${clusterId}`;
 
-  run.print({ clusterId, well: isWell, findings }, [
+  run.print({ clusterId, well: isHealthy, findings }, [
     ...(outage === null ? [] : [`${outage.headline}: ${outage.effect}`, '']),
     ...findings.flatMap(describe),
-    `${looked}: ${verdictOf(isWell, findings.length)}`,
+    `${looked}: ${verdictOf(isHealthy, findings.length)}`,
   ]);
-  return isWell ? EXIT.done : EXIT.failed;
+  return isHealthy ? EXIT.done : EXIT.failed;
 }
 
-function verdictOf(isWell: boolean, findings: number): string {
-  if (!isWell) return 'problems found';
+function verdictOf(isHealthy: boolean, findings: number): string {
+  if (!isHealthy) return 'problems found';
   return findings === 0 ? 'no problems found' : `no problems found, ${count(findings, 'notice')}`;
 }
 

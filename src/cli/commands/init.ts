@@ -33,8 +33,8 @@ export function define(init: Command, { cluster }: CommandSetup): void {
     .define(
       init,
       async (run, options: InitOptions) => {
-        const founded = await new Founding(run, options).run();
-        run.print(founded, describeCluster(founded));
+        const created = await new ClusterCreation(run, options).run();
+        run.print(created, describeCluster(created));
       },
       {
         examples: ['quorate init --endpoint 10.0.0.1:7600', 'quorate init --shards 8 --replicas 5'],
@@ -60,7 +60,7 @@ export function define(init: Command, { cluster }: CommandSetup): void {
 }
 
 /** Retries until a node responds, so that one shell command line can start the servers and create the cluster. */
-class Founding {
+class ClusterCreation {
   private readonly beganMs: number;
   private readonly waitMs: number;
   /** Why the last call didn't reach any node. */

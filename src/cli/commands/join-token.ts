@@ -30,7 +30,7 @@ interface TokenOptions {
 
 export function define(command: Command, { cluster }: CommandSetup): void {
   cluster
-    .define(command, makeToken, {
+    .define(command, createToken, {
       examples: [
         'quorate join-token --endpoint 10.0.0.1:7600 --out join-token',
         'quorate join-token --new-cluster --out join-token  # before `quorate init`',
@@ -42,9 +42,12 @@ export function define(command: Command, { cluster }: CommandSetup): void {
     .addHelpText('after', HELP);
 }
 
-async function makeToken(run: CommandRun, { ttl = VALID_MS, newCluster, out }: TokenOptions): Promise<void> {
+async function createToken(
+  run: CommandRun,
+  { ttl = VALID_MS, newCluster, out }: TokenOptions,
+): Promise<void> {
   const { token, expiresMs } =
-    newCluster === true ? drawToken(ttl) : await run.call('joinToken', { validMs: ttl });
+    newCluster === true ? generateToken(ttl) : await run.call('joinToken', { validMs: ttl });
   const expires = new Date(expiresMs).toISOString();
   if (out === undefined) run.print({ token, expires }, [token]);
   else {
@@ -53,7 +56,7 @@ async function makeToken(run: CommandRun, { ttl = VALID_MS, newCluster, out }: T
   }
 }
 
-function drawToken(validForMs: number): ControlMethods['joinToken']['response'] {
+function generateToken(validForMs: number): ControlMethods['joinToken']['response'] {
   const expiresMs = Date.now() + validForMs;
   const id = encodeTokenId(null, expiresMs, randomBytes(TOKEN_NONCE_BYTES));
   return { token: formatJoinToken({ id, key: randomBytes(SECRET_KEY_BYTES) }), expiresMs };

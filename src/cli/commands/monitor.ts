@@ -12,7 +12,7 @@ import {
   type EventsResponse,
   type SlowCommandInfo,
 } from '../../ports/index.js';
-import { alignColumns, cellOf, silenceLines, timeText } from '../output/tables.js';
+import { alignColumns, cellOf, silentNodeLines, timeText } from '../output/tables.js';
 import { countBetween, durationMs } from '../runtime/arguments.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
@@ -99,17 +99,17 @@ async function followEvents(run: CommandRun, first: EventsResponse, kinds: reado
   show(first);
   try {
     while (deps.hasReader()) {
-      await Promise.race([deps.tty.sleep(FOLLOW_EVERY_MS), interrupt.came]);
-      if (interrupt.hasCome) return;
+      await Promise.race([deps.tty.sleep(FOLLOW_EVERY_MS), interrupt.fired]);
+      if (interrupt.hasFired) return;
       const request = { afterId, sinceMs: 0, limit: EVENTS_MAX, kinds, forwarded: false };
       const asked = run.call('events', request).then(show, (error: unknown) => {
         if (!QuorateError.is(error)) throw error;
         note(`${error.message} (${error.code})`);
       });
-      await Promise.race([asked, interrupt.came]);
+      await Promise.race([asked, interrupt.fired]);
     }
   } finally {
-    interrupt.forget();
+    interrupt.dispose();
   }
 }
 
@@ -160,7 +160,7 @@ async function showClients(run: CommandRun, { limit }: { readonly limit: number 
   run.print(answer, [
     ...alignColumns([CLIENTS_HEADER, ...clients.map(clientRow)]),
     `${count(total, 'client')}${more}`,
-    ...silenceLines(silentNodes),
+    ...silentNodeLines(silentNodes),
   ]);
 }
 
@@ -209,7 +209,7 @@ async function showSlowCommands(run: CommandRun, { limit }: { readonly limit: nu
     commands.length === 0
       ? ['no slow commands']
       : alignColumns([SLOWLOG_HEADER, ...commands.map(slowCommandRow)]);
-  run.print({ commands: data, silentNodes }, [...table, ...silenceLines(silentNodes)]);
+  run.print({ commands: data, silentNodes }, [...table, ...silentNodeLines(silentNodes)]);
 }
 
 function slowCommandRow(slow: SlowCommandInfo): string[] {

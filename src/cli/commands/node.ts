@@ -44,7 +44,7 @@ export function define(node: Command, { cluster }: CommandSetup): void {
       'after',
       '\nExit codes: 0 every shard keeps its quorum without the node; 1 at least one shard would lose it.',
     );
-  const takeIn = (name: string, summary: string, action: 'admit' | 'undrain'): Command =>
+  const defineAdmission = (name: string, summary: string, action: 'admit' | 'undrain'): Command =>
     cluster
       .define(
         node.command(name).description(summary),
@@ -69,9 +69,13 @@ export function define(node: Command, { cluster }: CommandSetup): void {
       )
       .argument('<NODE>', "the node's id", idNumber)
       .option('--dry-run', 'only show what would be moved');
-  takeIn('add', 'admit a node that is waiting to join, if the `admission` setting is manual', 'admit');
+  defineAdmission(
+    'add',
+    'admit a node that is waiting to join, if the `admission` setting is manual',
+    'admit',
+  );
   empty('drain', 'move leaders and replicas off a node');
-  takeIn('undrain', 'put a drained node back into service', 'undrain');
+  defineAdmission('undrain', 'put a drained node back into service', 'undrain');
   empty('remove', 'drain a node and permanently remove it from the cluster');
 }
 

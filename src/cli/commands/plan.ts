@@ -10,7 +10,7 @@ import { alignColumns } from '../output/tables.js';
 import { idNumber } from '../runtime/arguments.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
-import { followToEnd, requestPlan } from '../runtime/plans.js';
+import { waitForPlan, requestPlan } from '../runtime/plans.js';
 
 const PLAN_HELP = `
 Every operation that moves replicas or keys is a plan: a drain, a removal, a repair, a split or a merge. The cluster runs
@@ -53,7 +53,7 @@ async function showPlan(run: CommandRun, id: number): Promise<number | void> {
     const known = plans.map((other) => other.id).join(', ') || 'none';
     throw new QuorateError('INVALID_ARGUMENT', `there is no plan ${id}; known: ${known}`);
   }
-  if (run.options.wait === true) return followToEnd(run, plan);
+  if (run.options.wait === true) return waitForPlan(run, plan);
   run.print(planData(plan), describePlan(plan));
 }
 

@@ -12,7 +12,7 @@ import { isOver } from '../../operations/plans.js';
 import { bytesText, count, durationText } from '../../operations/text.js';
 import type { BigKey, ClusterResponse, HotKey, TopKeysResponse } from '../../ports/index.js';
 import { planData, progressLine } from '../output/cluster-text.js';
-import { alignColumns, silenceLines } from '../output/tables.js';
+import { alignColumns, silentNodeLines } from '../output/tables.js';
 import { countBetween } from '../runtime/arguments.js';
 import { repeat, type CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
@@ -202,7 +202,7 @@ async function showTopKeys(run: CommandRun, limit: number, waitsForSearch: boole
     ...describeHot(answer),
     '',
     ...describeBig(answer),
-    ...silenceLines(answer.silentNodes),
+    ...silentNodeLines(answer.silentNodes),
   ]);
 }
 

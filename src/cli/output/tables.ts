@@ -76,7 +76,7 @@ export function cellOf(text: string): string {
   return text === '' ? '-' : lineOf(text);
 }
 
-export function silenceLines(silentNodes: readonly NodeId[]): string[] {
+export function silentNodeLines(silentNodes: readonly NodeId[]): string[] {
   return silentNodes.length === 0
     ? []
     : [`! node ${silentNodes.join(', ')} did not respond and is not included`];

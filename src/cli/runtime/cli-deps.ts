@@ -142,7 +142,7 @@ export interface Tty {
   /** Standard output if it is a terminal that can be redrawn, otherwise null. */
   readonly screen: Screen | null;
   /** Highlights text on standard output, if colors are enabled. */
-  emphasise(text: string): string;
+  emphasize(text: string): string;
   /** Makes Ctrl-C call the listener instead of killing the process, until the returned function is called. */
   onInterrupt(listener: () => void): () => void;
   monoMs(): number;

@@ -7,7 +7,7 @@ import { AdminClient, Interrupt } from '../../operations/cluster.js';
 import { fitLines } from '../output/tables.js';
 import { tlsFilesOf, type LoginFlags, type TlsOptions } from './arguments.js';
 import type { CliDeps } from './cli-deps.js';
-import { addressesOf, chooseContext, contextNamed, learningNodes, readContexts } from './contexts.js';
+import { addressesOf, chooseContext, contextNamed, withNodeTracking, readContexts } from './contexts.js';
 import { EXIT } from './exit-codes.js';
 import { nextStepOf } from './failures.js';
 import { readLogin } from './secrets.js';
@@ -106,7 +106,7 @@ export class CommandRun extends AdminClient {
     const fitting = fitLines(lines, tty.width, this.isFrame && tty.screen !== null);
     for (const parts of fitting) {
       const isWarning = parts[0]?.startsWith('! ') === true;
-      parts.forEach((part) => print(isWarning ? tty.emphasise(part) : part));
+      parts.forEach((part) => print(isWarning ? tty.emphasize(part) : part));
     }
   }
 
@@ -192,7 +192,7 @@ async function inContext(deps: CliDeps, options: CommonOptions): Promise<CliDeps
   if (file === null || context === null) return deps;
   return {
     ...deps,
-    control: learningNodes(control, file, name),
+    control: withNodeTracking(control, file, name),
     defaultEndpoints: () => Promise.resolve(addressesOf(context)),
   };
 }
@@ -213,11 +213,11 @@ export async function repeat(
   let hasSucceeded = false;
   const frame = run.asFrame((line) => void lines.push(line));
   try {
-    while (!interrupt.hasCome && deps.hasReader()) {
+    while (!interrupt.hasFired && deps.hasReader()) {
       const before = lines;
       lines = [];
       try {
-        await Promise.race([body(frame), interrupt.came]);
+        await Promise.race([body(frame), interrupt.fired]);
         hasSucceeded = true;
       } catch (error) {
         // A cluster that has responded before may recover. If it has never responded, the address is most likely wrong.
@@ -229,14 +229,14 @@ export async function repeat(
             ...before.filter((line) => !line.startsWith('no response: ')),
           ];
       }
-      if (interrupt.hasCome) break;
+      if (interrupt.hasFired) break;
       if (screen !== null) screen.draw(lines);
       else lines.forEach((line) => deps.print(line));
-      await Promise.race([deps.tty.sleep(everyMs), interrupt.came]);
+      await Promise.race([deps.tty.sleep(everyMs), interrupt.fired]);
     }
     return EXIT.done;
   } finally {
-    interrupt.forget();
+    interrupt.dispose();
   }
 }
 

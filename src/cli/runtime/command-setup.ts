@@ -81,7 +81,7 @@ export class ClusterCommands {
         const { runOnCluster } = await import('./command-run.js');
         const words = given.slice(0, -1) as A;
         const options = words.at(-1) as CommonOptions;
-        dropOvertaken(command);
+        dropOverriddenOptions(command);
         const context = { group: command.parent?.name() ?? '', options, timeoutMs };
         this.setExitCode(await runOnCluster(this.deps, context, (run) => body(run, ...words)));
       });
@@ -96,7 +96,7 @@ export class ClusterCommands {
 }
 
 /** A context given on the command line overrides addresses and files from the environment. */
-function dropOvertaken(command: Command): void {
+function dropOverriddenOptions(command: Command): void {
   if (command.getOptionValueSource('context') !== 'cli') return;
   for (const name of ['endpoint', 'tlsCa', 'tlsCert', 'tlsKey', 'user', 'passwordFile', 'tokenFile']) {
     if (command.getOptionValueSource(name) === 'env') command.setOptionValue(name, undefined);

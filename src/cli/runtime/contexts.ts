@@ -86,7 +86,7 @@ export function addressesOf({ endpoints, nodes }: Context): readonly string[] {
 }
 
 /** Wraps the client so that it saves the node addresses from cluster responses in the context. */
-export function learningNodes(client: ControlClient, file: string, name: string): ControlClient {
+export function withNodeTracking(client: ControlClient, file: string, name: string): ControlClient {
   return {
     call: (address, method, request, deadlineMs, done) =>
       client.call(address, method, request, deadlineMs, (failure, response) => {

@@ -21,7 +21,8 @@ const EXIT_BY_CODE: Partial<Record<ErrorReason, number>> = {
   UNAVAILABLE: EXIT.unreachable,
 };
 
-const MAY_BE_DONE = 'the command may still have taken effect; check with `quorate status` before you retry';
+const MAY_HAVE_APPLIED =
+  'the command may still have taken effect; check with `quorate status` before you retry';
 
 const NEXT_BY_CODE: Partial<Record<ErrorReason, string>> = {
   INVALID_ARGUMENT: 'check the names with `quorate status`, and the usage with --help',
@@ -33,8 +34,8 @@ const NEXT_BY_CODE: Partial<Record<ErrorReason, string>> = {
     'log in with --user NAME or --token-file FILE; if you lost the password, see docs/operations/security.md',
   PERMISSION_DENIED: 'log in as another user, or ask an administrator for a role with this permission',
   QUOTA_EXCEEDED: 'try again in a moment',
-  DEADLINE_EXCEEDED: MAY_BE_DONE,
-  OUTCOME_UNKNOWN: MAY_BE_DONE,
+  DEADLINE_EXCEEDED: MAY_HAVE_APPLIED,
+  OUTCOME_UNKNOWN: MAY_HAVE_APPLIED,
   UNAVAILABLE: 'check that a node is running at that address, or try other nodes with --endpoint A,B',
   SHARD_LEADER_UNKNOWN:
     'try again in a moment; if it still fails, `quorate node show` shows what the node is waiting for',

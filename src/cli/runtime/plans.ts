@@ -39,11 +39,11 @@ export async function requestPlan(
     return EXIT.done;
   }
   problems.forEach((problem) => run.printNote(notPossible(problem)));
-  return followToEnd(run, plan, problems);
+  return waitForPlan(run, plan, problems);
 }
 
 /** Waits for the plan to finish, and prints the outcome. Resolves to the exit code. */
-export async function followToEnd(
+export async function waitForPlan(
   run: CommandRun,
   plan: PlanInfo,
   problems: readonly string[] = [],
@@ -92,8 +92,8 @@ export async function followPlan(run: CommandRun, plan: PlanInfo): Promise<PlanI
   try {
     while (!isOver(latest)) {
       if (latest.begunMs !== 0) progress.show(latest);
-      await Promise.race([tty.sleep(pollMs), interrupt.came]);
-      if (interrupt.hasCome) throw stoppedWaiting(plan, 'interrupted');
+      await Promise.race([tty.sleep(pollMs), interrupt.fired]);
+      if (interrupt.hasFired) throw stoppedWaiting(plan, 'interrupted');
       if (tty.monoMs() - beganMs > timeoutMs)
         throw stoppedWaiting(plan, `not finished within ${timeoutMs / 1000} s`);
       pollMs = Math.min(POLL_MS_MAX, pollMs * 2);
@@ -106,7 +106,7 @@ export async function followPlan(run: CommandRun, plan: PlanInfo): Promise<PlanI
     }
     return latest;
   } finally {
-    interrupt.forget();
+    interrupt.dispose();
     progress.end();
   }
 }
@@ -155,7 +155,7 @@ function stoppedWaiting(plan: PlanInfo, why: string): QuorateError {
 /** Without a terminal, how often to print a line even if no phase has changed. */
 const LINE_MS = 10_000;
 /** The fraction of the plan that must be done before its pace gives a useful estimate. */
-const TELLING_SHARE = 0.05;
+const ESTIMATE_SHARE_MIN = 0.05;
 /** A plan finishes within a second of its last move, unless a remaining replica has no node to move to. */
 const ENDING_MS = 3_000;
 
@@ -203,7 +203,7 @@ class PlanProgress {
     const share = sentShare(plan);
     this.first ??= { atMs: nowMs, share };
     const gained = share - this.first.share;
-    return gained < TELLING_SHARE ? 0 : ((nowMs - this.first.atMs) * (1 - share)) / gained;
+    return gained < ESTIMATE_SHARE_MIN ? 0 : ((nowMs - this.first.atMs) * (1 - share)) / gained;
   }
 
   private isStuck(plan: PlanInfo, nowMs: number): boolean {

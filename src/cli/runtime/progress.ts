@@ -50,17 +50,17 @@ export async function showProgress<T>(
   line: () => string,
 ): Promise<T> {
   const { tty } = run.deps;
-  const hasCome = answer.then(
+  const isSettled = answer.then(
     () => true,
     () => true,
   );
-  const comesWithin = (ms: number): Promise<boolean> =>
-    Promise.race([hasCome, tty.sleep(ms).then(() => false)]);
+  const settlesWithin = (ms: number): Promise<boolean> =>
+    Promise.race([isSettled, tty.sleep(ms).then(() => false)]);
   const quietMs = beganMs + QUIET_MS - tty.monoMs();
-  if (quietMs > 0 && (await comesWithin(quietMs))) return answer;
+  if (quietMs > 0 && (await settlesWithin(quietMs))) return answer;
   if (tty.columns > 0) {
     do tty.showProgress(line().slice(0, tty.columns - 1));
-    while (!(await comesWithin(REDRAW_MS)));
+    while (!(await settlesWithin(REDRAW_MS)));
     tty.showProgress('');
   } else if (run.options.json !== true) run.printNote(line());
   return answer;

@@ -16,7 +16,7 @@ export function ttyOfProcess(): Tty {
   const { stdout, stderr } = process;
   // A dumb terminal can't overwrite a line.
   const isDumb = process.env['TERM'] === 'dumb';
-  const hasColours = stdout.isTTY && !isDumb && (process.env['NO_COLOR'] ?? '') === '';
+  const hasColors = stdout.isTTY && !isDumb && (process.env['NO_COLOR'] ?? '') === '';
   return {
     /** A getter, because initializing standard input takes longer than printing the help. */
     get ask() {
@@ -34,7 +34,7 @@ export function ttyOfProcess(): Tty {
       stdout.isTTY && !isDumb
         ? { draw: (lines) => void stdout.write(drawn(lines, stdout.rows || ROWS)) }
         : null,
-    emphasise: (text) => (hasColours ? `${BOLD_RED}${text}${PLAIN}` : text),
+    emphasize: (text) => (hasColors ? `${BOLD_RED}${text}${PLAIN}` : text),
     onInterrupt: (listener) => {
       process.on('SIGINT', listener);
       return () => void process.off('SIGINT', listener);

@@ -134,7 +134,7 @@ class Archiver {
     });
     this.refusedCuts = 0;
     const isReportDue = this.admin.ports.monoMs() >= this.reportDueMs;
-    if (isReportDue && !(await writer.isStillThere())) {
+    if (isReportDue && !(await writer.isIntact())) {
       await writer.close();
       this.current = null;
       this.backupDueMs = 0;

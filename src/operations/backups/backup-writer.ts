@@ -122,7 +122,7 @@ export class BackupWriter {
   }
 
   /** False if the backup's first manifest is missing or corrupt, in which case no later cut can be restored. */
-  async isStillThere(): Promise<boolean> {
+  async isIntact(): Promise<boolean> {
     const { name = '', bytes = 0 } = this.firstManifest ?? {};
     const manifest = await this.target.readManifest(name, bytes);
     return manifest !== null && !QuorateError.is(manifest);
@@ -165,7 +165,7 @@ export class BackupWriter {
       const checkpoint = await copyCheckpoint(this.options, shard, () => this.newName(`shard-${shard}.ckpt`));
       if (checkpoint === null) continue;
       if (!target.isWriteOnly)
-        await lostIfDamaged(
+        await reportCorruptionAsLoss(
           target,
           checkCheckpoint(target, checkpoint, key, () => pace.yieldIfDue()),
         );
@@ -309,7 +309,7 @@ export class BackupWriter {
   private async readBack(file: BackupFile): Promise<void> {
     const { target } = this;
     if (!target.isWriteOnly)
-      await lostIfDamaged(
+      await reportCorruptionAsLoss(
         target,
         checkFile(target, file, null, () => undefined),
       );
@@ -382,7 +382,7 @@ class LogFiles {
   }
 }
 
-async function lostIfDamaged(target: Target, reading: Promise<void>): Promise<void> {
+async function reportCorruptionAsLoss(target: Target, reading: Promise<void>): Promise<void> {
   await reading.catch((error: unknown) => {
     throw QuorateError.is(error) && error.code === 'BAD_BACKUP' ? lostFile(target, error) : error;
   });

@@ -16,7 +16,7 @@ const PAUSE_MS_MAX = 1000;
 /**
  * Transient errors. `OUT_OF_MEMORY` clears when the shard gets a larger share of the memory or finishes its checkpoint.
  */
-const PASSING: ReadonlySet<ErrorReason> = new Set([
+const TRANSIENT_CODES: ReadonlySet<ErrorReason> = new Set([
   'UNAVAILABLE',
   'NOT_LEADER',
   'SHARD_NOT_LOCAL',
@@ -130,7 +130,7 @@ export class ClusterCalls {
       .then(
         (cluster) => void (this.cluster = cluster),
         (error: unknown) => {
-          if (!isPassing(error)) throw error;
+          if (!isTransient(error)) throw error;
         },
       )
       .finally(() => (this.refreshing = null));
@@ -165,12 +165,12 @@ async function persist<T>(
       return await work(attempt);
     } catch (error) {
       endMs = Math.min(endMs, ports.monoMs() + timeoutMs);
-      if (!isPassing(error) || ports.monoMs() >= endMs) throw error;
+      if (!isTransient(error) || ports.monoMs() >= endMs) throw error;
     }
     await ports.sleep(Math.min(PAUSE_MS_MAX, PAUSE_MS_MIN * 2 ** attempt));
   }
 }
 
-export function isPassing(error: unknown): boolean {
-  return QuorateError.is(error) && !(error instanceof TargetError) && PASSING.has(error.code);
+export function isTransient(error: unknown): boolean {
+  return QuorateError.is(error) && !(error instanceof TargetError) && TRANSIENT_CODES.has(error.code);
 }

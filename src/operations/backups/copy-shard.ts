@@ -3,7 +3,7 @@ import { QuorateError } from '../../base/errors/index.js';
 import type { GroupId } from '../../base/index.js';
 import type { ControlMethods, CutShard, LogPosition } from '../../ports/index.js';
 import type { Pace } from '../progress.js';
-import { isPassing, type ClusterCalls } from './cluster-calls.js';
+import { isTransient, type ClusterCalls } from './cluster-calls.js';
 import type { BackupKey } from './encryption.js';
 import type { ShardBackup } from './manifest.js';
 import type { Target } from './target.js';
@@ -121,7 +121,7 @@ export async function copyLog(
         node = each;
         return page;
       } catch (error) {
-        if (!isPassing(error)) throw error;
+        if (!isTransient(error)) throw error;
         failure = error;
       }
     }

@@ -5,7 +5,7 @@ import type { AdminClient } from '../cluster.js';
 import { CUT_PAUSE_MS, Pace, type OnProgress } from '../progress.js';
 import { BackupWriter, lostFile, type WrittenCut } from './backup-writer.js';
 import { ClusterCalls } from './cluster-calls.js';
-import { cutsOf, reachMsOf } from './cuts.js';
+import { cutsOf, coverageMsOf } from './cuts.js';
 import { BackupKey } from './encryption.js';
 import {
   backupIdAt,
@@ -167,26 +167,27 @@ async function removeFilesOf(target: Target, id: string): Promise<void> {
  * cut is never listed without its files.
  */
 async function removeOldBackups(target: Target, newest: Manifest, keep: number): Promise<string[]> {
-  const catalogue = await target.catalogue();
-  const [failure] = catalogue.unreadable.values();
+  const catalog = await target.catalog();
+  const [failure] = catalog.unreadable.values();
   if (failure !== undefined)
     throw new QuorateError(failure.code, `${failure.message}; remove that file, or repair it`);
-  const own = catalogue.manifests
+  const own = catalog.manifests
     .filter((backup) => backup.clusterId === newest.clusterId && isArchive(backup) === isArchive(newest))
-    .map((backup) => ({ backup, last: cutsOf(catalogue, backup).cuts.at(-1) }));
+    .map((backup) => ({ backup, last: cutsOf(catalog, backup).cuts.at(-1) }));
   const times = own
     .flatMap(({ backup, last }) => (last === undefined ? [] : backup.cutMs))
     .sort((a, b) => a - b);
   const firstKeptMs = Math.min(newest.cutMs, times.slice(-keep)[0] ?? Infinity);
   const old = own
     .filter(
-      ({ backup, last }) => (last === undefined ? backup.cutMs : last.cutMs + reachMsOf(last)) < firstKeptMs,
+      ({ backup, last }) =>
+        (last === undefined ? backup.cutMs : last.cutMs + coverageMsOf(last)) < firstKeptMs,
     )
     .map(({ backup }) => backup.id);
   for (const id of old) await target.remove(manifestName(id));
   const firstWriting = backupIdAt(newest.beganMs - WRITING_MS_MAX, '');
-  const names = [...old, ...unfinishedIds(catalogue).filter((each) => each < firstWriting)].flatMap((id) =>
-    (catalogue.folders.get(id) ?? []).filter((name) => name !== manifestName(id)),
+  const names = [...old, ...unfinishedIds(catalog).filter((each) => each < firstWriting)].flatMap((id) =>
+    (catalog.folders.get(id) ?? []).filter((name) => name !== manifestName(id)),
   );
   // Remove files concurrently. An archive has thousands of them, and a new archive takes no cuts until they are gone.
   await forEachFile(names, (name) => target.remove(name));

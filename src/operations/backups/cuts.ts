@@ -3,10 +3,10 @@
  * (docs/decisions/0118-archive.md).
  */
 import { QuorateError } from '../../base/errors/index.js';
-import { askInTurns } from '../cluster.js';
+import { mapConcurrently } from '../cluster.js';
 import { timeText } from '../text.js';
 import type { BackupKey } from './encryption.js';
-import { damaged, DamageError, TargetError } from './errors.js';
+import { damaged, CorruptFileError, TargetError } from './errors.js';
 import {
   cutIdOf,
   cutNumberOf,
@@ -17,7 +17,7 @@ import {
   type LogPart,
   type Manifest,
 } from './manifest.js';
-import { chooseManifest, missingFiles, requireKnownVersion, type Catalogue, type Target } from './target.js';
+import { chooseManifest, missingFiles, requireKnownVersion, type Catalog, type Target } from './target.js';
 
 /** There is a gap between two cuts if their distance exceeds both this many intervals and this time. */
 const GAP_INTERVALS = 3;
@@ -48,13 +48,13 @@ export interface Period {
  * which `problem` reports.
  */
 export function cutsOf(
-  catalogue: Catalogue,
+  catalog: Catalog,
   backup: Manifest,
 ): { cuts: ListedCut[]; problem: TargetError | null } {
   const { id } = backup;
-  const [missing] = missingFiles(filesOf(backup), catalogue.sizes);
+  const [missing] = missingFiles(filesOf(backup), catalog.sizes);
   if (missing !== undefined) return { cuts: [], problem: missing };
-  const names = (catalogue.folders.get(id) ?? []).filter((name) => !name.endsWith('.tmp'));
+  const names = (catalog.folders.get(id) ?? []).filter((name) => !name.endsWith('.tmp'));
   const fileCounts = new Map<number, number>();
   const later = names.flatMap((name) => {
     const listed = parseCutName(name);
@@ -73,15 +73,15 @@ export function cutsOf(
   return { cuts, problem: null };
 }
 
-function cutsOfCluster(catalogue: Catalogue, clusterId: string): ListedCut[] {
-  return catalogue.manifests
+function cutsOfCluster(catalog: Catalog, clusterId: string): ListedCut[] {
+  return catalog.manifests
     .filter((backup) => backup.clusterId === clusterId)
-    .flatMap((backup) => cutsOf(catalogue, backup).cuts)
+    .flatMap((backup) => cutsOf(catalog, backup).cuts)
     .sort((a, b) => a.cutMs - b.cutMs);
 }
 
 /** How long after its time a cut still represents the cluster's state. This is 0 for a backup without an archive. */
-export function reachMsOf({ backup: { intervalMs } }: ListedCut): number {
+export function coverageMsOf({ backup: { intervalMs } }: ListedCut): number {
   return intervalMs === 0 ? 0 : Math.max(GAP_MS_MIN, GAP_INTERVALS * intervalMs);
 }
 
@@ -91,17 +91,17 @@ function windowsOf(cuts: readonly ListedCut[]): Period[] {
   for (const cut of cuts) {
     const last = windows.at(-1);
     if (last !== undefined && cut.cutMs <= reachedMs) last.toMs = cut.cutMs;
-    else if (reachMsOf(cut) > 0)
+    else if (coverageMsOf(cut) > 0)
       windows.push({ clusterId: cut.backup.clusterId, fromMs: cut.cutMs, toMs: cut.cutMs });
-    if (reachMsOf(cut) > 0) reachedMs = Math.max(reachedMs, cut.cutMs + reachMsOf(cut));
+    if (coverageMsOf(cut) > 0) reachedMs = Math.max(reachedMs, cut.cutMs + coverageMsOf(cut));
   }
   return windows;
 }
 
 /** The periods that a target's archives can restore, and the gaps between them, grouped by cluster and oldest first. */
-export function periodsIn(catalogue: Catalogue): { windows: Period[]; gaps: Period[] } {
-  const clusterIds = new Set(catalogue.manifests.map(({ clusterId }) => clusterId));
-  const windows = [...clusterIds].flatMap((clusterId) => windowsOf(cutsOfCluster(catalogue, clusterId)));
+export function periodsIn(catalog: Catalog): { windows: Period[]; gaps: Period[] } {
+  const clusterIds = new Set(catalog.manifests.map(({ clusterId }) => clusterId));
+  const windows = [...clusterIds].flatMap((clusterId) => windowsOf(cutsOfCluster(catalog, clusterId)));
   const gaps = windows.flatMap(({ clusterId, toMs }, i) => {
     const next = windows[i + 1];
     return next?.clusterId === clusterId ? [{ clusterId, fromMs: toMs, toMs: next.fromMs }] : [];
@@ -112,24 +112,24 @@ export function periodsIn(catalogue: Catalogue): { windows: Period[]; gaps: Peri
 /** Defaults to the newest cut. If that cut is corrupt, this throws rather than silently using an older one. */
 export function chooseCut(
   target: Target,
-  catalogue: Catalogue,
+  catalog: Catalog,
   { backup: wanted, at }: CutChoice,
   note: (line: string) => void,
 ): ListedCut {
   const [id, number = '0'] = wanted?.split('@') ?? [];
-  const backup = chooseManifest(target, catalogue, id, note);
+  const backup = chooseManifest(target, catalog, id, note);
   if (at !== undefined) {
     // After a restore, the new cluster often archives to the same target as the old one.
-    const others = id === undefined ? catalogue.manifests.toReversed() : [];
+    const others = id === undefined ? catalog.manifests.toReversed() : [];
     for (const clusterId of new Set([backup, ...others].map((each) => each.clusterId))) {
-      const cut = cutAt(cutsOfCluster(catalogue, clusterId), at);
+      const cut = cutAt(cutsOfCluster(catalog, clusterId), at);
       if (cut !== undefined) return cut;
     }
-    throw notCovered(cutsOfCluster(catalogue, backup.clusterId), at, target);
+    throw notCovered(cutsOfCluster(catalog, backup.clusterId), at, target);
   }
-  const { cuts, problem } = cutsOf(catalogue, backup);
+  const { cuts, problem } = cutsOf(catalog, backup);
   if (id === undefined && problem !== null) throw problem;
-  const cut = id === undefined ? cutsOfCluster(catalogue, backup.clusterId).at(-1) : cuts[Number(number)];
+  const cut = id === undefined ? cutsOfCluster(catalog, backup.clusterId).at(-1) : cuts[Number(number)];
   if (cut !== undefined) return cut;
   throw (
     problem ??
@@ -141,7 +141,7 @@ function cutAt(cuts: readonly ListedCut[], atMs: number): ListedCut | undefined 
   const before = cuts.findLast(({ cutMs }) => cutMs <= atMs);
   const isCovered =
     before !== undefined &&
-    (atMs <= before.cutMs + (before === cuts.at(-1) ? reachMsOf(before) : 0) ||
+    (atMs <= before.cutMs + (before === cuts.at(-1) ? coverageMsOf(before) : 0) ||
       windowsOf(cuts).some(({ fromMs, toMs }) => fromMs <= atMs && atMs <= toMs));
   return isCovered ? before : undefined;
 }
@@ -174,15 +174,15 @@ function seeList(target: Target): string {
 }
 
 /** If `work` finds a corrupt file, adds the nearest cuts that don't need that file to the error. */
-export async function namingIntactCuts<T>(catalogue: Catalogue, work: () => Promise<T>): Promise<T> {
+export async function suggestingIntactCuts<T>(catalog: Catalog, work: () => Promise<T>): Promise<T> {
   try {
     return await work();
   } catch (error) {
-    if (!(error instanceof DamageError)) throw error;
+    if (!(error instanceof CorruptFileError)) throw error;
     const [id] = error.file.split('/');
-    const backup = catalogue.manifests.find((each) => each.id === id);
+    const backup = catalog.manifests.find((each) => each.id === id);
     if (backup === undefined) throw error;
-    const cuts = cutsOfCluster(catalogue, backup.clusterId);
+    const cuts = cutsOfCluster(catalog, backup.clusterId);
     const firstBad = cutNumberOf(error.file);
     const lastGood = cuts.find((cut) => cut.id === id && cut.cut === firstBad - 1);
     const before = lastGood ?? cuts.findLast((cut) => cut.id !== id && cut.cutMs <= backup.cutMs);
@@ -200,12 +200,12 @@ export async function namingIntactCuts<T>(catalogue: Catalogue, work: () => Prom
  */
 export async function openCut(
   target: Target,
-  catalogue: Catalogue,
+  catalog: Catalog,
   { backup, cut }: ListedCut,
   key: BackupKey | null,
 ): Promise<Manifest> {
-  const later = await askInTurns(cutsOf(catalogue, backup).cuts.slice(1, cut + 1), async ({ name }) => {
-    const manifest = await target.readManifest(name, catalogue.sizes.get(name) ?? 0);
+  const later = await mapConcurrently(cutsOf(catalog, backup).cuts.slice(1, cut + 1), async ({ name }) => {
+    const manifest = await target.readManifest(name, catalog.sizes.get(name) ?? 0);
     if (manifest === null || QuorateError.is(manifest)) throw manifest ?? damaged(name, 'is missing');
     if (key !== null && !isSignedBy(manifest, key)) throw damaged(name, "doesn't match its signature");
     return manifest;
@@ -227,16 +227,12 @@ export async function openCut(
  * The highest key version in the target. Includes later cuts and other clusters, which may have been restored from the
  * same cluster.
  */
-export async function highestVersionIn(
-  target: Target,
-  catalogue: Catalogue,
-  chosen: Manifest,
-): Promise<number> {
-  const newest = await askInTurns(catalogue.manifests, async (backup) => {
+export async function highestVersionIn(target: Target, catalog: Catalog, chosen: Manifest): Promise<number> {
+  const newest = await mapConcurrently(catalog.manifests, async (backup) => {
     // Names sort by cut number. Skip corrupt manifests, so that they don't hide the remaining ones.
-    for (const name of (catalogue.folders.get(backup.id) ?? []).toReversed()) {
+    for (const name of (catalog.folders.get(backup.id) ?? []).toReversed()) {
       if (parseCutName(name) === null) continue;
-      const manifest = await target.readManifest(name, catalogue.sizes.get(name) ?? 0);
+      const manifest = await target.readManifest(name, catalog.sizes.get(name) ?? 0);
       if (manifest !== null && !QuorateError.is(manifest)) return manifest;
     }
     return backup;

@@ -15,7 +15,7 @@ export class TargetError extends QuorateError {
 }
 
 /** One file is corrupt or missing. */
-export class DamageError extends TargetError {
+export class CorruptFileError extends TargetError {
   constructor(
     readonly file: string,
     what: string,
@@ -28,15 +28,15 @@ const USE_ANOTHER = 'use another backup: list them with quorate backup list, and
 
 /** `what` follows the file name in the message, as in "is missing". */
 export function damaged(file: string, what: string): TargetError {
-  return new DamageError(file, what);
+  return new CorruptFileError(file, what);
 }
 
-export function ofNewerProgram(file: string, what: string): TargetError {
+export function newerVersionError(file: string, what: string): TargetError {
   const next = 'use the version of quorate that created the backup, or a newer one';
   return new TargetError('UNSUPPORTED_VERSION', `${file} ${what}`, next);
 }
 
-export function ofOlderFormat(file: string, found: number, known: number): TargetError {
+export function olderFormatError(file: string, found: number, known: number): TargetError {
   // The commands go in the message, because commands in `next` get this cluster's endpoint appended.
   const what =
     `${file} has format ${found}, and this build reads only format ${known}. Nothing was changed. To keep the data, ` +
@@ -66,17 +66,17 @@ export function decoding<T>(name: string, decode: () => T): T {
   try {
     return decode();
   } catch (error) {
-    throw asDamage(name, error);
+    throw asCorruptFileError(name, error);
   }
 }
 
-export function asDamage(name: string, error: unknown): QuorateError {
+export function asCorruptFileError(name: string, error: unknown): QuorateError {
   if (QuorateError.is(error)) return error;
   const { message } = error as Error;
   const isNewer = [UnknownCheckpointVersion, UnknownSnapshotFormat, UnknownVersionError].some(
     (kind) => error instanceof kind,
   );
   return isNewer
-    ? ofNewerProgram(name, `can't be read: ${message}`)
+    ? newerVersionError(name, `can't be read: ${message}`)
     : damaged(name, `is corrupt: ${message}`);
 }

@@ -7,7 +7,7 @@
 import { SLOT_COUNT } from '../../base/index.js';
 import type { Crc32, CutShard, LogPosition, ShardAtCut } from '../../ports/index.js';
 import { CIPHER, type BackupKey } from './encryption.js';
-import { damaged, ofNewerProgram, ofOlderFormat } from './errors.js';
+import { damaged, newerVersionError, olderFormatError } from './errors.js';
 
 export const MANIFEST_FORMAT = 3;
 export const LOG_PART_BYTES_MAX = 8 * 1024 * 1024;
@@ -151,9 +151,9 @@ export function decodeManifest(name: string, bytes: Uint8Array, crc32: Crc32): M
   if (end?.[1] !== String(crc32(fields))) throw damaged(name, "is corrupt: its CRC doesn't match");
   const manifest = parse(`${Buffer.from(fields).toString()}}`);
   if (manifest !== null && manifest.format < MANIFEST_FORMAT)
-    throw ofOlderFormat(name, manifest.format, MANIFEST_FORMAT);
+    throw olderFormatError(name, manifest.format, MANIFEST_FORMAT);
   if (manifest !== null && manifest.format !== MANIFEST_FORMAT)
-    throw ofNewerProgram(
+    throw newerVersionError(
       name,
       `has format ${manifest.format}, but this build supports format ${MANIFEST_FORMAT}`,
     );

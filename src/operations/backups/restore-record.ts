@@ -9,7 +9,7 @@ import type { ClusterCalls } from './cluster-calls.js';
  * the change.
  */
 const SPREAD_MS_MAX = 10_000;
-const LOOK_MS = 20;
+const POLL_MS = 20;
 const GET = { action: 'get', expected: '', restore: null, users: EMPTY_BYTES } as const;
 
 export class RestoreRecord {
@@ -61,7 +61,7 @@ export class RestoreRecord {
           !isRight((await calls.ask(address, 'restoreState', GET)).restore?.id ?? '') &&
           ports.monoMs() < endMs
         )
-          await ports.sleep(LOOK_MS);
+          await ports.sleep(POLL_MS);
       } catch (error) {
         if (!QuorateError.is(error)) throw error;
       }

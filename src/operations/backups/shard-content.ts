@@ -37,7 +37,7 @@ import {
 import type { SnapshotLoader } from '../../ports/index.js';
 import { ChunkReader, joinChunks } from './chunk-reader.js';
 import type { BackupKey } from './encryption.js';
-import { asDamage, damaged, decoding } from './errors.js';
+import { asCorruptFileError, damaged, decoding } from './errors.js';
 import { backupIdOf, manifestName, type BackupFile, type LogPart, type ShardBackup } from './manifest.js';
 import { requestAhead, type BackupAdapters, type Target } from './target.js';
 
@@ -210,7 +210,7 @@ async function* snapshotChunks(
     }
     if (!(await input.isAtEnd())) throw new RangeError('there is extra data after its footer');
   } catch (error) {
-    throw asDamage(name, error);
+    throw asCorruptFileError(name, error);
   } finally {
     await input.close();
   }

@@ -14,7 +14,7 @@ import {
 } from '../../ports/index.js';
 import { asChunks, joinChunks } from './chunk-reader.js';
 import { BackupKey } from './encryption.js';
-import { asTargetError, damaged, decoding, ofNewerProgram, TargetError } from './errors.js';
+import { asTargetError, damaged, decoding, newerVersionError, TargetError } from './errors.js';
 import {
   backupIdOf,
   decodeManifest,
@@ -64,7 +64,7 @@ export interface BackupStore {
 }
 
 /** A listing of a target's contents at one point in time. */
-export interface Catalogue {
+export interface Catalog {
   /** The size of each backup file, by name. */
   readonly sizes: ReadonlyMap<string, number>;
   /** The file names, by backup id. */
@@ -103,7 +103,7 @@ export class Target {
     return new Map([...all].filter(([name]) => backupIdOf(name) !== null));
   }
 
-  async catalogue(): Promise<Catalogue> {
+  async catalog(): Promise<Catalog> {
     const sizes = await this.sizes();
     const folders = new Map<string, string[]>();
     const manifests: Manifest[] = [];
@@ -205,7 +205,7 @@ function isMissing(error: unknown): boolean {
 }
 
 /** Returns an error for each file that is missing or has the wrong size. */
-export function missingFiles(files: readonly BackupFile[], sizes: Catalogue['sizes']): TargetError[] {
+export function missingFiles(files: readonly BackupFile[], sizes: Catalog['sizes']): TargetError[] {
   return files.flatMap(({ name, bytes }) => {
     const size = sizes.get(name);
     if (size === bytes) return [];
@@ -217,7 +217,7 @@ export function missingFiles(files: readonly BackupFile[], sizes: Catalogue['siz
  * The ids of backups that have files but no manifest. They are in progress, were interrupted, or have lost their
  * manifest.
  */
-export function unfinishedIds({ sizes, folders }: Catalogue): string[] {
+export function unfinishedIds({ sizes, folders }: Catalog): string[] {
   return [...folders.keys()].filter((id) => !sizes.has(manifestName(id)));
 }
 
@@ -227,16 +227,16 @@ export function unfinishedIds({ sizes, folders }: Catalogue): string[] {
  */
 export function chooseManifest(
   target: Target,
-  catalogue: Catalogue,
+  catalog: Catalog,
   id: string | undefined,
   note: (line: string) => void,
 ): Manifest {
-  const { manifests, unreadable } = catalogue;
+  const { manifests, unreadable } = catalog;
   const wanted = id ?? [...manifests.map((each) => each.id), ...unreadable.keys()].sort().at(-1) ?? '';
   const problem = unreadable.get(wanted);
   if (problem !== undefined) throw problem;
   const manifest = manifests.find((each) => each.id === wanted);
-  const unfinished = unfinishedIds(catalogue);
+  const unfinished = unfinishedIds(catalog);
   if (manifest === undefined) {
     const next = `run quorate backup list ${target.name} to see the available backups`;
     const without = id === undefined ? unfinished.at(-1) : unfinished.find((each) => each === id);
@@ -252,7 +252,7 @@ export function chooseManifest(
 
 export function requireKnownVersion(name: string, { clusterVersion }: Manifest): void {
   if (clusterVersion <= KNOWN_VERSIONS.max) return;
-  throw ofNewerProgram(
+  throw newerVersionError(
     name,
     `has cluster version ${clusterVersion}, but this build supports versions up to ${KNOWN_VERSIONS.max}`,
   );

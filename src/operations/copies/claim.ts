@@ -9,7 +9,7 @@ import { usageError, withCache, type AdminClient } from '../cluster.js';
 import {
   becomeWriter,
   copyNoteOf,
-  drawWriter,
+  randomWriterToken,
   makeWritable,
   readOnlyOf,
   setCopiedUpTo,
@@ -157,7 +157,7 @@ export class Claim {
       const isFirst = this.tokens.size === 0;
       const seen = isFirst ? this.former : await this.verify();
       if (isFirst && !this.isResumed) await setCopiedUpTo(admin, 0);
-      this.writer = drawWriter();
+      this.writer = randomWriterToken();
       this.tokens.add(this.writer);
       await becomeWriter(admin, bulk, seen, { reason: this.reason, writer: this.writer });
       // A client may have written since the check.

@@ -23,7 +23,7 @@ export async function readOnlyOf(admin: AdminClient): Promise<ReadOnlySetting | 
 }
 
 /** Generates a writer token for the setting and for `BulkClient.write`. */
-export function drawWriter(): number {
+export function randomWriterToken(): number {
   return randomInt(1, WRITER_MAX);
 }
 

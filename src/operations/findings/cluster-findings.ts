@@ -5,8 +5,8 @@ import { findWeakShards, namesOf } from '../health.js';
 import { parseStatus } from '../node-status.js';
 import { STUCK_MS } from '../plans.js';
 import { count, durationText } from '../text.js';
-import { isItself, nodesText, replicasOn, unservedBy, type Facts, type NodeFacts } from './facts.js';
-import { notice, wrong, type Finding } from './finding.js';
+import { isExpectedNode, nodesText, replicasOn, unservedBy, type Facts, type NodeFacts } from './facts.js';
+import { notice, problem, type Finding } from './finding.js';
 import { findInShards } from './shard-findings.js';
 
 /** With fewer replicas than this, a shard can't survive a node failure. */
@@ -21,18 +21,18 @@ export function findInCluster(facts: Facts): Finding[] {
   return [
     ...findInMembers(cluster, facts),
     ...findInShards(cluster, facts),
-    ...judgePlans(cluster),
+    ...checkPlans(cluster),
     ...findStuckHandOver(cluster),
-    ...judgeVersions(cluster),
-    ...judgeSettings(cluster, settings),
+    ...checkVersions(cluster),
+    ...checkSettings(cluster, settings),
   ];
 }
 
-function judgePlans({ plans }: ClusterResponse): Finding[] {
+function checkPlans({ plans }: ClusterResponse): Finding[] {
   return plans
     .filter(({ state }) => state === 'paused')
     .map(({ id, kind }) =>
-      wrong(
+      problem(
         'plan_paused',
         `plan ${id} (${kind}) is paused and waiting for an administrator`,
         'resume or abort the plan',
@@ -47,18 +47,18 @@ function findStuckHandOver({ plans }: ClusterResponse): Finding[] {
     const { phase, stalledMs, note, isCommitted } = handOver;
     const what = `plan ${id} (${kind}) has made no progress for ${durationText(stalledMs)} in the ${phase} phase${note && `: ${note}`}`;
     if (phase === 'cleaning' || isCommitted)
-      return wrong(
+      return problem(
         'hand_over_stuck',
         what,
         'it will finish once both shards have a leader',
         'quorate shard list',
       );
     const next = 'it will continue once the cause is fixed. To cancel it and leave the keys where they are';
-    return wrong('hand_over_stuck', what, next, `quorate plan abort ${id}`);
+    return problem('hand_over_stuck', what, next, `quorate plan abort ${id}`);
   });
 }
 
-function judgeVersions({ nodes, clusterVersion }: ClusterResponse): Finding[] {
+function checkVersions({ nodes, clusterVersion }: ClusterResponse): Finding[] {
   const members = nodes.filter(({ state }) => state !== 'removed');
   const newest = Math.max(clusterVersion, ...members.map(({ versions }) => versions.max));
   if (newest === clusterVersion) return [];
@@ -77,7 +77,7 @@ function judgeVersions({ nodes, clusterVersion }: ClusterResponse): Finding[] {
   return [notice('upgrade_unfinished', what, next, 'quorate upgrade status')];
 }
 
-function* judgeSettings(
+function* checkSettings(
   { nodes, replicas }: ClusterResponse,
   settings: Facts['settings'],
 ): Iterable<Finding> {
@@ -151,7 +151,7 @@ export function findUnequalSettings({ clusterId, nodes }: Facts): Finding[] {
   const next =
     'restart the nodes one at a time with --reads quorum. If you want leases, then make the other settings match, and finally restart the nodes with --reads lease';
   return [
-    wrong('settings_unequal', `lease reads may be stale because the nodes' settings differ: ${what}`, next),
+    problem('settings_unequal', `lease reads may be stale because the nodes' settings differ: ${what}`, next),
   ];
 }
 
@@ -187,7 +187,7 @@ export function findCoordinators({ clusterId, nodes }: Facts): Finding[] {
   }
   const names = leading.map((id) => `node ${id}`).join(' and ');
   return [
-    wrong(
+    problem(
       'coordinators_two',
       `${names} are both acting as coordinator, and each accepts changes that the other never sees (${reports.join('; ')})`,
       'restore connectivity between them. One steps down within seconds, and logs what was lost. If neither does, stop the node whose ' +
@@ -206,7 +206,7 @@ function withoutCoordinator({ nodes }: Facts): Finding {
   const away = voters.map(({ node }) => node).filter((id) => silent.includes(id));
   const hasMajority = copies.length > 0 && (voters.length - away.length) * 2 > voters.length;
   if (hasMajority || nodes.some(hasLeader)) {
-    return wrong(
+    return problem(
       'no_coordinator',
       'the cluster has no coordinator at the moment',
       'check again in a few seconds',
@@ -217,7 +217,7 @@ function withoutCoordinator({ nodes }: Facts): Finding {
   const best = [...copies].sort((a, b) => b.lastIndex - a.lastIndex)[0];
   const home = homes.find(({ replica }) => replica === best?.replica)?.node;
   const last = home === undefined ? 'a node that has a replica' : `node ${home}`;
-  return wrong(
+  return problem(
     'meta_group_lost',
     `most replicas of the meta group are down: no response from ${nodesText(named)}`,
     `restart ${nodesText(named)} with the same data directories${joinHint(nodes)}, which loses no data. ` +
@@ -245,25 +245,25 @@ function findInMembers(cluster: ClusterResponse, { nodes, clusterId }: Facts): F
     .filter(({ state }) => state !== 'removed')
     .flatMap((member) => {
       const facts = nodes.find(({ id }) => id === member.id);
-      const isRunning = facts !== undefined && isItself(facts, clusterId);
-      return judgeReachability(member, cluster, isRunning, facts ?? null) ?? judgeState(member);
+      const isRunning = facts !== undefined && isExpectedNode(facts, clusterId);
+      return checkReachability(member, cluster, isRunning, facts ?? null) ?? checkState(member);
     });
 }
 
 /** Returns the finding for a member that other nodes can't reach, or null if they can reach it. */
-function judgeReachability(
+function checkReachability(
   member: NodeInfo,
   cluster: ClusterResponse,
   isRunning: boolean,
   facts: NodeFacts | null,
 ): Finding[] | null {
   const { id, isAlive, unheardBy, addresses } = member;
-  const deafNodes = isAlive ? unheardBy : [...new Set([cluster.coordinator, ...unheardBy])];
-  if (deafNodes.length > 0 && isRunning) {
+  const cutOffNodes = isAlive ? unheardBy : [...new Set([cluster.coordinator, ...unheardBy])];
+  if (cutOffNodes.length > 0 && isRunning) {
     return [
-      wrong(
+      problem(
         'connection_broken',
-        `node ${id} is running, but ${nodesText(deafNodes)} can't reach it`,
+        `node ${id} is running, but ${nodesText(cutOffNodes)} can't reach it`,
         `make sure that ${addresses.peer} and the other nodes' peer addresses are reachable in both directions; check routes and firewalls`,
       ),
     ];
@@ -280,8 +280,8 @@ function nodeAway(member: NodeInfo, cluster: ClusterResponse): Finding {
   const again = 'restart it with the same data directory';
   const needing = shardsThatNeed(member, cluster);
   if (needing !== null)
-    return wrong('node_away', what, `${again}; ${needing} can't regain quorum without it`);
-  return wrong(
+    return problem('node_away', what, `${again}; ${needing} can't regain quorum without it`);
+  return problem(
     'node_away',
     what,
     `${again}. If it is permanently lost, ${replacementFirst(member, cluster)}remove it`,
@@ -308,8 +308,8 @@ export function addressTaken(
   const again = `if you still have node ${id}'s data directory, start the node with it`;
   const needing = shardsThatNeed(member, cluster);
   if (needing !== null)
-    return wrong('address_taken', what, `${again}; ${needing} can't regain quorum without it`);
-  return wrong(
+    return problem('address_taken', what, `${again}; ${needing} can't regain quorum without it`);
+  return problem(
     'address_taken',
     what,
     `${again}. Otherwise, ${replacementFirst(member, cluster)}remove it`,
@@ -337,10 +337,10 @@ function removal({ id }: NodeInfo): string {
   return `quorate node remove ${id}`;
 }
 
-function judgeState({ id, state, isUnsteady }: NodeInfo): Finding[] {
+function checkState({ id, state, isUnsteady }: NodeInfo): Finding[] {
   if (state === 'joining')
     return [
-      wrong(
+      problem(
         'node_joining',
         `node ${id} is waiting to be admitted`,
         'if it belongs in this cluster, admit it',

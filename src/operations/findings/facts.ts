@@ -109,7 +109,7 @@ export function unservedBy({ status }: NodeFacts): readonly number[] | null {
 }
 
 /** Whether the response came from the expected node, rather than from another node at its address. */
-export function isItself({ id, status }: NodeFacts, clusterId: string): boolean {
+export function isExpectedNode({ id, status }: NodeFacts, clusterId: string): boolean {
   return status !== null && status.clusterId === clusterId && status.nodeId === id;
 }
 

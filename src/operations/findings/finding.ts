@@ -94,7 +94,7 @@ export interface Finding {
   readonly commands: readonly string[];
 }
 
-export function wrong(kind: FindingKind, what: string, next: string, ...commands: string[]): Finding {
+export function problem(kind: FindingKind, what: string, next: string, ...commands: string[]): Finding {
   return { kind, severity: 'wrong', what, next, commands };
 }
 

@@ -10,7 +10,7 @@ import { addressProblemsOf, diskFailuresOf, secretProblemsOf } from '../node-sta
 import { bytesText, count } from '../text.js';
 import { addressTaken } from './cluster-findings.js';
 import type { Facts, NodeFacts } from './facts.js';
-import { notice, wrong, type Finding } from './finding.js';
+import { notice, problem, type Finding } from './finding.js';
 
 const LAG_SECONDS_MAX = 30;
 const LOOP_SECONDS_MAX = 0.2;
@@ -26,35 +26,35 @@ export function findInNodes({ cluster, clusterId, nodes, settings }: Facts): Fin
   return nodes.flatMap((node) => {
     const isSilent = dead.has(node.id) || (cluster === null && node.status === null);
     // A cluster finding already covers this node, but the cluster secret may be the cause.
-    if (isSilent) return judgeSecret(node);
+    if (isSilent) return checkSecret(node);
     const { id, metrics } = node;
-    const failing = judgeFailures(node, cluster);
+    const failing = checkFailures(node, cluster);
     const found = [
-      ...judgeSecret(node),
-      ...judgeStatus(node, clusterId, cluster, isExplained),
+      ...checkSecret(node),
+      ...checkStatus(node, clusterId, cluster, isExplained),
       ...(failing === null ? [] : [failing]),
     ];
     if (metrics === null) return found;
     return [
       ...found,
-      ...judgeDisk(id, metrics, cluster, failing !== null),
-      ...judgeClients(id, metrics),
-      ...judgeClock(id, metrics),
-      ...judgeReplicas(id, metrics, dead.size > 0),
-      ...judgeMemory(id, metrics, settings),
-      ...judgeCertificates(id, metrics),
+      ...checkDisk(id, metrics, cluster, failing !== null),
+      ...checkClients(id, metrics),
+      ...checkClock(id, metrics),
+      ...checkReplicas(id, metrics, dead.size > 0),
+      ...checkMemory(id, metrics, settings),
+      ...checkCertificates(id, metrics),
     ];
   });
 }
 
-function judgeSecret({ id, status }: NodeFacts): Finding[] {
+function checkSecret({ id, status }: NodeFacts): Finding[] {
   const next =
     'the nodes connect automatically once this is fixed; a join token file is picked up without a restart';
   const problems = status === null ? [] : secretProblemsOf(status);
-  return problems.map((problem) => wrong('secret_missing', `node ${id}: ${problem}`, next));
+  return problems.map((text) => problem('secret_missing', `node ${id}: ${text}`, next));
 }
 
-function judgeStatus(
+function checkStatus(
   { id, address, status, metrics }: NodeFacts,
   clusterId: string,
   cluster: ClusterResponse | null,
@@ -75,13 +75,13 @@ function judgeStatus(
   if (status.clusterId !== clusterId && cluster !== null && member !== undefined)
     return [addressTaken(member, cluster, status.clusterId, status.nodeId)];
   const problems = addressProblemsOf(status);
-  const judge = status.ready ? notice : wrong;
-  const found = problems.map((problem) => judge('address_wrong', `node ${id}: ${problem}`, CORRECT_ADDRESS));
+  const report = status.ready ? notice : problem;
+  const found = problems.map((text) => report('address_wrong', `node ${id}: ${text}`, CORRECT_ADDRESS));
   const missing = status.missing.filter((what) => ![...problems, ...secretProblemsOf(status)].includes(what));
   if (missing.length > 0 && !isExplained) {
     const next = 'it becomes ready automatically once this is resolved';
     found.push(
-      wrong(
+      problem(
         'node_not_ready',
         `node ${id} is not ready: ${missing.join(', ')}`,
         next,
@@ -96,7 +96,7 @@ function judgeStatus(
   return found;
 }
 
-function judgeClients(id: number, metrics: MetricsPage): Finding[] {
+function checkClients(id: number, metrics: MetricsPage): Finding[] {
   const refused = metrics.sum('connections_rejected_total', 'reason="open_files"');
   if (refused === 0) return [];
   return [
@@ -111,13 +111,13 @@ function judgeClients(id: number, metrics: MetricsPage): Finding[] {
 /**
  * Compares with the median of all clocks, including the node's own. With three nodes, only the wrong one is reported.
  */
-function judgeClock(id: number, metrics: MetricsPage): Finding[] {
+function checkClock(id: number, metrics: MetricsPage): Finding[] {
   const offsets = [0, ...metrics.values('clock_offset_seconds')].sort((a, b) => a - b);
   const median = offsets[offsets.length >> 1] ?? 0;
   if (Math.abs(median) <= CLOCK_SECONDS_MAX) return [];
   const off = `${Math.round(Math.abs(median) * 1000)} ms ${median > 0 ? 'behind' : 'ahead of'} the other nodes`;
   return [
-    wrong(
+    problem(
       'clock_off',
       `node ${id}: its clock is ${off}; beyond 500 ms, it can't be a leader`,
       'fix time synchronization on its machine',
@@ -127,10 +127,10 @@ function judgeClock(id: number, metrics: MetricsPage): Finding[] {
 }
 
 /** Findings from the consistency checks that replicas run on each other. */
-function* judgeChecks(id: number, metrics: MetricsPage): Iterable<Finding> {
+function* checkConsistency(id: number, metrics: MetricsPage): Iterable<Finding> {
   const inconsistent = metrics.sum('shard_inconsistent');
   if (inconsistent > 0) {
-    yield wrong(
+    yield problem(
       'shards_inconsistent',
       `node ${id} found a corrupt or diverged replica in ${count(inconsistent, 'shard')}`,
       'the replica is rebuilt automatically if the other replicas form a majority. If this persists, start any nodes that are down, ' +
@@ -140,7 +140,7 @@ function* judgeChecks(id: number, metrics: MetricsPage): Iterable<Finding> {
   }
   const stopped = metrics.sum('shard_fencing_stopped');
   if (stopped > 0) {
-    yield wrong(
+    yield problem(
       'fencing_stopped',
       `node ${id}: ${count(stopped, 'replica')} failed again after repeated rebuilds, so rebuilding has stopped`,
       'run a memory test on its machine, check that it runs the same build as the other nodes, and restart it',
@@ -157,12 +157,12 @@ function* judgeChecks(id: number, metrics: MetricsPage): Iterable<Finding> {
 }
 
 /** If `isNodeDown`, the down node's replicas are lagging too, but that node already has its own finding. */
-function* judgeReplicas(id: number, metrics: MetricsPage, isNodeDown: boolean): Iterable<Finding> {
-  yield* judgeChecks(id, metrics);
+function* checkReplicas(id: number, metrics: MetricsPage, isNodeDown: boolean): Iterable<Finding> {
+  yield* checkConsistency(id, metrics);
   const suspect = metrics.sum('suspect_replicas');
   if (suspect > 0) {
     const next = 'they are replaced automatically as long as their shards have quorum';
-    yield wrong(
+    yield problem(
       'replicas_suspect',
       `node ${id}: ${count(suspect, 'replica')} may have lost acknowledged writes`,
       next,
@@ -171,7 +171,7 @@ function* judgeReplicas(id: number, metrics: MetricsPage, isNodeDown: boolean): 
   }
   if (!isNodeDown && metrics.max('replication_lag_seconds') > LAG_SECONDS_MAX) {
     const next = 'check the disk and the load on the nodes with the lagging replicas';
-    yield wrong(
+    yield problem(
       'replicas_behind',
       `node ${id} leads shards with a replica that is more than ${LAG_SECONDS_MAX} s behind`,
       next,
@@ -195,13 +195,13 @@ const FAILURES_MIN = 2;
  * Reports a disk that has failed its checks repeatedly. Such a node asks to be drained automatically, so the finding
  * shows the drain's progress and the remaining steps. Returns null if the disk appears healthy.
  */
-function judgeFailures({ id, status }: NodeFacts, cluster: ClusterResponse | null): Finding | null {
+function checkFailures({ id, status }: NodeFacts, cluster: ClusterResponse | null): Finding | null {
   const failures = status === null ? 0 : diskFailuresOf(status);
   if (failures < FAILURES_MIN) return null;
   const what = `node ${id}: its disk failed its checks ${count(failures, 'time')} within a week`;
   const own = cluster?.nodes.find((node) => node.id === id);
   if (own?.state === 'draining')
-    return wrong(
+    return problem(
       'disk_failing',
       what,
       'its replicas are moving to other nodes; replace the disk afterward',
@@ -210,13 +210,13 @@ function judgeFailures({ id, status }: NodeFacts, cluster: ClusterResponse | nul
   if (own?.state === 'drained') {
     const next =
       'it has been drained. Remove it from the cluster, replace the disk, and start it with an empty data directory and --join';
-    return wrong('disk_failing', what, next, `quorate node remove ${id}`);
+    return problem('disk_failing', what, next, `quorate node remove ${id}`);
   }
-  return wrong('disk_failing', what, howToEmpty(id, cluster), `quorate node drain ${id}`);
+  return problem('disk_failing', what, drainAdvice(id, cluster), `quorate node drain ${id}`);
 }
 
 /** The advice that accompanies `quorate node drain`, which is rejected if there are too few other nodes. */
-function howToEmpty(id: NodeInfo['id'], cluster: ClusterResponse | null): string {
+function drainAdvice(id: NodeInfo['id'], cluster: ClusterResponse | null): string {
   const first = cluster !== null && isNeeded(cluster, id) ? 'start another node with --join, then ' : '';
   return `${first}drain the node and replace the disk`;
 }
@@ -226,7 +226,7 @@ function isNeeded({ nodes, replicas }: ClusterResponse, id: NodeInfo['id']): boo
 }
 
 /** `isFailing` means that `checkFailures` has already reported this disk. */
-function* judgeDisk(
+function* checkDisk(
   id: number,
   metrics: MetricsPage,
   cluster: ClusterResponse | null,
@@ -239,28 +239,28 @@ function* judgeDisk(
   const space = `only ${bytesText(free)} of disk space is free`;
   const more = 'free up or add disk space; the node then accepts writes again automatically';
   if (free < reserve)
-    yield wrong(
+    yield problem(
       'disk_full',
       `node ${id} is rejecting writes: ${space}, and it reserves ${bytesText(reserve)}`,
       more,
     );
   else if (free < 2 * reserve) {
-    yield wrong(
+    yield problem(
       'disk_nearly_full',
       `node ${id}: ${space}; it rejects writes below ${bytesText(reserve)}`,
       'free up or add disk space',
     );
   }
   if (metrics.sum('log_corrupt_records_total') > 0 && !isFailing) {
-    yield wrong(
+    yield problem(
       'log_damaged',
       `node ${id}: its disk returned corrupt data`,
-      `its replicas are replaced automatically. If it happens again, ${howToEmpty(id, cluster)}`,
+      `its replicas are replaced automatically. If it happens again, ${drainAdvice(id, cluster)}`,
       drain,
     );
   }
   if (metrics.sum('log_write_stalled') > 0)
-    yield wrong('log_stalled', `node ${id}: its disk is not responding`, look, drain);
+    yield problem('log_stalled', `node ${id}: its disk is not responding`, look, drain);
   else if (metrics.quantile('log_fsync_seconds', 0.99) > LOG_WRITE_SECONDS_MAX) {
     yield notice(
       'log_slow',
@@ -296,7 +296,7 @@ function* judgeDisk(
 const LIMITS = ['memory.max', 'memory.maxItems'] as const;
 
 /** When memory is full, either writes are rejected or keys are evicted, depending on the eviction policy. */
-function* judgeMemory(id: NodeId, metrics: MetricsPage, settings: Facts['settings']): Iterable<Finding> {
+function* checkMemory(id: NodeId, metrics: MetricsPage, settings: Facts['settings']): Iterable<Finding> {
   const full = metrics.sum('shards_out_of_memory');
   const evicted = metrics.sum('cache_evicted_total');
   const resets = LIMITS.filter((name) => (settings.get(name) ?? 'node') !== 'node').map(
@@ -308,10 +308,10 @@ function* judgeMemory(id: NodeId, metrics: MetricsPage, settings: Facts['setting
       : 'restart the nodes with a higher --memory-max, or add nodes with --join';
   if (full > 0) {
     const what = `node ${id} is rejecting writes: memory is full in ${count(full, 'shard')} that it leads`;
-    if (resets.length > 0) yield wrong('memory_full', what, more, ...resets);
+    if (resets.length > 0) yield problem('memory_full', what, more, ...resets);
     else {
       const next = `${more}. If it is acceptable to evict keys, you can turn on eviction instead`;
-      yield wrong('memory_full', what, next, 'quorate config set eviction.policy lru');
+      yield problem('memory_full', what, next, 'quorate config set eviction.policy lru');
     }
   }
   if (evicted > 0) {
@@ -323,17 +323,17 @@ function* judgeMemory(id: NodeId, metrics: MetricsPage, settings: Facts['setting
 
 const DAY_SECONDS = 86_400;
 const NOTICE_DAYS = 30;
-const WRONG_DAYS = 7;
+const PROBLEM_DAYS = 7;
 const RENEW =
   'renew its certificate (`quorate cert node`), or the CA if that expires first (`quorate cert show FILE`); the node reloads the files';
 
 /** Checks a node's certificates. A node without TLS doesn't have these metrics. */
-function judgeCertificates(id: number, metrics: MetricsPage): Finding[] {
+function checkCertificates(id: number, metrics: MetricsPage): Finding[] {
   const found: Finding[] = [];
   if (metrics.sum('tls_files_unusable') > 0) {
     const next =
       'its log shows which files and why. It is still using the old certificates but would fail to start, so fix the files before you restart it';
-    found.push(wrong('certificates_unusable', `node ${id} can't use its new certificates`, next));
+    found.push(problem('certificates_unusable', `node ${id} can't use its new certificates`, next));
   }
   const days = Math.floor(Math.min(...metrics.values('tls_certificate_seconds_left')) / DAY_SECONDS);
   if (days >= NOTICE_DAYS) return found;
@@ -341,6 +341,6 @@ function judgeCertificates(id: number, metrics: MetricsPage): Finding[] {
     days < 0
       ? `node ${id}: its certificate or CA has expired, so new connections fail`
       : `node ${id}: its certificate or CA expires in ${count(days, 'day')}`;
-  const judge = days < WRONG_DAYS ? wrong : notice;
-  return [...found, judge('certificate_expires', what, RENEW)];
+  const report = days < PROBLEM_DAYS ? problem : notice;
+  return [...found, report('certificate_expires', what, RENEW)];
 }

@@ -4,7 +4,7 @@ import type { ClusterResponse, ShardInfo } from '../../ports/index.js';
 import { count } from '../text.js';
 import { findWeakShards, namesOf } from '../health.js';
 import { nodesText, replicasOn, unservedBy, type Facts, type NodeFacts } from './facts.js';
-import { wrong, type Finding } from './finding.js';
+import { problem, type Finding } from './finding.js';
 
 const TOO_FEW = 'too few replicas are alive for a quorum';
 const TOO_FEW_TO_RETIRE =
@@ -27,12 +27,12 @@ export function findInShards(cluster: ClusterResponse, { nodes }: Facts): Findin
     const next =
       "this doesn't recover automatically. First check what you would lose by recovering from the most complete replica";
     const what = `${namesOf(damaged)}: most replicas may have lost acknowledged writes, and there is no leader`;
-    found.push(wrong('shards_damaged', what, next, ...recoveries(damaged, nodes)));
+    found.push(problem('shards_damaged', what, next, ...recoveries(damaged, nodes)));
   }
   if (passing.length > 0) {
     const next = 'an election takes a few seconds; if this persists, check the nodes that host the replicas';
     const what = `${namesOf(passing)}: no leader at the moment`;
-    found.push(wrong('shards_leaderless', what, next, 'quorate shard list'));
+    found.push(problem('shards_leaderless', what, next, 'quorate shard list'));
   }
   const few = short.filter((shard) => !silent.includes(shard));
   if (few.length > 0) found.push(withFewReplicas(few, cluster));
@@ -69,7 +69,7 @@ function findOtherOwnership(
   const next =
     'this happens after `quorate recover-meta` on a replica that missed a hand-over. Start every node that you still have, and make sure that it can ' +
     "reach the coordinator. The map is then corrected from the newest copy. Don't remove nodes or recover shards before that";
-  return [wrong('ownership_differs', what, next, 'quorate node list')];
+  return [problem('ownership_differs', what, next, 'quorate node list')];
 }
 
 /**
@@ -97,37 +97,39 @@ function findHalted({ id }: ShardInfo, nodes: readonly NodeFacts[]): Finding[] {
     const remedy = isStuck
       ? `but a shard with two replicas can't rebuild one: restart ${where} with a fixed build`
       : 'and the halted ones are rebuilt from it while a majority is up';
-    return [wrong('replicas_halted', what, `${report}. Another replica applied the entry, ${remedy}`)];
+    return [problem('replicas_halted', what, `${report}. Another replica applied the entry, ${remedy}`)];
   }
   const down = `${what}, and the shard is unavailable`;
   const next = `${report}. If it started after an upgrade, roll back to the old build`;
   if (position < 0)
-    return [wrong('replicas_halted', down, `${next}. Otherwise restart the nodes with a fixed build`)];
+    return [problem('replicas_halted', down, `${next}. Otherwise restart the nodes with a fixed build`)];
   const skip = `quorate shard skip ${id} --entry ${index} --request ${position}`;
-  return [wrong('replicas_halted', down, `${next}. Otherwise turn the failing request into an error`, skip)];
+  return [
+    problem('replicas_halted', down, `${next}. Otherwise turn the failing request into an error`, skip),
+  ];
 }
 
 function withoutMajority(
   lost: readonly ShardInfo[],
-  problem: string,
+  description: string,
   { nodes: members }: ClusterResponse,
   nodes: readonly NodeFacts[],
 ): Finding {
-  const what = `${namesOf(lost)}: ${problem}`;
+  const what = `${namesOf(lost)}: ${description}`;
   const homes = new Set(lost.flatMap(({ replicas }) => replicas.map(({ node }) => node)));
   const away = members.filter(({ id, isAlive }) => homes.has(id) && !isAlive).map(({ id }) => id);
   const running = away.filter((id) => nodes.some((node) => node.id === id && node.status?.nodeId === id));
   // These nodes have the missing replicas. Recovering without them would lose data over a mere connection problem.
   if (running.length > 0)
-    return wrong(
+    return problem(
       'shards_lost',
       what,
       `${nodesText(running)} is running; restore the other nodes' connectivity to it, which loses no data`,
     );
   const commands = recoveries(lost, nodes);
   const again = `restart ${nodesText(away)}, which loses no data`;
-  if (commands.length === 0) return wrong('shards_lost', what, `${again}. No other node has a copy`);
-  return wrong(
+  if (commands.length === 0) return problem('shards_lost', what, `${again}. No other node has a copy`);
+  return problem(
     'shards_lost',
     what,
     `${again}. Only if they are permanently lost, check what a recovery would lose`,
@@ -142,7 +144,7 @@ function withFewReplicas(few: readonly ShardInfo[], { nodes, replicas }: Cluster
       ? 'restart the node that is down, or add another one with --join'
       : 'the replicas are restored once their node comes back, is removed, or has been down for `repair.afterMs`';
   const what = `${namesOf(few)}: fewer than ${count(replicas, 'replica')} alive`;
-  return wrong('shards_short', what, next, 'quorate plan list');
+  return problem('shards_short', what, next, 'quorate plan list');
 }
 
 /** Whether the shard's own nodes report that it has no leader. They notice this before the coordinator does. */

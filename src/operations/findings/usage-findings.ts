@@ -5,7 +5,7 @@ import { continueRestore, describeRestore, DOWNLOADED } from '../health.js';
 import { parseStatus, ruleArguments, ruleReportsOf, usageOf } from '../node-status.js';
 import { bytesText, count, durationText, shellWord } from '../text.js';
 import { nodesText, type Facts, type NodeFacts } from './facts.js';
-import { FINDING_KINDS, notice, wrong, type Finding } from './finding.js';
+import { FINDING_KINDS, notice, problem, type Finding } from './finding.js';
 
 /** `AccessStatus` of node/access/node-access.ts. */
 interface Reported {
@@ -47,12 +47,12 @@ export function findInAccess({ nodes }: Facts): Finding[] {
   }
   for (const { id } of reports.filter(({ isRecovery }) => isRecovery)) {
     const next = 'restart it without auth.recovery';
-    found.push(wrong('recovery_on', `node ${id} gives full access to every client on its machine`, next));
+    found.push(problem('recovery_on', `node ${id} gives full access to every client on its machine`, next));
   }
-  return [...found, ...nodes.flatMap(judgeAuditTrail)];
+  return [...found, ...nodes.flatMap(checkAuditTrail)];
 }
 
-function judgeAuditTrail({ id, metrics }: NodeFacts): Finding[] {
+function checkAuditTrail({ id, metrics }: NodeFacts): Finding[] {
   const lost = metrics?.sum('audit_lost_total') ?? 0;
   if (lost === 0) return [];
   const next = 'its log shows why. Make audit.folder writable, or record fewer commands (audit.data)';
@@ -66,26 +66,26 @@ const NOT_EXPECTED = "if you don't expect backups: quorate config set backup.age
 export function findInBackups({ cluster }: Facts): Finding[] {
   const { restore, backup } = cluster ?? {};
   if (restore)
-    return [wrong('restore_unfinished', describeRestore(restore), UNFINISHED, continueRestore(restore))];
+    return [problem('restore_unfinished', describeRestore(restore), UNFINISHED, continueRestore(restore))];
   if (backup === undefined || backup.ageMsMax === 0) return [];
   const { last, ageMs, ageMsMax } = backup;
   if (last === null) {
     const next = `create one with \`quorate backup create TARGET\`; ${NOT_EXPECTED}`;
-    return [wrong('backup_old', 'the cluster has no backup, but backup.ageMsMax requires one', next)];
+    return [problem('backup_old', 'the cluster has no backup, but backup.ageMsMax requires one', next)];
   }
   if (ageMs <= ageMsMax) return [];
   const isOld = `is ${durationText(ageMs)} old, but the limit is ${durationText(ageMsMax)}`;
   const findOut = `find out why backups have stopped (${NOT_EXPECTED})`;
   if (last.target === DOWNLOADED)
     return [
-      wrong(
+      problem(
         'backup_old',
         `the last backup, ${last.id}, ${isOld}`,
         `${findOut}. Create one now with ${DOWNLOADED}, as before`,
       ),
     ];
   return [
-    wrong(
+    problem(
       'backup_old',
       `the last backup, ${last.id} in ${last.target}, ${isOld}`,
       `${findOut}. Create one now, adding --key-file if your backups are encrypted`,
@@ -99,7 +99,7 @@ export function findInArchive({ cluster }: Facts): Finding[] {
   const { archive = null, archiveLagMs = 0, archiveLagMsMax = 0 } = cluster?.backup ?? {};
   if (archive === null || archiveLagMsMax === 0 || archiveLagMs <= archiveLagMsMax) return [];
   return [
-    wrong(
+    problem(
       'archive_behind',
       `the archive in ${archive.target} has had no new cut for ${durationText(archiveLagMs)}, so that period can't be restored`,
       'check that `quorate backup archive` is running, and read its output; the target may be full or slow. ' +
@@ -124,7 +124,7 @@ export function findFullPrefixes({ nodes }: Facts): Finding[] {
       maxDiskBytes === null
         ? { ...rule, maxMemoryBytes: raisedBytes }
         : { ...rule, maxDiskBytes: raisedBytes - maxMemoryBytes };
-    return wrong(
+    return problem(
       'prefix_full',
       `writes to ${pattern} are being rejected: the prefix is full in ${count(fullShards, 'shard')}, ` +
         `and uses ${bytesText(usedBytes + diskBytes)} of ${bytesText(limitBytes)} in total`,
@@ -169,7 +169,7 @@ export function findStuckTransactions({ stuck, cluster }: Facts): Finding[] {
     const next = isLost
       ? `restart ${nodesText(away)}, which releases the locks and loses no data. If that is impossible, running \`quorate shard recover\` on shard ${home} also releases them, but may leave a transaction half applied. To see its replicas`
       : `the locks are released as soon as shard ${home} has a leader that the other nodes can reach. Fix the other findings, and check that shard`;
-    return wrong('transactions_stuck', what, next, `quorate shard show ${home}`);
+    return problem('transactions_stuck', what, next, `quorate shard show ${home}`);
   });
 }
 
@@ -199,6 +199,6 @@ export function findAdvice({ advice }: Facts): Finding[] {
     const known = FINDING_KINDS.find((each) => each === kind);
     return known === undefined
       ? []
-      : (known === 'shard_too_large' ? wrong : notice)(known, `${subject}: ${what}`, next, ...commands);
+      : (known === 'shard_too_large' ? problem : notice)(known, `${subject}: ${what}`, next, ...commands);
   });
 }

@@ -73,7 +73,7 @@ export class LocalCluster implements TestCluster {
     try {
       await cluster.addMembers(nodes, { ...options, shards, replicas });
       if (options.storage === 'memory') await Promise.all(cluster.members.map((member) => member.start()));
-      else await cluster.found(shards, replicas);
+      else await cluster.createCluster(shards, replicas);
       await cluster.listNodes();
       return cluster;
     } catch (error) {
@@ -198,15 +198,15 @@ export class LocalCluster implements TestCluster {
     }
   }
 
-  private async found(shards: number, replicas: number): Promise<void> {
+  private async createCluster(shards: number, replicas: number): Promise<void> {
     const { members, deadlineMs } = this;
-    const founder = members.at(-1) as ClusterMember;
+    const bootstrapNode = members.at(-1) as ClusterMember;
     await Promise.all(members.slice(0, -1).map((member) => member.start()));
-    await founder.start();
+    await bootstrapNode.start();
     const control = createGrpcControlClient();
     await new Promise<void>((resolve, reject) => {
       const request = { shards, replicas, waitMs: deadlineMs, allowFewer: false };
-      control.call(founder.urls.endpoint, 'init', request, deadlineMs, (failure) => {
+      control.call(bootstrapNode.urls.endpoint, 'init', request, deadlineMs, (failure) => {
         control.close();
         if (failure === null) resolve();
         else reject(new QuorateError(failure.code, `the cluster could not be created: ${failure.message}`));

@@ -20,7 +20,7 @@ function noTty(): Tty {
     width: 0,
     showProgress: () => undefined,
     screen: null,
-    emphasise: (text) => text,
+    emphasize: (text) => text,
     onInterrupt: () => () => undefined,
     monoMs: () => nowMs,
     sleep: (ms) => {

@@ -21,7 +21,7 @@ import type { ClusterShape } from './plan.js';
 export const DEV_DATA = './data/dev';
 const SHAPE_FILE = 'dev-settings.json';
 const RUNNING_FILE = 'dev.json';
-const OUR_NAMES =
+const OWN_FILE_NAMES =
   /^(n\d+|n\d+\.log(\.old)?|dev\.json|dev-settings\.json|dev\.json\.tmp|dev-settings\.json\.tmp)$/;
 const FORMAT = 1;
 /** A larger log is rotated at the next start, replacing the previously rotated log. */
@@ -48,7 +48,7 @@ export function inspectFolder(data: string): FolderState {
   if (!statSync(data).isDirectory()) return { kind: 'foreign', problem: `${data} is not a directory` };
   const names = readdirSync(data);
   if (names.length === 0) return { kind: 'empty' };
-  const foreign = names.find((name) => !OUR_NAMES.test(name));
+  const foreign = names.find((name) => !OWN_FILE_NAMES.test(name));
   if (foreign !== undefined || !names.includes(SHAPE_FILE)) {
     const found = foreign ?? names[0] ?? '';
     return {
@@ -124,7 +124,7 @@ function isServer(pid: number, folder: string): boolean {
 /** Removes only the local cluster's files. Call this only if `inspectFolder` returned `ours`. */
 export function wipeFolder(data: string): void {
   for (const name of readdirSync(data)) {
-    if (OUR_NAMES.test(name)) rmSync(path.join(data, name), { recursive: true, force: true });
+    if (OWN_FILE_NAMES.test(name)) rmSync(path.join(data, name), { recursive: true, force: true });
   }
 }
 

@@ -191,7 +191,7 @@ class LocalCluster {
   private async bringUp(): Promise<void> {
     const statuses = await this.waitForAll('to listen', () => true);
     if (!statuses) return;
-    if (!this.isInMemory && statuses.every((status) => status.clusterId === '')) await this.found();
+    if (!this.isInMemory && statuses.every((status) => status.clusterId === '')) await this.createCluster();
     const ready = await this.waitForAll('to be ready', (status) => status.ready);
     if (!ready || this.phase !== 'starting') return;
     this.phase = 'ready';
@@ -217,7 +217,7 @@ class LocalCluster {
     this.printExamples();
   }
 
-  private async found(): Promise<void> {
+  private async createCluster(): Promise<void> {
     const { shards, replicas } = this.shape;
     const first = this.nodes[0]?.addresses.grpc ?? '';
     this.printNote(

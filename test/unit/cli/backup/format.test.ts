@@ -37,12 +37,12 @@ function storeOf(sample: keyof typeof GOLDEN): MemoryStore {
 async function open(store: MemoryStore): Promise<{ target: Target; manifest: Manifest }> {
   const adapters = { openStore: () => Promise.resolve(store), crc32, compressor, createSha1, openColdStore };
   const target = await Target.open({ loadBackupAdapters: () => Promise.resolve(adapters) }, 'backups');
-  return { target, manifest: chooseManifest(target, await target.catalogue(), undefined, () => undefined) };
+  return { target, manifest: chooseManifest(target, await target.catalog(), undefined, () => undefined) };
 }
 
 async function contentOf(store: MemoryStore, key: BackupKey | null): Promise<string[]> {
   const { target } = await open(store);
-  const catalogue = await target.catalogue();
+  const catalogue = await target.catalog();
   const manifest = await openCut(
     target,
     catalogue,

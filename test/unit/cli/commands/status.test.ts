@@ -102,7 +102,7 @@ describe('status', () => {
     const control = new FakeCluster(() =>
       makeCluster({ nodes: [makeNode(1), makeNode(2), makeNode(3, { isAlive: false })] }),
     );
-    const { out } = await runCommand(['status'], control, { emphasise: (text) => `<${text}>` });
+    const { out } = await runCommand(['status'], control, { emphasize: (text) => `<${text}>` });
     expect(out).toContain('<! node 3 (n3:1) does not answer');
   });
 });

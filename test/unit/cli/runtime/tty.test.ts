@@ -48,7 +48,7 @@ function atTerminal(
 
 const LOOK = `console.log(JSON.stringify({
   columns: tty.columns, width: tty.width, asks: tty.ask !== null,
-  draws: tty.screen !== null, stands: tty.emphasise('out') }))`;
+  draws: tty.screen !== null, stands: tty.emphasize('out') }))`;
 const RED = '\u001b[1;31mout\u001b[0m';
 
 const needsScript = (context: TestContext): void => {
