@@ -1,6 +1,6 @@
 /**
  * Flips one bit of a node's durable data while the node is down. The last batches are spared, because their loss looks like a
- * crash before their fsync (docs/internals/spec.md, "The last stretch"). So a flip hits only journal batches that the watermark covers,
+ * crash before their fsync (docs/internals/formats.md, "The last stretch"). So a flip hits only journal batches that the watermark covers,
  * and only the part of a LevelDB log that was there some time before the kill.
  */
 import { closeSync, existsSync, openSync, readFileSync, readSync, writeSync } from 'node:fs';

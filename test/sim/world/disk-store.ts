@@ -108,7 +108,7 @@ export class StoreImage {
 
   /**
    * The last batches of the log count as written: nothing tells their loss from a crash before their fsync
-   * (docs/internals/spec.md, "The last stretch"), so no node can be blamed for believing it.
+   * (docs/internals/formats.md, "The last stretch"), so no node can be blamed for believing it.
    */
   private forgetLost(): void {
     let end = this.log.length;
