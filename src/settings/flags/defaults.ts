@@ -1,4 +1,4 @@
-/** Made from the schema by `npm run docs`: defaults that `quorate server --help` tells. */
+/** Generated from the schema by `npm run docs`: the defaults that `quorate server --help` shows. */
 import type { SettingName } from '../names.js';
 
 export const FLAG_DEFAULTS: Readonly<Partial<Record<SettingName, string>>> = {

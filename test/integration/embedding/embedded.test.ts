@@ -82,7 +82,7 @@ it('refuses a data directory that is in use, also by another name, and does not 
   for (const dataDir of [path.join(folder, 'data'), path.join(folder, 'link', 'data')]) {
     await expect(start({ dataDir })).rejects.toMatchObject({
       code: 'REFUSED',
-      message: expect.stringContaining('is in use by another node of this process') as string,
+      message: expect.stringContaining('is in use by another node in this process') as string,
     });
   }
   await client.set('k', 'v');
@@ -119,7 +119,7 @@ it.each<[object, string]>([
   [{ dataDir: '' }, 'dataDir: expected the path of a directory'],
   [{ memory: '1gb' }, 'memory is no option'],
   [{ settings: { single: true } }, 'single follows from the options'],
-  [{ settings: { grpc: '127.0.0.1:0' } }, 'for free ports leave the addresses out'],
+  [{ settings: { grpc: '127.0.0.1:0' } }, 'to use free ports, omit the addresses'],
   [{ settings: { grpc: '0.0.0.0:7600' } }, 'can be reached from other machines'],
 ])('refuses %j', async (options, message) => {
   await expect(start(options)).rejects.toMatchObject({

@@ -182,7 +182,7 @@ describe('scan and watch', () => {
     const watching = sandbox.start(wordsOf('watch piped --from oldest'));
     watching.process.stdout?.destroy();
     const { code, err } = await watching.ended;
-    expect([code, err.replace('watching; Ctrl-C ends it\n', '')]).toEqual([0, '']);
+    expect([code, err.replace('watching; press Ctrl-C to stop\n', '')]).toEqual([0, '']);
   });
 });
 
@@ -284,7 +284,7 @@ describe('explain', () => {
     expect((await explained('{busy}never')).gone?.cause).toBe('never_seen');
     await cache.setMany(Array.from({ length: EVENTS_MAX }, () => ['{busy}other', 'x']));
     for (const key of ['{busy}early', '{busy}never'])
-      expect(await out(`explain ${key}`)).toContain(`no trace in the last ${EVENTS_MAX} changes`);
+      expect(await out(`explain ${key}`)).toContain(`not found in its shard's last ${EVENTS_MAX} changes`);
   });
 
   it('tells a cleared key from one that was deleted before', async () => {

@@ -51,7 +51,7 @@ afterEach(async () => {
         () => true,
         () => false,
       ),
-    'the cluster is writable',
+    'the cluster is already writable',
   );
 });
 afterAll(async () => {
@@ -198,7 +198,7 @@ describe('files', () => {
     await until(async () => (await quorate.exists('kept:{a}')) === 1, 'the keys are imported');
     await until(async () => (await quorate.exists('dropped:{a}')) === 0, 'the rule has removed one');
     importing.process.stdin?.end();
-    expect(await importing.ended).toMatchObject({ code: 1, out: has('keys that were read back are gone') });
+    expect(await importing.ended).toMatchObject({ code: 1, out: has('keys that were read back are missing') });
     expect((await run('rules remove dropped:* --yes')).code).toBe(0);
   });
 

@@ -98,7 +98,7 @@ it(
     };
     await goOn();
     expect((await upgrade('status')).out).toMatch(
-      new RegExp(`^version ${CURRENT} is in force\n[^]*no upgrade is under way`),
+      new RegExp(`^version ${CURRENT} is in force\n[^]*no upgrade is in progress`),
     );
 
     // One node of the newer build is not enough; and it can go back.
@@ -118,12 +118,12 @@ it(
       await goOn();
     }
     expect((await upgrade('status')).out).toContain(
-      `every node knows version ${NEXT_VERSION}: \`quorate upgrade finish\``,
+      `every node supports version ${NEXT_VERSION}: \`quorate upgrade finish\``,
     );
     const finished = await upgrade('finish', '--yes');
     expect([finished.code, finished.out]).toEqual([
       0,
-      `version ${NEXT_VERSION} is in force; older builds are refused\n`,
+      `version ${NEXT_VERSION} is active; older builds are now rejected\n`,
     ]);
     const isRaised = async (): Promise<boolean> =>
       (JSON.parse((await upgrade('status', '--json')).out) as { shardsBehind: unknown[] }).shardsBehind

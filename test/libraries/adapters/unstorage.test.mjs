@@ -109,5 +109,5 @@ it("passes on the client's errors, and refuses an empty base", async () => {
   const storage = storageOf(await closedClient());
   await expect(storage.getItem('a')).rejects.toMatchObject({ name: 'QuorateError' });
   await expect(storage.watch(() => undefined)).rejects.toMatchObject({ name: 'QuorateError' });
-  expect(() => quorateDriver(cache, { base: '' })).toThrow('base: give a string that is not empty');
+  expect(() => quorateDriver(cache, { base: '' })).toThrow('base: expected a non-empty string');
 });

@@ -276,7 +276,7 @@ test('H12 two writers in one target keep out of each other, and an archive whose
     () => world.store.files.delete(world.store.find('manifest.json')),
     () => world.fill('key:', 10, 20),
   ]);
-  expect(err).toContain('was removed, so a new one begins');
+  expect(err).toContain('was removed, so a new backup is being started');
   expect(await contentsAt(world, cuts.slice(-1), keys)).toEqual([world.contents(keys)]);
 });
 
@@ -380,7 +380,7 @@ test('--at needs a time with its zone', async () => {
     '1800000000',
   ])
     expect((await world.quorate(`restore backups --at ${text}`)).err).toContain(
-      'Expected a time with its zone',
+      'Expected a time with a time zone',
     );
   await world.json('backup create backups');
   for (const text of ['2001-03-01T00:30:00,250000000+01:00', '2001-02-28T18:30:00.25-0500'])

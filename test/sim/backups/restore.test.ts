@@ -134,14 +134,14 @@ test('H6 a flipped bit, a lost file and a manifest of another version are named,
     /is of cluster version 99.*\n.*use the version of quorate that made the backup/,
   );
   store.files.set(name, encodeManifest({ ...manifest, format: 4 }, crc32));
-  expect(await refusal()).toContain('has format 4, and this program knows format 3');
+  expect(await refusal()).toContain('has format 4, but this build supports format 3');
   expect([...changing]).toEqual([]);
 
   // Nothing is removed while a manifest can't be read.
   const { code, out } = await source.quorate('backup create backups --keep 1');
   expect([code, out, store.files.size]).toEqual([
     1,
-    expect.stringContaining('old backups are still there'),
+    expect.stringContaining('old backups couldn\'t be removed'),
     9,
   ]);
 });
@@ -262,7 +262,7 @@ test('a newer backup of another cluster in the target is not taken unnoticed', a
   const { code, err } = await source.quorate(into);
   expect([code, err, source.number('DBSIZE')]).toEqual([
     3,
-    expect.stringContaining('backups of other clusters'),
+    expect.stringContaining('backups from other clusters'),
     5,
   ]);
   expect(await source.json(`${into} --backup ${id}`)).toMatchObject({ keys: 3 });
@@ -287,7 +287,7 @@ test('an empty newest backup is restored only by its id if an older one has keys
 test('a restore of a prefix that matches no key fails', async () => {
   const { source } = await backedUp(5, 10, 1, 1);
   const { code, err } = await source.quorate(`${RESTORE} --prefix cart: --into cart:`);
-  expect([code, err]).toEqual([3, expect.stringContaining('has no key that begins with "cart:"')]);
+  expect([code, err]).toEqual([3, expect.stringContaining('has no keys that start with "cart:"')]);
   expect(await source.json('restore --abort')).toEqual({ aborted: null });
 });
 
@@ -396,7 +396,7 @@ test('H8 an encrypted backup shows no key, and needs its key for everything but 
   expect(Buffer.concat([...store.files.values()]).toString()).not.toMatch(/key:\d|rebalance/);
   expect(await copy.json('backup verify backups')).toMatchObject({ good: true, keysRead: false });
   expect((await copy.quorate(RESTORE)).err).toMatch(/is encrypted.*\n.*--key-file/);
-  expect((await copy.quorate(`${RESTORE} ${wrong}`)).err).toContain('the key does not fit');
+  expect((await copy.quorate(`${RESTORE} ${wrong}`)).err).toContain('wrong key for');
   await copy.json(`${RESTORE} ${right}`);
   expect(copy.contents(keys)).toBe(source.contents(keys));
 });

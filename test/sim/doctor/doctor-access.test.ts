@@ -9,7 +9,7 @@ test('finding users_none, login_optional, tls_off: the cluster is closed step by
   world.accepted.clear();
   vi.stubEnv('QUORATE_NEW_PASSWORD', 'secret');
   const open = await world.find('users_none');
-  expect(open.what).toBe('other machines need no login at grpc, resp, http of node 1, 2, 3');
+  expect(open.what).toBe('other machines can connect without logging in to grpc, resp, http of node 1, 2, 3');
   await world.follow(open);
   await world.follow(await world.find('login_optional'));
   world.run(1_000);

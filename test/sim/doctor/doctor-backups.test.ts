@@ -39,7 +39,7 @@ test('finding restore_unfinished: the cluster stays closed over a restart, and t
     /LOADING.*LOADING.*loading:1/,
   );
   const finding = await world.find('restore_unfinished');
-  expect(finding.what).toContain('with 1 of its 2 shards done: the cluster refuses all clients');
+  expect(finding.what).toContain('with 1 of its 2 shards done: the cluster rejects all clients');
   await world.follow(finding);
   await world.untilGone('restore_unfinished');
   expect(world.contents(keys)).toBe(source.contents(keys));
@@ -78,7 +78,7 @@ test('finding archive_behind: an archive that has stopped is reported until it r
     await world.archive('', [() => undefined]);
     world.run(170_000);
     expect((await world.find('archive_behind', 5_000)).what).toContain(
-      'the archive in backups has had no cut for',
+      'the archive in backups has had no new cut for',
     );
     await mend();
     await world.untilGone('archive_behind');

@@ -86,7 +86,7 @@ test('finding log_stalled: the disk of a node stands still, and goes on', async 
   disk.slowSyncFactor = 3000;
   world.write();
   const finding = await world.find('log_stalled', 100);
-  expect(finding.next).toContain('look for what else uses the disk');
+  expect(finding.next).toContain('check what else is using the disk');
   disk.slowSyncFactor = 1;
   await world.untilGone('log_stalled');
 });
@@ -139,7 +139,7 @@ test('finding replicas_behind: the disk of a follower is slow, and it catches up
   follower.disk.slowSyncFactor = 40_000;
   world.write();
   const finding = await world.find('replicas_behind');
-  expect(finding.next).toContain('look at the disk');
+  expect(finding.next).toContain('check the disk');
   await world.follow(finding);
   follower.disk.slowSyncFactor = 1;
   world.restart(follower);

@@ -36,7 +36,7 @@ test('finding address_taken: a wiped node, started with the same flags, is a new
   world.cluster.start(third);
   world.until('joined', 20_000, () => (world.cluster.status(third)?.nodeId === 4 ? null : 'not yet'));
   const finding = await world.find('address_taken');
-  expect(finding).toMatchObject({ severity: 'wrong', what: 'node 4 runs where node 3 was' });
+  expect(finding).toMatchObject({ severity: 'wrong', what: 'node 4 is running at node 3\'s address' });
   expect(finding.commands).toEqual([expect.stringMatching(/^quorate node remove 3 /)]);
   expect((await world.examine())?.map(({ kind }) => kind)).not.toContain('connection_broken');
   await world.follow(finding);

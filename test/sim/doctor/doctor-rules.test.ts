@@ -52,8 +52,8 @@ test('idle shards evict and expire existing keys; a prefix with a hash tag has i
 test('mistakes are named', async () => {
   const world = await DoctorWorld.settled(1, 3);
   for (const [words, problem] of Object.entries({
-    'set a --ttl 1s': 'expected a prefix and one * at its end',
-    'set a*b* --ttl 1s': 'expected a prefix and one * at its end',
+    'set a --ttl 1s': 'expected a prefix followed by a single *',
+    'set a*b* --ttl 1s': 'expected a prefix followed by a single *',
     'set a*': 'a rule needs one or more of',
     'set a* --ttl 30': 'ttl: expected a time with a unit',
     'set a* --max-memory much': 'max-memory: expected a size',

@@ -123,7 +123,7 @@ test('finding upgrade_unfinished: the last node gets the newer build, and the up
   const [first, ...others] = world.three;
   for (const machine of others) world.restart(machine);
   const half = await world.find('upgrade_unfinished');
-  expect(half.next).toBe('go on with the upgrade: start node 1 with the newer build');
+  expect(half.next).toBe('continue the upgrade by restarting node 1 with the newer build');
   await world.follow(half);
   world.restart(first);
   world.run(10_000);

@@ -108,7 +108,7 @@ test('finding shards_leaderless: a node of it has a disk that stands still, and 
   stalled.disk.slowSyncFactor = 1e6;
   world.cluster.crash(dead, 'power');
   const finding = await world.find('shards_leaderless');
-  expect(finding.next).toContain('look at the nodes that have replicas');
+  expect(finding.next).toContain('check the nodes that host the replicas');
   stalled.disk.slowSyncFactor = 1;
   world.restart(stalled);
   await world.untilGone('shards_leaderless');

@@ -53,7 +53,7 @@ test('finding transactions_stuck: the locked keys and their home are named, and 
   expect((await world.quorate('events --kind alert')).out).toContain('QuorateTransactionsStuck');
   const explained = await world.request(`GET /v1/explain/${locked}`, {}, participant);
   expect(JSON.stringify(explained.json)).toContain(
-    'locked in shard 1 by a transaction that waits for shard 2',
+    'locked in shard 1 by a transaction that is waiting for shard 2',
   );
   logIn(world, 'eve', '~other:*');
   expect((await world.find('transactions_stuck')).what).toMatch(/^(?!.*acme).*: 1 key that you may not read/);

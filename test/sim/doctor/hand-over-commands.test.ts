@@ -69,7 +69,7 @@ test('a split halves the data, and a plan can be paused, resumed and aborted', a
   );
   expect(await world.quorate('shard split 1 --dry-run')).toMatchObject({
     code: 3,
-    out: expect.stringContaining('would be refused: '),
+    out: expect.stringContaining('would be rejected: '),
   });
   expect((await world.quorate('shard split 1')).code).toBe(3);
 

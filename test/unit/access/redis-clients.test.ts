@@ -237,7 +237,7 @@ describe('quotas', () => {
     const client = server.app('role=reader bytes=1000');
     server.say(server.admin, `SET a ${'x'.repeat(4000)}`);
     expect(server.say(client, 'GET a')).toMatch(/^\$4000/);
-    expect(server.say(client, 'GET a')).toContain('quota of 1000 bytes a second');
+    expect(server.say(client, 'GET a')).toContain('quota of 1000 bytes per second');
     expect(server.say(client, 'GET a')).toMatch(/^\$4000/);
   });
 
@@ -246,7 +246,7 @@ describe('quotas', () => {
     const client = server.app('role=reader bytes=1000');
     server.say(server.admin, `SET a ${'x'.repeat(4000)}`);
     server.say(client, 'GET a', 'RESET');
-    expect(server.say(client, 'AUTH app secret', 'GET a')).toContain('quota of 1000 bytes a second');
+    expect(server.say(client, 'AUTH app secret', 'GET a')).toContain('quota of 1000 bytes per second');
   });
 
   it('no single request makes the node keep long names or many prefixes', () => {
@@ -293,8 +293,8 @@ describe('ACL', () => {
     ['app <never', 'does not exist'],
     ['app role=boss', 'no such role'],
     ['app (+get', 'Unmatched parenthesis'],
-    ['a:b on', 'a name consists of'],
-    ['default off', 'no user would be left'],
+    ['a:b on', 'a name must have'],
+    ['default off', 'this would leave no user who can log in and manage users; first add a user with the admin role'],
   ])('SETUSER %s is refused, and changes nothing', (words, error) => {
     const server = new Server();
     expect(server.say(server.admin, `ACL SETUSER ${words}`)).toContain(error);

@@ -82,7 +82,7 @@ describe('the ports', () => {
     });
     const high = { ...OPTIONS, basePorts: { ...OPTIONS.basePorts, resp: 65535 } };
     expect(checkPorts(planNodes(high, 3))).toEqual({
-      problem: 'port 65536 (resp of node 2) does not exist',
+      problem: 'port 65536 (resp of node 2) is out of range',
       next: 'choose a lower --base-resp',
     });
   });
@@ -143,8 +143,8 @@ describe('the folder', () => {
       code: 2,
       out: '',
       err:
-        'quorate: --replicas 3 needs at least as many --nodes, not 2\n' +
-        '  next: repeat it with --nodes 3, or with --replicas 2\n',
+        'quorate: --replicas 3 needs at least that many nodes, but --nodes is 2\n' +
+        '  next: use --nodes 3 or --replicas 2\n',
     });
     writeFileSync(path.join(folder, 'thesis.txt'), '');
     const foreign = await run();

@@ -77,7 +77,7 @@ describe('the cluster', () => {
     const cluster = makeCluster({ nodes: [makeNode(1), makeNode(2), makeNode(3, { isAlive: false })] });
     const facts = makeFacts('', { cluster });
     expect(found({ ...facts, nodes: silent(facts, 3) })).toEqual([
-      'wrong: node 3 (n3:1) does not answer; it has 2 replicas | quorate node remove 3',
+      'wrong: node 3 (n3:1) is not responding; it has 2 replicas | quorate node remove 3',
       'wrong: shards 1-2: fewer than 3 replicas alive | quorate plan list',
     ]);
   });
@@ -85,16 +85,16 @@ describe('the cluster', () => {
   it('tells a node that runs behind a broken connection from a dead one', () => {
     const deaf = makeNode(2, { unheardBy: [1, 3] });
     const facts = makeFacts('', { cluster: makeCluster({ nodes: [makeNode(1), deaf, makeNode(3)] }) });
-    expect(found(facts)).toEqual(['wrong: node 2 runs, and node 1, 3 hears nothing of it']);
+    expect(found(facts)).toEqual(['wrong: node 2 is running, but node 1, 3 can\'t reach it']);
     const missed = makeNode(2, { isAlive: false });
     const cluster = makeCluster({ nodes: [makeNode(1), missed, makeNode(3)], coordinator: 3 });
-    expect(found(makeFacts('', { cluster }))).toContain('wrong: node 2 runs, and node 3 hears nothing of it');
+    expect(found(makeFacts('', { cluster }))).toContain('wrong: node 2 is running, but node 3 can\'t reach it');
   });
 
   it('reports a node that is down again and again', () => {
     const nodes = [makeNode(1), makeNode(2), makeNode(3, { isUnsteady: true })];
     expect(found(makeFacts('', { cluster: makeCluster({ nodes }) }))).toEqual([
-      'notice: node 3 was down so often that for an hour it gets no replicas that only even out the nodes | quorate rebalance',
+      'notice: node 3 has been down so often that rebalancing won\'t move replicas to it for an hour | quorate rebalance',
     ]);
   });
 
@@ -106,19 +106,19 @@ describe('the cluster', () => {
       .concat([4, 5].map((id) => makeNode(id, { isAlive: false })));
     const cluster = makeCluster({ shards: [meta, { ...first, replicas }, second] as never, nodes });
     expect(found(makeFacts('', { cluster }))).toContain(
-      'wrong: shard 1: too few replicas are alive to serve | quorate shard recover 1 --from 3 --dry-run',
+      'wrong: shard 1: too few replicas are alive for a quorum | quorate shard recover 1 --from 3 --dry-run',
     );
   });
 
   it('without a coordinator tells an election from a lost majority', () => {
     const facts = makeFacts('', { cluster: null });
     expect(found({ ...facts, nodes: silent(facts, 3) })).toEqual([
-      'wrong: no node coordinates at the moment | quorate doctor',
+      'wrong: the cluster has no coordinator at the moment | quorate doctor',
     ]);
     const lost = makeCluster({ nodes: [1, 2, 3].map((id) => makeNode(id, { isAlive: id === 1 })) });
     for (const cluster of [null, lost])
       expect(found({ ...facts, cluster, nodes: silent(facts, 2, 3) })).toEqual([
-        'wrong: most replicas of the meta group are down: no answer from node 2, 3 | quorate recover-meta --data DIR',
+        'wrong: most replicas of the meta group are down: no response from node 2, 3 | quorate recover-meta --data DIR',
       ]);
   });
 
@@ -151,13 +151,13 @@ describe('the cluster', () => {
       ['rebalance', 'manual'],
     ]);
     expect(found(makeFacts('', { cluster, settings }))).toEqual([
-      'wrong: node 4 waits to be admitted | quorate node add 4',
-      'wrong: plan 7 (drain) is paused, and waits for an administrator | quorate plan resume 7',
+      'wrong: node 4 is waiting to be admitted | quorate node add 4',
+      'wrong: plan 7 (drain) is paused and waiting for an administrator | quorate plan resume 7',
       'notice: node 3 is drained | quorate node undrain 3 | quorate node remove 3',
-      'notice: version 3 is in force, and some nodes know 4 | quorate upgrade status',
-      'notice: 3 replicas of each shard are wanted, on 2 nodes',
+      'notice: the cluster is at version 3, but some nodes support version 4 | quorate upgrade status',
+      'notice: 3 replicas , but the cluster has only 2 nodes',
       'notice: replicas of a node that stays down are not rebuilt elsewhere | quorate config reset repair.afterMs',
-      'notice: replicas are not moved by themselves to even out the nodes | quorate rebalance',
+      'notice: automatic rebalancing is off, so replicas are not moved to even out the load | quorate rebalance',
     ]);
   });
 });
@@ -182,7 +182,7 @@ describe('settings of the nodes that leases need equal', () => {
   });
 
   it('endanger reads when they differ and any node uses leases', () => {
-    const danger = 'wrong: reads under leases may be out of date, since nodes differ:';
+    const danger = 'wrong: lease reads may be stale because the nodes\' settings differ:';
     expect(said({ reads: 'lease' }, {}, { reads: 'lease' })).toEqual([
       `${danger} \`reads\` is lease on node 1, 3 and quorum on node 2`,
     ]);
@@ -194,7 +194,7 @@ describe('settings of the nodes that leases need equal', () => {
 
   it('cause a notice if they differ without leases', () => {
     expect(said({}, { tickMs: 100 })).toEqual([
-      'notice: nodes differ in settings that leases need equal: `raft.tickMs` is 50 on node 1, 3 and 100 on node 2',
+      'notice: nodes differ in settings that must match for lease reads: `raft.tickMs` is 50 on node 1, 3 and 100 on node 2',
     ]);
   });
 });
@@ -203,40 +203,40 @@ describe('a node', () => {
   it.each([
     [
       'quorate_disk_free_bytes -950',
-      'wrong: node 2 refuses writes: 50 B of its disk are free, and 100 B are its reserve',
+      'wrong: node 2 is rejecting writes: 50 B of disk space is free, and it reserves 100 B',
     ],
     [
       'quorate_disk_free_bytes -850',
-      'wrong: node 2: 150 B of its disk are free; it refuses writes below 100 B',
+      'wrong: node 2: 150 B of disk space is free; it rejects writes below 100 B',
     ],
     [
       'quorate_log_corrupt_records_total 1',
-      'wrong: node 2: its disk returned other data than was written | quorate node drain 2',
+      'wrong: node 2: its disk returned corrupt data | quorate node drain 2',
     ],
-    ['quorate_log_write_stalled 1', 'wrong: node 2: its disk does not respond | quorate node drain 2'],
+    ['quorate_log_write_stalled 1', 'wrong: node 2: its disk is not responding | quorate node drain 2'],
     [
       'quorate_suspect_replicas 2',
       'wrong: node 2: 2 replicas may have lost what they acknowledged | quorate shard list',
     ],
     [
       'quorate_replication_lag_seconds{shard="1",replica="3"} 31',
-      'wrong: node 2 leads shards of which a replica is more than 30 s behind | quorate node show 2',
+      'wrong: node 2 leads shards with a replica that is more than 30 s behind | quorate node show 2',
     ],
     [
       'quorate_log_sync_disabled 1',
-      'notice: node 2: `log.sync` is false, and acknowledged writes die with the power',
+      'notice: node 2: `log.sync` is false, so a power failure can lose acknowledged writes',
     ],
     [
       'quorate_event_loop_delay_seconds{quantile="0.99"} 0.3',
-      'notice: node 2: the process is late by more than 200 ms',
+      'notice: node 2: its event loop is delayed by more than 200 ms',
     ],
     [
       'quorate_connections_rejected_total{reason="open_files"} 3',
-      'notice: node 2: 3 client connections refused since its start, for lack of open files',
+      'notice: node 2: 3 client connections rejected since startup because of the open file limit',
     ],
     [
       'quorate_snapshots_failed_total{reason="write"} 1',
-      'notice: node 2: checkpoints failed since its start | quorate shard checkpoint all',
+      'notice: node 2: some checkpoints have failed since startup | quorate shard checkpoint all',
     ],
   ])('%s', (line, what) => {
     expect(found(makeFacts(line))).toEqual([what]);
@@ -255,15 +255,15 @@ describe('a node', () => {
       );
     };
     const again = 'node 2: its disk failed its checks 2 times within a week';
-    expect(said(1, 'up', 'up', 'up', 'up')).toEqual([expect.stringContaining('returned other data')]);
+    expect(said(1, 'up', 'up', 'up', 'up')).toEqual([expect.stringContaining('returned corrupt data')]);
     expect(said(2, 'up', 'up', 'up', 'up')).toEqual([
-      `${again} | empty the node, and replace the disk | quorate node drain 2`,
+      `${again} | drain the node and replace the disk | quorate node drain 2`,
     ]);
     expect(said(2, 'up', 'up', 'up')).toEqual([
-      `${again} | start another node with --join, then empty the node, and replace the disk | quorate node drain 2`,
+      `${again} | start another node with --join, then drain the node and replace the disk | quorate node drain 2`,
     ]);
     expect(said(2, 'up', 'draining', 'up', 'up')).toEqual([
-      `${again} | its replicas move to other nodes; then replace the disk | quorate plan list`,
+      `${again} | its replicas are moving to other nodes; replace the disk afterward | quorate plan list`,
     ]);
     expect(said(2, 'up', 'drained', 'up', 'up')).toEqual([
       expect.stringMatching(/it is empty: end its membership.* \| quorate node remove 2$/),
@@ -294,13 +294,13 @@ describe('a node', () => {
       nodes: facts.nodes.map((node) => (node.id === 2 ? { ...node, status } : node)),
     });
     expect(found(withStatus(makeStatus(2, { clusterId: 'c2' })))).toEqual([
-      'wrong: at n2:1, where node 2 should be, is a node of cluster c2 | quorate node remove 2',
+      'wrong: node 2 should be at n2:1, but the node there belongs to cluster c2 | quorate node remove 2',
     ]);
     expect(found(withStatus(makeStatus(2, { ready: false, missing: ['no leader for shard 1'] })))).toEqual([
       'wrong: node 2 is not ready: no leader for shard 1 | quorate node show 2',
     ]);
     expect(found(withStatus(null))).toEqual([
-      'notice: node 2 (n2:1) does not answer here | quorate node show --endpoint n2:1',
+      'notice: node 2 (n2:1) is not reachable from this machine | quorate node show --endpoint n2:1',
     ]);
   });
 });
@@ -320,7 +320,7 @@ describe('the command', () => {
   };
 
   it('ends with 0 if nothing is wrong, else with 1 and commands that can be typed as they are', async () => {
-    expect(await run(true)).toMatchObject({ code: 0, out: 'looked at 3 nodes of cluster c1: all is well\n' });
+    expect(await run(true)).toMatchObject({ code: 0, out: 'checked 3 nodes in cluster c1: no problems found\n' });
     const ill = await run(false);
     expect(ill.code).toBe(1);
     expect(ill.out).toContain('! node 3 (n3:1) does not answer');

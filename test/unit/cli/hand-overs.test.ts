@@ -60,7 +60,7 @@ it('a dry run shows every part, and fails if the cluster would refuse', async ()
     out:
       'split: would move slots 200-299 from shard 1 to a new shard on nodes 1, 2, 3: about 5 keys (2.0 KiB)\n' +
       'split: would move slots 100-199 from shard 1 to a new shard on nodes 1, 2, 3: about 5 keys (2.0 KiB)\n' +
-      'would be refused: node 3 has too little memory\n',
+      'would be rejected: node 3 has too little memory\n',
   });
 });
 

@@ -89,7 +89,7 @@ describe('plan requests', () => {
     const nothing = { plan: null, problems: [] };
     for (const action of ['add', 'undrain']) {
       const { out } = await runCommand(['node', action, '4'], new FakeCluster(() => nothing));
-      expect(out).toBe('node 4 may have replicas\n');
+      expect(out).toBe('node 4 can now host replicas\n');
     }
   });
 
@@ -114,7 +114,7 @@ describe('danger', () => {
       const cluster = planned(makePlan(7));
       const { code, err } = await runCommand(dangerous, cluster);
       expect([code, cluster.asked]).toEqual([3, []]);
-      expect(err).toContain('next: repeat it with --yes');
+      expect(err).toContain('next: run the command again with --yes');
     }
   });
 
@@ -131,7 +131,7 @@ describe('danger', () => {
     expect(cluster.planRequests).toMatchObject([{ dryRun: true }]);
     expect((await runCommand(words, cluster, { ask })).code).toBe(0);
     expect(cluster.planRequests).toMatchObject([{ dryRun: true }, { dryRun: true }, { dryRun: false }]);
-    expect(questions[1]).toBe('node 1 leaves the cluster for good. Go on? [y/N] ');
+    expect(questions[1]).toBe('node 1 will be permanently removed from the cluster. Continue? [y/N] ');
   });
 });
 
@@ -170,9 +170,9 @@ describe('a plan that is followed', () => {
     const full = makePlan(7, { moves: [{ ...half, phase: 'done' }] });
     const { err } = await runCommand(['rebalance', '--timeout', '30s'], planned(full));
     expect(err.split('\n')[0]).not.toContain('nowhere');
-    expect(err).toContain('1 of 1 move, 50.0 MiB of 100.0 MiB, what is left on node 1 has nowhere to go yet');
+    expect(err).toContain('1 of 1 move, 50.0 MiB of 100.0 MiB, no node can take the remaining replicas of node 1 yet');
     const stuck = await runCommand(['rebalance', '--timeout', '30s'], planned(makePlan(7, { moves: [] })));
-    expect(stuck.err).toContain('] 0%, 0 of 0 moves, what is left on node 1 has nowhere to go yet');
+    expect(stuck.err).toContain('] 0%, 0 of 0 moves, no node can take the remaining replicas of node 1 yet');
   });
 
   it('writes over one line of a terminal, never wider than that', async () => {
@@ -204,16 +204,16 @@ describe('a plan that is followed', () => {
     const late = await runCommand(['rebalance', '--timeout', '30s'], planned(moving));
     expect([interrupted.code, late.code]).toEqual([4, 4]);
     expect(interrupted.err).toContain(
-      'interrupted: the cluster goes on with plan 7 (drain node 1) by itself',
+      'interrupted: plan 7 (drain node 1) continues in the background',
     );
-    expect(late.err).toContain('not done within 30 s: the cluster goes on');
+    expect(late.err).toContain('not finished within 30 s: the cluster goes on');
     for (const { err } of [interrupted, late]) expect(err).toContain('`quorate plan show 7`');
   });
 
   it('outlives coordinators, but not a minute of silence', async () => {
     expect((await runCommand(['rebalance'], planned(makePlan(7), GONE, GONE, DONE))).code).toBe(0);
     const silent = await runCommand(['rebalance'], planned(makePlan(7), GONE));
-    expect([silent.code, silent.err]).toEqual([4, expect.stringContaining('no coordinator answers')]);
+    expect([silent.code, silent.err]).toEqual([4, expect.stringContaining('the coordinator is not responding')]);
   });
 
   it('is seen to its end though the asked node is the one that goes', async () => {
@@ -278,6 +278,6 @@ describe('several endpoints', () => {
       ['node', 'undrain', '1'],
       new FakeCluster(() => ({ ...GONE, isTimeout: true })),
     );
-    expect([late.code, late.err]).toEqual([4, expect.stringContaining('may have been done')]);
+    expect([late.code, late.err]).toEqual([4, expect.stringContaining('may still have taken effect; check')]);
   });
 });

@@ -79,7 +79,7 @@ describe('help', () => {
     expect(group.out).toMatch(/^Examples:\n {2}quorate node list .*quorate node remove 3\n\nUsage:/s);
     const inner = await run(['help', 'node', 'drain']);
     expect(inner).toMatchObject({ code: 0, out: (await run(['node', 'drain', '--help'])).out });
-    expect((await run(['help'])).out).toContain('Exit codes: 0 done');
+    expect((await run(['help'])).out).toContain('Exit codes: 0 success');
   });
 
   it('is named behind a usage error, of the command that was meant', async () => {

@@ -40,13 +40,13 @@ it.each(['verify', 'checkpoint'])(
       'shard 1 of 3\nshard 2 of 3, 20 s left\nshard 3 of 3, 10 s left\n',
     );
     expect((await run(`shard ${command} all`, 100)).err).toBe('');
-    expect((await run(`shard ${command} 2`, 10_000)).err).toBe('the replicas have been at work for 1 s\n');
+    expect((await run(`shard ${command} 2`, 10_000)).err).toBe('waiting for the replicas ( 1 s\n');
     expect((await run(`shard ${command} all --json`, 10_000)).err).toBe('');
   },
 );
 
 it('init tells how long it still waits for nodes', async () => {
-  expect((await run('init', 10_000)).err).toBe('founding the cluster, 29 s left for 3 nodes to start\n');
+  expect((await run('init', 10_000)).err).toBe('creating the cluster, waiting up to 29 s for 3 nodes to start\n');
   expect((await run('init', 100)).err).toBe('');
 });
 
@@ -99,5 +99,5 @@ it('a terminal gets one line that is written over, and is gone before an answer 
   shown.length = 0;
   const showProgress = (line: string): void => void shown.push(line);
   await run('shard checkpoint 2', 2_500, { columns: 80, showProgress });
-  expect(shown).toEqual([1, 2].map((s) => `the replicas have been at work for ${s} s`).concat(''));
+  expect(shown).toEqual([1, 2].map((s) => `waiting for the replicas ( ${s} s`).concat(''));
 });

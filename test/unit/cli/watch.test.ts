@@ -78,9 +78,9 @@ describe('Ctrl-C', () => {
 
 describe('Ctrl-C while the cluster is asked to change something', () => {
   it.each([
-    ['init', 'founds the cluster once there are enough'],
-    ['rebalance', 'may still do what it was asked'],
-    ['shard transfer 5', 'may still do what it was asked'],
+    ['init', 'creates the cluster once there are enough'],
+    ['rebalance', 'may still carry out the request'],
+    ['shard transfer 5', 'may still carry out the request'],
   ])('in %s says what may become of it', async (words, what) => {
     const deaf = { call: () => undefined };
     const onInterrupt = (listener: () => void): (() => void) => {
@@ -100,7 +100,7 @@ describe('an endpoint', () => {
       runCommand(words, new FakeCluster(() => ({ code: 'UNAVAILABLE', message: 'late', isTimeout: true })));
     const looked = await late(['node', 'list']);
     expect([looked.code, looked.err]).toEqual([4, expect.stringContaining('next: nothing was changed')]);
-    expect((await late(['node', 'undrain', '1'])).err).toContain('may have been done all the same');
+    expect((await late(['node', 'undrain', '1'])).err).toContain('may still have taken effect; check');
   });
 
   it('that is of another cluster from one answer to the next is not believed', async () => {
@@ -120,7 +120,7 @@ describe('a narrow terminal', () => {
     const { out } = await runCommand(['status'], new FakeCluster(() => cluster), { width: 30 });
     const lines = out.split('\n');
     expect(lines).toContain('node  state  alive  address …');
-    expect(lines).toContain('! node 3 (n3:1) does not answer; it has 2 replicas');
+    expect(lines).toContain('! node 3 (n3:1) is not responding; it has 2 replicas');
   });
 
   it('gets sentences broken where looks are drawn over each other', async () => {

@@ -43,7 +43,7 @@ describe('settings of the cluster', () => {
     ['eviction.policy', 'mru', 'eviction.policy: expected none, lru, lfu, volatile; got "mru"'],
     ['memory.max', '512kb', 'at least 1mb'],
     ['memory.max', 'much', 'at least 1mb'],
-    ['memory.maxItems', '0', 'from 1 on'],
+    ['memory.maxItems', '0', 'at least 1'],
     ['admission', 'never', 'admission: expected auto, manual; got "never"'],
     ['replicas', '0', 'from 1 to 9'],
     ['replicas', '10', 'from 1 to 9'],
@@ -52,7 +52,7 @@ describe('settings of the cluster', () => {
     ['moves.perNodeMax', '17', 'from 1 to 16'],
     ['moves.bytesPerSecondMax', '1kb', 'at least 64kb'],
     ['moves.pauseMsMax', '9', 'milliseconds from 10 to 5000'],
-    ['repair.afterMs', '31d', 'milliseconds from 1000 to 2592000000 (30 days), a time such as 5m, or off'],
+    ['repair.afterMs', '31d', 'milliseconds from 1000 to 2592000000 (30 days), a duration such as 5m, or off'],
     [
       'colour',
       '1',

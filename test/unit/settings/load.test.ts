@@ -219,7 +219,7 @@ describe('RESP listeners', () => {
     [' ', 'expected HOST:PORT[,routing=forward|moved][,transactions=atomic|fast][,advertise=HOST:PORT]'],
     ['127.0.0.1:1 127.0.0.1:1,routing=moved', '127.0.0.1:1 is used by resp already'],
     ['127.0.0.1:7600', '127.0.0.1:7600 is used by grpc already'],
-    ['127.0.0.1:1,advertise=0.0.0.0:1', 'a host in advertise= that others can reach'],
+    ['127.0.0.1:1,advertise=0.0.0.0:1', 'a host in advertise= that other machines can reach'],
     [Array.from({ length: 17 }, (_, i) => `127.0.0.1:${i + 1}`).join(' '), 'at most 16 listeners'],
   ])('given as %s are refused with what is accepted', (text, problem) => {
     expect(problems({ flags: { resp: text } })).toMatch(/^resp\b/);
@@ -248,7 +248,7 @@ describe('errors', () => {
       'logLevel (--log-level): expected one of "debug"|"info"|"warn"|"error", got "loud"',
     );
     expect(problems({ environment: { QUORATE_RAFT_TICK_MS: 'soon' } })).toBe(
-      'raft.tickMs (QUORATE_RAFT_TICK_MS): expected a whole number of milliseconds, or a time such as 300ms or 5s, got "soon"',
+      'raft.tickMs (QUORATE_RAFT_TICK_MS): expected a whole number of milliseconds, or a duration such as 300ms or 5s, got "soon"',
     );
     expect(problems({ yaml: 'raft:\n  tickMs: 1\n' })).toMatch(
       /^raft\.tickMs \(quorate\.yaml\): .*>=5, got 1$/,
@@ -280,7 +280,7 @@ describe('errors', () => {
       'unknown variable QUORATE_RAFT_TICKS_MS; did you mean QUORATE_RAFT_TICK_MS?',
     );
     expect(load({ environment: { QUORATE_SERVICE_HOST: 'x', QUORATE_CONFIG: 'y' } }).warnings).toEqual([
-      'the environment variable QUORATE_SERVICE_HOST is no setting and is ignored',
+      'the environment variable QUORATE_SERVICE_HOST isn\'t a setting and is ignored',
     ]);
   });
 });
@@ -312,7 +312,7 @@ describe('values', () => {
       300_000,
     );
     expect(problems({ yaml: 'raft:\n  tickMs: 3 parsecs\n' })).toBe(
-      'raft.tickMs (quorate.yaml): expected a whole number of milliseconds, or a time such as 300ms or 5s, got "3 parsecs"',
+      'raft.tickMs (quorate.yaml): expected a whole number of milliseconds, or a duration such as 300ms or 5s, got "3 parsecs"',
     );
     expect(problems({ yaml: 'shards: "3"\n' })).toMatch(/^shards/);
   });
@@ -427,7 +427,7 @@ resp: '127.0.0.1:1 127.0.0.1:2,tls=off 127.0.0.1:3,routing=moved,tls=required,cl
 
   it.each([
     ['tls: { cert: n.crt }', 'tls: expected both tls.cert and tls.key'],
-    ['tls: { cert: n.crt, key: n.key }', 'peer: links between nodes check both sides, and needs'],
+    ['tls: { cert: n.crt, key: n.key }', 'peer: connections between nodes use mutual TLS, and needs'],
     ['tls: { http: required }', 'http: TLS needs a certificate'],
     [
       `tls: { ${FILES}, grpc: maybe }`,

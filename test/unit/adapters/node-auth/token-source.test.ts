@@ -29,7 +29,7 @@ test.for(['joinTokenFile', 'join'] as const)(
     const read = JSON.stringify(
       loadSettings({ flags: new Map([[name, TEXT]]), environment: {}, file: null, stored: null }),
     );
-    expect(read).toContain('got a join token');
+    expect(read).toContain('the value contains a join token');
     expect(read).not.toContain(TEXT);
   },
 );

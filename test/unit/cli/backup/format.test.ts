@@ -42,11 +42,11 @@ async function open(store: MemoryStore): Promise<{ target: Target; manifest: Man
 
 async function contentOf(store: MemoryStore, key: BackupKey | null): Promise<string[]> {
   const { target } = await open(store);
-  const catalogue = await target.catalog();
+  const catalog = await target.catalog();
   const manifest = await openCut(
     target,
-    catalogue,
-    chooseCut(target, catalogue, {}, () => undefined),
+    catalog,
+    chooseCut(target, catalog, {}, () => undefined),
     key,
   );
   const { settings } = await readMeta(target, manifest, key);
@@ -124,17 +124,17 @@ it('a manifest that names a file outside of its target is refused', async () => 
   const { manifest } = await open(store);
   const meta = { ...manifest.meta, name: '../../etc/passwd' };
   store.files.set(store.find('manifest.json'), encodeManifest({ ...manifest, meta }, crc32));
-  await expect(open(store)).rejects.toThrow('is no manifest of a backup');
+  await expect(open(store)).rejects.toThrow('is not a backup manifest');
 });
 
 it('H8 an encrypted backup that was changed is refused, also with CRCs that fit', async () => {
   const { manifest } = await open(storeOf('encrypted'));
-  expect(() => keyFor({ ...manifest, cutMs: 1 }, SECRET)).toThrow('its manifest was changed');
+  expect(() => keyFor({ ...manifest, cutMs: 1 }, SECRET)).toThrow('its manifest was modified');
   const store = storeOf('encrypted');
   const name = store.find('.cut');
   const cut = decodeManifest(name, store.files.get(name) ?? new Uint8Array(), crc32);
   store.files.set(name, encodeManifest({ ...cut, shards: manifest.shards }, crc32));
-  await expect(contentOf(store, keyFor(manifest, SECRET))).rejects.toThrow('is not what was signed');
+  await expect(contentOf(store, keyFor(manifest, SECRET))).rejects.toThrow('doesn\'t match its signature');
 
   const key = new BackupKey(SECRET);
   const segment = 65_536 + 16;
@@ -148,7 +148,7 @@ it('H8 an encrypted backup that was changed is refused, also with CRCs that fit'
   const salt = sealed.subarray(0, 16);
   const part = (number: number): Uint8Array =>
     sealed.subarray(16 + number * segment, 16 + (number + 1) * segment);
-  await expect(decrypt('b', sealed)).rejects.toThrow('is not what was encrypted');
-  await expect(decrypt('a', salt, part(0), part(1))).rejects.toThrow('is not what was encrypted');
-  await expect(decrypt('a', salt, part(1), part(0), part(2))).rejects.toThrow('is not what was encrypted');
+  await expect(decrypt('b', sealed)).rejects.toThrow('failed authentication');
+  await expect(decrypt('a', salt, part(0), part(1))).rejects.toThrow('failed authentication');
+  await expect(decrypt('a', salt, part(1), part(0), part(2))).rejects.toThrow('failed authentication');
 });

@@ -50,7 +50,7 @@ it('makes a CA, and certificates of it for nodes and clients', async () => {
 
 it('replaces no file unless that is asked for, and says what is missing', async () => {
   const early = await cert('node 10.0.0.1');
-  expect([early.code, early.err]).toEqual([2, expect.stringContaining('`quorate cert ca` makes a CA')]);
+  expect([early.code, early.err]).toEqual([2, expect.stringContaining('`quorate cert ca`, or pass the directory of your CA')]);
   await cert('ca');
   const first = read('ca.crt').fingerprint256;
   const again = await cert('ca');

@@ -74,7 +74,7 @@ describe('node show', () => {
     };
     expect(await printedWith(0)).not.toContain('disk');
     expect(await printedWith(1)).toContain(
-      'disk     failed its checks 1 time within a week; what to do: quorate doctor\n',
+      'disk     failed its checks 1 time within a week; run quorate doctor for advice\n',
     );
   });
 

@@ -58,7 +58,7 @@ describe('status', () => {
   it('leaves many shards to their own list', async () => {
     const [meta, shard] = makeCluster().shards;
     const shards = [meta, ...Array.from({ length: 100 }, (_, i) => ({ ...shard, id: i + 1 }))] as never;
-    expect((await run(['status'], { shards })).out).toContain('100 shards: quorate shard list shows them');
+    expect((await run(['status'], { shards })).out).toContain('100 shards; run quorate shard list to see them');
     expect((await run(['shard', 'list'], { shards })).out.split('\n')).toHaveLength(103);
   });
 
@@ -74,7 +74,7 @@ describe('status', () => {
   it('tells a dead node, and which shards miss a replica', async () => {
     const nodes = [makeNode(1), makeNode(2), makeNode(3, { isAlive: false })];
     expect(await problemsIn({ nodes })).toEqual([
-      'node 3 (n3:1) does not answer; it has 2 replicas',
+      'node 3 (n3:1) is not responding; it has 2 replicas',
       'shards 1-2: fewer than 3 replicas alive',
     ]);
   });
@@ -83,7 +83,7 @@ describe('status', () => {
     const nodes = [makeNode(1), makeNode(2, { isAlive: false }), makeNode(3, { isAlive: false })];
     const shards = makeCluster().shards.map((shard) => ({ ...shard, leader: 0 }));
     expect((await problemsIn({ nodes, shards })).slice(2)).toEqual([
-      'the meta group and shards 1-2: too few replicas are alive to serve: bring their nodes back, or see quorate shard recover --help',
+      'the meta group and shards 1-2: too few replicas are alive for a quorum; restart their nodes, or see quorate shard recover --help',
     ]);
   });
 
@@ -93,7 +93,7 @@ describe('status', () => {
     const nodes = [...makeCluster().nodes, makeNode(4, { state: 'joining' })];
     expect(await problemsIn({ shards, nodes, plans: [makePlan(7, { state: 'paused' })] })).toEqual([
       'shard 1: no leader at the moment',
-      'node 4 waits to be admitted: quorate node add 4',
+      'node 4 is waiting to be admitted: quorate node add 4',
       'plan 7 is paused: quorate plan resume 7',
     ]);
   });

@@ -104,7 +104,7 @@ describe('upgrade status', () => {
     expect(out.split('\n').slice(5)).toEqual([
       '  shard 2  is still at 0',
       '  shard 3  is still at 0',
-      '  node 3  does not answer: nothing is known of the shards that it leads',
+      '  node 3  is not responding, so the versions of the shards that it leads are unknown',
       '',
     ]);
     const json = await run(['status', '--json'], [NEW, NEW, NEW], undefined, statusOf);
@@ -126,7 +126,7 @@ describe('upgrade finish', () => {
       /from version 1 to 2, and older builds can't come back: nothing was done.*\n.*--yes/,
     );
     const { code, out } = await run(['finish', '--yes'], [NEW, NEW]);
-    expect([code, out]).toEqual([0, 'version 2 is in force; older builds are refused\n']);
+    expect([code, out]).toEqual([0, 'version 2 is active; older builds are now rejected\n']);
   });
 
   it('has nothing to do where nothing newer is known', async () => {

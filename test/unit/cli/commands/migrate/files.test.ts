@@ -177,7 +177,7 @@ describe('an RDB file', () => {
     const entries = await read(sample('redis-7.0'), marker.subarray(0, 7), marker.subarray(7));
     expect(describeKeys(entries)).toEqual(KEYS_OF_7_0);
     for (const rest of [marker.subarray(1), Buffer.concat([marker, marker])])
-      expect(await problemOf(Buffer.concat([sample('redis-7.0'), rest]))).toContain('bytes follow its end');
+      expect(await problemOf(Buffer.concat([sample('redis-7.0'), rest]))).toContain('it has trailing data');
   });
 
   it.each([
@@ -234,13 +234,13 @@ describe('an export', () => {
   });
 
   it.each([
-    ['{"format":"quorate-export","version":2}', 'line 1 has the version 2, and this program knows 1'],
-    ['{"key":"a","value":"1"}\n{"key":"b"}', 'line 2 needs either a string as value'],
+    ['{"format":"quorate-export","version":2}', 'line 1 has version 2, but this build supports version 1'],
+    ['{"key":"a","value":"1"}\n{"key":"b"}', 'line 2 must have either a string in " value'],
     ['{"key":"a","valueBase64":"?"}', 'Base64 as valueBase64'],
     ['{"key":"a","value":"1","ttl":5}', 'the unknown field "ttl"'],
-    ['{"key":"a","type":"json","elements":["1"]}', 'needs list, hash, set, zset or stream'],
-    ['{"key":"a","type":"list","elements":[]}', 'one or more elements'],
-    ['{"key":"a","type":"list","elements":[1]}', 'needs strings, or objects with base64'],
+    ['{"key":"a","type":"json","elements":["1"]}', 'must have a "type" of list, hash, set, zset or stream'],
+    ['{"key":"a","type":"list","elements":[]}', 'must have a non-empty array in "elements"'],
+    ['{"key":"a","type":"list","elements":[1]}', 'must have only strings or base64 objects'],
     ['{"key":"a","type":"list","elements":["1"],"more":true}', 'it is cut off'],
     [
       '{"key":"a","type":"list","elements":["1"],"more":true}\n{"key":"a","value":"1"}',

@@ -85,7 +85,7 @@ describe('shard verify', () => {
     const silent = await run(['shard', 'verify', '1'], ['equal', 'equal', 'unreachable']);
     expect(silent.code).toBe(5);
     expect(silent.out).toContain(
-      'shard 1: one replica did not answer (replica 3 on node 13); the others are equal at index 77\n',
+      'shard 1: one replica did not respond (replica 3 on node 13); the others are equal at index 77\n',
     );
     expect(silent.out).toMatch(/3 +13 +learner +unreachable .*in words: unreachable/);
     const both = await run(['shard', 'verify', '1'], ['equal', 'equal', 'differs', 'unreachable']);
