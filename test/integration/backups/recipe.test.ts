@@ -67,7 +67,7 @@ it('the recipe brings back a prefix and a whole cluster; a restore that is kille
     }
     const { code, out, err } = await running.ended;
     // On a busy machine the doctor may find a slow disk.
-    if (words[0] === 'doctor') expect(out).toMatch(/^(?![^]*unfinished)[^]*looked at 1 node/);
+    if (words[0] === 'doctor') expect(out).toMatch(/^(?![^]*unfinished)[^]*checked 1 node/);
     else expect(code, `${line}: ${out}${err}`).toBe(0);
   }
 

@@ -117,10 +117,10 @@ it('gives up on a cluster that is not there, and frees its directory', async () 
 
 it.each<[object, string]>([
   [{ dataDir: '' }, 'dataDir: expected the path of a directory'],
-  [{ memory: '1gb' }, 'memory is no option'],
-  [{ settings: { single: true } }, 'single follows from the options'],
+  [{ memory: '1gb' }, 'unknown option memory'],
+  [{ settings: { single: true } }, 'single is determined by the options'],
   [{ settings: { grpc: '127.0.0.1:0' } }, 'to use free ports, omit the addresses'],
-  [{ settings: { grpc: '0.0.0.0:7600' } }, 'can be reached from other machines'],
+  [{ settings: { grpc: '0.0.0.0:7600' } }, 'is reachable from other machines'],
 ])('refuses %j', async (options, message) => {
   await expect(start(options)).rejects.toMatchObject({
     code: 'INVALID_ARGUMENT',

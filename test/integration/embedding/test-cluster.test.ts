@@ -194,7 +194,7 @@ describe('testCluster', () => {
   it.each<[object, string]>([
     [{ nodes: 0 }, 'nodes: expected an integer from 1 to 9, got 0'],
     [{ nodes: 1, replicas: 3 }, 'replicas: expected an integer from 1 to 1, got 3'],
-    [{ node: 3 }, 'node is no option'],
+    [{ node: 3 }, 'unknown option node'],
     [{ settings: { memory: { maxx: 1 } } }, 'unknown setting memory.maxx; did you mean memory.max?'],
     [{ settings: { grpc: '127.0.0.1:7600' } }, "grpc can't be set in a test cluster"],
   ])('refuses %j', async (options, message) => {

@@ -171,7 +171,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
       .filter({ hasText: nodes[1]?.grpc ?? '' })
       .getByRole('button', { name: 'Drain' })
       .click();
-    await see(/Node \d gives all its replicas to others/);
+    await see(/Node \d will move all its replicas to other nodes/);
     // The buttons of the plan's table are no answer.
     await answer('Shard');
     await page.locator('dialog th[aria-sort]').waitFor();
@@ -241,7 +241,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await see('Log in to Quorate');
     await page.getByLabel('User').fill('eve');
     for (const [password, outcome] of [
-      ['wrong', /password or token is wrong/],
+      ['wrong', /nvalid user, password or token/],
       ['pässword', /nodes up/],
     ] as const) {
       await page.getByLabel('Password or token').fill(password);

@@ -69,7 +69,7 @@ it(
     const removed = await sandbox.run('node', 'remove', leaving, '--yes', '--json', '--endpoint', at(0).grpc);
     expect([removed.code, JSON.parse(removed.out)]).toMatchObject([0, { plan: { state: 'done' } }]);
     const status = await sandbox.run('status', '--endpoint', at(1).grpc);
-    expect(status.out).toMatch(/^cluster \w+: 3 nodes, 4 shards, 3 replicas of each/);
+    expect(status.out).toMatch(/^cluster \w+: 3 nodes, 4 shards, 3 replicas per shard/);
     for (let n = 0; n < KEYS; n++) expect(await client.call('GET', `k${n}`)).toBe(`v${n}`);
     client.close();
   },

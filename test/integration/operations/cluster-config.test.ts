@@ -82,7 +82,7 @@ describe('quorate config', () => {
     ['eviction.policy', 'mru', 'expected none, lru, lfu, volatile; got "mru"'],
     ['memory.max', '512kb', 'expected a size of at least 1mb'],
     ['memory.max', 'much', 'expected a size of at least 1mb'],
-    ['memory.maxItems', '0', 'expected a number of items from 1 on'],
+    ['memory.maxItems', '0', 'expected a number of at least 1'],
     ['replicas', '10', 'expected a number from 1 to 9'],
     ['memory.min', '1mb', 'there is no cluster setting "memory.min": did you mean memory.max?'],
   ])('refuses %s = %s, says what is accepted, and changes nothing', async (name, value, words) => {

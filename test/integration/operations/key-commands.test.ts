@@ -302,6 +302,6 @@ describe('explain', () => {
     await cluster.stop(3);
     await cluster.ready();
     const { gone, notes } = await explained('last');
-    expect([gone?.cause, notes]).toEqual(['deleted', [expect.stringContaining('what node 3 remembers')]]);
+    expect([gone?.cause, notes]).toEqual(['deleted', [expect.stringContaining("node 3's recent deletes")]]);
   });
 });

@@ -198,7 +198,10 @@ describe('files', () => {
     await until(async () => (await quorate.exists('kept:{a}')) === 1, 'the keys are imported');
     await until(async () => (await quorate.exists('dropped:{a}')) === 0, 'the rule has removed one');
     importing.process.stdin?.end();
-    expect(await importing.ended).toMatchObject({ code: 1, out: has('keys that were read back are missing') });
+    expect(await importing.ended).toMatchObject({
+      code: 1,
+      out: has('keys that were read back are missing'),
+    });
     expect((await run('rules remove dropped:* --yes')).code).toBe(0);
   });
 
@@ -367,7 +370,7 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
     await primary.redis.multi().select(17).del('gone').select(2).set('a', '2').exec();
     await untilEqual({ '2 a': '2' });
     const problems =
-      /is a replica of .*; 1 key skipped \(the database has a number above 15, such as h\)(?!; 1 key)/;
+      /is a replica of .*; 1 key skipped \(the database number is above 15, such as h\)(?!; 1 key)/;
     expect(await run('promote')).toMatchObject({ code: 3, err: expect.stringMatching(problems) as string });
     expect((await run('status')).out).toMatch(problems);
     expect(await run('promote --yes')).toMatchObject({ code: 1, out: has('the copy is not complete') });
@@ -408,13 +411,13 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
       );
       return `${code} ${out} ${err}`;
     };
-    expect(await dryRun(':3\r\n', ':9\r\n')).toMatch(/^1 .*SCAN returned 3 keys, and DBSIZE counts 9/s);
+    expect(await dryRun(':3\r\n', ':9\r\n')).toMatch(/^1 .*SCAN returned 3 keys, but DBSIZE reports 9/s);
     expect(await dryRun('role:master\r\nc', 'role:slave\r\n_c')).toMatch(
       /^5 .*not in sync with its primary/s,
     );
     expect(await dryRun('redis_mode:standalone', 'server_mode:sentinel\n')).toMatch(/^2 .*is a sentinel/s);
     await redis.hset('h', 'f', 1);
-    expect(await dryRun('', '')).toMatch(/^1 .*the source refuses DUMP +h/s);
+    expect(await dryRun('', '')).toMatch(/^1 .*the source rejects DUMP +h/s);
 
     const node = await startRedis('--cluster-enabled', 'yes', '--cluster-require-full-coverage', 'no');
     await node.redis.call('CLUSTER', 'ADDSLOTSRANGE', 0, 8000);

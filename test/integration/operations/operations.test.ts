@@ -62,7 +62,9 @@ it(
     };
     await restart(second, '1000000GiB');
     const full = await diagnose(first.grpc);
-    expect(full.findings.map(({ what }) => what)).toContainEqual(expect.stringContaining('refuses writes'));
+    expect(full.findings.map(({ what }) => what)).toContainEqual(
+      expect.stringContaining('is rejecting writes'),
+    );
     await restart(second, '0');
     await until(async () => (await diagnose(first.grpc)).well, 'all is well with room on the disk');
 

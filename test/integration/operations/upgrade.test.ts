@@ -98,7 +98,7 @@ it(
     };
     await goOn();
     expect((await upgrade('status')).out).toMatch(
-      new RegExp(`^version ${CURRENT} is in force\n[^]*no upgrade is in progress`),
+      new RegExp(`^version ${CURRENT} is active\n[^]*no upgrade is in progress`),
     );
 
     // One node of the newer build is not enough; and it can go back.

@@ -73,7 +73,9 @@ beforeAll(async () => {
   ])) as [ServerNode];
   node.start();
   await until(() => node.log().includes('"listening"'), 'it listens');
-  expect((await anonymous('init --replicas 1')).err).toMatch(/needs a login.*\n {2}next: log in with --user/);
+  expect((await anonymous('init --replicas 1')).err).toMatch(
+    /authentication required.*\n {2}next: log in with --user/,
+  );
   await anonymous('init --replicas 1 --shards 2 --user admin --password-file admin');
   await untilReady();
   await admin('role set sessions --read session:*');
@@ -95,11 +97,11 @@ it('commands on keys encrypt and log in; only an administrator learns who delete
     err: expect.stringContaining("may not run 'del'") as string,
   });
   expect((await anonymous('get session:1')).code).toBe(3);
-  expect(await admin('explain session:gone')).toMatch(/^asked by +user admin from 127\.0\.0\.1:\d+/m);
+  expect(await admin('explain session:gone')).toMatch(/^requested by +user admin from 127\.0\.0\.1:\d+/m);
   const { code, out } = await shop('explain session:gone');
   expect([code, out]).toEqual([
     0,
-    expect.stringMatching(/absent: deleted[^]*^note +the nodes are not known/m),
+    expect.stringMatching(/absent: deleted[^]*^note +couldn't list the nodes/m),
   ]);
   expect(out).not.toContain('user admin');
 });

@@ -130,5 +130,7 @@ it('without the cluster a request fails, and its user is not taken for a guest',
   const { cookie } = await site(createSessionStore(session, cache)).get('login');
   const away = site(createSessionStore(session, await closedClient()));
   expect((await away.get('read', cookie)).status).toBe(500);
-  expect(() => createSessionStore(session, cache, { prefix: '' })).toThrow('prefix: give a string');
+  expect(() => createSessionStore(session, cache, { prefix: '' })).toThrow(
+    'prefix: expected a non-empty string',
+  );
 });

@@ -310,7 +310,7 @@ test('H10 after a second restore of the same archive, versions are above those o
     if (seed === 18) {
       // The newest backup is now of another cluster, which didn't exist at that time.
       const { err } = await copy.quorate(`restore backups --at ${cuts[1]?.cutMs}`);
-      expect(err).toMatch(new RegExp(`backups of other clusters.*\n.*--backup ${cuts[1]?.id} `));
+      expect(err).toMatch(new RegExp(`backups from other clusters.*\n.*--backup ${cuts[1]?.id} `));
     }
     await copy.json(`restore backups --backup ${cuts[1]?.id}`);
     const { id } = await copy.json<{ id: string }>('backup create backups');

@@ -99,9 +99,7 @@ test('H2 a backup whose files give another state than the cluster had is refused
   const manifest = decodeManifest(name, world.store.files.get(name) ?? new Uint8Array(), crc32);
   const shards = manifest.shards.map((shard) => ({ ...shard, stateHash: '0'.repeat(16) }));
   world.store.files.set(name, encodeManifest({ ...manifest, shards }, crc32));
-  expect((await world.quorate('backup verify backups')).out).toContain(
-    'had at the cut',
-  );
+  expect((await world.quorate('backup verify backups')).out).toContain('had at the cut');
   expect([(await world.quorate('restore backups --into a:')).code, world.number('DBSIZE')]).toEqual([1, 5]);
 });
 
@@ -121,7 +119,7 @@ test('a schedule keeps its number of backups, and goes on after a failure', asyn
   const beganMs = world.loop.now();
   const { code, out, err } = await world.quorate(`${CREATE} --every 5s --keep 2 --json`);
   expect([code, out.trimEnd().split('\n').length]).toEqual([0, 3]);
-  expect(err).toMatch(/the backup failed: .*the disk is away.*\n.*tried again in 5 s/);
+  expect(err).toMatch(/the backup failed: .*the disk is away.*\n.*retrying in 5 s/);
   expect(Math.round((world.loop.now() - beganMs) / 5000)).toBe(4);
   expect(await states(world)).toEqual(['complete', 'complete']);
 });

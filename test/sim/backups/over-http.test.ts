@@ -126,12 +126,12 @@ test('G10 H6 nothing is restored from a body that is cut off, damaged, no archiv
   const extended = await headerOf({ name: 'PaxHeader', type: 'pax-header', size: 2 ** 30 });
   const bodies: [Uint8Array, RegExp][] = [
     [new Uint8Array(0), /there is no backup in the archive/],
-    [Buffer.from('/etc/passwd'), /no tar archive/],
-    [huge, /is cut off/],
-    [Buffer.concat([extended, archive]), /no tar archive/],
-    [archive.subarray(0, 500_000), /is cut off/],
+    [Buffer.from('/etc/passwd'), /not a tar archive/],
+    [huge, /is truncated/],
+    [Buffer.concat([extended, archive]), /not a tar archive/],
+    [archive.subarray(0, 500_000), /is truncated/],
     [archive.subarray(0, manifestAt), /has no manifest/],
-    [flipped(manifestAt + 5), /damaged or cut off at byte/],
+    [flipped(manifestAt + 5), /corrupt or truncated at byte/],
     [flipped(manifestAt - 100 * BLOCK_BYTES), /shard-2.ckpt is damaged/],
   ];
   for (const [body, why] of bodies) {
@@ -177,7 +177,7 @@ test('G10 I5 an export is imported whole or not at all, and a cluster that an im
   copy.ask(['SET', 'own', 'key']);
   const cutOff = lines.subarray(0, lines.lastIndexOf(0x0a, -2) + 1);
   expect(failureOf(await copy.request('PUT import?replace=true', cutOff))).toMatch(
-    /^400.*cut off after 1500 keys/,
+    /^400.*truncated after 1500 keys/,
   );
   expect(failureOf(await copy.request('PUT import?replace=true&merge=true', lines))).toMatch(/^400/);
   expect(copy.number('DBSIZE')).toBe(1);

@@ -94,7 +94,7 @@ test('a prefix comes back into a running cluster, with times to live kept or reb
   expect(world.number('TTL', 'old:3')).toBe(-1);
 
   expect((await world.quorate(`${into} cart: --replace`)).err).toContain(
-    'will be overwritten: nothing was done',
+    'will be overwritten: nothing was changed',
   );
   expect(await world.json(`${into} cart: --replace --yes`)).toMatchObject({ keys: 21 });
   expect(world.ask(['GET', 'cart:2']).join()).toContain('cart:2');
@@ -131,7 +131,7 @@ test('H6 a flipped bit, a lost file and a manifest of another version are named,
   const manifest = decodeManifest(name, store.files.get(name) ?? new Uint8Array(), crc32);
   store.files.set(name, encodeManifest({ ...manifest, clusterVersion: 99 }, crc32));
   expect(await refusal()).toMatch(
-    /is of cluster version 99.*\n.*use the version of quorate that made the backup/,
+    /has cluster version 99.*\n.*use the version of quorate that created the backup/,
   );
   store.files.set(name, encodeManifest({ ...manifest, format: 4 }, crc32));
   expect(await refusal()).toContain('has format 4, but this build supports format 3');
@@ -141,7 +141,7 @@ test('H6 a flipped bit, a lost file and a manifest of another version are named,
   const { code, out } = await source.quorate('backup create backups --keep 1');
   expect([code, out, store.files.size]).toEqual([
     1,
-    expect.stringContaining('old backups couldn\'t be removed'),
+    expect.stringContaining("old backups couldn't be removed"),
     9,
   ]);
 });
@@ -243,7 +243,7 @@ test('H7 keys with an expiry do not make up for evicted ones, and a rule that gi
     await copy.json(`config set ${setting} --yes`);
   copy.run(5_000);
   expect((await copy.quorate(RESTORE)).err).toMatch(
-    /has 1500 keys without an expiry, and the cluster has kept only/,
+    /has 1500 keys without a TTL, but the cluster has kept only/,
   );
   await copy.json('config reset memory.maxItems');
   await copy.json("rules set 'key:*' --ttl 1h --yes");

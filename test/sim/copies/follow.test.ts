@@ -111,7 +111,7 @@ test('I3 a follower goes on at its position; behind the window, without its file
     expect(await versionOfA0()).toBe(version);
 
     const behind = await restart([stateOf('b', null, 7), ...many(1000, 'a', null)]);
-    expect(behind.notes.join()).toContain('copying it anew');
+    expect(behind.notes.join()).toContain('is being copied again');
     behind.kill();
 
     writeFileSync(path.join(folder, 'resumed'), '{"version":1,"wri');
@@ -128,7 +128,7 @@ test('a cluster with keys is not overwritten unasked, and a second follower ends
     await Promise.all([source.set('theirs', 1), world.write(target, [stateOf('ours', '1', 9)])]);
     expect(await follow(world, 'first').ended).toMatchObject({
       code: 3,
-      err: expect.stringContaining('has keys') as string,
+      err: expect.stringContaining('is not empty') as string,
     });
     expect((await follow(world, 'first', ' --replace').ended).code).toBe(3);
     await target.set('writable', 1);

@@ -37,7 +37,7 @@ test('finding certificates_unusable: the files are corrected', async () => {
     FILE,
     () => isUnusable,
   );
-  expect((await world.find('certificates_unusable')).next).toContain('log names the files');
+  expect((await world.find('certificates_unusable')).next).toContain('log shows which files');
   isUnusable = 0;
   await world.untilGone();
 });

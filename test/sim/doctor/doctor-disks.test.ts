@@ -25,15 +25,15 @@ function hurt(world: DoctorWorld, machine: Machine): void {
   world.cluster.start(machine);
 }
 
-test('finding replicas_suspect: they are replaced by themselves', async () => {
+test('finding replicas_suspect: they are replaced automatically', async () => {
   const world = await DoctorWorld.settled(4, 21, { nodes: 4 });
   work(world);
   hurt(world, world.three[1]);
-  expect((await world.find('replicas_suspect', 20)).next).toContain('replaced by themselves');
+  expect((await world.find('replicas_suspect', 20)).next).toContain('replaced automatically');
   await world.untilGone();
 });
 
-test('finding log_damaged: the replicas are replaced by themselves, and the disk gets another chance', async () => {
+test('finding log_damaged: the replicas are replaced automatically, and the disk gets another chance', async () => {
   const world = await DoctorWorld.settled(2, 31);
   work(world);
   const [, second] = world.three;
@@ -42,7 +42,7 @@ test('finding log_damaged: the replicas are replaced by themselves, and the disk
   expect(second.disk.flipStoredValue(STATE, isReplicaId)).toBe(true);
   world.cluster.start(second);
   const finding = await world.find('log_damaged');
-  expect(finding.next).toMatch(/^its replicas are replaced by themselves\. If it happens again/);
+  expect(finding.next).toMatch(/^its replicas are replaced automatically\. If it happens again/);
   await world.untilGone('replicas_suspect');
   // It is told until the node is started again, and by then all is sound.
   world.restart(second);
@@ -57,7 +57,7 @@ test('finding disk_failing: another node comes, the one with the disk is emptied
   world.run(APART_MS);
   hurt(world, second);
   const finding = await world.find('disk_failing');
-  expect(finding.next).toMatch(/^start another node with --join, then empty the node, and replace the disk/);
+  expect(finding.next).toMatch(/^start another node with --join, then drain the node and replace the disk/);
   world.cluster.add();
   world.until('joined', 20_000, () => (world.cluster.ready ? null : 'not yet'));
   await world.follow(finding);
@@ -73,9 +73,9 @@ test('finding disk_full, disk_nearly_full: space is made', async () => {
   const { freeBytes } = disk;
   const reserve = Number(/quorate_disk_reserve_bytes (\d+)/.exec(world.pageAt('n2:7700') ?? '')?.[1]);
   disk.freeBytes = Math.floor(1.5 * reserve);
-  expect((await world.find('disk_nearly_full')).next).toContain('free or add space');
+  expect((await world.find('disk_nearly_full')).next).toContain('free up or add disk space');
   disk.freeBytes = Math.floor(0.5 * reserve);
-  expect((await world.find('disk_full')).next).toContain('free or add space');
+  expect((await world.find('disk_full')).next).toContain('free up or add disk space');
   disk.freeBytes = freeBytes;
   await world.untilGone();
 });
@@ -146,13 +146,13 @@ test('finding replicas_behind: the disk of a follower is slow, and it catches up
   await world.untilGone('replicas_behind');
 });
 
-test('finding loop_slow: the process gets more processor', async () => {
+test('finding loop_slow: the process gets more CPU', async () => {
   const world = await DoctorWorld.settled(2, 30);
   let delay = 0.5;
   world.three[1].life?.metrics.gauge('event_loop_delay_seconds', 'As the process measures it', () => [
     { labels: { quantile: '0.99' }, value: delay },
   ]);
-  expect((await world.find('loop_slow')).next).toContain('more processor');
+  expect((await world.find('loop_slow')).next).toContain('more CPU');
   delay = 0.01;
   await world.untilGone();
 });

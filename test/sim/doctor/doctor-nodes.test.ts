@@ -17,7 +17,7 @@ test('finding node_away: it is started again; or another one takes its place, an
   const [, , third] = world.three;
   world.cluster.crash(third, 'kill');
   const { next } = await world.find('node_away');
-  expect(next).toMatch(/^start it again .*; if it is gone for good, start another one with --join/);
+  expect(next).toMatch(/^restart it .*\. If it is permanently lost, start a replacement with --join/);
   world.cluster.start(third);
   await world.untilGone();
 
@@ -36,7 +36,7 @@ test('finding address_taken: a wiped node, started with the same flags, is a new
   world.cluster.start(third);
   world.until('joined', 20_000, () => (world.cluster.status(third)?.nodeId === 4 ? null : 'not yet'));
   const finding = await world.find('address_taken');
-  expect(finding).toMatchObject({ severity: 'wrong', what: 'node 4 is running at node 3\'s address' });
+  expect(finding).toMatchObject({ severity: 'wrong', what: "node 4 is running at node 3's address" });
   expect(finding.commands).toEqual([expect.stringMatching(/^quorate node remove 3 /)]);
   expect((await world.examine())?.map(({ kind }) => kind)).not.toContain('connection_broken');
   await world.follow(finding);
@@ -52,8 +52,8 @@ test('finding address_taken: a wiped node that joins nobody; its old directory i
   Object.assign(third.settings, { join: [] });
   world.cluster.start(third);
   const finding = await world.find('address_taken');
-  expect(finding.what).toMatch(/where node 3 should be, is a node of no cluster/);
-  expect(finding.next).toMatch(/^if node 3 still has its data directory, start it on that/);
+  expect(finding.what).toMatch(/node 3 should be at .*, but the node there belongs to no cluster/);
+  expect(finding.next).toMatch(/^if you still have node 3's data directory, start the node with it/);
   world.cluster.crash(third, 'kill');
   Object.assign(third, { disk, nodeId });
   Object.assign(third.settings, { join });
@@ -138,7 +138,7 @@ test('finding metrics_missing: its HTTP listener is opened to this machine', asy
   await world.untilGone();
 });
 
-test('finding address_wrong: the node is started with the right address to join', async () => {
+test('finding address_wrong: the node is started with the correct address to join', async () => {
   const world = await DoctorWorld.settled(2, 11);
   const [, second, third] = world.three;
   const { join } = second.settings;
@@ -147,7 +147,7 @@ test('finding address_wrong: the node is started with the right address to join'
   const finding = await world.find('address_wrong');
   expect([finding.what, finding.next]).toEqual([
     expect.stringContaining('nowhere:7600'),
-    expect.stringContaining('right address'),
+    expect.stringContaining('correct address'),
   ]);
   world.restart(second, { join });
   world.cluster.start(third);

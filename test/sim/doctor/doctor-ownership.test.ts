@@ -26,7 +26,7 @@ test('finding ownership_differs: the split is not undone, and the map is correct
 
   world.network.isolate(staleId);
   world.cluster.start(stale);
-  expect((await world.find('ownership_differs')).what).toMatch(/^shard 1: the leader has other slots/);
+  expect((await world.find('ownership_differs')).what).toMatch(/^shard 1: the leader's slots don't match/);
   expect(world.manage(splitting(1))).toMatch(/REFUSED|UNAVAILABLE/);
   world.network.heal();
   await world.untilGone('ownership_differs');

@@ -39,7 +39,9 @@ test('idle shards evict and expire existing keys; a prefix with a hash tag has i
   const world = await DoctorWorld.settled(2, 2);
   for (const prefix of ['lru:', 'ttl:', '{t}:']) fill(world, prefix, 1000);
   world.run(10_000);
-  expect((await rules(world, "set 'ttl:*' --ttl 1s")).err).toContain('existing ones too, expire within 1s');
+  expect((await rules(world, "set 'ttl:*' --ttl 1s")).err).toContain(
+    'including existing keys, will expire within 1s',
+  );
   await rules(world, "set 'ttl:*' --ttl 1s --yes");
   for (const prefix of ['lru:', '{t}:'])
     await rules(world, `set '${prefix}*' --max-memory 3200 --evict lru --yes`);

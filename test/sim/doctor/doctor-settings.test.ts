@@ -19,7 +19,7 @@ test('finding memory_full: writes are refused, and taken again with the limit th
   const finding = await world.find('memory_full');
   expect(finding).toMatchObject({
     severity: 'wrong',
-    what: expect.stringContaining('refuses writes') as string,
+    what: expect.stringContaining('is rejecting writes') as string,
   });
   expect(finding.commands).toEqual([expect.stringMatching(/^quorate config reset memory\.maxItems /)]);
   await world.follow(finding);
@@ -36,7 +36,7 @@ test('finding memory_full: where the nodes’ own limits are reached, keys go on
   expect(fill(world, 200)).toBeGreaterThan(50);
   const finding = await world.find('memory_full');
   expect(finding.next).toMatch(
-    /^start the nodes with a higher --memory-max.*\. Only if keys may be evicted$/,
+    /^restart the nodes with a higher --memory-max.*\. If it is acceptable to evict keys, you can turn on eviction instead$/,
   );
   await world.follow(finding);
   world.run(5_000);
@@ -63,7 +63,7 @@ test('finding settings_unequal: the nodes are started with the same values', asy
   const [, second] = world.three;
   world.restart(second, { reads: 'lease' });
   const finding = await world.find('settings_unequal');
-  expect(finding.next).toMatch(/^start all nodes with --reads quorum/);
+  expect(finding.next).toMatch(/^restart the nodes one at a time with --reads quorum/);
   world.restart(second, { reads: 'quorum' });
   await world.untilGone();
 });

@@ -29,7 +29,7 @@ test('finding meta_group_lost: the nodes are started again, and nothing is lost'
   expect(await world.commands()).not.toMatch(/recover|node remove/);
   const { next } = await world.find('meta_group_lost');
   expect(next).toMatch(
-    /^start node 2, 3 again .* loses nothing.*\. Only if they are gone for good: stop node 1/,
+    /^restart node 2, 3 .* loses no data\. Only if they are permanently lost, stop node 1/,
   );
   for (const machine of others) world.cluster.start(machine);
   await world.untilGone();
@@ -75,7 +75,7 @@ test('finding shards_lost: the nodes are started again; no command is given that
   const gone = loseMajority(world, 1);
   const { next } = await world.find('shards_lost');
   expect(next).toMatch(
-    /^start node [\d, ]+ again, which loses nothing\. Only if they are gone for good, look first$/,
+    /^restart node [\d, ]+, which loses no data\. Only if they are permanently lost, check what a recovery would lose$/,
   );
   const away = (await world.examine())?.filter(({ kind }) => kind === 'node_away');
   expect(away?.map(({ commands }) => commands)).toEqual([[], []]);
@@ -118,7 +118,7 @@ test('finding shards_short: they get new replicas, or the node is started again 
   const three = await DoctorWorld.settled(2, 7);
   const [, , third] = three.three;
   three.cluster.crash(third, 'kill');
-  expect((await three.find('shards_short')).next).toMatch(/^start the node that is away again/);
+  expect((await three.find('shards_short')).next).toMatch(/^restart the node that is down/);
   three.cluster.start(third);
   await three.untilGone();
 
@@ -156,7 +156,7 @@ test('finding coordinators_two: the meta group was recovered on two nodes, and o
   const finding = await world.find('coordinators_two');
   expect(finding).toMatchObject({
     severity: 'wrong',
-    next: expect.stringMatching(/^let them reach each other/) as string,
+    next: expect.stringMatching(/^restore connectivity between them/) as string,
   });
   world.network.heal();
   world.cluster.start(three);
@@ -191,7 +191,7 @@ test('finding hand_over_stuck: the plan is aborted, and the next one can begin',
   for (const { node } of gone) world.cluster.crash(world.machineOf(node), 'power');
   world.run(300_000);
   const finding = await world.find('hand_over_stuck', 20_000);
-  expect(finding.what).toMatch(/\(split\) has made no progress for \d+ min in the phase copying/);
+  expect(finding.what).toMatch(/\(split\) has made no progress for \d+ min in the copying phase/);
   await world.follow(finding);
   await world.untilGone('hand_over_stuck');
 });

@@ -46,9 +46,9 @@ test('finding transactions_stuck: the locked keys and their home are named, and 
 
   const finding = await world.find('transactions_stuck');
   expect(finding.what).toMatch(
-    new RegExp(`keys of shard 1 locked for .*: ${locked}\\. Only shard 2 .* no majority$`),
+    new RegExp(`keys in shard 1 locked for .*: ${locked}\\. Only shard 2 .* lost quorum$`),
   );
-  expect(finding.next).toContain(`start node ${home.nodeId} again`);
+  expect(finding.next).toContain(`restart node ${home.nodeId},`);
   expect((await world.type(must(finding.commands[0], 'a command'))).out).toContain('shard 2');
   expect((await world.quorate('events --kind alert')).out).toContain('QuorateTransactionsStuck');
   const explained = await world.request(`GET /v1/explain/${locked}`, {}, participant);
@@ -56,7 +56,9 @@ test('finding transactions_stuck: the locked keys and their home are named, and 
     'locked in shard 1 by a transaction that is waiting for shard 2',
   );
   logIn(world, 'eve', '~other:*');
-  expect((await world.find('transactions_stuck')).what).toMatch(/^(?!.*acme).*: 1 key that you may not read/);
+  expect((await world.find('transactions_stuck')).what).toMatch(
+    /^(?!.*acme).*: 1 key that you aren't allowed to read/,
+  );
   vi.unstubAllEnvs();
 
   world.cluster.start(home);

@@ -65,7 +65,7 @@ test('a split halves the data, and a plan can be paused, resumed and aborted', a
   expect(plan.handOver.firstSlot).toBeLessThanOrEqual(15_495);
   world.run(3000);
   expect((await world.quorate('status')).out).toMatch(
-    /shard 2 gets its slots when plan[^]*copying, \d+ keys?, .* of about/,
+    /shard 2 gets its slots once plan[^]*copying, \d+ keys?, .* of about/,
   );
   expect(await world.quorate('shard split 1 --dry-run')).toMatchObject({
     code: 3,

@@ -88,7 +88,7 @@ test('a merged shard without a majority is explained, and is retired once it has
   world.merge(1, 2);
   for (const node of others) world.cluster.crash(world.machineOf(node), 'power');
   const finding = await world.find('shards_lost');
-  expect(JSON.stringify(finding)).toContain('shard 2: no slots, so no keys are affected');
+  expect(JSON.stringify(finding)).toContain('shard 2: no keys are affected because it has no slots');
   expect(JSON.stringify(world.manage({ action: 'remove', node: others[0] ?? 0 }, true))).toContain(
     "shard 2 has no slots, but can't be moved or retired",
   );

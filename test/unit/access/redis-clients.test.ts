@@ -226,7 +226,7 @@ describe('quotas', () => {
     const client = server.app('role=writer requests=10');
     const refusals = server
       .ask(client, multibulk('INCR', 'n').repeat(25))
-      .match(/-TRYAGAIN user app .* 10 requests a second/g);
+      .match(/-TRYAGAIN user app .* 10 requests per second/g);
     expect(refusals).toHaveLength(15);
     expect(server.say(server.admin, 'INCR n')).toBe(':11\r\n');
     expect(server.say(client, 'INCR n')).toBe(':12\r\n');
@@ -294,7 +294,10 @@ describe('ACL', () => {
     ['app role=boss', 'no such role'],
     ['app (+get', 'Unmatched parenthesis'],
     ['a:b on', 'a name must have'],
-    ['default off', 'this would leave no user who can log in and manage users; first add a user with the admin role'],
+    [
+      'default off',
+      'this would leave no user who can log in and manage users; first add a user with the admin role',
+    ],
   ])('SETUSER %s is refused, and changes nothing', (words, error) => {
     const server = new Server();
     expect(server.say(server.admin, `ACL SETUSER ${words}`)).toContain(error);

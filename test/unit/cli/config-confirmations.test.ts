@@ -29,7 +29,7 @@ it('fewer copies need a yes, and nothing is changed without', async () => {
   const alone = await copies.run('set replicas 1');
   expect(alone).toMatchObject({ code: 3, out: '' });
   expect(alone.err).toMatch(
-    /^quorate: each shard keeps 1 of its 3 copies, and drops the others: [^]*--yes\n$/,
+    /^quorate: each shard keeps 1 of its 3 replicas, and the rest are deleted: [^]*--yes\n$/,
   );
   expect((await copies.run('set replicas 1', 'n')).code).toBe(3);
   expect(copies.changes).toEqual([]);
@@ -58,7 +58,7 @@ it('less memory evicts items for good: that needs a yes', async () => {
   const alone = await copies.run('set memory.maxItems 2');
   expect(alone.code).toBe(3);
   expect(alone.err).toMatch(
-    /^quorate: memory\.maxItems 2, 3 before: what the nodes hold beyond it is evicted: /,
+    /^quorate: memory\.maxItems goes from 3 to 2, and data over the new limit is evicted: /,
   );
   expect((await copies.run('set memory.max 2mb')).code).toBe(0); // 3 bytes before
   expect((await copies.run('set memory.max 2')).code).toBe(0); // the cluster refuses it, and says what it accepts

@@ -47,7 +47,7 @@ describe('a context', () => {
     const { code, asked } = await run('node list', ['n1:1']);
     expect([code, asked.at(-1)]).toEqual([0, 'n2:1']);
     expect((await run('node list', ['n1:1', 'n2:1', 'n3:1'])).err).toContain(
-      'none of n1:1, n2:1, n3:1 answers',
+      'no response from n1:1, n2:1, n3:1',
     );
   });
 

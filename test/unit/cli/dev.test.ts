@@ -149,7 +149,9 @@ describe('the folder', () => {
     writeFileSync(path.join(folder, 'thesis.txt'), '');
     const foreign = await run();
     expect(foreign).toMatchObject({ code: 78, out: '' });
-    expect(foreign.err).toMatch(/holds "thesis\.txt"\)\n {2}next: name another directory with --data DIR\n$/);
+    expect(foreign.err).toMatch(
+      /contains "thesis\.txt"\)\n {2}next: choose a different directory with --data DIR\n$/,
+    );
   });
 
   it('is wiped of what is ours', () => {

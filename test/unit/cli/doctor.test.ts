@@ -85,16 +85,18 @@ describe('the cluster', () => {
   it('tells a node that runs behind a broken connection from a dead one', () => {
     const deaf = makeNode(2, { unheardBy: [1, 3] });
     const facts = makeFacts('', { cluster: makeCluster({ nodes: [makeNode(1), deaf, makeNode(3)] }) });
-    expect(found(facts)).toEqual(['wrong: node 2 is running, but node 1, 3 can\'t reach it']);
+    expect(found(facts)).toEqual(["wrong: node 2 is running, but node 1, 3 can't reach it"]);
     const missed = makeNode(2, { isAlive: false });
     const cluster = makeCluster({ nodes: [makeNode(1), missed, makeNode(3)], coordinator: 3 });
-    expect(found(makeFacts('', { cluster }))).toContain('wrong: node 2 is running, but node 3 can\'t reach it');
+    expect(found(makeFacts('', { cluster }))).toContain(
+      "wrong: node 2 is running, but node 3 can't reach it",
+    );
   });
 
   it('reports a node that is down again and again', () => {
     const nodes = [makeNode(1), makeNode(2), makeNode(3, { isUnsteady: true })];
     expect(found(makeFacts('', { cluster: makeCluster({ nodes }) }))).toEqual([
-      'notice: node 3 has been down so often that rebalancing won\'t move replicas to it for an hour | quorate rebalance',
+      "notice: node 3 has been down so often that rebalancing won't move replicas to it for an hour | quorate rebalance",
     ]);
   });
 
@@ -133,10 +135,12 @@ describe('the cluster', () => {
     };
     expect(said(1, 1, 0)).toEqual([]);
     expect(said(1, 2, 2)).toEqual([
-      expect.stringMatching(/^wrong: node 1 and node 2 both coordinate .*node 2 according to node 2, 3/),
+      expect.stringMatching(
+        /^wrong: node 1 and node 2 are both acting as coordinator.*node 2 according to node 2, 3/,
+      ),
     ]);
     expect(said(1, 1, 2)).toEqual([
-      expect.stringMatching(/^notice: nodes differ about which node coordinates/),
+      expect.stringMatching(/^notice: nodes disagree about which node is the coordinator/),
     ]);
   });
 
@@ -182,7 +186,7 @@ describe('settings of the nodes that leases need equal', () => {
   });
 
   it('endanger reads when they differ and any node uses leases', () => {
-    const danger = 'wrong: lease reads may be stale because the nodes\' settings differ:';
+    const danger = "wrong: lease reads may be stale because the nodes' settings differ:";
     expect(said({ reads: 'lease' }, {}, { reads: 'lease' })).toEqual([
       `${danger} \`reads\` is lease on node 1, 3 and quorum on node 2`,
     ]);
@@ -216,7 +220,7 @@ describe('a node', () => {
     ['quorate_log_write_stalled 1', 'wrong: node 2: its disk is not responding | quorate node drain 2'],
     [
       'quorate_suspect_replicas 2',
-      'wrong: node 2: 2 replicas may have lost what they acknowledged | quorate shard list',
+      'wrong: node 2: 2 replicas may have lost acknowledged writes | quorate shard list',
     ],
     [
       'quorate_replication_lag_seconds{shard="1",replica="3"} 31',
@@ -266,7 +270,7 @@ describe('a node', () => {
       `${again} | its replicas are moving to other nodes; replace the disk afterward | quorate plan list`,
     ]);
     expect(said(2, 'up', 'drained', 'up', 'up')).toEqual([
-      expect.stringMatching(/it is empty: end its membership.* \| quorate node remove 2$/),
+      expect.stringMatching(/it has been drained\. Remove it from the cluster.* \| quorate node remove 2$/),
     ]);
   });
 
@@ -320,10 +324,13 @@ describe('the command', () => {
   };
 
   it('ends with 0 if nothing is wrong, else with 1 and commands that can be typed as they are', async () => {
-    expect(await run(true)).toMatchObject({ code: 0, out: 'checked 3 nodes in cluster c1: no problems found\n' });
+    expect(await run(true)).toMatchObject({
+      code: 0,
+      out: 'checked 3 nodes in cluster c1: no problems found\n',
+    });
     const ill = await run(false);
     expect(ill.code).toBe(1);
-    expect(ill.out).toContain('! node 3 (n3:1) does not answer');
+    expect(ill.out).toContain('! node 3 (n3:1) is not responding');
     expect(ill.out).toContain('\n      quorate node remove 3 --endpoint n1:1\n');
   });
 

@@ -71,6 +71,6 @@ it('a split into three stops after an aborted plan, and says how far it got afte
 
   const refusing = answering({ plan: DONE, problems: [], later: LATER }, { code: 'REFUSED', message: 'no' });
   const { code, err } = await runCommand(words, refusing);
-  expect([code, err]).toEqual([3, expect.stringContaining('no; 1 of 2 splits are done')]);
+  expect([code, err]).toEqual([3, expect.stringContaining('no; 1 of 2 splits finished')]);
   expect(refusing.planRequests[1]).toMatchObject({ at: 100, parts: 0 });
 });

@@ -71,10 +71,13 @@ describe('plan requests', () => {
     expect(out).toContain('drain node 1: would have 2 moves, 10.0 MiB, about 9 s\n');
   });
 
-  it('says when nothing has to be moved, and what can not be had', async () => {
+  it('says when nothing needs to be moved, and what can not be had', async () => {
     const cluster = new FakeCluster(() => ({ plan: null, problems: ['no node has the label zone=b'] }));
     const { code, out } = await runCommand(['rebalance'], cluster);
-    expect([code, out]).toEqual([0, 'nothing has to be moved\nnot possible: no node has the label zone=b\n']);
+    expect([code, out]).toEqual([
+      0,
+      'nothing needs to be moved\nnot possible: no node has the label zone=b\n',
+    ]);
   });
 
   it('E124 shows what is lost by a recovery', async () => {
@@ -127,7 +130,7 @@ describe('danger', () => {
     };
     const refused = await runCommand(words, cluster, { ask });
     expect([refused.code, refused.out]).toEqual([3, '']);
-    expect(refused.err).toMatch(/1 move[^]*not confirmed: nothing was done/);
+    expect(refused.err).toMatch(/1 move[^]*not confirmed, so nothing was changed/);
     expect(cluster.planRequests).toMatchObject([{ dryRun: true }]);
     expect((await runCommand(words, cluster, { ask })).code).toBe(0);
     expect(cluster.planRequests).toMatchObject([{ dryRun: true }, { dryRun: true }, { dryRun: false }]);
@@ -170,7 +173,9 @@ describe('a plan that is followed', () => {
     const full = makePlan(7, { moves: [{ ...half, phase: 'done' }] });
     const { err } = await runCommand(['rebalance', '--timeout', '30s'], planned(full));
     expect(err.split('\n')[0]).not.toContain('nowhere');
-    expect(err).toContain('1 of 1 move, 50.0 MiB of 100.0 MiB, no node can take the remaining replicas of node 1 yet');
+    expect(err).toContain(
+      '1 of 1 move, 50.0 MiB of 100.0 MiB, no node can take the remaining replicas of node 1 yet',
+    );
     const stuck = await runCommand(['rebalance', '--timeout', '30s'], planned(makePlan(7, { moves: [] })));
     expect(stuck.err).toContain('] 0%, 0 of 0 moves, no node can take the remaining replicas of node 1 yet');
   });
@@ -203,17 +208,18 @@ describe('a plan that is followed', () => {
     const interrupted = await runCommand(['rebalance'], planned(moving), interrupting);
     const late = await runCommand(['rebalance', '--timeout', '30s'], planned(moving));
     expect([interrupted.code, late.code]).toEqual([4, 4]);
-    expect(interrupted.err).toContain(
-      'interrupted: plan 7 (drain node 1) continues in the background',
-    );
-    expect(late.err).toContain('not finished within 30 s: the cluster goes on');
+    expect(interrupted.err).toContain('interrupted: plan 7 (drain node 1) continues in the background');
+    expect(late.err).toContain('not finished within 30 s: plan 7 (drain node 1) continues in the background');
     for (const { err } of [interrupted, late]) expect(err).toContain('`quorate plan show 7`');
   });
 
   it('outlives coordinators, but not a minute of silence', async () => {
     expect((await runCommand(['rebalance'], planned(makePlan(7), GONE, GONE, DONE))).code).toBe(0);
     const silent = await runCommand(['rebalance'], planned(makePlan(7), GONE));
-    expect([silent.code, silent.err]).toEqual([4, expect.stringContaining('the coordinator is not responding')]);
+    expect([silent.code, silent.err]).toEqual([
+      4,
+      expect.stringContaining('the coordinator is not responding'),
+    ]);
   });
 
   it('is seen to its end though the asked node is the one that goes', async () => {
@@ -255,7 +261,7 @@ describe('several endpoints', () => {
     vi.stubEnv('QUORATE_ENDPOINTS', 'a:1,b:1');
     const none = await runCommand(['status'], new FakeCluster(() => GONE));
     vi.unstubAllEnvs();
-    expect([none.code, none.err]).toEqual([5, expect.stringContaining('none of a:1, b:1 answers')]);
+    expect([none.code, none.err]).toEqual([5, expect.stringContaining('no response from a:1, b:1 (')]);
   });
 
   it('E159 are the usual ones if none is given, and the first that answers counts', async () => {
@@ -268,12 +274,12 @@ describe('several endpoints', () => {
     const { code } = await runCommand(['node', 'undrain', '1'], cluster, {}, { defaultEndpoints });
     expect([code, cluster.asked.at(-1)]).toMatchObject([0, { address: 'b:1', method: 'manage' }]);
     const none = await runCommand(['status'], new FakeCluster(() => GONE), {}, { defaultEndpoints });
-    expect(none.err).toContain('none of a:1, b:1, c:1 answers');
+    expect(none.err).toContain('no response from a:1, b:1, c:1');
   });
 
   it('are named when none answers: exit code 5; a late answer is 4', async () => {
     const none = await runCommand(['status', '--endpoint', 'a:1,b:1'], new FakeCluster(() => GONE));
-    expect([none.code, none.err]).toEqual([5, expect.stringContaining('none of a:1, b:1 answers')]);
+    expect([none.code, none.err]).toEqual([5, expect.stringContaining('no response from a:1, b:1 (')]);
     const late = await runCommand(
       ['node', 'undrain', '1'],
       new FakeCluster(() => ({ ...GONE, isTimeout: true })),

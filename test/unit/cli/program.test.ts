@@ -150,7 +150,7 @@ describe('init', () => {
         deadlineMs: 32_000,
       },
     ]);
-    expect(ran.out).toContain('cluster c1: 1 node, 16 shards, 3 replicas of each');
+    expect(ran.out).toContain('cluster c1: 1 node, 16 shards, 3 replicas per shard');
     expect(ran.out).toContain('node 1: gRPC h:1, RESP h:3, Redis Cluster h:5, HTTP h:4');
   });
 

@@ -46,7 +46,9 @@ it.each(['verify', 'checkpoint'])(
 );
 
 it('init tells how long it still waits for nodes', async () => {
-  expect((await run('init', 10_000)).err).toBe('creating the cluster, waiting up to 29 s for 3 nodes to start\n');
+  expect((await run('init', 10_000)).err).toBe(
+    'creating the cluster, waiting up to 29 s for 3 nodes to start\n',
+  );
   expect((await run('init', 100)).err).toBe('');
 });
 
@@ -73,7 +75,7 @@ it('E160 init waits for servers that are just being started, within the time tha
   const soon = await initBefore(20_000, '--wait', '60s');
   expect([soon.code, soon.out]).toEqual([0, expect.stringContaining('cluster c1')]);
   expect(soon.err).toMatch(
-    /^127\.0\.0\.1:7600 can't be reached: connection refused; \d+ s left for it to start\n$/,
+    /^127\.0\.0\.1:7600 can't be reached: connection refused; waiting up to \d+ s for it to start\n$/,
   );
   expect(soon.waitsMs[0]).toBe(60_000);
   expect(soon.waitsMs.at(-1)).toBeLessThanOrEqual(40_000);

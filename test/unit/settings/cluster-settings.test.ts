@@ -52,7 +52,11 @@ describe('settings of the cluster', () => {
     ['moves.perNodeMax', '17', 'from 1 to 16'],
     ['moves.bytesPerSecondMax', '1kb', 'at least 64kb'],
     ['moves.pauseMsMax', '9', 'milliseconds from 10 to 5000'],
-    ['repair.afterMs', '31d', 'milliseconds from 1000 to 2592000000 (30 days), a duration such as 5m, or off'],
+    [
+      'repair.afterMs',
+      '31d',
+      'milliseconds from 1000 to 2592000000 (30 days), a duration such as 5m, or off',
+    ],
     [
       'colour',
       '1',

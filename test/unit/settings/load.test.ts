@@ -207,8 +207,8 @@ describe('RESP listeners', () => {
 
   it.each([
     ['127.0.0.1:1,routing=direct', 'expected routing=forward or routing=moved, not "direct"'],
-    ['127.0.0.1:1,routes=moved', '"routes=moved" is none of routing=…, transactions=…,'],
-    ['127.0.0.1:1,moved', '"moved" is none of routing=…, transactions=…,'],
+    ['127.0.0.1:1,routes=moved', 'unknown option "routes=moved"'],
+    ['127.0.0.1:1,moved', 'unknown option "moved"'],
     ['127.0.0.1:1,routing=moved,routing=moved', 'expected routing once'],
     ['127.0.0.1:1,advertise=nowhere', 'advertise: expected HOST:PORT'],
     ['127.0.0.1:1,advertise=a:0', 'advertise: expected a port from 1'],
@@ -267,7 +267,7 @@ describe('errors', () => {
       /unknown setting colour; settings are data, storage, grpc/,
     );
     expect(problems({ yaml: '- 1\n' })).toMatch(/expected settings as/);
-    expect(problems({ yaml: 'a: [' })).toMatch(/not YAML/);
+    expect(problems({ yaml: 'a: [' })).toMatch(/invalid YAML/);
   });
 
   it('tell settings that contradict each other', () => {
@@ -280,7 +280,7 @@ describe('errors', () => {
       'unknown variable QUORATE_RAFT_TICKS_MS; did you mean QUORATE_RAFT_TICK_MS?',
     );
     expect(load({ environment: { QUORATE_SERVICE_HOST: 'x', QUORATE_CONFIG: 'y' } }).warnings).toEqual([
-      'the environment variable QUORATE_SERVICE_HOST isn\'t a setting and is ignored',
+      "the environment variable QUORATE_SERVICE_HOST isn't a setting and is ignored",
     ]);
   });
 });
@@ -377,7 +377,7 @@ describe('label and weight', () => {
   it.each([
     ['label', 'zone', /label \(--label\): expected NAME=VALUE/],
     ['label', 'zone=a b', /expected NAME=VALUE/],
-    ['label', 'zone=a,zone=b', /each name once/],
+    ['label', 'zone=a,zone=b', /each name only once/],
     ['label', Array.from({ length: 9 }, (_, i) => `l${i}=x`).join(), /at most 8 labels/],
     ['weight', '0', /weight \(--weight\): expected a number from 0.01 to 100/],
     ['weight', '101', /from 0.01 to 100/],
@@ -446,7 +446,7 @@ resp: '127.0.0.1:1 127.0.0.1:2,tls=off 127.0.0.1:3,routing=moved,tls=required,cl
 
   it('that is demanded allows listeners beyond this machine', () => {
     const beyond = 'grpc: 10.0.0.1:7600\n';
-    expect(problems({ yaml: beyond })).toMatch(/^grpc: .*does not demand TLS/);
+    expect(problems({ yaml: beyond })).toMatch(/^grpc: .*doesn't require TLS/);
     expect(load({ yaml: `${beyond}tls: { ${FILES} }` }).settings.insecure).toBe(false);
     expect(problems({ yaml: `${beyond}tls: { ${FILES}, clientAuth: require, mode: optional }` })).toMatch(
       /--insecure/,

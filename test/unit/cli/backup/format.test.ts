@@ -134,7 +134,7 @@ it('H8 an encrypted backup that was changed is refused, also with CRCs that fit'
   const name = store.find('.cut');
   const cut = decodeManifest(name, store.files.get(name) ?? new Uint8Array(), crc32);
   store.files.set(name, encodeManifest({ ...cut, shards: manifest.shards }, crc32));
-  await expect(contentOf(store, keyFor(manifest, SECRET))).rejects.toThrow('doesn\'t match its signature');
+  await expect(contentOf(store, keyFor(manifest, SECRET))).rejects.toThrow("doesn't match its signature");
 
   const key = new BackupKey(SECRET);
   const segment = 65_536 + 16;

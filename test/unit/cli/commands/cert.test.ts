@@ -50,15 +50,18 @@ it('makes a CA, and certificates of it for nodes and clients', async () => {
 
 it('replaces no file unless that is asked for, and says what is missing', async () => {
   const early = await cert('node 10.0.0.1');
-  expect([early.code, early.err]).toEqual([2, expect.stringContaining('`quorate cert ca`, or pass the directory of your CA')]);
+  expect([early.code, early.err]).toEqual([
+    2,
+    expect.stringContaining('`quorate cert ca`, or pass the directory of your CA'),
+  ]);
   await cert('ca');
   const first = read('ca.crt').fingerprint256;
   const again = await cert('ca');
-  expect([again.code, again.err]).toEqual([3, expect.stringContaining('exists already')]);
+  expect([again.code, again.err]).toEqual([3, expect.stringContaining('already exists')]);
   expect(read('ca.crt').fingerprint256).toBe(first);
   expect((await cert('ca --overwrite')).code).toBe(0);
   expect(read('ca.crt').fingerprint256).not.toBe(first);
   expect((await cert('node 10.0.0.1:7600')).err).toContain('without a port');
   expect((await cert('client ../x')).err).toContain('Expected a name');
-  expect((await cert(`show ${file('ca.key')}`)).err).toContain('holds no certificate');
+  expect((await cert(`show ${file('ca.key')}`)).err).toContain("doesn't contain a PEM certificate");
 });

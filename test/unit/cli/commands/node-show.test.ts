@@ -93,7 +93,7 @@ describe('node show', () => {
     const { out } = await run(['node', 'show'], {
       response: { clusterId: '', nodeId: 0, ready: false, missing: [], json: '' },
     });
-    expect(out).toContain('waits to be part of one');
+    expect(out).toContain('waiting to join a cluster');
   });
 
   it('fails with 5 when no node answers', async () => {

@@ -24,7 +24,7 @@ test('E124 recover-meta shows what is lost, and changes something only after a c
   const looked = await run(['--dry-run']);
   expect([looked.code, looked.calls]).toEqual([0, [['./n2', true]]]);
   expect(looked.out).toContain(LOSSES[0]);
-  expect(looked.out).toContain('node 2 of cluster c1 would become the meta group\'s only member');
+  expect(looked.out).toContain("node 2 of cluster c1 would become the meta group's only member");
 
   const unconfirmed = await run([]);
   expect([unconfirmed.code, unconfirmed.calls]).toEqual([3, [['./n2', true]]]);

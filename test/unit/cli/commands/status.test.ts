@@ -26,7 +26,7 @@ describe('status', () => {
     const { code, out } = await run(['status'], { plans });
     expect(code).toBe(0);
     expect(out).toContain(
-      'cluster c1: 3 nodes, 2 shards, 3 replicas of each, version 3, coordinated by node 2\n',
+      'cluster c1: 3 nodes, 2 shards, 3 replicas per shard, version 3, coordinated by node 2\n',
     );
     expect(out).toMatch(/^1 +up +yes +n1:1 +2 +1 +100 +- +1 to 3$/m);
     expect(out).toMatch(/^meta +- +node 2 +1, 2, 3$/m);
@@ -58,7 +58,9 @@ describe('status', () => {
   it('leaves many shards to their own list', async () => {
     const [meta, shard] = makeCluster().shards;
     const shards = [meta, ...Array.from({ length: 100 }, (_, i) => ({ ...shard, id: i + 1 }))] as never;
-    expect((await run(['status'], { shards })).out).toContain('100 shards; run quorate shard list to see them');
+    expect((await run(['status'], { shards })).out).toContain(
+      '100 shards; run quorate shard list to see them',
+    );
     expect((await run(['shard', 'list'], { shards })).out.split('\n')).toHaveLength(103);
   });
 
@@ -103,7 +105,7 @@ describe('status', () => {
       makeCluster({ nodes: [makeNode(1), makeNode(2), makeNode(3, { isAlive: false })] }),
     );
     const { out } = await runCommand(['status'], control, { emphasize: (text) => `<${text}>` });
-    expect(out).toContain('<! node 3 (n3:1) does not answer');
+    expect(out).toContain('<! node 3 (n3:1) is not responding');
   });
 });
 

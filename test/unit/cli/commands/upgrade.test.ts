@@ -61,17 +61,17 @@ describe('upgrade status', () => {
     expect(code).toBe(0);
     expect(asked).toEqual([{ address: 'h:9', action: 'status', deadlineMs: 3000 }]);
     expect(out.split('\n')).toEqual([
-      'version 1 is in force',
+      'version 1 is active',
       '  node 1  h:7601  knows 1 to 2',
       '  node 2  h:7602  knows 1',
       '  node 3  h:7603  knows 1 to 2',
-      'version 2 waits for node 2: start it with the newer build',
+      'version 2 is waiting for node 2: restart it with the newer build',
       '',
     ]);
     expect((await run(['status'], [NEW, NEW])).out).toMatch(
-      /every node knows version 2: `quorate upgrade finish`/,
+      /every node supports version 2; run `quorate upgrade finish`/,
     );
-    expect((await run(['status'], [OLD])).out).toMatch(/no upgrade is under way/);
+    expect((await run(['status'], [OLD])).out).toMatch(/no upgrade is in progress/);
   });
 
   it('prints JSON', async () => {
@@ -123,7 +123,7 @@ describe('upgrade finish', () => {
     const asked = await run(['finish'], [NEW, NEW]);
     expect([asked.code, asked.asked.length]).toEqual([3, 1]);
     expect(asked.err).toMatch(
-      /from version 1 to 2, and older builds can't come back: nothing was done.*\n.*--yes/,
+      /from version 1 to 2, and you can't roll back to older builds afterward: nothing was changed.*\n.*--yes/,
     );
     const { code, out } = await run(['finish', '--yes'], [NEW, NEW]);
     expect([code, out]).toEqual([0, 'version 2 is active; older builds are now rejected\n']);
@@ -131,7 +131,7 @@ describe('upgrade finish', () => {
 
   it('has nothing to do where nothing newer is known', async () => {
     const { code, out, asked } = await run(['finish', '--yes'], [OLD, OLD]);
-    expect([code, out, asked.length]).toEqual([0, 'nothing to finish: version 1 is in force\n', 1]);
+    expect([code, out, asked.length]).toEqual([0, 'nothing to finish: version 1 is already active\n', 1]);
   });
 
   it('E125 passes on the refusal, with the node that is too old', async () => {

@@ -42,7 +42,7 @@ it('the check reads the file that it is given, and ends with 2 and every problem
   expect(bad.err).toContain('raft.electionTicks (q.yaml): expected');
   const broken = await check([], 'raft: [');
   expect(broken.err).toMatch(
-    /^quorate: q\.yaml: not YAML: [^\n]* at line 1, column \d+ \(INVALID_ARGUMENT\)\n {2}next: /,
+    /^quorate: q\.yaml: invalid YAML: [^\n]* at line 1, column \d+ \(INVALID_ARGUMENT\)\n {2}next: /,
   );
   const good = await check(['--json'], 'shards: 3\n');
   expect(good.code).toBe(0);

@@ -241,7 +241,7 @@ describe('an export', () => {
     ['{"key":"a","type":"json","elements":["1"]}', 'must have a "type" of list, hash, set, zset or stream'],
     ['{"key":"a","type":"list","elements":[]}', 'must have a non-empty array in "elements"'],
     ['{"key":"a","type":"list","elements":[1]}', 'must have only strings or base64 objects'],
-    ['{"key":"a","type":"list","elements":["1"],"more":true}', 'it is cut off'],
+    ['{"key":"a","type":"list","elements":["1"],"more":true}', 'it is truncated'],
     [
       '{"key":"a","type":"list","elements":["1"],"more":true}\n{"key":"a","value":"1"}',
       'line 2 does not continue',

@@ -78,7 +78,7 @@ describe('shard verify', () => {
     expect(code).toBe(1);
     expect(out).toContain('shard 1: NOT equal at index 77');
     expect(out).toMatch(new RegExp(`3 +13 +learner +${verdict} .*in words: ${verdict}`));
-    expect(out.includes('different from index 70 on')).toBe(verdict === 'differs');
+    expect(out.includes('different since index 70')).toBe(verdict === 'differs');
   });
 
   it('E143 tells a replica that did not answer from one that differs, in words and by its exit code', async () => {
@@ -91,7 +91,7 @@ describe('shard verify', () => {
     const both = await run(['shard', 'verify', '1'], ['equal', 'equal', 'differs', 'unreachable']);
     expect(both.code).toBe(1);
     expect(both.out).toMatch(
-      /one replica did not answer \(replica 4 on node 14\); the others are NOT equal at index 77/,
+      /one replica did not respond \(replica 4 on node 14\); the others are NOT equal at index 77/,
     );
     const none = await run(['shard', 'verify', '1', '--json'], ['unreachable', 'unreachable']);
     expect([none.code, JSON.parse(none.out)]).toMatchObject([5, { equal: false, complete: false }]);
@@ -116,7 +116,7 @@ describe('shard verify', () => {
     expect([printed.equal, printed.shards.map(({ id }) => id)]).toEqual([false, [2]]);
     const one = await run(['shard', 'verify', '1'], ['equal'], { 1: failure });
     expect(one.code).toBe(1);
-    expect(one.err).toMatch(/^quorate: no leader \(SHARD_LEADER_UNKNOWN\)\n {2}next: repeat it in a moment/);
+    expect(one.err).toMatch(/^quorate: no leader \(SHARD_LEADER_UNKNOWN\)\n {2}next: try again in a moment/);
   });
 
   it('prints all as JSON', async () => {
