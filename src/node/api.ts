@@ -1,4 +1,4 @@
-/** The interface of a node: what it is created from, and what its owner can ask of it. */
+/** A node's interface: the ports that it is created from, and the methods that its owner can call. */
 import type { HttpApiDeps } from '../api/index.js';
 import type {
   Fatal,
@@ -51,25 +51,25 @@ export interface NodePorts {
   readonly entropy: Entropy;
   readonly logger: Logger;
   readonly metrics: MetricsRegistry;
-  /** The memory for requests that have arrived in part. The gRPC server uses the same budget. */
+  /** The memory budget for partially received requests, shared with the gRPC server. */
   readonly input: InputBudget;
   readonly openStore: OpenOrderedStore;
   readonly logSizes: LogSizes;
   readonly openColdDisk: OpenColdDisk;
   /** The node's own storage, which is in memory with `--storage memory`. */
   readonly files: Files;
-  /** Reads a file that a setting names, which is on the machine in every storage mode. */
+  /** Reads a file named in a setting. This always uses the machine's file system, whatever the storage mode. */
   readonly readMachineFile: Files['readAll'];
   readonly crc32: Crc32;
   readonly createSha1: CreateSha1;
   readonly compressor: Compressor;
   readonly peers: PeerNetwork;
-  /** Null on a network that only nodes can reach, as the simulated one. */
+  /** Null on a network that only nodes can reach, such as the simulated network. */
   readonly authenticator: NodeAuthenticator | null;
   readonly streams: StreamListeners;
   readonly http: HttpListeners;
   readonly rpcServer: RpcServer;
-  /** Takes control calls of other nodes, at the address of the links between nodes. */
+  /** Receives control calls from other nodes on the peer address. */
   readonly nodeCallServer: NodeCallServer;
   readonly controlClient: ControlClient;
   /** Renders the registry for `/metrics`. */
@@ -79,11 +79,11 @@ export interface NodePorts {
   readonly auditFiles: AuditFiles;
   readonly readProcess: ReadProcess;
 
-  /** Backups, restores, exports and imports for the HTTP API. Only a server has them. */
+  /** Backups, restores, exports and imports for the HTTP API. Absent in an embedded node. */
   readonly loadJobAdapters?: NonNullable<HttpApiDeps['loadJobAdapters']>;
-  /** With `--processes`: whether another process of the server has not been ready yet. */
+  /** With `--processes`, whether one of the server's other processes has yet to become ready. */
   readonly isServerStarting?: () => boolean;
-  /** Only a server has it. */
+  /** Absent in an embedded node. */
   readonly diagnostics?: Diagnostics | undefined;
   /** Absent in an embedded node without `tracing.endpoint`. */
   readonly tracer?: Tracer;
@@ -103,21 +103,26 @@ export interface ReplicaStatus {
   readonly firstIndex: number;
   readonly hash: string;
   readonly suspect: string | null;
-  /** Its prepared parts and commit records; absent if it has never taken part in a transaction across shards. */
+  /**
+   * The number of prepared parts and commit records. Absent if the replica has never been in a cross-shard transaction.
+   */
   readonly transactions?: { readonly prepared: number; readonly commits: number } | undefined;
   /** Absent unless apply threw. */
   readonly halt?: HaltReport | undefined;
-  /** The boot ids of the power losses after which the replica continued (replicas/power-loss.ts). */
+  /** The boot ids of the power losses after which the replica resumed (replicas/power-loss.ts). */
   readonly resumedAfter?: readonly string[];
-  /** Snapshots that this leader sends to followers, with their progress. */
+  /** Snapshots that this leader is sending to followers, with their progress. */
   readonly snapshotsOut: readonly StreamStatus[];
   /** The snapshot that this replica is receiving. */
   readonly snapshotIn: ReceiveStatus | null;
-  /** The configuration in force. */
+  /** The current Raft configuration. */
   readonly configuration: Configuration;
-  /** Whether the group sleeps, since it has no work. */
+  /** Whether the group is quiesced because it is idle. */
   readonly quiesced: boolean;
-  /** The slots that the shard's log has given it, and since which epoch. Absent for the meta group. */
+  /**
+   * The slots that the shard owns according to its log, and the epoch since which it has owned them. Absent for the
+   * meta group.
+   */
   readonly ownership?: Pick<Ownership, 'epoch' | 'firstSlot' | 'lastSlot'> | undefined;
   /** The cluster version that the replica has applied from its log. */
   readonly clusterVersion: number;
@@ -129,19 +134,22 @@ export interface NodeStatus {
   readonly clusterId: string;
   readonly ready: boolean;
   readonly missing: readonly string[];
-  /** Why the node should be restarted; empty while it is alive. */
+  /** Why the node should be restarted. Empty while the liveness check passes. */
   readonly whyDead: string;
-  /** Groups that have had no leader that this node reaches for some seconds. */
+  /** Groups that have had no reachable leader for several seconds. */
   readonly unserved: readonly GroupId[];
-  /** Groups whose replica here doesn't count toward a quorum yet after the node's start (node/readiness.ts). */
+  /**
+   * Groups whose local replica is still catching up after startup, and doesn't count toward a quorum yet
+   * (node/readiness.ts).
+   */
   readonly catchingUp?: readonly GroupId[];
   readonly isStopping?: boolean;
   readonly replicas: readonly ReplicaStatus[];
-  /** The number of plans that are not over; null when this node does not coordinate. */
+  /** The number of unfinished plans, or null if this node isn't the coordinator. */
   readonly openPlans: number | null;
   readonly snapshotsInstalled: number;
   readonly checkpointsWritten: number;
-  /** One sentence for each address that doesn't lead to the right node (node/cluster/addresses.ts). */
+  /** One sentence for each address that doesn't reach the expected node (node/cluster/addresses.ts). */
   readonly addressProblems: readonly string[];
   /** One sentence for each problem with the cluster secret or the join token (node/start/cluster-secret.ts). */
   readonly secretProblems: readonly string[];
@@ -149,26 +157,26 @@ export interface NodeStatus {
 
 export interface Node {
   /**
-   * Opens the data directory and listens. Then the node goes on as a member of its cluster, or waits for one. `done` is called
-   * once it listens.
+   * Opens the data directory and starts listening, then calls `done`. The node then rejoins its cluster, or waits to
+   * join or create one.
    */
   start(done: (error: Error | null) => void): void;
-  /** Transfers leaderships, answers commands that wait, and closes everything. */
+  /** Shuts down gracefully: transfers leadership, replies to pending commands, and closes everything. */
   stop(done: () => void): void;
   status(): NodeStatus;
-  /** The change feed of the group's replica on this node, for readers in this process; null when there is no replica. */
+  /** The change feed of the group's local replica, for readers in this process. Null if there is no local replica. */
   feed(group: GroupId): ChangeSubscriptions | null;
 }
 
 export interface CreateNodeOptions {
   /**
-   * The node's cluster was in memory, and is lost for good (node/replicas/cluster-loss.ts). The owner is to end the node, and start a
-   * new one on empty storage. Without this, the node ends with a fatal error.
+   * Called when the node's in-memory cluster is permanently lost (node/replicas/cluster-loss.ts). The owner must stop
+   * the node and start a new one on empty storage. Without this callback, the node exits with a fatal error.
    */
   readonly onClusterLost?: (why: string) => void;
-  /** The node has itself removed from its cluster, and then ends with the reason `removed`. */
+  /** The node removes itself from its cluster, and then exits with the reason `removed`. */
   readonly isLeaving?: boolean;
-  /** Replacements for parts of the node, and cluster versions of another build. For tests. */
+  /** For tests: replacements for parts of the node, and another build's cluster versions. */
   readonly createRaft?: typeof createRaft;
   readonly createKv?: typeof createKv;
   readonly versions?: VersionRange;
@@ -178,17 +186,17 @@ export type CreateNode = (ports: NodePorts, settings: NodeSettings, options?: Cr
 
 // ---- node service -----------------------------------------------------------------------------------------------
 //
-// A part of a node that takes part in the node's events. cluster-node.ts keeps all services in one ordered list.
+// A component that receives the node's events. cluster-node.ts keeps all services in one ordered list.
 
 export interface NodeService {
-  /** This node has a newer state of the cluster. */
+  /** This node received a newer cluster state. */
   onMap?(state: MetaState, nowMs: MonoMs): void;
-  /** A replica on this node won or lost a leadership, or learnt of another leader. */
+  /** A local replica gained or lost leadership, or learned of a new leader. */
   onRole?(replica: Replica, change: RoleChange): void;
-  /** Another configuration is in force at a replica on this node. */
+  /** A new configuration took effect on a local replica. */
   onConfiguration?(replica: Replica): void;
   /** Called a few times a second, for work that can wait. */
   poll?(nowMs: MonoMs): void;
-  /** The node stops: nothing more may begin. */
+  /** The node is stopping, so the service must not start any new work. */
   stop?(): void;
 }

@@ -1,6 +1,7 @@
 /**
- * Builds the parts of a node that belongs to a cluster, once per start, after the node's membership is durable. Each part is
- * given exactly what it uses. Parts that react to the node's events are listed in `services`.
+ * Builds the components of a cluster member. This happens once per start, after the node's membership is durable. Each
+ * component gets exactly the dependencies that it uses. Components that react to the node's events are listed in
+ * `services`.
  */
 import {
   JANITOR_HELP,
@@ -87,7 +88,10 @@ import { ShardCheckpoints } from './replicas/shard-checkpoints.js';
 import { ShardOwnership } from './replicas/shard-ownership.js';
 import { ShardVerifier } from './replicas/shard-verify.js';
 
-/** A leader that was silent for this long may have changed keys without telling (links carry a frame about once a second). */
+/**
+ * A leader that has been silent for this long may have changed keys without notifying this node. Links normally carry a
+ * frame about once a second.
+ */
 const SILENT_LEADER_MS = 2_000;
 /** Time between two polls of the services. */
 const POLL_MS = 250;
@@ -100,13 +104,13 @@ export interface ClusterNodeOptions {
   readonly checkpointStore: CheckpointStore;
   readonly cold: ColdTierDeps;
   readonly createRaft: typeof createRaft;
-  /** Tests may give another one. */
+  /** Tests can replace this. */
   readonly createKv: typeof createKv;
   /** Runs the scripts of all replicas of this node. */
   readonly scripts: ScriptRunner;
-  /** The runner's cache, which the front end fills when it checks a script. */
+  /** The runner's cache, which the Redis server fills when it validates a script. */
   readonly compiledScripts: CompiledScripts;
-  /** Cluster versions that this build knows. */
+  /** The cluster versions that this build supports. */
   readonly versions: VersionRange;
   readonly clusterId: string;
   readonly nodeId: NodeId;
@@ -114,21 +118,24 @@ export interface ClusterNodeOptions {
   readonly self: Instance;
   readonly bootNumber: number;
   readonly nonce: string;
-  /** The newest state of the cluster that this node has seen. */
+  /** The newest cluster state that this node has seen. */
   readonly state: MetaState;
   /** The replicas on this node: found in the log store, or created when the node became a member. */
   readonly groups: readonly RecoveredGroup[];
-  /** Stores a newer state of the cluster. */
+  /** Persists a newer cluster state. */
   readonly storeState: (state: MetaState) => void;
-  /** Leader hints that the last start stored; null when there are none. */
+  /** Leader hints stored by the previous run, or null. */
   readonly storedHints: Uint8Array | null;
   readonly storeHints: (bytes: Uint8Array) => void;
-  /** Why writes of clients are refused; null when they are taken. */
+  /** Why client writes are rejected, or null if they are accepted. */
   readonly writeRefusal: () => ErrorReason | null;
   readonly addressProblems: AddressProblems;
-  /** Whether the disk can take a file of this size without touching its reserve. */
+  /** Whether a file of this size fits on the disk without using the reserved space. */
   readonly hasRoomFor: (bytes: number) => boolean;
-  /** The meta group refuses this start of the node. `wasMember`: the node was removed while it ran. */
+  /**
+   * Called when the meta group rejects this run of the node. `wasMember` means that the node was removed while it was
+   * running.
+   */
   readonly onRefused: (refusal: QuorateError, wasMember: boolean) => void;
   /** See `CreateNodeOptions`. */
   readonly onClusterLost: (why: string) => void;
@@ -177,10 +184,10 @@ export class ClusterNode {
   private readonly repair: SuspectRepair;
   private readonly loader: ReplicaLoader;
   private readonly peerEvents: PeerEvents;
-  /** In the order in which they are called. The order matters where a comment says so. */
+  /** In call order. The order matters only where a comment says so. */
   private readonly services: readonly NodeService[];
   private isStopped = false;
-  /** The node gave up its membership, and is about to end. */
+  /** The node has given up its membership and is about to exit. */
   private isForgotten = false;
 
   constructor(readonly options: ClusterNodeOptions) {
@@ -197,7 +204,7 @@ export class ClusterNode {
     const leaderOf = (group: GroupId): NodeId => this.leaderOf(group);
     const isStopping = (node: NodeId): boolean => this.shutdown.isStopping(node);
 
-    // ---- what this node knows of the others
+    // ---- what this node knows about other nodes
     const liveness = new MemberLiveness({ nodeId, host, view, clock });
     const unheard = (): NodeId[] => liveness.unheard();
     const book = (this.book = new PeerBook({ node: nodeId, bootNumber, addresses: self.addresses }, peers));
@@ -337,7 +344,7 @@ export class ClusterNode {
     this.holds = new HoldService({ meta, clock, state: () => this.coordination.state() });
     this.restores = new RestoreService({ host, view, meta, clock, timers, metrics, writeRefusal });
 
-    // ---- commands on their way to the leader of their shard
+    // ---- routing commands to shard leaders
     const isRestoring = (): boolean => this.restores.closesCluster;
     const gatewayMetrics = createGatewayMetrics(metrics);
     const sessions = new SessionGrants(nodeId, entropy, () =>
@@ -425,7 +432,7 @@ export class ClusterNode {
       bus: ticketBus,
       replica: (shard) => host.replica(shard),
     });
-    /** What both front ends use. */
+    /** Dependencies shared by the Redis and gRPC servers. */
     const frontEnd = {
       gateway,
       directory,
@@ -561,7 +568,7 @@ export class ClusterNode {
       access,
       new LeaderBalance({
         host,
-        // A new leader would make a hand-over start its copy again.
+        // A leader change would make a hand-over restart its copy.
         preferredLeader: (group) =>
           host.replica(group)?.machine.memory?.ownership.next ? 0 : view.preferredLeader(group),
         pauseMsMax: () => clusterSettingsOf(view.state).movesPauseMsMax,
@@ -615,7 +622,7 @@ export class ClusterNode {
       waitQueues,
       bus,
       streams,
-      // These three tell others which node leads what: first clients, then the other nodes.
+      // These three publish leader changes, first to clients and then to other nodes.
       this.served,
       this.directory,
       this.gossip,
@@ -697,7 +704,9 @@ export class ClusterNode {
     });
   }
 
-  /** Goes on serving until no client and no other node needs this one. A node that is still starting is needed by none. */
+  /**
+   * Keeps serving until no client or other node needs this node. A node that is still starting can stop immediately.
+   */
   leave(done: () => void): void {
     if (!this.isLoading) this.monitor.onLeaving();
     if (this.isLoading) done();
@@ -705,19 +714,19 @@ export class ClusterNode {
     this.served.changed();
   }
 
-  /** Stops at once. Commands that still wait are refused. */
+  /** Stops immediately. Pending commands are rejected. */
   stop(done: () => void): void {
     if (this.isStopped) return;
     this.isStopped = true;
     for (const service of this.services) service.stop?.();
-    // First commands that wait get their answer, then connections close. The host stops in between, so that nothing new runs.
+    // Reply to pending commands first, then close connections. The host stops in between, so that nothing new runs.
     this.gateway.stop();
     this.forwardServer.stop();
     this.host.stop();
     this.shutdown.closeClients(() => this.options.ports.peers.stop(done));
   }
 
-  /** Disk space is low. Checkpoints make room: the log before them can go. */
+  /** Called when disk space is low. A checkpoint frees space, because the log before it can be deleted. */
   onDiskLow(): void {
     for (const replica of this.host.all()) replica.checkpoints.start();
   }
@@ -732,7 +741,7 @@ export class ClusterNode {
 
   // ---- the cluster's state -------------------------------------------------------------------------------------
 
-  /** The node that leads a group, as far as this node knows; 0 when it doesn't. */
+  /** The node that leads a group, or 0 if this node doesn't know. */
   leaderOf(group: GroupId): NodeId {
     return this.host.replica(group)?.leaderNode || this.view.hints.nodeOf(group);
   }
@@ -752,7 +761,7 @@ export class ClusterNode {
     for (const service of this.services) service.onMap?.(state, nowMs);
   }
 
-  /** Other nodes told of a leader: commands that wait for one may go on. */
+  /** Another node reported a leader, so commands that are waiting for one can continue. */
   private onHints(): void {
     this.gateway.poll();
     this.served.changed();
@@ -767,10 +776,10 @@ export class ClusterNode {
     });
   }
 
-  /** The cluster has forgotten this node. Returns false when a replica here may still be needed. */
+  /** Called when the cluster has forgotten this node. Returns false if a local replica may still be needed. */
   private joinsAnew(): boolean {
     const { nodeId, store, ports } = this.options;
-    const message = `the cluster has forgotten node ${nodeId}, which held nothing: start it again, and it joins as a new node`;
+    const message = `the cluster has forgotten node ${nodeId}, which held no data; restart it to join as a new node`;
     this.isForgotten = giveUpMembership(this.host, store, this.view.state, () =>
       ports.fatal('refused', message),
     );

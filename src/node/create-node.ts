@@ -1,11 +1,11 @@
 /**
- * Creates a node from its ports and settings. The server, an embedded node and the simulator all use this, and add nothing.
+ * Creates a node from its ports and settings. The server, embedded nodes and the simulator all use this code unchanged.
  *
- *   1. Open the log store. Refuse the directory if it is that of another node, or damaged.
- *   2. Store a higher boot number, durably.
+ *   1. Open the log store. Reject the data directory if it is corrupt or belongs to another node.
+ *   2. Durably store a higher boot number.
  *   3. Listen for control calls.
- *   4. A member of a cluster loads its replicas, and serves. Any other server waits for a cluster (bootstrap.ts), and becomes a
- *      member.
+ *   4. If the node is a cluster member, load its replicas and serve. Otherwise, wait to create or join a cluster
+ *      (bootstrap.ts).
  */
 import {
   assert,
@@ -73,7 +73,7 @@ import { SecretKeeper } from './start/cluster-secret.js';
 import { clusterNodeStatus, statusResponse, waitingStatus, withProblems } from './status.js';
 import { ownClusterOf, UninitialisedNode } from './start/bootstrap.js';
 
-/** More calls than people and tools make while the directory is being opened. */
+/** More calls than people and tools would make while the data directory is being opened. */
 const EARLY_CALLS_MAX = 1000;
 
 export function createNode(ports: NodePorts, settings: NodeSettings, options: CreateNodeOptions = {}): Node {
@@ -92,8 +92,8 @@ class QuorateNode implements Node {
   /** The addresses where the node will serve Redis clients once it is a member. */
   private readonly reservation: PortReservation;
   /**
-   * Calls that came while the directory was being opened. They wait until the node knows its cluster: else a member would
-   * answer that it belongs to none.
+   * Calls that arrived while the data directory was being opened. They wait until the node knows its cluster, because
+   * otherwise a member would reply that it has none.
    */
   private earlyCalls: (() => void)[] = [];
   private self: Instance | null = null;
@@ -102,13 +102,13 @@ class QuorateNode implements Node {
   private readonly addressProblems: AddressProblems;
   private closers: CloseListener[] = [];
   private stopped = false;
-  /** The log store is being opened. A stop waits for that, since the store can't be closed before. */
+  /** The log store is being opened. `stop` waits for that, because the store can't be closed until it is open. */
   private opening = false;
-  /** The callbacks of all callers of `stop`; null once the node has stopped. */
+  /** The callbacks of all `stop` calls. Null once the node has stopped. */
   private stopWaiters: (() => void)[] | null = [];
   private readonly versions: VersionRange;
   private readonly compiledScripts: CompiledScripts;
-  /** The addresses where the node listens. The system has replaced port 0 by a free port. */
+  /** The addresses that the node listens on, with port 0 replaced by the port that the OS assigned. */
   private bound = { grpc: '', http: '' };
 
   constructor(
@@ -134,7 +134,7 @@ class QuorateNode implements Node {
     this.secret = new SecretKeeper(ports, settings.data, this.fatal);
     ports.metrics.gaugeValue(
       'ready',
-      'Whether clients are welcome: the node is a member, and serves most shards',
+      '1 if the node is ready for clients (it is a cluster member and can serve most shards), otherwise 0',
       () => (this.isReady() ? 1 : 0),
     );
   }
@@ -166,7 +166,7 @@ class QuorateNode implements Node {
           return;
         }
         if (isDiskFull(error)) return this.folder.giveUpBallast(() => done(error));
-        if (error !== null || store === null) return done(error ?? new Error('the log store did not open'));
+        if (error !== null || store === null) return done(error ?? new Error('the log store failed to open'));
         this.checkpoints = openCheckpoints({
           folder: settings.data,
           files: ports.files,
@@ -184,8 +184,8 @@ class QuorateNode implements Node {
   }
 
   /**
-   * May be called at any moment of a start, and several times: each caller is told when the node has stopped. The callback of a
-   * start that is interrupted is not called.
+   * Can be called at any point during startup, and more than once. Each caller is notified when the node has stopped.
+   * If this interrupts `start`, its callback is never called.
    */
   stop(done: () => void): void {
     if (this.stopWaiters === null) return done();
@@ -215,11 +215,11 @@ class QuorateNode implements Node {
   private closeStore(): void {
     const { store, cold } = this;
     this.cold = null;
-    // The cold tier ends first: the log's lock protects its folder, too.
+    // Close the cold tier first, because the log's lock also protects the cold tier's directory.
     if (cold !== null) return cold.store.close(() => this.closeStore());
     if (store === null) return this.onStopped();
     store.close((error) => {
-      if (error !== null) this.ports.logger.warn('closing the log store failed', { error: String(error) });
+      if (error !== null) this.ports.logger.warn('failed to close the log store', { error: String(error) });
       this.onStopped();
     });
   }
@@ -246,7 +246,7 @@ class QuorateNode implements Node {
 
   // ---- start ---------------------------------------------------------------------------------------------------
 
-  /** Reads who this node is, and which users its cluster has. No client may connect before that. */
+  /** Loads the node's identity and the cluster's users. No client may connect before this is done. */
   private loadIdentity(store: LogStore, done: (error: Error | null) => void): void {
     const refusal = store.recovered.values.get(VALUE_REFUSAL);
     if (refusal !== undefined) return done(decodeRefusal(refusal));
@@ -263,7 +263,7 @@ class QuorateNode implements Node {
     });
   }
 
-  /** Listens for control calls and HTTP first: the system may choose their ports, and the node advertises them. */
+  /** Listens for control calls and HTTP first, because the OS may assign their ports, which the node must advertise. */
   private listen(then: () => void, done: (error: Error) => void): void {
     const { ports, settings } = this;
     const control = atClientsPort(withCallLog(this.control, ports), {
@@ -317,7 +317,7 @@ class QuorateNode implements Node {
     const instanceId = identity.instanceId ?? prefix + toHex(this.ports.entropy.bytes(8));
     const storedBoot = values.get(VALUE_BOOT);
     this.bootNumber = (storedBoot === undefined ? 0 : decodeNumber(storedBoot)) + 1;
-    // The boot number may be among what was lost. The wall clock is ahead of any count of starts.
+    // The boot number may have been lost too. The wall clock is higher than any real boot count.
     if (store.hasLostBatches)
       this.bootNumber = Math.max(this.bootNumber, Math.floor(this.ports.clock.wallMs()));
     store.putNodeValue(VALUE_INSTANCE, encodeText(instanceId));
@@ -361,7 +361,7 @@ class QuorateNode implements Node {
     this.flush(store, () => this.secret.load(self.addresses.peer, membership, begin));
   }
 
-  /** Listens where other nodes make their control calls: founders of a cluster, and nodes that this one is to lead. */
+  /** Listens on the peer port for control calls from other nodes, such as the bootstrap node or nodes that join. */
   private listenToNodes(then: () => void, failed: (error: Error) => void): void {
     const control = withCallLog(this.control, this.ports);
     this.ports.nodeCallServer.listen(this.settings.peer, control, (error, _bound, close) => {
@@ -389,18 +389,18 @@ class QuorateNode implements Node {
 
   private afterWrite(error: Error | null, then: () => void): void {
     if (this.stopped) return;
-    if (error !== null) this.fatal('disk', 'writing the log failed', error);
+    if (error !== null) this.fatal('disk', 'failed to write the log', error);
     else then();
   }
 
   private startWaiting(done: (error: Error | null) => void): void {
     const { ports, settings } = this;
-    assert(this.self !== null && this.store !== null, 'identity is known');
+    assert(this.self !== null && this.store !== null, "the node's identity is loaded");
     const refusal = refusalToFound(this.store);
     if (refusal !== null) {
       if (settings.single && settings.join.length === 0)
-        return done(new QuorateError('REFUSED', `this node can't found a cluster: ${refusal}`));
-      ports.logger.error('the log lost batches: this node looks for its cluster at the addresses of --join', {
+        return done(new QuorateError('REFUSED', `this node can't create a cluster: ${refusal}`));
+      ports.logger.error("the log lost batches; looking for this node's cluster at the --join addresses", {
         join: settings.join,
       });
     }
@@ -429,8 +429,8 @@ class QuorateNode implements Node {
   }
 
   /**
-   * Stores the membership and the node's first replicas in one batch, so that a member never lacks them. The node says nothing
-   * as a member before the watermark includes that batch: then the next start would notice its loss.
+   * Stores the membership and the node's first replicas in one batch, so that a member always has them. The node sends
+   * nothing as a member until the watermark covers that batch, so that the next start would detect the batch's loss.
    */
   private become({ clusterId, nodeId, state }: Membership, then: () => void): void {
     const store = this.store;
@@ -453,18 +453,18 @@ class QuorateNode implements Node {
     this.flush(store, () => store.syncWatermark((error) => this.afterWrite(error, start)));
   }
 
-  /** An empty data directory at the address of a known node is usually a wiped one. What that node held is lost. */
+  /** An empty data directory at a known node's address usually means that the node was wiped, and its data is lost. */
   private warnOfFormerNode(nodeId: NodeId, state: MetaState): void {
     const peer = this.self?.addresses.peer;
     const former = state.nodes.find(
       (node) => node.id !== nodeId && node.state !== 'removed' && node.addresses.peer === peer,
     );
-    // The cluster replaces a former node in memory by itself.
+    // The cluster automatically replaces a former in-memory node.
     if (former === undefined || this.settings.storage === 'memory') return;
-    this.ports.logger.warn('this is a new node, at the address of another one', {
+    this.ports.logger.warn('this is a new node at the address of an existing node', {
       nodeId,
       former: former.id,
-      next: `unless node ${former.id} comes back elsewhere: quorate node remove ${former.id}`,
+      next: `unless node ${former.id} will come back at another address, run: quorate node remove ${former.id}`,
     });
   }
 
@@ -479,8 +479,8 @@ class QuorateNode implements Node {
     if (!knowsVersion(this.versions, clusterVersion))
       return done(new UnknownVersionError(`cluster ${membership.clusterId}`, clusterVersion, this.versions));
     this.folder.raiseFormat(clusterVersion);
-    assert(store !== null && checkpoints !== null && self !== null, 'opened before');
-    ports.logger.info('node is a member', { clusterId: membership.clusterId, nodeId: membership.nodeId });
+    assert(store !== null && checkpoints !== null && self !== null, 'the stores are open');
+    ports.logger.info('node is a cluster member', { clusterId: membership.clusterId, nodeId: membership.nodeId });
     const clusterNode = new ClusterNode({
       ports: { ...ports, fatal: this.fatal },
       settings,
@@ -526,7 +526,10 @@ class QuorateNode implements Node {
     });
   }
 
-  /** The meta group refuses this start. If that is for good, it is stored first (node-identity.ts says why). */
+  /**
+   * Called when the meta group rejects this boot. A permanent rejection is stored first (node-identity.ts explains
+   * why).
+   */
   private onRefused(refusal: QuorateError, wasMember: boolean): void {
     const { store, clusterNode, ports } = this;
     if (store === null || this.stopped) return;
@@ -547,7 +550,7 @@ class QuorateNode implements Node {
     }
   }
 
-  /** If the disk is full, the ballast file is deleted first: the next start needs space to truncate the log. */
+  /** If the disk is full, deletes the ballast file first, because the next start needs space to truncate the log. */
   private readonly fatal: Fatal = (reason, message, cause) => {
     const { folder, ports } = this;
     this.clusterNode?.host.halt();

@@ -1,15 +1,16 @@
 /**
- * Stops a node without errors for clients (docs/decisions/0019-orderly-stop.md), and remembers which other nodes are stopping.
+ * Shuts a node down without causing client errors (docs/decisions/0019-orderly-stop.md), and tracks which other nodes
+ * are shutting down.
  *
- *   1. Tell all nodes, so that none transfers a leadership to this one.
- *   2. Transfer all leaderships.
- *   3. Wait while a group would lose its quorum without this node (docs/decisions/0079-safe-rolling-restarts.md).
- *   4. Close each client's connection when it has no command under way.
- *   5. Send the answers to commands that other nodes forwarded.
- *   6. Write checkpoints that make the next start faster.
+ *   1. Notify all nodes, so that none of them transfers leadership to this node.
+ *   2. Transfer leadership of all groups.
+ *   3. Wait while any group would lose its quorum without this node (docs/decisions/0079-safe-rolling-restarts.md).
+ *   4. Close each client connection once it has no command in flight.
+ *   5. Send the replies to commands that other nodes forwarded.
+ *   6. Write checkpoints to speed up the next start.
  *
- * Until the end the node forwards new commands to the new leaders. Each step has a time limit, and all together have
- * `shutdown.timeoutMs`. After that the caller closes what is left.
+ * Throughout, the node forwards new commands to the new leaders. Each step has its own time limit, and
+ * `shutdown.timeoutMs` limits the total. After that, the caller closes whatever is left.
  */
 import { ByteWriter, type MonoMs, type NodeId } from '../base/index.js';
 import type { CacheServer, RespServer } from '../api/index.js';
@@ -23,20 +24,20 @@ import type { ClusterView } from './cluster/cluster-view.js';
 import type { Listeners } from './listeners/stream-listeners.js';
 
 const POLL_MS = 5;
-/** Leaderships that were not transferred by then are given up. */
+/** Leadership transfers that haven't finished by this time are abandoned. */
 const HAND_OVER_MS_MAX = 5000;
-/** A connection that always has a command under way is closed after this time. */
+/** A connection that always has a command in flight is closed after this time. */
 const BUSY_MS_MAX = 1000;
-/** Checkpoints that take longer are not waited for: the log has everything. */
+/** Shutdown doesn't wait longer than this for checkpoints, because the log already has all the data. */
 const CHECKPOINTS_MS_MAX = 1000;
-/** The time limit when all other nodes stop as well: without a quorum, commands get no answer. */
+/** The time limit when all other nodes are stopping too. Without a quorum, commands can't complete anyway. */
 const FORSAKEN_MS_MAX = 500;
-/** Time between two checks of whether the other nodes have a quorum without this one. */
+/** Time between checks of whether the other nodes have a quorum without this node. */
 const QUORUM_CHECK_MS = 250;
-/** The wait for a quorum leaves this much of the timeout for the later steps, but at most half of it. */
+/** The wait for a quorum reserves this much of the timeout for the later steps, but no more than half of it. */
 const LATER_STEPS_MS = 5000;
 
-/** How long to wait for shards to settle pops and take elements back. */
+/** How long to wait for shards to settle pops and put undelivered elements back. */
 const POPS_MS_MAX = 2000;
 
 export interface GracefulShutdownDeps {
@@ -53,7 +54,7 @@ export interface GracefulShutdownDeps {
   readonly peers: PeerNetwork;
   readonly logger: Logger;
   readonly controlClient: ControlClient;
-  /** Members that this node does not hear. */
+  /** The members that this node hasn't received anything from recently. */
   readonly unheard: () => readonly NodeId[];
   readonly timeoutMs: number;
   readonly waitForQuorum: boolean;
@@ -63,7 +64,7 @@ type Step = 'leaderships' | 'quorum' | 'clients' | 'peers' | 'checkpoints' | 'no
 
 export class GracefulShutdown {
   isUnderWay = false;
-  /** Other nodes that said that they are stopping, and have not come back. */
+  /** Other nodes that have announced their shutdown and haven't restarted since. */
   private readonly stopping = new Set<NodeId>();
   private readonly transfers: ShutdownTransfers;
   private step: Step = 'leaderships';
@@ -72,15 +73,15 @@ export class GracefulShutdown {
   /** The duration of each step, for the log. */
   private readonly tookMs: Partial<Record<Step, number>> = {};
   private aloneSinceMs: MonoMs | null = null;
-  /** Checkpoints that were started and are not written yet. */
+  /** The number of checkpoints in progress. */
   private checkpointsLeft = 0;
-  /** The callbacks for when all clients are gone; null until their connections are being closed. */
+  /** Callbacks to run once all clients are gone. Null until the node starts closing their connections. */
   private closing: (() => void)[] | null = null;
   private areClientsClosed = false;
   private waitsForQuorum: boolean;
   /** The result of the latest check; null until there is one. */
   private risks: StopRisks | null = null;
-  /** Infinite while a check is under way. */
+  /** Infinity while a check is in progress. */
   private nextCheckMs: MonoMs = 0;
   private hasWarned = false;
 
@@ -94,7 +95,7 @@ export class GracefulShutdown {
     this.waitsForQuorum = false;
   }
 
-  /** Whether another node said that it is stopping, and has not come back. */
+  /** Whether another node has announced its shutdown and hasn't restarted since. */
   isStopping(node: NodeId): boolean {
     return this.stopping.has(node);
   }
@@ -103,7 +104,10 @@ export class GracefulShutdown {
     this.stopping.add(from);
   }
 
-  /** A new link on the `forward` channel: the node has started again. If it is still stopping, it says so again. */
+  /**
+   * A new link on the `forward` channel means that the node has restarted. If it is still shutting down, it announces
+   * that again.
+   */
   onLinkUp(node: NodeId): void {
     this.stopping.delete(node);
     if (this.isUnderWay) this.announceTo(node);
@@ -117,7 +121,10 @@ export class GracefulShutdown {
     this.poll(done);
   }
 
-  /** Refuses new commands. `done` is called once all commands under way are answered and all connections are closed. */
+  /**
+   * Rejects new commands. `done` is called once all in-flight commands have been answered and all connections are
+   * closed.
+   */
   closeClients(done: () => void): void {
     if (this.areClientsClosed) return done();
     if (this.closing !== null) {
@@ -143,7 +150,8 @@ export class GracefulShutdown {
   private poll(done: () => void): void {
     const { clock, timers, logger, timeoutMs } = this.deps;
     const nowMs = clock.monoMs();
-    // Transfers go on in every step: a node that missed the notice may transfer a leadership back to this one.
+    // Transfers continue in every step, because a node that missed the announcement may transfer leadership back to
+    // this node.
     this.advance(this.transfers.poll(), nowMs);
     const isLate = nowMs - this.begunMs >= timeoutMs;
     if (this.step !== 'nothing' && !isLate && !this.isAlone(nowMs)) {
@@ -152,9 +160,9 @@ export class GracefulShutdown {
     }
     const { step, tookMs } = this;
     const reasons = this.risks === null ? [] : describeRisks(this.risks);
-    if (step !== 'nothing') logger.warn('stopping with work unfinished', { waitedFor: step, isLate, tookMs });
-    else if (reasons.length === 0) logger.info('finished handing over', { tookMs });
-    else logger.warn('some groups have no quorum until this node or others are back', { reasons, tookMs });
+    if (step !== 'nothing') logger.warn('shutting down with unfinished work', { waitedFor: step, isLate, tookMs });
+    else if (reasons.length === 0) logger.info('graceful shutdown finished', { tookMs });
+    else logger.warn('some groups will have no quorum until this node or other nodes are back', { reasons, tookMs });
     done();
   }
 
@@ -188,7 +196,7 @@ export class GracefulShutdown {
     } else if (this.checkpointsLeft === 0 || sinceMs >= CHECKPOINTS_MS_MAX) this.enter('nothing', nowMs);
   }
 
-  /** Whether to keep waiting. If this node is needed only because there are too few replicas, waiting would not help. */
+  /** Whether to keep waiting. Waiting doesn't help if this node is needed only because there are too few replicas. */
   private holdsLastQuorum(nowMs: MonoMs): boolean {
     const { nodeId, timeoutMs, clock, logger, unheard, view } = this.deps;
     const leftMs = this.begunMs + timeoutMs - Math.min(LATER_STEPS_MS, timeoutMs / 2) - nowMs;
@@ -197,7 +205,7 @@ export class GracefulShutdown {
     if (this.risks?.lastQuorum.length === 0) return false;
     if (this.risks !== null && !this.hasWarned) {
       this.hasWarned = true;
-      logger.warn('this node holds the last quorum, and waits for other replicas before it stops', {
+      logger.warn('this node is needed for a quorum; waiting for other replicas before shutting down', {
         reasons: describeRisks(this.risks),
         waitMsMax: Math.round(leftMs),
         next: `start node ${this.risks.waitingFor.join(', ')}, or send a second signal to stop now`,
@@ -220,9 +228,9 @@ export class GracefulShutdown {
     }
   }
 
-  /** Whether all other nodes have been stopping or down for a while. A cluster of one node is its own quorum. */
+  /** Whether all other nodes have been down or shutting down for a while. A single-node cluster is its own quorum. */
   private isAlone(nowMs: MonoMs): boolean {
-    if (this.step === 'checkpoints') return false; // they need no other node
+    if (this.step === 'checkpoints') return false; // checkpoints don't need other nodes
     const { view, host, nodeId } = this.deps;
     const others = view.state.nodes.filter(({ id }) => id !== nodeId);
     const isAlone = others.length > 0 && others.every(({ id }) => this.isStopping(id) || host.isNodeDown(id));

@@ -1,12 +1,12 @@
 /**
- * Decides whether clients should be sent to this node, and names what is missing if not
- * (docs/decisions/0031-ready-to-serve.md). Health checks ask several times a second.
+ * Decides whether clients should be sent to this node, and if not, explains why
+ * (docs/decisions/0031-ready-to-serve.md). Health checks call this several times a second.
  *
- * A node that starts becomes ready once every shard has a leader and the node counts toward its quorums again
- * (`CatchUp`), except for shards that have lost their majority. After that it stays ready while most shards have a
- * leader.
+ * A starting node becomes ready once every shard has a leader and the node counts toward its quorums again (`CatchUp`).
+ * Shards that have lost their quorum are ignored. The node then stays ready as long as most shards have a leader.
  *
- * It also decides whether the node is alive. Only what a restart may mend counts against that, so no loss of other nodes does.
+ * This also decides whether the node is alive. Only problems that a restart could fix count against liveness, so losing
+ * other nodes never does.
  */
 import {
   isInMemory,
@@ -29,15 +29,14 @@ import { askStatuses } from './cluster/node-calls.js';
 import { servingGroups, type ServedGroups } from './cluster/served-groups.js';
 
 /**
- * After a start, links to other nodes come up one after the other. Until then no shard counts as one that has lost its
- * majority.
+ * After startup, peer links come up one by one. No shard is assumed to have lost its quorum until this time has passed.
  */
 const FIRST_LOOK_MS = 10_000;
 const NAMES_MAX = 16;
-/** Far longer than any disk that works takes for a write. */
+/** Far longer than a write takes on any working disk. */
 const LOG_WRITE_MS_MAX = 120_000;
 
-/** The only reason left when this process is ready itself. */
+/** The only remaining reason when this process itself is ready. */
 export const OTHER_PROCESSES_START = 'other processes of this server are still starting';
 
 export interface ReadinessDeps {
@@ -62,33 +61,33 @@ export class Readiness {
     this.startedAtMs = ports.clock.monoMs();
     metrics.gauge(
       'shard_unserved',
-      '1 for each shard of which this node has reached no leader with a majority for some seconds; 0 is the meta group',
+      '1 for each shard that has had no reachable leader with a quorum for several seconds (shard 0 is the meta group)',
       () => this.unserved().map((group) => ({ labels: { shard: String(group) }, value: 1 })),
     );
   }
 
-  /** A start ends at the same time whether or not a health check asks. */
+  /** Makes startup finish at the same time whether or not anything runs health checks. */
   poll(): void {
     if (this.isStarting) this.missing();
   }
 
-  /** Groups that this node can't serve. It may be ready all the same. */
+  /** Groups that this node can't serve. The node may still be ready. */
   unserved(): readonly GroupId[] {
     return this.deps.isLoading ? [] : this.deps.served.unserved();
   }
 
-  /** Why the node should be restarted; empty while it is alive. */
+  /** Why the node should be restarted. Empty while it is alive. */
   whyDead(): string {
     const { logWriteMs } = this.deps.host;
     return logWriteMs < LOG_WRITE_MS_MAX
       ? ''
-      : `a write to the log has not ended for ${Math.floor(logWriteMs / 1000)} s`;
+      : `a log write has been stalled for ${Math.floor(logWriteMs / 1000)} s`;
   }
 
-  /** One sentence for each reason; empty when the node is ready. */
+  /** One sentence for each reason the node isn't ready. Empty if it is ready. */
   missing(): readonly string[] {
     const { shutdown, isLoading, view, served } = this.deps;
-    if (shutdown.isUnderWay) return ['the node is stopping'];
+    if (shutdown.isUnderWay) return ['the node is shutting down'];
     if (this.whyDead() !== '') return [this.whyDead()];
     if (isLoading) return ['replicas are being loaded from disk'];
     if (this.isStarting) {
@@ -112,14 +111,15 @@ export class Readiness {
       .filter((group) => !served.isBlocked(group))
       .filter((group) => !isSure || (served.hasMajority(group) && !catchUp.isDamaged(group)));
     if (electing.length > 0) return [describeMissing(electing)];
-    // Nothing catches up without a leader, and one lost shard must not keep the node from serving the others.
+    // A replica can't catch up without a leader, and one lost shard must not stop the node from serving the other
+    // shards.
     const naming = (groups: readonly GroupId[], sentence: (names: string) => string): string[] => {
       const led = groups.filter((group) => !leaderless.includes(group));
       return led.length === 0 ? [] : [sentence(nameGroups(led).join(', '))];
     };
     const rebuilding = catchUp.predecessors().flatMap(({ node, groups }) => {
-      const next = isInMemory(view.state.clusterId) ? '' : ` (quorate node remove ${node} starts that)`;
-      return naming(groups, (names) => `node ${node}'s replicas of ${names} are not rebuilt yet${next}`);
+      const next = isInMemory(view.state.clusterId) ? '' : ` (start the rebuild with quorate node remove ${node})`;
+      return naming(groups, (names) => `node ${node}'s replicas of ${names} haven't been rebuilt yet${next}`);
     });
     return [...rebuilding, ...naming(catchUp.behind(), (names) => `replicas of ${names} are catching up`)];
   }
@@ -129,7 +129,7 @@ function describeMissing(groups: readonly GroupId[]): string {
   return `no leader for ${nameGroups(groups).join(', ')}`;
 }
 
-/** Names a limited number of groups, since health checks ask often. */
+/** Names only a limited number of groups, because health checks run often. */
 export function nameGroups(groups: readonly GroupId[]): string[] {
   const names = groups
     .slice(0, NAMES_MAX)
@@ -146,20 +146,23 @@ export interface CatchUpDeps {
 }
 
 /**
- * Tracks when a node that has started counts toward its groups' quorums again. Until then it is not ready, because a rolling
- * restart would stop the next node too early (docs/decisions/0079-safe-rolling-restarts.md).
+ * Tracks when a restarted node counts toward its groups' quorums again. Until then the node isn't ready, because
+ * otherwise a rolling restart would stop the next node too early (docs/decisions/0079-safe-rolling-restarts.md).
  */
 export class CatchUp {
   /** For each group, the commit index that its leader reported after this node started. */
   private readonly targets = new Map<GroupId, LogIndex>();
-  /** Groups in which this node has been a voter since it started. A damaged voter comes back as a learner first. */
+  /** Groups in which this node has been a voter since it started. A corrupt voter comes back as a learner first. */
   private readonly voting = new Set<GroupId>();
   private isAsking = false;
   private isOver = false;
 
   constructor(private readonly deps: CatchUpDeps) {}
 
-  /** Asks the leaders for their commit indexes. A heartbeat only carries what the follower is known to have. */
+  /**
+   * Queries the leaders for their commit indexes. A heartbeat's commit index is capped at what the follower is known to
+   * have.
+   */
   poll(): void {
     if (this.isAsking) return;
     const { nodeId, host, view, controlClient } = this.deps;
@@ -175,12 +178,12 @@ export class CatchUp {
     });
   }
 
-  /** The node has become ready, or stops. */
+  /** Called when the node becomes ready or stops. */
   stop(): void {
     this.isOver = true;
   }
 
-  /** Groups whose replica on this node is missing or damaged, or lacks writes from before the start. */
+  /** Groups whose local replica is missing, corrupt, or still lacks writes from before the node started. */
   behind(): GroupId[] {
     if (this.isOver) return [];
     const { nodeId, host, view } = this.deps;
@@ -191,13 +194,13 @@ export class CatchUp {
     });
   }
 
-  /** Whether the group's replica on this node can't take part until it is rebuilt. */
+  /** Whether the group's local replica is unusable until it is rebuilt. */
   isDamaged(group: GroupId): boolean {
     const replica = this.deps.host.replica(group);
     return replica !== null && isDamaged(replica);
   }
 
-  /** Nodes that this one may have replaced, each with the groups that still count on it as a voter. */
+  /** Nodes that this node may have replaced, each with the groups in which it is still a voter. */
   predecessors(): { readonly node: NodeId; readonly groups: readonly GroupId[] }[] {
     const { view } = this.deps;
     const hasVoter = (group: GroupId, id: NodeId): boolean =>
@@ -207,7 +210,9 @@ export class CatchUp {
       .map(({ id }) => ({ node: id, groups: this.groups().filter((group) => hasVoter(group, id)) }));
   }
 
-  /** A node in memory has no record of its previous run, and its address may have changed. So any absent node counts. */
+  /**
+   * An in-memory node has no record of its previous run, and its address may have changed, so any absent node counts.
+   */
   private mayHaveReplaced({ id, addresses }: MetaNode): boolean {
     const { nodeId, view, liveness } = this.deps;
     const { state } = view;

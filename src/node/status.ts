@@ -1,4 +1,4 @@
-/** The status of a node, for `quorate status`, `/readyz` and the simulator. */
+/** A node's status, for `quorate status`, `/readyz` and the simulator. */
 import { META_GROUP } from '../base/index.js';
 import type { Replica } from '../group/index.js';
 import type { ControlMethods } from '../ports/index.js';
@@ -21,10 +21,10 @@ const WAITING_STATUS: NodeStatus = {
   secretProblems: [],
 };
 
-/** A server in memory needs no `init`. */
+/** An in-memory server doesn't need `init`. */
 export function waitingStatus({ storage }: NodeSettings): NodeStatus {
   const missing = [
-    'not a member of a cluster yet: it joins one, or founds one when all servers of --join wait for that',
+    'not a member of a cluster yet: waiting to join one, or to create one once all --join servers are up and waiting',
   ];
   return storage === 'memory' ? { ...WAITING_STATUS, missing } : WAITING_STATUS;
 }
@@ -77,7 +77,7 @@ function ownershipIn({ machine: { memory }, halt }: Replica): ReplicaStatus['own
   return { epoch, firstSlot, lastSlot };
 }
 
-/** Adds problems with addresses and with the secret. If the node is not ready, they may be the reason. */
+/** Adds address and secret problems. If the node isn't ready, they may be the reason. */
 export function withProblems(
   status: NodeStatus,
   addressProblems: readonly string[],
@@ -100,7 +100,7 @@ function diskFailuresOf({ options: { store, ports } }: ClusterNode): number {
   return store.diskFailures.recent(ports.clock.wallMs()).length;
 }
 
-/** The answer to the control call `status`. */
+/** The response to the `status` control call. */
 export function statusResponse(
   clusterNode: ClusterNode | null,
   status: NodeStatus,

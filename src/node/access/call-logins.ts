@@ -1,6 +1,6 @@
 /**
- * Logins of gRPC and HTTP clients. They send their credentials with every call, and these are checked once for each connection. A
- * call gets handlers that are bound to its login.
+ * Logins of gRPC and HTTP clients. These clients send credentials with every call, but the credentials are checked only
+ * once per connection. Each call gets handlers that are bound to its login.
  */
 import {
   credentialsOf,
@@ -23,20 +23,23 @@ import { correlationIdOf, withCorrelationId, type ErrorReason, type NodeId } fro
 import type { Caller, CallHandlers, Clock, ControlFailure, ControlHandler } from '../../ports/index.js';
 import { describeCall, hideKeys, hideKeysInFailure, rightFor } from './call-rights.js';
 
-/** Different credentials on one connection, as a proxy has them. The login queue limits those that are still being checked. */
+/**
+ * Maximum number of distinct credentials on one connection, such as a proxy's. The login queue limits those that are
+ * still being checked.
+ */
 export const LOGINS_MAX = 64;
-/** Calls of one connection that wait for the same login. */
+/** Maximum number of calls on one connection that can wait for the same login. */
 const WAITING_MAX = 1024;
 const TOO_MANY: LoginRefusal = { code: 'QUOTA_EXCEEDED', message: 'this connection has too many logins' };
 const MALFORMED: LoginRefusal = {
   code: 'UNAUTHENTICATED',
-  message: 'expected `Bearer TOKEN` in the header authorization, or `Basic` with a user and a password',
+  message: 'the authorization header must be `Bearer TOKEN`, or `Basic` with a user name and password',
 };
 
 export interface CallLoginsDeps {
   readonly access: AccessControl;
   readonly clock: Clock;
-  /** Null while the node is no member of a cluster. */
+  /** Null until the node is a cluster member. */
   readonly cache: () => CacheServer | null;
   readonly control: ControlHandler;
 }
@@ -44,13 +47,16 @@ export interface CallLoginsDeps {
 type Outcome = OperationGuard | LoginRefusal;
 type Done = (outcome: Outcome) => void;
 
-/** The logins of one connection, by the header that they were made with. While one is checked, the calls that wait for it. The least recently used comes first. */
+/**
+ * One connection's logins by authorization header, least recently used first. While a login is being checked, its value
+ * is the list of waiting calls.
+ */
 class ConnectionLogins extends Map<string, OperationGuard | Done[]> {
   isClosed = false;
 
   /**
-   * The header of the login to drop so that another one fits: the oldest without a stream, or else the oldest of the user that has the
-   * most. Undefined if there is room, and null if none can be dropped.
+   * Returns the header of the login to evict: the oldest login without a stream, or else the oldest login of the user
+   * who has the most. Returns undefined if no eviction is needed, and null if no login can be evicted.
    */
   victim(): string | null | undefined {
     const open = [...this].filter(
@@ -72,7 +78,7 @@ export class CallLogins {
 
   constructor(private readonly deps: CallLoginsDeps) {}
 
-  /** For a gRPC call. */
+  /** Returns the handlers for a gRPC call. */
   handlersFor(caller: Caller, authorization: string, done: (handlers: CallHandlers) => void): void {
     this.logIn('grpc', caller, authorization, (outcome) => {
       const control = this.controlFor('grpc', caller, outcome, this.deps.control);
@@ -88,7 +94,10 @@ export class CallLogins {
     });
   }
 
-  /** For a gRPC connection. A password that is being checked is no login, or guessing would keep a connection open. */
+  /**
+   * Whether a gRPC connection has yet to log in. A password that is still being checked doesn't count, or an attacker
+   * could keep a connection open by guessing.
+   */
   lacksLogin(caller: Caller): boolean {
     for (const login of this.connections.get(caller)?.values() ?? []) {
       if (login instanceof OperationGuard) return false;
@@ -100,7 +109,9 @@ export class CallLogins {
     });
   }
 
-  /** For an HTTP request. `done` gets null if it may be served. `refusalOf` returns '' for a login that it accepts. */
+  /**
+   * Authorizes an HTTP request. `done` gets null if the request is allowed. `refusalOf` returns '' to accept a login.
+   */
   checkPage(
     caller: Caller,
     authorization: string,
@@ -125,7 +136,7 @@ export class CallLogins {
     });
   }
 
-  /** For a request of the HTTP API. `controlAt` makes a call at another node, without any check. */
+  /** Creates the session for an HTTP API request. `controlAt` calls another node without checking permissions. */
   sessionFor(
     caller: Caller,
     authorization: string,
@@ -163,12 +174,12 @@ export class CallLogins {
     });
   }
 
-  /** For an HTTP request, with its header `traceparent`. */
+  /** Derives an HTTP request's correlation id from its `traceparent` header. */
   correlationIdOf(traceParent: string): string {
     return this.deps.access.correlationIds.of(traceParent);
   }
 
-  /** `ofRequest` is given if all calls belong to one request of HTTP. */
+  /** `ofRequest` is the correlation id to use when all calls belong to one HTTP request. */
   private controlFor(
     protocol: Client['protocol'],
     { address }: Caller,
@@ -213,7 +224,7 @@ export class CallLogins {
     if (ended !== null) return { code: ended.reason, message: ended.message };
     if (!principal.permissions.allows(act)) {
       access.refusals.permission.inc();
-      return { code: 'PERMISSION_DENIED', message: `user ${principal.name} lacks the right +${act.name}` };
+      return { code: 'PERMISSION_DENIED', message: `user ${principal.name} doesn't have the +${act.name} permission` };
     }
     const message = principal.chargeRequest(0, clock.monoMs());
     if (message === '') return null;
@@ -256,7 +267,7 @@ export class CallLogins {
       access.logOut(login);
       return TOO_MANY;
     }
-    // Its credentials are still valid, so a call that is cut off gets an error that clients retry.
+    // The evicted login's credentials are still valid, so interrupted calls get a retryable error.
     if (victim !== undefined) this.logOut(logins, victim, TOO_MANY.message, TOO_MANY.code);
     const guard = new OperationGuard(access, login);
     logins.set(authorization, guard);

@@ -1,4 +1,7 @@
-/** Which right each control call needs at the port for clients, and how the audit trail names it. A missing row does not compile. */
+/**
+ * The permission that each control call requires on the client port, and the call's name in the audit log. A missing
+ * row is a compile error.
+ */
 import { ACTS, auditedRule, KeyUse, type Act, type Permissions } from '../../access/index.js';
 import { EMPTY_BYTES, encodeUtf8, hideLinkedPrefix } from '../../base/index.js';
 import { commandNamed, LOCKED_KEY_NAME_BYTES_MAX } from '../../kv/index.js';
@@ -6,7 +9,7 @@ import type { BigKey, ControlFailure, ControlMethod, ControlMethods, HotKey } fr
 
 export interface CallRight {
   readonly act: Act;
-  /** The call changes something, and is recorded. */
+  /** The call changes something, so it is always audited. */
   readonly isChange: boolean;
   /** The call may show or write any key, so every rule of `audit.data` applies to it. */
   readonly touchesKeys?: boolean;
@@ -19,10 +22,10 @@ const toChange = (act: Act): CallRight => ({ act, isChange: true });
 /** Settings that decide who gets in or what is recorded, and the quotas of prefixes, whose rules can delete keys. */
 const ACCESS_SETTING = /^(allow|audit)\.|^admission$|^metrics\.prefixes$|^rule:/;
 
-/** The port for clients refuses the calls of nodes anyway (call-filters.ts). */
+/** Node-to-node calls. The client port rejects them regardless of permissions (call-filters.ts). */
 const ofNodes = (): CallRight => toRead(ACTS.changeAccess);
 
-/** Null: anybody may make the call. */
+/** Null means that anyone may make the call. */
 const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['request']) => CallRight | null } =
   {
     hello: () => null,
@@ -30,7 +33,7 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
     cluster: () => toRead(ACTS.status),
     canStop: () => toRead(ACTS.status),
     events: () => toRead(ACTS.events),
-    // `hideKeys` takes the names of keys out of the answers to these.
+    // `hideKeys` removes key names from the responses to these calls.
     topKeys: () => toRead(ACTS.metrics),
     transactions: () => toRead(ACTS.metrics),
     prefixes: () => toRead(ACTS.metrics),
@@ -47,12 +50,12 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
     slotUsage: ofNodes,
     traceKey: () => onKeys(ACTS.traceKey),
     init: () => toChange(ACTS.changeAccess),
-    // A node may do everything, so a join token is worth as much as the rights of an administrator.
+    // Nodes have unrestricted access, so a join token is as powerful as an administrator's permissions.
     joinToken: () => toChange(ACTS.changeAccess),
     users: ({ action }) => (action === 'list' ? toRead(ACTS.listUsers) : toChange(ACTS.changeAccess)),
     config: ({ action, name }) => {
       if (action !== 'set' && action !== 'reset') return toRead(ACTS.readSettings);
-      // A follower reports its progress every few seconds, which would fill the audit trail.
+      // A follower cluster reports its progress every few seconds, which would flood the audit log.
       if (name === 'readOnly.copiedUpTo') return toRead(ACTS.changeSettings);
       return toChange(ACCESS_SETTING.test(name) ? ACTS.changeAccess : ACTS.changeSettings);
     },
@@ -63,7 +66,7 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
     transfer: () => toChange(ACTS.manage),
     verify: () => toChange(ACTS.manage),
     checkpoint: () => toChange(ACTS.manage),
-    // Each backup is recorded once when it begins, and each restore by the changes of its state.
+    // A backup is audited once when it begins, and a restore whenever its state changes.
     backupBegin: () => toChange(ACTS.backup),
     backupCut: ({ withUsers }) => (withUsers === true ? toChange(ACTS.backup) : toRead(ACTS.backup)),
     backupCheckpoint: () => onKeys(ACTS.backup),
@@ -98,7 +101,7 @@ export function rightFor<M extends ControlMethod>(
   return RIGHTS[method](request);
 }
 
-/** The call's name, and its fields that are set, without secrets. */
+/** Returns the call's name and its non-empty fields, without secrets. */
 export function describeCall(method: ControlMethod, request: object): { act: string; details: string[] } {
   const { action, rules = [], ...fields } = request as { action?: string; rules?: readonly string[] };
   const isShown = (value: unknown): boolean =>
@@ -122,7 +125,7 @@ const HIDERS: { readonly [M in ControlMethod]?: (response: Response<M>, user: Pe
       hot: response.hot.map((row) => withoutKey(row, user)),
       big: response.big.map((row) => withoutKey(row, user)),
     }),
-    // Arguments are keys and values alike, and are cut short.
+    // Arguments mix keys and values, and are truncated.
     slowCommands: (response, user) => {
       if (mayReadAll(EMPTY_BYTES, user)) return response;
       return {
@@ -162,13 +165,13 @@ const HIDERS: { readonly [M in ControlMethod]?: (response: Response<M>, user: Pe
       ...response,
       advice: response.advice.map((advice) => {
         if (advice.prefix.length === 0 || mayReadAll(advice.prefix, user)) return advice;
-        const subject = 'a prefix that you may not read';
+        const subject = "a prefix that you don't have permission to read";
         return { ...advice, prefix: EMPTY_BYTES, isHidden: true, subject, commands: [] };
       }),
     }),
   };
 
-/** Takes the names of keys that a user may not read out of the answer to a control call. The figures stay. Pure. */
+/** Removes the names of keys that the user may not read from a control call's response. Statistics are kept. Pure. */
 export function hideKeys<M extends ControlMethod>(
   method: M,
   response: Response<M>,
@@ -177,7 +180,7 @@ export function hideKeys<M extends ControlMethod>(
   return HIDERS[method]?.(response, user) ?? response;
 }
 
-/** The same for a refusal. */
+/** Like `hideKeys`, but for an error message. */
 export function hideKeysInFailure(failure: ControlFailure, user: Permissions): ControlFailure {
   return { ...failure, message: withoutPrefix(failure.message, user) };
 }
@@ -197,7 +200,7 @@ function mayReadLocked(key: Uint8Array, user: Permissions): boolean {
   return mayRead(key, key.length < LOCKED_KEY_NAME_BYTES_MAX, user);
 }
 
-/** For a key that was cut short, the user must be allowed to read every key that begins like it. */
+/** If the key was truncated, the user must be allowed to read every key with that prefix. */
 function mayRead(key: Uint8Array, isWhole: boolean, user: Permissions): boolean {
   return isWhole
     ? user.allowsOnKey(commandNamed('get'), KeyUse.read, key, 0, key.length)

@@ -1,6 +1,6 @@
 /**
- * Keeps what a node enforces up to date with the cluster's state: users, allow lists, and the rules of the audit trail. It exists
- * before the node listens, and before it is a member.
+ * Keeps a node's access control in sync with the cluster state: users, allow lists and audit rules. It is created
+ * before the node listens or joins a cluster.
  */
 import { AccessControl, AuditTrail, firstTable, USER_TABLE } from '../../access/index.js';
 import { decodeUtf8, QuorateError, type CorrelationIds } from '../../base/index.js';
@@ -18,13 +18,13 @@ import {
 import type { NodePorts } from '../api.js';
 import { tableOf } from './user-administration.js';
 
-/** What `quorate doctor` is told. */
+/** What the node reports to `quorate doctor`. */
 export interface AccessStatus {
   readonly hasUsers: boolean;
-  /** Clients need no login. */
+  /** Clients don't need to log in. */
   readonly isOpen: boolean;
   readonly isRecovery: boolean;
-  /** Listeners for clients at which other machines need no login. */
+  /** Client listeners that accept remote connections without a login. */
   readonly openListeners: readonly string[];
   /** Listeners that other machines can reach without TLS. */
   readonly plainListeners: readonly string[];
@@ -32,9 +32,9 @@ export interface AccessStatus {
 
 export class NodeAccess {
   readonly control: AccessControl;
-  /** The users of a cluster that this node founds; null: it has none. */
+  /** The initial users if this node creates a cluster, or null for none. */
   firstUsers: Uint8Array | null = null;
-  /** Each stands for what is in force, to notice a change. */
+  /** Fingerprints of what is currently applied, used to detect changes. */
   private usersKey = '';
   private listsKey = '';
 
@@ -47,17 +47,17 @@ export class NodeAccess {
     this.control = new AccessControl({ ...ports, audit: new AuditTrail(ports), correlationIds }, options);
   }
 
-  /** To be called before the node listens. `state`: null if the node belongs to no cluster. */
+  /** Must be called before the node listens. `state` is null if the node isn't a cluster member. */
   start(state: MetaState | null, done: (error: Error | null) => void): void {
     const { ports, settings } = this;
     const file = settings.auth.adminPasswordFile;
-    if (settings.auth.recovery) ports.logger.warn('auth.recovery: clients on this machine may do everything');
+    if (settings.auth.recovery) ports.logger.warn('auth.recovery is on: clients on this machine have unrestricted access');
     if (state !== null) return done(this.join(state));
     const onlyJoins = settings.join.length > 0 && !settings.single && settings.storage === 'disk';
     if (file === '') return done(onlyJoins ? null : this.refusalToFound());
     ports.readMachineFile(file, (error, bytes) => {
       const password = bytes === null ? '' : decodeUtf8(bytes).replace(/\r?\n$/, '');
-      const problem = error?.message ?? (bytes === null ? `there is no file ${file}` : `${file} is empty`);
+      const problem = error?.message ?? (bytes === null ? `${file} doesn't exist` : `${file} is empty`);
       if (password === '') return done(new QuorateError('REFUSED', `auth.adminPasswordFile: ${problem}`));
       firstTable(password, { ...ports, isRedisName }, (first) => {
         if (QuorateError.is(first)) return done(first);
@@ -68,18 +68,18 @@ export class NodeAccess {
     });
   }
 
-  /** Why this node must not found a cluster; null if it may. */
+  /** Returns the reason this node must not create a cluster, or null if it may. */
   refusalToFound(): QuorateError | null {
     if (this.firstUsers !== null) return null;
-    return this.refusalWithoutUsers('give the password of the first user in a file (auth.adminPasswordFile)');
+    return this.refusalWithoutUsers("put the first user's password in a file (auth.adminPasswordFile)");
   }
 
-  /** The node is about to serve this cluster. Returns why it must not. */
+  /** Called before the node serves this cluster. Returns the reason it must not, or null. */
   join(state: MetaState): QuorateError | null {
     this.onMap(state);
     if (state.users !== undefined) return null;
     if (this.settings.auth.adminPasswordFile !== '') {
-      this.ports.logger.warn('auth.adminPasswordFile has no effect: the cluster was founded without it', {
+      this.ports.logger.warn('auth.adminPasswordFile has no effect because the cluster was created without it', {
         next: 'quorate user add',
       });
     }
@@ -101,7 +101,7 @@ export class NodeAccess {
     if (listsKey === this.listsKey || this.settings.auth.recovery) return;
     this.listsKey = listsKey;
     for (const listener of LISTENERS) {
-      // No list shuts out an administrator on this machine, or the nodes.
+      // An allow list never locks out local administrators or the cluster's nodes.
       const always = ['127.0.0.1', '::1', ...(listener === 'peer' || listener === 'grpc' ? hosts : [])];
       const named = allowed[listener];
       this.ports.allowLists.set(
@@ -133,8 +133,8 @@ export class NodeAccess {
     if (exposed === undefined || this.settings.insecure) return null;
     return new QuorateError(
       'REFUSED',
-      `${exposed.name}: ${exposed.address} can be reached from other machines, and the cluster has no users; ` +
-        `${next}, listen on 127.0.0.1, or accept that with --insecure`,
+      `${exposed.name}: ${exposed.address} is reachable from other machines, but the cluster has no users; ` +
+        `${next}, listen on 127.0.0.1, or accept the risk with --insecure`,
     );
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Lists and changes the users of the cluster, at any node. A change reads the table from the meta group and stores the next one; if
- * another change came between, it begins again. The changes of one node take turns.
+ * Lists and changes the cluster's users, from any node. A change reads the user table from the meta group and writes a
+ * new version, and retries if another change got there first. Each node runs one change at a time.
  */
 import {
   BUILT_IN_ROLES,
@@ -24,7 +24,7 @@ import type { Answered } from '../cluster/node-calls.js';
 
 const WAITING_MAX = 256;
 const ATTEMPTS_MAX = 16;
-/** The meta group may just be electing a leader, as it does right after `init`. */
+/** The meta group may be in the middle of an election, for example right after `init`. */
 const LEADER_WAIT_MS = 2_000;
 const RETRY_MS = 100;
 
@@ -36,16 +36,16 @@ export interface UserAdministrationDeps extends Pick<
   readonly meta: MetaClient;
 }
 
-/** `token`: the one that was created; else empty. */
+/** `token` is the newly created token, or empty. */
 type Done = (error: QuorateError | null, token: string) => void;
 
 export class UserAdministration {
-  /** The first one is under way. */
+  /** Queued changes. The first is in progress. */
   private readonly changes: (() => void)[] = [];
 
   constructor(private readonly deps: UserAdministrationDeps) {}
 
-  /** Answers the control call. */
+  /** Handles the `users` control call. */
   answer(request: UsersRequest, reply: Answered<'users'>): void {
     const { action } = request;
     const done: Done = (error, token) => {
@@ -56,11 +56,11 @@ export class UserAdministration {
     else this.change({ ...request, action }, done);
   }
 
-  /** The change is in force at this node when `done` is called. */
+  /** The change is in effect on this node by the time `done` is called. */
   change(change: UserChange, done: Done): void {
     const { changes } = this;
     if (changes.length >= WAITING_MAX)
-      return done(new QuorateError('OVERLOADED', 'too many changes of users wait'), '');
+      return done(new QuorateError('OVERLOADED', 'too many user changes are queued; try again later'), '');
     const begin = (): void =>
       this.attempt(change, ATTEMPTS_MAX, (error, token) => {
         changes.shift();
@@ -77,7 +77,7 @@ export class UserAdministration {
         if (QuorateError.is(changed)) return done(changed, '');
         const table = USER_TABLE.encode(changed.table);
         if (table.length > USER_TABLE_BYTES_MAX) {
-          const message = `users, roles and tokens may take ${USER_TABLE_BYTES_MAX} bytes together: remove some`;
+          const message = `users, roles and tokens are limited to ${USER_TABLE_BYTES_MAX} bytes in total; remove some first`;
           return done(new QuorateError('REFUSED', message), '');
         }
         meta.storeUsers({ version: state.users?.version ?? 0, table }, (failure, stored) => {
@@ -108,14 +108,14 @@ export class UserAdministration {
 }
 
 function errorOf(failure: ControlFailure | null): QuorateError {
-  return new QuorateError(failure?.code ?? 'INTERNAL', failure?.message ?? 'the meta group gave no answer');
+  return new QuorateError(failure?.code ?? 'INTERNAL', failure?.message ?? "the meta group didn't respond");
 }
 
 export function tableOf({ users }: Pick<MetaState, 'users'>): UserTable {
   return users === undefined ? NO_USERS : USER_TABLE.decode(users.table);
 }
 
-/** Whether bytes from another node are a table that `tableOf` can read. */
+/** Whether bytes from another node are a valid user table for `tableOf`. */
 export function isUserTable(bytes: Uint8Array): boolean {
   try {
     return USER_TABLE.decode(bytes).users.every(({ cost }) => cost >= 1 && cost <= 20);

@@ -1,6 +1,6 @@
 /**
- * Answers administrators' calls about the cluster: `cluster` describes it, `manage` changes which nodes and replicas it has. The node
- * that coordinates the cluster answers; every other node passes the call on to it.
+ * Handles admin calls: `cluster` describes the cluster, and `manage` changes its nodes and replicas. The coordinator
+ * handles both, and other nodes forward them to it.
  */
 import {
   correlationIdOf,
@@ -57,7 +57,7 @@ import { surveyReplicas, type Answered } from '../cluster/node-calls.js';
 import { NOT_COORDINATOR } from './coordination.js';
 import { answerHandOver, describeHandOver, type HandOverCallsDeps } from './hand-over-calls.js';
 
-/** A plan is committed, or refused, within this time. What the plan does comes later. */
+/** Time limit for committing or rejecting a plan. Executing the plan happens afterward. */
 const CALL_MS = 10_000;
 
 type ManageReply = Answered<'manage'>;
@@ -69,9 +69,9 @@ export interface AdministrationDeps extends HandOverCallsDeps {
   readonly ports: Pick<NodePorts, 'clock' | 'controlClient' | 'logger'>;
   readonly liveness: Pick<MemberLiveness, 'isAlive'>;
   readonly leaderOf: (group: GroupId) => NodeId;
-  /** The memory that a shard's items take, as its leader reported it; 0 when it has not. */
+  /** The memory used by a shard's items, as reported by its leader, or 0 if there is no report. */
   readonly bytesOf: (group: GroupId) => number;
-  /** Groups that have had no leader with a majority for some seconds. */
+  /** Groups that have had no leader with a quorum for several seconds. */
   readonly unserved: () => readonly GroupId[];
 }
 
@@ -114,7 +114,7 @@ export class Administration {
       case 'admit':
       case 'undrain':
         if (dryRun) reply(null, { plan: null, problems: [] });
-        // The result has the id of the node, and not of a plan.
+        // The result holds a node id rather than a plan id.
         else coordination.propose(encodeAdmit(request.node), (refusal) => this.answer(refusal, 0, reply));
         return;
       case 'pause':
@@ -152,7 +152,7 @@ export class Administration {
     }
   }
 
-  /** A node has one plan to leave at most: the drain is aborted first, then the removal is planned. */
+  /** A node can have only one drain or removal plan, so this aborts the drain before it plans the removal. */
   private removeAfterDrain(node: NodeId, request: ManageRequest, reply: ManageReply): void {
     const { coordination } = this.deps;
     coordination.propose(encodeAdmit(node), (refusal) => {
@@ -160,13 +160,13 @@ export class Administration {
       if (refusal !== null) reply(refusal, null);
       else if (state !== null) this.manageHere(state, request, reply);
       else {
-        const message = `the drain of node ${node} was aborted, and then another node began to coordinate`;
+        const message = `the drain of node ${node} was aborted, but the coordinator changed before the removal was planned; try again`;
         reply({ code: 'OUTCOME_UNKNOWN', message }, null);
       }
     });
   }
 
-  /** Asks all replicas of the group anew, also those on nodes that seem to be down. */
+  /** Queries all of the group's replicas again, including those on nodes that appear to be down. */
   private recover(
     state: MetaState,
     request: Extract<ManageRequest, { action: 'recover' }>,
@@ -189,7 +189,7 @@ export class Administration {
     });
   }
 
-  /** The meta group rejects the command if its state is no longer `state`, which is older than the reports. */
+  /** `state` predates the replicas' reports. The meta group rejects the command if its state has changed since. */
   private skip(
     state: MetaState,
     request: Extract<ManageRequest, { action: 'skip' }>,
@@ -226,12 +226,12 @@ export class Administration {
         kind: plan.kind,
         moves: plan.moves.length,
       };
-      if (refusal === null) ports.logger.child({ component: 'coordinator' }).info('plan begun', fields);
+      if (refusal === null) ports.logger.child({ component: 'coordinator' }).info('plan started', fields);
       this.answer(refusal, planId, reply, problems);
     });
   }
 
-  /** `command`: null when the plan needs none. */
+  /** `command` is null if the plan doesn't need to change. */
   private steer(
     command: Uint8Array | null,
     { plan, dryRun }: { readonly plan: number; readonly dryRun: boolean },
@@ -261,7 +261,7 @@ export class Administration {
 
 // ---- cluster description ----------------------------------------------------------------------------------------
 //
-// Describes the cluster to administrators: the state of the meta group, with what the coordinator knows besides. Pure.
+// Describes the cluster to administrators, combining the meta group's state with the coordinator's observations. Pure.
 
 interface Progress {
   readonly sentBytes: number;
@@ -370,23 +370,25 @@ function describeMove(move: Move, progress: Progress | null): MoveInfo {
   };
 }
 
-/** What the duration of moves is estimated from. */
+/** The inputs for estimating how long moves take. */
 export interface Traffic {
   readonly bytesOf: (group: GroupId) => number;
   readonly leaderOf: (group: GroupId) => NodeId;
-  /** The limit of a node for sending and for receiving. The coordinator takes its own limit for that of all nodes. */
+  /**
+   * A node's bandwidth limit for sending and for receiving. The coordinator assumes that all nodes have its own limit.
+   */
   readonly bytesPerSecond: number;
 }
 
 /**
- * Describes a plan that was not begun: its moves, their bytes, and when each move would end if nodes sent and received at their
- * limit, one move after the other.
+ * Describes a plan that hasn't started: its moves, their sizes, and when each move would finish if the moves ran one
+ * after another at the nodes' bandwidth limit.
  */
 function describeDraft(plan: NewPlan, { bytesOf, leaderOf, bytesPerSecond }: Traffic): PlanInfo {
   const sent = new Map<NodeId, number>();
   const received = new Map<NodeId, number>();
   const moves = plan.moves.map(({ group, add, drop }): MoveInfo => {
-    // A recovery sends nothing: the shard continues from a replica that exists.
+    // A recovery transfers no data, because the shard continues from an existing replica.
     const bytes = plan.kind === 'recover' ? 0 : bytesOf(group);
     const totalBytes = add.length * bytes;
     const passed = [
@@ -408,7 +410,7 @@ function addTo(sums: Map<NodeId, number>, node: NodeId, bytes: number): number {
   return sum;
 }
 
-/** Includes what a follower has reported as missing from its copy. */
+/** Includes anything that a follower cluster has reported as missing from its copy. */
 function readOnlyReasonOf(state: MetaState): string {
   const { readOnly, copiedUpToMs } = clusterSettingsOf(state);
   const problems = state.settings.find(({ name }) => name === 'readOnly.problems')?.value ?? 'off';

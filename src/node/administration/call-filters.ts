@@ -1,4 +1,4 @@
-/** Wrappers around the handler for control calls: restrictions at the port for clients, and the request log. */
+/** Wrappers around the control call handler: restrictions on the client port, and request logging. */
 import { correlationIdOf, DEFAULT_WEIGHT, EMPTY_BYTES } from '../../base/index.js';
 import type {
   Clock,
@@ -13,7 +13,7 @@ import { formatRefusal, type Answered } from '../cluster/node-calls.js';
 
 // ---- node only calls --------------------------------------------------------------------------------------------
 //
-// Restricts control calls at the port for clients, where callers don't prove that they are nodes
+// Restricts control calls on the client port, where callers don't prove that they are nodes
 // (docs/decisions/0026-calls-between-nodes.md and 0046-cluster-secret.md).
 
 /** The calls that only nodes may make. */
@@ -35,21 +35,23 @@ export const OF_NODES: ReadonlySet<ControlMethod> = new Set([
 ]);
 
 export interface ClientsPortDeps {
-  /** Whether nodes authenticate each other. Then `hello` changes nothing here, and only points to the port for nodes. */
+  /**
+   * Whether nodes authenticate each other. If so, `hello` has no side effects here, and only returns the peer address.
+   */
   readonly hasAuthenticator: boolean;
-  /** Null until the node knows whether it is a member. */
+  /** Returns null until the node knows whether it is a cluster member. */
   readonly selfNow: () => Instance | null;
-  /** Empty while the node belongs to no cluster. */
+  /** Returns '' until the node is a cluster member. */
   readonly clusterIdNow: () => string;
 }
 
-/** The handler for the port for clients. Its answers omit the cluster's state, which holds password hashes. */
+/** The handler for the client port. Its responses omit the cluster state, which contains password hashes. */
 export function atClientsPort(control: ControlHandler, deps: ClientsPortDeps): ControlHandler {
   return (method, request, reply) => {
     if (method === 'hello' && deps.hasAuthenticator)
       return answerHello(deps, request as HelloRequest, reply as Answered<'hello'>);
     if (OF_NODES.has(method)) {
-      const message = `the call ${method} is for nodes, which send it to the port for nodes (--peer)`;
+      const message = `only nodes can call ${method}, and they must use the peer port (--peer)`;
       return reply({ code: 'REFUSED', message }, null);
     }
     control(method, request, (failure, response) =>
@@ -63,7 +65,8 @@ export function atClientsPort(control: ControlHandler, deps: ClientsPortDeps): C
 
 function answerHello(deps: ClientsPortDeps, { from }: HelloRequest, reply: Answered<'hello'>): void {
   const self = deps.selfNow();
-  // A build of another format would go on to the port for nodes, which closes its connection without a message.
+  // Otherwise, a build with a different format would try the peer port, which closes the connection without an error
+  // message.
   const refusal = formatRefusal(from);
   if (refusal !== null) reply(refusal, null);
   else if (self === null) reply({ code: 'UNAVAILABLE', message: STILL_STARTING }, null);
@@ -80,7 +83,7 @@ function publicPartOf({ addresses: { grpc, peer }, versions, profile: { nonce } 
   };
 }
 
-/** With `request=debug`, each node writes a line for each control call that it answers for a client, directly or through another node. */
+/** With `request=debug`, a node logs every control call that it handles for a client, including forwarded calls. */
 export function withCallLog(
   control: ControlHandler,
   ports: { readonly logger: Logger; readonly clock: Clock },

@@ -1,6 +1,6 @@
 /**
- * Answers the calls that read or change the cluster's settings, prefix rules and version. All go through the meta
- * group, so the answers are linearizable.
+ * Handles calls that read or change the cluster's settings, prefix rules and version. All of them go through the meta
+ * group, so they are linearizable.
  */
 import { encodeMetaState, upgradeTarget, type MetaState } from '../../meta/index.js';
 import type {
@@ -28,7 +28,7 @@ import type { ClusterNode } from '../cluster-node.js';
 import type { Answered } from '../cluster/node-calls.js';
 import type { MetaResult } from '../cluster/meta-client.js';
 
-/** Answers `config` calls: reads and changes settings of the cluster through the meta group, so the answers are linearizable. */
+/** Handles `config` calls, which read and change cluster settings. */
 export function answerConfig(
   clusterNode: ClusterNode,
   request: ConfigRequest,
@@ -65,7 +65,7 @@ export function answerConfig(
 function rowOf(name: ClusterSettingName, state: MetaState): ConfigResponse['settings'][number] {
   const { accepts, help, fallback } = CLUSTER_SETTINGS[name];
   const kept = state.settings.find((setting) => setting.name === name);
-  // The default number of replicas was chosen when the cluster was founded.
+  // The default number of replicas was chosen when the cluster was created.
   const value = kept?.value ?? (name === 'replicas' ? String(state.replicas) : fallback);
   return { name, value, isDefault: kept === undefined, accepts, help };
 }
@@ -76,9 +76,9 @@ const ROW = {
   help: 'a rule for the keys with this prefix',
 };
 
-const NO_DISK = 'max-disk needs a disk, and this node runs with --storage memory: use max-memory alone';
+const NO_DISK = 'max-disk requires disk storage, but this node runs with --storage memory; use only max-memory';
 
-/** Answers the `config` calls that are about rules by key prefix: those whose name begins with `rule:`. */
+/** Handles `config` calls for prefix rules, whose names start with `rule:`. */
 function answerRuleConfig(
   { meta, view, options }: ClusterNode,
   request: ConfigRequest,
@@ -110,12 +110,12 @@ function answerRuleConfig(
 function refusalOf({ settings }: MetaState, pattern: string): string | null {
   const others = rulesOf(settings).filter((rule) => rule.pattern !== pattern);
   if (others.length < RULES_MAX) return null;
-  return `a cluster has at most ${RULES_MAX} rules: remove one with \`quorate rules remove\``;
+  return `a cluster can have at most ${RULES_MAX} rules; remove one with \`quorate rules remove\``;
 }
 
 type UpgradeDeps = Pick<ClusterNode, 'view' | 'meta'>;
 
-/** Answers `upgrade` calls: reads or raises the cluster version through the meta group, so the answers are linearizable. */
+/** Handles `upgrade` calls, which read or raise the cluster version. */
 export function answerUpgrade(
   clusterNode: UpgradeDeps,
   request: UpgradeRequest,

@@ -1,6 +1,6 @@
 /**
- * Answers control calls in every state of the node: while it opens its directory, while it waits for a cluster, and as a member
- * of one.
+ * Handles control calls in every node state: opening the data directory, waiting for a cluster, and running as a
+ * cluster member.
  */
 import { correlationIdOf, isAddress, META_GROUP, type NodeId } from '../../base/index.js';
 import { TOKEN_VALID_MS_MAX } from '../../codec/index.js';
@@ -36,7 +36,7 @@ type Handler<Node, M extends ControlMethod> = (node: Node, request: Request<M>, 
 
 const NOT_A_MEMBER: ControlFailure = {
   code: 'NOT_INITIALISED',
-  message: 'this node is no member of a cluster yet',
+  message: "this node isn't a member of a cluster yet",
 };
 const STARTING: ControlFailure = { code: 'UNAVAILABLE', message: STILL_STARTING };
 
@@ -105,21 +105,21 @@ export function answerControlCall<M extends ControlMethod>(
 ): void {
   const caller = 'from' in request ? request.from : 'founder' in request ? request.founder : null;
   if (typeof caller === 'object' && caller !== null && !isInstance(caller)) {
-    const message = 'the caller has an address that is not HOST:PORT, or a label that is not NAME=VALUE';
+    const message = "the caller has an address that isn't HOST:PORT or a label that isn't NAME=VALUE";
     return reply({ code: 'INVALID_ARGUMENT', message }, null);
   }
   HANDLERS[method](node, request, reply);
 }
 
-/** A call that only a member of a cluster can answer. */
+/** Wraps a call that only a cluster member can handle. */
 function byMember<M extends ControlMethod>(answer: Handler<ClusterNode, M>): Handler<ControlledNode, M> {
   return ({ clusterNode }, request, reply) =>
     clusterNode === null ? reply(NOT_A_MEMBER, null) : answer(clusterNode, request, reply);
 }
 
 /**
- * A call that only the meta group's leader can answer. Any member forwards it to that leader, but only once, or two nodes
- * that each believe the other leads would forward it forever.
+ * Wraps a call that only the meta group's leader can handle. Any member forwards it to that leader. It is forwarded
+ * only once, because two nodes that each believe the other is the leader would otherwise forward it forever.
  */
 function byMetaLeader<M extends 'join' | 'report' | 'config' | 'upgrade' | 'storeUsers'>(
   answer: Handler<ClusterNode, M>,
@@ -155,7 +155,7 @@ function found(node: ControlledNode, request: Request<'found'>, reply: Answered<
   if (clusterNode !== null) {
     const { clusterId } = clusterNode.view.state;
     const mine = request.step === 'genesis' && readMetaState(request.state)?.clusterId === clusterId;
-    reply(null, { accepted: mine, reason: mine ? '' : `it belongs to cluster ${clusterId} already` });
+    reply(null, { accepted: mine, reason: mine ? '' : `it already belongs to cluster ${clusterId}` });
   } else if (uninitialisedNode !== null) uninitialisedNode.onFound(request, reply);
   else reply(STARTING, null);
 }
@@ -163,7 +163,7 @@ function found(node: ControlledNode, request: Request<'found'>, reply: Answered<
 function join(clusterNode: ClusterNode, request: Request<'join'>, reply: Answered<'join'>): void {
   const { clusterId } = clusterNode.view.state;
   if (request.clusterId !== '' && request.clusterId !== clusterId) {
-    const message = `the caller is a node of cluster ${request.clusterId}, and this one of cluster ${clusterId}`;
+    const message = `the caller belongs to cluster ${request.clusterId}, but this node belongs to cluster ${clusterId}`;
     reply({ code: 'WRONG_CLUSTER', message }, null);
     return;
   }
@@ -197,15 +197,16 @@ function storeUsers(
   reply: Answered<'storeUsers'>,
 ): void {
   if (!isUserTable(request.table))
-    return reply({ code: 'INVALID_ARGUMENT', message: 'malformed table of users' }, null);
+    return reply({ code: 'INVALID_ARGUMENT', message: 'malformed user table' }, null);
   meta.storeUsers(request, (failure, outcome) =>
     reply(failure, outcome && { state: encodeMetaState(outcome.state) }),
   );
 }
 
 /**
- * A founder that crashed before it told the others has no quorum to let them join. So after its restart it gives the first state
- * to the very processes that it had claimed: they have not been members, and can't have forgotten a vote.
+ * If the bootstrap node crashes before it sends the initial state to the other nodes, it has no quorum to let them
+ * join. After a restart, it therefore sends the initial state to the same processes that it had claimed. This is safe
+ * because they were never members, so they can't have forgotten a vote.
  */
 function missedGenesis(
   state: MetaState,
@@ -226,8 +227,8 @@ function report(clusterNode: ClusterNode, request: Request<'report'>, reply: Ans
 }
 
 /**
- * The instance ends up in the log and in the map of every node. So addresses that can't be dialled and malformed labels are
- * refused.
+ * The instance is stored in the log and in every node's cluster map, so unusable addresses and malformed labels are
+ * rejected.
  */
 function isInstance({ instanceId, addresses, profile }: Instance): boolean {
   const { grpc, peer, resp, respMoved, http } = addresses;
@@ -241,10 +242,10 @@ function isInstance({ instanceId, addresses, profile }: Instance): boolean {
   );
 }
 
-/** A transfer takes no longer, whether or not it succeeds. */
+/** Upper bound on a leadership transfer, whether or not it succeeds. */
 const CALL_MS = 10_000;
 
-/** Answers `transfer` calls: an administrator wants the leadership of a group on another node. */
+/** Handles `transfer` calls, with which an administrator moves a group's leadership to another node. */
 function answerTransfer(
   { host, view, calls }: ClusterNode,
   request: TransferRequest,
@@ -262,7 +263,7 @@ function answerTransfer(
   calls.askLeader({ group, method: 'transfer', request, deadlineMs: CALL_MS, here }, reply);
 }
 
-/** `node`: 0 leaves the choice to this node. */
+/** If `node` is 0, this node picks the new leader. */
 function transfer(host: Host, replica: Replica, node: NodeId, reply: Answered<'transfer'>): void {
   const group = nameOf(replica.group);
   if (node === host.nodeId) return reply(null, { leader: node, tookMs: 0 });
@@ -278,18 +279,21 @@ function transfer(host: Host, replica: Replica, node: NodeId, reply: Answered<'t
   const to = leaderTransfers.begin(replica, { reason: 'request', ...constraint });
   if (to === 0) {
     const message =
-      `${node === 0 ? 'no other node can' : `node ${node} can't`} lead ${group} now: it must be up and not stopping, with ` +
-      'disk space, a right clock, and a sound replica that follows the present leader';
+      `${node === 0 ? 'no other node can' : `node ${node} can't`} lead ${group} right now: a new leader must be up and not shutting down, and needs ` +
+      'free disk space, an accurate clock, and a healthy replica that follows the current leader';
     reply({ code: 'UNAVAILABLE', message }, null);
     return;
   }
   leaderTransfers.watch(replica, Infinity, ({ isDone, tookMs }) => {
     if (isDone) reply(null, { leader: replica.leaderNode, tookMs });
-    else reply({ code: 'UNAVAILABLE', message: `replica ${to} did not take ${group} over in time` }, null);
+    else reply({ code: 'UNAVAILABLE', message: `replica ${to} didn't take over ${group} in time` }, null);
   });
 }
 
-/** Answers `joinToken` calls. Any member can, also without a quorum, since tokens are derived from the cluster secret. */
+/**
+ * Handles `joinToken` calls. Tokens are derived from the cluster secret, so any member can create one, even without a
+ * quorum.
+ */
 function answerJoinToken(
   { options: { ports } }: Pick<ClusterNode, 'options'>,
   request: Request<'joinToken'>,
@@ -297,15 +301,15 @@ function answerJoinToken(
 ): void {
   const { validMs } = request;
   if (!(validMs >= 1 && validMs <= TOKEN_VALID_MS_MAX))
-    return reply({ code: 'INVALID_ARGUMENT', message: 'a join token is valid for 1 ms to 365 days' }, null);
+    return reply({ code: 'INVALID_ARGUMENT', message: "a join token's lifetime must be between 1 ms and 365 days" }, null);
   const expiresMs = Math.floor(ports.clock.wallMs() + validMs);
   const token = ports.authenticator?.createToken(expiresMs) ?? null;
   if (token === null) {
     const message =
-      'this node does not have the cluster secret yet: ask another one, or see `quorate doctor`';
+      "this node doesn't have the cluster secret yet; try another node, or run `quorate doctor`";
     reply({ code: 'UNAVAILABLE', message }, null);
     return;
   }
-  ports.logger.info('a join token was made', { correlationId: correlationIdOf(request), expiresMs });
+  ports.logger.info('join token created', { correlationId: correlationIdOf(request), expiresMs });
   reply(null, { token, expiresMs });
 }

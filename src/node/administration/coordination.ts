@@ -1,7 +1,7 @@
 /**
- * Runs the coordinator (docs/decisions/0016-coordinator.md) on this node: gives it the state of the meta group, takes its commands to
- * that group, and its orders to the nodes that lead the other groups. While another node leads the meta group, the coordinator here
- * rests.
+ * Runs the coordinator (docs/decisions/0016-coordinator.md) on this node. It provides the meta group's state, proposes
+ * the coordinator's commands to the meta group, and delivers its orders to the other groups' leaders. The coordinator
+ * is idle while another node leads the meta group.
  */
 import { FENCED_HELP, META_GROUP, type GroupId, type NodeId, type Term } from '../../base/index.js';
 import {
@@ -26,18 +26,21 @@ import type { NodeCalls } from '../cluster/node-calls.js';
 import { settingsOfShard } from '../replicas/shard-settings.js';
 import { Orders, type OrdersDeps } from './orders.js';
 
-/** Longer than the leader of a group takes to execute an order. */
+/** Longer than a group's leader takes to execute an order. */
 const ORDER_MS = 5_000;
-/** How long a learner may take to apply what its leader has applied. The change that follows must still fit into `ORDER_MS`. */
+/**
+ * How long a learner may take to catch up with its leader's applied index. The membership change that follows must
+ * still fit in `ORDER_MS`.
+ */
 const APPLY_MS = 1_000;
 const APPLY_CALL_MS = 1_500;
 const USAGE_MS = 3_000;
-/** Answers that come within this time cause one poll together. */
+/** Responses that arrive within this window trigger a single poll. */
 const WAKE_MS = 5;
 
 export const NOT_COORDINATOR: Refusal = {
   code: 'NOT_LEADER',
-  message: 'another node leads the meta group, and coordinates the cluster',
+  message: "another node is the meta group's leader and coordinates the cluster",
 };
 
 export interface CoordinationDeps {
@@ -55,14 +58,14 @@ export interface CoordinationDeps {
   readonly gateway: Pick<Gateway, 'askShard'>;
   readonly copyMemory: CopyMemory;
   readonly liveness: Pick<MemberLiveness, 'isAlive'>;
-  /** The node that leads a group, as far as this node knows; 0 when it doesn't. */
+  /** The node that leads a group, or 0 if this node doesn't know. */
   readonly leaderOf: (group: GroupId) => NodeId;
   readonly succeed: OrdersDeps['succeed'];
   readonly isStopping: OrdersDeps['isStopping'];
 }
 
 export class Coordination {
-  /** Executes the orders that come to this node. */
+  /** Executes the orders sent to this node. */
   readonly orders: Orders;
   readonly coordinator: Coordinator;
   private readonly balancer: Balancer;
@@ -107,8 +110,8 @@ export class Coordination {
   }
 
   /**
-   * The state of the meta group; null while this node does not coordinate. It takes an applied entry of this node's own term: until
-   * then, plans of earlier leaders may be in the log and not in the state.
+   * The meta group's state, or null if this node isn't the coordinator. The node must first apply an entry from its own
+   * term, because until then the log may contain plans from earlier leaders that aren't in the state yet.
    */
   state(): MetaState | null {
     const replica = leadingMetaReplica(this.deps.host, this.deps.view);
@@ -118,19 +121,19 @@ export class Coordination {
     return state.clusterId === '' ? null : state;
   }
 
-  /** The number of plans that are not over; null while this node does not coordinate. */
+  /** The number of unfinished plans, or null if this node isn't the coordinator. */
   get openPlans(): number | null {
     return this.state()?.plans.filter((plan) => !isPlanOver(plan)).length ?? null;
   }
 
-  /** Proposes a command to the meta group. `planId`: the plan that the command was about. */
+  /** Proposes a command to the meta group. `planId` is the plan that the command affected. */
   propose(command: Uint8Array, done: (refusal: Refusal | null, planId: number) => void): void {
     const replica = leadingMetaReplica(this.deps.host, this.deps.view);
     if (replica === null) done(NOT_COORDINATOR, 0);
     else proposeToMeta(replica, command, (failure, result) => done(failure, result?.id ?? 0));
   }
 
-  /** Asks the other node that leads a group for the group's members; null when it does not answer. */
+  /** Queries a group's leader on another node for the group's members. `done` gets null if there is no response. */
   askMembers(group: GroupId, done: (members: ReportedMembers | null) => void): void {
     const { clusterId, calls } = this.deps;
     const request: OrderRequest = {
@@ -175,7 +178,7 @@ export class Coordination {
     };
   }
 
-  /** The highest term of the meta group that this node has heard of. */
+  /** The highest meta group term that this node has seen. */
   private get metaTerm(): Term {
     const { host, view } = this.deps;
     return Math.max(view.hints.get(META_GROUP)?.term ?? 0, host.replica(META_GROUP)?.raft.term ?? 0);
@@ -202,7 +205,7 @@ export class Coordination {
     );
   }
 
-  /** Has the coordinator look at the state soon. */
+  /** Schedules a coordinator poll. */
   wake(): void {
     if (this.isWoken) return;
     this.isWoken = true;

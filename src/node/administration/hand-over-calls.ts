@@ -1,6 +1,6 @@
 /**
- * Answers requests to split, merge and move slots, on the coordinator, and describes hand-overs. The source's leader is asked how
- * its keys are spread over its slots, which decides where to split and gives the estimates.
+ * Handles split, merge and slot move requests on the coordinator, and describes hand-overs. The source shard's leader
+ * reports how its keys are distributed over its slots, which determines the split point and the estimates.
  */
 import {
   containsSlots,
@@ -41,17 +41,17 @@ import type { HandOverMemory } from '../replicas/copy-memory.js';
 import { NOT_COORDINATOR, type Coordination } from './coordination.js';
 
 const USAGE_MS = 3000;
-/** Below these, the data or the load says too little about how the shard will be used. */
+/** Below these thresholds, there is too little data or load to predict how the shard will be used. */
 const TELLING_BYTES_MIN = 1024 * 1024;
 const TELLING_USES_MIN = 10_000;
-/** Before this much of the source has been visited, the total can't be estimated from what was copied. */
+/** The total size can't be extrapolated until this fraction of the source has been scanned. */
 const TELLING_RATIO_MIN = 0.001;
 
 export interface HandOverCallsDeps {
   readonly ports: Pick<NodePorts, 'clock' | 'logger'>;
   readonly calls: NodeCalls;
   readonly coordination: Coordination;
-  /** Answers `slotUsage` on this node. */
+  /** Handles `slotUsage` on this node. */
   readonly slotUsage: (group: GroupId, reply: Answered<'slotUsage'>) => void;
   readonly whyCopyDoesNotFit: HandOverMemory['whyDoesNotFit'];
 }
@@ -73,12 +73,12 @@ export function answerHandOver(
     const current = coordination.state();
     if (current === null) return reply(NOT_COORDINATOR, null);
     if (usage === null) {
-      const message = `shard ${group} did not answer, so nothing was started: ${failure?.message}`;
+      const message = `nothing was started because shard ${group} didn't respond: ${failure?.message}`;
       return reply({ code: 'UNAVAILABLE', message }, null);
     }
     const source = shardWithId(current, group);
     if (source === undefined || sourceOf(current, request) !== group)
-      return reply({ code: 'REFUSED', message: 'the shards changed meanwhile; try again' }, null);
+      return reply({ code: 'REFUSED', message: 'the shards changed during the request; try again' }, null);
     const decision = decide(current, weightsOf(usage, source));
     if ('refusal' in decision) return reply(decision.refusal, null);
 
@@ -110,7 +110,7 @@ export function answerHandOver(
     coordination.propose(encodeBeginHandOver(wanted), (refusal, id) => {
       if (refusal !== null) return reply(refusal, null);
       const fields = { correlationId: correlationIdOf(request), plan: id, kind, note };
-      ports.logger.child({ component: 'coordinator' }).info('plan begun', fields);
+      ports.logger.child({ component: 'coordinator' }).info('plan started', fields);
       reply(null, { plan: { ...draft, id, begunMs: Math.floor(ports.clock.wallMs()) }, problems: [], later });
       coordination.wake();
     });
@@ -128,7 +128,7 @@ function refusalsOf(
   return [problem, separation].flatMap((refusal) => refusal ?? []);
 }
 
-/** The refusal for a hand-over that would separate linked keys; null if it wouldn't, or is forced. */
+/** Returns the rejection for a hand-over that would separate linked keys, or null if it wouldn't or is forced. */
 function separationOf(
   state: MetaState,
   { source, slots, isForced }: SlotHandOver,
@@ -136,12 +136,12 @@ function separationOf(
 ): Refusal | null {
   const owned = must(shardWithId(state, source), 'the source');
   if (isForced || containsSlots(slots, owned)) return null;
-  // The cut divides the shard in two, so it doesn't matter which side is tested.
+  // The slot range divides the shard in two, so it doesn't matter which side is tested.
   const link = widestLink(separatedLinks(links, placementsOf(state), slots));
   return link === undefined ? null : { code: 'REFUSED', message: separationText(link, source) };
 }
 
-/** The part of a shard's data that is in these slots. */
+/** The fraction of a shard's data that is in these slots. */
 export function ratioOf({ slots }: SlotUsageResponse, range: SlotRange): number {
   const allBytes = slots.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
   return allBytes === 0 ? 0 : sizeOf(slots, range).totalBytes / allBytes;
@@ -162,7 +162,7 @@ export function askSlotUsage(
   });
 }
 
-/** Weighs slots by their data if there is enough of it, and otherwise by their load. */
+/** Weights slots by data size if there is enough data, and otherwise by load. */
 function weightsOf({ slots, slotUses }: SlotUsageResponse, range: SlotRange): SlotWeights {
   if (sizeOf(slots, range).totalBytes >= TELLING_BYTES_MIN) {
     const bytes = new Map(slots.map(({ slot, memoryBytes }) => [slot, memoryBytes]));

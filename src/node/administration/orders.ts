@@ -1,8 +1,8 @@
 /**
- * Executes orders of the coordinator (docs/decisions/0016-coordinator.md) for the groups that this node leads.
+ * Executes the coordinator's orders (docs/decisions/0016-coordinator.md) for the groups that this node leads.
  *
- * Orders bear the term of the coordinator. Before this node executes the first order of a term, it makes that term durable. It
- * refuses orders of lower terms, so a coordinator that was replaced can't change anything.
+ * Each order carries the coordinator's term. This node persists a new term before it executes that term's first order,
+ * and rejects orders with lower terms, so a deposed coordinator can't change anything.
  */
 import {
   ByteWriter,
@@ -34,9 +34,12 @@ import { asMembers } from '../replicas/lifecycle.js';
 import { decodeNumber, encodeNumber, VALUE_FENCE } from '../cluster/node-identity.js';
 import { successorOf } from '../replicas/replica-replacement.js';
 
-/** How often it is checked whether a change is in force. */
+/** How often to check whether a change has taken effect. */
 const POLL_MS = 5;
-/** A change needs a quorum and a few writes to disk. After this time the coordinator gets an answer anyway, and asks again. */
+/**
+ * A change needs a quorum and a few disk writes. After this timeout the coordinator gets a response regardless, and
+ * retries.
+ */
 const CHANGE_MS = 3_000;
 
 type Reply = (failure: ControlFailure | null, response: OrderResponse | null) => void;
@@ -49,11 +52,11 @@ export interface OrdersDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
-  /** The highest term of the meta group that this node has heard of. */
+  /** The highest meta group term that this node has seen. */
   readonly metaTerm: () => Term;
-  /** Whether a node said that it is stopping, and has not come back. */
+  /** Whether a node has announced that it is shutting down, and hasn't restarted since. */
   readonly isStopping: (node: NodeId) => boolean;
-  /** Waits briefly until a learner has applied what its leader has applied now. `problem` is null if it has. */
+  /** Waits briefly for a learner to reach its leader's current applied index. `problem` is null on success. */
   readonly awaitApplied: (
     leader: Replica,
     learner: ReplicaId,
@@ -61,7 +64,7 @@ export interface OrdersDeps {
   ) => void;
   /** See `Lifecycle.succeed`. */
   readonly succeed: (replica: Replica, successor: Successor, done: (isMade: boolean) => void) => void;
-  /** Counts orders that were refused because of the cluster, the term or the configuration version in them. */
+  /** Counts orders that were rejected because of their cluster id, term or configuration version. */
   readonly fenced: (kind: 'wrong_cluster' | 'stale_coordinator' | 'wrong_configuration_version') => Counter;
 }
 
@@ -84,7 +87,7 @@ export class Orders {
     }
     if (order.coordinatorTerm < this.highestTerm) {
       fenced('stale_coordinator').inc();
-      const message = `the order is of term ${order.coordinatorTerm}, a coordinator of term ${this.highestTerm} was heard`;
+      const message = `the order has term ${order.coordinatorTerm}, but this node has seen a coordinator with term ${this.highestTerm}`;
       reply({ code: 'STALE_COORDINATOR', message }, null);
       return;
     }
@@ -134,8 +137,8 @@ export class Orders {
         const absent = order.promote.find((id) => this.isAbsent(replica, id));
         if (absent === undefined) this.exchange(replica, order, reply);
         else {
-          // The replica that would be removed in exchange may be one of the last that answer.
-          const message = `${nameOf(order.group)}: the node of replica ${absent} is stopping or down`;
+          // The replica that would be removed in exchange may be one of the last that are still available.
+          const message = `${nameOf(order.group)}: replica ${absent}'s node is down or shutting down`;
           reply({ code: 'TARGET_TOO_SLOW', message }, null);
         }
         return;
@@ -146,8 +149,9 @@ export class Orders {
   }
 
   /**
-   * A learner that has halted still acknowledges entries (docs/decisions/0073-apply-failures.md). As a voter it can be rebuilt
-   * only if this leader stays and the group can spare a voter. Otherwise it must first show that it applies the log.
+   * A halted learner still acknowledges entries (docs/decisions/0073-apply-failures.md). Once promoted, it can be
+   * rebuilt only if this leader stays and the group can spare a voter. In all other cases, the learner must first prove
+   * that it applies the log.
    */
   private exchange(replica: Replica, order: OrderRequest, reply: Reply): void {
     const { promote, remove } = order;
@@ -178,8 +182,8 @@ export class Orders {
   }
 
   /**
-   * Replaces a replica whose group lost its majority. When the order is repeated, the successor exists, and only its election
-   * is awaited.
+   * Replaces a replica whose group has lost its quorum. If the order is repeated, the successor already exists, and
+   * this only waits for its election.
    */
   private succeed(replica: Replica | null, order: OrderRequest, reply: Reply): void {
     const { deps } = this;
@@ -190,11 +194,11 @@ export class Orders {
       this.awaitLeader(group, reply);
       return;
     }
-    const problem = replica === null ? 'it has none' : this.whyNotSucceeded(replica, remove);
+    const problem = replica === null ? 'the node has no such replica' : this.whyNotSucceeded(replica, remove);
     if (replica === null || problem !== null)
       return refuse(
         'REFUSED',
-        `${nameOf(group)} can't go on from its replica on node ${deps.nodeId}: ${problem}`,
+        `${nameOf(group)} can't be recovered from its replica on node ${deps.nodeId}: ${problem}`,
       );
     const w = new ByteWriter(16);
     encodeRecovered(w);
@@ -208,7 +212,7 @@ export class Orders {
     });
     deps.succeed(replica, replacement, (isMade) => {
       if (isMade) this.awaitLeader(group, reply);
-      else refuse('REFUSED', `${nameOf(group)}: the state of replica ${replica.id} is not whole`);
+      else refuse('REFUSED', `${nameOf(group)}: replica ${replica.id}'s state is incomplete`);
     });
   }
 
@@ -216,14 +220,15 @@ export class Orders {
     { id, group, serves, suspect, leaderNode }: Replica,
     remove: readonly ReplicaId[],
   ): string | null {
-    if (!remove.includes(id)) return `that is replica ${id} by now`;
-    if (serves) return 'it leads, so a quorum answers';
+    if (!remove.includes(id)) return `the node now has replica ${id} instead`;
+    if (serves) return 'the replica is the leader, so the group has a quorum';
     if (leaderNode !== 0 && leaderNode !== this.deps.nodeId && !this.deps.host.isNodeDown(leaderNode))
-      return `node ${leaderNode} leads it, and is heard`;
+      return `node ${leaderNode} is the group's leader and is reachable`;
     const { groups } = this.deps.store.recovered;
-    // Damaged records are cut off when the store is opened, so a replica that was suspect at the start can go on.
+    // Corrupt records are truncated when the store is opened, so a replica that was already suspect at startup is
+    // usable.
     const wasSuspect = groups.some((found) => found.group === group && found.suspect !== null);
-    return suspect === null || wasSuspect ? null : 'it met a damaged record: start the node again first';
+    return suspect === null || wasSuspect ? null : 'the replica found a corrupt record; restart the node first';
   }
 
   private awaitLeader(group: GroupId, reply: Reply): void {
@@ -232,7 +237,7 @@ export class Orders {
     this.waitUntil(leads, CHANGE_MS, () => {
       const replica = host.replica(group);
       if (replica !== null && leads()) this.answer(replica, 0, reply);
-      else reply({ code: 'UNAVAILABLE', message: `${nameOf(group)} loads its state` }, null);
+      else reply({ code: 'UNAVAILABLE', message: `${nameOf(group)} is still loading its state` }, null);
     });
   }
 
@@ -249,7 +254,7 @@ export class Orders {
       reply({ code: codeOf(result.reason), message }, null);
       return;
     }
-    this.deps.logger.info('members of a group change', { group: replica.group, plan, ...change });
+    this.deps.logger.info('changing group membership', { group: replica.group, plan, ...change });
     this.waitUntil(
       () => replica.configuration.version > expectedVersion || replica.raft.role !== 'leader',
       CHANGE_MS,
@@ -258,8 +263,9 @@ export class Orders {
   }
 
   /**
-   * Transfers the leadership to a replica that stays in the group. Of the failures only `TARGET_TOO_SLOW` says that writes paused for
-   * nothing. An order that arrives late, from a move that is over, must not cost a pause: it expects an earlier configuration.
+   * Transfers leadership to a replica that stays in the group. `TARGET_TOO_SLOW` is the only failure that means writes
+   * were paused in vain. A late order from a finished move must not cause a pause, and is recognized by its older
+   * configuration version.
    */
   private transferLeader(replica: Replica, order: OrderRequest, reply: Reply): void {
     const { remove, pauseMsMax, expectedVersion } = order;
@@ -269,15 +275,15 @@ export class Orders {
       reply({ code, message: `${nameOf(group)} ${problem}` }, null);
     if (configuration.version !== expectedVersion) {
       this.deps.fenced('wrong_configuration_version').inc();
-      refuse('REFUSED', `has version ${configuration.version} of its configuration, not ${expectedVersion}`);
+      refuse('REFUSED', `is at configuration version ${configuration.version}, not ${expectedVersion}`);
       return;
     }
     const to = transfers.begin(replica, { reason: 'move', except: remove });
-    if (to === 0) return refuse('UNAVAILABLE', 'has no other replica that can lead it now');
+    if (to === 0) return refuse('UNAVAILABLE', 'has no other replica that can become leader right now');
     transfers.watch(replica, pauseMsMax, ({ isDone, hasPaused, pausedMs }) => {
       if (isDone) this.answer(replica, pausedMs, reply);
-      else if (hasPaused) refuse('TARGET_TOO_SLOW', `was not taken over by replica ${to} in time`);
-      else refuse('UNAVAILABLE', `has no other leader: replica ${to} did not catch up in time`);
+      else if (hasPaused) refuse('TARGET_TOO_SLOW', `wasn't taken over by replica ${to} in time`);
+      else refuse('UNAVAILABLE', `keeps its leader because replica ${to} didn't catch up in time`);
     });
   }
 
@@ -298,7 +304,7 @@ export class Orders {
           refusal: stream?.refusal ?? '',
         };
       });
-    // A group that sleeps would send nothing to learners that have yet to catch up.
+    // A quiesced group would send nothing to learners that still need to catch up.
     if (learners.some(({ isReplicating, entriesBehind }) => !isReplicating || entriesBehind > 0))
       replica.quiescence.wake(false);
     const members = asMembers(configuration);
@@ -330,24 +336,23 @@ function codeOf(reason: ChangeRefusal): ControlFailure['code'] {
 }
 
 /**
- * How many elections of the meta group this node may have missed. An order with a higher term is refused until the node heard
- * of them.
+ * How many meta group elections this node may have missed. An order that is further ahead is rejected until the node
+ * learns of those elections.
  */
 const TERMS_AHEAD_MAX = 1_000;
 
 /**
- * Returns null when a coordinator can have this term. No coordinator can have a term far above the known ones, and to accept
- * one would make this node refuse all real coordinators. `known`: the highest term of the meta group that this node has heard
- * of.
+ * Returns null if the order's term is plausible. Accepting a term far above the known ones would make this node reject
+ * all real coordinators. `known` is the highest meta group term that this node has seen.
  */
 export function problemOfTerm({ coordinatorTerm }: OrderRequest, known: Term): string | null {
   if (coordinatorTerm <= known + TERMS_AHEAD_MAX) return null;
-  return `the order is of term ${coordinatorTerm}, and the meta group was last heard of in term ${known}`;
+  return `the order has term ${coordinatorTerm}, but the meta group's last known term is ${known}`;
 }
 
 /**
- * Returns null when the ids and versions in the order can be the next ones of the group. To accept a number far above them
- * would use up all numbers in between. A recovery skips some, and no more than nodes accept of each other
+ * Returns null if the order's ids and versions are plausible next values for the group. Accepting a far higher number
+ * would use up all the numbers in between. A recovery skips some numbers, but no more than nodes accept from each other
  * (docs/decisions/0035-terms-that-leap.md).
  */
 export function problemOfNumbers(
@@ -358,6 +363,6 @@ export function problemOfNumbers(
   if (isImplausibleId(highestId, id))
     return `replica id ${id} is too far above ${highestId}, the highest so far`;
   if (isImplausible(version, expectedVersion))
-    return `version ${expectedVersion} is too far above ${version}, the one in force`;
+    return `version ${expectedVersion} is too far above ${version}, the current version`;
   return null;
 }

@@ -1,6 +1,7 @@
 /**
- * Adds and removes key placements, on the leader of the meta group (docs/decisions/0105-key-placement.md). A new placement goes to
- * the shard that has most of its keys. A hand-over then moves the others (docs/decisions/0110-hand-over.md), and the call waits for it.
+ * Adds and removes key placements on the meta group's leader (docs/decisions/0105-key-placement.md). A new placement
+ * goes to the shard that already has the most of its keys. A hand-over then moves the remaining keys
+ * (docs/decisions/0110-hand-over.md), and the call waits for it.
  */
 import {
   ByteReader,
@@ -42,7 +43,7 @@ import type { ClusterView } from '../cluster/cluster-view.js';
 import { leadingMetaReplica, proposeToMeta, type MetaClient } from '../cluster/meta-client.js';
 import { askStatuses, noLeaderOf, type Answered, type NodeCalls } from '../cluster/node-calls.js';
 
-/** A call that is forwarded waits this long: the survey reads every key. */
+/** Timeout for a forwarded call. It is long because counting reads every key. */
 const CALL_MS = 600_000;
 const PLAN_PATIENCE_MS = CALL_MS / 2;
 /** A change fails when a shard makes no progress for this long. */
@@ -51,10 +52,10 @@ const SHARD_PATIENCE_MS = 10_000;
 const NODES_PATIENCE_MS = 3000;
 const READ_MS = 2000;
 const RETRY_MS = 50;
-/** Shards that are counted at the same time. */
+/** Maximum number of shards that are counted concurrently. */
 const COUNTS_MAX = 16;
 
-/** A restore sorts its keys by the placements that it found at its start. */
+/** A restore routes its keys by the placements that existed when it started. */
 const RESTORING: ControlFailure = {
   code: 'REFUSED',
   message: 'a restore is unfinished; finish or abort it first',
@@ -108,7 +109,7 @@ export class PlacementChanges {
       view.update(result.state);
       if (request.action === 'list') return reply(null, this.responseOf(false));
       if (this.isBusy)
-        return reply({ code: 'OVERLOADED', message: 'another change of the placements is under way' }, null);
+        return reply({ code: 'OVERLOADED', message: 'another placement change is in progress' }, null);
       this.isBusy = true;
       const failed: Failed = (why) => {
         this.isBusy = false;
@@ -158,7 +159,7 @@ export class PlacementChanges {
     const wider = request.action === 'add' ? current.findWider(keys) : undefined;
     const wanted = wider === undefined ? shard : map.shardIdOfSlot(wider.slot);
     if (wider !== undefined && shard !== 0 && shard !== wanted)
-      return refuse(`${describePlaced(wider)} is placed in shard ${wanted}, and includes these keys`);
+      return refuse(`${describePlaced(wider)} already includes these keys and is placed in shard ${wanted}`);
     if (
       request.action === 'add' &&
       present !== undefined &&
@@ -171,7 +172,7 @@ export class PlacementChanges {
     if (request.action === 'remove')
       return this.replace(state, current.without(keys), `unplace ${describePlaced(keys)}`, failed, changed);
     if (present === undefined && current.list.length === PLACEMENTS_MAX)
-      return refuse(`a cluster has at most ${PLACEMENTS_MAX} placements; remove one first`);
+      return refuse(`a cluster can have at most ${PLACEMENTS_MAX} placements; remove one first`);
     const placeIn = (home: ShardRange): void => {
       const next = current.with({ ...keys, slot: slotIn(home, keys), isQueue });
       this.replace(state, next, `place ${describePlaced(keys)} in shard ${home.shard}`, failed, changed);
@@ -179,13 +180,13 @@ export class PlacementChanges {
     const ranges = this.deps.gateway.shards();
     const named = ranges.length === 1 ? ranges[0] : ranges.find((range) => range.shard === wanted);
     if (named !== undefined) return placeIn(named);
-    // Without a home, every key that the placement would decide about is counted.
+    // With `NO_HOME`, no shard owns the placement, so all of its keys are counted.
     this.count(current.with({ ...keys, slot: NO_HOME, isQueue }), failed, (counts) =>
       placeIn(homeAmong(counts, current).range),
     );
   }
 
-  /** `done` gets the plan that moves the keys; 0 if the placements are in force already. */
+  /** `done` gets the id of the plan that moves the keys, or 0 if the placements are already in effect. */
   private replace(
     seen: MetaState,
     placements: KeyPlacements,
@@ -221,7 +222,7 @@ export class PlacementChanges {
     failed({ code: 'OUTCOME_UNKNOWN', message: `plan ${id} is still moving the keys` });
   }
 
-  /** Counts in each shard the keys that `table` gives to another one. */
+  /** Counts, for each shard, the keys that `table` assigns to a different shard. */
   private count(table: KeyPlacements, failed: Failed, done: (counts: readonly ShardCount[]) => void): void {
     const { gateway, clock, timers } = this.deps;
     const counts = gateway.shards().map((range) => ({ range, keys: 0 }));
@@ -252,7 +253,7 @@ export class PlacementChanges {
     for (let i = 0; i < COUNTS_MAX; i++) beginNext();
   }
 
-  /** A linearizable read; null if it failed. */
+  /** Does a linearizable read. `done` gets null on failure. */
   private read(
     slot: Slot,
     cursor: number,
@@ -269,8 +270,8 @@ export class PlacementChanges {
   }
 
   /**
-   * Waits until the nodes that answer have the placements, so that a program which starts next gets no error.
-   * Safety doesn't depend on this.
+   * Waits until all reachable nodes have the new placements, so that a program started right afterward gets no errors.
+   * Correctness doesn't depend on this.
    */
   private untilKnown(done: () => void): void {
     const { view, controlClient, clock, timers } = this.deps;
@@ -289,18 +290,18 @@ export class PlacementChanges {
 
 function problemOf({ database, prefix, isQueue }: PlaceRequest): string | null {
   if (isQueue === true && database === undefined)
-    return 'only a database can be marked as a queue; give a prefix a rule with evict=never and redeliver=true';
+    return 'only a database can be marked as a queue; for a prefix, add a rule with evict=never and redeliver=true';
   return placementProblem({ database, prefix }) ?? patternProblem(`${prefix}*`);
 }
 
 function unavailable(shard: GroupId): ControlFailure {
   return {
     code: 'UNAVAILABLE',
-    message: `shard ${shard} did not answer, so the placements were not changed`,
+    message: `the placements weren't changed because shard ${shard} didn't respond`,
   };
 }
 
-/** The shard that has most of the keys. Without any keys, the first of those with the fewest placements. */
+/** Picks the shard with the most keys. Ties go to the first shard with the fewest placements. */
 function homeAmong(counts: readonly ShardCount[], { list }: KeyPlacements): ShardCount {
   const placed = ({ range }: ShardCount): number =>
     list.filter(({ slot }) => slot >= range.firstSlot && slot <= range.lastSlot).length;
@@ -309,7 +310,10 @@ function homeAmong(counts: readonly ShardCount[], { list }: KeyPlacements): Shar
   );
 }
 
-/** The databases of a shard share a slot, so that SWAPDB works between them. Prefixes are spread, so that a split can part them. */
+/**
+ * A shard's databases share one slot, so that SWAPDB works between them. Prefixes are spread over the slots, so that a
+ * split can separate them.
+ */
 function slotIn({ firstSlot, lastSlot }: ShardRange, { prefix }: PlacedKeys): Slot {
   return firstSlot + (crc16(encodeUtf8(prefix)) % (lastSlot - firstSlot + 1));
 }

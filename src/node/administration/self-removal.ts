@@ -1,4 +1,4 @@
-/** The two cases in which a node asks to be drained or removed without an administrator. */
+/** The two cases in which a node requests its own drain or removal, without an administrator. */
 import type { MonoMs, NodeId } from '../../base/index.js';
 import { refusalToLeave } from '../../meta/index.js';
 import type { Clock, Logger } from '../../ports/index.js';
@@ -10,8 +10,8 @@ import type { Administration } from './administration.js';
 /** Time between two requests. */
 const RETRY_MS = 30_000;
 /**
- * After a power cut several disks may have failed. Their nodes ask in the order of their ids, so that each hears of the one
- * before.
+ * Several disks may fail in the same power outage. Their nodes send requests in id order, so that each node sees the
+ * previous node's drain.
  */
 const TURN_MS = 2_000;
 
@@ -26,17 +26,18 @@ export interface SelfDrainDeps {
 }
 
 /**
- * Drains this node when its disk fails its checks again (docs/decisions/0016-coordinator.md). After the first failure each
- * damaged replica is replaced on the same node (coordinator/planning/suspect-repair.ts). That also happens after later
- * failures, for as long as other nodes can't take the replicas.
+ * Drains this node when its disk fails its checks repeatedly (docs/decisions/0016-coordinator.md). After the first
+ * failure, each corrupt replica is rebuilt on the same node (coordinator/planning/suspect-repair.ts). The same happens
+ * after later failures as long as no other node can take the replicas.
  *
  * Invariants:
- *   - It asks only while all other nodes are well. Else several nodes with the same fault would leave one after the other.
- *   - It asks once for each failure. When an administrator takes the node back, it stays until the next failure.
+ *   - The node requests a drain only while all other nodes are healthy. Otherwise, several nodes with the same fault
+ *     would leave one after another.
+ *   - The node requests one drain per failure. If an administrator undrains the node, it stays until the next failure.
  */
 export class SelfDrain {
   private notBeforeMs: MonoMs = 0;
-  /** Since when all other nodes have been well while this one wants to leave; null when that is not so. */
+  /** Since when this node has needed a drain and all other nodes have been healthy. Null if either is false. */
   private dispensableSinceMs: MonoMs | null = null;
 
   constructor(private readonly deps: SelfDrainDeps) {}
@@ -57,10 +58,10 @@ export class SelfDrain {
     if (this.dispensableSinceMs === null || nowMs < this.notBeforeMs) return;
     if (nowMs - this.dispensableSinceMs < this.position() * TURN_MS) return;
     this.notBeforeMs = nowMs + RETRY_MS;
-    logger.error('the disk failed its checks again: this node asks for its replicas to be moved to others');
+    logger.error('the disk failed its checks again; draining this node');
     const request = { action: 'drain', node: nodeId, dryRun: false, forwarded: false } as const;
     administration.manage(request, (failure) => {
-      if (failure !== null) logger.warn('this node is not emptied yet', { reason: failure.message });
+      if (failure !== null) logger.warn("this node can't be drained yet", { reason: failure.message });
     });
   }
 
@@ -81,7 +82,7 @@ export class SelfDrain {
   }
 }
 
-/** A repeated request finds the plan that is running, or begins another one if that was aborted. */
+/** A repeated request finds the running plan, or starts a new one if that plan was aborted. */
 const REMOVAL_RETRY_MS = 3_000;
 
 export interface SelfRemovalDeps {
@@ -91,7 +92,9 @@ export interface SelfRemovalDeps {
   readonly administration: Pick<Administration, 'manage'>;
 }
 
-/** Has this node removed from its cluster, as `quorate node remove` would: its server was restarted with fewer processes. */
+/**
+ * Removes this node from its cluster, like `quorate node remove`, after its server was restarted with fewer processes.
+ */
 export class SelfRemoval {
   private notBeforeMs: MonoMs = 0;
   private lastRefusal = '';
@@ -105,7 +108,7 @@ export class SelfRemoval {
     administration.manage({ action: 'remove', node: nodeId, dryRun: false, forwarded: false }, (failure) => {
       const reason = failure?.message ?? '';
       if (reason !== '' && reason !== this.lastRefusal)
-        logger.info('this surplus process does not leave yet', { reason });
+        logger.info("this surplus process can't leave the cluster yet", { reason });
       this.lastRefusal = reason;
     });
   }

@@ -1,6 +1,7 @@
 /**
- * Finds the groups that would be without a quorum if a node stopped (docs/decisions/0079-safe-rolling-restarts.md). It asks the
- * nodes themselves, so it needs no coordinator. `quorate node can-stop` and a graceful shutdown both use it.
+ * Finds the groups that would lose their quorum if a node stopped (docs/decisions/0079-safe-rolling-restarts.md). It
+ * queries the nodes directly, so it works without a coordinator. Used by `quorate node can-stop` and by graceful
+ * shutdown.
  */
 import { machineOf, type GroupId, type NodeId, type ReplicaId } from '../../base/index.js';
 import type { ControlClient } from '../../ports/index.js';
@@ -12,13 +13,13 @@ import { servingGroups } from '../cluster/served-groups.js';
 import { nameGroups } from '../readiness.js';
 
 export interface StopRisks {
-  /** Groups that have a quorum only with the node, until other replicas are back. */
+  /** Groups that need the node for their quorum until other replicas are back. */
   readonly lastQuorum: readonly GroupId[];
   /** Groups with one or two voters, which can never spare one. */
   readonly unreplicated: readonly GroupId[];
   /** Groups that have no quorum even with the node. */
   readonly unavailable: readonly GroupId[];
-  /** Other nodes whose replicas of these groups are down, stopping, damaged or catching up. */
+  /** Other nodes whose replicas of these groups are down, shutting down, corrupt or catching up. */
   readonly waitingFor: readonly NodeId[];
 }
 
@@ -27,12 +28,12 @@ export interface StopCheckDeps {
   readonly controlClient: ControlClient;
 }
 
-/** Answers the control call `canStop`. The processes of one server stop together, so they are checked together. */
+/** Handles the `canStop` control call. A server's processes stop together, so they are checked together. */
 export function answerCanStop(deps: StopCheckDeps, node: NodeId, reply: Answered<'canStop'>): void {
   const { nodes, profiles } = deps.view.state;
   const members = nodes.filter(({ state }) => state !== 'removed').map(({ id }) => id);
   if (!members.includes(node)) {
-    const message = `there is no node ${node}; known: ${members.join(', ')}`;
+    const message = `there is no node ${node}; the cluster's nodes are ${members.join(', ')}`;
     return reply({ code: 'INVALID_ARGUMENT', message }, null);
   }
   const machine = (id: NodeId): string | NodeId =>
@@ -44,7 +45,7 @@ export function answerCanStop(deps: StopCheckDeps, node: NodeId, reply: Answered
   });
 }
 
-/** `absent`: nodes that are known to be down or stopping, and are not asked. */
+/** `absent` lists nodes that are known to be down or shutting down. They aren't queried. */
 export function findStopRisks(
   { view, controlClient }: StopCheckDeps,
   stopping: readonly NodeId[],
@@ -74,9 +75,9 @@ export function describeRisks({ lastQuorum, unreplicated, unavailable, waitingFo
     groups.length === 0 ? [] : [`${text}: ${nameGroups(groups).join(', ')}`];
   const others = `node ${waitingFor.join(', ')}`;
   return [
-    ...reason(lastQuorum, `it holds the last quorum while replicas on ${others} are unavailable`),
+    ...reason(lastQuorum, `the node is needed for a quorum while replicas on ${others} are unavailable`),
     ...reason(unreplicated, 'there are too few replicas to lose one'),
-    ...reason(unavailable, 'there is no quorum even with it'),
+    ...reason(unavailable, 'there is no quorum even with the node'),
   ];
 }
 
@@ -90,7 +91,7 @@ function risksOf(
   const healthy = new Set<string>();
   for (const { nodeId, replicas, isStopping, whyDead, catchingUp = [] } of statuses) {
     for (const { group, replica, configuration, suspect, halt, snapshotIn } of replicas) {
-      // The map trails a group's own configuration during a move.
+      // During a move, the cluster map lags behind the group's own configuration.
       if (configuration.version > (groups.get(group)?.version ?? Infinity)) groups.set(group, configuration);
       const isBehind = snapshotIn !== null || catchingUp.includes(group);
       const isLeaving = isStopping === true && !stopping.includes(nodeId);

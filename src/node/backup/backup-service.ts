@@ -1,4 +1,7 @@
-/** Answers the calls of `quorate backup`, and reports the last backup and the archive in metrics (docs/decisions/0117-cuts.md). */
+/**
+ * Handles the calls from `quorate backup`, and exports metrics about the last backup and the archive
+ * (docs/decisions/0117-cuts.md).
+ */
 import { META_GROUP, type GroupId, type MetricsRegistry, type MonoMs } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
 import { isOwnershipUnconfirmed, SETTING_VALUE_MAX, UNCONFIRMED, type MetaState } from '../../meta/index.js';
@@ -45,22 +48,22 @@ export class BackupService {
     const status = (): BackupStatus => backupStatusOf(view.state, clock.wallMs());
     metrics.gaugeValue(
       'backup_last_success_timestamp_seconds',
-      'When the last whole backup of the cluster began, in seconds since 1970; 0: there was none',
+      'Start time of the last completed backup, in Unix seconds (0 if there is none)',
       () => (status().last?.beganMs ?? 0) / 1000,
     );
     metrics.gaugeValue(
       'backup_age_limit_seconds',
-      'The age from which the last backup counts as old (`backup.ageMsMax`); 0: no backup is expected',
+      'Age at which the last backup is considered too old, from `backup.ageMsMax` (0 if no backup is expected)',
       () => status().ageMsMax / 1000,
     );
     metrics.gaugeValue(
       'archive_last_cut_timestamp_seconds',
-      'The newest restorable moment that `quorate backup archive` has reported, in seconds since 1970; 0: there was no archive',
+      'Latest restorable point in time reported by `quorate backup archive`, in Unix seconds (0 if there is no archive)',
       () => (status().archive?.cutMs ?? 0) / 1000,
     );
     metrics.gaugeValue(
       'archive_lag_limit_seconds',
-      'The lag from which the archive counts as behind (`archive.lagMsMax`); 0: no archive is expected',
+      'Lag at which the archive is considered behind, from `archive.lagMsMax` (0 if no archive is expected)',
       () => status().archiveLagMsMax / 1000,
     );
   }
@@ -108,7 +111,7 @@ export class BackupService {
     this.store(LAST_BACKUP_ENTRY, isOlder ? null : { id, target, beganMs, everyMs }, reply);
   }
 
-  /** An archive that starts again and again without getting a cut must not look current. */
+  /** An archiver that keeps restarting without ever taking a cut must not look up to date. */
   recordCut({ id, target, cutMs }: ArchivedCut, reply: Answered<'archiveProgress'>): void {
     const known = archivedCutOf(this.deps.view.state);
     const isOlder = known !== null && (id === '' || this.isBefore(cutMs, known.cutMs));
@@ -125,12 +128,12 @@ export class BackupService {
     this.pauses.resume();
   }
 
-  /** A known time in the future comes from a wrong clock, and must not hide later ones. */
+  /** A stored time in the future comes from a wrong clock, and must not hide newer records. */
   private isBefore(timeMs: number, knownMs = 0): boolean {
     return timeMs < knownMs && knownMs <= this.deps.clock.wallMs();
   }
 
-  /** A null record leaves the entry as it is. */
+  /** A null record leaves the entry unchanged. */
   private store(
     entry: string,
     record: object | null,
@@ -141,7 +144,7 @@ export class BackupService {
     if (record === null) return reply(null, {});
     const value = JSON.stringify(record);
     if (value.length > SETTING_VALUE_MAX)
-      return reply({ code: 'INVALID_ARGUMENT', message: 'the name of the target is too long' }, null);
+      return reply({ code: 'INVALID_ARGUMENT', message: "the target's name is too long" }, null);
     meta.set(entry, value, (failure, result) => {
       if (result !== null) view.update(result.state);
       reply(failure, result && {});
@@ -166,14 +169,14 @@ export class BackupService {
   }
 }
 
-/** A backup of half of the keys would look like a whole one. */
+/** A backup of an incomplete cluster would look like a complete backup. */
 function refusalWhileIncomplete(state: MetaState): ControlFailure | null {
   if (restoreOf(state)?.closesCluster === true)
-    return { code: 'REFUSED', message: 'the cluster is being restored, and has only some of its keys' };
+    return { code: 'REFUSED', message: "the cluster is being restored and doesn't have all of its keys yet" };
   const { readOnly, copiedUpToMs } = clusterSettingsOf(state);
   if (readOnly === null || readOnly.writer === 0 || copiedUpToMs > 0) return null;
   return {
     code: 'REFUSED',
-    message: `the cluster is being filled, and has only some of its keys: ${readOnly.reason}`,
+    message: `the cluster is still being loaded and doesn't have all of its keys yet: ${readOnly.reason}`,
   };
 }

@@ -8,7 +8,7 @@ import { catchUp } from './replica-commands.js';
 
 const PAGE_BYTES = 256 * 1024;
 const IDLE_MS_MAX = 300_000;
-/** Beyond this the oldest one is given up: most likely its command was killed. */
+/** Above this limit, the oldest checkpoint is closed. Its backup command was most likely killed. */
 const OPEN_MAX = 16;
 
 const NOT_READY: ControlMethods['backupRead']['response'] = {
@@ -30,13 +30,13 @@ export interface CheckpointReadsDeps {
   readonly timers: Timers;
   readonly checkpointStore: CheckpointStore;
   readonly hasRoomFor: (bytes: number) => boolean;
-  /** Grows with every start of the node, so that a handle is not used again. */
+  /** Increases with every node start, so that handles are never reused. */
   readonly bootNumber: number;
 }
 
 /**
- * The checkpoints that backups are reading from this node. Each file stays open, and so on disk, until its last page was read or
- * nobody has asked for a while. So a slow target costs the node no memory.
+ * The checkpoints that backups are reading from this node. Each file stays open, and therefore on disk, until its last
+ * page has been read or it has been idle for a while. A slow backup target therefore costs the node no memory.
  */
 export class CheckpointReads {
   private readonly files = new Map<number, OpenCheckpoint>();
@@ -57,14 +57,14 @@ export class CheckpointReads {
     const fail = (why: string): void => {
       file.failure = {
         code: 'UNAVAILABLE',
-        message: `shard ${replica.group} has no checkpoint here: ${why}`,
+        message: `can't provide a checkpoint of shard ${replica.group} on this node: ${why}`,
       };
     };
     catchUp(replica, timers, (failure) => {
       if (failure !== null) return fail(failure.message);
       const { bytes = 0, coldBytes = 0 } = replica.machine.figures?.() ?? {};
       file.dataBytes = bytes + coldBytes;
-      // A checkpoint that fills the disk would end the node.
+      // A checkpoint that fills the disk would crash the node.
       const isCurrent = replica.checkpoints.pointers[0]?.index === replica.appliedIndex;
       if (!isCurrent && !hasRoomFor(file.dataBytes)) return fail('the disk is nearly full');
       replica.checkpoints.request((outcome) => {
@@ -105,8 +105,8 @@ export class CheckpointReads {
       const isFailed = error !== null || page.length === 0;
       if (isFailed || offset + page.length === fileBytes) this.release(id);
       if (isFailed) {
-        const why = error?.message ?? 'it ends too early';
-        return reply({ code: 'UNAVAILABLE', message: `a checkpoint can't be read: ${why}` }, null);
+        const why = error?.message ?? 'the file is truncated';
+        return reply({ code: 'UNAVAILABLE', message: `can't read a checkpoint: ${why}` }, null);
       }
       const { index, term } = meta;
       reply(null, { isReady: true, index, term, fileBytes, crc, dataBytes, page });

@@ -1,7 +1,8 @@
 /**
- * Takes a cut: the positions of all shards at one moment, with the cluster's settings (docs/decisions/0117-cuts.md). It asks the
- * leaders twice. If no position has changed in between, all shards were there at the same time. The pause of writes only makes
- * that likely, so any failure just means another attempt.
+ * Takes a cut: the log positions of all shards at a single point in time, plus the cluster's settings
+ * (docs/decisions/0117-cuts.md). It queries the leaders twice. If no position changed in between, all shards were at
+ * those positions at the same time. Pausing writes only makes that outcome likely, so any failure just leads to another
+ * attempt.
  */
 import {
   ByteReader,
@@ -38,14 +39,14 @@ import { noLeaderOf, type Answered, type NodeCalls } from '../cluster/node-calls
 import { ARCHIVE_ENTRY, LAST_BACKUP_ENTRY, RESTORE_ENTRY } from './stored-state.js';
 import type { WritePauses } from './write-pauses.js';
 
-/** What a step may take besides the pause. */
+/** Timeout for one step, excluding the pause. */
 const STEP_MS = 2000;
 const NOT_SETTINGS = [LEADERS_BY_LOAD_ENTRY, LAST_BACKUP_ENTRY, ARCHIVE_ENTRY, RESTORE_ENTRY];
 
 type Step = ControlMethods['cutStep'];
 type Leaders = ReadonlyMap<NodeId, GroupId[]>;
 
-/** The answers of all leaders to one step. */
+/** All leaders' responses to one step. */
 interface Round {
   readonly shards: Map<GroupId, ShardAtRest & { readonly leader: NodeId }>;
   pauseMs: number;
@@ -61,9 +62,12 @@ export interface CutTakerDeps {
 }
 
 export class CutTaker {
-  /** Two cuts at once would end each other's pauses. */
+  /** Two concurrent cuts would end each other's pauses. */
   private isPausing = false;
-  /** Shards without slots that the last attempt needed as the homes of transactions. Others may well be unavailable. */
+  /**
+   * Slotless shards that the last attempt needed because they are transaction homes. Other slotless shards may be
+   * unavailable, and aren't queried.
+   */
   private mergedHomes: readonly GroupId[] = [];
 
   constructor(
@@ -71,7 +75,7 @@ export class CutTaker {
     private readonly own: WritePauses,
   ) {}
 
-  /** `DEADLINE_EXCEEDED` means that the pause was too short. `refusalIn` judges the cluster's state after the cut. */
+  /** `DEADLINE_EXCEEDED` means that the pause was too short. `refusalIn` checks the cluster state after the cut. */
   take(
     { pauseMsMax, withUsers = false }: ControlMethods['backupCut']['request'],
     refusalIn: (state: MetaState) => ControlFailure | null,
@@ -89,7 +93,8 @@ export class CutTaker {
       leaders.get(leader)?.push(shard);
     }
     const fail = (failure: ControlFailure | null): void => reply(failure, null);
-    // Nobody pauses while a shard is unavailable. This also opens the connections, and wakes idle groups.
+    // Check first, so that no shard pauses while another is unavailable. This also opens connections and wakes quiesced
+    // groups.
     this.askAll(leaders, 'check', 0, fail, () =>
       this.pauseAll(leaders, pauseMsMax, fail, (round, timeMs) =>
         meta.read((failure, result) => {
@@ -113,7 +118,7 @@ export class CutTaker {
     const missing = [...homes].find((id) => !shards.has(id) && shardWithId(before, id) !== undefined);
     if (missing === undefined) return null;
     this.mergedHomes = [...homes];
-    return { code: 'UNAVAILABLE', message: `a transaction waits for shard ${missing}, which was merged` };
+    return { code: 'UNAVAILABLE', message: `a transaction is waiting for shard ${missing}, which was merged` };
   }
 
   private pauseAll(
@@ -148,7 +153,7 @@ export class CutTaker {
     });
   }
 
-  /** Calls `fail` at the first failure, or else `next` after the last answer. */
+  /** Calls `fail` on the first failure, or else `next` after the last response. */
   private askAll(
     leaders: Leaders,
     step: Step['request']['step'],
@@ -166,13 +171,13 @@ export class CutTaker {
         if (response === null) {
           hasFailed = true;
           const code = failure?.code === 'DEADLINE_EXCEEDED' ? failure.code : 'UNAVAILABLE';
-          return fail({ code, message: failure?.message ?? `node ${leader} does not answer` });
+          return fail({ code, message: failure?.message ?? `node ${leader} isn't responding` });
         }
         for (const shard of response.shards) round.shards.set(shard.position.id, { ...shard, leader });
         round.pauseMs = Math.max(round.pauseMs, response.pauseMs);
         if (--waiting === 0) next(round);
       };
-      // A pause that began after the attempt was given up would last for its whole time.
+      // A pause that starts after the attempt was abandoned would last until its timeout.
       if (step === 'pause' && hasFailed) return;
       const request = { step, shards, pauseMsMax };
       if (leader === host.nodeId) this.own.answer(request, done);
@@ -181,7 +186,7 @@ export class CutTaker {
   }
 }
 
-/** Those that have keys or are getting some. */
+/** The shards that own keys or are receiving them. */
 function shardsToCut(state: MetaState): GroupId[] {
   const handOver = openHandOver(state)?.handOver;
   const filling = handOver?.phase === 'copying' ? handOver.target : 0;
@@ -205,7 +210,7 @@ function changeBetween(before: MetaState, after: MetaState): ControlFailure | nu
     equalBytes(META_BACKUP.encode(contentOf(before)), META_BACKUP.encode(contentOf(after)));
   return isSame
     ? null
-    : { code: 'UNAVAILABLE', message: "the cluster's shards or settings changed meanwhile" };
+    : { code: 'UNAVAILABLE', message: "the cluster's shards or settings changed during the cut" };
 }
 
 /** Checks that each key has exactly one owner, and looks up the outcomes of prepared transactions. */

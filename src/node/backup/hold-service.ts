@@ -1,6 +1,6 @@
 /**
- * Keeps the holds of restores, on the leader of the meta group, and removes those whose command has died
- * (docs/decisions/0115-changing-shards.md).
+ * Manages the holds with which restores block hand-overs, and removes holds whose command has died. Runs on the meta
+ * group's leader (docs/decisions/0115-changing-shards.md).
  */
 import { META_GROUP } from '../../base/index.js';
 import {
@@ -19,15 +19,15 @@ import type { Clock, ControlMethods } from '../../ports/index.js';
 import type { MetaClient } from '../cluster/meta-client.js';
 import { noLeaderOf, type Answered } from '../cluster/node-calls.js';
 
-/** Each write is sent to every node, so a hold is extended no more often than this. */
+/** Minimum time between extensions of a hold, because each write is sent to every node. */
 const EXTEND_MS = 10_000;
-/** Beyond this the oldest one is removed: most likely its command was killed. */
+/** Above this limit, the oldest hold is removed. Its command was most likely killed. */
 const HOLDS_MAX = 16;
 
 export interface HoldServiceDeps {
   readonly meta: Pick<MetaClient, 'read' | 'set'>;
   readonly clock: Clock;
-  /** The state of the meta group; null unless this node leads it. */
+  /** The meta group's state, or null if this node isn't its leader. */
   readonly state: () => MetaState | null;
 }
 
@@ -40,7 +40,7 @@ export class HoldService {
     const { meta, clock } = this.deps;
     const name = holdName('restore', id);
     if (name.length > SETTING_NAME_MAX)
-      return reply({ code: 'INVALID_ARGUMENT', message: 'the id of the hold is too long' }, null);
+      return reply({ code: 'INVALID_ARGUMENT', message: 'the hold id is too long' }, null);
     const before = this.deps.state();
     if (before === null) return reply(noLeaderOf(META_GROUP), null);
     if (action !== 'release' && isOwnershipUnconfirmed(before))
@@ -61,7 +61,7 @@ export class HoldService {
     };
     const known = find(before);
     const open = openHandOver(before);
-    // Otherwise restores that overlap would keep the hand-over waiting forever.
+    // Otherwise, overlapping restores could block the hand-over forever.
     if (
       known === undefined &&
       action === 'take' &&
@@ -74,11 +74,14 @@ export class HoldService {
     if (action === 'release') meta.set(name, '', done);
     else if (known === undefined && action === 'take') meta.set(name, String(untilMs), done);
     else if (known === undefined || Math.abs(untilMs - known.untilMs) < EXTEND_MS) meta.read(done);
-    // The condition keeps a renewal from bringing back a hold that is just being removed.
+    // The write is conditional, so that a renewal can't bring back a hold that is being removed.
     else meta.set(name, String(untilMs), done, String(known.untilMs));
   }
 
-  /** An expired hold stays until it is in the way, so a stalled restore fails only if a hand-over really begins. */
+  /**
+   * An expired hold is removed only when it blocks a hand-over, so a stalled restore fails only if a hand-over actually
+   * starts.
+   */
   poll(): void {
     const { meta, clock } = this.deps;
     const state = this.isRemoving ? null : this.deps.state();

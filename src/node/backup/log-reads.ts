@@ -1,4 +1,7 @@
-/** Serves the committed entries of this node's replicas to backups, and keeps those that they have yet to read (docs/decisions/0117-cuts.md). */
+/**
+ * Serves the local replicas' committed entries to backups, and retains the entries that backups haven't read yet
+ * (docs/decisions/0117-cuts.md).
+ */
 import {
   APPENDED_ENTRY_BYTES_MAX,
   ByteWriter,
@@ -17,7 +20,7 @@ import type { Answered } from '../cluster/node-calls.js';
 
 const PAGE_BYTES = 512 * 1024;
 const KEEP_MS = 300_000;
-/** Beyond this the oldest one is forgotten: most likely its command was killed. */
+/** Above this limit, the oldest reader is dropped. Its command was most likely killed. */
 const READERS_MAX = 16;
 const LARGE_ENTRY_KEPT_MS = 10_000;
 const REVIEW_MS = 1000;
@@ -37,19 +40,22 @@ export class LogReads {
   private readonly readers = new Map<string, { logs: readonly KeptLog[]; untilMs: MonoMs }>();
   private keptShards: readonly GroupId[] = [];
   private reviewedAtMs: MonoMs = 0;
-  /** An entry of several pages is read from the disk only once, as long as all such entries are no more than the largest one. */
+  /**
+   * Caches entries that span several pages, so that each is read from disk only once. The total size is limited to that
+   * of the largest possible entry.
+   */
   private readonly large = new Map<Replica, { entry: Entry; untilMs: MonoMs }>();
 
   constructor(private readonly deps: LogReadsDeps) {}
 
-  /** If a log has both entries with their terms, it has the same entries between them as any other log that does. */
+  /** By Raft's log matching property, all logs that contain both positions have the same entries between them. */
   read(replica: Replica, request: Request, reply: Answered<'backupLog'>): void {
     const { host } = this.deps;
     const { group, raft } = replica;
     const { after, until } = request;
     if (after.index >= until.index || after.term === 0 || until.term === 0)
-      return reply({ code: 'INVALID_ARGUMENT', message: 'no entries are between these positions' }, null);
-    // After `shard recover` the leader may never get to that entry.
+      return reply({ code: 'INVALID_ARGUMENT', message: 'there are no entries between these positions' }, null);
+    // After `shard recover`, the leader may never reach that entry.
     const isLost = replica.serves && raft.term > until.term && raft.termAt(until.index) !== until.term;
     if (replica.appliedIndex < until.index && !isLost)
       return reply({ code: 'UNAVAILABLE', message: `shard ${group} is behind on node ${host.nodeId}` }, null);
@@ -67,7 +73,7 @@ export class LogReads {
     host.store.fetch(group, after.index + 1, until.index + 1, PAGE_BYTES, (error, entries) => {
       if (error !== null)
         reply(
-          { code: 'UNAVAILABLE', message: `the log of shard ${group} can't be read: ${error.message}` },
+          { code: 'UNAVAILABLE', message: `can't read shard ${group}'s log: ${error.message}` },
           null,
         );
       else if (entries === null) reply(null, GONE);
@@ -100,7 +106,10 @@ export class LogReads {
       this.large.set(replica, { entry, untilMs: this.deps.clock.monoMs() + LARGE_ENTRY_KEPT_MS });
   }
 
-  /** Tells each replica what to keep: nothing, once the free space on the disk is less than the size of the kept logs. */
+  /**
+   * Sets which entries each replica retains. Nothing is retained once the retained logs are larger than the free disk
+   * space.
+   */
   private review(nowMs: MonoMs): void {
     const { host, hasRoomFor } = this.deps;
     this.reviewedAtMs = nowMs;
@@ -118,7 +127,7 @@ export class LogReads {
   }
 }
 
-/** Whole records, or else a piece of the first one. */
+/** Returns whole records, or a piece of the first record if it doesn't fit in a page. */
 function pageOf(entries: readonly Entry[], { after, offset }: Request): Page {
   const w = new ByteWriter(4096);
   let last = after;

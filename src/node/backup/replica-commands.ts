@@ -1,25 +1,30 @@
-/** Runs commands of backups and restores at a replica of this node. They don't pass the gateway, which refuses clients during a restore. */
+/**
+ * Runs backup and restore commands on a local replica. They bypass the gateway, which rejects clients during a restore.
+ */
 import { encodeRouteStatus, Tag } from '../../kv/index.js';
 import { ByteReader, ByteWriter, Consistency, reasonFromNumber, type ErrorReason } from '../../base/index.js';
 import { readFlags, type CommandSink, type Replica } from '../../group/index.js';
 import type { ControlFailure, Timers } from '../../ports/index.js';
 
 const REFUSALS: Partial<Record<ErrorReason, string>> = {
-  OUT_OF_MEMORY: 'has no memory left',
-  TOO_LARGE: 'has less memory than these keys need',
+  OUT_OF_MEMORY: 'is out of memory',
+  TOO_LARGE: "doesn't have enough memory for these keys",
 };
 
-/** `result` is valid during the call. */
+/** `result` is valid only during the call. */
 type Done = (failure: ControlFailure | null, result: ByteReader | null) => void;
 
-/** Calls `done` once the replica has applied every write that was acknowledged before, and never while it applies an entry. */
+/**
+ * Calls `done` once the replica has applied every previously acknowledged write. Never calls it in the middle of
+ * applying an entry.
+ */
 export function catchUp(
   replica: Replica,
   timers: Timers,
   done: (failure: ControlFailure | null) => void,
 ): void {
   const w = new ByteWriter(8);
-  // This read names no key, so it waits for no lock.
+  // This read has no key, so it never waits for a lock.
   encodeRouteStatus(w);
   const sink: CommandSink = {
     ...sinkFor(replica, (failure) => timers.soon(() => done(failure))),
@@ -41,6 +46,6 @@ function sinkFor({ group }: Replica, done: Done): CommandSink {
       done({ code: reasonFromNumber(r.u8()), message: `shard ${group}: ${r.string16()}` }, null);
     },
     onRefused: (_token, code) =>
-      done({ code, message: `shard ${group} ${REFUSALS[code] ?? 'did not take the command'}` }, null),
+      done({ code, message: `shard ${group} ${REFUSALS[code] ?? 'rejected the command'}` }, null),
   };
 }

@@ -1,6 +1,6 @@
 /**
- * Keeps the record of a restore in the meta group, writes its keys into shards, and says whether clients are refused
- * meanwhile (docs/decisions/0056-restores.md).
+ * Stores a restore's state in the meta group, writes its keys to the shards, and determines whether clients are
+ * rejected in the meantime (docs/decisions/0056-restores.md).
  */
 import { USER_TABLE, type UserTable } from '../../access/index.js';
 import {
@@ -50,11 +50,11 @@ type Done = (failure: ControlFailure | null) => void;
 type ShardRequest = ControlMethods['restoreShard']['request'];
 type Reply = Answered<'restoreShard'>;
 
-/** The longest value that a client can have made, and its key. */
+/** The largest value that a client can create, plus its key. */
 const UPLOAD_BYTES_MAX = 65 * 1024 * 1024;
 const UPLOAD_IDLE_MS_MAX = 60_000;
 
-/** Records that arrive in pieces. There is one at a time. */
+/** Records that arrive in pieces. Only one upload runs at a time. */
 interface Upload {
   readonly id: string;
   readonly records: ByteWriter;
@@ -75,16 +75,16 @@ export interface RestoreServiceDeps {
 }
 
 export class RestoreService {
-  /** Clients are refused. This is read for every command. */
+  /** Whether clients are rejected. This is read for every command. */
   closesCluster = false;
   private restore: RestoreState | null = null;
   private upload: Upload | null = null;
-  /** Changes take turns, so that each one sees the outcome of the one before. */
+  /** Changes run one at a time, so that each sees the previous change's outcome. */
   private isChanging = false;
 
   constructor(private readonly deps: RestoreServiceDeps) {
     this.onMap(deps.view.state);
-    deps.metrics.gaugeValue('restore_unfinished', '1 while a restore runs, or was interrupted', () =>
+    deps.metrics.gaugeValue('restore_unfinished', '1 while a restore is running or was interrupted, otherwise 0', () =>
       this.restore === null ? 0 : 1,
     );
   }
@@ -99,7 +99,7 @@ export class RestoreService {
       reply(failure, failure === null ? { restore: this.restore, nowMs: this.deps.clock.wallMs() } : null);
     if (request.action === 'get') return done(null);
     if (this.isChanging)
-      return done({ code: 'OVERLOADED', message: 'another change of the restore is under way' });
+      return done({ code: 'OVERLOADED', message: 'another change to the restore is in progress' });
     this.isChanging = true;
     this.change(request, (failure) => {
       this.isChanging = false;
@@ -112,7 +112,7 @@ export class RestoreService {
     const { meta } = this.deps;
     const value = JSON.stringify(restore ?? ({ endedBy: expected } satisfies EndedRestore));
     if (value.length > SETTING_VALUE_MAX)
-      return done({ code: 'INVALID_ARGUMENT', message: 'the target and the prefixes are too long together' });
+      return done({ code: 'INVALID_ARGUMENT', message: 'the target and the prefixes are too long in total' });
     if (restore?.id === '') return done({ code: 'INVALID_ARGUMENT', message: 'the restore has no id' });
     this.atLeader(meta.read.bind(meta), done, (state) => {
       const message = conflictOf(restoreEntryOf(state), request);
@@ -128,18 +128,22 @@ export class RestoreService {
     });
   }
 
-  /** Users and roles that the cluster has stay as they are: so the administrator who restores keeps the own password. */
+  /**
+   * Existing users and roles are left unchanged, so that the administrator who runs the restore keeps their password.
+   */
   private addUsers(state: MetaState, bytes: Uint8Array, failed: Done, next: () => void): void {
     if (bytes.length === 0) return next();
-    if (!isUserTable(bytes)) return failed({ code: 'INVALID_ARGUMENT', message: 'malformed table of users' });
+    if (!isUserTable(bytes)) return failed({ code: 'INVALID_ARGUMENT', message: 'malformed user table' });
     const table = USER_TABLE.encode(merge(tableOf(state), USER_TABLE.decode(bytes)));
     if (table.length > USER_TABLE_BYTES_MAX)
-      return failed({ code: 'REFUSED', message: 'the users of backup and cluster are too many together' });
+      return failed({ code: 'REFUSED', message: "the backup's users and the cluster's users together exceed the size limit" });
     const { meta } = this.deps;
     this.atLeader(meta.storeUsers.bind(meta, { version: state.users?.version ?? 0, table }), failed, next);
   }
 
-  /** Takes a step if this node still leads the meta group. Another leader would have to check the record again. */
+  /**
+   * Runs a step if this node is still the meta group's leader. A different leader would have to check the record again.
+   */
   private atLeader(step: MetaClient['read'], failed: Done, next: (state: MetaState) => void): void {
     const { host, view } = this.deps;
     if (leadingMetaReplica(host, view) === null) return failed(noLeaderOf(META_GROUP));
@@ -154,7 +158,7 @@ export class RestoreService {
     if (this.upload !== null && nowMs - this.upload.usedAtMs > UPLOAD_IDLE_MS_MAX) this.upload = null;
   }
 
-  /** Writes a batch of a restore into a shard that this node leads, as one transaction of about a thousand keys. */
+  /** Writes one restore batch to a shard that this node leads, as a transaction of about a thousand keys. */
   answerShard(request: ShardRequest, reply: Reply): void {
     const { host, timers, writeRefusal } = this.deps;
     const { action, shard } = request;
@@ -172,10 +176,10 @@ export class RestoreService {
     }
     const refusal = writeRefusal();
     if (refusal !== null)
-      return reply({ code: refusal, message: `node ${host.nodeId} takes no writes` }, null);
+      return reply({ code: refusal, message: `node ${host.nodeId} isn't accepting writes` }, null);
     if (action === 'add' || action === 'put') this.writeRecords(replica, request, reply);
     else if (restore?.closesCluster === true) changeWholeShard(replica, request, reply);
-    else reply({ code: 'REFUSED', message: 'only the restore of a whole cluster may do that' }, null);
+    else reply({ code: 'REFUSED', message: 'this is allowed only when restoring a whole cluster' }, null);
   }
 
   private writeRecords(
@@ -203,11 +207,11 @@ export class RestoreService {
     bytes: Uint8Array,
   ): Uint8Array | ControlFailure | null {
     if (totalBytes > UPLOAD_BYTES_MAX || offset + bytes.length > totalBytes)
-      return { code: 'TOO_LARGE', message: `a key with its value has ${totalBytes} bytes` };
+      return { code: 'TOO_LARGE', message: `a key and its value are too large: ${totalBytes} bytes` };
     if (offset === 0) this.upload = { id, records: new ByteWriter(totalBytes + 1), usedAtMs: 0 };
     const { upload } = this;
     if (upload?.id !== id || upload.records.length !== offset)
-      return { code: 'UNAVAILABLE', message: 'the node lacks the earlier pieces of a large value' };
+      return { code: 'UNAVAILABLE', message: 'the node is missing the earlier pieces of a large value' };
     upload.records.bytes(bytes);
     upload.usedAtMs = this.deps.clock.monoMs();
     if (upload.records.length < totalBytes) return null;
@@ -221,17 +225,17 @@ function storedValue({ settings }: MetaState): string {
   return settings.find(({ name }) => name === RESTORE_ENTRY)?.value ?? 'off';
 }
 
-/** Why the record may not be changed like this; '' if it may. */
+/** Returns the reason this change to the record isn't allowed, or '' if it is. */
 function conflictOf(present: RestoreState | EndedRestore | null, { expected, restore }: Request): string {
   if (present === null || 'endedBy' in present) {
     const isAllowed =
       restore === null ? present?.endedBy === expected : expected === '' && present?.endedBy !== restore.id;
     return isAllowed ? '' : 'another run of `quorate restore` has already finished or aborted the restore';
   }
-  // The second id is that of a call that is repeated because its response was lost.
+  // The second id matches when a call is retried because its response was lost.
   if (present.id !== expected && present.id !== restore?.id) return TAKEN_OVER;
   return present.isFinishing && restore?.isFinishing === false
-    ? 'the restore has written all keys, and can only be finished'
+    ? 'the restore has written all keys, so it can only be finished'
     : '';
 }
 
@@ -261,7 +265,7 @@ function changeWholeShard(replica: Replica, { action, version = 0 }: ShardReques
   });
 }
 
-/** Null: the bytes are not records to be written. */
+/** Returns null if the bytes aren't valid records. */
 function encodeBatch(
   bytes: Uint8Array,
   ifAbsent: boolean,
@@ -316,7 +320,7 @@ function encodeRecord(
   putNumber(w, Math.min(ms, EXPIRY_MS_MAX));
 }
 
-/** Adds up the results of a batch: 1 for each key that was written, or else the number that a staged piece returns. */
+/** Sums a batch's results: 1 for each key that was written, or the number that a staged piece returns. */
 function sumOfResults(result: ByteReader): number | ControlFailure {
   if (result.u8() !== Tag.array) return failureOf(result.u8());
   let sum = 0;
@@ -331,15 +335,15 @@ function sumOfResults(result: ByteReader): number | ControlFailure {
 
 function failureOf(error: number): ControlFailure {
   if (error === KvError.prefixFull)
-    return { code: 'PREFIX_FULL', message: 'a prefix has reached the memory limit of its rule' };
+    return { code: 'PREFIX_FULL', message: "a prefix has reached its rule's memory limit" };
   if (error === KvError.outOfMemory)
-    return { code: 'OUT_OF_MEMORY', message: 'the shard has no memory left' };
-  if (error === KvError.tooMuchWork) return { code: 'TOO_LARGE', message: 'the batch is too much work' };
+    return { code: 'OUT_OF_MEMORY', message: 'the shard is out of memory' };
+  if (error === KvError.tooMuchWork) return { code: 'TOO_LARGE', message: 'the batch exceeds the work limit' };
   if (error === KvError.readOnly) return { code: 'READ_ONLY', message: 'the cluster is read-only' };
   if (error === KvError.shardBusy)
     return { code: 'OVERLOADED', message: 'the shard is busy with long requests' };
   if (error === KvError.locked) return { code: 'OVERLOADED', message: 'a key is locked by a transaction' };
   if (error === KvError.notServedYet)
     return { code: 'UNAVAILABLE', message: 'the shard has not reached the cluster version yet' };
-  return { code: 'INVALID_ARGUMENT', message: `the shard refused a key with error ${error}` };
+  return { code: 'INVALID_ARGUMENT', message: `the shard rejected a key with error ${error}` };
 }

@@ -1,6 +1,6 @@
 /**
- * What the meta group remembers of backups, archives and restores. All are JSON in entries among its settings, under names that no setting
- * can have. Pure.
+ * The meta group's records of backups, archives and restores. They are stored as JSON among the settings, under names
+ * that no real setting can have. Pure.
  */
 import type { WallMs } from '../../base/index.js';
 import type { MetaState } from '../../meta/index.js';
@@ -11,7 +11,7 @@ export const LAST_BACKUP_ENTRY = 'backup:last';
 export const ARCHIVE_ENTRY = 'backup:archive';
 export const RESTORE_ENTRY = 'restore:state';
 
-/** With `backup.ageMsMax` at `auto`: for a backup without a schedule, and the least for one with a schedule. */
+/** When `backup.ageMsMax` is `auto`: the limit for an unscheduled backup, and the minimum limit for a scheduled one. */
 const UNSCHEDULED_AGE_MS_MAX = 48 * 3_600_000;
 const SCHEDULED_AGE_MS_MIN = 600_000;
 
@@ -23,7 +23,7 @@ export function archivedCutOf(state: MetaState): ArchivedCut | null {
   return entryOf(state, ARCHIVE_ENTRY) as ArchivedCut | null;
 }
 
-/** Takes the place of a restore that was finished or aborted. */
+/** Replaces the record of a restore that was finished or aborted. */
 export interface EndedRestore {
   /** The id of the run that ended it. */
   readonly endedBy: string;
@@ -33,7 +33,7 @@ export function restoreEntryOf(state: MetaState): RestoreState | EndedRestore | 
   return entryOf(state, RESTORE_ENTRY) as RestoreState | EndedRestore | null;
 }
 
-/** The restore that is unfinished. */
+/** The unfinished restore, if any. */
 export function restoreOf(state: MetaState): RestoreState | null {
   const entry = restoreEntryOf(state);
   return entry === null || 'endedBy' in entry ? null : entry;
@@ -52,7 +52,7 @@ export function backupStatusOf(state: MetaState, nowMs: WallMs): BackupStatus {
   };
 }
 
-/** A schedule may miss one backup. */
+/** Allows a schedule to miss one backup. */
 function automaticAgeMsMax(last: LastBackup | null): number {
   if (last === null) return 0;
   return last.everyMs === 0 ? UNSCHEDULED_AGE_MS_MAX : Math.max(SCHEDULED_AGE_MS_MIN, 2.5 * last.everyMs);

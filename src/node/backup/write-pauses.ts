@@ -1,4 +1,7 @@
-/** A node's part in a cut: it pauses the writes of the shards that it leads, and reports their positions (docs/decisions/0117-cuts.md). */
+/**
+ * A node's part in a cut: it pauses writes on the shards that it leads, and reports their positions
+ * (docs/decisions/0117-cuts.md).
+ */
 import {
   ByteWriter,
   META_GROUP,
@@ -46,7 +49,7 @@ export class WritePauses {
   constructor(private readonly deps: WritePausesDeps) {
     this.durations = deps.metrics.histogram(
       'backup_cut_pause_seconds',
-      'How long this node paused writes for a cut of a backup or an archive',
+      'How long this node paused writes to take a consistent cut for a backup or an archive',
     );
   }
 
@@ -55,7 +58,7 @@ export class WritePauses {
     reply: Answered<'cutStep'>,
   ): void {
     const { host } = this.deps;
-    // No write is proposed before the next turn, so the positions below are still those of the pause.
+    // No write is proposed until the next event loop turn, so the positions below are still those from the pause.
     if (step === 'resume') this.resume();
     const replicas: Replica[] = [];
     for (const shard of new Set(shards)) {
@@ -84,7 +87,7 @@ export class WritePauses {
   private begin(replicas: readonly Replica[], pauseMsMax: number, reply: Answered<'cutStep'>): void {
     const { host, clock, timers } = this.deps;
     if (this.pause !== null)
-      return reply({ code: 'OVERLOADED', message: `node ${host.nodeId} takes part in another cut` }, null);
+      return reply({ code: 'OVERLOADED', message: `node ${host.nodeId} is busy with another cut` }, null);
     const cancelTimer = timers.after(pauseMsMax, () => this.resume());
     const pause = (this.pause = { replicas, beganMs: clock.monoMs(), cancelTimer });
     for (const replica of replicas) replica.pauseWrites(true);
@@ -98,7 +101,7 @@ export class WritePauses {
     look();
   }
 
-  /** Succeeds if each replica still had a majority, in its present term, at some time after this call. */
+  /** Succeeds if each replica still had a quorum in its current term at some point after this call. */
   private confirmLeadership(
     replicas: readonly Replica[],
     done: (failure: ControlFailure | null) => void,

@@ -1,4 +1,6 @@
-/** The addresses that this node advertises and joins, and reports about those that don't lead to the right node. */
+/**
+ * The addresses that this node advertises and joins, and warnings about addresses that don't reach the expected node.
+ */
 import type { MonoMs } from '../../base/index.js';
 import type {
   Clock,
@@ -13,16 +15,16 @@ import type { RespListener, RespRouting } from '../../settings/index.js';
 
 // ---- advertised address -----------------------------------------------------------------------------------------
 //
-// The addresses that this node advertises to others: how they follow from the settings, and whether they lead to this node.
+// Derives the advertised addresses from the settings, and checks that they reach this node.
 //
-// A host name that can't be resolved is the usual mistake, and other nodes don't notice it: they just never hear of this node.
-// So the node calls itself at its advertised address. Some networks let other nodes through and not the node itself, so a
-// failure is only reported.
+// The usual mistake is a host name that doesn't resolve. Other nodes can't detect that, because they simply never reach
+// this node. The node therefore calls itself at its advertised address. Some networks allow connections from other
+// nodes but not from the node itself, so a failure is only a warning.
 
 const RETRY_MS = 5000;
 const CALL_MS = 2000;
 
-/** The answer of a node that has not opened its directory yet. */
+/** The response from a node that hasn't opened its data directory yet. */
 export const STILL_STARTING = 'this node is still starting';
 
 export interface AdvertisedAddressDeps {
@@ -33,7 +35,7 @@ export interface AdvertisedAddressDeps {
   readonly isStopped: () => boolean;
 }
 
-/** Calls the address until this node answers there. */
+/** Keeps calling the advertised address until this node responds there. */
 export function checkAdvertisedAddress(deps: AdvertisedAddressDeps): void {
   const { self, client, timers, problems, isStopped } = deps;
   const address = self.addresses.grpc;
@@ -42,7 +44,7 @@ export function checkAdvertisedAddress(deps: AdvertisedAddressDeps): void {
     const isStarting = failure?.message === STILL_STARTING;
     const problem = isStarting ? null : problemWith(self, failure, response);
     if (problem === null) problems.clear(address);
-    else problems.note(address, `${problem}, and others are told that this node is there (--advertise-host)`);
+    else problems.note(address, `${problem}, but this node advertises that address (--advertise-host)`);
     if (problem === null && !isStarting) return;
     timers.after(RETRY_MS, () => {
       if (!isStopped()) checkAdvertisedAddress(deps);
@@ -56,8 +58,8 @@ function problemWith(
   response: HelloResponse | null,
 ): string | null {
   const { grpc } = self.addresses;
-  if (response === null) return failure?.message ?? `${grpc} does not answer`;
-  return response.self.profile.nonce === self.profile.nonce ? null : `another node answers at ${grpc}`;
+  if (response === null) return failure?.message ?? `${grpc} isn't responding`;
+  return response.self.profile.nonce === self.profile.nonce ? null : `a different node responds at ${grpc}`;
 }
 
 export function advertisedAddress(listening: string, advertiseHost: string): string {
@@ -68,7 +70,7 @@ export function advertisedAddress(listening: string, advertiseHost: string): str
   return `${host}:${port}`;
 }
 
-/** The address of the first listener with this routing; empty when there is none. */
+/** The address of the first listener with this routing mode, or '' if there is none. */
 export function advertisedResp(
   listeners: readonly RespListener[],
   routing: RespRouting,
@@ -82,9 +84,9 @@ export function advertisedResp(
 const LOG_INTERVAL_MS = 60_000;
 
 /**
- * Remembers addresses that don't lead to the right node: those of `--join`, and the one that this node advertises. Each problem
- * is logged at once, and again every minute while it lasts. `/readyz`, `quorate status` and `quorate doctor` show it. Without
- * that a wrong port looks like a slow cluster.
+ * Tracks `--join` and advertised addresses that don't reach the expected node. Each problem is logged immediately and
+ * then once a minute, and is shown by `/readyz`, `quorate status` and `quorate doctor`. Otherwise, a wrong port would
+ * look like a slow cluster.
  */
 export class AddressProblems {
   private readonly known = new Map<string, { readonly text: string; readonly toldAtMs: MonoMs }>();
@@ -99,16 +101,16 @@ export class AddressProblems {
     return [...this.known.values()].map(({ text }) => text);
   }
 
-  /** `text`: a whole sentence that says what is wrong, and names the address. */
+  /** `text` is a full sentence that describes the problem and names the address. */
   note(address: string, text: string): void {
     const known = this.known.get(address);
     const nowMs = this.clock.monoMs();
     if (known?.text === text && nowMs - known.toldAtMs < LOG_INTERVAL_MS) return;
     this.known.set(address, { text, toldAtMs: nowMs });
-    this.logger.warn('an address is wrong, or does not answer', { address, reason: text });
+    this.logger.warn('an address is wrong or unreachable', { address, reason: text });
   }
 
-  /** The address leads to the right node, or is not needed at the moment. */
+  /** Called when the address reaches the expected node, or is no longer needed. */
   clear(address: string): void {
     this.known.delete(address);
   }

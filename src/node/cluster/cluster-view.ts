@@ -1,6 +1,6 @@
 /**
- * What this node knows of the cluster: the newest state of the meta group that it has seen, the leaders of the groups, and
- * which nodes hear each other. A state with a lower version than the known one is ignored.
+ * This node's view of the cluster: the newest meta group state that it has seen, each group's leader, and which nodes
+ * can reach each other. States older than the current one are ignored.
  */
 import {
   isImplausible,
@@ -32,7 +32,10 @@ const NONE_SKIPPED: readonly number[] = [];
 export class ClusterView {
   readonly hints = new LeaderHints();
   readonly reachability = new Reachability();
-  /** A recovered state that was not taken, because it lacks hand-overs that the known one has; null after the next update. */
+  /**
+   * A recovered state that was rejected because it is missing hand-overs that the current state has. Reset by the next
+   * update.
+   */
   incomplete: MetaState | null = null;
   private current: MetaState;
   private shardMap: ShardMap;
@@ -60,14 +63,16 @@ export class ClusterView {
     return this.current.mapVersion;
   }
 
-  /** Whether a map of this version is newer than the known one. Versions far above it can't exist (base/ids.ts). */
+  /**
+   * Whether a map with this version is newer than the current one. Implausibly high versions don't count (base/ids.ts).
+   */
   isNewer(version: MapVersion): boolean {
     return version > this.current.mapVersion && !isImplausible(this.current.mapVersion, version);
   }
 
   /**
-   * Whether this node may have a replica that the message is for. The group must be in the map, and the replica's id must be
-   * near the ids that the group has had: to accept one far above them would use up all ids in between.
+   * Whether the message could be for a replica on this node. The group must be in the map, and the replica id must be
+   * close to the ids that the group has used, because accepting a far higher id would use up all the ids in between.
    */
   isPossible(group: GroupId, { to, configurationVersion }: Message): boolean {
     const known = membersOf(this.current, group);
@@ -75,12 +80,12 @@ export class ClusterView {
     return !isImplausible(known.configurationVersion, configurationVersion);
   }
 
-  /** Returns false when the state was not newer than the known one. */
+  /** Returns false if the state wasn't newer than the current one. */
   update(state: MetaState): boolean {
     if (!this.isNewer(state.mapVersion) || state.clusterId !== this.current.clusterId) return false;
     this.incomplete = lacksHandOversOf(state, this.current) ? state : null;
     if (this.incomplete !== null) return false;
-    this.shardMap = toShardMap(state); // throws if the state makes no valid map
+    this.shardMap = toShardMap(state); // throws if the state doesn't yield a valid map
     this.current = state;
     this.index(state);
     this.hints.forget((group) => isRetired(state, group));
@@ -93,7 +98,7 @@ export class ClusterView {
     return this.nodesOf.get(group)?.get(replica) ?? 0;
   }
 
-  /** Whether most other members don't hear the node. */
+  /** Whether most other members can't reach the node. */
   isUnreachable(node: NodeId): boolean {
     const others = this.current.nodes.filter(({ id, state }) => id !== node && state !== 'removed');
     return this.reachability.isIsolated(
@@ -106,12 +111,12 @@ export class ClusterView {
     return membersOf(this.current, group)?.replicas ?? [];
   }
 
-  /** The newest configuration of the group that the meta group knows; 0 when it doesn't know the group. */
+  /** The group's newest configuration version according to the meta group, or 0 for an unknown group. */
   configurationVersionOf(group: GroupId): number {
     return membersOf(this.current, group)?.configurationVersion ?? 0;
   }
 
-  /** The first voter of the group whose node is not being drained; 0 when there is none. */
+  /** The group's first voter whose node isn't being drained, or 0 if there is none. */
   preferredLeader(group: GroupId): ReplicaId {
     return this.preferred.get(group) ?? 0;
   }
@@ -131,7 +136,7 @@ export class ClusterView {
     for (const shard of state.shards) add(shard.id, shard.replicas);
   }
 
-  /** For a shard's state machine: the positions of the requests in a log entry that an operator has skipped. */
+  /** For a shard's state machine: the positions within a log entry of the requests that an operator has skipped. */
   skippedIn(group: GroupId): (index: LogIndex, term: Term) => readonly number[] {
     return (index, term) =>
       this.current.skipped
@@ -140,7 +145,7 @@ export class ClusterView {
   }
 }
 
-/** Removed nodes are left out: other nodes may have their addresses now. */
+/** Omits removed nodes, because other nodes may have reused their addresses. */
 export function toShardMap(state: MetaState): ShardMap {
   const nodes = state.nodes.filter((node) => node.state !== 'removed');
   const ids = new Set(nodes.map(({ id }) => id));
@@ -174,15 +179,16 @@ export interface MemberLivenessDeps {
 }
 
 /**
- * Knows which members of the cluster this node hears. Groups judge nodes by their Raft frames, which prove more
- * (host/quiescence.ts). But two nodes may have no group in common. So here any frame counts as a sign of life.
+ * Tracks which cluster members this node receives frames from. Raft groups detect failures by Raft frames, which are
+ * stronger evidence (host/quiescence.ts). Two nodes may have no group in common, though, so here any frame counts as a
+ * sign of life.
  */
 export class MemberLiveness {
   private readonly heardAtMs = new Map<NodeId, MonoMs>();
 
   constructor(private readonly deps: MemberLivenessDeps) {}
 
-  /** Any frame came from this node. */
+  /** Called for every frame received from the node. */
   onHeard(node: NodeId): void {
     this.heardAtMs.set(node, this.deps.clock.monoMs());
   }
@@ -194,7 +200,7 @@ export class MemberLiveness {
     return heardAtMs !== undefined && clock.monoMs() - heardAtMs < silentMs;
   }
 
-  /** Members that this node does not hear. */
+  /** The members that this node hasn't received anything from recently. */
   unheard(): NodeId[] {
     const { nodes } = this.deps.view.state;
     return nodes.filter(({ id, state }) => state !== 'removed' && !this.isAlive(id)).map(({ id }) => id);

@@ -1,10 +1,10 @@
 /**
- * Answers where the leader of each shard is: for redirects, for the command CLUSTER, and for the maps that clients get. It
- * keeps nothing of its own, so it can't be out of date: it looks at the cluster view, the leader hints and the replicas on this
- * node.
+ * Looks up each shard's leader, for redirects, the CLUSTER command and the maps sent to clients. It has no state of its
+ * own that could go stale: it reads the cluster view, the leader hints and the local replicas.
  *
- * A replica on this node that knows a leader is right. A hint from an earlier term than the replica's is ignored. This node
- * counts as a leader only once its replica serves, so clients are not sent to a node that has to refuse them.
+ * If a local replica knows the leader, that takes precedence. A hint from an earlier term than the replica's is
+ * ignored. This node counts as the leader only once its replica is serving, so that clients aren't sent to a node that
+ * would reject them.
  */
 import type { GroupId, NodeId, Term } from '../../base/index.js';
 import type { ClusterDirectory } from '../../gateway/index.js';
@@ -13,7 +13,7 @@ import type { Timers } from '../../ports/index.js';
 import type { ShardMap } from '../../topology/index.js';
 import type { ClusterView } from './cluster-view.js';
 
-/** How often it is checked whether a new leader on this node serves. */
+/** How often to check whether a newly elected local leader has started serving. */
 const SERVES_POLL_MS = 10;
 
 export interface DirectoryDeps {
@@ -68,7 +68,7 @@ export class Directory implements ClusterDirectory {
     return this.deps.view.hints.get(shard)?.term ?? 0;
   }
 
-  /** Several changes within one turn of the event loop cause one call, in the next turn. */
+  /** Changes within one event loop turn are coalesced into one call in the next turn. */
   onChange(listener: () => void): void {
     this.listeners.push(listener);
   }
@@ -81,7 +81,7 @@ export class Directory implements ClusterDirectory {
     this.changed();
   }
 
-  /** The map, a leader hint or the role of a replica on this node may have changed. */
+  /** Called when the map, a leader hint or a local replica's role may have changed. */
   changed(): void {
     if (this.stopped) return;
     this.pollUntilServing();
@@ -98,7 +98,9 @@ export class Directory implements ClusterDirectory {
     this.stopped = true;
   }
 
-  /** A new leader serves once it has committed an entry of its term. No event tells of that, so this polls. */
+  /**
+   * A new leader starts serving once it has committed an entry in its term. There is no event for that, so this polls.
+   */
   private pollUntilServing(): void {
     if (this.polling || this.listeners.length === 0) return;
     const waiting: GroupId[] = [];

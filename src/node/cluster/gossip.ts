@@ -1,10 +1,11 @@
 /**
- * Spreads what nodes have to know of the cluster, on the `forward` channel: leader hints, the version of the map, which nodes
- * hear each other, and addresses that changed.
+ * Spreads cluster information over the `forward` channel: leader hints, the map version, which nodes can reach each
+ * other, and changed addresses.
  *
- * A new leadership of this node is sent to every node at once. Besides, in each period one node drawn at random gets everything
- * that changed since it last got something, so nodes that share no group with others learn of leaders too. Frames get lost only
- * when a link goes down. After that, and once a minute in any case, the node gets everything again.
+ * When this node becomes a leader, it notifies every node immediately. In addition, in each period it sends one random
+ * node everything that changed since that node's last update, so that nodes also learn the leaders of groups they
+ * aren't in. Frames are lost only when a link goes down. After a link failure, and once a minute regardless, the peer
+ * gets the full state again.
  */
 import { ByteWriter, type GroupId, type MapVersion, type MonoMs, type NodeId } from '../../base/index.js';
 import {
@@ -26,17 +27,17 @@ import { toShardMap, type ClusterView } from './cluster-view.js';
 import type { PeerBook } from './peer-book.js';
 
 const PERIOD_MS = 250;
-/** After this many periods every node gets everything again. */
+/** Every peer gets the full state again after this many periods. */
 const PERIODS_UNTIL_ALL = 240;
-/** Hints in one frame. More follow in the next period. */
+/** Maximum hints per frame. The rest follow in the next period. */
 const HINTS_MAX = 4096;
 
-/** After a start, links take a moment to come up. Until then this node does not say which nodes it doesn't hear. */
+/** Links take a moment to come up after startup, so this node doesn't report unreachable nodes until then. */
 const PERIODS_UNTIL_SURE = 40;
 
 /**
- * What another node has got so far: the position in the leader hints, the version of the map, and the state of reachability and
- * addresses.
+ * What a peer has been sent so far: its position in the leader hints, the map version, and the sequence numbers for
+ * reachability and addresses.
  */
 interface PeerKnowledge {
   readonly cursor: number;
@@ -54,14 +55,17 @@ export interface GossipDeps {
   readonly view: ClusterView;
   /** The nodes to send to, and their addresses. */
   readonly book: Pick<PeerBook, 'nodes' | 'changedAddresses' | 'sequence' | 'learn'>;
-  /** Members that this node does not hear. */
+  /** The members that this node hasn't received anything from recently. */
   readonly unheard: () => readonly NodeId[];
   readonly timers: Timers;
   readonly entropy: Entropy;
   readonly logger: Logger;
-  /** A leader hint changed: commands that wait for a leader may go on. */
+  /** Called when a leader hint changes, so that commands waiting for a leader can continue. */
   readonly onHints: () => void;
-  /** Another node has a map from before the meta group's recovery, with hand-overs that the present one lacks. */
+  /**
+   * Called when another node has a map from before the meta group's recovery, with hand-overs that the current map is
+   * missing.
+   */
   readonly onLostHandOvers: (older: MetaState) => void;
 }
 
@@ -99,12 +103,12 @@ export class Gossip {
     this.cancel();
   }
 
-  /** Sends changed addresses at once: a node that doesn't know the new address of this one can't connect to it. */
+  /** Sends changed addresses immediately, because a peer can't connect to this node without its new address. */
   onLinkUp(peer: NodeId): void {
     this.sendAddresses(peer);
   }
 
-  /** The members of the meta group tell every node at once that users, or the keys of a shard, have changed. */
+  /** When the users or a shard's key ownership change, the meta group's members notify every node immediately. */
   onMap(state: MetaState): void {
     const version = urgentVersionOf(state);
     if (version === this.urgentVersion) return;
@@ -113,12 +117,12 @@ export class Gossip {
     for (const peer of this.deps.book.nodes()) this.sendNews(peer);
   }
 
-  /** Frames on their way were lost, so the node gets everything again. */
+  /** Frames in flight were lost, so the peer gets the full state again. */
   onLinkDown(peer: NodeId): void {
     this.knowledge.delete(peer);
   }
 
-  /** Sends a new leadership of this node to every node at once. */
+  /** When this node becomes a leader, notifies every node immediately. */
   onRole({ group, configuration }: Replica, { term, leader }: RoleChange): void {
     if (leader === 0) return;
     const node = this.deps.host.nodeOf(group, leader);
@@ -133,7 +137,7 @@ export class Gossip {
 
   onReachability(reports: readonly ReachabilityReport[]): void {
     for (const report of reports) {
-      // This node knows best which nodes it hears.
+      // Ignore secondhand reports about this node's own reachability.
       if (report.node !== this.deps.nodeId) this.deps.view.reachability.merge(report);
     }
   }
@@ -146,7 +150,7 @@ export class Gossip {
     if (this.deps.view.hints.update(group, term, configurationVersion, node)) this.deps.onHints();
   }
 
-  /** A frame of another node has the version of its map: asks for that map if it is newer. */
+  /** Called with the map version in a peer's frame. Requests that map if it is newer. */
   onMapVersion(from: NodeId, version: MapVersion): void {
     if (!this.deps.view.isNewer(version)) return;
     this.deps.peers.send(from, 'forward', encodeMapRequest(this.w, this.deps.view.version));
@@ -163,10 +167,10 @@ export class Gossip {
       const { view, onLostHandOvers } = this.deps;
       const state = decodeMetaState(bytes);
       if (view.update(state) || !lacksHandOversOf(view.state, state)) return;
-      toShardMap(state); // throws if the state makes no valid map
+      toShardMap(state); // throws if the state doesn't yield a valid map
       onLostHandOvers(state);
     } catch (error) {
-      this.deps.logger.warn('map of a peer dropped', { from, error: String(error) });
+      this.deps.logger.warn('dropped an invalid cluster map from a peer', { from, error: String(error) });
     }
   }
 
@@ -205,13 +209,13 @@ function urgentVersionOf({ users, shards }: MetaState): MapVersion {
   return shards.reduce((newest, { epoch = 0 }) => Math.max(newest, epoch), users?.version ?? 0);
 }
 
-/** By then the first leaders after a start are known. */
+/** The first leaders after startup are known by this time. */
 const FIRST_MS = 5000;
 const RETRY_MS = 60_000;
 
 /**
- * Keeps leader hints on disk, so a node that starts can forward commands at once instead of waiting for gossip. It writes them
- * seldom: an outdated hint costs one refusal, which names the right leader.
+ * Caches leader hints on disk, so that a restarted node can forward commands immediately instead of waiting for gossip.
+ * Writes are infrequent, because a stale hint costs only one rejection, which names the correct leader.
  */
 export class LeaderHintCache {
   private writtenSequence = 0;
@@ -222,7 +226,7 @@ export class LeaderHintCache {
     private readonly write: (bytes: Uint8Array) => void,
   ) {}
 
-  /** `kept`: the hints that an earlier start stored; null when there are none. */
+  /** `kept` holds the hints stored by a previous run, or is null. */
   load(kept: Uint8Array | null, nowMs: MonoMs): void {
     if (kept !== null) mergeHints(this.hints, kept);
     this.writtenSequence = this.hints.sequence;

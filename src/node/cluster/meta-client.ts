@@ -1,9 +1,9 @@
 /**
- * Reads and changes the state of the meta group from any node: by a proposal where this node leads the group, else by one control
- * call to the node that does.
+ * Reads and changes the meta group's state from any node. If this node is the group's leader, it proposes the command
+ * directly. Otherwise it makes one control call to the leader.
  *
- * A change whose answer is lost may have been made, so its caller gets `OUTCOME_UNKNOWN`. Every other failure says for certain that
- * nothing was changed (`definite` in base/errors).
+ * If the response to a change is lost, the change may have been applied, so the caller gets `OUTCOME_UNKNOWN`. Every
+ * other failure guarantees that nothing changed (`definite` in base/errors).
  */
 import {
   assert,
@@ -42,7 +42,7 @@ import { callNode, type Answered, type NodeCalls } from './node-calls.js';
 const CALL_MS = 3000;
 
 export interface MetaResult {
-  /** The node or the plan that the change was about; 0 for other changes. */
+  /** The id of the node or plan that the change affected, or 0 for other changes. */
   readonly id: number;
   /** The state after the change. */
   readonly state: MetaState;
@@ -64,8 +64,8 @@ export class MetaClient {
   constructor(private readonly deps: MetaClientDeps) {}
 
   /**
-   * Makes an instance a node of the cluster, or records another start of it. The outcome has its node id. When no leader is known
-   * here, the node at the address `fallback` is asked: it passes the call on to the leader that it knows.
+   * Adds an instance to the cluster as a node, or records its restart. The result has the node id. If this node knows
+   * of no leader, it sends the call to the `fallback` address, and the node there forwards it to the leader.
    */
   register(instance: Instance, fallback: string, done: Done): void {
     const { client, self } = this.deps;
@@ -85,17 +85,17 @@ export class MetaClient {
     this.change(encodeRegister(instance), 'join', { from: instance, clusterId }, done, fallback);
   }
 
-  /** Reads the state, linearizably. */
+  /** Does a linearizable read of the state. */
   read(done: Done): void {
     this.report(META_GROUP, EMPTY_REPORT, done);
   }
 
-  /** Records the configuration of a group, as its leader has it. */
+  /** Records a group's configuration as reported by its leader. */
   report(group: GroupId, members: GroupMembers, done: Done): void {
     this.change(encodeReport(group, members), 'report', { group, members }, done);
   }
 
-  /** Changes a setting of the cluster. The value has been checked; an empty one is the default. */
+  /** Changes a cluster setting. The value must already be validated. An empty value restores the default. */
   set(name: string, value: string, done: Done, expected = ''): void {
     const request = {
       action: value === '' ? 'reset' : 'set',
@@ -106,18 +106,18 @@ export class MetaClient {
     this.change(encodeSetting(name, value, expected), 'config', request, done);
   }
 
-  /** Stores a table of users. Fails with `STALE_MAP` unless the one of `version` is in force. */
+  /** Stores a user table. Fails with `STALE_MAP` unless the current table has this `version`. */
   storeUsers({ version, table }: StoredUsers, done: Done): void {
     this.change(encodeStoreUsers({ version, table }), 'storeUsers', { version, table }, done);
   }
 
-  /** Raises the cluster version, if every node knows that one. */
+  /** Raises the cluster version, if every node supports the new version. */
   raise(to: number, done: Done): void {
-    // The leader of the meta group sees the same nodes, and so has the same target, or a newer one.
+    // The meta group's leader sees the same nodes, so it computes the same target or a newer one.
     this.change(encodeRaise(to), 'upgrade', { action: 'finish' }, done);
   }
 
-  /** Changes the shards' shares of memory, if this node leads the meta group; else does nothing. */
+  /** Changes the shards' memory shares. Does nothing unless this node is the meta group's leader. */
   proposeShares(seen: MapVersion, shares: readonly NewShare[], done: () => void): void {
     const replica = this.leadingReplica();
     if (replica !== null) proposeToMeta(replica, encodeShares(seen, shares), done);
@@ -135,10 +135,11 @@ export class MetaClient {
     const replica = this.leadingReplica();
     if (replica !== null) {
       if (stateOf(replica).clusterId !== '') return proposeToMeta(replica, command, done);
-      // The cluster is new, and the command has to follow its first state in the log. A second copy of that is ignored.
+      // The cluster is new, and the command must follow the initial state in the log. A duplicate initial state is
+      // ignored.
       proposeToMeta(replica, encodeBootstrap(view.state), (failure) => {
         if (failure === null) this.change(command, method, request, done, fallback);
-        else done({ code: 'UNAVAILABLE', message: 'the cluster is being founded' }, null);
+        else done({ code: 'UNAVAILABLE', message: 'the cluster is still being created' }, null);
       });
       return;
     }
@@ -146,7 +147,7 @@ export class MetaClient {
       const state = response === null ? null : readMetaState(response.state);
       if (response === null) done(failure, null);
       else if (state !== null) done(null, { id: 'nodeId' in response ? response.nodeId : 0, state });
-      else done({ code: 'OUTCOME_UNKNOWN', message: 'the answer has no cluster state' }, null);
+      else done({ code: 'OUTCOME_UNKNOWN', message: "the response doesn't include the cluster state" }, null);
     };
     if (fallback !== '' && calls.otherLeader(META_GROUP) === 0) {
       const hello = { from: self, clusterId: view.state.clusterId };
@@ -159,7 +160,7 @@ export class MetaClient {
   }
 }
 
-/** Proposes a command where the meta group is led. `done` is called once the command is applied or refused. */
+/** Proposes a command on the meta group's leader. `done` is called once the command is applied or rejected. */
 export function proposeToMeta(replica: Replica, command: Uint8Array, done: Done): void {
   const sink: CommandSink = {
     onResult: (_token, bytes, start, end) => {
@@ -167,33 +168,33 @@ export function proposeToMeta(replica: Replica, command: Uint8Array, done: Done)
       const tag = r.u8();
       if (tag === Tag.failed) return done({ code: reasonFromNumber(r.u8()), message: r.string16() }, null);
       if (tag !== Tag.ok)
-        return done({ code: 'INTERNAL', message: 'the meta group could not read the command' }, null);
+        return done({ code: 'INTERNAL', message: "the meta group couldn't decode the command" }, null);
       const id = r.u32();
-      // Results of later commands don't hold the state: the state machine beside them has it.
+      // Newer commands omit the state from their results, so read it from the local state machine.
       const state = r.remaining > 0 ? decodeMetaState(r.bytes(r.remaining)) : stateOf(replica);
       done(null, { id, state });
     },
-    onRefused: (_token, code) => done({ code, message: 'the meta group did not take the command' }, null),
+    onRefused: (_token, code) => done({ code, message: 'the meta group rejected the command' }, null),
   };
   replica.submitWrite(command, 0, command.length, sink, 0);
 }
 
 function stateOf(replica: Replica): MetaState {
-  assert(replica.machine instanceof MetaMachine, 'a replica of the meta group');
+  assert(replica.machine instanceof MetaMachine, 'the replica belongs to the meta group');
   return replica.machine.state;
 }
 
 // ---- meta history -----------------------------------------------------------------------------------------------
 //
-// Decides between two leaders of the meta group (docs/decisions/0027-one-cluster-state.md). The group may have been recovered
-// twice, on nodes that did not know of each other. Then there are two histories, each with a leader that decides alone, and one
-// has to end. The history with the higher number wins. The map that every node gets has that number, so every node can tell by
-// itself.
+// Chooses between two meta group leaders (docs/decisions/0027-one-cluster-state.md). The group may have been recovered
+// twice, on nodes that didn't know about each other. That creates two histories, each with its own leader, and one of
+// them must be discarded. The history with the higher number wins. The number is part of the cluster map, so every node
+// can decide independently.
 //
-// A replica of the other history decides nothing more. Its node asks the winner, and deletes the replica
-// (replicas/lifecycle.ts).
+// A replica of the losing history makes no more decisions. Its node checks with the winner, and then deletes the
+// replica (replicas/lifecycle.ts).
 
-/** The replica of the meta group on this node, if it leads the group and its history has not ended; else null. */
+/** Returns the local meta group replica if it is the leader and its history hasn't lost, or null otherwise. */
 export function leadingMetaReplica(
   host: Pick<Host, 'replica'>,
   view: Pick<ClusterView, 'state'>,
@@ -203,12 +204,12 @@ export function leadingMetaReplica(
   return isOfOlderHistory(replica, view.state) ? null : replica;
 }
 
-/** Logs what a replica of the meta group decided in a history that ended, before the replica is deleted. */
+/** Logs the changes that a meta group replica made in a losing history, before the replica is deleted. */
 export function logLostHistory(replica: Replica, state: MetaState, logger: Logger): void {
   if (replica.group !== META_GROUP || !(replica.machine instanceof MetaMachine)) return;
   const own = historyOf({ configurationVersion: replica.configuration.version });
   if (own === 0 || !isOfOlderHistory(replica, state)) return;
-  logger.warn('the meta group was recovered on two nodes, and this node gives way to the other one', {
+  logger.warn('the meta group was recovered on two nodes; this node is discarding its version', {
     history: own,
     wins: historyOf(state.metaGroup),
     lost: differencesBetween(replica.machine.state, state),
@@ -221,17 +222,21 @@ function isOfOlderHistory({ configuration }: Replica, { metaGroup }: MetaState):
 
 // ---- duplicate instance -----------------------------------------------------------------------------------------
 //
-// Finds out whether an earlier start of a node still runs, when the node seems to start again
+// When a node appears to restart, checks whether its previous process is still running
 // (docs/decisions/0017-who-is-refused.md).
 //
-// A copy of a data directory that was made while the node ran starts with the same boot number as a restart of the node would.
-// The difference is that before a restart the earlier process ended. So the leader of the meta group calls the address of the
-// earlier start. If nothing answers, the earlier process has ended or hangs, and the new start is accepted.
+// A data directory that was copied while the node was running starts with the same boot number as a real restart. The
+// only difference is that in a real restart, the previous process has exited. The meta group's leader therefore calls
+// the previous process's address. If there is no response, that process has exited or hung, and the new one is
+// accepted.
 
-/** A process that runs answers at once. A host that is gone never does, and then the new start has to wait for this time. */
+/**
+ * A running process responds immediately. A host that is gone never responds, which delays the new process by this
+ * long.
+ */
 const ANSWER_MS = 1000;
 
-/** `done` gets the refusal of `start` when an earlier start of its node runs, else null. */
+/** `done` gets a rejection for `start` if the node's previous process is still running, or null otherwise. */
 export function findDuplicateInstance(
   state: MetaState,
   start: Instance,
@@ -258,7 +263,7 @@ export function findDuplicateInstance(
 
 function refusalOf(node: number, address: string): ControlFailure {
   const message =
-    `node ${node} runs at ${address}, and this data directory is a copy that was taken of it while it ran. ` +
-    'Start this one with an empty directory: it joins as a node of its own';
+    `node ${node} is running at ${address}, and this data directory was copied from it while it was running. ` +
+    'Start this server with an empty data directory to join as a new node';
   return { code: 'OLD_DATA_DIRECTORY', message };
 }

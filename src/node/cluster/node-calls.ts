@@ -1,8 +1,8 @@
 /**
- * Control calls of this node to other nodes of its cluster. This is the one place that knows where a node takes them, which node
- * leads a group, and what a lost answer means:
- *   - a call that changes something may have done so: the caller gets `OUTCOME_UNKNOWN`
- *   - a call that changes nothing can be repeated: the caller gets `UNAVAILABLE`
+ * Control calls from this node to other nodes in its cluster. This is the only place that decides which address to
+ * call, which node leads a group, and what a lost response means:
+ *   - If the call changes something, the change may have happened, so the caller gets `OUTCOME_UNKNOWN`.
+ *   - If the call only reads, it can be retried, so the caller gets `UNAVAILABLE`.
  */
 import {
   FIRST_CLUSTER_VERSION,
@@ -44,11 +44,11 @@ export interface LeaderCall<M extends ControlMethod> {
   readonly method: M;
   readonly request: ControlMethods[M]['request'];
   readonly deadlineMs: number;
-  /** Answers the call on this node; null when this node does not lead the group. */
+  /** Handles the call on this node. Null if this node isn't the group's leader. */
   readonly here: ((done: Answered<M>) => void) | null;
 }
 
-/** A node that takes one of these calls and does not lead the group passes it on, unless it was passed on before. */
+/** A node that receives one of these calls and isn't the leader forwards it, unless it was already forwarded. */
 const PASSED_ON: ReadonlySet<ControlMethod> = new Set([
   'join',
   'report',
@@ -64,17 +64,18 @@ const PASSED_ON: ReadonlySet<ControlMethod> = new Set([
 export class NodeCalls {
   constructor(private readonly deps: NodeCallsDeps) {}
 
-  /** The other node that leads the group; 0 when this node leads it, or no leader is known. */
+  /** The group's leader if it is another node. Returns 0 if this node is the leader or no leader is known. */
   otherLeader(group: GroupId): NodeId {
     const { host, view } = this.deps;
-    // Hints come first: they know whatever a replica on this node knows. And a replica that was removed hears of no new leader.
+    // Prefer hints. They include everything that a local replica knows, and a removed replica never learns of new
+    // leaders.
     const leader = view.hints.nodeOf(group) || (host.replica(group)?.leaderNode ?? 0);
     return leader === host.nodeId ? 0 : leader;
   }
 
   /**
-   * Has the leader of a group answer a call: this node, or the node that leads the group. The call is passed on once: two nodes that
-   * take each other for the leader would else send it to and fro for ever.
+   * Sends a call to a group's leader, which may be this node. A call is forwarded only once, because two nodes that
+   * each believe the other is the leader would otherwise forward it forever.
    */
   askLeader<M extends ControlMethod>(call: LeaderCall<M>, done: Answered<M>): void {
     const { group, method, request, deadlineMs, here } = call;
@@ -89,7 +90,7 @@ export class NodeCalls {
     else this.ask(leader, method, request, deadlineMs, done);
   }
 
-  /** Asks another node of the cluster. */
+  /** Calls another node in the cluster. */
   ask<M extends ControlMethod>(
     node: NodeId,
     method: M,
@@ -99,13 +100,13 @@ export class NodeCalls {
   ): void {
     const member = this.memberOf(node);
     if (member === null)
-      done({ code: 'UNAVAILABLE', message: `the address of node ${node} is unknown` }, null);
+      done({ code: 'UNAVAILABLE', message: `node ${node}'s address is unknown` }, null);
     else this.call(member, method, request, deadlineMs, done);
   }
 
   /**
-   * Asks the node at an address for clients, as an operator names it. First `hello` finds out where that node takes calls of
-   * nodes.
+   * Calls a node by its client address, which is the address that operators specify. A `hello` call first looks up the
+   * node's peer address.
    */
   askAt<M extends ControlMethod>(
     address: string,
@@ -139,12 +140,12 @@ export class NodeCalls {
   }
 }
 
-/** Whether another node passed the call on to this one. */
+/** Whether another node forwarded the call to this node. */
 export function isPassedOn(request: object): boolean {
   return 'forwarded' in request && request.forwarded === true;
 }
 
-/** Calls a node at its port for nodes, where both sides prove what they are. */
+/** Calls a node on its peer port, where both sides authenticate. */
 export function callNode<M extends ControlMethod>(
   client: ControlClient,
   node: CalledNode,
@@ -157,12 +158,12 @@ export function callNode<M extends ControlMethod>(
   const address =
     authenticated === undefined && method === 'hello' ? node.addresses.grpc : node.addresses.peer;
   if (isAddress(address)) (authenticated ?? client).call(address, method, request, deadlineMs, done);
-  else done({ code: 'UNAVAILABLE', message: 'a node has an address that is not HOST:PORT' }, null);
+  else done({ code: 'UNAVAILABLE', message: "a node has an address that isn't HOST:PORT" }, null);
 }
 
 /**
- * Says hello at an address for clients. The answer there proves nothing, and has little more than the cluster's id and the address
- * for nodes. So if that id is the caller's, the hello is repeated at the address for nodes.
+ * Sends `hello` to a client address. The response there is unauthenticated, and contains little more than the cluster
+ * id and the peer address. If the cluster id matches the caller's, `hello` is repeated at the peer address.
  */
 export function greet(
   client: ControlClient,
@@ -180,11 +181,11 @@ export function greet(
   });
 }
 
-/** Refuses a server whose build has an older format; null for any other. */
+/** Returns a rejection for a server whose build uses an older format, or null for any other server. */
 export function formatRefusal({ addresses, versions }: Instance): ControlFailure | null {
   if (versions.max >= FIRST_CLUSTER_VERSION) return null;
   const message =
-    `refused: the server at ${addresses.grpc} runs a build with an older format, and the two builds can't be in one cluster. ` +
+    `refused: the server at ${addresses.grpc} runs a build with an older format, so it can't be in the same cluster as this build. ` +
     'To move the data, run `quorate export` with the old build, then `quorate import` with the new one';
   return { code: 'UNSUPPORTED_VERSION', message };
 }
@@ -196,18 +197,19 @@ function asRepeatable(failure: ControlFailure | null): ControlFailure | null {
 export function noLeaderOf(group: GroupId): ControlFailure {
   const message =
     group === META_GROUP
-      ? 'the meta group has no leader at the moment, so nobody coordinates the cluster'
-      : `shard ${group} has no leader at the moment`;
+      ? 'the meta group has no leader right now, so the cluster has no coordinator'
+      : `shard ${group} has no leader right now`;
   return { code: 'SHARD_LEADER_UNKNOWN', message };
 }
 
-/** The name of a group in messages. */
+/** A group's name for use in messages. */
 export function nameOf(group: GroupId): string {
   return group === META_GROUP ? 'the meta group' : `shard ${group}`;
 }
 
 /**
- * Whether the call only reads. A mark in a shard's log counts as reading: clients don't see it, and a second one does no harm.
+ * Whether the call only reads. Adding a mark to a shard's log counts as a read, because clients don't see it and a
+ * duplicate is harmless.
  */
 function changesNothing(method: ControlMethod, request: object): boolean {
   if (method === 'report') {
@@ -223,9 +225,9 @@ function changesNothing(method: ControlMethod, request: object): boolean {
 
 // ---- replica survey ---------------------------------------------------------------------------------------------
 //
-// Asks nodes for the state of their replicas of one group, to decide whether the group needs a recovery.
+// Queries nodes for the state of their replicas of one group, to decide whether the group needs to be recovered.
 
-/** A node that runs answers far sooner. One that seems dead gets this much time. */
+/** A healthy node responds much sooner. This is how long to wait for a node that appears to be down. */
 const CALL_MS = 3_000;
 
 export interface FoundReplica {
@@ -256,7 +258,7 @@ export function surveyReplicas(
 
 type AskedStatus = NodeStatus & { readonly mapVersion: number };
 
-/** `done` gets the statuses of the nodes that answered. */
+/** `done` gets the statuses of the nodes that responded. */
 export function askStatuses(
   client: ControlClient,
   nodes: readonly MetaNode[],

@@ -1,18 +1,18 @@
 /**
- * What a node stores about itself in its log store: its instance id, its boot number, and its membership of a cluster.
+ * What a node stores about itself in its log store: its instance id, boot number and cluster membership.
  *
- *   instance  drawn at the first start
- *   boot      the number of starts. Like `instance` it is written at every start before the node sends anything.
- *   member    written in the same batch as the node's first replicas, so that a member never lacks them
- *   refusal   why the meta group refuses this directory for good. Without it, enough starts would raise the boot number above
- *             the one that the meta group remembers, and the directory would be accepted.
- *   hints     the last known leaders, for the next start
+ *   instance  Randomly generated at the first start.
+ *   boot      The number of starts. Like `instance`, it is written at every start before the node sends anything.
+ *   member    Written in the same batch as the node's first replicas, so that a member always has them.
+ *   refusal   Why the meta group permanently rejects this directory. Without it, enough restarts would raise the
+ *             boot number above the one that the meta group remembers, and the directory would be accepted.
+ *   hints     The last known leaders, for the next start.
  *
- * A log that lost batches may lack some of these values:
- *   - A membership without an instance id: the cluster's state in the membership has the id.
- *   - An instance id without a membership: the node joins again under its old node id, and its replicas are suspect
+ * A log that lost batches may be missing some of these values:
+ *   - A membership without an instance id: the id is taken from the cluster state in the membership.
+ *   - An instance id without a membership: the node rejoins under its old node id, and its replicas are suspect
  *     (node/replicas/recovery.ts).
- *   - Replicas without either: their node is unknown, and the directory is refused.
+ *   - Replicas without either: the node they belong to is unknown, so the directory is rejected.
  */
 import { ByteReader, ByteWriter, QuorateError, type ErrorReason, type NodeId } from '../../base/index.js';
 import { decodeMetaState, encodeMetaState, type MetaState } from '../../meta/index.js';
@@ -22,20 +22,20 @@ import { StorageError, type LogStore } from '../../storage/index.js';
 export const VALUE_INSTANCE = 'instance';
 export const VALUE_BOOT = 'boot';
 export const VALUE_MEMBER = 'member';
-/** The highest term of a coordinator whose order was executed. */
+/** The highest coordinator term for which an order was executed. */
 export const VALUE_FENCE = 'fence';
 export const VALUE_REFUSAL = 'refusal';
 export const VALUE_HINTS = 'hints';
 
 const VERSION = 1;
 
-/** Stored in place of a membership when the node belongs to no cluster any more. It joins as a new node. */
+/** Stored instead of a membership when the node no longer belongs to a cluster. It then joins as a new node. */
 export const NO_MEMBERSHIP = new Uint8Array(0);
 
 export interface Membership {
   readonly clusterId: string;
   readonly nodeId: NodeId;
-  /** The newest state of the cluster that this node has seen. */
+  /** The newest cluster state that this node has seen. */
   readonly state: MetaState;
 }
 
@@ -101,7 +101,7 @@ export function encodeHints(hints: LeaderHints): Uint8Array {
   return w.take();
 }
 
-/** Adds stored hints to others that may be newer. A hint never replaces one of a higher term. */
+/** Merges stored hints into the current ones, which may be newer. A hint never replaces one with a higher term. */
 export function mergeHints(hints: LeaderHints, bytes: Uint8Array): void {
   const r = new ByteReader(bytes);
   expectVersion(r);
@@ -111,17 +111,17 @@ export function mergeHints(hints: LeaderHints, bytes: Uint8Array): void {
 function expectVersion(r: ByteReader): void {
   const version = r.u8();
   if (version !== VERSION)
-    throw new RangeError(`stored value of version ${version}, this program reads ${VERSION}`);
+    throw new RangeError(`the stored value has version ${version}, but this build reads version ${VERSION}`);
 }
 
 export interface Identity {
   /** Null for a node that has never been started. */
   readonly instanceId: string | null;
-  /** Null for a node that belongs to no cluster, or lost the record of it. */
+  /** Null if the node isn't a cluster member, or has lost its membership record. */
   readonly membership: Membership | null;
 }
 
-/** Throws a `StorageError` when the log holds replicas of an unknown node. */
+/** Throws a `StorageError` if the log contains replicas of an unknown node. */
 export function identityOf({
   recovered,
   hasLostBatches,
@@ -134,16 +134,16 @@ export function identityOf({
   const known = membership?.state.nodes.find(({ id }) => id === membership.nodeId)?.instanceId ?? null;
   const instanceId = instance === undefined ? known : decodeText(instance);
   if (groups.length > 0 && membership === null && (instanceId === null || !hasLostBatches)) {
-    const what = 'the log holds replicas, and lost the record of which node they belong to';
+    const what = 'the log contains replicas, but the record of which node they belong to is lost';
     throw new StorageError('DAMAGED_NODE_RECORD', what);
   }
   return { instanceId, membership };
 }
 
-/** Why this node may not found a cluster; null when it may. */
+/** Returns the reason this node must not create a cluster, or null if it may. */
 export function refusalToFound({ hasLostBatches }: Pick<LogStore, 'hasLostBatches'>): string | null {
   return hasLostBatches
-    ? 'its log lost batches, so it may belong to a cluster already: it can only join that again. ' +
-        'For a new cluster, start it with an empty data directory'
+    ? 'its log lost batches, so it may already belong to a cluster, and can only rejoin that cluster. ' +
+        'To create a new cluster, start it with an empty data directory'
     : null;
 }

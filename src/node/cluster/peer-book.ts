@@ -1,35 +1,37 @@
 /**
- * The address book for the links to other nodes: where each node is, which of its starts is the newest, and which nodes were
- * removed.
+ * The address book for peer links: each node's address and latest boot, and which nodes were removed.
  *
- * The state of the meta group has the addresses. But after nodes were restarted at other addresses it is out of date, and the
- * meta group may have no leader before its nodes have found each other. So what a later start of a node says counts more than
- * the state (docs/decisions/0028-changed-addresses.md), and nodes pass on such addresses to each other until the state has
- * them.
+ * The meta group's state has the addresses. After nodes restart at different addresses, though, the state is stale, and
+ * the meta group may be unable to elect a leader until its nodes find each other. An address announced by a later boot
+ * of a node therefore overrides the state (docs/decisions/0028-changed-addresses.md), and nodes gossip such addresses
+ * until the state has them.
  *
- * A removed node still gets gossip for a while, so that it learns of its removal. Then its links are closed, and new ones are
- * refused.
+ * A removed node keeps getting gossip for a while, so that it learns of its removal. After that, its links are closed
+ * and new ones are rejected.
  */
 import { isAddress, type MonoMs, type NodeAddresses, type NodeId } from '../../base/index.js';
 import type { AddressRecord } from '../../codec/index.js';
 import type { MetaState } from '../../meta/index.js';
 import type { PeerIdentity, PeerNetwork } from '../../ports/index.js';
 
-/** In this time gossip reaches the removed node several times. */
+/** Long enough for gossip to reach the removed node several times. */
 const REMOVAL_NOTICE_MS = 10_000;
 
-/** A start of a node that the meta group's state doesn't have yet. */
+/** A boot of a node that isn't in the meta group's state yet. */
 interface LaterStart {
   readonly record: AddressRecord;
-  /** False when the node answered at an address where another node was expected. Then only its peer address is known. */
+  /**
+   * False if the node responded at an address where a different node was expected. In that case only its peer address
+   * is known.
+   */
   readonly isFromNodeItself: boolean;
 }
 
 export class PeerBook {
-  /** Nodes that this one has links to, and until when: Infinity for members, a limited time for removed nodes. */
+  /** The nodes that this node has links to, and until when: Infinity for members, and a deadline for removed nodes. */
   private readonly linked = new Map<NodeId, MonoMs>();
   private readonly closed = new Set<NodeId>();
-  /** Members as the meta group's state has them, with this node. */
+  /** The members according to the meta group's state, including this node. */
   private members: ReadonlyMap<NodeId, AddressRecord> = new Map();
   private readonly laterStarts = new Map<NodeId, LaterStart>();
   private changes = 0;
@@ -45,18 +47,18 @@ export class PeerBook {
     return [...this.linked.keys()];
   }
 
-  /** The newest known addresses of a member; null for a node that is no member. */
+  /** A member's newest known addresses, or null if the node isn't a member. */
   addressesOf(node: NodeId): NodeAddresses | null {
     if (node === this.self.node) return this.self.addresses;
     return (this.laterStarts.get(node)?.record ?? this.members.get(node))?.addresses ?? null;
   }
 
-  /** Grows whenever the result of `changedAddresses` may have changed. */
+  /** Increases whenever the result of `changedAddresses` may have changed. */
   get sequence(): number {
     return this.changes;
   }
 
-  /** Addresses of nodes, as the nodes themselves said, that the meta group's state doesn't have yet. */
+  /** Addresses that nodes have announced themselves, and that aren't in the meta group's state yet. */
   changedAddresses(): AddressRecord[] {
     const heard = [...this.laterStarts.values()].filter(({ isFromNodeItself }) => isFromNodeItself);
     const all = [this.self, ...heard.map(({ record }) => record)];
@@ -66,7 +68,7 @@ export class PeerBook {
     });
   }
 
-  /** The links were started, and take addresses from here on. */
+  /** Called once the peer network has started and can accept addresses. */
   start(state: MetaState, nowMs: MonoMs): void {
     this.isStarted = true;
     this.onMap(state, nowMs);
@@ -75,7 +77,7 @@ export class PeerBook {
   onMap(state: MetaState, nowMs: MonoMs): void {
     if (!this.isStarted) return;
     const known = new Set(state.nodes.map(({ id }) => id));
-    // Nodes that the state has forgotten are gone for good: ids are not used again.
+    // Nodes that are no longer in the state are permanently gone, because ids aren't reused.
     for (const node of this.linked.keys()) if (!known.has(node)) this.remove(node, nowMs);
     this.members = membersIn(state);
     this.changes++;
@@ -94,13 +96,13 @@ export class PeerBook {
     }
   }
 
-  /** A node said where it is, directly or through another node. Only starts that are not known yet change anything. */
+  /** Records addresses that a node announced, directly or through another node. Only a newer boot changes anything. */
   learn(record: AddressRecord): void {
     const { grpc, peer } = record.addresses;
     if (isAddress(grpc) && isAddress(peer)) this.note({ record, isFromNodeItself: true });
   }
 
-  /** This node looked for another node at this address, and the one found here answered. */
+  /** Called when a different node than expected responded at a peer address. */
   onOtherNode({ nodeId, bootNumber }: Pick<PeerIdentity, 'nodeId' | 'bootNumber'>, peer: string): void {
     const known = this.addressesOf(nodeId);
     if (known === null || known.peer === peer) return;

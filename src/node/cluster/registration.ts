@@ -1,9 +1,9 @@
 /**
- * Registers this start of the node with the meta group: addresses, versions, labels, boot number and nonce. It repeats that
- * until the group's state has them.
+ * Registers this boot of the node with the meta group: its addresses, versions, labels, boot number and nonce. It
+ * retries until the meta group's state has them.
  *
- * The meta group also decides whether this node may go on. No other node is believed about that: when one refuses a link, this
- * node asks the meta group (docs/decisions/0017-who-is-refused.md).
+ * Only the meta group decides whether this node may keep running. When a peer rejects a link, this node doesn't take
+ * the peer's word for it, and checks with the meta group (docs/decisions/0017-who-is-refused.md).
  */
 import { QuorateError, type ErrorReason, type NodeId } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
@@ -15,7 +15,7 @@ import { NO_MEMBERSHIP, VALUE_MEMBER } from './node-identity.js';
 import type { ClusterView } from './cluster-view.js';
 import type { MetaClient } from './meta-client.js';
 
-/** Answers of the meta group after which this process has to end. */
+/** Meta group errors that force this process to exit. */
 export const ENDS_THE_PROCESS: ReadonlySet<ErrorReason> = new Set([
   'UNSUPPORTED_VERSION',
   'OLD_DATA_DIRECTORY',
@@ -27,17 +27,17 @@ export interface NodeRegistrationDeps {
   readonly nodeId: NodeId;
   readonly view: ClusterView;
   readonly meta: Pick<MetaClient, 'register'>;
-  /** Addresses for clients that the operator gave. All other known ones may be out of date. */
+  /** The client addresses from `--join`. All other known addresses may be stale. */
   readonly join: readonly string[];
   readonly logger: Logger;
   /**
-   * The cluster doesn't know this node any more. Returns true when the node held nothing of value, gave up its membership, and
-   * ends.
+   * Called when the cluster no longer knows this node. Returns true if the node held no needed data, gave up its
+   * membership, and is exiting.
    */
   readonly giveUpMembership: () => boolean;
   /**
-   * The meta group refuses this start for good. `wasMember`: the node was a member when it started, and was removed while it
-   * ran.
+   * Called when the meta group permanently rejects this boot. `wasMember` means that the node started as a member and
+   * was removed while running.
    */
   readonly onRefused: (refusal: QuorateError, wasMember: boolean) => void;
 }
@@ -45,10 +45,10 @@ export interface NodeRegistrationDeps {
 export class NodeRegistration {
   private isRegistering = false;
   private attempts = 0;
-  /** The meta group's state has had this start, or another member accepted a link of it. */
+  /** Set once the meta group's state has included this boot, or another member has accepted a link from it. */
   private wasMember = false;
   private isOver = false;
-  /** Another node refused a link, for a reason that only the meta group can confirm. */
+  /** A peer rejected a link for a reason that only the meta group can confirm. */
   private mustRegisterAgain = false;
 
   constructor(private readonly deps: NodeRegistrationDeps) {}
@@ -62,14 +62,14 @@ export class NodeRegistration {
       return;
     }
     if (own?.instanceId !== self.instanceId) {
-      // The cluster forgot this node while it was away. Or the meta group was recovered from a replica that had not heard of
-      // the node, and may have given its id to another one (docs/decisions/0018-lost-majority.md).
+      // Either the cluster forgot this node while it was down, or the meta group was recovered from a replica that
+      // didn't know the node, and may have given its id to another node (docs/decisions/0018-lost-majority.md).
       if (this.deps.giveUpMembership()) {
         this.isOver = true;
         return;
       }
-      const next = 'start it with an empty data directory to join anew';
-      this.end('OLD_DATA_DIRECTORY', `the cluster lost what it knew of node ${nodeId}: ${next}`);
+      const next = 'start it with an empty data directory to join as a new node';
+      this.end('OLD_DATA_DIRECTORY', `the cluster no longer has a record of node ${nodeId}; ${next}`);
       return;
     }
     const isKnown = knowsStart(view.state, self);
@@ -77,12 +77,12 @@ export class NodeRegistration {
     if (!this.isRegistering && (!isKnown || this.mustRegisterAgain)) this.register();
   }
 
-  /** Another node refused a link of this one. */
+  /** Called when a peer rejects a link from this node. */
   onRefusedByPeer(reason: string): void {
     if (reason === 'OLD_DATA_DIRECTORY' || reason === 'NODE_REMOVED') this.mustRegisterAgain = true;
   }
 
-  /** Another node accepted a link of this start. It would not if it knew that this node was removed. */
+  /** Called when a peer accepts a link from this boot, which it wouldn't do if it knew that this node was removed. */
   onAcceptedByPeer(): void {
     this.wasMember = true;
   }
@@ -102,7 +102,7 @@ export class NodeRegistration {
         return;
       }
       if (outcome === null) {
-        logger.debug('this start is not known to the cluster yet', { reason: failure?.message });
+        logger.debug("this node hasn't registered with the cluster yet", { reason: failure?.message });
         return;
       }
       this.mustRegisterAgain = false;
@@ -112,8 +112,8 @@ export class NodeRegistration {
   }
 
   /**
-   * After a change of its peer address this node can't be reached, and hears of no leader. So it asks any other node, one after
-   * the other.
+   * After its peer address changes, this node is unreachable and doesn't learn who the leader is. It therefore tries
+   * each of the other nodes in turn.
    */
   private nextAddress(): string {
     const { self, nodeId, view, join } = this.deps;
@@ -132,14 +132,18 @@ export class NodeRegistration {
 
 // ---- forgotten node ---------------------------------------------------------------------------------------------
 //
-// Handles a node that the cluster does not know any more. The cluster forgot it while it was away
-// (coordinator/planning/absent-nodes.ts), or the meta group was recovered from a replica that had not heard of it. If the node
-// holds no data that may still be needed, its directory becomes that of a new node, which joins at the next start.
+// Handles a node that the cluster no longer knows. Either the cluster forgot the node while it was down
+// (coordinator/planning/absent-nodes.ts), or the meta group was recovered from a replica that didn't know it. If the
+// node holds no data that may still be needed, its data directory is reset, and it joins as a new node at the next
+// start.
 
-/** `done` is called once that is durable. Returns false, and changes nothing, when a replica on this node may still be needed. */
+/**
+ * `done` is called once the reset is durable. Returns false, and changes nothing, if a local replica may still be
+ * needed.
+ */
 export function giveUpMembership(host: Host, store: LogStore, state: MetaState, done: () => void): boolean {
   const replicas = [...host.all()];
-  // A replica that could not be loaded is missing in the host, and may be needed.
+  // A replica that failed to load isn't in the host, and may be needed.
   const isWhole = store.recovered.groups.every(({ replica }) => replica !== 0);
   if (!isWhole || !replicas.every((replica) => isRemoved(replica, state))) return false;
   for (const { group } of replicas) {
@@ -153,8 +157,8 @@ export function giveUpMembership(host: Host, store: LogStore, state: MetaState, 
 }
 
 /**
- * The same condition as for other removals (replicas/lifecycle.ts): a configuration at least as new as the replica's own does
- * not have it.
+ * The same condition as for other removals (replicas/lifecycle.ts): the replica is absent from a configuration that is
+ * at least as new as its own.
  */
 function isRemoved({ group, id, configuration }: Replica, state: MetaState): boolean {
   const known = membersOf(state, group);

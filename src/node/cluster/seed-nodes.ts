@@ -1,7 +1,8 @@
 /**
- * Calls the nodes at the `--join` addresses while this node misses other members. After restarts at other addresses, all
- * addresses that a node remembers may be wrong, and then the addresses that the operator gave help
- * (docs/decisions/0028-changed-addresses.md). One answer is enough: the node that answers knows where the others are.
+ * Calls the `--join` addresses while this node can't reach other members. After nodes restart at different addresses,
+ * every address that a node remembers may be wrong, and only the operator's addresses still work
+ * (docs/decisions/0028-changed-addresses.md). One response is enough, because the responding node knows where the other
+ * nodes are.
  */
 import type { Fatal, MonoMs, NodeId } from '../../base/index.js';
 import type { Clock, ControlClient, HelloResponse, Instance } from '../../ports/index.js';
@@ -13,7 +14,7 @@ import type { PeerBook } from './peer-book.js';
 
 const ASK_EVERY_MS = 1000;
 const CALL_MS = 2000;
-/** The first answers tell whether this node was started with the right directory and the right addresses. */
+/** The first responses show whether this node was started with the right data directory and addresses. */
 const FIRST_CALL_MS = 5000;
 
 export interface SeedNodesDeps {
@@ -24,7 +25,7 @@ export interface SeedNodesDeps {
   readonly controlClient: ControlClient;
   readonly clock: Clock;
   readonly addressProblems: AddressProblems;
-  /** Members that this node does not hear. */
+  /** The members that this node hasn't received anything from recently. */
   readonly unheard: () => readonly NodeId[];
   readonly hasMetaLeader: () => boolean;
   readonly fatal: Fatal;
@@ -41,14 +42,17 @@ export class SeedNodes {
     this.addresses = deps.settings.join.filter((address) => address !== deps.self.addresses.grpc);
   }
 
-  /** Calls all addresses. If one leads to another cluster, the process ends: its directory or the address is wrong. */
+  /**
+   * Calls all addresses. If one belongs to another cluster, the process exits, because either its data directory or the
+   * address is wrong.
+   */
   start(): void {
     for (const address of this.addresses) this.ask(address, true);
   }
 
   /**
-   * Calls all addresses while the meta group has no leader. Else it calls one after the other, since a node may be away for
-   * good.
+   * Calls all addresses while the meta group has no leader. Otherwise it calls one per poll, because the missing node
+   * may be gone permanently.
    */
   poll(nowMs: MonoMs): void {
     if (nowMs < this.nextAtMs) return;
@@ -64,7 +68,7 @@ export class SeedNodes {
     this.isStopped = true;
   }
 
-  /** The address of this node at its last start. Two nodes that exchanged their addresses find each other there. */
+  /** This node's address in its previous run. Two nodes that swapped addresses find each other this way. */
   private formerAddress(): string[] {
     const { self, view } = this.deps;
     const former = view.state.nodes.find(({ instanceId }) => instanceId === self.instanceId)?.addresses.grpc;
@@ -81,7 +85,7 @@ export class SeedNodes {
       if (this.isStopped) return;
       if (response !== null) this.onAnswer(address, response, isStart);
       else if (this.addresses.includes(address))
-        problems.note(address, `--join ${failure?.message ?? `${address}: no answer`}`);
+        problems.note(address, `--join ${failure?.message ?? `${address}: no response`}`);
     });
   }
 
@@ -89,12 +93,12 @@ export class SeedNodes {
     const { view, book, addressProblems: problems, settings, fatal } = this.deps;
     if (clusterId !== '' && clusterId !== view.state.clusterId) {
       if (this.addresses.includes(address))
-        problems.note(address, `--join ${address} leads to another cluster, ${clusterId}`);
+        problems.note(address, `--join ${address} belongs to another cluster, ${clusterId}`);
       if (!isStart) return;
       fatal(
         'refused',
-        `the data directory ${settings.data} belongs to cluster ${view.state.clusterId}, and ${address} to cluster ` +
-          `${clusterId}: give another --data, or another --join`,
+        `the data directory ${settings.data} belongs to cluster ${view.state.clusterId}, but ${address} belongs to cluster ` +
+          `${clusterId}; use a different --data or --join`,
       );
       return;
     }

@@ -1,11 +1,11 @@
 /**
- * Tells which groups this node can serve: those whose leader it reaches and that have a majority. Health checks, metrics,
- * `quorate status` and `quorate doctor` all rely on it (docs/decisions/0031-ready-to-serve.md).
+ * Determines which groups this node can serve: those that have a quorum and a leader that this node can reach. Health
+ * checks, metrics, `quorate status` and `quorate doctor` all rely on this (docs/decisions/0031-ready-to-serve.md).
  *
- * A replica on this node knows its leader from Raft, and loses it when the leader is silent or has no majority. For a shard
- * without a replica here, the last known leader counts, if enough of the shard's nodes can be reached.
+ * A local replica knows its leader from Raft, and forgets it when the leader goes silent or loses its quorum. For a
+ * shard without a local replica, the last known leader counts if enough of the shard's nodes are reachable.
  *
- * The groups are checked a few times a second at most, and only after something changed or while a leader is missing.
+ * Groups are checked at most a few times per second, and only after a change or while a leader is missing.
  */
 import { META_GROUP, hasSlots, type GroupId, type MonoMs, type NodeId } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
@@ -16,12 +16,12 @@ import { isVoter } from '../../raft/index.js';
 import type { NodeSettings } from '../../settings/index.js';
 import type { ClusterView, MemberLiveness } from './cluster-view.js';
 
-/** A group may be without a leader for this many election time-outs before this node calls it unserved. */
+/** A group counts as unserved after it has had no leader for this many election timeouts. */
 const ELECTIONS_PATIENCE = 10;
-/** A link carries a frame about once a second: two are missing. */
+/** A link carries a frame about once a second, so this is two missed frames. */
 const SILENT_MS = 2000;
 
-/** The groups that availability depends on. No client needs a shard without slots. */
+/** The groups that availability depends on. Clients never need a shard that has no slots. */
 export function servingGroups({ shards }: Pick<MetaState, 'shards'>): GroupId[] {
   return [META_GROUP, ...shards.filter(hasSlots).map(({ id }) => id)];
 }
@@ -30,12 +30,12 @@ export interface ServedGroupsDeps {
   readonly nodeId: NodeId;
   readonly host: Pick<Host, 'replica' | 'isNodeDown'>;
   readonly view: Pick<ClusterView, 'state' | 'hints' | 'reachability' | 'replicasOf'>;
-  /** Whether any frame came from the node within the last seconds. */
+  /** Whether any frame arrived from the node in the last few seconds. */
   readonly isAlive: (node: NodeId) => boolean;
-  /** Shards in which every replica that answers has halted. */
+  /** Shards in which every reachable replica has halted. */
   readonly blocked?: () => readonly GroupId[];
   readonly nowMs: () => MonoMs;
-  /** A group that has had no leader for a shorter time is in an ordinary election. */
+  /** A group that has been leaderless for less than this is assumed to be in a normal election. */
   readonly patienceMs: number;
 }
 
@@ -58,7 +58,7 @@ export function createServedGroups({
 }
 
 export class ServedGroups {
-  /** Groups without a leader that this node reaches, and since when. */
+  /** Groups without a reachable leader, and since when. */
   private readonly leaderlessSince = new Map<GroupId, MonoMs>();
   private reached: ReadonlySet<NodeId> = new Set();
   private blocked: readonly GroupId[] = [];
@@ -78,12 +78,12 @@ export class ServedGroups {
     this.changed();
   }
 
-  /** A leader, the map or a configuration changed. */
+  /** Called when a leader, the map or a configuration changes. */
   changed(): void {
     this.isOutOfDate = true;
   }
 
-  /** Checks which nodes can be reached: no event tells when a node falls silent. */
+  /** Checks which nodes are reachable, because there is no event when a node goes silent. */
   poll(): void {
     const reached = this.findReached();
     const isSame = reached.size === this.reached.size && [...reached].every((node) => this.reached.has(node));
@@ -93,7 +93,7 @@ export class ServedGroups {
     this.look();
   }
 
-  /** Groups that have no leader at this moment. They may be in an ordinary election. */
+  /** Groups that have no leader right now. They may be in a normal election. */
   leaderless(): GroupId[] {
     this.look();
     return [...this.leaderlessSince.keys()].sort((a, b) => a - b);
@@ -112,7 +112,7 @@ export class ServedGroups {
     return this.blocked.includes(group);
   }
 
-  /** Whether this node reaches a majority of the group's voters, so that one of them can lead. */
+  /** Whether this node can reach a majority of the group's voters, so that one of them can become leader. */
   hasMajority(group: GroupId): boolean {
     const voters = this.deps.view.replicasOf(group).filter(({ isLearner }) => !isLearner);
     return 2 * voters.filter(({ node }) => this.reached.has(node)).length > voters.length;
@@ -139,12 +139,12 @@ export class ServedGroups {
     if (replica !== null && replica.leaderNode !== 0) return true;
     const leader = view.hints.isFresh(group) ? view.hints.nodeOf(group) : 0;
     if (leader === 0 || leader === nodeId || !this.reached.has(leader)) return false;
-    // A leader whose Raft frames arrive would have made itself known to the replica.
+    // If the leader's Raft frames were arriving, the replica would know about that leader.
     if (replica !== null && isVoting(replica) && !host.isNodeDown(leader)) return false;
     return this.hasMajority(group);
   }
 
-  /** The nodes that commands can reach: directly, or through a third node that hears both. */
+  /** The nodes that commands can reach, either directly or through a third node that is connected to both. */
   private findReached(): Set<NodeId> {
     const { nodeId, view, isAlive } = this.deps;
     const members = view.state.nodes

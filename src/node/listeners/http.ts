@@ -13,8 +13,8 @@ import { nameGroups } from '../readiness.js';
 
 // ---- http pages -------------------------------------------------------------------------------------------------
 //
-// The HTTP pages of a node: `/healthz`, `/readyz`, `/metrics`. Supervisors ask for the first two, and need no login. All other
-// paths belong to the API and the console.
+// A node's HTTP endpoints: `/healthz`, `/readyz` and `/metrics`. The first two are for process supervisors and need no
+// login. All other paths belong to the API and the console.
 
 const STATUSES: Readonly<Record<string, number>> = { UNAUTHENTICATED: 401, QUOTA_EXCEEDED: 429 };
 
@@ -22,7 +22,7 @@ const PAGES = ['/healthz', '/readyz', '/metrics'];
 const ONLY_GET: HttpResponse = {
   status: 405,
   contentType: 'text/plain',
-  body: 'only GET and HEAD are served here\n',
+  body: 'only GET and HEAD are allowed\n',
   headers: { allow: 'GET, HEAD' },
 };
 const ASK_FOR_PASSWORD = { 'www-authenticate': 'Basic realm="quorate", charset="UTF-8"' };
@@ -33,7 +33,7 @@ export interface HttpPagesDeps extends NodeHttpApiDeps {
   readonly status: () => NodeStatus;
 }
 
-/** Returns the handler of the HTTP listener. */
+/** Returns the HTTP listener's request handler. */
 export function httpPages(deps: HttpPagesDeps): (request: HttpRequest, answer: Answer) => void {
   let api: HttpApi | undefined;
   return (request, answer) => {
@@ -46,7 +46,8 @@ export function httpPages(deps: HttpPagesDeps): (request: HttpRequest, answer: A
 function servePage(request: HttpRequest, deps: HttpPagesDeps, send: Answer): void {
   const { ports, logins } = deps;
   const exposure = exposureOf(deps.settings);
-  // Load balancers probe under any name. A foreign page may be behind such a name, so it gets the status without the details.
+  // Load balancers probe under any host name. A malicious web page could use an unknown name too, so such requests get
+  // only the status code.
   const isStatusOnly = request.path !== '/metrics' && !isOwnHost(request, exposure);
   const answer: Answer = (response) =>
     send(isStatusOnly ? { ...response, contentType: 'text/plain', body: '' } : response);
@@ -90,16 +91,16 @@ function servePage(request: HttpRequest, deps: HttpPagesDeps, send: Answer): voi
 
 // ---- http api ---------------------------------------------------------------------------------------------------
 //
-// Gives the HTTP API (api/http) what it needs of this node: logins, the control calls of clients, and the other nodes.
+// Provides the HTTP API (api/http) with logins, control calls and access to the other nodes.
 
-/** A node that takes longer to tell its load counts as silent. */
+/** A node that takes longer than this to report its load counts as unresponsive. */
 const LOAD_MS_MAX = 2_000;
 
 export interface NodeHttpApiDeps {
   readonly ports: NodePorts;
   readonly settings: NodeSettings;
   readonly logins: CallLogins;
-  /** Null while the node belongs to no cluster. */
+  /** Returns null until the node is a cluster member. */
   readonly member: () => ClusterNode | null;
 }
 
@@ -110,7 +111,7 @@ function httpApiOf({ ports, settings, logins, member }: NodeHttpApiDeps): HttpAp
       const calls = member()?.calls;
       const deadlineMs = method === 'nodeLoad' ? LOAD_MS_MAX : settings.limits.requestTimeoutMs;
       if (calls !== undefined) calls.ask(node, method, request, deadlineMs, reply);
-      else reply({ code: 'NOT_INITIALISED', message: 'this node is no member of a cluster yet' }, null);
+      else reply({ code: 'NOT_INITIALISED', message: "this node isn't a member of a cluster yet" }, null);
     };
   const members = () => (member()?.view.state.nodes ?? []).filter(({ state }) => state !== 'removed');
   return new HttpApi({
@@ -124,7 +125,7 @@ function httpApiOf({ ports, settings, logins, member }: NodeHttpApiDeps): HttpAp
     controlAt,
     hasRoomFor: (bytes) => member()?.options.hasRoomFor(bytes) ?? false,
     grpcAddress: () => member()?.options.self.addresses.grpc ?? '',
-    // A node that was wiped comes back under a new id, at its old address.
+    // A wiped node comes back at its old address with a new id.
     memberAt: (address) => members().findLast(({ addresses }) => addresses.grpc === address)?.id ?? 0,
     nodeId: () => member()?.host.nodeId ?? 0,
     members: () => members().map(({ id, addresses }) => ({ id, grpc: addresses.grpc })),

@@ -1,4 +1,4 @@
-/** What Redis clients ask of the node itself: the figures of INFO, settings, and checkpoints. */
+/** Node-level operations for Redis clients: INFO statistics, settings and checkpoints. */
 import {
   OUTPUT_SOFT_MS,
   type ConfigRow,
@@ -35,10 +35,10 @@ import type { MetaClient } from '../cluster/meta-client.js';
 import type { Monitor } from '../monitor/monitor.js';
 import type { Memory } from '../replicas/memory.js';
 
-/** How often the highest use of memory is looked for. */
+/** How often to sample memory use to find its peak. */
 const PEAK_CHECK_MS = 5_000;
 
-/** The names that Redis has for these policies. */
+/** The Redis names for the eviction policies. */
 const REDIS_POLICIES = {
   none: 'noeviction',
   lru: 'allkeys-lru',
@@ -46,7 +46,10 @@ const REDIS_POLICIES = {
   volatile: 'volatile-lru',
 } as const;
 
-/** The memory that the node gives to tables, by its own settings. With several processes it is that of all of them together. */
+/**
+ * The memory available for key tables according to the node's own settings. With several processes, this is their
+ * total.
+ */
 export function memoryLimits({ memory, processes }: NodeSettings): NodeLimits {
   const bytesMax = memory.max === 'auto' ? 0 : memory.max * (processes === 'auto' ? 1 : processes);
   return { bytesMax, itemsMax: memory.maxItems };
@@ -73,7 +76,7 @@ export class RedisOperations implements NodeOperations, NodeService {
   private readonly startedAtMs: MonoMs;
   private tableBytesMax = 0;
   private peakCheckAtMs: MonoMs = 0;
-  /** Checkpoints written by all replicas, when that was last looked at, and since when it is so many. */
+  /** The total number of checkpoints written as of the last poll, and when that number last changed. */
   private checkpointsWritten = 0;
   private lastCheckpointAtMs: WallMs;
 
@@ -154,7 +157,7 @@ export class RedisOperations implements NodeOperations, NodeService {
     ];
   }
 
-  /** The replicas on this node know, unless there are shards elsewhere. */
+  /** The local replicas are enough unless some shards are only on other nodes. */
   countKeys(done: (databases: readonly DatabaseFacts[]) => void): readonly DatabaseFacts[] | null {
     const { host, view, clock } = this.deps;
     const isAllHere = view.map.shards.every(({ id }) => host.replica(id) !== null);
@@ -162,7 +165,7 @@ export class RedisOperations implements NodeOperations, NodeService {
     return isKnown ? databasesOf(this.shards(), clock.wallMs()) : this.survey.ask(done);
   }
 
-  /** Counts of keys may be added up if this is the same for all of them, and not `IN_FLUX`. */
+  /** Key counts can be summed only if this value is the same for all of them and isn't `IN_FLUX`. */
   private routingOf(replicas: readonly Replica[]): number {
     const { map } = this.deps.view;
     const followsMap = ({ group, machine }: Replica): boolean => {
@@ -197,7 +200,7 @@ export class RedisOperations implements NodeOperations, NodeService {
     if (!read.ok) return done(read.problem);
     meta.set(name, read.value, (failure, outcome) => {
       if (outcome !== null) view.update(outcome.state);
-      done(outcome === null ? (failure?.message ?? 'there was no answer') : '');
+      done(outcome === null ? (failure?.message ?? 'there was no response') : '');
     });
   }
 
@@ -208,7 +211,7 @@ export class RedisOperations implements NodeOperations, NodeService {
     if (left === 0) return done('');
     for (const { group, checkpoints } of replicas) {
       checkpoints.request((outcome) => {
-        if (outcome.kind === 'refused') problem = `shard ${group} wrote no checkpoint: ${outcome.reason}`;
+        if (outcome.kind === 'refused') problem = `shard ${group} didn't write a checkpoint: ${outcome.reason}`;
         if (--left > 0) return;
         if (problem === '') this.lastCheckpointAtMs = this.deps.clock.wallMs();
         done(problem);
@@ -248,7 +251,7 @@ function entriesSinceCheckpoint({ appliedIndex, checkpoints }: Replica): number 
   return Math.max(0, appliedIndex - (checkpoints.pointers[0]?.index ?? 0));
 }
 
-/** Databases with keys in these replicas. */
+/** The databases that have keys in these replicas. */
 function databasesOf(replicas: readonly Replica[], nowMs: WallMs): DatabaseFacts[] {
   return sumOf(
     replicas.flatMap(({ machine }) =>
@@ -262,7 +265,10 @@ function databasesOf(replicas: readonly Replica[], nowMs: WallMs): DatabaseFacts
   );
 }
 
-/** In Redis' form: the hard limit, the soft one, and the seconds for which it may be exceeded. All clients have the same. */
+/**
+ * In the Redis format: the hard limit, the soft limit, and how many seconds the soft limit may be exceeded. The limits
+ * are the same for all clients.
+ */
 function outputLimits({ limits }: NodeSettings): string {
   const figures = `${limits.outputBytesMax} ${limits.outputSoftBytesMax} ${OUTPUT_SOFT_MS / 1000}`;
   return `normal ${figures} slave 0 0 0 pubsub ${figures}`;
@@ -271,7 +277,7 @@ function outputLimits({ limits }: NodeSettings): string {
 const ANSWER_MS_MAX = 200;
 /** A shard has applied a hand-over that the node's map doesn't have, or the other way around. */
 const IN_FLUX = 0;
-/** A survey that meets the commit of a hand-over is repeated. */
+/** A survey that overlaps the commit of a hand-over is repeated. */
 const REPEAT_MS = 20;
 const REPEATS_MAX = 10;
 
@@ -282,11 +288,11 @@ export interface DatabaseSurveyDeps {
   readonly timers: Timers;
   /** The databases of the shards that this node leads. */
   readonly ledHere: () => readonly DatabaseFacts[];
-  /** The routing version plus one that these shards are at; or `IN_FLUX`. */
+  /** These shards' routing version plus one, or `IN_FLUX`. */
   readonly routingOfLed: () => number;
 }
 
-/** The question that waits for answers. Everybody who asks meanwhile gets the same ones. */
+/** The survey in progress. Callers that arrive in the meantime share its result. */
 interface Question {
   readonly number: number;
   readonly waitsFor: Set<NodeId>;
@@ -294,15 +300,15 @@ interface Question {
   readonly askers: Done[];
   readonly routing: number;
   readonly repeats: number;
-  /** Some keys may be missing from `found`, or be in it twice. */
+  /** Some keys may be missing from `found` or counted twice. */
   isMixed: boolean;
   cancel: CancelTimer;
 }
 
 /**
- * Counts the keys of each database over the whole cluster, for INFO. Every node answers for the shards that it leads.
+ * Counts each database's keys across the cluster, for INFO. Each node reports the shards that it leads.
  *
- * The figures are for people and graphs: a node that doesn't answer at once is left out.
+ * The numbers are only for people and graphs, so a node that doesn't respond promptly is left out.
  */
 export class DatabaseSurvey implements BusListener {
   private question: Question | null = null;
@@ -314,7 +320,7 @@ export class DatabaseSurvey implements BusListener {
     deps.bus.listen([BusTopic.databasesQuery, BusTopic.databases], this);
   }
 
-  /** Returns the answer if there is no other node to ask; else `done` gets it later. */
+  /** Returns the result directly if there are no other nodes to query. Otherwise, `done` gets it later. */
   ask(done: Done): readonly DatabaseFacts[] | null {
     if (this.question !== null) {
       this.question.askers.push(done);
@@ -396,7 +402,7 @@ function readDatabase(r: ByteReader): DatabaseFacts {
   return { database: r.u8(), keys: r.u64(), expires: r.u64(), averageTtlMs: r.u64() };
 }
 
-/** One row for each database, in their order. */
+/** Returns one row per database, sorted by database number. */
 export function sumOf(parts: readonly DatabaseFacts[]): DatabaseFacts[] {
   const sums = new Map<number, DatabaseFacts>();
   for (const part of parts) {

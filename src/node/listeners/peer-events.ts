@@ -1,4 +1,4 @@
-/** Hands the events of the links to other nodes to the parts of this node that they concern. */
+/** Dispatches peer link events to the components that handle them. */
 import { copyBytes, type NodeId } from '../../base/index.js';
 import {
   decodeForwardFrame,
@@ -84,7 +84,8 @@ export class PeerEvents implements PeerHandlers {
     }
     const wasUp = relays.onLinkDown(node);
     gateway.onLinkDown(node);
-    // Otherwise this link never came up. The other node's own link may stand, and that node waits for answers on it.
+    // Otherwise this link never came up. The peer's own link may still be up, and the peer is waiting for replies on
+    // it.
     if (wasUp) forwardServer.onLinkDown(node);
     gossip.onLinkDown(node);
     bus.onLinkDown(node);
@@ -109,12 +110,12 @@ export interface ForwardFramesDeps {
 }
 
 /**
- * Reads the frames of the `forward` channel: commands that another node forwards, answers to forwarded commands, and gossip.
- * Commands and answers may come through a third node (gateway/forwarding/relays.ts). A malformed frame is logged, and read only up
- * to the fault: the commands and answers before that take effect.
+ * Reads frames from the `forward` channel: commands forwarded by other nodes, replies to forwarded commands, and
+ * gossip. Commands and replies may be relayed through a third node (gateway/forwarding/relays.ts). A malformed frame is
+ * logged and read only up to the error. Commands and replies before that point still take effect.
  */
 export class ForwardFrames {
-  /** The node whose frame is being read, and the node that passed it on; 0 when it came directly. */
+  /** The node that sent the current frame, and the node that relayed it (0 if it came directly). */
   private from: NodeId = 0;
   private via: NodeId = 0;
   private readonly visitor: ForwardVisitor;
@@ -167,15 +168,18 @@ export class ForwardFrames {
       decodeForwardFrame(frame, this.visitor);
     } catch (error) {
       if (!(error instanceof MalformedFrame)) throw error;
-      this.deps.logger.warn('malformed forward frame dropped', { from, error: error.message });
+      this.deps.logger.warn('dropped a malformed forward frame', { from, error: error.message });
     }
   }
 
-  /** A frame for this node is read as if it had come from its sender. One for another node is passed on, if the peer itself sent it. */
+  /**
+   * A frame addressed to this node is read as if it came directly from its sender. A frame for another node is relayed,
+   * but only if the peer is its original sender.
+   */
   private onRelayed(from: NodeId, to: NodeId, batch: number, whole: Uint8Array, frame: Uint8Array): void {
     const peer = this.from;
     if (this.via !== 0 || !carriesCommands(frame))
-      throw new MalformedFrame('relayed: no commands, and no answers');
+      throw new MalformedFrame('a relayed frame must contain commands or replies');
     if (to === this.deps.nodeId) {
       this.from = from;
       this.via = peer;

@@ -1,4 +1,4 @@
-/** The listeners for Redis clients, before and after the node becomes a member of a cluster. */
+/** The listeners for Redis clients, before and after the node becomes a cluster member. */
 import { encodeUtf8 } from '../../base/index.js';
 import { FAILURE_TEXTS } from '../../kv/index.js';
 import type { ByteStream, CloseListener, StreamHandler, StreamListeners } from '../../ports/index.js';
@@ -8,7 +8,7 @@ export interface StreamAddress {
   readonly accept: (stream: ByteStream) => StreamHandler;
 }
 
-/** Listens at several addresses for streams. They are opened one after the other, and closed together. */
+/** Listens for connections on several addresses. The listeners are opened one at a time and closed together. */
 export class Listeners {
   private readonly closers: CloseListener[] = [];
   private isClosed = false;
@@ -18,7 +18,7 @@ export class Listeners {
     private readonly addresses: readonly StreamAddress[],
   ) {}
 
-  /** `done` gets the error of the first address where listening fails. */
+  /** `done` gets the error from the first address that fails. */
   open(done: (error: Error | null) => void): void {
     const next = this.addresses[this.closers.length];
     if (next === undefined || this.isClosed) return done(null);
@@ -30,7 +30,7 @@ export class Listeners {
     });
   }
 
-  /** Frees the addresses. Open streams go on: their handlers end them. */
+  /** Releases the addresses. Open connections stay open until their handlers close them. */
   close(): void {
     this.isClosed = true;
     for (const close of this.closers.splice(0)) close(() => undefined);
@@ -40,9 +40,9 @@ export class Listeners {
 const WHY_NOBODY_SERVES = encodeUtf8(`-${FAILURE_TEXTS.NOT_INITIALISED}\r\n`);
 
 /**
- * Listens at the addresses for Redis clients from the start of the process, before the node is a member of a cluster. So a port
- * that is taken ends the process at once, and not while a cluster is being founded. Clients that connect get an error with the
- * reason.
+ * Listens on the Redis addresses from process startup, before the node is a cluster member. If a port is in use, the
+ * process therefore exits immediately rather than in the middle of creating a cluster. Clients that connect get an
+ * error that explains why they can't be served yet.
  */
 export class PortReservation {
   private readonly listeners: Listeners;
@@ -53,19 +53,19 @@ export class PortReservation {
       address,
       accept: (stream: ByteStream) => this.explain(stream),
     }));
-    // For port 0 the system chooses a free port later.
+    // For port 0, the OS assigns a free port later.
     this.listeners = new Listeners(
       streams,
       listeners.filter(({ address }) => !address.endsWith(':0')),
     );
   }
 
-  /** `done` gets the error of the first address that is taken. */
+  /** `done` gets the error from the first address that is in use. */
   reserve(done: (error: Error | null) => void): void {
     this.listeners.open(done);
   }
 
-  /** Frees the addresses at once, so that the front end can listen there. */
+  /** Releases the addresses immediately, so that the Redis server can listen on them. */
   release(): void {
     this.listeners.close();
     for (const stream of this.clients) stream.destroy();
@@ -76,7 +76,7 @@ export class PortReservation {
     let isTold = false;
     return {
       onData: () => {
-        // A request may come in several pieces. It gets one answer.
+        // A request may arrive in several pieces, but gets only one reply.
         if (isTold) return;
         isTold = true;
         stream.write(WHY_NOBODY_SERVES);

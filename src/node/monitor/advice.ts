@@ -1,6 +1,6 @@
 /**
- * Turns what the nodes have measured into advice, for `quorate doctor` and the console. Pure. Nothing is said about fewer reads
- * than `READS_MIN`, or about a gain that nobody would notice.
+ * Turns the nodes' measurements into advice for `quorate doctor` and the console. Pure. There is no advice based on
+ * fewer than `READS_MIN` reads, or for gains too small to notice.
  */
 import {
   decodeUtf8,
@@ -35,17 +35,17 @@ import { shardAdvice } from './shard-advice.js';
 import { mostConflicts } from './transaction-watch.js';
 
 const READS_MIN = 1000;
-/** Shares of the reads: the least gain of more memory, and the fewest misses of a prefix that are worth a word. */
+/** Thresholds for advice, as fractions of all reads: the gain from more memory, and a prefix's misses. */
 const GAIN_MIN = 0.01;
 const MISSES_MIN = 0.1;
 const EXPIRED_MIN = 0.05;
-/** The smallest size of memory is advised that brings this share of what the largest one would. */
+/** Recommend the smallest memory size that achieves this fraction of the largest size's gain. */
 const ENOUGH_GAIN = 0.8;
-/** A time to live is too short if this multiple of it would save this share of the misses after expiries. */
+/** A TTL is too short if multiplying it by this factor would avoid this fraction of the misses caused by expiration. */
 const TTL_FACTOR = 4;
 const TTL_SAVING_MIN = 0.5;
 const EVICTED_KEYS_MIN = 100;
-/** Fewer lock conflicts than this, in all or per second, cost too little to mention. */
+/** Lock conflicts below this total or this rate aren't worth mentioning. */
 const CONFLICTS_MIN = 100;
 const CONFLICTS_PER_SECOND_MIN = 1;
 const PREFIXES_NAMED_MAX = 3;
@@ -81,7 +81,7 @@ export function adviceFor(
   return { advice: advisers.flatMap((advise) => advise(facts)), windowMs };
 }
 
-/** Shards that should split and can't, or that have grown too large for any reason. */
+/** Shards that should be split but can't be, or that have grown too large for any reason. */
 function unsplitShards({ nodes, state }: Facts): Advice[] {
   const settings = clusterSettingsOf(state);
   const { splitsAutomatically, splitBytes, splitLoad } = settings;
@@ -92,17 +92,17 @@ function unsplitShards({ nodes, state }: Facts): Advice[] {
     const isTooLarge = bytes >= tooLargeBytes(settings);
     const kind = isTooLarge ? 'shard_too_large' : 'split_blocked';
     const figures = isTooLarge
-      ? `it holds ${sizeText(bytes)}, and refuses writes at 3.5 GiB`
+      ? `it holds ${sizeText(bytes)} and will reject writes at 3.5 GiB`
       : `it holds ${sizeText(bytes)} and serves ${load} key operations per second`;
     const link = widestLink(links);
     if (bytes >= splitBytes && bySize !== undefined && bySize.smallerPercent < SMALLER_PERCENT_MIN) {
       const what = `${figures}. A split can't help, because nearly all of its data is in one slot`;
-      const next = 'delete keys, or spread them over more hash tags or placements. To see what is there';
+      const next = 'delete keys, or spread them over more hash tags or placements. To see the keys';
       return [about(kind, `shard ${shard}`, what, next, ['quorate top --keys --once'])];
     }
     if (link !== undefined && (bytes >= bytesMin || load >= loadMin)) {
-      const what = `${figures}. It can't split, because transactions or scripts use these keys together`;
-      const next = 'give them hash tags, or keep them in one slot so that the rest can split';
+      const what = `${figures}. It can't be split, because transactions or scripts use these keys together`;
+      const next = 'give these keys hash tags, or place them in one slot so that the rest of the shard can be split';
       const advice = about(kind, `shard ${shard}, ${describeLink(link)}`, what, next, placeCommandsOf(link));
       return [{ ...advice, prefix: encodeUtf8(segmentOf(link.prefix)) }];
     }
@@ -126,7 +126,10 @@ function splitsAndMerges({ nodes, state, windowMs }: Facts): Advice[] {
   });
 }
 
-/** Transactions within one shard take no locks, so a placement ends the conflicts of those that stay within the prefix. */
+/**
+ * Single-shard transactions take no locks, so a placement eliminates conflicts for transactions that stay within the
+ * prefix.
+ */
 function mostConflicting({ nodes, state }: Facts): Advice[] {
   const usages = nodes.flatMap(({ conflicts }) => conflicts ?? []);
   const total = usages.reduce((all, usage) => all + usage.total, 0);
@@ -141,10 +144,10 @@ function mostConflicting({ nodes, state }: Facts): Advice[] {
   const isPlaceable = placementProblem({ prefix: most.prefix }) === null;
   if (!isPlaceable || placementsOf(state).list.some((placed) => placed.prefix === most.prefix)) return [];
   const what =
-    `about ${most.conflicts} commands met its keys locked by a transaction across shards in the last ${timeText(windowMs)}, ` +
+    `in the last ${timeText(windowMs)}, about ${most.conflicts} commands found these keys locked by a cross-shard transaction, ` +
     `which is ${percent(most.conflicts, total)} of all lock conflicts`;
   const next =
-    'transactions within one shard take no locks. If these keys and their load fit in one shard, place them; otherwise give the keys of each transaction a common hash tag';
+    "single-shard transactions take no locks. If these keys and their load fit in one shard, place them together; otherwise, give each transaction's keys a common hash tag";
   const advice = about('prefix_conflicts', patternOf(prefix), what, next, [placeCommandOf(most.prefix, 0)]);
   return [{ ...advice, prefix }];
 }
@@ -154,9 +157,9 @@ function fillingDisks({ nodes }: Facts): Advice[] {
     const leftMs = (HOUR_MS * diskSpareBytes) / diskBytesPerHour;
     if (!(leftMs > 0 && leftMs < DISK_HORIZON_MS)) return [];
     const what =
-      `its disk will be full in about ${timeText(leftMs)}, and then it refuses writes: ` +
-      `${sizeText(diskSpareBytes)} are left, and ${sizeText(diskBytesPerHour)} are used up in an hour`;
-    const next = 'free or add space, or move its replicas to other nodes';
+      `its disk will be full in about ${timeText(leftMs)}, and it will then reject writes: ` +
+      `${sizeText(diskSpareBytes)} left, filling at ${sizeText(diskBytesPerHour)} per hour`;
+    const next = 'free up or add disk space, or move its replicas to other nodes';
     return about('disk_filling', `node ${node}`, what, next, [`quorate node drain ${node}`]);
   });
 }
@@ -165,7 +168,7 @@ function moreMemory(facts: Facts): Advice[] {
   const { prefixes } = facts;
   const reads = sum(prefixes, (row) => row.reads);
   const hits = reads - sum(prefixes, (row) => row.misses);
-  // The nodes' memory doesn't help a prefix that its rule holds to a limit.
+  // More node memory doesn't help a prefix that is limited by its own rule.
   const helped = prefixes.filter((row) => evictingRuleOf(row, facts) === undefined);
   const gains = MEMORY_FACTORS.map((_, at) =>
     sum(helped, (row) => Math.min(row.misses, row.savedMisses[at] ?? 0)),
@@ -173,12 +176,12 @@ function moreMemory(facts: Facts): Advice[] {
   const most = Math.max(...gains);
   if (reads < READS_MIN || most < GAIN_MIN * reads) return [];
   const rates = gains.map((gain, at) => `${percent(hits + gain, reads)} with ${MEMORY_FACTORS[at]} times`);
-  const what = `${percent(hits, reads)} of the reads hit; it would be about ${rates.join(', ')} the memory`;
+  const what = `the hit rate is ${percent(hits, reads)}; it would be about ${rates.join(', ')} the memory`;
   const factor = MEMORY_FACTORS[gains.findIndex((gain) => gain >= ENOUGH_GAIN * most)] as number;
   return [about('more_memory', 'the cluster', what, ...raiseMemory(facts, factor))];
 }
 
-/** The lower of the cluster's limit and a node's own one counts, so either or both have to be raised. */
+/** The lower of the cluster's limit and a node's own limit applies, so one or both must be raised. */
 function raiseMemory({ nodes, state }: Facts, factor: number): [next: string, commands: string[]] {
   const settings = clusterSettingsOf(state);
   const limits = [
@@ -195,7 +198,7 @@ function raiseMemory({ nodes, state }: Facts, factor: number): [next: string, co
     if (ofNodes < wanted) flags.push(`${flag} ${text(wanted)}`);
   }
   const how =
-    flags.length === 0 ? '' : `: add nodes, or start each with \`quorate server ${flags.join(' ')}\``;
+    flags.length === 0 ? '' : `: add nodes, or start each node with \`quorate server ${flags.join(' ')}\``;
   return [`give the cluster ${factor} times the memory${how}`, commands];
 }
 
@@ -208,17 +211,20 @@ function mostMisses(facts: Facts): Advice[] {
   const allMisses = sum(facts.prefixes, (other) => other.misses);
   const what =
     `${percent(misses, reads)} of its reads miss, which is ${percent(misses, allMisses)} of all misses. ` +
-    `Of these keys ${percent(expiredMisses, whole)} had expired, ${percent(evictedMisses, whole)} were evicted, ` +
-    `and ${percent(absent, whole)} were deleted or not written lately`;
+    `Of the missed keys, ${percent(expiredMisses, whole)} had expired, ${percent(evictedMisses, whole)} were evicted, ` +
+    `and ${percent(absent, whole)} were deleted or not written recently`;
   const most = Math.max(absent, expiredMisses, evictedMisses);
   if (most === evictedMisses)
     return [aboutPrefix('prefix_misses', row, what, ...keepFromEviction(row, facts))];
   if (most === expiredMisses) return [aboutPrefix('prefix_misses', row, what, ...lengthenTtl(row, facts))];
-  const next = 'let the application store what it loads, also that something is absent. To see the keys';
+  const next = 'have the application cache everything that it loads, including empty results. To see the keys';
   return [aboutPrefix('prefix_misses', row, what, next, ['quorate top --keys --once'])];
 }
 
-/** A key lives for its ttl, and is then absent until it is next read. Each such cycle has one miss, so longer cycles have fewer. */
+/**
+ * A key lives for its TTL, and is then absent until the next read. Each such cycle has one miss, so longer cycles mean
+ * fewer misses.
+ */
 function shortTtls(facts: Facts): Advice[] {
   const saving = ({ ttlMsSum, lateMsSum }: PrefixCounts): number =>
     1 - (ttlMsSum + lateMsSum) / (TTL_FACTOR * ttlMsSum + lateMsSum);
@@ -228,9 +234,9 @@ function shortTtls(facts: Facts): Advice[] {
     const { reads, misses, expiredMisses, lateMsSum } = row;
     const expired = Math.min(misses, expiredMisses);
     const what =
-      `${percent(expired, reads)} of its reads miss a key that has expired. The keys live for ${timeText(ttlMsOf(row))}, ` +
-      `and are read again ${timeText(lateMsSum / expiredMisses)} later. ` +
-      `With ${timeText(TTL_FACTOR * ttlMsOf(row))} it would be about ${percent(expired * (1 - saving(row)), reads)}`;
+      `${percent(expired, reads)} of its reads miss because the key has expired. The keys have a TTL of ${timeText(ttlMsOf(row))} ` +
+      `and are read again ${timeText(lateMsSum / expiredMisses)} after they expire. ` +
+      `With a TTL of ${timeText(TTL_FACTOR * ttlMsOf(row))}, about ${percent(expired * (1 - saving(row)), reads)} would miss`;
     return aboutPrefix('ttl_short', row, what, ...lengthenTtl(row, facts));
   });
 }
@@ -238,14 +244,14 @@ function shortTtls(facts: Facts): Advice[] {
 function lengthenTtl(row: PrefixCounts, facts: Facts): [next: string, commands: string[]] {
   const ttlMs = ttlMsOf(row);
   const rule = rulesFor(row, facts).find((each) => each.ttlMs !== null && each.ttlMs <= 1.1 * ttlMs);
-  const condition = 'if older values are good enough';
+  const condition = 'if older values are acceptable';
   if (rule !== undefined && rule.ttlMs !== null)
     return [
-      `${condition}, raise the ttl of its rule`,
+      `${condition}, raise the TTL in the prefix's rule`,
       [ruleCommand({ ...rule, ttlMs: TTL_FACTOR * rule.ttlMs })],
     ];
   const seconds = Math.ceil((TTL_FACTOR * ttlMs) / 1000);
-  return [`the application chooses this ttl: ${condition}, let it write \`SET key value EX ${seconds}\``, []];
+  return [`the application sets this TTL; ${condition}, have it write \`SET key value EX ${seconds}\``, []];
 }
 
 function mostEvicted(facts: Facts): Advice[] {
@@ -255,8 +261,8 @@ function mostEvicted(facts: Facts): Advice[] {
   return mostBy(evicted, (row) => row.evictedBytes).map((row) => {
     const { evictedKeys, evictedBytes, evictedMisses } = row;
     const what =
-      `about ${evictedKeys} keys with ${sizeText(evictedBytes)} were evicted in the last ${timeText(windowMs)}, ` +
-      `${percent(evictedBytes, allBytes)} of all that was evicted. About ${evictedMisses} reads have missed them`;
+      `about ${evictedKeys} keys (${sizeText(evictedBytes)}) were evicted in the last ${timeText(windowMs)}, ` +
+      `which is ${percent(evictedBytes, allBytes)} of all evicted data. This caused about ${evictedMisses} misses`;
     return aboutPrefix('prefix_evicted', row, what, ...keepFromEviction(row, facts));
   });
 }
@@ -265,7 +271,7 @@ function keepFromEviction(row: PrefixCounts, facts: Facts): [next: string, comma
   const limiting = evictingRuleOf(row, facts);
   if (limiting !== undefined) {
     const raised = { ...limiting, maxMemoryBytes: 2 * (limiting.maxMemoryBytes ?? 0) };
-    return ['if more of these keys should stay, raise the limit of their rule', [ruleCommand(raised)]];
+    return ["to keep more of these keys, raise their rule's memory limit", [ruleCommand(raised)]];
   }
   const pattern = patternOf(row.prefix);
   if (row.prefix.length === 0 || patternProblem(pattern) !== null) return raiseMemory(facts, 2);
@@ -277,11 +283,11 @@ function keepFromEviction(row: PrefixCounts, facts: Facts): [next: string, comma
     redeliver: false,
   };
   const next =
-    'if these keys matter more than others, let others go instead; once they fill the memory, writes are refused';
+    'if these keys matter more than others, exempt them from eviction; writes will be rejected if they fill the memory';
   return [next, [ruleCommand({ ...rule, evict: 'never' })]];
 }
 
-/** The rules that hold for some or all keys of the prefix. */
+/** The rules that apply to some or all of the prefix's keys. */
 function rulesFor({ prefix }: PrefixCounts, { rules }: Facts): PrefixRule[] {
   const own = patternOf(prefix).slice(0, -1);
   return rules.filter(
@@ -324,17 +330,18 @@ function sum(rows: readonly PrefixCounts[], amountOf: (row: PrefixCounts) => num
 
 // ---- advice text ------------------------------------------------------------------------------------------------
 //
-// Shares, sizes, times and prefixes as advice names them. Sizes and times are rounded, and have the form that commands take.
+// Formats percentages, sizes, times and prefixes for advice. Sizes and times are rounded, and use the syntax that
+// commands accept.
 
 const BYTE_UNITS = [1024 ** 4, 1024 ** 3, 1024 ** 2, 1024, 1];
 const TIME_UNITS_MS = [86_400_000, 3_600_000, 60_000, 1000, 1];
 
-/** Estimates may exceed the whole. */
+/** Capped at 100 percent, because an estimate may exceed the total. */
 function percent(part: number, whole: number): string {
   return `${Math.round(100 * Math.min(1, whole === 0 ? 0 : part / whole))} %`;
 }
 
-/** Rounded up, to the largest unit of which there are at least four. */
+/** Rounds up, using the largest unit that gives a number of at least four. */
 function sizeText(bytes: number): string {
   const unit = BYTE_UNITS.find((size) => bytes >= 4 * size) ?? 1;
   const text = describeByteSize(Math.ceil(bytes / unit) * unit);
@@ -346,7 +353,7 @@ function timeText(ms: number): string {
   return describeDurationMs(Math.max(1, Math.round(ms / unit)) * unit);
 }
 
-/** `user:*`. Any client may have chosen the bytes, so none of them may control a terminal. */
+/** For example, `user:*`. Clients choose the bytes, so terminal control characters are replaced. */
 function patternOf(prefix: Uint8Array): string {
   return `${decodeUtf8(prefix).replace(/[\p{C}\p{Zl}\p{Zp}\ufffd]/gu, '?')}*`;
 }

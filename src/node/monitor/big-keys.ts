@@ -1,7 +1,7 @@
 /**
- * Finds the largest values of the shards that this node leads, by going through their tables in small steps. It searches only
- * when asked, and rests after each search for a time that grows with the number of keys. Until then the last result is given,
- * with the present sizes of its keys.
+ * Finds the largest values in the shards that this node leads, by scanning their tables in small steps. It scans only
+ * on request, and then pauses for a time proportional to the number of keys. During the pause it returns the previous
+ * result, with its keys' current sizes.
  */
 import { copyBytes, type GroupId, type MonoMs } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
@@ -13,12 +13,12 @@ export const TOP_KEYS_MAX = 100;
 /** A page has about 50 items, so a step takes about half a millisecond. */
 const PAGES_PER_STEP = 100;
 const STEP_EVERY_MS = 5;
-/** With this rest, searches take about one percent of a core while somebody keeps asking. */
+/** With this pause, scans use about one percent of a core even under continuous requests. */
 const REST_MS_PER_KEY = 0.01;
-/** A caller gets what was found so far after this time. */
+/** After this time, a caller gets the partial result. */
 const WAIT_MS_MAX = 1500;
 const WAITING_MAX = 64;
-/** For this long a finished search counts as a whole result, also while the next one runs. */
+/** A finished scan counts as a complete result for this long, even while the next scan runs. */
 const RECENT_MS = 60_000;
 
 export type BigKeysResult = Pick<TopKeysResponse, 'big' | 'searchedKeys' | 'totalKeys'>;
@@ -29,11 +29,11 @@ export interface BigKeysDeps {
   readonly timers: Timers;
 }
 
-/** `key` is the whole key. */
+/** `key` isn't truncated. */
 type Found = Omit<BigKey, 'keyBytes' | 'isHidden'>;
 
 interface Search {
-  /** The shards that are not finished; the last one is being searched. */
+  /** The shards left to scan. The last one is being scanned now. */
   readonly shards: GroupId[];
   cursor: number;
   keys: number;

@@ -1,4 +1,7 @@
-/** Joins the answers of several nodes into the answer for the cluster. Pure. The first answer is that of the node that was asked. */
+/**
+ * Merges several nodes' responses into one response for the cluster. Pure. The first response is from the node that
+ * received the request.
+ */
 import type { NodeId } from '../../base/index.js';
 import { textOfBytes, usesOf } from '../../kv/index.js';
 import type {
@@ -16,7 +19,7 @@ export interface Answers<T> {
   readonly silentNodes: readonly NodeId[];
 }
 
-/** Several nodes count the same key when followers answer reads, or the leader has changed. */
+/** Several nodes count the same key if followers serve reads or the leader has changed. */
 export function joinTopKeys(
   { answers, silentNodes }: Answers<TopKeysResponse>,
   limit: number,

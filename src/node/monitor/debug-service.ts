@@ -1,4 +1,4 @@
-/** Answers the debug calls of monitor.proto, or passes them on to the node that they name. */
+/** Handles the debug calls in monitor.proto, or forwards them to the node that they name. */
 import { correlationIdOf, VERSION, type NodeId } from '../../base/index.js';
 import {
   LOG_COMPONENTS,
@@ -16,7 +16,7 @@ import type { Answered, NodeCalls } from '../cluster/node-calls.js';
 const CALL_MS = 5_000;
 const EMBEDDED: ControlFailure = {
   code: 'REFUSED',
-  message: 'this node runs inside an application, which has its log and its process',
+  message: 'this node is embedded in an application, which controls its log and its process',
 };
 
 export interface DebugServiceDeps extends Pick<
@@ -47,10 +47,10 @@ export class DebugService {
       return reply(invalid(`expected COMPONENT=LEVEL: the components are ${known}`), null);
     }
     if (levels.length > 0 && (forMs === 0 || forMs > LOG_LEVEL_MS_MAX))
-      return reply(invalid('a level needs an end, at most 24 hours from now'), null);
+      return reply(invalid('a log level change needs a duration of at most 24 hours'), null);
     this.atNode('logLevel', request, CALL_MS, reply, ({ logs }) => {
       if (levels.length > 0)
-        this.deps.logger.warn('log levels are changed', {
+        this.deps.logger.warn('log levels changed', {
           correlationId: correlationIdOf(request),
           levels,
           forMs,
@@ -63,7 +63,7 @@ export class DebugService {
 
   traceClient(request: Request<'traceClient'>, reply: Answered<'traceClient'>): void {
     if (!/^[\w.:[\]%-]{1,64}$/.test(request.address))
-      return reply(invalid('expected the address of a client as HOST:PORT, or a HOST'), null);
+      return reply(invalid('the client address must be HOST:PORT or HOST'), null);
     this.atNode('traceClient', request, CALL_MS, reply, (diagnostics) => {
       const traced = diagnostics.traceClient(request.address);
       if (traced !== null) reply(null, traced);
@@ -78,12 +78,12 @@ export class DebugService {
     this.atNode('profile', request, durationMs + 4 * CALL_MS, reply, (diagnostics) =>
       diagnostics.profile(isOfHeap ? 'heap' : 'cpu', durationMs, (problem, gzip) => {
         if (gzip !== null) reply(null, { gzip });
-        else reply({ code: 'REFUSED', message: problem ?? 'there is no profile' }, null);
+        else reply({ code: 'REFUSED', message: problem ?? 'no profile was recorded' }, null);
       }),
     );
   }
 
-  /** Settings hold no secrets, only the names of files that do. */
+  /** Settings contain no secrets, only the names of files that do. */
   nodeReport(request: Request<'nodeReport'>, reply: Answered<'nodeReport'>): void {
     if (this.isForAnother(request)) return this.passOn('nodeReport', request, CALL_MS, reply);
     const { nodeId, settings, diagnostics, readProcess, renderMetrics } = this.deps;

@@ -29,7 +29,10 @@ import { noLeaderOf, type Answered, type NodeCalls } from '../cluster/node-calls
 
 const REFILL_MS = 60_000;
 const BURST = 20;
-/** Clients or ordinary load can cause some kinds without end. The balancer paces itself, and each of its decisions needs an event. */
+/**
+ * Clients or normal load can produce some kinds of events without limit. The balancer limits its own rate, and each of
+ * its decisions needs an event.
+ */
 const OTHER_BURSTS: Partial<Record<ClusterEventKind, number>> = {
   checkpoint: 3,
   login_refused: 5,
@@ -44,8 +47,9 @@ interface Allowance {
 }
 
 /**
- * The events of this node that the meta group doesn't have yet. It bounds how many there are, whatever happens: each kind has an
- * allowance that refills by one event a minute. Beyond it, events are folded into one, which waits for the next refill.
+ * This node's events that haven't reached the meta group yet. The queue is always bounded: each kind has an allowance
+ * that refills at one event per minute. Events beyond the allowance are folded into one, which waits for the next
+ * refill.
  */
 export class EventQueue implements EventRecorder {
   private readonly waiting: NewEvent[] = [];
@@ -64,7 +68,7 @@ export class EventQueue implements EventRecorder {
     this.admit(allowance);
   }
 
-  /** Removes the events that may be sent now, oldest first. */
+  /** Removes and returns the events that can be sent now, oldest first. */
   take(): NewEvent[] {
     for (const kind of this.allowances.keys()) this.admit(this.allowanceOf(kind));
     return this.waiting.splice(0);
@@ -101,8 +105,9 @@ export interface EventSenderDeps {
 }
 
 /**
- * Brings this node's events to the meta group: at most one batch a second, and one at a time. A batch is sent again, unchanged,
- * until it is known to be committed. Without events nothing is sent, so an idle cluster sleeps.
+ * Sends this node's events to the meta group, with at most one batch per second and one batch in flight. A batch is
+ * resent unchanged until it is known to be committed. Nothing is sent when there are no events, so an idle cluster can
+ * quiesce.
  */
 export class EventSender {
   private unconfirmed: Uint8Array | null = null;
@@ -116,7 +121,7 @@ export class EventSender {
     if (nowMs - this.sentAtMs >= SEND_EVERY_MS && this.send()) this.sentAtMs = nowMs;
   }
 
-  /** Sends what waits, unless a batch is under way. Returns whether it sent something. */
+  /** Sends the queued events, unless a batch is in flight. Returns whether it sent anything. */
   send(): boolean {
     const { view, calls, host } = this.deps;
     if (this.isSending) return false;
@@ -133,7 +138,7 @@ export class EventSender {
     return true;
   }
 
-  /** Proposes a batch of any node, if this node leads the meta group. */
+  /** Proposes any node's batch, if this node is the meta group's leader. */
   commit(batch: Uint8Array, done: Answered<'recordEvents'>): void {
     const replica = leadingMetaReplica(this.deps.host, this.deps.view);
     if (replica === null) return done(noLeaderOf(META_GROUP), null);
@@ -152,8 +157,8 @@ export class EventSender {
 
 // ---- event reader -----------------------------------------------------------------------------------------------
 //
-// Answers the call `events`. The leader of the meta group has the whole list. When it doesn't answer, which is when events are
-// needed most, any replica's copy is taken. Reading wakes no group.
+// Handles the `events` call. The meta group's leader has the complete list. If the leader doesn't respond, which is
+// when events matter most, any replica's copy is used instead. Reading doesn't wake a quiesced group.
 
 const LIMIT_DEFAULT = 200;
 const READ_MS = 2000;
@@ -167,7 +172,7 @@ export interface EventReaderDeps {
   readonly liveness: Pick<MemberLiveness, 'isAlive'>;
 }
 
-/** The list as this node's replica of the meta group has it; null without such a replica. */
+/** The event list of the local meta group replica, or null if there is no such replica. */
 export function eventListOn(host: Pick<Host, 'replica'>): EventList | null {
   const machine = host.replica(META_GROUP)?.machine;
   return machine instanceof MetaMachine ? machine.events : null;
@@ -200,7 +205,8 @@ export function selectEvents(list: EventList, request: EventsRequest, isStale: b
   );
   const chosen = afterId === 0 ? matching.slice(-limit) : matching.slice(0, limit);
   const cutAtId = chosen.length < matching.length ? chosen.at(-1)?.id : undefined;
-  // After a recovery of the meta group the ids may be lower than those that a watcher has seen. A copy may only be behind.
+  // After the meta group is recovered, its ids may be lower than those a watcher has seen. A stale copy, in contrast,
+  // may just be behind.
   const lastId = cutAtId ?? (isStale ? Math.max(afterId, list.lastId) : list.lastId);
   const events = chosen.map((event) => ({ ...event, severity: SEVERITIES.get(event.kind) ?? 'info' }));
   return { events, lastId, isStale };

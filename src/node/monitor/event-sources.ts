@@ -1,4 +1,4 @@
-/** Watches this node, the other members and the alerts, and records what changes as events. */
+/** Watches this node, the other members and the alerts, and records changes as events. */
 import {
   META_GROUP,
   type ErrorReason,
@@ -26,8 +26,8 @@ export interface NodeEventsDeps {
 }
 
 /**
- * Notices what happens on this node, and records it: elections, checkpoints, and a full disk. Elections and checkpoints are
- * collected for a second, so that a thousand shards make one event.
+ * Records events about this node: elections, checkpoints and a full disk. Elections and checkpoints are batched for a
+ * second, so that a thousand shards produce one event.
  */
 export class NodeEvents {
   private readonly elected = new Set<GroupId>();
@@ -50,7 +50,7 @@ export class NodeEvents {
     this.checkDisk();
   }
 
-  /** The meta group is left out: events make its checkpoints, which must not make events. */
+  /** Skips the meta group. Events cause its checkpoints, so those must not cause more events. */
   private newlyCheckpointed(): GroupId[] {
     const groups: GroupId[] = [];
     for (const replica of this.deps.host.all()) {
@@ -75,12 +75,12 @@ export class NodeEvents {
     const isFull = writeRefusal() === 'DISK_FULL';
     if (isFull === this.isDiskFull) return;
     this.isDiskFull = isFull;
-    if (isFull) events.record('disk_full', `the disk of node ${nodeId} is full: it refuses writes`);
-    else events.record('disk_freed', `the disk of node ${nodeId} has space again`);
+    if (isFull) events.record('disk_full', `node ${nodeId}'s disk is full, so the node rejects writes`);
+    else events.record('disk_freed', `node ${nodeId}'s disk has free space again`);
   }
 }
 
-/** A node that has just started, or joined, is not heard at once. */
+/** A node that has just started or joined isn't reachable immediately. */
 const PATIENCE_MS = 2000;
 
 export interface MemberEventsDeps {
@@ -88,17 +88,17 @@ export interface MemberEventsDeps {
   readonly view: Pick<ClusterView, 'state'>;
   readonly liveness: Pick<MemberLiveness, 'unheard' | 'isAlive'>;
   readonly events: EventRecorder;
-  /** Whether another node has said that it stops, and has not come back. */
+  /** Whether another node has announced its shutdown and hasn't restarted since. */
   readonly isStopping: (node: NodeId) => boolean;
 }
 
 export function stoppingText(node: NodeId): string {
-  return `node ${node} was told to stop`;
+  return `node ${node} is shutting down`;
 }
 
-/** On the leader of the meta group: records that a node stops, that it has fallen silent, and that it is heard again. */
+/** Runs on the meta group's leader. Records when a node shuts down, stops responding, and responds again. */
 export class MemberEvents {
-  /** The nodes that are recorded as such; null while this node doesn't lead. */
+  /** The nodes that are recorded as down or shutting down. Null while this node isn't the leader. */
   private recorded: { readonly down: Set<NodeId>; readonly stopping: Set<NodeId> } | null = null;
   private silentSinceMs = new Map<NodeId, MonoMs>();
 
@@ -111,7 +111,7 @@ export class MemberEvents {
       this.silentSinceMs.clear();
       return;
     }
-    // A new leader goes on from what earlier ones have recorded.
+    // A new leader continues from what earlier leaders recorded.
     const { down, stopping } = (this.recorded ??= {
       down: this.nodesBetween('node_down', 'node_back'),
       stopping: this.nodesBetween('node_stopping', 'node_started'),
@@ -127,17 +127,17 @@ export class MemberEvents {
     for (const [node, sinceMs] of this.silentSinceMs) {
       if (down.has(node) || nowMs - sinceMs < PATIENCE_MS) continue;
       down.add(node);
-      events.record('node_down', `node ${node} does not answer`, { node });
+      events.record('node_down', `node ${node} isn't responding`, { node });
     }
     for (const node of down) {
       if (this.silentSinceMs.has(node)) continue;
       down.delete(node);
       // Otherwise it was removed.
-      if (liveness.isAlive(node)) events.record('node_back', `node ${node} answers again`, { node });
+      if (liveness.isAlive(node)) events.record('node_back', `node ${node} is responding again`, { node });
     }
   }
 
-  /** The nodes that have an event of the kind `begin`, and none of the kind `end` after it. */
+  /** The nodes that have a `begin` event with no `end` event after it. */
   private nodesBetween(begin: ClusterEventKind, end: ClusterEventKind): Set<NodeId> {
     const nodes = new Set<NodeId>();
     for (const { kind, node } of eventListOn(this.deps.host)?.all ?? []) {
@@ -152,7 +152,7 @@ const CHECK_MS = 5000;
 
 interface NodeAlert {
   readonly metric: string;
-  /** Asked of each value of the metric. */
+  /** Evaluated for each of the metric's values. */
   readonly isBad: (value: number) => boolean;
   readonly holdsSeconds: number;
   readonly means: string;
@@ -167,22 +167,22 @@ const alert = (
 
 // prettier-ignore
 export const NODE_ALERTS: Readonly<Record<string, NodeAlert>> = {
-  QuorateNotReady: alert('ready', 120, 'it is not ready for clients', (ready) => ready === 0),
-  QuorateShardsUnserved: alert('shard_unserved', 30, 'it reaches no leader for some shards'),
-  QuorateWritesRefused: alert('shards_out_of_memory', 60, 'memory is full, and writes are refused'),
-  QuoratePrefixFull: alert('rule_full_shards', 60, 'a prefix is full, and writes to it are refused'),
-  QuorateShardTooLarge: alert('shards_too_large', 300, 'a shard is on its way to the size limit, and has not been split'),
-  QuorateTransactionsStuck: alert('cross_shard_stuck', 30, 'keys stay locked by transactions across shards'),
-  QuorateLogStalled: alert('log_write_stalled', 15, 'a write to its log does not end'),
+  QuorateNotReady: alert('ready', 120, "the node isn't ready for clients", (ready) => ready === 0),
+  QuorateShardsUnserved: alert('shard_unserved', 30, 'some shards have no reachable leader'),
+  QuorateWritesRefused: alert('shards_out_of_memory', 60, 'writes are rejected because memory is full'),
+  QuoratePrefixFull: alert('rule_full_shards', 60, 'writes to a prefix are rejected because it is full'),
+  QuorateShardTooLarge: alert('shards_too_large', 300, "a shard is approaching the size limit and hasn't been split"),
+  QuorateTransactionsStuck: alert('cross_shard_stuck', 30, 'keys are stuck locked by cross-shard transactions'),
+  QuorateLogStalled: alert('log_write_stalled', 15, 'a log write is stalled'),
   QuorateLogNotSynced: alert('log_sync_disabled', 60, 'a power loss would lose acknowledged writes'),
   QuorateReplicasSuspect: alert('suspect_replicas', 600, 'suspect replicas have not been replaced'),
-  QuorateShardInconsistent: alert('shard_inconsistent', 600, 'a replica differs, and has not been rebuilt'),
+  QuorateShardInconsistent: alert('shard_inconsistent', 600, "a replica is inconsistent and hasn't been rebuilt"),
   QuorateReplicaHalted: alert('replica_halted', 0, 'a replica failed to apply a log entry'),
-  QuorateFencingStopped: alert('shard_fencing_stopped', 0, 'a replica keeps failing, and is no longer rebuilt'),
-  QuorateReplicaBehind: alert('replication_lag_seconds', 300, 'a replica is behind a leader there', (lag) => lag > 30),
-  QuorateClockOff: alert('clock_offset_seconds', 300, 'its clock differs from that of another node', (offset) => Math.abs(offset) > 0.25),
+  QuorateFencingStopped: alert('shard_fencing_stopped', 0, 'a replica keeps failing and is no longer being rebuilt'),
+  QuorateReplicaBehind: alert('replication_lag_seconds', 300, 'a replica lags behind a leader on this node', (lag) => lag > 30),
+  QuorateClockOff: alert('clock_offset_seconds', 300, "the node's clock differs from another node's", (offset) => Math.abs(offset) > 0.25),
   QuorateCertificateExpires: alert('tls_certificate_seconds_left', 0, 'a certificate expires within two weeks', (left) => left < 14 * 86_400),
-  QuorateCertificatesUnusable: alert('tls_files_unusable', 60, 'it can not use its new certificates'),
+  QuorateCertificatesUnusable: alert('tls_files_unusable', 60, "the node can't use its new certificates"),
 };
 
 export interface AlertEventsDeps {
@@ -192,9 +192,9 @@ export interface AlertEventsDeps {
 }
 
 /**
- * Records when an alert begins and ends on this node, also where nobody runs Prometheus. These are the alerts of
- * deploy/prometheus/alerts.yml that need no history of a metric, with the same names, thresholds and times. A full disk has
- * events of its own.
+ * Records when an alert fires and resolves on this node, even if nobody runs Prometheus. These are the alerts in
+ * deploy/prometheus/alerts.yml that need no metric history, with the same names, thresholds and durations. A full disk
+ * has its own events.
  */
 export class AlertEvents {
   private readonly badSinceMs = new Map<string, MonoMs>();
@@ -210,7 +210,7 @@ export class AlertEvents {
     for (const [name, { metric, isBad, holdsSeconds, means }] of Object.entries(NODE_ALERTS)) {
       if (!metrics.gaugeValues(metric).some(isBad)) {
         this.badSinceMs.delete(name);
-        if (this.firing.delete(name)) events.record('alert_over', `${name} on node ${nodeId} is over`);
+        if (this.firing.delete(name)) events.record('alert_over', `${name} on node ${nodeId} is resolved`);
         continue;
       }
       const sinceMs = this.badSinceMs.get(name) ?? nowMs;

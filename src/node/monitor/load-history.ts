@@ -22,7 +22,7 @@ export interface LoadHistoryDeps extends Pick<NodePorts, 'metrics' | 'renderMetr
   readonly leaderOf: (group: GroupId) => NodeId;
 }
 
-/** The counts of a sample, since the node's start. */
+/** A sample's counters, as totals since the node started. */
 type Totals = Omit<LoadSample, 'durationMs' | 'memoryBytes'> & { readonly atMs: MonoMs };
 
 export class LoadHistory implements NodeService {
@@ -120,7 +120,7 @@ function sumOf(rows: readonly GaugeRow[]): number {
   return rows.reduce((sum, { value }) => sum + value, 0);
 }
 
-/** The present values of metrics, by their names. */
+/** Current metric values by name. */
 class Readings {
   constructor(private readonly families: readonly MetricFamily[]) {}
 
@@ -140,7 +140,7 @@ class Readings {
     return sumOf(this.rows(name));
   }
 
-  /** The counts of a histogram of latencies, summed over its labels. */
+  /** A latency histogram's bucket counts, summed over its labels. */
   buckets(name: string): number[] {
     const counts = new Array<number>(LATENCY_BUCKETS_SECONDS.length + 1).fill(0);
     for (const { cell } of this.families.find((other) => other.name === name)?.cells ?? [])
@@ -156,7 +156,9 @@ export interface LogStatisticsDeps extends Pick<NodePorts, 'logger' | 'metrics'>
   readonly samples: () => readonly LoadSample[];
 }
 
-/** Logs one line every five minutes with what the node has served, so that a log tells the load without any metrics server. */
+/**
+ * Logs a summary of the node's load every five minutes, so that the log shows the load even without a metrics server.
+ */
 export class LogStatistics implements NodeService {
   private readonly logger: Logger;
   private dueMs: MonoMs | null = null;

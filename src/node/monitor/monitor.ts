@@ -1,6 +1,6 @@
 /**
- * The part of a node that lets people see the cluster (docs/operations/monitoring.md): it records events, samples keys, and answers the calls
- * of monitor.proto by asking all nodes. No read or write waits for any of this.
+ * A node's monitoring service (docs/operations/monitoring.md). It records events, samples keys, and handles the calls
+ * in monitor.proto by querying all nodes. Reads and writes never wait for any of this.
  */
 import { type GroupId, type MonoMs, type NodeId } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
@@ -76,7 +76,7 @@ export class Monitor implements NodeService {
     this.polled = [sampling, shards, diskTrend, transactions, ...watchers, this.sender];
     deps.access.control.onLoginRefused = (user, { protocol, address }) => {
       const who = user === '' ? 'an unknown user' : `user ${user}`;
-      deps.events.record('login_refused', `a login of ${who} from ${address} (${protocol}) was refused`);
+      deps.events.record('login_refused', `a login by ${who} from ${address} (${protocol}) was rejected`);
     };
   }
 
@@ -93,7 +93,10 @@ export class Monitor implements NodeService {
     for (const part of this.polled) part.poll(nowMs);
   }
 
-  /** The node begins to stop, and sends its last events without waiting. The other nodes record the stop, if there are any. */
+  /**
+   * Called when shutdown begins. Sends the node's last events without waiting. If there are other nodes, they record
+   * the shutdown.
+   */
   onLeaving(): void {
     const { nodeId, view, events } = this.deps;
     if (view.map.nodes.length === 1) events.record('node_stopping', stoppingText(nodeId));
@@ -163,7 +166,7 @@ export class Monitor implements NodeService {
     );
   }
 
-  /** Any replica has nearly the same keys, but only the leader knows the load. */
+  /** Every replica has nearly the same keys, but only the leader knows the load. */
   slotUsage(group: GroupId, reply: Answered<'slotUsage'>): void {
     const { host, view } = this.deps;
     const replica = host.replica(group);
@@ -181,7 +184,7 @@ export class Monitor implements NodeService {
     );
   }
 
-  /** Collects the answer of this node, and unless `request` is null those of all other members that it hears. */
+  /** Collects this node's response and, unless `request` is null, the responses of all other reachable members. */
   private survey<M extends Surveyed>(
     method: M,
     request: Request<M> | null,

@@ -1,4 +1,7 @@
-/** What this node alone answers to the calls of monitor.proto. Key names are hidden later, for each user. */
+/**
+ * This node's own responses to the calls in monitor.proto. Key names are hidden later, according to the user's
+ * permissions.
+ */
 import type { AccessControl } from '../../access/index.js';
 import type { RespServer } from '../../api/index.js';
 import { SLOT_COUNT, type MetricsRegistry, type MonoMs, type NodeId, type WallMs } from '../../base/index.js';
@@ -22,7 +25,7 @@ import type { ShardMeter } from './shard-usage.js';
 import type { TransactionWatch } from './transaction-watch.js';
 
 const NO_BIG_KEYS: BigKeysResult = { big: [], searchedKeys: 0, totalKeys: 0 };
-/** A client chooses its name, and may make it very long. */
+/** Clients choose their own names, which can be very long. */
 const NAME_LENGTH_MAX = 128;
 
 const SLOT_USES_MS = 300_000;
@@ -31,7 +34,7 @@ export interface NodeFiguresDeps {
   readonly nodeId: NodeId;
   readonly view: Pick<ClusterView, 'map'>;
   readonly clock: Clock;
-  /** The limits of memory in this node's own settings. */
+  /** The memory limits in this node's own settings. */
   readonly limits: NodeLimits;
   readonly access: { readonly control: AccessControl };
   readonly resp: RespServer;
@@ -118,7 +121,7 @@ export class NodeFigures {
     };
   }
 
-  /** The keys that this node has read or written in the last `SLOT_USES_MS`, for each range of slots. */
+  /** The number of key reads and writes on this node in the last `SLOT_USES_MS`, per slot range. */
   slotUses(): number[] {
     const { sampling, clock } = this.deps;
     const steps = sampling.sampler.slotLoad.since(clock.wallMs() - SLOT_USES_MS);
@@ -144,7 +147,7 @@ const UNKNOWN_OF_CALLERS = {
   subscriptions: 0,
 };
 
-/** The settings that decide which keys stay, and for how long. */
+/** The settings that determine which keys are kept, and for how long. */
 const RETENTION_SETTING = /^(memory\.|eviction\.|rule:)/;
 
 export interface KeySamplingDeps {
@@ -153,7 +156,7 @@ export interface KeySamplingDeps {
   readonly clock: Clock;
 }
 
-/** Gives the node's sampler of keys to its replicas while the setting `keys.sampling` is on, and tells it the time. */
+/** Attaches the node's key sampler to its replicas while `keys.sampling` is on, and advances the sampler's clock. */
 export class KeySampling {
   readonly sampler = new KeySampler();
   private retention: string;
@@ -195,8 +198,9 @@ const SAMPLES_MAX = 360;
 const HOUR_MS = 3_600_000;
 
 /**
- * How fast this node's disk fills. The log grows and is cut again all the time, so single measurements say nothing. The most
- * space that was free in the first third of the last hours is compared with the most in the last third.
+ * Estimates how fast this node's disk is filling. The log constantly grows and is truncated, so single measurements are
+ * meaningless. Instead, this compares the peak free space in the first third of the last few hours with the peak in the
+ * last third.
  */
 export class DiskTrend {
   /** Free bytes above the reserve, once a minute, oldest first. */
@@ -206,21 +210,21 @@ export class DiskTrend {
   constructor(private readonly metrics: Pick<MetricsRegistry, 'gaugeValues'>) {}
 
   poll(nowMs: MonoMs): void {
-    // The free space is not known at once.
+    // The free space isn't known right after startup.
     this.sampleAtMs ??= nowMs + SAMPLE_MS;
     if (nowMs < this.sampleAtMs) return;
     this.sampleAtMs = nowMs + SAMPLE_MS;
     if (this.samples.push(this.spareBytes) > SAMPLES_MAX) this.samples.shift();
   }
 
-  /** Free bytes above the reserve. Without any the node refuses writes. */
+  /** Free bytes above the reserve. At zero, the node rejects writes. */
   get spareBytes(): number {
     const [free = 0] = this.metrics.gaugeValues('disk_free_bytes');
     const [reserve = 0] = this.metrics.gaugeValues('disk_reserve_bytes');
     return Math.max(0, Math.floor(free - reserve));
   }
 
-  /** 0 unless the free space has fallen from each third to the next: a single large file is no trend. */
+  /** Returns 0 unless the free space fell from each third to the next, because a single large file isn't a trend. */
   get bytesPerHour(): number {
     const { samples, spareBytes } = this;
     if (samples.length < SAMPLES_MIN) return 0;

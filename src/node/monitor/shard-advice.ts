@@ -1,4 +1,4 @@
-/** Advice to split or merge shards, where the cluster doesn't do that by itself (docs/operations/scaling.md). Pure. */
+/** Advice to split or merge shards when the cluster doesn't do it automatically (docs/operations/scaling.md). Pure. */
 import { EMPTY_BYTES, SLOT_COUNT, slotCountOf } from '../../base/index.js';
 import {
   SMALLER_PERCENT_MIN,
@@ -10,11 +10,11 @@ import { SPLIT_PARTS_MAX, type Advice, type ShardUsage, type UsageResponse } fro
 import type { ClusterSettings } from '../../settings/index.js';
 
 const SHARDS_NAMED_MAX = 3;
-/** Up to this many shards for each node cost too little to merge any. */
+/** With this many shards per node or fewer, merging isn't worthwhile. */
 const SHARDS_PER_NODE_MAX = 4;
-/** Two shards are worth merging if together they stay below this part of the limits for a split. */
+/** Two shards are worth merging if together they stay below this fraction of the split thresholds. */
 const SMALL_RATIO = 1 / 4;
-/** A cluster gets this long from its first reads to fill its shards. */
+/** How long a cluster has to fill its shards after its first reads, before merges are recommended. */
 const MEASURED_MS_MIN = 600_000;
 
 export interface ShardFacts {
@@ -35,7 +35,7 @@ export function shardAdvice(facts: ShardFacts): Advice[] {
   return [...splits.slice(0, SHARDS_NAMED_MAX), ...mergeAdvice(shards, facts)];
 }
 
-/** Shards that can't be split, or are far too large, get other advice. */
+/** Shards that can't be split or are far too large get different advice. */
 function splitAdvice(usage: ShardUsage, { nodes, settings, replicas, sizeText }: ShardFacts): Advice[] {
   const { shard, bytes, load, bySize, byLoad, links } = usage;
   const { splitBytes, splitLoad } = settings;
@@ -48,9 +48,9 @@ function splitAdvice(usage: ShardUsage, { nodes, settings, replicas, sizeText }:
     return [advice('split_shard', subject, what, 'split it', split)];
   }
   if (load >= splitLoad && divides(byLoad) && nodes.length > 1) {
-    const what = `it serves ${load} key operations per second, on one core`;
+    const what = `it serves ${load} key operations per second on a single core`;
     return [
-      advice('split_shard', subject, what, 'split it to share the load', `${split} --at ${byLoad?.slot}`),
+      advice('split_shard', subject, what, 'split it to spread the load', `${split} --at ${byLoad?.slot}`),
     ];
   }
   const isUsed = bytes >= splitBytes * SPREAD_BYTES_RATIO || load >= splitLoad * SPREAD_LOAD_RATIO;
@@ -60,7 +60,7 @@ function splitAdvice(usage: ShardUsage, { nodes, settings, replicas, sizeText }:
   return [advice('one_shard', subject, what, 'split it to use all nodes', `${split} --into ${parts}`)];
 }
 
-/** `shards`: in the order of their slots. */
+/** `shards` must be sorted by slot. */
 function mergeAdvice(shards: readonly ShardUsage[], facts: ShardFacts): Advice[] {
   const { nodes, settings, windowMs } = facts;
   if (shards.length <= SHARDS_PER_NODE_MAX * nodes.length || windowMs < MEASURED_MS_MIN) return [];
@@ -75,7 +75,7 @@ function mergeAdvice(shards: readonly ShardUsage[], facts: ShardFacts): Advice[]
     if (facts.mergesAutomatically(upper.shard)) continue;
     const [kept, merged] = lower.bytes >= upper.bytes ? [lower, upper] : [upper, lower];
     const what = `they are small and nearly idle, and the cluster has more than ${SHARDS_PER_NODE_MAX} shards per node`;
-    const next = 'merge them, since fewer shards batch writes better';
+    const next = 'merge them, because writes batch better with fewer shards';
     const command = `quorate shard merge ${kept.shard} ${merged.shard}`;
     return [advice('merge_shards', `shards ${lower.shard} and ${upper.shard}`, what, next, command)];
   }

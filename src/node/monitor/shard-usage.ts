@@ -1,6 +1,7 @@
 /**
- * Measures the shards that this node leads, for the coordinator's balancing and for advice (docs/decisions/0114-balancing.md): their
- * load, their size, and where a split would halve them. Load comes from the key sampler, so commands do no extra work for it.
+ * Measures the shards that this node leads, for balancing and advice (docs/decisions/0114-balancing.md): their load,
+ * their size, and the slot at which a split would halve them. Load comes from the key sampler, so measuring it adds no
+ * work to commands.
  */
 import {
   activeLinks,
@@ -37,17 +38,17 @@ export interface ShardUsageDeps {
 
 type SlotWeights = ReadonlyMap<Slot, number>;
 
-/** What is known of a shard since this node began to lead it. */
+/** Measurements of a shard since this node became its leader. */
 interface Tenure {
   readonly sinceMs: MonoMs;
-  /** Null before the first whole step. */
+  /** Null until the first full step has passed. */
   load: number | null;
   sizes: { readonly atMs: MonoMs; readonly range: SlotRange; readonly point: SplitPoint | undefined } | null;
 }
 
 export class ShardMeter {
   private readonly tenures = new WeakMap<Replica, Tenure>();
-  /** The uses of each slot in the steps of the last window, oldest first. */
+  /** Per-slot access counts for each step in the last window, oldest first. */
   private readonly steps: SlotWeights[] = [];
   private stepBeganMs: MonoMs | null = null;
 
@@ -57,7 +58,7 @@ export class ShardMeter {
   ) {
     deps.metrics.gaugeValue(
       'shards_too_large',
-      'Shards led here that hold twice `shards.splitBytes` or 2.5 GiB, and so are on their way to the size limit',
+      'Shards led by this node that are approaching the size limit: they hold twice `shards.splitBytes` or 2.5 GiB',
       () => {
         const bytesMin = tooLargeBytes(this.settings);
         return this.led().filter(({ machine }) => (machine.memory?.charge ?? 0) >= bytesMin).length;
@@ -83,7 +84,7 @@ export class ShardMeter {
       const { sizes } = tenure;
       const isDue = sizes?.range !== memory.ownership || nowMs - sizes.atMs >= loadWindowMs;
       if (memory.charge < sampledBytesMin) tenure.sizes = null;
-      // A sample takes a few milliseconds, so each poll takes only one.
+      // Sampling a shard takes a few milliseconds, so each poll samples only one.
       else if (isDue && !hasSampled) {
         hasSampled = true;
         const range = memory.ownership;
@@ -135,7 +136,7 @@ export class ShardMeter {
     }
   }
 
-  /** The uses of each slot in the last window. */
+  /** Per-slot access counts in the last window. */
   private uses(): SlotWeights {
     const sums = new Map<Slot, number>();
     for (const step of this.steps)
@@ -143,7 +144,10 @@ export class ShardMeter {
     return sums;
   }
 
-  /** Reads don't go through the log, so the links that they show are proposed here. If that fails, the next such read shows them again. */
+  /**
+   * Reads don't go through the log, so the key links that they reveal are proposed here. If that fails, the next such
+   * read reveals them again.
+   */
   private sendReadLinks({ group, machine }: Replica): void {
     const links = machine.memory?.takeReadLinks() ?? null;
     if (links === null) return;
@@ -161,7 +165,7 @@ export class ShardMeter {
   }
 }
 
-/** A shard's active links. Its log's time doesn't advance while it is idle, so the wall clock ages them too. */
+/** A shard's active key links. Log time doesn't advance while the shard is idle, so the wall clock also ages them. */
 export function linksOf({ machine }: Replica, clock: Clock): ShardUsage['links'] {
   const { memory } = machine;
   return memory === undefined ? [] : activeLinks(memory.links, memory.ownership.placements, clock.wallMs());

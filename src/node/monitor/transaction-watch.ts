@@ -1,6 +1,6 @@
 /**
- * What people can see of the transactions across shards in the shards that this node leads (docs/operations/monitoring.md): those that are stuck,
- * those that were resolved without their driver, and the keys with the most lock conflicts.
+ * Monitors cross-shard transactions in the shards that this node leads (docs/operations/monitoring.md): stuck
+ * transactions, transactions that were resolved without their driver, and the keys with the most lock conflicts.
  */
 import { type GroupId, type MetricsRegistry, type MonoMs, type NodeId } from '../../base/index.js';
 import type { Gateway } from '../../gateway/index.js';
@@ -17,11 +17,13 @@ import type { Answers } from './cluster-figures.js';
 
 const STUCK_MAX = 100;
 const CONTENDED_MAX = 20;
-/** Conflicts are counted for the current period and the one before. */
+/** Conflicts are counted for the current and the previous period. */
 const PERIOD_MS = 120_000;
 const COUNTED_MAX = 256;
 const RECORD_MS = 1000;
-/** Only prefixes that `quorate place` accepts without quotes, and that can't control a terminal. */
+/**
+ * Matches only prefixes that `quorate place` accepts without quotes, and that contain no terminal control characters.
+ */
 const PREFIX = /^\w[\w.@/-]{0,46}:/;
 
 export interface TransactionWatchDeps {
@@ -35,7 +37,7 @@ export interface TransactionWatchDeps {
 
 type Counted<Row> = Row & { readonly conflicts: number };
 
-/** The conflicts of one period. */
+/** The conflicts in one period. */
 interface Period {
   readonly sinceMs: MonoMs;
   total: number;
@@ -58,17 +60,17 @@ export class TransactionWatch {
       );
     metrics.gaugeValue(
       'cross_shard_prepared',
-      'Parts of transactions across shards that hold locks, in all replicas on this node',
+      'Prepared parts of cross-shard transactions that hold locks, over all replicas on this node',
       sumOf(({ prepared }) => prepared.size),
     );
     metrics.gaugeValue(
       'cross_shard_commit_records',
-      'Commits that other shards may not have applied yet, in all replicas on this node',
+      'Commit records of cross-shard transactions that other shards may not have applied yet, over all replicas on this node',
       sumOf(({ commits }) => commits.size),
     );
     metrics.gaugeValue(
       'cross_shard_stuck',
-      'Parts of transactions across shards whose locks a leader here has failed to release',
+      'Parts of cross-shard transactions whose locks a leader on this node has failed to release',
       () => gateway.transactions.stuck().length,
     );
   }
@@ -84,11 +86,11 @@ export class TransactionWatch {
     const { nodeId, gateway, events } = this.deps;
     const { committed, aborted } = gateway.transactions.takeResolved();
     if (committed + aborted === 0) return;
-    const text = `node ${nodeId} released the locks of transactions that their driver did not finish: ${committed} committed, ${aborted} aborted`;
+    const text = `node ${nodeId} released the locks of abandoned transactions: ${committed} committed, ${aborted} aborted`;
     events.record('transactions_resolved', text);
   }
 
-  /** This node's own answer. Key names are hidden later, for each user. */
+  /** This node's own response. Key names are hidden later, according to the user's permissions. */
   answer(): TransactionsResponse {
     const stuck = this.deps.gateway.transactions.stuck().map(({ shard, part, ageMs }) => {
       const { home, isWholeShard, locks, keyNames: keys } = part;
@@ -122,7 +124,7 @@ export class TransactionWatch {
     return Math.floor(this.deps.clock.monoMs() - Math.min(...this.periods.map(({ sinceMs }) => sinceMs)));
   }
 
-  /** `keys` are those of the last few of `count` conflicts. */
+  /** `keys` is a sample: the keys of the last few of the `count` conflicts. */
   private count(shard: GroupId, keys: readonly Uint8Array[], count: number): void {
     const [period] = this.periods;
     const conflicts = count / keys.length;
@@ -154,7 +156,7 @@ export function joinTransactions({
   };
 }
 
-/** Adds up the rows with the same name, and returns those with the most conflicts first. */
+/** Sums rows with the same name, and returns them with the most conflicts first. */
 export function mostConflicts<Row extends Counted<object>>(
   rows: readonly Row[],
   name: (row: Row) => string,
@@ -169,7 +171,7 @@ function add<Row extends Counted<object>>(rows: Map<string, Row>, name: string, 
   rows.set(name, { ...row, conflicts: row.conflicts + (rows.get(name)?.conflicts ?? 0) });
 }
 
-/** A full map forgets the half with the fewest conflicts. */
+/** When the map is full, drops the half with the fewest conflicts. */
 function addBounded<Row extends Counted<object>>(rows: Map<string, Row>, name: string, row: Row): void {
   add(rows, name, row);
   if (rows.size <= COUNTED_MAX) return;

@@ -1,9 +1,10 @@
 /**
- * Finds out whether a cluster in memory is lost for good (docs/decisions/0061-storage-in-memory.md): a group has no leader, and
- * too many of its voters were in processes that have ended. No restart brings such a voter back. The node's owner then starts it
- * anew, and all nodes found an empty cluster.
+ * Detects when an in-memory cluster is permanently lost (docs/decisions/0061-storage-in-memory.md): a group has no
+ * leader, and too many of its voters were in processes that have exited. No restart can bring those voters back. The
+ * node's owner then restarts the node, and all nodes create a new, empty cluster.
  *
- * Silence proves nothing, since a node may be cut off. A process counts as ended only when another one is at its address.
+ * Silence proves nothing, because a node may be partitioned. A process counts as exited only when a different process
+ * responds at its address.
  */
 import { isInMemory, type GroupId, type MonoMs, type NodeId } from '../../base/index.js';
 import type { Host } from '../../host/index.js';
@@ -25,14 +26,14 @@ export interface ClusterLossDeps {
   readonly controlClient: ControlClient;
   readonly logger: Logger;
   readonly shutdown: { skipQuorumWait(): void };
-  /** Members that this node does not hear. */
+  /** The members that this node hasn't received anything from recently. */
   readonly unheard: () => readonly NodeId[];
-  /** Called once, with a sentence that says why. */
+  /** Called once, with a sentence that explains why. */
   readonly onClusterLost: (why: string) => void;
 }
 
 export class ClusterLoss {
-  /** Members at whose address another process has answered. */
+  /** Members at whose address a different process has responded. */
   private readonly replaced = new Set<NodeId>();
   private readonly asked = new Set<NodeId>();
   private nextAtMs: MonoMs = 0;
@@ -50,8 +51,8 @@ export class ClusterLoss {
     const lost = served.unserved().find((group) => this.isLost(group));
     if (lost === undefined) return;
     this.isOver = true;
-    const why = `most replicas of ${nameOf(lost)} were in the memory of processes that have ended`;
-    logger.warn('the cluster is lost: this node drops its data, and begins anew', { why });
+    const why = `most replicas of ${nameOf(lost)} were in the memory of processes that have exited`;
+    logger.warn('the cluster is lost; this node is discarding its data and starting over', { why });
     this.deps.shutdown.skipQuorumWait();
     onClusterLost(why);
   }
@@ -73,7 +74,7 @@ export class ClusterLoss {
     });
   }
 
-  /** Goes by the newest members that this node knows of. */
+  /** Uses the newest membership that this node knows. */
   private isLost(group: GroupId): boolean {
     const { host, view } = this.deps;
     const known = membersOf(view.state, group);

@@ -1,6 +1,6 @@
 /**
- * Follows the open hand-over for the division of memory, on the leader of the meta group, and tells its driver when the copy may go
- * on (docs/decisions/0115-changing-shards.md).
+ * Accounts for the active hand-over in memory allocation, and decides when the hand-over's copy may continue. Runs on
+ * the meta group's leader (docs/decisions/0115-changing-shards.md).
  */
 import {
   containsKeys,
@@ -37,7 +37,10 @@ export interface HandOverMemoryDeps {
   /** Null while a new coordinator is still collecting reports. */
   readonly inputsOf: (state: MetaState) => ShareInputs | null;
   readonly useOf: (group: GroupId) => ShardUse | undefined;
-  /** Asks a shard's leader which part of its data is in these slots; null if it doesn't answer. */
+  /**
+   * Queries a shard's leader for the fraction of its data that is in these slots. `done` gets null if there is no
+   * response.
+   */
   readonly askRatio: (shard: GroupId, slots: SlotRange, done: (ratio: number | null) => void) => void;
 }
 
@@ -48,18 +51,18 @@ interface Sent {
 
 interface Watched {
   readonly plan: number;
-  /** See `Copy`. Null until the source has answered. */
+  /** See `Copy`. Null until the source has responded. */
   ratio: number | null;
   isAsking: boolean;
-  /** The reports from before the plan, which may be seconds old, and the first one of each shard after them. */
+  /** The reports from before the plan, which may be seconds old, and each shard's first report after that. */
   formerUses?: ReadonlyMap<GroupId, ShardUse>;
   readonly firstUses: Map<GroupId, ShardUse>;
   /** The targets, once they have memory for the copy. */
   grantedTo: readonly GroupId[] | null;
   sent: Sent;
-  /** The last report of each target, and how much had been sent when it was first seen. */
+  /** Each target's latest report, and how much had been sent when that report was first seen. */
   readonly reports: Map<GroupId, { readonly use: ShardUse; readonly sent: Sent }>;
-  /** Targets for whose memory the copy waits. */
+  /** Targets that have too little memory for the copy to continue. */
   starved: readonly GroupId[];
 }
 
@@ -68,12 +71,12 @@ export class HandOverMemory implements CopyMemory {
 
   constructor(private readonly deps: HandOverMemoryDeps) {}
 
-  /** This node no longer coordinates. */
+  /** Called when this node is no longer the coordinator. */
   forget(): void {
     this.watched = null;
   }
 
-  /** Adds the open hand-over, if there is one that has begun, and whose source has reported since. */
+  /** Adds the active hand-over to the inputs, if it has started and its source has reported since. */
   withCopy(inputs: ShareInputs): ShareInputs {
     const state = this.deps.state();
     const plan = openHandOver(state);
@@ -88,7 +91,7 @@ export class HandOverMemory implements CopyMemory {
     for (const [group, use] of inputs.uses)
       if (!firstUses.has(group) && use !== watched.formerUses.get(group)) firstUses.set(group, use);
     const sources = placements === null ? [source] : [];
-    // By an old report, the source could be made to evict far more than the copy needs.
+    // A stale report could make the source evict far more than the copy needs.
     if (!sources.every((group) => firstUses.has(group))) return inputs;
     const uses = new Map(inputs.uses);
     for (const [group, use] of uses)
@@ -100,7 +103,10 @@ export class HandOverMemory implements CopyMemory {
     };
   }
 
-  /** Adds what the targets have received since their last reports. Otherwise they would lose its memory when the copy ends. */
+  /**
+   * Adds the data that the targets have received since their last reports. Otherwise they would lose the memory for
+   * that data when the copy finishes.
+   */
   private withUnreported(inputs: ShareInputs): ShareInputs {
     if (this.watched === null) return inputs;
     const uses = new Map(inputs.uses);
@@ -115,7 +121,10 @@ export class HandOverMemory implements CopyMemory {
     return { ...inputs, uses };
   }
 
-  /** Why a hand-over that moves this part of its source's data would not fit; null if it would, or that isn't known yet. */
+  /**
+   * Why a hand-over that moves this fraction of its source's data wouldn't fit in memory. Null if it fits or that isn't
+   * known yet.
+   */
   whyDoesNotFit(
     state: MetaState,
     wanted: Pick<WantedHandOver, 'source' | 'target' | 'nodes'>,
@@ -138,7 +147,7 @@ export class HandOverMemory implements CopyMemory {
   whyNoRoom(): string | null {
     const inputs = this.inputs();
     if (inputs === null) return null;
-    // Once the copy runs, only what has really arrived can end it.
+    // Once the copy is running, only data that has actually arrived can abort it.
     const ratio = this.watched?.grantedTo === null ? inputs.copy.ratio : 0;
     // A shard without a report would count as full, and a new coordinator has few reports at first.
     const shares = inputs.shares.filter(({ group }) => inputs.uses.has(group));
@@ -154,7 +163,7 @@ export class HandOverMemory implements CopyMemory {
       if (inputs === null || watched.ratio === null || !isCopyGranted(inputs)) return false;
       watched.grantedTo = inputs.copy.targets;
     }
-    // A new attempt counts from 0.
+    // A new attempt starts counting from 0.
     if (bytes < watched.sent.bytes) watched.reports.clear();
     watched.sent = { keys, bytes };
     watched.starved = watched.grantedTo.filter((group) => {
@@ -190,7 +199,7 @@ export class HandOverMemory implements CopyMemory {
     }
     const { watched } = this;
     if (watched.ratio !== null || watched.isAsking || phase === 'cleaning') return watched;
-    // Nobody knows how much a placement moves. A merge moves everything.
+    // The amount that a placement moves is unknown. A merge moves everything.
     if (!hasSlots(slots)) watched.ratio = 0;
     else if (slotCountOf(slots) === slotCountOf(shardWithId(this.deps.state(), source) ?? NO_SLOTS))
       watched.ratio = 1;
@@ -210,7 +219,7 @@ export function needsMemory({ handOver: { phase } }: HandOverPlan): boolean {
   return phase !== 'waiting' && phase !== 'over';
 }
 
-/** After the commit or the abort, any shard may have strays. */
+/** After the commit or abort, any shard may have strays (keys that it no longer owns). */
 function targetsOfPlacement(state: MetaState, { handOver }: HandOverPlan): GroupId[] {
   return state.shards
     .filter((shard) => takesPart(handOver, shard))

@@ -1,13 +1,13 @@
-/** The first steps of a cluster that was just founded: its first leaders, and its state in the log of the meta group. */
+/** A new cluster's first steps: electing its first leaders, and writing its initial state to the meta group's log. */
 import type { Host } from '../../host/index.js';
 import type { Clock, Timers } from '../../ports/index.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
 import { META_GROUP, type GroupId } from '../../base/index.js';
 import { encodeBootstrap, MetaMachine, type MetaState } from '../../meta/index.js';
 
-/** How long after the founding the preferred leaders campaign whenever a link comes up. */
+/** For this long after the cluster is created, the preferred leaders campaign whenever a link comes up. */
 const NEW_CLUSTER_MS = 2000;
-/** The preferred leader of a new shard campaigns this often, since the other replicas are created a moment later. */
+/** A new shard's preferred leader campaigns this many times, because the other replicas are created slightly later. */
 const NEW_SHARD_CAMPAIGNS = 8;
 const NEW_SHARD_CAMPAIGN_MS = 25;
 
@@ -19,15 +19,15 @@ export interface FirstElectionsDeps {
 }
 
 /**
- * Has the preferred leaders of a new cluster campaign at once, and again when links to other nodes come up. Without that, other
- * replicas would win after their election time-outs, and the first seconds would be spent on leader transfers.
+ * Makes a new cluster's preferred leaders campaign immediately, and again when peer links come up. Otherwise, other
+ * replicas would win after their election timeouts, and the first seconds would be spent on leadership transfers.
  */
 export class FirstElections {
   private endMs = 0;
 
   constructor(private readonly deps: FirstElectionsDeps) {}
 
-  /** This node has just become a member of the cluster. */
+  /** Called when this node has just become a cluster member. */
   onFounded(): void {
     this.endMs = this.deps.clock.monoMs() + NEW_CLUSTER_MS;
     this.campaign();
@@ -37,7 +37,7 @@ export class FirstElections {
     if (this.deps.clock.monoMs() < this.endMs) this.campaign();
   }
 
-  /** A replica of a split's new shard has been created on this node. */
+  /** Called when a replica of a new shard from a split has been created on this node. */
   onShardFounded(group: GroupId, campaignsLeft = NEW_SHARD_CAMPAIGNS): void {
     const { host, view, timers } = this.deps;
     timers.after(NEW_SHARD_CAMPAIGN_MS, () => {
@@ -59,7 +59,7 @@ export class FirstElections {
   }
 }
 
-/** Has the first leader of the meta group write the founding state into its log. Later leaders find it there. */
+/** Makes the meta group's first leader write the initial state to its log, where later leaders find it. */
 export class MetaBootstrap {
   private isUnderWay = false;
 

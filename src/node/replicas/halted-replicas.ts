@@ -1,15 +1,16 @@
 /**
- * Handles the replicas on this node whose state machine threw (docs/decisions/0073-apply-failures.md). After a read the
- * replica is reloaded. After an entry it halts: it stays in Raft without a state, until one of these happens:
+ * Handles local replicas whose state machine threw an exception (docs/decisions/0073-apply-failures.md). If it threw
+ * during a read, the replica is reloaded. If it threw while applying an entry, the replica halts: it stays in Raft
+ * without a state until one of the following happens.
  *
- *   another replica has applied the entry   this one is fenced, and rebuilt from a snapshot
- *   an operator skips the request           it is reloaded
- *   the node restarts                       it is reloaded, once the meta group knows of that start
+ *   Another replica has applied the entry   This replica is fenced and rebuilt from a snapshot.
+ *   An operator skips the request           The replica is reloaded.
+ *   The node restarts                       The replica is reloaded once the meta group has registered the restart.
  *
- * Invariant: a replica that was reported as halted doesn't retry its entry without having seen every decision that was
- * based on the report.
+ * Invariant: a replica that was reported as halted doesn't retry its entry until it has seen every decision that was
+ * based on that report.
  *
- * Halts are stored as a value of the node: u8 1 | (u32 group | u32 replica | u64 index | u64 term | u32 position + 1)…
+ * Halts are stored as a node value: u8 1 | (u32 group | u32 replica | u64 index | u64 term | u32 position + 1)…
  */
 import {
   ByteReader,
@@ -34,7 +35,7 @@ import type { ReplicaChecks } from './replica-checks.js';
 
 const VALUE_HALTS = 'halts';
 const VERSION = 1;
-/** Time between two surveys of the other replicas. */
+/** Time between surveys of the other replicas. */
 const SURVEY_MS = 500;
 const MARK_MS = 5_000;
 const CHECKPOINT_MS = 60_000;
@@ -56,7 +57,7 @@ interface HaltRecord {
   readonly replica: ReplicaId;
   readonly halt: Halt;
   state: HaltReport['state'];
-  /** The replica threw although the request was skipped already, so a reload won't help. */
+  /** The replica threw even though the request had already been skipped, so a reload won't help. */
   readonly wasSkipped: boolean;
   /** The last survey found no replica that applied the entry. */
   blocksShard?: boolean;
@@ -75,7 +76,7 @@ export class HaltedReplicas {
     const { store, metrics } = deps;
     this.records = decode(store.recovered.values.get(VALUE_HALTS));
     const counter = (during: string): Counter =>
-      metrics.counter('replica_failures_total', 'Exceptions in the state machines of shards', { during });
+      metrics.counter('replica_failures_total', 'Exceptions thrown by shard state machines', { during });
     this.failures = { apply: counter('apply'), read: counter('read') };
     metrics.gauge('replica_halted', '1 for each replica on this node that failed to apply a log entry', () =>
       this.halted().map(([{ group }, { halt }]) => ({
@@ -85,7 +86,7 @@ export class HaltedReplicas {
     );
   }
 
-  /** For a replica that is being loaded. */
+  /** The stored halt, if any, for a replica that is being loaded. */
   haltOf({ group, replica, suspect }: RecoveredGroup): Halt | null {
     const record = this.records.get(group);
     return record?.replica === replica && suspect === null ? record.halt : null;
@@ -98,17 +99,17 @@ export class HaltedReplicas {
       : { ...record.halt, state: record.state };
   }
 
-  /** Shards that serve no client, although a halted replica may lead them. */
+  /** Shards that can't serve clients, even though a halted replica may be their leader. */
   blockedShards(): GroupId[] {
     return this.halted().flatMap(([{ group }, { blocksShard }]) => (blocksShard === true ? [group] : []));
   }
 
-  /** The state machine threw. `halt` is null if it was running a read. */
+  /** Called when the state machine throws. `halt` is null if it was running a read. */
   onFailure(replica: Replica, halt: Halt | null): void {
     const { view, events, lifecycle } = this.deps;
     const { group, id } = replica;
     this.failures[halt === null ? 'read' : 'apply'].inc();
-    const what = halt === null ? 'failed in a read and is reloaded' : `halted at entry ${halt.index}`;
+    const what = halt === null ? 'failed during a read and is being reloaded' : `halted at entry ${halt.index}`;
     events.record('replica_failed', `a replica of shard ${group} ${what}`, { shard: group });
     if (halt !== null) {
       const wasSkipped = isSkipped(view.state, { group, ...halt });
@@ -118,13 +119,13 @@ export class HaltedReplicas {
     lifecycle.reload(replica);
   }
 
-  /** A replica that was given up when a request was skipped may have applied that request. */
+  /** A replica that was abandoned when a request was skipped may have applied that request. */
   onMap(): void {
     const { host, view } = this.deps;
     for (const { group, index, abandoned } of view.state.skipped ?? []) {
       const replica = host.replica(group);
       if (replica === null || replica.suspect !== null || !abandoned.includes(replica.id)) continue;
-      replica.markSuspect(`it was given up when a request of entry ${index} was skipped`);
+      replica.markSuspect(`it was abandoned when a request in entry ${index} was skipped`);
       host.wake();
     }
   }
@@ -213,16 +214,18 @@ export class HaltedReplicas {
     // While the entry is in the leader's log, the successor would replay it instead of getting a snapshot.
     if (leader.firstIndex <= index) return this.requestCheckpoint(leader);
     if (checks.fenceHere(replica, `it failed to apply entry ${index}`)) {
-      // A fenced replica asks for its successor when it gets a heartbeat, and the mark wakes an idle shard.
+      // A fenced replica requests a successor when it gets a heartbeat, and the mark wakes a quiesced shard.
       this.deps.calls.ask(leader.leaderNode, 'mark', { group }, MARK_MS, () => undefined);
     } else if (record.state === 'halted') {
-      // It writes no checkpoints, so its log would grow without limit.
+      // A halted replica writes no checkpoints, so its log would grow without limit.
       record.state = 'parked';
       replica.stop();
     }
   }
 
-  /** A log is truncated up to the older of two checkpoints. The mark gives an idle shard something new to write. */
+  /**
+   * The log is truncated up to the older of two checkpoints. The mark gives an idle shard something new to checkpoint.
+   */
   private requestCheckpoint({ group, replica, leaderNode }: ReplicaStatus): void {
     const { calls } = this.deps;
     if (this.checkpointing.has(group)) return;
@@ -244,8 +247,8 @@ function isHealthy({ halt, suspect, applied }: OtherReplica, index: number): boo
 }
 
 /**
- * Whether the group keeps a majority if the replica `id`, which halted at `index`, is fenced. Other halted voters count
- * only if their id is higher, so two replicas that decide at the same time never count on each other.
+ * Whether the group keeps a majority if replica `id`, which halted at `index`, is fenced. Other halted voters count
+ * only if their id is higher, so that two replicas deciding at the same time never rely on each other.
  */
 export function canDoWithout(
   id: ReplicaId,
@@ -280,7 +283,7 @@ function decode(bytes: Uint8Array | undefined): Map<GroupId, HaltRecord> {
   if (bytes === undefined) return records;
   const r = new ByteReader(bytes);
   const version = r.u8();
-  if (version !== VERSION) throw new RangeError(`halts of version ${version}, this build reads ${VERSION}`);
+  if (version !== VERSION) throw new RangeError(`the halt records have version ${version}, but this build reads version ${VERSION}`);
   while (r.remaining > 0) {
     const [group, replica] = [r.u32(), r.u32()];
     const halt = { index: r.u64(), term: r.u64(), position: r.u32() - 1 };

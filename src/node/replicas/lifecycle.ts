@@ -1,27 +1,29 @@
 /**
- * Creates and deletes the replicas of this node, and keeps the meta group's record of each group's members right
+ * Creates and deletes this node's replicas, and keeps the meta group's record of each group's members accurate
  * (docs/decisions/0005-membership.md).
  *
- *   creation     A leader sends a heartbeat to a replica of this node that does not exist. With an id above the tombstone, it
- *                is created, empty. But if the commit index in the heartbeat shows that the replica acknowledged entries, it
- *                existed, and was lost with the disk: then the leader is asked for a successor. The same is done after the log
- *                lost batches, since a new leader does not know yet what was acknowledged (storage/log/lost-replicas.ts).
- *   founding     The map gets a new shard with a replica on this node. The replica is written in the same batch as that map, so
- *                it is never created twice.
- *   retirement   The map no longer has a shard: its replica is deleted.
- *   removal      A group, or the replica's own log, says that the replica is no member. The meta group is asked, linearizably.
- *                If it knows a configuration at least as new without the replica, a tombstone is written, and then the data is
- *                deleted. If only the map lacks the replica, the group's leader is asked first.
- *   replacement  The group lost its majority, and the coordinator lets the replica continue alone, under another id.
- *   report       A group that is led here has a newer configuration than the meta group knows: it is reported, once a majority
- *                has it.
- *   correction   The meta group has a newer configuration of a group than the group's leader, from a false report. The group
- *                raises the version of its own configuration above that, and reports it.
+ *   - Creation: A leader sends a heartbeat to a local replica that doesn't exist. If its id is above the tombstone, an
+ *     empty replica is created. However, if the heartbeat's commit index shows that the replica has acknowledged
+ *     entries, the replica did exist and was lost with the disk, so the node requests a successor from the leader. It
+ *     does the same after the log lost batches, because a new leader doesn't yet know what was acknowledged
+ *     (storage/log/lost-replicas.ts).
+ *   - New shard: The map gains a shard with a replica on this node. The replica is written in the same batch as that
+ *     map, so it is never created twice.
+ *   - Retirement: The map no longer has a shard, so its replica is deleted.
+ *   - Removal: A group, or the replica's own log, reports that the replica is no longer a member. The node does a
+ *     linearizable read of the meta group. If that shows a configuration without the replica that is at least as new,
+ *     the node writes a tombstone and then deletes the data. If only the map lacks the replica, the node checks with
+ *     the group's leader first.
+ *   - Replacement: The group lost its quorum, and the coordinator lets the replica continue alone under a new id.
+ *   - Report: A group led by this node has a newer configuration than the meta group knows. The node reports it once a
+ *     majority has it.
+ *   - Correction: Because of a false report, the meta group has a newer configuration than the group's leader. The
+ *     group raises its own configuration version above that one, and reports it.
  *
  * Invariants:
- *   - A node has one replica of a group at most.
- *   - No replica is deleted while its own group counts it as a member, nor before the meta group confirmed its removal. The
- *     exception is a suspect replica whose successor was created by the group.
+ *   - A node has at most one replica of each group.
+ *   - A replica is never deleted while its group counts it as a member, or before the meta group has confirmed its
+ *     removal. The exception is a suspect replica for which the group has created a successor.
  */
 import {
   META_GROUP,
@@ -49,11 +51,11 @@ import type { CheckpointStore, LogStore, RecoveredGroup, Successor } from '../..
 import { nameOf } from '../cluster/node-calls.js';
 import { configurationOf, freshGroup } from './recovery.js';
 
-/** Time between two questions, or two reports, about one group. */
+/** Time between queries or reports about the same group. */
 const RETRY_MS = 1000;
 /**
- * The same after the group's leader said that the replica is a member. Then the map is wrong, or the leader is just replacing the
- * replica, whose successor can't be created while the old one is here.
+ * The retry interval after the group's leader has reported that the replica is still a member. Either the map is wrong,
+ * or the leader is replacing the replica, and the successor can't be created while the old replica is here.
  */
 const MEMBER_RETRY_MS = 3_000;
 
@@ -64,22 +66,22 @@ export interface LifecycleDeps {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly events: EventRecorder;
-  /** The map with which the node started. */
+  /** The map that the node started with. */
   readonly firstState: MetaState;
-  /** A replica of a new shard runs. */
+  /** Called when a new shard's replica is running. */
   readonly onFounded: (group: GroupId) => void;
-  /** The version of a group's configuration in this node's copy of the meta group's state. */
+  /** A group's configuration version in this node's copy of the meta group's state. */
   readonly knownVersionOf: (group: GroupId) => number;
   /**
-   * Reports the members of a group to the meta group, and gets its state after that; null when the call failed. Version 0 only
-   * reads.
+   * Reports a group's members to the meta group. `done` gets the resulting state, or null if the call failed. A report
+   * with version 0 only reads.
    */
   readonly report: (group: GroupId, members: GroupMembers, done: (state: MetaState | null) => void) => void;
-  /** Asks the other node that leads the group for the group's members; null when it does not answer. */
+  /** Queries the group's leader on another node for the group's members. `done` gets null if there is no response. */
   readonly askGroup: (group: GroupId, done: (members: GroupMembers | null) => void) => void;
-  /** Loads a replica, and starts it. */
+  /** Loads and starts a replica. */
   readonly recover: (recovered: RecoveredGroup, done: () => void) => void;
-  /** A replica is about to be deleted. `state`: the answer of the meta group, which confirmed the removal. */
+  /** Called before a replica is deleted. `state` is the meta group's response that confirmed the removal. */
   readonly onRemoving: (replica: Replica, state: MetaState) => void;
   /** Counts replicas that were deleted. */
   readonly removed: Counter;
@@ -88,18 +90,18 @@ export interface LifecycleDeps {
 /** A replica that may have been removed. */
 interface PossibleRemoval {
   readonly replica: ReplicaId;
-  /** The version of the configuration in which the replica is no member. */
+  /** The version of the configuration that no longer includes the replica. */
   version: number;
   nextAskMs: MonoMs;
-  /** The group itself said so, and not only the map. */
+  /** The group itself reported the removal, not just the map. */
   isKnownFromGroup: boolean;
 }
 
 export class Lifecycle {
   private readonly possibleRemovals = new Map<GroupId, PossibleRemoval>();
-  /** Groups that are led here and whose configuration has yet to be reported, with the time of the next report. */
+  /** Groups led by this node whose configuration hasn't been reported yet, with the time of the next report. */
   private readonly unreported = new Map<GroupId, MonoMs>();
-  /** Members of groups that are led here, as the map has them and as they can't be. */
+  /** For groups led by this node: the members according to the map, where those can't be correct. */
   private readonly inventedMembers = new Map<GroupId, GroupMembers>();
   /** Groups whose replica is being created or deleted. */
   private readonly busy = new Set<GroupId>();
@@ -112,7 +114,7 @@ export class Lifecycle {
     this.state = deps.firstState;
   }
 
-  /** A message came for a replica that does not exist on this node. */
+  /** Called when a message arrives for a replica that doesn't exist on this node. */
   onUnknownReplica(group: GroupId, message: Message, from: NodeId): void {
     if (message.type !== 'append' && message.type !== 'heartbeat') return;
     const { host, store } = this.deps;
@@ -120,8 +122,8 @@ export class Lifecycle {
     if (this.busy.has(group)) return;
     const old = host.replica(group);
     if (to <= store.tombstoneOf(group)) {
-      // The replica gave way to a successor, which is gone as well. Without a message from here it would stay a member for
-      // ever.
+      // The replica was replaced by a successor, which is gone too. Without a message from this node, it would remain a
+      // member forever.
       if (old === null && message.type === 'heartbeat') this.askForSuccessor(group, message, from);
       return;
     }
@@ -139,8 +141,8 @@ export class Lifecycle {
   }
 
   /**
-   * A member of the group, or the replica's own log, says that the replica is no member since this version of the
-   * configuration.
+   * Called when a group member, or the replica's own log, reports that the replica hasn't been a member since this
+   * configuration version.
    */
   onRemoved(replica: Replica, version: number): void {
     this.notePossibleRemoval(replica, version, true);
@@ -158,7 +160,8 @@ export class Lifecycle {
   }
 
   /**
-   * A learner that was removed while its node was down gets no message about it. So each new map is compared with the replicas.
+   * Compares each new map with the local replicas, because a learner that was removed while its node was down is never
+   * notified.
    */
   onMap(state: MetaState): void {
     const firstNewId = nextShardIdOf(this.state);
@@ -174,26 +177,27 @@ export class Lifecycle {
     const replica = this.deps.host.replica(group);
     if (replica === null) return;
     const { version } = replica.configuration;
-    // The meta group may have been recovered from a replica that had not heard of this configuration.
+    // The meta group may have been recovered from a replica that didn't know this configuration.
     if (configurationVersion < version && !this.unreported.has(group)) this.onConfiguration(replica);
     if (replica.raft.role === 'leader' && isInvented(known, replica.configuration))
       this.inventedMembers.set(group, known);
     if (replica.id > highestId || configurationVersion <= version) return;
     if (replicas.some(({ replica: id }) => id === replica.id)) return;
-    // When the meta group was recovered, replicas that were left out may still have a leader. The new state counts, and not
-    // their word.
+    // After the meta group is recovered, the replicas that were left out may still have a leader. The recovered state
+    // overrides what they report.
     const isRecovered = group === META_GROUP && configurationVersion - version >= VERSION_GAP;
     this.notePossibleRemoval(replica, configurationVersion, isRecovered);
   }
 
   /**
-   * Deletes files of replicas that are gone, which a crash or an earlier build left. Where the meta group knows a replica on
-   * this node, its files stay: the record of the replica may be damaged, and the files may be the last copy of the data.
+   * Deletes files of removed replicas that a crash or an earlier build left behind. If the meta group lists a replica
+   * on this node, its files are kept, because the replica's record may be corrupt and the files may be the last copy of
+   * the data.
    */
   removeLeftovers(state: MetaState, node: NodeId): void {
     const { host, store } = this.deps;
     const gone = [...store.recovered.tombstones.keys()];
-    // A log that lost batches does not tell which groups have files. Nor does a new log in an old folder.
+    // A log that lost batches doesn't show which groups have files, and neither does a new log in an old directory.
     if (store.hasLostBatches || store.recovered.groups.length === 0) {
       gone.push(META_GROUP, ...state.shards.map(({ id }) => id));
     }
@@ -213,7 +217,7 @@ export class Lifecycle {
     this.onConfiguration(replica);
   }
 
-  /** The leader of a group reports its configuration to the meta group. */
+  /** A group's leader reports its configuration to the meta group. */
   onConfiguration(replica: Replica): void {
     if (replica.raft.role === 'leader') this.unreported.set(replica.group, 0);
   }
@@ -227,7 +231,10 @@ export class Lifecycle {
 
   // ---- creation ---------------------------------------------------------------------------------------------------
 
-  /** A node that learns of the shard after its members have changed gets its replica from the leader, as after a move. */
+  /**
+   * If the shard's members changed before this node learned of the shard, the leader creates the replica instead, as in
+   * a move.
+   */
   private found(shard: MetaShard): void {
     const { host, store, logger, recover, onFounded } = this.deps;
     const { id: group } = shard;
@@ -253,7 +260,7 @@ export class Lifecycle {
       this.create(group, replica);
       return;
     }
-    this.deps.logger.warn('suspect replica gives way', { group, replica: old.id, successor: replica });
+    this.deps.logger.warn('replacing a suspect replica', { group, replica: old.id, successor: replica });
     this.deps.events.record('replica_repaired', `a suspect replica of ${nameOf(group)} is being replaced`, {
       shard: group,
     });
@@ -261,8 +268,8 @@ export class Lifecycle {
   }
 
   /**
-   * Sent in the name of the replica that was lost. Under its id it can't be created again: it would have to hold what it
-   * acknowledged.
+   * Sent on behalf of the lost replica. That replica can't be recreated under the same id, because it would need to
+   * have the entries that it acknowledged.
    */
   private askForSuccessor(
     group: GroupId,
@@ -276,12 +283,12 @@ export class Lifecycle {
     const { store, logger, recover } = this.deps;
     this.busy.add(group);
     logger.info('replica created', { group, replica });
-    // Acknowledgements of the new replica are in later batches, so no node hears of it before this is durable.
+    // The new replica's acknowledgments are in later batches, so no other node learns of it before this is durable.
     store.createGroup(group, replica, NO_CONFIGURATION);
     recover(freshGroup(group, replica, NO_CONFIGURATION), () => this.busy.delete(group));
   }
 
-  /** The files are deleted first: the successor may receive new ones at once. */
+  /** Deletes the files first, because the successor may receive new ones immediately. */
   private removeSuspect(group: GroupId, then: () => void): void {
     this.busy.add(group);
     this.deps.host.removeReplica(group);
@@ -291,7 +298,7 @@ export class Lifecycle {
   private deleteFiles(group: GroupId, then: () => void): void {
     const { checkpoints, logger } = this.deps;
     checkpoints.removeAll(group, (error) => {
-      if (error !== null) logger.warn('deleting checkpoints failed', { group, error: String(error) });
+      if (error !== null) logger.warn('failed to delete checkpoints', { group, error: String(error) });
       this.busy.delete(group);
       then();
     });
@@ -300,15 +307,15 @@ export class Lifecycle {
   // ---- replacement ------------------------------------------------------------------------------------------------
 
   /**
-   * Lets a replica continue alone, as its successor. `done` gets true once that runs, and false when the replica's state is
-   * damaged: then nothing has changed.
+   * Replaces a replica with a successor that continues alone. `done` gets true once the successor is running. It gets
+   * false, and nothing changes, if the replica's state is corrupt.
    */
   succeed(replica: Replica, successor: Successor, done: (isMade: boolean) => void): void {
     const { host, store, logger, recover } = this.deps;
     const { group } = replica;
     const made = this.busy.has(group) ? null : store.succeed(group, successor);
     if (made === null) return done(false);
-    logger.warn('the majority is lost: a replica goes on alone', {
+    logger.warn('quorum lost; recovering the group from a single replica', {
       group,
       replica: replica.id,
       successor: made.replica,
@@ -324,14 +331,14 @@ export class Lifecycle {
     );
   }
 
-  /** Lets a suspect replica continue with what its log holds. */
+  /** Lets a suspect replica resume with the entries in its log. */
   resume(replica: Replica): void {
     const { host, store, recover } = this.deps;
     const { group, id, raft } = replica;
     const found = store.recovered.groups.find((one) => one.group === group);
     if (this.busy.has(group) || found === undefined) return;
     const { hardState } = found;
-    // The replica may have heard of later terms since the start. It did not vote in them.
+    // The replica may have seen later terms since the node started, but it didn't vote in them.
     const isLater = raft.term > hardState.term;
     const known = isLater ? { ...hardState, term: raft.term, vote: 0 } : hardState;
     this.busy.add(group);
@@ -344,8 +351,8 @@ export class Lifecycle {
   }
 
   /**
-   * Discards the replica's state machine and loads the replica again from disk, as a restart of the node would. It must
-   * not be installing a snapshot, and the log store must have every entry that its core has replaced.
+   * Discards the replica's state machine and reloads the replica from disk, as a node restart would. The replica must
+   * not be installing a snapshot, and the log store must have every entry that its Raft core has replaced.
    */
   reload(replica: Replica): void {
     const { host, store, recover } = this.deps;
@@ -385,7 +392,7 @@ export class Lifecycle {
       if (members === null || this.possibleRemovals.get(group) !== removal) return;
       const isMember = members.replicas.some(({ replica }) => replica === removal.replica);
       if (isMember) removal.nextAskMs = this.deps.clock.monoMs() + MEMBER_RETRY_MS;
-      // With a lower highest id, the leader has not heard of the replica yet.
+      // If the leader's highest id is lower, it doesn't know about the replica yet.
       else if (members.highestId >= removal.replica) {
         removal.isKnownFromGroup = true;
         removal.nextAskMs = 0;
@@ -405,11 +412,11 @@ export class Lifecycle {
   private retireShards(): void {
     const retired = [...this.deps.host.all()].filter(({ group }) => isRetired(this.state, group));
     for (const { group } of retired) if (!this.busy.has(group)) this.delete(group);
-    // A replica that is being created or loaded again appears later.
+    // A replica that is being created or reloaded will appear later.
     this.isRetirementDue = this.busy.size > 0;
   }
 
-  /** Deletes the replica that the log store has of a group, whether or not it is loaded. */
+  /** Deletes a group's replica from the log store, whether or not it is loaded. */
   delete(group: GroupId): void {
     const { host, store, logger, removed } = this.deps;
     const replica = host.replica(group);
@@ -419,13 +426,13 @@ export class Lifecycle {
     store.removeGroup(group);
     this.busy.add(group);
     if (replica !== null) host.removeReplica(group);
-    // The files are deleted after the tombstone is durable: until then a restart would need them.
+    // Delete the files only after the tombstone is durable, because a restart before then would need them.
     host.whenDurable(() => this.deleteFiles(group, () => undefined));
   }
 
   // ---- reports and corrections ------------------------------------------------------------------------------------
 
-  /** The members stay as they are. With the higher version, the next report is newer than the invented one. */
+  /** Raises the version without changing the members, so that the next report supersedes the false one. */
   private correct(group: GroupId, known: GroupMembers): void {
     const replica = this.deps.host.replica(group);
     if (replica === null || replica.raft.role !== 'leader' || !isInvented(known, replica.configuration)) {
@@ -435,8 +442,8 @@ export class Lifecycle {
     const { version } = replica.configuration;
     const supersedes = { version: known.configurationVersion, highestId: known.highestId };
     const change = { expectedVersion: version, supersedes };
-    if (replica.changeMembers(change).kind === 'refused') return; // until the last change is over
-    this.deps.logger.warn('the map had made-up members of a group', { group, version, known });
+    if (replica.changeMembers(change).kind === 'refused') return; // retry once the previous change has finished
+    this.deps.logger.warn('the cluster map listed the wrong members for a group', { group, version, known });
   }
 
   private reportGroup(group: GroupId, nowMs: MonoMs): void {
@@ -458,9 +465,10 @@ export class Lifecycle {
 }
 
 /**
- * Whether the replica existed on this node before, and was lost with the disk. Either its leader tells it of committed entries,
- * which a leader does only up to what the replica acknowledged. Or the suspect replica on this node knows it as a member on
- * this node: that must come from records of the lost one, since a suspect replica takes no entries.
+ * Whether the replica existed on this node before and was lost with the disk. There are two signs. Its leader may send
+ * a commit index, which a leader does only up to what the replica has acknowledged. Or the local suspect replica may
+ * list it as a member on this node, which can only come from the lost replica's records, because a suspect replica
+ * accepts no entries.
  */
 function wasHere(message: Message, old: Replica | null): boolean {
   if (message.type === 'heartbeat' && message.commit > 0) return true;
@@ -479,8 +487,9 @@ function confirmsRemoval(known: GroupMembers, removal: PossibleRemoval): boolean
 }
 
 /**
- * Whether the meta group has members that the group's leader doesn't know. The leader always knows first. After a recovery of
- * the group from another replica, versions and ids are far apart, and nothing was invented.
+ * Whether the meta group lists members that the group's leader doesn't know. That must be wrong, because the leader
+ * always knows first. The exception is a group that was recovered from another replica, which shows as a large gap in
+ * versions and ids.
  */
 function isInvented(known: GroupMembers, configuration: Configuration): boolean {
   const ahead = known.configurationVersion - configuration.version;
@@ -495,7 +504,9 @@ function isInvented(known: GroupMembers, configuration: Configuration): boolean 
   return ahead > 0 || !isSame;
 }
 
-/** After the report a removed replica may delete its data. From then on the others must be able to go on without it. */
+/**
+ * After the report, a removed replica may delete its data, so the other replicas must be able to continue without it.
+ */
 function isKnownToMajority(replica: Replica, configuration: Configuration): boolean {
   const { followers } = replica.raft.status();
   const { version, voters } = configuration;

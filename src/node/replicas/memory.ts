@@ -1,9 +1,10 @@
 /**
- * Shares out memory (docs/decisions/0011-budgets.md). On every node: applies the cluster's eviction policy to all replicas, and
- * proposes the share of each shard that is led here as the budget of that shard. On the leader of the meta group: collects
- * limits and use of all nodes, and divides the memory anew.
+ * Allocates memory to shards (docs/decisions/0011-budgets.md). Every node applies the cluster's eviction policy to its
+ * replicas, and proposes the share of each shard that it leads as that shard's budget. The meta group's leader collects
+ * limits and usage from all nodes, and recomputes the shares.
  *
- * That is normally slow. When a shard is pressed for memory, and during a hand-over, each step follows the one before at the next poll.
+ * This normally happens slowly. When a shard is under memory pressure, and during a hand-over, each step runs at the
+ * next poll.
  */
 import {
   ByteWriter,
@@ -43,17 +44,22 @@ import { HandOverMemory, needsMemory, type HandOverMemoryDeps } from './copy-mem
 
 const REPORT_MS = 5000;
 const ACCESS_STATS_MS = 1000;
-/** Hashes sent for one shard in a second, so that the frame stays small. */
+/** Maximum hashes sent per shard per second, to keep the frame small. */
 const ACCESS_STATS_MAX = 512;
 const DIVIDE_MS = 30_000;
-/** Time between a change and the next division: long enough for the first reports in a new cluster. */
+/** Delay between a change and the next reallocation. It is long enough for a new cluster's first reports to arrive. */
 const SOON_MS = 1000;
-/** The division does not wait longer for a node that reports nothing. */
+/** Reallocation waits no longer than this for a node that doesn't report. */
 const PATIENCE_MS = 10_000;
 const RETRY_MS = 2000;
-/** A shard counts as pressed for this long after it lacked memory, and the coordinator hurries for as long. */
+/**
+ * For this long after a shard ran short of memory, it counts as under pressure and the coordinator reallocates quickly.
+ */
 const PRESSED_MS = 3000;
-/** A shard with placed keys is also pressed when it is this full, and has grown by this part of its budget since its last report. */
+/**
+ * A shard with placed keys is also under pressure if it is this full and has grown by this fraction of its budget since
+ * its last report.
+ */
 const PRESSED_FULL_RATIO = 1 / 2;
 const PRESSED_GROWTH_RATIO = 1 / 16;
 
@@ -65,9 +71,9 @@ export interface MemoryDeps {
   readonly logger: Logger;
   readonly metrics: MetricsRegistry;
   readonly leaderOf: (group: GroupId) => NodeId;
-  /** The limits in this node's settings; 0: no limit. */
+  /** The limits in this node's settings. 0 means no limit. */
   readonly limits: NodeLimits;
-  /** Makes replicas on different nodes draw different random numbers. */
+  /** Gives replicas on different nodes different random sequences. */
   readonly seed: number;
   readonly askRatio: HandOverMemoryDeps['askRatio'];
   readonly proposeShares: (seen: number, shares: readonly NewShare[], done: () => void) => void;
@@ -78,28 +84,28 @@ export class Memory {
   private settings: ClusterSettings;
   private shares: readonly MemoryShare[] = [];
   private readonly shareOf = new Map<GroupId, MemoryShare>();
-  /** Groups whose budget may differ from their share, and when to propose the share (again). */
+  /** Groups whose budget may differ from their share, with the time to propose the share next. */
   private readonly pending = new Map<GroupId, MonoMs>();
   private readonly w = new ByteWriter(256);
   private reportedAtMs: MonoMs = -REPORT_MS;
   private reportedTo: NodeId = 0;
   private reported = new Map<GroupId, MemoryRow>();
-  /** When each shard that is led here was last found to grow fast. */
+  /** When each shard led by this node was last seen growing quickly. */
   private readonly grewAtMs = new WeakMap<Replica, MonoMs>();
   private accessStatsAtMs: MonoMs = 0;
 
-  /** What nodes reported; only on the leader of the meta group. */
+  /** The nodes' reports. Used only on the meta group's leader. */
   private readonly limits = new Map<NodeId, NodeLimits>();
   private readonly uses = new Map<GroupId, ShardUse>();
   private leadsMetaSinceMs: MonoMs = -1;
   private divideAtMs: MonoMs = 0;
   private isDividing = false;
   private polledAtMs: MonoMs = 0;
-  /** Until then, each report is followed by a division. */
+  /** Until this time, every report triggers a reallocation. */
   private hurriesUntilMs: MonoMs = 0;
   private isDivisionUrgent = false;
   private isHandingOver = false;
-  /** Memory that a hand-over took returns in several steps, until this time. */
+  /** Memory used by a hand-over is returned in several steps, until this time. */
   private handsOverUntilMs: MonoMs = 0;
 
   constructor(private readonly deps: MemoryDeps) {
@@ -114,12 +120,12 @@ export class Memory {
     const { metrics, host } = deps;
     metrics.gaugeValue(
       'cache_memory_limit_bytes',
-      'Memory that this node gives to tables; 0: no limit',
+      "Memory limit for this node's key tables (0 means no limit)",
       () => this.ownLimits.bytesMax,
     );
     metrics.gaugeValue(
       'cache_overhead_bytes',
-      'Memory of the tables here beyond keys and values: index, headers, garbage, and what is known of use',
+      'Key table memory on this node other than keys and values: index, headers, garbage and access statistics',
       () => {
         let sum = 0;
         for (const { machine } of host.all()) {
@@ -131,7 +137,7 @@ export class Memory {
     );
     metrics.gaugeValue(
       'cache_pinned_bytes',
-      'What is overwritten or gone in the tables here, but kept until the checkpoint that is being written has read it',
+      'Overwritten or deleted data on this node that is kept in memory until the checkpoint in progress has read it',
       () => {
         let sum = 0;
         for (const { machine } of host.all()) sum += machine.memory?.pinnedBytes ?? 0;
@@ -140,7 +146,7 @@ export class Memory {
     );
     metrics.gauge(
       'cache_budget_bytes',
-      'What the charges of the shard on this node may sum to; 0: no limit',
+      'Memory budget of each shard on this node (0 means no limit)',
       () =>
         [...host.all()].flatMap(({ group, machine }) =>
           machine.memory === undefined
@@ -150,17 +156,17 @@ export class Memory {
     );
   }
 
-  /** The cluster's settings in force. */
+  /** The current cluster settings. */
   get clusterSettings(): ClusterSettings {
     return this.settings;
   }
 
-  /** This node's limits, or those of the cluster where they are lower. */
+  /** This node's limits, or the cluster's limits if they are lower. */
   get ownLimits(): NodeLimits {
     return this.effective(this.deps.limits);
   }
 
-  /** Sets the eviction policy of a state machine. */
+  /** Sets a state machine's eviction policy. */
   configure(machine: Replica['machine']): void {
     machine.memory?.setEviction(this.settings.evictionPolicy, this.deps.seed);
   }
@@ -194,7 +200,7 @@ export class Memory {
       this.pending.set(replica.group, 0);
   }
 
-  /** The memory that a shard's items take, as its leader reported it; 0 when there is no report. */
+  /** The memory used by a shard's items, as reported by its leader, or 0 if there is no report. */
   chargeOf(group: GroupId): number {
     return this.uses.get(group)?.charge ?? 0;
   }
@@ -208,7 +214,7 @@ export class Memory {
       for (const replica of this.deps.host.all()) replica.expectBudgetUntil(nowMs + PRESSED_MS);
     }
     for (const [group, dueMs] of this.pending) if (dueMs <= nowMs) this.applyShare(group, nowMs);
-    // A new leader of the meta group has no reports yet.
+    // A new meta group leader has no reports yet.
     if (
       this.hasNews(nowMs) ||
       isHurried ||
@@ -220,9 +226,9 @@ export class Memory {
     this.divide(nowMs);
   }
 
-  // ---- shards that are led here -----------------------------------------------------------------------------------
+  // ---- shards led by this node ------------------------------------------------------------------------------------
 
-  /** Proposes the share as the shard's budget, until the budget is applied. */
+  /** Keeps proposing the share as the shard's budget until the budget is applied. */
   private applyShare(group: GroupId, nowMs: MonoMs): void {
     const share = this.shareOf.get(group);
     const replica = this.deps.host.replica(group);
@@ -254,7 +260,7 @@ export class Memory {
     }
   }
 
-  /** The leader of a shard sends which items are read, so that its successor does not evict them. */
+  /** A shard's leader shares which items are being read, so that the next leader doesn't evict them. */
   onAccessStats(group: GroupId, hashes: Uint32Array): void {
     const replica = this.deps.host.replica(group);
     if (replica !== null && !replica.serves) replica.machine.memory?.evictor?.onAccessStats(hashes);
@@ -262,7 +268,7 @@ export class Memory {
 
   // ---- reports ---------------------------------------------------------------------------------------------------
 
-  /** Whether a shard that is led here has something to report that the division of memory may be waiting for. */
+  /** Whether a shard led by this node has a change that reallocation may be waiting for. */
   private hasNews(nowMs: MonoMs): boolean {
     let hasNews = false;
     for (const [group, last] of this.reported) {
@@ -325,7 +331,7 @@ export class Memory {
     this.isDivisionUrgent ||= this.polledAtMs < this.hurriesUntilMs;
   }
 
-  // ---- division, on the leader of the meta group ------------------------------------------------------------------
+  // ---- reallocation, on the meta group's leader -------------------------------------------------------------------
 
   private divideSoon(): void {
     this.divideAtMs = Math.min(this.divideAtMs, 0);
@@ -356,7 +362,7 @@ export class Memory {
     });
   }
 
-  /** Null until all nodes have reported, or have had the time for it. */
+  /** Returns null until all nodes have reported or the wait has timed out. */
   private inputsOf(state: MetaState): ShareInputs | null {
     const isComplete = this.deps.view.map.nodes.every(({ id }) => this.limits.has(id));
     const hasWaited = this.leadsMetaSinceMs >= 0 && this.polledAtMs - this.leadsMetaSinceMs >= PATIENCE_MS;
@@ -378,7 +384,9 @@ export class Memory {
   }
 }
 
-/** Estimates, which take strays to be like the shard's own keys. A stray may go to disk, but is never evicted. */
+/**
+ * These are estimates that assume strays resemble the shard's own keys. A stray can move to disk, but is never evicted.
+ */
 function partsOfCharge(
   machine: Machine,
   policy: EvictionPolicy,

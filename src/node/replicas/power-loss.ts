@@ -1,14 +1,15 @@
 /**
- * Handles replicas that may lack writes that they acknowledged, because power was lost while `log.sync` was off
- * (docs/decisions/0034-without-fsync.md). Such a replica is suspect: it neither votes nor acknowledges anything. If the other
- * replicas of the group can elect a leader, that leader replaces it. If too many replicas are suspect, no leader can be elected.
- * Then all of them resume with the writes that they have.
+ * Handles replicas that may be missing acknowledged writes because power was lost while `log.sync` was off
+ * (docs/decisions/0034-without-fsync.md). Such a replica is suspect: it doesn't vote or acknowledge anything. If the
+ * group's other replicas can elect a leader, that leader replaces it. If too many replicas are suspect to elect a
+ * leader, they all resume with the writes that they have.
  *
- * Replicas may decide this at different times. One that has resumed no longer looks suspect to the others. So it publishes the
- * boot ids of the losses it knew of, and a replica that finds its own among them resumes too. The boot id is the number that the
- * operating system gives to each of its starts; it identifies the loss of power that a machine found at this start.
+ * Replicas may make this decision at different times, and one that has resumed no longer looks suspect to the others.
+ * It therefore publishes the boot ids of the power losses that it knew about, and a replica that finds its own boot id
+ * among them resumes too. The OS assigns a boot id each time it starts. Here, it identifies the power loss that a
+ * machine detected at that start.
  *
- * The boot ids are stored as a value of the node: u8 1 | (u32 group, u8 count, string16 boot id…)…
+ * The boot ids are stored as a node value: u8 1 | (u32 group, u8 count, string16 boot id…)…
  */
 import {
   ByteReader,
@@ -31,7 +32,7 @@ import type { Lifecycle } from './lifecycle.js';
 
 const VALUE_RESUMED = 'resumed';
 const VERSION = 1;
-/** Time between two questions to the other nodes. */
+/** Time between queries to the other nodes. */
 const RETRY_MS = 500;
 const CALL_MS = 1000;
 
@@ -53,7 +54,10 @@ export class PowerLoss {
     this.resumed = decode(deps.store.recovered.values.get(VALUE_RESUMED));
   }
 
-  /** The boot ids of the losses that the group's replica on this node knew of when it resumed; empty if it never did. */
+  /**
+   * The boot ids of the power losses that the group's local replica knew about when it resumed. Empty if it never
+   * resumed.
+   */
   resumedAfter(group: GroupId): readonly string[] {
     return this.resumed.get(group) ?? [];
   }
@@ -73,8 +77,8 @@ export class PowerLoss {
   }
 
   /**
-   * Makes a resumed replica suspect again if it has a successor on this node: a leader may have been elected, and may have
-   * replaced the replica, just when it resumed. A node has one replica of a group at most.
+   * Marks a resumed replica as suspect again if it has a successor on this node. A leader may have been elected and
+   * replaced the replica just as it resumed, and a node can have only one replica per group.
    */
   private yieldToSuccessors(): void {
     const { host, view } = this.deps;
@@ -84,7 +88,7 @@ export class PowerLoss {
       if (replica === null || replica.suspect !== null) continue;
       const { homes } = replica.configuration;
       if (homes.some(({ node, replica: id }) => node === host.nodeId && id > replica.id))
-        replica.markSuspect('it has a successor, which was chosen after a power loss');
+        replica.markSuspect('it was replaced by a successor after a power loss');
     }
   }
 
@@ -136,7 +140,9 @@ export class PowerLoss {
   }
 }
 
-/** Whether voters without a loss are a majority; in a joint configuration, of both halves. */
+/**
+ * Whether the voters that didn't lose power are a majority. In a joint configuration, this must hold for both halves.
+ */
 export function canBeLedWithout(
   { voters, outgoing }: Pick<Configuration, 'voters' | 'outgoing'>,
   lost: ReadonlyMap<ReplicaId, unknown>,
@@ -163,7 +169,7 @@ function decode(bytes: Uint8Array | undefined): Map<GroupId, readonly string[]> 
   const r = new ByteReader(bytes);
   const version = r.u8();
   if (version !== VERSION)
-    throw new RangeError(`power losses of version ${version}, this program reads ${VERSION}`);
+    throw new RangeError(`the power loss records have version ${version}, but this build reads version ${VERSION}`);
   while (r.remaining > 0) {
     const group = r.u32();
     resumed.set(

@@ -1,7 +1,7 @@
 /**
- * Turns what the log store recovered into running replicas: it loads the newest checkpoint that is not damaged, and creates the
- * Raft core on the log behind it. If the state can't be rebuilt from this disk, the replica is suspect. It runs, so that the
- * node's status shows it, but it never votes or acknowledges.
+ * Turns the log store's recovered state into running replicas. It loads the newest intact checkpoint, and creates the
+ * Raft core on the log that follows it. If the state can't be rebuilt from this disk, the replica is suspect: it runs
+ * so that it appears in the node's status, but it never votes or acknowledges.
  */
 import { META_GROUP, unknownVersionIn, type GroupId, type NodeId, type ReplicaId } from '../../base/index.js';
 import { configurationEntries } from '../../codec/index.js';
@@ -27,13 +27,13 @@ export interface RecoveryDeps {
   readonly entropy: Entropy;
   readonly logger: Logger;
   readonly settings: NodeSettings;
-  /** The number of replicas that this node may get, with that of the meta group. */
+  /** The maximum number of replicas that this node may get, including the meta group's. */
   readonly groupsHere: number;
-  /** Set if apply threw in this replica. It is then loaded without its state. */
+  /** Set if this replica threw while applying an entry. It is then loaded without its state. */
   readonly halt?: Halt | null;
 }
 
-/** What recovery would find for a replica that was just created. */
+/** The recovered state of a newly created replica. */
 export function freshGroup(group: GroupId, replica: ReplicaId, configuration: Configuration): RecoveredGroup {
   return {
     group,
@@ -51,13 +51,13 @@ export function freshGroup(group: GroupId, replica: ReplicaId, configuration: Co
   };
 }
 
-/** Replicas that are loaded at the same time. Each reads up to 2 MiB ahead. */
+/** The number of replicas that are loaded concurrently. Each reads ahead by up to 2 MiB. */
 const AT_ONCE = 8;
 
 /**
- * Recovers the first group alone: it is the meta group, if it has a replica here, and its state tells of the others. Then
- * several groups are recovered at a time, because even a small checkpoint takes many turns of the event loop. `recover` calls
- * `next` when its group runs. `done` is called when all do.
+ * Recovers the first group by itself, because that is the meta group (if it has a local replica), whose state describes
+ * the other groups. The rest are recovered several at a time, because even a small checkpoint takes many event loop
+ * turns. `recover` calls `next` when its group is running, and `done` is called when all groups are.
  */
 export function recoverEach(
   [first, ...others]: readonly RecoveredGroup[],
@@ -65,7 +65,8 @@ export function recoverEach(
   done: () => void,
 ): void {
   let running = AT_ONCE;
-  // A group without a checkpoint calls `next` at once. Those calls become a loop: a thousand would overflow the stack.
+  // A group without a checkpoint calls `next` synchronously. Those calls are turned into a loop, because a thousand of
+  // them would overflow the stack.
   let calls = 0;
   const next = (): void => {
     if (calls++ > 0) return;
@@ -87,9 +88,9 @@ export function recoverGroup(deps: RecoveryDeps, recovered: RecoveredGroup, done
     for (const pointer of broken) deps.host.store.dropCheckpoint(recovered.group, pointer.file);
     const stateLost = loaded === null && recovered.truncatedIndex > 0;
     const suspect =
-      recovered.suspect ?? (stateLost ? 'no checkpoint could be loaded and the log before it is gone' : null);
+      recovered.suspect ?? (stateLost ? 'no checkpoint could be loaded, and the earlier log entries are gone' : null);
     if (suspect !== null) {
-      deps.logger.error('replica is suspect: it will not vote or acknowledge', {
+      deps.logger.error("replica is suspect and won't vote or acknowledge writes", {
         group: recovered.group,
         suspect,
       });
@@ -116,7 +117,7 @@ function loadNewest(
   const broken: CheckpointPointer[] = [];
   const attempt = (i: number): void => {
     const pointer = pointers[i];
-    // Each attempt needs a new state machine: a damaged file may have left something in the last one.
+    // Each attempt needs a new state machine, because a corrupt file may have left partial data in the previous one.
     const machine = deps.machineOf(recovered.group);
     if (pointer === undefined) return done(machine, null, broken, 0);
     if ((deps.halt ?? null) !== null) return done(machine, pointer, broken, 0);
@@ -126,7 +127,7 @@ function loadNewest(
       machine.close?.();
       const unknown = unknownVersionIn(error);
       if (unknown !== null) {
-        // The checkpoint is not damaged: a newer build wrote it.
+        // The checkpoint isn't corrupt. A newer build wrote it.
         deps.host.fatal(
           'refused',
           `checkpoint ${pointer.file} of group ${recovered.group}: ${unknown.message}`,
@@ -134,11 +135,11 @@ function loadNewest(
         );
         return;
       }
-      deps.logger.error('checkpoint is broken, falling back', {
+      deps.logger.error('checkpoint is corrupt, falling back', {
         group: recovered.group,
         file: pointer.file,
         code: error !== null && 'code' in error ? String(error.code) : 'OTHER_STATE',
-        error: String(error ?? 'the state differs from the one that was written'),
+        error: String(error ?? 'the loaded state differs from the state that was written'),
       });
       broken.push(pointer);
       attempt(i + 1);
@@ -155,12 +156,13 @@ function buildReplica(
   suspect: string | null,
   stateLost: boolean,
 ): Replica {
-  // Without a state, the log behind the truncation point can't be applied. The replica stays at that point, and is silent.
+  // Without a state, the log after the truncation point can't be applied. The replica stays at that point and does
+  // nothing.
   const appliedIndex = loaded?.index ?? (stateLost ? recovered.truncatedIndex : 0);
   const raft = deps.createRaft(raftOptions(deps, recovered, suspect !== null), {
     hardState: {
       ...recovered.hardState,
-      // Committed entries would be applied, and without a state they must not be.
+      // Committed entries would be applied, which must not happen without a state.
       commit: stateLost ? appliedIndex : Math.max(recovered.hardState.commit, appliedIndex),
     },
     configuration: recovered.configuration,
@@ -195,12 +197,12 @@ function checkpointLimits(settings: NodeSettings): CheckpointLimits {
   };
 }
 
-/** The meta group needs no leases: no client reads from it. */
+/** The meta group doesn't need leases, because clients don't read from it. */
 function usesLeases(deps: RecoveryDeps, group: GroupId): boolean {
   return deps.settings.reads === 'lease' && group !== META_GROUP;
 }
 
-/** The error of a clock that gives whole milliseconds. */
+/** The error of a clock with millisecond resolution. */
 const LEASE_MARGIN_MS = 2;
 
 function leaseOptions(deps: RecoveryDeps): LeaseOptions {
@@ -211,7 +213,10 @@ function leaseOptions(deps: RecoveryDeps): LeaseOptions {
 }
 
 const MIB = 1024 * 1024;
-/** A group sleeps after this many election time-outs without work: longer than an election and what follows it. */
+/**
+ * A group quiesces after it has been idle for this many election timeouts, which is longer than an election and its
+ * follow-up work.
+ */
 const QUIESCE_TIMEOUTS = 2;
 
 function raftOptions(deps: RecoveryDeps, recovered: RecoveredGroup, suspect: boolean): RaftOptions {
@@ -242,19 +247,18 @@ function raftOptions(deps: RecoveryDeps, recovered: RecoveredGroup, suspect: boo
 
 // ---- missing replicas -------------------------------------------------------------------------------------------
 //
-// Creates replicas that the cluster's state puts on this node and that the node's log doesn't hold
+// Creates replicas that the cluster state assigns to this node but that aren't in the node's log
 // (docs/decisions/0024-who-lived-before.md).
 //
-//   The log never lost anything, and the group has its first members   the replica never existed: it is created, with its vote
-//   The log lost batches                                               the replica may have voted and acknowledged: it is
-//                                                                      suspect
-//   Neither                                                            the first message of its leader creates it
-//                                                                      (lifecycle.ts)
+//   - If the log never lost anything and the group still has its initial members, the replica never existed. It is
+//     created as a voter.
+//   - If the log lost batches, the replica may have voted and acknowledged entries. It is created as suspect.
+//   - Otherwise, the first message from its leader creates it (lifecycle.ts).
 //
 // Invariant: a replica that may have voted or acknowledged anything on this node never does so again under the same id.
 
-const LOST = 'its log is lost: it may have voted and acknowledged before';
-/** The configuration version of a group that was just founded. */
+const LOST = 'its log is lost, and it may have voted or acknowledged writes before';
+/** The configuration version of a newly created group. */
 const FIRST_VERSION = 1;
 
 interface Missing {
@@ -263,7 +267,7 @@ interface Missing {
   readonly members: GroupMembers;
 }
 
-/** For a node that is just becoming a member. The caller flushes the store. */
+/** For a node that is becoming a member. The caller flushes the store. */
 export function createFirstReplicas(nodeId: NodeId, state: MetaState, store: LogStore): RecoveredGroup[] {
   const missing = missingReplicas(nodeId, state, store);
   const isNew = ({ group, replica, members }: Missing): boolean =>
@@ -281,7 +285,7 @@ export function createLostReplicas(nodeId: NodeId, state: MetaState, store: LogS
   return createSuspects(missingReplicas(nodeId, state, store), store);
 }
 
-/** Suspect replicas only ask for a successor. The node's status shows them. */
+/** A suspect replica does nothing but request a successor and appear in the node's status. */
 function createSuspects(missing: readonly Missing[], store: LogStore): RecoveredGroup[] {
   return missing
     .filter(({ group, replica }) => store.mayHaveLost(group, replica))
@@ -299,7 +303,7 @@ function missingReplicas(nodeId: NodeId, state: MetaState, store: LogStore): Mis
     state.shards.map((shard) => ({ group: shard.id, members: shard })),
   );
   return all.flatMap(({ group, members }) => {
-    // When a suspect replica and its successor are both on this node, the successor counts.
+    // If both a suspect replica and its successor are on this node, use the successor.
     const own = members.replicas.findLast(({ node }) => node === nodeId);
     if (own === undefined || held.has(group) || own.replica <= store.tombstoneOf(group)) return [];
     return [{ group, replica: own.replica, members }];

@@ -1,9 +1,10 @@
 /**
- * Has the replicas of the groups that this node leads check each other, all the time: it compares their hashes at one log
- * index, has their tables hashed again, and fences the odd one, which suspect-repair.ts then replaces
- * (docs/decisions/0060-replicas-check-each-other.md).
+ * Continuously checks the replicas of the groups that this node leads
+ * (docs/decisions/0060-replicas-check-each-other.md). It compares their hashes at the same log index, has them rehash
+ * their tables, and fences an odd (corrupt or divergent) replica, which suspect-repair.ts then replaces.
  *
- * Invariants: one comparison and one rehash run at a time, of different groups; a check that finds nothing wakes no group.
+ * Invariants: at most one comparison and one rehash run at a time, on different groups. A check that finds nothing
+ * doesn't wake a quiesced group.
  */
 import {
   META_GROUP,
@@ -29,19 +30,19 @@ const KINDS = ['rehash', 'compare'] as const;
 type CheckKind = (typeof KINDS)[number];
 const OUTCOMES = ['equal', 'incomplete', 'inconsistent'] as const;
 
-/** Time between two searches for a group that is due, unless the last one found one. */
+/** Time between searches for a group that is due for a check, unless the last search found one. */
 const SEARCH_MS = 1_000;
 /** How long a replica may take to reach the index. */
 const WAIT_MS = 5_000;
-/** Added to that for a rehash: several times what it takes at the slow pace. */
+/** Extra time for a rehash. This is several times what a slow-paced rehash takes. */
 const REHASH_MS_PER_ITEM = 0.2;
 const REHASH_MS_PER_BYTE = 0.0004;
 const WAIT_MS_MAX = 600_000;
 const ANSWER_MS = 1_000;
-/** If a shard's replica on this node is fenced more often than this, rebuilding it evidently doesn't help. */
+/** If a shard's local replica is fenced more often than this, rebuilding it clearly doesn't help. */
 const FENCES_MAX = 3;
 const FENCES_WINDOW_MS = 86_400_000;
-/** Multiples of this number spread evenly between 0 and 1. */
+/** The fractional parts of this number's multiples are spread evenly between 0 and 1. */
 const GOLDEN_RATIO = 0.6180339887;
 
 export interface ReplicaChecksDeps {
@@ -56,16 +57,16 @@ export interface ReplicaChecksDeps {
 }
 
 export class ReplicaChecks {
-  /** When each group was last checked from this node, and the group that is being checked. */
+  /** When this node last checked each group, and the group that is being checked now. */
   private readonly checkedAtMs = { compare: new Map<GroupId, MonoMs>(), rehash: new Map<GroupId, MonoMs>() };
   private readonly running: Record<CheckKind, GroupId | null> = { compare: null, rehash: null };
-  /** Groups in which a check from this node found an odd replica, until one finds all replicas equal. */
+  /** Groups in which this node found an odd replica. A group is removed once a check finds all replicas equal. */
   private readonly inconsistent = new Set<GroupId>();
-  /** Groups whose last rehash lacked an answer. */
+  /** Groups whose last rehash was missing a response. */
   private readonly incomplete = new Set<GroupId>();
-  /** When the group's replicas on this node were fenced; the last `FENCES_MAX` times. */
+  /** The last `FENCES_MAX` times that each group's local replica was fenced. */
   private readonly fencedAtMs = new Map<GroupId, MonoMs[]>();
-  /** Replicas that should have been fenced, and were not because of that limit. */
+  /** Replicas that should have been fenced but had reached that limit. */
   private readonly spared = new WeakSet<Replica>();
   private readonly fenced: Counter;
   private readonly startedAtMs: MonoMs;
@@ -77,17 +78,17 @@ export class ReplicaChecks {
     this.startedAtMs = clock.monoMs();
     this.fenced = metrics.counter(
       'replicas_fenced_total',
-      'Replicas on this node that were stopped, to be rebuilt, because a check found their state damaged or different',
+      'Replicas on this node that were stopped for a rebuild because a check found their state corrupt or inconsistent',
     );
     for (const kind of KINDS) for (const outcome of OUTCOMES) this.counter(kind, outcome);
     metrics.gauge(
       'shard_inconsistent',
-      '1 for each shard in which a check from this node found a damaged or different replica, until all are equal again',
+      '1 for each shard in which this node found a corrupt or inconsistent replica, until all replicas match again',
       () => [...this.inconsistent].map((group) => ({ labels: { shard: String(group) }, value: 1 })),
     );
     metrics.gauge(
       'shard_fencing_stopped',
-      '1 for each shard whose replica on this node needs a rebuild, but was rebuilt too often in the last day',
+      '1 for each shard whose replica on this node needs a rebuild but has already been rebuilt too often in the last day',
       () =>
         [...deps.host.all()]
           .filter((replica) => this.spared.has(replica) && replica.suspect === null)
@@ -117,7 +118,7 @@ export class ReplicaChecks {
     this.isStopped = true;
   }
 
-  /** Answers `Fence`: the group's leader found that the replica on this node is odd. */
+  /** Handles `Fence`, which the group's leader sends when it finds that the local replica is odd. */
   fence(request: FenceRequest, reply: Answered<'fence'>): void {
     const replica = this.deps.host.replica(request.group);
     const isMeant =
@@ -146,7 +147,7 @@ export class ReplicaChecks {
 
   private dueMs(kind: CheckKind, group: GroupId): MonoMs {
     const { verifyCompareMs, verifyRehashMs } = clusterSettingsOf(this.deps.view.state);
-    // Only a rehash shows that an inconsistent group is well again.
+    // Only a rehash can show that an inconsistent group is healthy again.
     const isInconsistent = this.inconsistent.has(group);
     if (kind === 'compare' && isInconsistent) return Infinity;
     let everyMs = kind === 'compare' ? verifyCompareMs : verifyRehashMs;
@@ -177,7 +178,7 @@ export class ReplicaChecks {
     );
   }
 
-  /** Replicas of a busy shard remember their hash at a mark. Those of an idle group are all at its last index. */
+  /** A busy shard's replicas remember their hash at a mark. An idle group's replicas are all at its last index. */
   private chooseIndex(replica: Replica, done: (index: LogIndex) => void): void {
     if (replica.group === META_GROUP || replica.raft.quiesced || !replica.serves) done(replica.appliedIndex);
     else this.deps.verifier.mark(replica.group, (_, mark) => done(mark?.index ?? replica.appliedIndex));
@@ -217,7 +218,7 @@ export class ReplicaChecks {
     isComplete: boolean,
   ): void {
     const { logger, events } = this.deps;
-    // Without a voter's answer there is nothing to compare with.
+    // Without a voter's response, there is nothing to compare against.
     const isFound =
       odd.some(({ isRotten }) => isRotten) || (odd.length > 0 && odd.length + soundVoters.length > 1);
     this.counter(kind, isFound ? 'inconsistent' : isComplete ? 'equal' : 'incomplete').inc();
@@ -229,21 +230,21 @@ export class ReplicaChecks {
         events.record('replica_differs', text, { node: state.node, shard: group });
       }
       this.inconsistent.add(group);
-      logger.error('the replicas of a group are inconsistent', {
+      logger.error("a group's replicas are inconsistent", {
         group,
         index,
         odd: odd.map((state) => `replica ${state.replica} on node ${state.node}: ${describeOddness(state)}`),
         next:
           toFence === null
-            ? 'none can be rebuilt from the others now: see `quorate doctor`'
-            : `the replica on node ${toFence.node} is rebuilt from the others`,
+            ? 'no replica can be rebuilt from the others right now; run `quorate doctor`'
+            : `the replica on node ${toFence.node} will be rebuilt from the others`,
       });
     } else if (isComplete && kind === 'rehash' && this.inconsistent.delete(group))
-      logger.info('the replicas of a group are equal again', { group, index });
+      logger.info("a group's replicas are consistent again", { group, index });
   }
 
   private counter(kind: CheckKind, outcome: (typeof OUTCOMES)[number]): Counter {
-    const help = 'Checks of the replicas of a group that this node began, by kind and outcome';
+    const help = 'Replica consistency checks started by this node, by kind and outcome';
     return this.deps.metrics.counter('replica_checks_total', help, { kind, outcome });
   }
 
@@ -251,7 +252,7 @@ export class ReplicaChecks {
 
   private remedy(leader: Replica, { odd, soundVoters, toFence }: Judgement): void {
     const { host, calls } = this.deps;
-    // An answer may be minutes old. A voter that has failed since then is not there to make a majority.
+    // A response may be minutes old. A voter that has failed since then doesn't count toward the majority.
     const { followers } = leader.raft.status();
     const { group, configuration } = leader;
     const able = configuration.voters.filter(
@@ -270,14 +271,16 @@ export class ReplicaChecks {
         configurationVersion: configuration.version,
         isRotten: target.isRotten,
       };
-      // A fenced replica asks for its successor when it gets a heartbeat.
+      // A fenced replica requests a successor when it gets a heartbeat.
       calls.ask(target.node, 'fence', request, WAIT_MS, () => {
         if (!this.isStopped && leader.serves) leader.quiescence.wake(false);
       });
     }
   }
 
-  /** The odd leader gives the group to a sound voter. `own`: its state, if it is to be fenced after that. */
+  /**
+   * An odd leader transfers leadership to a healthy voter. `own` is the leader's state if it must be fenced afterward.
+   */
   private stepAside(leader: Replica, soundVoters: readonly number[], own: ReplicaState | null): void {
     const { host, verifier, view } = this.deps;
     const { group, configuration } = leader;
@@ -286,7 +289,7 @@ export class ReplicaChecks {
     const hasBegun = host.leaderTransfers.begin(leader, { reason: 'inconsistent', except }) !== 0;
     if (own === null) return;
     if (!hasBegun) return void this.fenceHere(leader, describeOddness(own));
-    // The next leader must not count on this replica when it decides whether another one can be fenced.
+    // The next leader must not count this replica when it decides whether another one can be fenced.
     verifier.audits.withheld.add(group);
     host.leaderTransfers.watch(leader, clusterSettingsOf(view.state).movesPauseMsMax, () => {
       verifier.audits.withheld.delete(group);
@@ -294,7 +297,7 @@ export class ReplicaChecks {
     });
   }
 
-  /** Stops the replica so that it is rebuilt. Returns false if that has been done too often. */
+  /** Stops the replica so that it gets rebuilt. Returns false if that has happened too often. */
   fenceHere(replica: Replica, reason: string): boolean {
     if (replica.suspect !== null) return true;
     const { clock, host, logger } = this.deps;
@@ -303,7 +306,7 @@ export class ReplicaChecks {
     const recent = (this.fencedAtMs.get(group) ?? []).filter((atMs) => nowMs - atMs < FENCES_WINDOW_MS);
     if (recent.length >= FENCES_MAX) {
       if (!this.spared.has(replica))
-        logger.error('the replica was fenced too often and is not rebuilt again', { group, reason });
+        logger.error("the replica was fenced too often and won't be rebuilt again", { group, reason });
       this.spared.add(replica);
       return false;
     }
@@ -317,29 +320,29 @@ export class ReplicaChecks {
 
 // ---- odd replicas -----------------------------------------------------------------------------------------------
 //
-// Decides from the answers of a group's replicas which of them are odd, and whether one can be fenced
+// Uses the responses from a group's replicas to decide which of them are odd, and whether one can be fenced
 // (docs/decisions/0060-replicas-check-each-other.md). Pure.
 //
-// Invariant: a replica is fenced only if a sound voter remains, and the voters that remain are a majority.
+// Invariant: a replica is fenced only if a healthy voter remains and the remaining voters are a majority.
 
-/** What one replica said of its state at the index of a check. */
+/** The state that one replica reported at the check's index. */
 export interface ReplicaState {
   readonly replica: ReplicaId;
   readonly node: NodeId;
   readonly hash: string;
-  /** Its items in memory don't fit its own hash. */
+  /** The replica's items in memory don't match its own hash. */
   readonly isRotten: boolean;
 }
 
 export interface Judgement {
-  /** Replicas that are damaged, or have another state than the sound ones. If none is sound, all are odd. */
+  /** Replicas that are corrupt or whose state differs from the healthy replicas. If none is healthy, all are odd. */
   readonly odd: readonly ReplicaState[];
   readonly soundVoters: readonly ReplicaId[];
-  /** The odd replica to fence now; null when there is none, or the group can't do without it. */
+  /** The odd replica to fence now. Null if there is none or the group can't spare it. */
   readonly toFence: ReplicaState | null;
 }
 
-/** `states`: of the replicas that answered. */
+/** `states` has an entry for each replica that responded. */
 export function judgeReplicas(
   states: readonly ReplicaState[],
   { voters, outgoing }: Pick<Configuration, 'voters' | 'outgoing'>,
@@ -353,7 +356,7 @@ export function judgeReplicas(
     (undamaged.size === 1 ? [...undamaged][0] : undefined);
   const odd = states.filter(({ hash, isRotten }) => isRotten || hash !== right);
   const soundVoters = voting.filter((state) => !odd.includes(state)).map(({ replica }) => replica);
-  // The leader comes first, since it answers clients, and the successor gets its state.
+  // The leader is fenced first, because it serves clients and a successor would copy its state.
   const first =
     odd.find(({ replica }) => replica === leader) ?? odd.toSorted((a, b) => a.replica - b.replica)[0];
   const remaining = voting.filter((state) => state !== first).length;
@@ -363,6 +366,6 @@ export function judgeReplicas(
 
 function describeOddness({ isRotten }: Pick<ReplicaState, 'isRotten'>): string {
   return isRotten
-    ? 'its items in memory are not what was written there'
-    : 'its state differs from that of the other replicas';
+    ? 'its data in memory is corrupt'
+    : 'its state differs from the other replicas';
 }

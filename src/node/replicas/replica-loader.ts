@@ -31,7 +31,7 @@ import { recoverEach, recoverGroup } from './recovery.js';
 
 export interface ReplicaLoaderDeps {
   readonly settings: NodeSettings;
-  /** Cluster versions that this build knows. */
+  /** The cluster versions that this build supports. */
   readonly versions: VersionRange;
   readonly checkpoints: CheckpointStore;
   readonly createRaft: typeof createRaft;
@@ -41,7 +41,7 @@ export interface ReplicaLoaderDeps {
   readonly host: Host;
   readonly view: ClusterView;
   readonly memory: Memory;
-  /** Deletes a replica of a retired shard instead of loading it. */
+  /** Deletes a retired shard's replica instead of loading it. */
   readonly deleteRetired: (group: GroupId) => void;
   readonly haltOf: (recovered: RecoveredGroup) => Halt | null;
 }
@@ -51,12 +51,12 @@ export class ReplicaLoader {
 
   constructor(private readonly deps: ReplicaLoaderDeps) {}
 
-  /** Feeds and log tails share their memory among all shards, so each gets less when there are more. */
+  /** All shards share the memory for change feeds and log tails, so each gets less as shards are added. */
   onMap(): void {
     for (const replica of this.deps.host.all()) this.resize(replica);
   }
 
-  /** `done` is not called when the node stops meanwhile. */
+  /** `done` isn't called if the node stops in the meantime. */
   loadAll(groups: readonly RecoveredGroup[], done: () => void): void {
     const loadNext = (group: RecoveredGroup, next: () => void): void => {
       if (!this.isStopped) this.loadKnown(group, next);
@@ -92,7 +92,7 @@ export class ReplicaLoader {
     SHARED_ARENAS.growInBulk(false);
   }
 
-  /** The record with the id of a suspect replica may be damaged. Then the id comes from the cluster's state. */
+  /** The record that holds a suspect replica's id may be corrupt. In that case, the id comes from the cluster state. */
   private loadKnown(recovered: RecoveredGroup, next: () => void): void {
     const { host, view, logger } = this.deps;
     const { group } = recovered;
@@ -106,15 +106,15 @@ export class ReplicaLoader {
       this.load({ ...recovered, replica }, next);
       return;
     }
-    // The group's leader knows the id. It has the replica replaced when it next sends a message to it.
-    logger.warn('a replica without its id is left alone', { group });
+    // The group's leader knows the id, and will replace the replica after it next sends it a message.
+    logger.warn('skipping a replica whose id is unknown', { group });
     next();
   }
 }
 
 // ---- state machines ---------------------------------------------------------------------------------------------
 //
-// Creates the state machine of a replica: that of the meta group, or that of a shard.
+// Creates a replica's state machine, for either the meta group or a shard.
 
 function createStateMachine(group: GroupId, deps: ReplicaLoaderDeps): Machine {
   const { view, memory, createKv, versions } = deps;
@@ -144,9 +144,10 @@ function feedLimits({ settings: { memory, feed }, view }: ReplicaLoaderDeps): Fe
 }
 
 /**
- * The seed of the shards' hash function. All have the same, so that keys can move between them, but each cluster has another. A client that
- * knows the seed could send keys that all collide. The cluster's id is no secret, so it also uses the instance id that the
- * first node drew, which only nodes know. It stays in the meta group's state when that node leaves.
+ * The seed of the shards' hash function. All shards in a cluster share it, so that keys can move between them, but it
+ * differs between clusters. A client that knew the seed could send keys that all collide. The cluster id isn't secret,
+ * so the seed also includes the first node's random instance id, which only nodes know. That id stays in the meta
+ * group's state after the node leaves.
  */
 export function hashSeed({ clusterId, nodes }: Pick<MetaState, 'clusterId' | 'nodes'>): number {
   const low = fnv(0x811c9dc5, clusterId);
@@ -162,7 +163,9 @@ function fnv(seed: number, text: string): number {
   return h >>> 0;
 }
 
-/** The state machine of the meta group with what a replica needs besides: no item expires, and no command reads from it. */
+/**
+ * Adapts the meta group's state machine to the replica interface. Nothing in it expires, and no command reads from it.
+ */
 class MetaReplicaMachine extends MetaMachine implements Machine {
   read(_bytes: Uint8Array, _start: number, _end: number, _nowMs: number, out: ByteWriter): 'done' {
     putFailed(out, 'INVALID_ARGUMENT', 'the meta group holds no keys', 0);
@@ -190,7 +193,7 @@ export interface NodeColdTier extends ColdTierDeps {
   readonly store: BufferedColdStore;
 }
 
-/** Deletes what an earlier process left. So the caller must hold the lock of the data folder. */
+/** Deletes files left by an earlier process, so the caller must hold the data directory's lock. */
 export function openColdTier(ports: NodePorts, dataFolder: string, fatal: Fatal): NodeColdTier {
   const { crc32, timers, metrics } = ports;
   const disk = ports.openColdDisk(`${dataFolder}/cold`);
@@ -198,10 +201,10 @@ export function openColdTier(ports: NodePorts, dataFolder: string, fatal: Fatal)
     store: new BufferedColdStore({ disk, crc32, timers, metrics, fatal }),
     counters: {
       hits: metrics.counter('cold_hits_total', 'Reads on this node that found their key in the cold tier'),
-      demoted: metrics.counter('cold_demoted_total', 'Items that went from memory to disk on this node'),
+      demoted: metrics.counter('cold_demoted_total', 'Items moved from memory to the cold tier on this node'),
       promoted: metrics.counter(
         'cold_promoted_total',
-        'Items that came back from disk into memory on this node',
+        'Items moved from the cold tier back into memory on this node',
       ),
     },
   };

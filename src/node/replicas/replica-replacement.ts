@@ -1,7 +1,7 @@
 /**
- * Creates the successor of a replica whose group lost its majority: its id, its configuration and the first entries of its log
- * (docs/decisions/0018-lost-majority.md). For a shard that happens in a running node (lifecycle.ts), for the meta group in a
- * stopped one.
+ * Creates the successor of a replica whose group lost its quorum: its id, configuration and first log entries
+ * (docs/decisions/0018-lost-majority.md). For a shard, this runs in a live node (lifecycle.ts). For the meta group, the
+ * node is stopped.
  */
 import {
   appendCommand,
@@ -18,11 +18,11 @@ import { historyOf } from '../../meta/index.js';
 import { EntryKind, NO_CONFIGURATION, type Configuration } from '../../raft/index.js';
 import type { Successor } from '../../storage/index.js';
 
-/** How many terms the lost replicas may have gone through without the survivor's knowledge. */
+/** How many terms the lost replicas may have advanced without the survivor knowing. */
 const TERMS_APART = 2 ** 20;
 /**
- * How many elections may follow a recovery before its terms reach the terms of the next recovery. Leaders, and orders of
- * coordinators, are compared by their terms.
+ * How many elections can follow a recovery before its terms reach those of the next recovery. Leaders and coordinator
+ * orders are compared by term.
  */
 const TERMS_PER_HISTORY = 2 ** 8;
 
@@ -33,7 +33,7 @@ export interface ReplicaReplacement {
   readonly version: number;
   /** The highest term that the old replica knows. */
   readonly term: Term;
-  /** The first command for the state machine, and its time stamp. */
+  /** The first command for the state machine, and its timestamp. */
   readonly command: Uint8Array;
   readonly stampMs: WallMs;
 }

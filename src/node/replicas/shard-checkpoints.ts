@@ -1,12 +1,12 @@
 /**
- * Starts checkpoints for other reasons than the size of the log:
+ * Starts checkpoints for reasons other than log size:
  *
- *   by request   `quorate shard checkpoint`: the node that is asked sends `writeCheckpoint` to the node of every replica,
- *                learners too. Each answers once a checkpoint with everything that it had applied is durable.
- *   by age       for a replica that has applied something since its newest checkpoint, when that one is old
- *   by gain      for the replica whose log would delay a restart most, compared with the cost of its checkpoint
+ *   - On request: for `quorate shard checkpoint`, the receiving node sends `writeCheckpoint` to every replica's node,
+ *     including learners. Each responds once a checkpoint of everything that it had applied is durable.
+ *   - By age: when a replica's newest checkpoint is old and the replica has applied entries since.
+ *   - By gain: for the replica whose log would delay a restart the most, relative to the cost of a checkpoint.
  *
- * A node writes one checkpoint at a time. When a request times out, its checkpoint is written all the same.
+ * A node writes one checkpoint at a time. If a request times out, its checkpoint is still written.
  */
 import { META_GROUP, type MonoMs } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
@@ -24,16 +24,16 @@ import type {
 import type { ClusterView } from '../cluster/cluster-view.js';
 import type { NodeCalls } from '../cluster/node-calls.js';
 
-/** Added to the time that the other node waits itself. */
+/** Added to the other node's own timeout. */
 const ANSWER_MS = 1000;
 /** The longest time that a request may wait. */
 const TIMEOUT_MS_MAX = 600_000;
-/** Time between two checks of the checkpoints' ages. */
+/** Time between checks of checkpoint ages. */
 const AGE_CHECK_MS = 5000;
 
-/** A checkpoint must save this many times its own cost at the next restart, since there may be none. */
+/** A checkpoint must save this multiple of its own cost at the next restart, because that restart may never happen. */
 const GAIN_MIN = 2;
-/** Checkpoints by gain take a hundredth of the node's time at most. */
+/** Checkpoints by gain use at most one percent of the node's time. */
 const REST_PER_COST = 100;
 const GAIN_CHECK_MS = 1000;
 
@@ -45,7 +45,7 @@ export interface ShardCheckpointsDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly calls: NodeCalls;
-  /** The age at which a checkpoint is due; 0: checkpoints are never due by age. */
+  /** The age at which a checkpoint is due. 0 disables checkpoints by age. */
   readonly intervalMs: number;
 }
 
@@ -77,7 +77,7 @@ export class ShardCheckpoints {
     best?.checkpoints.start(true);
   }
 
-  /** Has all replicas of a shard write a checkpoint. */
+  /** Makes all of a shard's replicas write a checkpoint. */
   checkpoint({ group, timeoutMs }: CheckpointRequest, done: Answer<CheckpointResponse>): void {
     const { host, view, calls } = this.deps;
     const members = view.replicasOf(group);
@@ -97,7 +97,7 @@ export class ShardCheckpoints {
     }
   }
 
-  /** Has the replica on this node write a checkpoint. */
+  /** Makes the local replica write a checkpoint. */
   write({ group, replica: id, waitMs }: WriteCheckpointRequest, done: Answer<WriteCheckpointResponse>): void {
     const { host, clock, timers } = this.deps;
     const replica = host.replica(group);
@@ -118,7 +118,7 @@ export class ShardCheckpoints {
       answer({
         outcome: 'unreachable',
         ...NOTHING,
-        detail: 'it is still being written, or waits for its turn',
+        detail: 'the checkpoint is queued or still being written',
       }),
     );
     replica.checkpoints.request((result) => {
@@ -135,5 +135,5 @@ export class ShardCheckpoints {
 const NOTHING = { index: 0, bytes: 0 } as const;
 
 function unreachable(failure: ControlFailure | null): WriteCheckpointResponse {
-  return { outcome: 'unreachable', ...NOTHING, tookMs: 0, detail: failure?.message ?? 'no answer' };
+  return { outcome: 'unreachable', ...NOTHING, tookMs: 0, detail: failure?.message ?? 'no response' };
 }

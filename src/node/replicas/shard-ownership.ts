@@ -1,6 +1,6 @@
 /**
- * A node's part in hand-overs (docs/decisions/0110-hand-over.md). The shards that it leads follow the map and drop their strays
- * without the coordinator, so that no crash of the coordinator leaves a shard sealed.
+ * A node's part in hand-overs (docs/decisions/0110-hand-over.md). The shards that it leads follow the map and delete
+ * their strays (keys they no longer own) without the coordinator, so a coordinator crash can't leave a shard sealed.
  */
 import { ByteWriter, type MonoMs } from '../../base/index.js';
 import { CommandFlag, type Replica } from '../../group/index.js';
@@ -10,10 +10,10 @@ import { ownershipOf } from '../../meta/index.js';
 import type { Clock, Timers } from '../../ports/index.js';
 import type { ClusterView } from '../cluster/cluster-view.js';
 
-/** A step is followed by a rest of this many times its duration, up to a limit. */
+/** After each step, pause for this multiple of the step's duration, up to a limit. */
 const REST_RATIO = 3;
 const REST_MS_MAX = 50;
-/** The strays stay this long after a change, so that the requests that waited for it are served first. */
+/** Strays are kept for this long after a change, so that requests that waited for the change are served first. */
 const DROP_DELAY_MS = 250;
 
 export interface ShardOwnershipDeps {
@@ -24,14 +24,14 @@ export interface ShardOwnershipDeps {
 }
 
 export class ShardOwnership {
-  /** Replicas with a command in flight, or in the rest after one. */
+  /** Replicas that have a command in flight or are pausing after one. */
   private readonly busy = new WeakSet<Replica>();
   private readonly dropsFromMs = new WeakMap<Replica, number>();
   private isStopped = false;
 
   constructor(private readonly deps: ShardOwnershipDeps) {}
 
-  /** The map may come from an entry that is being applied, and commands are submitted between turns. */
+  /** The map may come from an entry that is being applied, and commands must be submitted between event loop turns. */
   onMap(): void {
     this.deps.timers.soon(() => this.poll());
   }

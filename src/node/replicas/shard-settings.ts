@@ -1,6 +1,6 @@
 /**
- * Copies cluster-wide settings into the logs of the shards that this node leads: prefix rules, read-only mode
- * and the cluster version. So all replicas of a shard apply them at the same index.
+ * Copies cluster-wide settings into the logs of the shards that this node leads: prefix rules, read-only mode and the
+ * cluster version. This way, all of a shard's replicas apply them at the same index.
  */
 import {
   ByteWriter,
@@ -42,7 +42,7 @@ import type { ClusterView } from '../cluster/cluster-view.js';
 
 /** Time until the command is proposed again. */
 const RETRY_MS = 2000;
-/** A prefix counts as full for this long after it refused a write. */
+/** A prefix counts as full for this long after it rejected a write. */
 const FULL_MS = 60_000;
 /** All keys with such a prefix are in one slot. */
 const HASH_TAG = /^[^{]*\{[^}]+\}/;
@@ -54,17 +54,17 @@ export interface PrefixRulesDeps {
 }
 
 /**
- * Brings the cluster's rules by key prefix into the logs of the shards that this node leads, and reports their usage
+ * Writes the cluster's prefix rules to the logs of the shards that this node leads, and reports their usage
  * (docs/decisions/0047-rules-by-prefix.md).
  */
 export class PrefixRules {
   private rules: readonly PrefixRule[] = [];
-  /** When to compare a shard's rules with those of the present map again; Infinity if they are equal. */
+  /** When to next compare a shard's rules with the current map's. Infinity if they are equal. */
   private compareAtMs = new WeakMap<Replica, { readonly version: number; readonly atMs: MonoMs }>();
   private readonly refusedAtMs = new WeakMap<Rule, MonoMs>();
   private readonly refused: Counter;
   private polledAtMs: MonoMs = 0;
-  /** The reports since the last poll: one scrape reads them for several metrics. */
+  /** Caches the reports until the next poll, because one scrape reads them for several metrics. */
   private scraped: readonly RuleReport[] | null = null;
 
   constructor(private readonly deps: PrefixRulesDeps) {
@@ -72,7 +72,7 @@ export class PrefixRules {
     const { metrics } = deps;
     this.refused = metrics.counter(
       'rule_refused_total',
-      'Writes that were refused because their prefix was full',
+      'Writes rejected because their prefix was full',
     );
     const gauge = (name: string, help: string, of: (report: RuleReport) => number): void =>
       metrics.gauge(name, help, () =>
@@ -83,28 +83,28 @@ export class PrefixRules {
       );
     gauge(
       'rule_used_bytes',
-      'Memory of the keys of a rule, in the shards that this node leads',
+      "Memory used by a rule's keys in the shards led by this node",
       (r) => r.usedBytes,
     );
-    gauge('rule_keys', 'Keys of a rule, in the shards that this node leads', (r) => r.keys);
+    gauge('rule_keys', "Number of a rule's keys in the shards led by this node", (r) => r.keys);
     gauge(
       'rule_limit_bytes',
-      'The memory limit of a rule in the whole cluster; 0: none',
+      "A rule's cluster-wide memory limit (0 means no limit)",
       (r) => r.maxMemoryBytes ?? 0,
     );
     gauge(
       'rule_disk_bytes',
-      'What the cold keys of a rule take, in the shards that this node leads',
+      "Disk space used by a rule's cold keys in the shards led by this node",
       (r) => r.diskBytes,
     );
     gauge(
       'rule_disk_limit_bytes',
-      'The disk limit of a rule in the whole cluster; 0: it has no cold tier',
+      "A rule's cluster-wide disk limit (0 means that the rule has no cold tier)",
       (r) => r.maxDiskBytes ?? 0,
     );
     gauge(
       'rule_full_shards',
-      'Shards led here in which a rule refused a write within the last minute',
+      'Shards led by this node in which a rule rejected a write in the last minute',
       (r) => r.fullShards,
     );
   }
@@ -122,7 +122,7 @@ export class PrefixRules {
       if (applied === undefined || (applied.isEmpty && this.rules.length === 0)) continue;
       for (const rule of applied.list) {
         if (rule.refusedWrites === 0) continue;
-        // Every replica refuses the same writes; only the leader counts them.
+        // Every replica rejects the same writes, so only the leader counts them.
         if (replica.serves) {
           this.refused.inc(rule.refusedWrites);
           this.refusedAtMs.set(rule, nowMs);
@@ -164,7 +164,7 @@ export class PrefixRules {
     };
   }
 
-  /** Proposes the cluster's rules, if the shard has other and older ones. */
+  /** Proposes the cluster's rules if the shard's rules are older and differ. */
   private propose(replica: Replica, applied: ShardRules, nowMs: MonoMs): void {
     const { mapVersion } = this.deps.view.state;
     const { group } = replica;
@@ -188,7 +188,7 @@ export class PrefixRules {
   }
 }
 
-/** The rule with one shard's part of the limits. */
+/** The rule with one shard's share of its limits. */
 export function ruleOptionsOf(state: MetaState, rule: PrefixRule, shard: ShardSlots): Required<RuleOptions> {
   const { pattern, ttlMs, maxMemoryBytes, maxDiskBytes, evict, redeliver } = rule;
   const share = HASH_TAG.test(pattern) ? 1 : shareOfRule(state, pattern.slice(0, -1), shard);
@@ -207,8 +207,9 @@ export function ruleOptionsOf(state: MetaState, rule: PrefixRule, shard: ShardSl
 type ShardSlots = SlotRange & { readonly id: GroupId };
 
 /**
- * A shard gets the part of a limit that its slots have, or all of it if the prefix or a database is placed there. Strays count in a
- * rule's usage. So until a hand-over has ended, its source keeps its part, and its target has the parts of both.
+ * A shard's share of a limit is proportional to its slots, or is the whole limit if the prefix or a database is placed
+ * there. Strays count toward a rule's usage. Until a hand-over finishes, its source therefore keeps its share, and its
+ * target gets both shares.
  */
 function shareOfRule(state: MetaState, prefix: string, shard: ShardSlots): number {
   const open = openHandOver(state)?.handOver;
@@ -225,7 +226,7 @@ function shareOfRule(state: MetaState, prefix: string, shard: ShardSlots): numbe
   const placed = placementsOf(state).list.filter(({ slot }) => hasSlot(slots, slot));
   if (placed.some((placement) => prefix.startsWith(placement.prefix))) return 1;
   if (handOver === undefined || handOver.placements === null) return slotCountOf(slots) / SLOT_COUNT;
-  // After the commit the former placements are unknown, so any shard may have been the home of the prefix.
+  // After the commit, the previous placements are unknown, so any shard may have been the prefix's home.
   const isComing = (placement: KeyPlacement): boolean =>
     hasSlot(slots, placement.slot) &&
     (prefix.startsWith(placement.prefix) || placement.prefix.startsWith(prefix));
@@ -235,8 +236,8 @@ function shareOfRule(state: MetaState, prefix: string, shard: ShardSlots): numbe
 }
 
 /**
- * The commands that bring a shard's rules, read-only mode and cluster version up to this state. A hand-over sends them to its targets,
- * whose leaders might copy the settings only after they have taken over keys.
+ * The commands that update a shard's rules, read-only mode and cluster version to this state. A hand-over sends them to
+ * its targets, because their leaders might otherwise copy the settings only after taking over keys.
  */
 export function settingsOfShard(state: MetaState, shard: MetaShard): ShardSettings {
   const { mapVersion: version, clusterVersion } = state;
@@ -279,7 +280,7 @@ export interface ReadOnlySwitchDeps {
 }
 
 /**
- * Brings the cluster setting `readOnly` into the logs of the shards that this node leads, and shows it in the metrics
+ * Writes the `readOnly` cluster setting to the logs of the shards that this node leads, and exports it as a metric
  * (docs/decisions/0057-read-only-cluster.md).
  */
 export class ReadOnlySwitch {
@@ -287,12 +288,12 @@ export class ReadOnlySwitch {
 
   constructor(private readonly deps: ReadOnlySwitchDeps) {
     const { metrics, clock } = deps;
-    metrics.gauge('read_only', '1 while the cluster refuses the writes of clients', () => [
+    metrics.gauge('read_only', '1 while the cluster is read-only and rejects client writes, otherwise 0', () => [
       { labels: {}, value: this.settings.readOnly === null ? 0 : 1 },
     ]);
     metrics.gauge(
       'follow_lag_seconds',
-      'Age of the newest moment up to which this cluster has all writes of the source that it follows; 0 without a complete copy',
+      'How far this cluster lags behind the source that it follows (0 until it has a complete copy)',
       () => {
         const { copiedUpToMs } = this.settings;
         return [
@@ -330,11 +331,11 @@ export class ReadOnlySwitch {
 }
 
 /**
- * Brings the cluster version into the logs of the shards (docs/decisions/0015-cluster-version.md). When the meta group has
- * raised the version, the leader of each shard appends `raiseVersion` to the shard's log, again and again until it is applied.
+ * Writes the cluster version to the shards' logs (docs/decisions/0015-cluster-version.md). After the meta group raises
+ * the version, each shard's leader keeps appending `raiseVersion` to the shard's log until it is applied.
  */
 export class ShardVersions {
-  /** Groups that are led here and may have an older version, and when to append the command (again). */
+  /** Groups led by this node that may have an older version, with the time to append the command next. */
   private readonly pending = new Map<GroupId, MonoMs>();
   private readonly w = new ByteWriter(64);
 
@@ -363,7 +364,7 @@ export class ShardVersions {
       this.pending.delete(group);
       return;
     }
-    // A leader that serves has applied the entries of earlier leaders.
+    // A serving leader has applied all entries from earlier leaders.
     if (!replica.serves) return;
     this.pending.set(group, nowMs + RETRY_MS);
     this.w.reset();
@@ -371,7 +372,7 @@ export class ShardVersions {
     replica.submitWrite(this.w.buffer, 0, this.w.length, NO_ANSWER, 0);
   }
 
-  /** The state machine of the meta group has no version of its own. */
+  /** The meta group's state machine has no version of its own. */
   private isBehind({ machine }: Replica): boolean {
     return machine.clusterVersion !== undefined && machine.clusterVersion < this.version;
   }

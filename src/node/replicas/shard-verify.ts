@@ -1,14 +1,14 @@
 /**
- * Answers `quorate shard verify`: whether all replicas of a shard hold the same items, and hold them undamaged.
+ * Handles `quorate shard verify`, which checks that all of a shard's replicas hold the same items and that none is
+ * corrupt.
  *
- *   1. The node that is asked has the shard's leader append a mark to the shard's log. The leader answers with the index and
- *      the members.
- *   2. It asks the node of every member for the hash of the state at that index, and has all items hashed again
- *      (`StateAudits`).
- *   3. It compares the answers.
+ *   1. The receiving node has the shard's leader append a mark to the shard's log. The leader responds with the index
+ *      and the members.
+ *   2. The node queries every member for its state hash at that index, and has it rehash all items (`StateAudits`).
+ *   3. The node compares the responses.
  *
- * The hash that most replicas have counts as right. A mark changes nothing, so it can be appended again: when the leader
- * changes, and when a replica no longer knows its hash at the index.
+ * The hash that most replicas have is assumed to be correct. A mark changes nothing, so it is safe to append another
+ * one if the leader changes or a replica no longer knows its hash at the index.
  */
 import { ByteReader, ByteWriter, META_GROUP, reasonFromNumber, type GroupId } from '../../base/index.js';
 import type { CommandSink, Replica } from '../../group/index.js';
@@ -29,14 +29,14 @@ import type {
 import type { ClusterView } from '../cluster/cluster-view.js';
 import type { NodeCalls } from '../cluster/node-calls.js';
 
-/** Time between two attempts to append a mark. */
+/** Time between attempts to append a mark. */
 const RETRY_MS = 100;
 const MARK_CALL_MS = 3000;
-/** Added to the time that the other node waits itself. */
+/** Added to the other node's own timeout. */
 const ANSWER_MS = 1000;
 /** The longest time that a request may wait. */
 const TIMEOUT_MS_MAX = 600_000;
-/** Marks for one request. Another one is appended when a replica no longer knows its hash at the index. */
+/** Maximum marks per request. Another mark is appended if a replica no longer knows its hash at the index. */
 const ROUNDS_MAX = 3;
 /** Size of an index and its hash. */
 const NOTE_BYTES = 16;
@@ -106,7 +106,7 @@ export class ShardVerifier {
     });
   }
 
-  /** Has the shard's leader append a mark, and tries again while there is none. */
+  /** Has the shard's leader append a mark, and retries while there is no leader. */
   private markUntil(group: GroupId, untilMs: number, done: Answer<MarkResponse>): void {
     const { clock, timers } = this.deps;
     this.askLeader(group, untilMs, (failure, mark) => {
@@ -163,18 +163,18 @@ export function compare(group: GroupId, index: number, answers: readonly Answere
 
 function verdictOn({ member, failure, audit }: Answered, usual: string): ReplicaVerdict {
   if (audit === null) {
-    const detail = failure?.message ?? 'no answer';
+    const detail = failure?.message ?? 'no response';
     return { ...member, verdict: 'unreachable', hash: '', rehashedIndex: 0, items: 0, detail };
   }
   const { hash, rehashedIndex, items } = audit;
   const known = { ...member, hash, rehashedIndex, items };
   if (audit.isRotten) {
-    return { ...known, verdict: 'rotten', detail: 'what lies in its memory is not what was written there' };
+    return { ...known, verdict: 'rotten', detail: 'its data in memory is corrupt' };
   }
   if (hash === '') {
-    return { ...known, verdict: 'unreachable', detail: 'it no longer knew its state at the mark: ask again' };
+    return { ...known, verdict: 'unreachable', detail: 'it no longer had its hash at the mark; try again' };
   }
-  if (hash !== usual) return { ...known, verdict: 'differs', detail: 'its state is not the one most have' };
+  if (hash !== usual) return { ...known, verdict: 'differs', detail: 'its state differs from most other replicas' };
   return { ...known, verdict: 'equal', detail: '' };
 }
 
@@ -186,7 +186,7 @@ function mostFrequent(hashes: readonly string[]): string {
   return best;
 }
 
-/** The first index at which two replicas have different hashes, if they agree at an earlier one; else 0. */
+/** The first index at which two replicas have different hashes, if they agree at an earlier index. Otherwise 0. */
 function firstDifference(noted: readonly Uint8Array[]): number {
   const known = new Map<number, bigint>();
   let agreedAt = Infinity;
@@ -208,15 +208,15 @@ function firstDifference(noted: readonly Uint8Array[]): number {
 const AUDITS_MAX: Readonly<Record<AuditRequest['mode'], number>> = { full: 4, slow: 4, hash: 256 };
 /** The longest time that a check may wait for the mark. */
 const AUDIT_MS_MAX = 600_000;
-/** Time between two checks whether the mark is applied. */
+/** How often to check whether the mark has been applied. */
 const POLL_MS = 5;
 const SLICE_MS = 1;
 const PAUSE_MS = 2;
-/** Checks that nobody waits for take a twentieth of the node's time together. */
+/** Together, background checks use a twentieth of the node's time. */
 const SLOW_PAUSE_MS = 19;
-/** Such a check goes faster when this share of the items that it keeps has been overwritten. */
+/** A background check speeds up once this fraction of the items that it retains has been overwritten. */
 const GARBAGE_SHARE_MAX = 0.1;
-/** Steps in a slice, whatever the clock says. A step takes some tenths of a millisecond at most. */
+/** Maximum steps per slice, regardless of the clock. A step takes at most a few tenths of a millisecond. */
 const SLICE_STEPS_MAX = 64;
 
 type Done = (failure: ControlFailure | null, response: AuditResponse | null) => void;
@@ -228,21 +228,21 @@ export interface StateAuditsDeps {
 }
 
 /**
- * Checks one replica, for `quorate shard verify` and for replica-checks.ts: waits until the mark is applied, notes the hash of
- * the state at that index, and hashes all items in memory again.
+ * Checks one replica, for `quorate shard verify` and replica-checks.ts. It waits until the mark is applied, records the
+ * state hash at that index, and rehashes all items in memory.
  *
- * Hashing is done in slices between the turns of the event loop. A slice takes `SLICE_MS` at most, and the pause after it is
- * longer. Only a few replicas are checked at a time, because each check keeps the items of its moment in memory.
+ * Hashing runs in slices between event loop turns. A slice takes at most `SLICE_MS`, and is followed by a longer pause.
+ * Only a few replicas are checked at a time, because each check retains a point-in-time view of the items in memory.
  */
 class StateAudits {
-  /** Groups whose replica on this node is about to be fenced. It answers no check. */
+  /** Groups whose local replica is about to be fenced, and therefore doesn't respond to checks. */
   readonly withheld = new Set<GroupId>();
   private readonly running: Record<AuditRequest['mode'], number> = { full: 0, slow: 0, hash: 0 };
   private stopped = false;
 
   constructor(private readonly deps: StateAuditsDeps) {}
 
-  /** The node stops: all checks end. */
+  /** Cancels all checks when the node stops. */
   stop(): void {
     this.stopped = true;
   }
@@ -251,7 +251,7 @@ class StateAudits {
     const { clock } = this.deps;
     const { mode } = request;
     if (this.running[mode] >= AUDITS_MAX[mode]) {
-      const message = `${AUDITS_MAX[mode]} replicas are being verified here already`;
+      const message = `this node is already verifying ${AUDITS_MAX[mode]} replicas`;
       done({ code: 'OVERLOADED', message }, null);
       return;
     }
@@ -271,7 +271,7 @@ class StateAudits {
     else if (replica.appliedIndex >= request.index && replica.servesAnyReads)
       this.audit(replica, request, untilMs, done);
     else if (this.deps.clock.monoMs() >= untilMs) {
-      const message = `it had applied ${replica.appliedIndex} of ${request.index} when time was over`;
+      const message = `timed out after applying ${replica.appliedIndex} of ${request.index} entries`;
       done({ code: 'UNAVAILABLE', message }, null);
     } else this.deps.timers.after(POLL_MS, () => this.awaitMark(request, untilMs, done));
   }
@@ -292,11 +292,11 @@ class StateAudits {
     });
   }
 
-  /** Returns the replica, or the reason why it can't be checked. */
+  /** Returns the replica, or the reason it can't be checked. */
   private find({ group, replica: id }: AuditRequest): Replica | string {
-    if (this.stopped) return 'the node is stopping';
+    if (this.stopped) return 'the node is shutting down';
     const replica = this.deps.host.replica(group);
-    if (replica === null || replica.id !== id) return `replica ${id} of shard ${group} is not here`;
+    if (replica === null || replica.id !== id) return `replica ${id} of shard ${group} isn't on this node`;
     if (replica.suspect !== null) return `the replica is suspect: ${replica.suspect}`;
     if (replica.halt !== null) return `the replica halted at entry ${replica.halt.index}`;
     return this.withheld.has(group) ? 'the replica is about to be rebuilt' : replica;
@@ -316,7 +316,7 @@ class StateAudits {
       if (!rehash.step()) return done(null);
       if (clock.monoMs() >= endMs) break;
     }
-    if (clock.monoMs() >= untilMs) return done(`not all of it was hashed in time: ${rehash.items} items`);
+    if (clock.monoMs() >= untilMs) return done(`timed out after hashing ${rehash.items} items`);
     const isSlow = request.mode === 'slow' && rehash.garbageShare < GARBAGE_SHARE_MAX;
     const pauseMs = isSlow ? SLOW_PAUSE_MS * this.running.slow : PAUSE_MS;
     timers.after(pauseMs, () => this.slice(rehash, request, untilMs, done));

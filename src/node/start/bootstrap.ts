@@ -1,13 +1,15 @@
 /**
- * A server that is no member of a cluster yet. It calls its `--join` addresses, remembers other servers that wait, and becomes
+ * A server that isn't a cluster member yet. It calls its `--join` addresses, tracks other waiting servers, and becomes
  * a member in one of three ways:
- *   - It founds a cluster: for an administrator's `init`, or by itself with `--single` or `--storage memory`.
- *   - Another server founds a cluster and includes this one.
- *   - It finds a cluster, and joins it.
+ *   - It creates a cluster, either for an administrator's `init`, or automatically with `--single` or `--storage
+ *     memory`.
+ *   - Another server creates a cluster that includes this server.
+ *   - It finds an existing cluster and joins it.
  *
- * Two inits at the same time make one cluster. A founder includes only servers that accept its claim, and a server accepts one
- * claim at a time. When two founders claim each other, the one with the lower instance id wins. Claims are kept in memory. A
- * restart forgets them, and then the cluster id keeps two clusters apart.
+ * Two concurrent inits create only one cluster. The bootstrap node (`founder` in the protocol) includes only servers
+ * that accept its claim, and a server accepts one claim at a time. If two bootstrap nodes claim each other, the one
+ * with the lower instance id wins. Claims are kept in memory, so a restart forgets them. In that case, the cluster id
+ * keeps the two clusters apart.
  */
 import {
   correlationIdOf,
@@ -42,22 +44,22 @@ import type {
   Timers,
 } from '../../ports/index.js';
 
-/** A server that was not heard for this long does not wait any more. */
+/** A server that has been silent for this long no longer counts as waiting. */
 const WAITING_MS = 5000;
-/** A server that was not heard for this long is forgotten, and not called any more. */
+/** A server that has been silent for this long is forgotten and no longer called. */
 const FORGET_MS = 60_000;
-/** The number of servers that are remembered. All of them are called, and told of each other. */
+/** Maximum number of servers to track. All of them are called and introduced to each other. */
 const HEARD_MAX = 1_000;
 const HELLO_MS = 300;
 const CALL_MS = 2000;
-/** A claim is forgotten after this time: its founder has died. */
+/** A claim expires after this time, on the assumption that its bootstrap node has died. */
 const CLAIM_MS = 15_000;
 /** The limits of `quorate init`. */
 const REPLICAS_MAX = 9;
-/** An init whose caller has gone must not block other inits for ever. */
+/** An init whose caller has disconnected must not block other inits forever. */
 const WAIT_MS_MAX = 3_600_000;
 
-/** The cluster that a server founds without an administrator. */
+/** The cluster that a server creates automatically, without `init`. */
 export interface OwnCluster {
   readonly shards: number;
   readonly replicas: number;
@@ -70,11 +72,11 @@ export function ownClusterOf({ single, storage, shards, replicas }: NodeSettings
 export interface UninitialisedNodeDeps {
   readonly self: Instance;
   readonly join: readonly string[];
-  /** Founded as soon as all servers of `join` wait for a cluster; null: only `init` founds one. */
+  /** Created as soon as all servers in `join` are waiting for a cluster. If null, only `init` creates a cluster. */
   readonly ownCluster: OwnCluster | null;
-  /** Why this server may not found a cluster; null when it may. */
+  /** The reason this server must not create a cluster, or null if it may. */
   readonly refusalToFound: string | null;
-  /** The table of users of a cluster that this node founds. */
+  /** The initial user table if this node creates a cluster. */
   readonly firstUsers: Uint8Array | null;
   readonly clock: Clock;
   readonly timers: Timers;
@@ -83,9 +85,9 @@ export interface UninitialisedNodeDeps {
   readonly client: ControlClient;
   readonly authenticator: NodeAuthenticator | null;
   readonly problems: AddressProblems;
-  /** Makes this process a member of a cluster. `done` is called once that is durable. */
+  /** Makes this process a cluster member. `done` is called once the membership is durable. */
   readonly becomeMember: (membership: Membership, isFounder: boolean, done: () => void) => void;
-  /** The cluster refuses this build or this data directory for good. The process ends. */
+  /** Called when the cluster permanently rejects this build or data directory. The process exits. */
   readonly refused: (code: ErrorReason, message: string) => void;
 }
 
@@ -94,20 +96,20 @@ interface Founding {
   readonly reply: Answered<'init'>;
   readonly sinceMs: MonoMs;
   readonly untilMs: MonoMs;
-  /** Every server has accepted the claim. From here on the founding can't be withdrawn. */
+  /** Every server has accepted the claim, so creating the cluster can no longer be canceled. */
   decided: boolean;
 }
 
 export class UninitialisedNode {
   private readonly heard = new Map<string, { instance: Instance; atMs: MonoMs }>();
   private readonly answered = new Set<string>();
-  /** The addresses whose last answer was that of a server that waits. */
+  /** The addresses whose last response came from a waiting server. */
   private readonly waitingAt = new Set<string>();
   private claim: { founder: Instance; atMs: MonoMs } | null = null;
   private founding: Founding | null = null;
   private over = false;
   private joining = false;
-  /** The cluster that this server is becoming a member of, and the callbacks for when that is durable. */
+  /** The cluster that this server is joining, and the callbacks to run once the membership is durable. */
   private becoming: { readonly clusterId: string; readonly done: (() => void)[] } | null = null;
 
   constructor(private readonly deps: UninitialisedNodeDeps) {}
@@ -120,16 +122,16 @@ export class UninitialisedNode {
     this.sayHello();
   }
 
-  /** The server became a member, or stops. */
+  /** Called when the server becomes a member or stops. */
   end(): void {
     this.over = true;
-    this.failFounding('UNAVAILABLE', 'this node is stopping');
+    this.failFounding('UNAVAILABLE', 'this node is shutting down');
   }
 
   // ---- hello ---------------------------------------------------------------------------------------------------
 
   onHello({ from, clusterId }: HelloRequest): HelloResponse {
-    // A caller with a cluster id is a member, and doesn't wait for a cluster.
+    // A caller with a cluster id is already a member, so it isn't waiting for a cluster.
     if (clusterId === '') this.note(from);
     return { self: this.deps.self, clusterId: '', waiting: this.waiting() };
   }
@@ -171,7 +173,7 @@ export class UninitialisedNode {
         const isGiven = this.deps.join.includes(address);
         this.waitingAt.delete(address);
         if (response === null) {
-          const reason = failure?.message ?? `${address}: no answer`;
+          const reason = failure?.message ?? `${address}: no response`;
           if (isGiven) this.deps.problems.note(address, `--join ${reason}`);
           return;
         }
@@ -197,7 +199,7 @@ export class UninitialisedNode {
 
   private otherStorage(): string {
     const [own, other] = this.isInMemory ? ['memory', 'disk'] : ['disk', 'memory'];
-    return `it runs with --storage ${other}, and this server with --storage ${own}; a cluster has only one kind`;
+    return `it runs with --storage ${other}, but this server runs with --storage ${own}; all nodes in a cluster must use the same storage`;
   }
 
   private joinAt(member: Instance): void {
@@ -218,11 +220,11 @@ export class UninitialisedNode {
           return;
         }
         if (response === null) {
-          this.deps.logger.debug('join not answered yet', { address, reason: failure?.message });
+          this.deps.logger.debug('no response to the join request yet', { address, reason: failure?.message });
           return;
         }
         const state = readMetaState(response.state);
-        if (state === null) this.deps.logger.warn('join answered with no cluster state', { address });
+        if (state === null) this.deps.logger.warn("the join response doesn't include the cluster state", { address });
         else this.member(response.clusterId, response.nodeId, state, () => undefined);
       },
     );
@@ -233,7 +235,7 @@ export class UninitialisedNode {
     this.over = true;
     this.failFounding(
       'ALREADY_INITIALISED',
-      `another init was first: this node is now ${nodeId} of cluster ${clusterId}`,
+      `another init finished first; this node is now node ${nodeId} of cluster ${clusterId}`,
     );
     this.become({ clusterId, nodeId, state }, false, done);
   }
@@ -246,7 +248,7 @@ export class UninitialisedNode {
     });
   }
 
-  // ---- claims of other founders ----------------------------------------------------------------------------------
+  // ---- claims from other bootstrap nodes -------------------------------------------------------------------------
 
   onFound(request: ControlMethods['found']['request'], reply: Answered<'found'>): void {
     const { founder } = request;
@@ -256,14 +258,14 @@ export class UninitialisedNode {
       case 'claim':
         this.note(founder);
         if (this.deps.refusalToFound !== null) refuse(this.deps.refusalToFound);
-        else if (this.over) refuse('it is becoming a member of a cluster');
-        else if (this.founding?.decided === true) refuse('it is founding a cluster itself');
+        else if (this.over) refuse('it is joining a cluster');
+        else if (this.founding?.decided === true) refuse('it is creating a cluster itself');
         else if (this.founding !== null && founder.instanceId > this.deps.self.instanceId) {
-          refuse('it is founding a cluster itself');
+          refuse('it is creating a cluster itself');
         } else if (this.claimedByOther(founder)) {
-          refuse(`it is claimed by ${this.claim?.founder.addresses.grpc ?? 'another founder'}`);
+          refuse(`it is claimed by ${this.claim?.founder.addresses.grpc ?? 'another init'}`);
         } else {
-          this.failFounding('ALREADY_INITIALISED', `an init at ${founder.addresses.grpc} was first`);
+          this.failFounding('ALREADY_INITIALISED', `an init at ${founder.addresses.grpc} started first`);
           this.claim = { founder, atMs: this.deps.clock.monoMs() };
           accept();
         }
@@ -276,13 +278,13 @@ export class UninitialisedNode {
         const state = readMetaState(request.state);
         const own = state?.nodes.find(({ id }) => id === request.nodeId);
         if (state === null || own?.instanceId !== this.deps.self.instanceId)
-          return refuse('the cluster that was founded does not have it as that node');
+          return refuse("the new cluster doesn't list it under that node id");
         if (this.becoming?.clusterId === state.clusterId) {
-          this.becoming.done.push(accept); // the message was repeated, or this server found the cluster by itself first
+          this.becoming.done.push(accept); // the message is a duplicate, or this server already discovered the cluster
           return;
         }
         if (this.over || this.claimedByOther(founder) || this.founding?.decided === true)
-          return refuse('it is claimed by another founder');
+          return refuse('it is claimed by another init');
         this.member(state.clusterId, request.nodeId, state, accept);
         return;
       }
@@ -302,14 +304,14 @@ export class UninitialisedNode {
       return reply({ code: 'REFUSED', message: this.deps.refusalToFound }, null);
     const { shards, replicas } = request;
     if (shards < 1 || shards > SHARDS_MAX || replicas < 1 || replicas > REPLICAS_MAX) {
-      const message = `a cluster has 1 to ${SHARDS_MAX} shards, and 1 to ${REPLICAS_MAX} replicas of each`;
+      const message = `a cluster must have 1 to ${SHARDS_MAX} shards and 1 to ${REPLICAS_MAX} replicas per shard`;
       reply({ code: 'INVALID_ARGUMENT', message }, null);
       return;
     }
     if (this.founding !== null)
-      return reply({ code: 'ALREADY_INITIALISED', message: 'another init is under way at this node' }, null);
+      return reply({ code: 'ALREADY_INITIALISED', message: 'another init is in progress on this node' }, null);
     if (this.over) {
-      const message = `this node is just becoming a member of cluster ${this.becoming?.clusterId ?? '?'}`;
+      const message = `this node is already joining cluster ${this.becoming?.clusterId ?? '?'}`;
       reply({ code: 'ALREADY_INITIALISED', message }, null);
       return;
     }
@@ -323,15 +325,18 @@ export class UninitialisedNode {
     this.tryFound();
   }
 
-  /** A server that does not answer may be a member of a cluster, so all of `join` have to wait. A failed attempt is repeated. */
+  /**
+   * All servers in `join` must be waiting, because an unresponsive one may already be a cluster member. Failed attempts
+   * are retried.
+   */
   private foundOwnCluster(): void {
     const { ownCluster, join, self, refusalToFound } = this.deps;
     if (ownCluster === null || refusalToFound !== null || this.over || this.founding !== null) return;
     if (join.some((address) => address !== self.addresses.grpc && !this.waitingAt.has(address))) return;
     const instances = this.waiting();
-    // Of two servers at one address, one has ended, and is soon forgotten.
+    // If two servers have the same address, one of them has exited and will soon be forgotten.
     if (new Set(instances.map(({ addresses }) => addresses.peer)).size < instances.length) return;
-    // All servers in memory would found the cluster. One is enough.
+    // Every in-memory server would try to create the cluster, so only the one with the lowest instance id does.
     if (this.isInMemory && instances.some(({ instanceId }) => instanceId < self.instanceId)) return;
     this.onInit({ ...ownCluster, waitMs: 0, allowFewer: true }, () => undefined);
   }
@@ -349,32 +354,32 @@ export class UninitialisedNode {
     const enough = machines >= request.replicas;
     if (this.claimedByOther(this.deps.self)) {
       if (timeUp)
-        this.failFounding('ALREADY_INITIALISED', 'another init claimed this node; ask again for its outcome');
+        this.failFounding('ALREADY_INITIALISED', 'another init claimed this node; try again to see its outcome');
       else this.deps.timers.after(HELLO_MS, () => this.tryFound());
       return;
     }
-    // With enough servers here, a `--join` address that does not answer is waited for only as long as a call takes.
+    // Once there are enough servers, wait only one call timeout for an unresponsive `--join` address.
     const graceOver = this.deps.clock.monoMs() - founding.sinceMs >= CALL_MS;
     if (!timeUp && (!enough || (missing.length > 0 && !graceOver))) {
       this.deps.timers.after(HELLO_MS / 3, () => this.tryFound());
       return;
     }
     if (!enough && !request.allowFewer) {
-      const names = missing.length > 0 ? `; no answer from ${missing.join(', ')}` : '';
+      const names = missing.length > 0 ? `; no response from ${missing.join(', ')}` : '';
       const [problem] = this.deps.authenticator?.problems() ?? [];
       this.failFounding(
         'UNAVAILABLE',
-        `${request.replicas} replicas need ${request.replicas} ${machines < instances.length ? 'machines' : 'nodes'}, ${machines} are here` +
+        `${request.replicas} replicas need ${request.replicas} ${machines < instances.length ? 'machines' : 'nodes'}, but found only ${machines}` +
           ` (${instances.map((i) => i.addresses.grpc).join(', ')})${names}${problem === undefined ? '' : `; ${problem}`}. ` +
-          'Start more servers with --join, or pass --allow-fewer to begin with fewer replicas.',
+          'Start more servers with --join, or pass --allow-fewer to start with fewer replicas.',
       );
       return;
     }
     if (foundingVersion(instances) === 0) {
-      const known = instances.map((i) => `${i.addresses.grpc} knows ${describeVersions(i.versions)}`);
+      const known = instances.map((i) => `${i.addresses.grpc} supports ${describeVersions(i.versions)}`);
       this.failFounding(
         'UNSUPPORTED_VERSION',
-        `the servers know no cluster version in common: ${known.join(', ')}. Start them with one build.`,
+        `the servers have no cluster version in common: ${known.join(', ')}. Start them all with the same build.`,
       );
       return;
     }
@@ -422,7 +427,7 @@ export class UninitialisedNode {
     const bytes = encodeMetaState(state);
     this.over = true;
     this.founding = null;
-    this.deps.logger.info('cluster founded', {
+    this.deps.logger.info('cluster created', {
       correlationId: correlationIdOf(founding.request),
       clusterId,
       nodes: state.nodes.length,
@@ -440,7 +445,10 @@ export class UninitialisedNode {
     });
   }
 
-  /** Sends the first state to every founding node. One that is away finds the cluster by its `--join` addresses later. */
+  /**
+   * Sends the initial state to every initial node. A node that is down finds the cluster later through its `--join`
+   * addresses.
+   */
   private spreadGenesis(state: MetaState, bytes: Uint8Array, done: () => void): void {
     const others = state.nodes.filter((node) => node.instanceId !== this.deps.self.instanceId);
     let left = others.length;
@@ -453,7 +461,7 @@ export class UninitialisedNode {
             return;
           }
           if (problem !== '')
-            this.deps.logger.warn('node did not take the genesis', { node: node.id, problem });
+            this.deps.logger.warn("a node didn't accept the new cluster's initial state", { node: node.id, problem });
           if (--left === 0) done();
         });
       };
@@ -470,7 +478,7 @@ export class UninitialisedNode {
   ): void {
     const request = { step, founder: this.deps.self, nodeId, state };
     callNode(this.deps.client, other, 'found', request, CALL_MS, (failure, response) => {
-      if (response === null) done(failure?.message ?? 'no answer');
+      if (response === null) done(failure?.message ?? 'no response');
       else done(response.accepted ? '' : response.reason);
     });
   }

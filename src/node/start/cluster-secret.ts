@@ -1,6 +1,6 @@
 /**
- * Keeps the cluster secret of a node: loads it, draws it or a proposal for it, and fetches it from the other members until it is
- * agreed (docs/decisions/0046-cluster-secret.md). Without an authenticator it does nothing.
+ * Manages a node's cluster secret (docs/decisions/0046-cluster-secret.md). It loads the secret, or generates the secret
+ * or a proposal for it, and polls the other members until they agree on one. Does nothing without an authenticator.
  *
  * Invariant: a secret is durable before the authenticator gets it.
  */
@@ -13,7 +13,7 @@ import type { ClusterNode } from '../cluster-node.js';
 import type { Membership } from '../cluster/node-identity.js';
 
 const ROUND_MS = 1000;
-/** With all members there, agreement takes fewer rounds than this. */
+/** When all members are up, agreement takes fewer rounds than this. */
 const QUIET_ROUNDS = 3;
 
 type Members = Pick<ClusterNode, 'view' | 'book'>;
@@ -23,7 +23,7 @@ export class SecretKeeper {
   private address = '';
   private nodeId: NodeId = 0;
   private rounds = 0;
-  /** Members that gave no secret in the last round. */
+  /** Members that didn't return a secret in the last round. */
   private silent: readonly NodeId[] = [];
   private isStopped = false;
 
@@ -33,20 +33,20 @@ export class SecretKeeper {
     private readonly fatal: Fatal,
   ) {}
 
-  /** Called at every start, before the node listens to other nodes at `address`. */
+  /** Called at every start, before the node listens for peers at `address`. */
   load(address: string, membership: Membership | null, then: () => void): void {
     if (this.ports.authenticator === null) return then();
     this.address = address;
     readSecretFile(this.ports, this.folder, (error, stored) => {
       if (this.isStopped) return;
-      if (error !== null) return this.fatal('disk', 'reading the cluster secret failed', error);
+      if (error !== null) return this.fatal('disk', 'failed to read the cluster secret', error);
       this.nodeId = membership?.nodeId ?? 0;
-      // A node that its cluster has forgotten joins again by its secret.
+      // A node that its cluster has forgotten uses its secret to rejoin.
       if (membership === null) this.use(stored?.stage === 'agreed' ? stored : null, then);
       else if (stored?.clusterId === membership.clusterId) this.use(stored, then);
       else {
         this.ports.logger.warn(
-          'the file cluster-secret is missing or damaged: this node asks the others for the secret',
+          'the cluster-secret file is missing or corrupt; fetching the secret from other nodes',
         );
         this.draw(membership, 'proposed', then);
       }
@@ -61,7 +61,7 @@ export class SecretKeeper {
     else this.draw(membership, isFounder ? 'agreed' : 'proposed', then);
   }
 
-  /** Runs rounds until the secret is agreed. */
+  /** Runs rounds until the members agree on the secret. */
   agree(members: Members): void {
     const { authenticator, timers } = this.ports;
     const own = this.#secret;
@@ -84,11 +84,11 @@ export class SecretKeeper {
     const stage = this.#secret?.stage;
     if (stage === 'agreed' || this.rounds < QUIET_ROUNDS || this.silent.length === 0) return refusals;
     if (refusals.length > 0) return refusals;
-    const next = `it waits for node ${this.silent.join(', ')}, which has to answer or be removed`;
-    return [...refusals, `the cluster secret is not agreed yet: ${next}`];
+    const next = `waiting for node ${this.silent.join(', ')}, which must respond or be removed`;
+    return [...refusals, `the nodes haven't agreed on the cluster secret yet: ${next}`];
   }
 
-  /** An agreed secret ends the round at once, so that a new node doesn't wait for a dead one. */
+  /** An agreed secret ends the round immediately, so that a new node doesn't wait for a dead one. */
   private fetchAll(
     authenticator: NodeAuthenticator,
     { view, book }: Members,
@@ -119,7 +119,7 @@ export class SecretKeeper {
   private store(secret: ClusterSecret, then: () => void): void {
     writeSecretFile(this.ports, this.folder, secret, (error) => {
       if (this.isStopped) return;
-      if (error !== null) return this.fatal('disk', 'writing the cluster secret failed', error);
+      if (error !== null) return this.fatal('disk', 'failed to write the cluster secret', error);
       if (secret.stage === 'agreed') this.ports.logger.info('this node has the cluster secret');
       this.use(secret, then);
     });
@@ -134,9 +134,11 @@ export class SecretKeeper {
 
 // ---- agreement --------------------------------------------------------------------------------------------------
 //
-// Decides which secret a member holds next, from those of the other members (docs/decisions/0046-cluster-secret.md). Pure.
+// Picks a member's next secret based on the other members' secrets (docs/decisions/0046-cluster-secret.md). Pure.
 
-/** `others` has an entry for every other member: null if it gave no answer. Returns `own` when nothing changes. */
+/**
+ * `others` has an entry for every other member, which is null if it didn't respond. Returns `own` if nothing changes.
+ */
 function nextSecret(own: ClusterSecret, others: readonly (ClusterSecret | null)[]): ClusterSecret {
   const known = others.filter((other) => other !== null);
   const agreed = known.find(({ stage }) => stage === 'agreed');
@@ -147,7 +149,7 @@ function nextSecret(own: ClusterSecret, others: readonly (ClusterSecret | null)[
   return lowest === own ? own : { ...lowest, stage: own.stage };
 }
 
-/** A node that lost its file draws again, so two proposals may be of the same node. */
+/** A node that lost its file generates a new proposal, so two proposals may come from the same node. */
 function precedes(a: ClusterSecret, b: ClusterSecret): boolean {
   return a.drawnBy === b.drawnBy ? toHex(a.key) < toHex(b.key) : a.drawnBy < b.drawnBy;
 }

@@ -1,6 +1,6 @@
 /**
- * Watches the data folder: that the disk has space, that the folder is still the one that was opened, and that the file FORMAT
- * has the cluster's version.
+ * Monitors the data directory. It checks that the disk has free space, that the directory is still the one that was
+ * opened, and that the FORMAT file has the cluster's version.
  */
 import { isError } from '../../base/index.js';
 import type { ErrorReason, Fatal } from '../../base/index.js';
@@ -13,10 +13,10 @@ const NO_RESERVE: NodeSettings['disk'] = { reserveRatio: 0, reserveBytes: 0, bal
 export interface DataFolderDeps {
   readonly ports: NodePorts;
   readonly settings: NodeSettings;
-  /** Drawn at this start of the node. */
+  /** Randomly generated at each node start. */
   readonly nonce: string;
   readonly fatal: Fatal;
-  /** Free disk space is below the reserve. */
+  /** Called when free disk space falls below the reserve. */
   readonly onLow: () => void;
 }
 
@@ -39,7 +39,7 @@ export class DataFolder {
     });
     metrics.gaugeValue(
       'storage_in_memory',
-      '1 if the node runs with `--storage memory`: it keeps nothing on disk, and is a new node after a restart',
+      '1 if the node runs with `--storage memory`, so it keeps nothing on disk and restarts as a new node',
       () => (settings.storage === 'memory' ? 1 : 0),
     );
     this.presence = new FolderGuard({ folder: `${folder}/log`, files, timers, mark: nonce }, () => {
@@ -48,7 +48,7 @@ export class DataFolder {
     });
   }
 
-  /** Finds out whether a disk error means that the whole folder is gone. `done` gets null when it is there. */
+  /** Checks whether a disk error means that the whole directory is gone. `done` gets null if it still exists. */
   explain(cause: unknown, done: (gone: StorageError | null) => void): void {
     const isMissing = isError(cause) && /ENOENT|No such file/.test(cause.message);
     if (isMissing) this.presence.isGone((isGone) => done(isGone ? this.goneError() : null));
@@ -56,7 +56,7 @@ export class DataFolder {
   }
 
   private goneError(): StorageError {
-    const what = `the data directory ${this.deps.settings.data} was removed, or exchanged for another one, while the node ran`;
+    const what = `the data directory ${this.deps.settings.data} was removed or replaced while the node was running`;
     return new StorageError('FOLDER_GONE', what);
   }
 
@@ -67,7 +67,7 @@ export class DataFolder {
     });
     this.presence.start((error) => {
       if (error !== null)
-        logger.warn('a removal of the data directory would not be noticed', { error: String(error) });
+        logger.warn("can't monitor the data directory for removal", { error: String(error) });
     });
   }
 
@@ -77,7 +77,7 @@ export class DataFolder {
     this.presence.stop();
   }
 
-  /** Why writes of clients are refused; null when there is space for them. */
+  /** Why client writes are rejected, or null if there is space for them. */
   readonly writeRefusal = (): ErrorReason | null => (this.space.state === 'low' ? 'DISK_FULL' : null);
 
   readonly hasRoomFor = (bytes: number): boolean => this.space.hasSpaceFor(bytes);
@@ -87,7 +87,7 @@ export class DataFolder {
     this.space.giveUpBallast(done);
   }
 
-  /** Writes the cluster's version to FORMAT, so that an older build refuses the folder before it opens anything. */
+  /** Writes the cluster version to FORMAT, so that an older build rejects the directory before it opens anything. */
   raiseFormat(clusterVersion: number): void {
     if (clusterVersion <= this.formatVersion) return;
     this.formatVersion = clusterVersion;
@@ -98,7 +98,7 @@ export class DataFolder {
       this.isRaisingFormat = false;
       if (this.stopped) return;
       if (error !== null) {
-        fatal('disk', 'writing FORMAT failed', error);
+        fatal('disk', 'failed to write the FORMAT file', error);
         return;
       }
       const { formatVersion } = this;

@@ -1,7 +1,7 @@
 /**
- * Recovers the meta group from the replica in a stopped node's directory, after most of its replicas were lost
- * (docs/decisions/0018-lost-majority.md). Without the meta group no node coordinates, so an administrator does this, and it
- * changes the files.
+ * Recovers the meta group from the replica in a stopped node's data directory, after most of the group's replicas were
+ * lost (docs/decisions/0018-lost-majority.md). Without the meta group there is no coordinator, so an administrator runs
+ * this, and it modifies the files directly.
  */
 import { META_GROUP, QuorateError, type NodeId } from '../../base/index.js';
 import { lossesOf, quorumOf, type ReplicaReport, type ReportOf } from '../../coordinator/index.js';
@@ -37,8 +37,8 @@ export type RecoveryPorts = Pick<
 >;
 
 /**
- * The number of a recovery is higher than the last one by 1 to HISTORY_STEPS_MAX. The step is drawn at random and by the node's
- * id, so that two nodes that are recovered without knowing of each other get different numbers.
+ * Each recovery's number exceeds the previous one by 1 to HISTORY_STEPS_MAX. The step depends on a random number and
+ * the node id, so that two nodes that are recovered independently get different numbers.
  */
 const NODES_TOLD_APART = 64;
 const HISTORY_STEPS_MAX = 64 * NODES_TOLD_APART;
@@ -47,19 +47,19 @@ export interface MetaRecovery {
   readonly clusterId: string;
   /** The node that the directory belongs to. */
   readonly nodeId: NodeId;
-  /** The replica is the only voter already: the node only has to be started. */
+  /** The replica is already the only voter, so the node only needs to be started. */
   readonly isAlone: boolean;
   readonly losses: readonly string[];
 }
 
 type Done = (error: Error | null, recovery: MetaRecovery | null) => void;
 
-/** `isDry`: changes nothing, and tells what would be lost. */
+/** With `isDry`, changes nothing and only reports what would be lost. */
 export function recoverMeta(ports: RecoveryPorts, folder: string, isDry: boolean, done: Done): void {
-  // To open a folder that does not exist would create it.
+  // Check first, because opening a directory that doesn't exist would create it.
   ports.files.readAll(`${folder}/FORMAT`, (formatError, bytes) => {
     if (formatError !== null || bytes === null)
-      return done(formatError ?? refusal(`${folder} is no data directory of a node`), null);
+      return done(formatError ?? refusal(`${folder} isn't a node's data directory`), null);
     openLogStore({ ...ports, folder, sync: true }, (error, store) => {
       if (store === null) done(error, null);
       else
@@ -79,34 +79,34 @@ function recoverIn(ports: RecoveryPorts, folder: string, store: LogStore, isDry:
   const stored = values.get(VALUE_MEMBER);
   const group = groups.find((found) => found.group === META_GROUP);
   if (stored === undefined || stored.length === 0)
-    return done(refusal(`${folder} belongs to a node that is no member of a cluster`), null);
+    return done(refusal(`${folder} belongs to a node that isn't a member of a cluster`), null);
   const membership = decodeMembership(stored);
   const { nodeId, clusterId, state } = membership;
   const holders = state.metaGroup.replicas.map(({ node }) => node).join(', ');
   if (group === undefined)
-    return done(refusal(`node ${nodeId} has no copy of the cluster's state: nodes ${holders} had one`), null);
+    return done(refusal(`node ${nodeId} has no copy of the cluster state; nodes ${holders} had one`), null);
   const { configuration } = group;
   const { voters, outgoing } = configuration;
   if (voters.length === 1 && voters[0] === group.replica && outgoing.length === 0)
     return done(null, { clusterId, nodeId, isAlone: true, losses: [] });
-  // All nodes are asked: the group may have moved, or may have been recovered on another node, since this one ran.
+  // Query all nodes, because the group may have moved or been recovered elsewhere since this node last ran.
   const others = state.nodes.filter((node) => node.id !== nodeId && node.state !== 'removed');
   const decide = (reportOf: ReportOf, found: readonly FoundReplica[]): void => {
-    // A node that refuses this one is alive, and may be part of a majority.
+    // A node that rejects this one is alive, and may be part of a majority.
     const [refused] = ports.authenticator?.refusalsByMembers() ?? [];
-    if (refused !== undefined) return done(refusal(`a node that runs can't be asked: ${refused}`), null);
+    if (refused !== undefined) return done(refusal(`can't query a running node: ${refused}`), null);
     const members = [...membersOf(membership, group, reportOf), ...strangersOf(membership, found)];
-    // The replica here counts: it only has to be started.
+    // The local replica counts, because it only needs to be started.
     const quorum = quorumOf(members);
     if (quorum !== null) {
       const names = quorum.map(({ name }) => name).join(', ');
-      done(refusal(`the meta group has a majority once node ${nodeId} is started: ${names}`), null);
+      done(refusal(`the meta group will have a majority once node ${nodeId} is started: ${names}`), null);
       return;
     }
     const later = found.find(({ report }) => isLater(report.version, configuration.version));
     if (later !== undefined) {
       const where = `replica ${later.replica} on node ${later.node}`;
-      done(refusal(`the meta group was recovered elsewhere since then: go on from ${where}`), null);
+      done(refusal(`the meta group has since been recovered elsewhere; continue from ${where}`), null);
       return;
     }
     const recovery = {
@@ -154,7 +154,7 @@ function membersOf({ nodeId, state }: Membership, group: RecoveredGroup, reportO
   }));
 }
 
-/** Replicas of the meta group that this node did not know. */
+/** Meta group replicas that this node didn't know about. */
 function strangersOf({ state }: Membership, found: readonly FoundReplica[]) {
   const { replicas } = state.metaGroup;
   return found
@@ -169,8 +169,8 @@ function strangersOf({ state }: Membership, found: readonly FoundReplica[]) {
 }
 
 /**
- * Drops damaged checkpoints now. A node that is started would drop them too, but then its replica would be suspect, with no
- * leader to replace it.
+ * Drops corrupt checkpoints now. The node would also drop them at startup, but its replica would then be suspect, with
+ * no leader to replace it.
  */
 function dropBroken(
   ports: RecoveryPorts,
@@ -217,7 +217,7 @@ function succeed(
     stampMs: Math.floor(clock.wallMs()),
   });
   if (store.succeed(META_GROUP, successor) === null)
-    done(refusal("the copy of the cluster's state here is not whole: take another node"));
+    done(refusal("this node's copy of the cluster state is incomplete; use another node"));
   else store.flush(done);
 }
 
