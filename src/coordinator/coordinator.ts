@@ -1,7 +1,7 @@
 /**
- * The coordinator (docs/decisions/0016-coordinator.md). It runs on the node that leads the meta group: it plans which nodes
- * have which replicas, and drives the plans. Every node polls it a few times a second; without the leadership of the meta group
- * it does nothing and keeps nothing.
+ * The coordinator (docs/decisions/0016-coordinator.md). It runs on the meta group's leader, plans which nodes hold
+ * which replicas, and executes the plans. Every node polls it a few times a second, but on other nodes it does nothing
+ * and keeps no state.
  */
 import type { MetricsRegistry, MonoMs } from '../base/index.js';
 import { encodeBeginPlan, encodePrefer, isPlanOver, type MetaState, type NewPlan } from '../meta/index.js';
@@ -15,13 +15,13 @@ import { HandOverMetrics } from './hand-overs/hand-over-metrics.js';
 import { PlanDriver } from './moves/plan-driver.js';
 import type { CoordinatorPorts, Refusal } from './ports.js';
 
-/** Time between two sweeps, which look for plans that are needed. A sweep that takes long makes it longer. */
+/** Time between sweeps, which look for plans that are needed. The interval grows if sweeps are slow. */
 const SWEEP_MS = 1000;
-/** The part of the time that sweeps may take. */
+/** The fraction of time that sweeps may use. */
 const SWEEP_RATIO = 1 / 20;
-/** Nodes are rebalanced only when none has come, gone or failed for this long. */
+/** Nodes are rebalanced only after no node has joined, left or failed for this long. */
 const CALM_MS = 10_000;
-/** A new coordinator plans nothing before it has had time to hear all nodes. */
+/** A new coordinator plans nothing until it has had time to make contact with all nodes. */
 const SETTLE_MS = 3_000;
 
 export class Coordinator {
@@ -30,10 +30,10 @@ export class Coordinator {
   readonly handOverMetrics: HandOverMetrics;
   private readonly janitor: Janitor;
   private readonly metrics: MigrationMetrics;
-  /** When it began to coordinate; null while it does not. */
+  /** When this node became the coordinator, or null if it isn't. */
   private sinceMs: MonoMs | null = null;
   private sweepAtMs: MonoMs = 0;
-  /** What the last sweep was based on. If nothing of it has changed, there is nothing new to plan. */
+  /** A fingerprint of the last sweep's inputs. If it hasn't changed, there is nothing new to plan. */
   private lastSweep = '';
   private nodeStates = '';
   private unchangedSinceMs: MonoMs = 0;
@@ -60,12 +60,12 @@ export class Coordinator {
     this.forgetting = new Forgetting(ports, this.deadNodes);
   }
 
-  /** Counts a leader transfer that made writes wait, whether or not it succeeded. */
+  /** Counts a leadership transfer that paused writes, whether or not it succeeded. */
   countPause(pausedMs: number): void {
     this.metrics.countPause(pausedMs);
   }
 
-  /** What is known of the nodes, for placement. */
+  /** The nodes' health, for placement. */
   factsAt(nowMs: MonoMs): NodeFacts {
     return {
       isAlive: (node) => this.ports.isAlive(node),
@@ -123,7 +123,7 @@ export class Coordinator {
     this.janitor.forget();
   }
 
-  /** Notes when a node came, went or changed its state. */
+  /** Records when a node last joined, left or changed state. */
   private noteNodeChanges(state: MetaState, nowMs: MonoMs): void {
     let presence = '';
     for (const { id, state: nodeState } of state.nodes)
@@ -139,7 +139,7 @@ export class Coordinator {
     const seen = [
       state.mapVersion,
       open,
-      // A move that was aborted leaves its shard for another plan, while its own plan goes on.
+      // An aborted move frees its shard for another plan, even though its own plan continues.
       openMoves(state).size,
       state.nextPlanId,
       this.nodeStates,
@@ -148,7 +148,8 @@ export class Coordinator {
       this.driver.snapshotRefusals.describe(nowMs),
       flappingNodes(state.plans, this.ports.wallMs()),
     ].join('/');
-    // After an aborted plan, the next one waits. No event ends that wait, so every sweep has to look.
+    // After a plan is aborted, the next one is delayed. No event marks the end of that delay, so every sweep has to
+    // check.
     const sinceMs = this.ports.wallMs() - PAUSE_MS_MAX;
     const isPausing = state.plans.some((plan) => plan.state === 'aborted' && plan.endedMs > sinceMs);
     if ((seen === this.lastSweep && !isPausing) || this.isPlanning) return;
@@ -163,18 +164,18 @@ export class Coordinator {
         this.isPlanning = --left > 0;
         if (refusal !== null) {
           this.lastSweep = '';
-          this.ports.logger.warn('plan refused', { kind: plan.kind, reason: refusal.message });
+          this.ports.logger.warn('plan rejected', { kind: plan.kind, reason: refusal.message });
         } else if (plan.id === 0) {
           const { kind, note, moves } = plan;
-          this.ports.logger.info('plan begun', { plan: planId, kind, note, moves: moves.length });
+          this.ports.logger.info('plan started', { plan: planId, kind, note, moves: moves.length });
         }
       });
     }
   }
 
   /**
-   * Sets the preferred leaders: evenly spread, and not on nodes that leave. The leaders transfer by themselves
-   * (leaders.ts).
+   * Sets the preferred leaders so that they are spread evenly and aren't on nodes that are leaving. The current leaders
+   * then transfer leadership on their own (leaders.ts).
    */
   private preferLeaders(state: MetaState, facts: NodeFacts): void {
     const changes = neededLeaders(state, facts);

@@ -1,4 +1,4 @@
-/** Makes the first state of a cluster: node ids, shards, replicas, and the members of the meta group. Pure. */
+/** Creates a cluster's initial state: node ids, shards, replicas, and the meta group's members. Pure. */
 import { assert, machineOf, knowsVersion, DEFAULT_WEIGHT } from '../base/index.js';
 import {
   firstMembers,
@@ -12,7 +12,7 @@ import type { Instance } from '../ports/index.js';
 import { planFirstPlacement, slotRanges, type PlacementNode } from '../topology/index.js';
 import { planMetaVoters, votersAfter } from './planning/placement-view.js';
 
-/** The meta group of a new cluster has this many voters if there are enough nodes, and one otherwise. */
+/** A new cluster's meta group has this many voters if there are enough nodes, and one otherwise. */
 const META_VOTERS = 3;
 
 export interface GenesisOptions {
@@ -22,14 +22,14 @@ export interface GenesisOptions {
   readonly replicas: number;
 }
 
-/** Node ids are 1, 2, 3… in the order of the addresses, so that the same founding gives the same ids. */
+/** Node ids are 1, 2, 3… in address order, so that the same servers always get the same ids. */
 export function planGenesis(options: GenesisOptions): MetaState {
   const instances = [...options.instances].sort((a, b) =>
     compareAddresses(a.addresses.grpc, b.addresses.grpc),
   );
-  assert(instances.length > 0, 'a cluster is founded by at least one node');
+  assert(instances.length > 0, 'a new cluster needs at least one node');
   const clusterVersion = foundingVersion(instances);
-  assert(clusterVersion > 0, 'the founding nodes know no cluster version in common');
+  assert(clusterVersion > 0, 'the initial nodes have no cluster version in common');
   const nodes = instances.map((instance, i): MetaNode => ({
     id: i + 1,
     instanceId: instance.instanceId,
@@ -80,7 +80,7 @@ export function planGenesis(options: GenesisOptions): MetaState {
   };
 }
 
-/** The newest cluster version that all servers know; 0 when there is none. */
+/** The newest cluster version that all servers support, or 0 if there is none. */
 export function foundingVersion(instances: readonly Instance[]): number {
   const newest = Math.min(...instances.map(({ versions }) => versions.max));
   return instances.every(({ versions }) => knowsVersion(versions, newest)) ? newest : 0;

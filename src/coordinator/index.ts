@@ -1,4 +1,6 @@
-/** Level 6: decides about the whole cluster. The first state, which nodes have which replicas, and which replicas lead. */
+/**
+ * Level 6: cluster-wide decisions, such as the initial state, which nodes hold which replicas, and which replicas lead.
+ */
 export {
   hasRoomForCopy,
   isCopyGranted,

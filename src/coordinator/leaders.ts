@@ -1,43 +1,48 @@
-/** Moves leaderships away from this node: to their preferred replicas, or to any replica before a shutdown. */
+/** Transfers leadership away from this node: to each group's preferred replica, or to any replica before a shutdown. */
 import type { GroupId, MonoMs, ReplicaId } from '../base/index.js';
 import type { Replica } from '../group/index.js';
 import type { Host, LeaderTransferRequest } from '../host/index.js';
 
-/** How long a leadership is left alone after it began, or after the last attempt to transfer it. */
+/** The cooldown after a replica becomes leader, or after the last attempt to transfer its leadership. */
 const TENURE_MS = 10_000;
-/** The same on a node that is to lead nothing. */
+/** The cooldown on a node that shouldn't lead any groups. */
 const SHORT_TENURE_MS = 250;
-/** A node that was restarted gets no leadership back before it has been up for this long: its code has yet to be compiled. */
+/**
+ * A restarted node doesn't get leadership back until it has been up for this long, because its code still needs to be
+ * JIT-compiled.
+ */
 const UP_FOR_MS = 10_000;
-/** Time between two transfers of this node. */
+/** Time between this node's transfers. */
 const PAUSE_MS = 500;
-/** Groups looked at in one poll. */
+/** Groups checked per poll. */
 const GROUPS_PER_POLL = 64;
-/** Transfers begun in one poll, of sleeping groups and on a node that is to lead nothing. */
+/** Transfers started per poll, for quiesced groups and on a node that shouldn't lead any groups. */
 const TRANSFERS_PER_POLL = 8;
 
 export interface LeaderBalanceDeps {
   readonly host: Pick<Host, 'nodeId' | 'all' | 'isShortOfDisk' | 'leaderTransfers'>;
-  /** The replica that placement prefers as the leader of a group; 0 when there is none. */
+  /** The replica that placement prefers as a group's leader, or 0 if there is none. */
   readonly preferredLeader: (group: GroupId) => ReplicaId;
-  /** How long writes may wait for one transfer. */
+  /** How long one transfer may pause writes. */
   readonly pauseMsMax: () => number;
-  /** Writes waited for a transfer, whether or not it succeeded. */
+  /** Called when a transfer paused writes, whether or not it succeeded. */
   readonly onPause: (pausedMs: number) => void;
-  /** This node is stopping, and transfers its leaderships by itself. */
+  /** Whether this node is shutting down, in which case `ShutdownTransfers` takes over. */
   readonly isPaused: () => boolean;
 }
 
 /**
- * Brings leaderships back to where placement wants them. Placement prefers one replica of each group as its leader; after a restart
- * or a failure others lead. Each node looks after the groups that it leads itself. It transfers one leadership at a time, so that
- * clients don't see many short pauses at once; sleeping groups, which no client uses, go several at a time. Each poll looks at a
- * limited number of groups in turn, so its cost doesn't grow with their number.
+ * Moves leadership back to the preferred replicas. Placement prefers one replica in each group as its leader, but after
+ * a restart or failure, other replicas lead. Each node handles the groups that it leads. It transfers one group at a
+ * time, so that clients don't see many short pauses at once. Quiesced groups, which no client is using, are transferred
+ * several at a time. Each poll checks a limited number of groups in round-robin order, so its cost doesn't grow with
+ * the number of groups.
  *
- * Some nodes are to lead nothing, and transfer all their leaderships:
- *   - a node that is short of disk, which refuses writes
- *   - a node that is being drained: its replicas move after its leaderships (plan-driver.ts)
- *   - a node that most other nodes can't reach: a quorum may hear it, and yet clients and the coordinator don't get to its groups
+ * Some nodes shouldn't lead any groups, and transfer all of them:
+ *   - A node that is low on disk space, because it rejects writes.
+ *   - A node that is being drained. Its replicas move after its leadership has moved (plan-driver.ts).
+ *   - A node that most other nodes can't reach. It may have a quorum even though clients and the coordinator can't
+ *     reach its groups.
  */
 export class LeaderBalance {
   private readonly leadingSinceMs = new WeakMap<Replica, MonoMs>();
@@ -89,7 +94,7 @@ export class LeaderBalance {
     });
   }
 
-  /** Returns the transfer that a leadership on this node needs; null when it is where it should be. */
+  /** Returns the transfer that a local leader needs, or null if it is where it should be. */
   private requestFor({ id, group }: Replica, isDraining: boolean): LeaderTransferRequest | null {
     const preferred = this.deps.preferredLeader(group);
     const constraints = { lag: 'close', mustKeep: true } as const;
@@ -100,16 +105,16 @@ export class LeaderBalance {
   }
 }
 
-/** Transfers under way at the same time. */
+/** Maximum number of concurrent transfers. */
 const UNDER_WAY_MAX = 32;
 
-/** Transfers all leaderships of a node that is stopping, a limited number at a time. */
+/** Transfers leadership of all groups away from a node that is shutting down, a limited number at a time. */
 export class ShutdownTransfers {
   private readonly underWay = new Set<Replica>();
 
   constructor(private readonly host: Pick<Host, 'all' | 'leaderTransfers'>) {}
 
-  /** Takes one step; call it every few milliseconds. Returns true once this node leads no group that another node could lead. */
+  /** Call this every few milliseconds. Returns true once this node leads no group that another node could lead. */
   poll(): boolean {
     const { leaderTransfers: transfers } = this.host;
     for (const replica of this.underWay) {

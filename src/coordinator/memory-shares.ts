@@ -1,42 +1,51 @@
 /**
- * Divides the memory of the nodes among the shards (docs/decisions/0011-budgets.md). Pure: it takes the state of the meta group
- * and the reports of nodes and leaders, and returns the shares that may be written now.
+ * Divides the nodes' memory among the shards (docs/decisions/0011-budgets.md). Pure: it takes the meta group's state
+ * and the reports from nodes and leaders, and returns the shares that can be written now.
  *
- * Invariants, on every node with a limit:
- *   - The sum over its replicas, each with the largest of its written share, its budget in force and its memory in use, does
- *     not rise above the limit.
- *   - Memory is given to a shard only when it is known to be free. After a limit fell, or a replica came, other shares shrink
- *     first.
+ * Invariants, on every node that has a limit:
+ *   - Count each replica as the largest of its written share, its current budget and its memory in use. The sum over
+ *     the node's replicas never rises above the limit.
+ *   - A shard gets memory only when that memory is known to be free. After a limit is lowered or a replica is added,
+ *     other shares shrink first.
  *
- * During a hand-over, the nodes of its targets also make room for the second copy (docs/decisions/0115-changing-shards.md).
+ * During a hand-over, the targets' nodes also free memory for the second copy (docs/decisions/0115-changing-shards.md).
  */
 import { machineOf, hasSlots, type GroupId, type NodeId } from '../base/index.js';
 import type { MemoryShare, MetaShard, MetaState, NewShare } from '../meta/index.js';
 
-/** The part of the limit that is kept for garbage and index, beyond the charges of the items. */
+/** The fraction of the limit that is reserved for garbage and the index, on top of the items' charges. */
 const OVERHEAD_RATIO = 1 / 8;
-/** The least that a shard gets, if its nodes have it. */
+/** The minimum share, if the shard's nodes have that much. */
 const FLOOR_BYTES = 1024 * 1024;
 const FLOOR_ITEMS = 64;
 /** The most that a table can use with small items. */
 const SHARD_BYTES_MAX = 3.5 * 1024 ** 3;
-/** This part of a limit is divided evenly, the rest by use. */
+/** This fraction of a limit is divided evenly, and the rest by usage. */
 const EVEN_RATIO = 1 / 4;
 /** A shard whose budget is full gets more than it uses. */
 const WANT_RATIO = 1.25;
-/** Placed job queues get this multiple of what they use before others get theirs, since they can't evict to make room. */
+/**
+ * Placed job queues get this multiple of their usage before other shards get anything, because they can't evict to free
+ * memory.
+ */
 const QUEUE_RATIO = 1.5;
 const FULL_RATIO = 0.9;
-/** Smaller changes are not made, unless the node lacks the memory. */
+/** Smaller changes are skipped, unless the node is short of memory. */
 const MOVE_RATIO = 0.1;
-/** During a hand-over, keys that can't be evicted get this part of their size on top, and much smaller changes are made. */
+/**
+ * During a hand-over, keys that can't be evicted get this fraction of their size as headroom, and much smaller changes
+ * are made.
+ */
 const HEADROOM_RATIO = 1 / 16;
 const HAND_OVER_MOVE_RATIO = 1 / 64;
-/** During a hand-over, shards that wait for memory first take what has been released, unless more than this part would be lacking. */
+/**
+ * During a hand-over, shards that are waiting for memory first take what has been released, unless the shortfall would
+ * exceed this fraction.
+ */
 const LACKING_RATIO = 1 / 8;
-/** A copy leaves this part of its target's budget to the target's clients. */
+/** A copy leaves this fraction of its target's budget for the target's clients. */
 const UNCOPIED_RATIO = 1 / 32;
-/** A copy may begin when its target has this part of its final share. */
+/** A copy can start once its target has this fraction of its final share. */
 const GRANTED_RATIO = 7 / 8;
 /** The share of a shard that has neither slots nor keys. 0 would mean no limit. */
 const SHARE_MIN = 1;
@@ -47,7 +56,7 @@ export interface NodeLimits {
   readonly itemsMax: number;
 }
 
-/** The last report of a shard's leader. */
+/** The latest report from a shard's leader. */
 export interface ShardUse {
   readonly charge: number;
   readonly items: number;
@@ -61,17 +70,17 @@ export interface ShardUse {
   readonly isPressed?: boolean;
 }
 
-/** A hand-over, as far as it concerns memory. */
+/** The aspects of a hand-over that affect memory. */
 export interface Copy {
   readonly sources: readonly GroupId[];
   readonly targets: readonly GroupId[];
-  /** The part of the sources' keys that is expected to be copied; 0 if that is unknown, or the copy is over. */
+  /** The fraction of the sources' keys that is expected to be copied. 0 if that is unknown or the copy has finished. */
   readonly ratio: number;
-  /** The part of a node's limit that caches may have to evict for the copy. By default there is no such bound. */
+  /** The fraction of a node's limit that caches may have to evict for the copy. Unlimited by default. */
   readonly evictedRatioMax?: number;
   /**
-   * The first reports since the copy began. A cache fills whatever it is given, including the room for the copy, so what it has
-   * gained since then is served after the copy.
+   * The first reports since the copy started. A cache fills whatever it is given, including the memory meant for the
+   * copy, so its growth since then has lower priority than the copy.
    */
   readonly firstUses?: ReadonlyMap<GroupId, ShardUse>;
 }
@@ -79,14 +88,14 @@ export interface Copy {
 export interface ShareInputs {
   readonly shards: readonly MetaShard[];
   readonly shares: readonly MemoryShare[];
-  /** The limits of the nodes that reported them. */
+  /** The limits of the nodes that have reported. */
   readonly limits: ReadonlyMap<NodeId, NodeLimits>;
   readonly uses: ReadonlyMap<GroupId, ShardUse>;
   readonly copy?: Copy | null;
 }
 
 /**
- * The processes of a server have one limit together. Returns the shards as if all replicas of a machine were on one of its nodes
+ * A server's processes share one limit. Returns the shards as if all of a machine's replicas were on one of its nodes
  * that has reported the limit.
  */
 export function shardsByMachine({ shards, profiles }: MetaState, limits: ShareInputs['limits']): MetaShard[] {
@@ -104,7 +113,7 @@ export function shardsByMachine({ shards, profiles }: MetaState, limits: ShareIn
   }));
 }
 
-/** Returns the shares that change; none when nothing is to be done. */
+/** Returns the shares that change, which may be none. */
 export function nextShares(inputs: ShareInputs): NewShare[] {
   const byBytes = divide(inputs, BYTES);
   const byItems = divide(inputs, ITEMS);
@@ -120,7 +129,7 @@ export function nextShares(inputs: ShareInputs): NewShare[] {
   return changed;
 }
 
-/** Bytes or items: both are limited, in the same way. */
+/** Bytes or items. Both are limited in the same way. */
 interface Dimension {
   readonly limitOf: (limits: NodeLimits) => number;
   readonly shareOf: (share: MemoryShare) => number;
@@ -165,7 +174,8 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
   const isHandingOver = (inputs.copy ?? null) !== null;
   const moveRatio = isHandingOver ? HAND_OVER_MOVE_RATIO : MOVE_RATIO;
 
-  // The memory that is taken on each node. It is given to another shard only after the leader confirmed that it is free.
+  // The memory that is committed on each node. It goes to another shard only after the leader has confirmed that it is
+  // free.
   const taken = new Map<NodeId, number>();
   const isSettled = (group: GroupId): boolean => {
     const share = shares.get(group);
@@ -178,9 +188,9 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
     const [target, now] = [targets.get(group), present(group)];
     if (target === undefined) continue;
     if (target === 0) {
-      // None of the shard's nodes has a limit any more. A node that has not reported yet may have one.
+      // None of the shard's nodes has a limit anymore. A node that hasn't reported yet may still have one.
       if (now !== 0 && replicas.every(({ node }) => limits.has(node))) next.set(group, 0);
-    } else if (now === 0 && !hasSlots(shard)) next.set(group, SHARE_MIN); // it grows as others shrink
+    } else if (now === 0 && !hasSlots(shard)) next.set(group, SHARE_MIN); // grows as other shares shrink
     else if (now === 0 || target < now * (1 - moveRatio)) next.set(group, target);
   }
   const written = (group: GroupId): number => next.get(group) ?? present(group);
@@ -193,11 +203,12 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
   for (const [node, groups] of onNode) {
     const limit = limitOn(limits, node, d) ?? 0;
     const neededSum = sumOf(groups.map(needed));
-    // No share grows while another one is unconfirmed. So if shares followed every write of the clients, a target would never get any.
+    // No share grows while another is unconfirmed, so if shares tracked every client write, a target would never get
+    // any memory.
     const tolerated = isHandingOver ? (neededSum - sumOf(groups.map(written))) * LACKING_RATIO : 0;
     if (limit === 0 || neededSum - tolerated <= limit) continue;
-    // Small changes are not written. Many of them may add up to more memory than the node has, or than a
-    // shard that is pressed can wait for, so they are written here.
+    // Small changes are normally skipped. Together, though, they may exceed the node's memory or starve a shard that is
+    // under pressure, so they are written here.
     for (const group of groups) next.set(group, Math.min(written(group), targets.get(group) ?? Infinity));
   }
   for (const [node, groups] of onNode) {
@@ -227,8 +238,8 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
 }
 
 /**
- * The final share of each shard: the least that any of its nodes gives it. 0 means no limit. Shards without any report are left
- * out.
+ * Each shard's final share, which is the least that any of its nodes gives it. 0 means no limit. Shards without any
+ * report are omitted.
  */
 function targetsOf(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
   const { shards, limits, uses, copy } = inputs;
@@ -263,7 +274,7 @@ function targetsOf(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
     const isTarget = (group: GroupId): boolean => copy?.targets.includes(group) === true;
     const active = groups.filter((group) => isTarget(group) || !withoutSlots.has(group));
     let left = limit;
-    // A shard without slots keeps only what it has not dropped yet.
+    // A shard without slots keeps only the memory for keys that it hasn't deleted yet.
     for (const group of groups) {
       if (active.includes(group)) continue;
       const use = uses.get(group);
@@ -292,7 +303,10 @@ function sumOf(numbers: readonly number[]): number {
   return numbers.reduce((sum, number) => sum + number, 0);
 }
 
-/** Divides `total` in proportion to `wants`. Where that is less than a claim, the claim is served first, as far as `total` goes. */
+/**
+ * Divides `total` in proportion to `wants`. If that gives a shard less than its claim, the claim is served first, as
+ * far as `total` allows.
+ */
 function divideByUse(total: number, wants: readonly number[], claims: readonly number[]): number[] {
   const wantedSum = sumOf(wants);
   if (wantedSum === 0) return wants.map(() => total / wants.length);
@@ -327,13 +341,13 @@ function groupsByNode(shards: readonly MetaShard[]): Map<NodeId, GroupId[]> {
 
 /** What a shard needs on one node during a hand-over. */
 interface Need {
-  /** What it has and can't evict. That includes `strays`, unless they may go to disk. */
+  /** The data that it holds and can't evict. This includes `strays`, unless they can move to disk. */
   readonly kept: number;
   readonly strays: number;
-  /** What it can evict: as much as it had when the copy began, and what it has gained since. */
+  /** The data that it can evict: the amount when the copy started, and its growth since. */
   readonly evictable: number;
   readonly gained: number;
-  /** What is still to be copied to it. The evictable part gets smaller when this node makes the source evict. */
+  /** The data that remains to be copied to it. The evictable part shrinks when this node makes the source evict. */
   readonly comingKept: number;
   readonly comingEvictable: number;
   readonly isPressed: boolean;
@@ -346,7 +360,7 @@ function partsOf(use: ShardUse | undefined, d: Dimension): Pick<Need, 'kept' | '
   return { kept: d.useOf(use) - evictable, strays: partOf(use.strayBytes), evictable };
 }
 
-/** `here`: the shards on the node. */
+/** `here` lists the shards on the node. */
 function needOf(inputs: ShareInputs, d: Dimension, group: GroupId, here: readonly GroupId[]): Need {
   const { uses } = inputs;
   const { sources, targets, ratio, firstUses } = inputs.copy as Copy;
@@ -368,14 +382,14 @@ function needOf(inputs: ShareInputs, d: Dimension, group: GroupId, here: readonl
   return { ...own, comingKept: coming - comingEvictable, comingEvictable };
 }
 
-/** Serves first what can't be evicted, then the copy, then caches. What is left is divided as usual. */
+/** Serves unevictable data first, then the copy, then caches. The rest is divided as usual. */
 function divideByNeed(total: number, needs: readonly Need[], d: Dimension): number[] {
   const floor = Math.min(d.floor, (total * HEADROOM_RATIO) / needs.length);
   const tiers: ((need: Need) => number)[] = [
     ({ kept }) => kept,
     ({ kept }) => kept * HEADROOM_RATIO,
     ({ comingKept }) => comingKept * (1 + HEADROOM_RATIO),
-    // More may be coming than was expected.
+    // More data may arrive than expected.
     ({ isPressed, strays, comingKept, comingEvictable }) =>
       floor + (isPressed && comingKept + comingEvictable === 0 ? strays * (WANT_RATIO - 1) : 0),
     ({ evictable, comingEvictable }) => evictable + comingEvictable,
@@ -396,14 +410,14 @@ function divideByNeed(total: number, needs: readonly Need[], d: Dimension): numb
   );
 }
 
-/** Why the copy can't fit, even if caches evict for it, and what to do; null if it can. */
+/** Explains why the copy can't fit even if caches evict for it, and what to do. Returns null if it fits. */
 export function whyCopyDoesNotFit(inputs: ShareInputs & { readonly copy: Copy }): string | null {
   const { shards, limits, copy } = inputs;
   for (const target of copy.targets) {
     const { kept, strays, evictable, comingKept } = needOf(inputs, BYTES, target, []);
     const bytes = kept + evictable + comingKept;
     if (strays + comingKept === 0 || bytes <= SHARD_BYTES_MAX) continue;
-    return `the target would have about ${BYTES.describe(bytes)}, and a shard can have at most 3.5 GiB: move fewer slots`;
+    return `the target would hold about ${BYTES.describe(bytes)}, but a shard can hold at most 3.5 GiB; move fewer slots`;
   }
   for (const [node, groups] of groupsByNode(shards)) {
     if (!groups.some((group) => copy.targets.includes(group))) continue;
@@ -417,20 +431,20 @@ export function whyCopyDoesNotFit(inputs: ShareInputs & { readonly copy: Copy })
       if (limit === 0) continue;
       if (copied > room) {
         return (
-          `node ${node} needs about ${d.describe(copied)} for a second copy of the keys that move, and has room for ` +
-          `${d.describe(room)}: raise ${d.setting}, move fewer slots, or put the target on other nodes`
+          `node ${node} needs about ${d.describe(copied)} for a second copy of the moving keys, but has capacity for only ` +
+          `${d.describe(room)}; raise ${d.setting}, move fewer slots, or put the target on other nodes`
         );
       }
       const cached = sumOf(needs.map((need) => need.evictable + need.gained + need.comingEvictable));
       const evicted = others + copied + cached - limit;
       if (evicted > limit * (copy.evictedRatioMax ?? Infinity))
-        return `node ${node} would have to evict about ${d.describe(evicted)} for the copy: raise ${d.setting}, or add nodes`;
+        return `node ${node} would have to evict about ${d.describe(evicted)} for the copy; raise ${d.setting}, or add nodes`;
     }
   }
   return null;
 }
 
-/** Whether the leader of each target has reported a budget with room for what it is to receive. */
+/** Whether each target's leader has reported a budget that is large enough for the data it will receive. */
 export function isCopyGranted(inputs: ShareInputs & { readonly copy: Copy }): boolean {
   const { shards, uses, copy } = inputs;
   return [BYTES, ITEMS].every((d) => {
@@ -448,7 +462,7 @@ export function isCopyGranted(inputs: ShareInputs & { readonly copy: Copy }): bo
   });
 }
 
-/** Whether a target still has room when it gets this much on top of what its leader reported. */
+/** Whether a target still has free memory after receiving this much on top of what its leader reported. */
 export function hasRoomForCopy(use: ShardUse, keys: number, bytes: number): boolean {
   const fits = (d: Dimension, more: number): boolean =>
     d.budgetOf(use) === 0 || partsOf(use, d).kept + more <= d.budgetOf(use) * (1 - UNCOPIED_RATIO);

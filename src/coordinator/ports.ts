@@ -1,4 +1,4 @@
-/** What the coordinator uses of its node: the meta group, orders to other nodes, and the health of nodes. */
+/** What the coordinator needs from its node: the meta group, a way to send orders, and the nodes' health. */
 import { type ErrorReason, type GroupId, type MonoMs, type NodeId, type WallMs } from '../base/index.js';
 import type { MetaState, MetaShard } from '../meta/index.js';
 import type { ControlFailure, Logger, OrderRequest, OrderResponse } from '../ports/index.js';
@@ -8,27 +8,27 @@ export interface Refusal {
   readonly message: string;
 }
 
-/** The cluster's settings that the coordinator follows. */
+/** The cluster settings that the coordinator uses. */
 export interface CoordinatorSettings {
-  /** Moves that a node takes part in at the same time. */
+  /** Maximum number of concurrent moves per node. */
   readonly movesPerNodeMax: number;
-  /** How long writes may wait for a leader transfer. */
+  /** How long a leadership transfer may pause writes. */
   readonly pauseMsMax: number;
-  /** Nodes are rebalanced without a request. */
+  /** Nodes are rebalanced automatically. */
   readonly isRebalancing: boolean;
-  /** A node may be down for this long before its replicas are rebuilt elsewhere; Infinity: they never are. */
+  /** How long a node may be down before its replicas are rebuilt elsewhere. Infinity means never. */
   readonly repairAfterMs: number;
-  /** How fast a hand-over copies keys for the first time. */
+  /** The speed limit for a hand-over's initial copy. */
   readonly copyBytesPerSecondMax: number;
   /** How long a merged shard is kept. */
   readonly retireAfterMs: number;
 }
 
-/** The memory for the open hand-over's copy (docs/decisions/0115-changing-shards.md). */
+/** Memory accounting for the active hand-over's copy (docs/decisions/0115-changing-shards.md). */
 export interface CopyMemory {
-  /** Why the copy can't fit; null if it can, or that isn't known yet. */
+  /** Why the copy can't fit. Null if it fits or that isn't known yet. */
   whyNoRoom(): string | null;
-  /** Whether the targets have memory for more, after this much was read in the present attempt. */
+  /** Whether the targets have memory for more, given that the current attempt has read this much. */
   hasRoom(keys: number, bytes: number): boolean;
 }
 
@@ -39,35 +39,38 @@ export interface ShardSettings {
 }
 
 export interface CoordinatorPorts {
-  /** The state of the meta group; null while this node does not coordinate. */
+  /** The meta group's state, or null if this node isn't the coordinator. */
   state(): MetaState | null;
   settings(): CoordinatorSettings;
   /**
-   * Proposes a command to the meta group. `done` is called once it is applied or refused. `planId`: the plan that the command
-   * was about.
+   * Proposes a command to the meta group. `done` is called once it is applied or rejected. `planId` is the plan that
+   * the command affected.
    */
   propose(command: Uint8Array, done: (refusal: Refusal | null, planId: number) => void): void;
-  /** Sends an order to a node; 0: to the leader of the group. */
+  /** Sends an order to a node, or to the group's leader if `node` is 0. */
   order(
     node: NodeId,
     order: Omit<OrderRequest, 'clusterId' | 'coordinatorTerm'>,
     done: (failure: ControlFailure | null, response: OrderResponse | null) => void,
   ): void;
   isAlive(node: NodeId): boolean;
-  /** Whether `witness` says that it hears the node. */
+  /** Whether `witness` reports that it can reach the node. */
   hears(witness: NodeId, node: NodeId): boolean;
-  /** The node that leads the group; 0 when it is not known. */
+  /** The node that leads the group, or 0 if it is unknown. */
   leaderOf(group: GroupId): NodeId;
-  /** Runs a command at the leader of a shard. `done` gets its result, which may be a failure, within `waitMs` or a few seconds. */
+  /**
+   * Runs a command on a shard's leader. `done` gets its result, which may be a failure, within `waitMs` (a few seconds
+   * by default).
+   */
   askShard(shard: GroupId, command: Uint8Array, done: (result: Uint8Array) => void, waitMs?: number): void;
-  /** The cluster's settings that a shard's log must have. */
+  /** The cluster settings that a shard's log must have. */
   settingsOfShard(state: MetaState, shard: MetaShard): ShardSettings;
   readonly copyMemory: CopyMemory;
   wallMs(): WallMs;
   monoMs(): MonoMs;
   /** `run` is not called if the node stops first. */
   after(delayMs: number, run: () => void): void;
-  /** An answer came: the next poll should be soon. */
+  /** Requests an early poll, because a response has arrived. */
   wake(): void;
   readonly logger: Logger;
 }

@@ -1,21 +1,21 @@
 /**
- * The commands that change the meta group's state. Each is idempotent, so that repeating one after an unknown outcome
- * is harmless.
+ * The commands that change the meta group's state. All are idempotent, so it is safe to retry one after an unknown
+ * outcome.
  *
  *   bootstrap: u8 1 | encoded state            (ignored once there is a cluster)
- *   report: u8 4 | u32 group | members         (a group's configuration: stored when its version is higher; refused when
- *                                               it can't be its leader's)
- *   set:    u8 5 | name | value                (a setting of the cluster; an empty value: its default)
+ *   report: u8 4 | u32 group | members         (a group's configuration; stored if its version is higher, and rejected
+ *                                               if it can't have come from the group's leader)
+ *   set:    u8 5 | name | value                (a cluster setting; an empty value restores the default)
  *   shares: u8 6 | u64 map version | u32 count | (u32 group | u64 bytes | u64 items)…
- *                                              (the shards' shares of memory; ignored when the map has changed since)
- *   raise:  u8 8 | u32 to                      (the cluster version, if every node knows it)
+ *                                              (the shards' memory shares; ignored if the map has changed since)
+ *   raise:  u8 8 | u32 to                      (the cluster version, if every node supports it)
  *
- * The others are in node-commands.ts, plan-commands.ts, hand-overs.ts, recoveries.ts and events.ts.
- * state.ts describes the bytes of users and skipped requests.
+ * The other commands are in node-commands.ts, plan-commands.ts, hand-overs.ts, recoveries.ts and events.ts. state.ts
+ * describes the encoding of users and skipped requests.
  *
  * Result: u8 0 | u32 node or plan (0: none) | encoded state after the command (only for commands up to 8)
- *         u8 6                                            malformed, and nothing changed
- *         u8 7 | u8 reason | string16 message | u32 0     refused, and nothing changed (like a shard's result `failed`)
+ *         u8 6                                            malformed; nothing changed
+ *         u8 7 | u8 reason | string16 message | u32 0     rejected; nothing changed (like a shard's `failed` result)
  */
 import {
   ByteReader,
@@ -76,12 +76,12 @@ export function encodeRaise(to: number): Uint8Array {
   return w.take();
 }
 
-/** A report that changes nothing: used to read the state linearizably. */
+/** A report that changes nothing, used for linearizable reads of the state. */
 export const EMPTY_REPORT: GroupMembers = { configurationVersion: 0, highestId: 0, replicas: [] };
 
 /**
- * Encodes a leader's report of its group's configuration. With version 0 it changes nothing, and is a linearizable
- * read of the state.
+ * Encodes a leader's report of its group's configuration. A report with version 0 changes nothing, and serves as a
+ * linearizable read.
  */
 export function encodeReport(group: GroupId, members: GroupMembers): Uint8Array {
   const w = new ByteWriter(256);
@@ -106,7 +106,7 @@ export function encodeShares(seen: MapVersion, shares: readonly NewShare[]): Uin
   return w.take();
 }
 
-/** `version` is that of the table from which the new one was made. */
+/** `version` is the version of the table that the new table was derived from. */
 export function encodeStoreUsers(users: StoredUsers): Uint8Array {
   const w = new ByteWriter(1024);
   w.u8(CommandKind.storeUsers);
@@ -114,7 +114,7 @@ export function encodeStoreUsers(users: StoredUsers): Uint8Array {
   return w.take();
 }
 
-/** `seen` is the map version from before the replicas were asked. */
+/** `seen` is the map version from before the replicas were queried. */
 export function encodeSkipRequest(seen: MapVersion, request: SkippedRequest): Uint8Array {
   const w = new ByteWriter(64);
   w.u8(CommandKind.skipRequest);
@@ -123,7 +123,7 @@ export function encodeSkipRequest(seen: MapVersion, request: SkippedRequest): Ui
   return w.take();
 }
 
-/** Applies one command at the log's time. A malformed command throws before anything is changed. */
+/** Applies one command at the log's time. A malformed command throws before anything changes. */
 export function applyMetaCommand(state: MetaState, bytes: Uint8Array, nowMs: WallMs = 0): MetaOutcome {
   const r = new ByteReader(bytes);
   const kind = r.u8();
@@ -194,7 +194,7 @@ export function applyMetaCommand(state: MetaState, bytes: Uint8Array, nowMs: Wal
 
 function storeUsers(state: MetaState, { version, table }: StoredUsers): MetaOutcome {
   if (version !== (state.users?.version ?? 0))
-    return refused(state, 'STALE_MAP', 'the users were changed meanwhile');
+    return refused(state, 'STALE_MAP', 'the users were changed concurrently');
   const mapVersion = state.mapVersion + 1;
   return { state: { ...state, mapVersion, users: { version: mapVersion, table } }, nodeId: 0 };
 }
@@ -202,9 +202,9 @@ function storeUsers(state: MetaState, { version, table }: StoredUsers): MetaOutc
 function skipRequest(state: MetaState, seen: MapVersion, request: SkippedRequest): MetaOutcome {
   const { skipped = [], mapVersion } = state;
   if (isSkipped(state, request)) return { state, nodeId: 0 };
-  // A node that restarted since then may have retried the request, and a new member was not asked.
+  // A node that restarted since then may have retried the request, and a new member wasn't queried.
   if (seen !== mapVersion)
-    return refused(state, 'REFUSED', 'the cluster changed while the replicas were checked: try again');
+    return refused(state, 'REFUSED', 'the cluster changed while the replicas were being checked; try again');
   if (skipped.length >= SKIPPED_REQUESTS_MAX)
     return refused(state, 'REFUSED', `a cluster can skip at most ${SKIPPED_REQUESTS_MAX} requests`);
   return { state: { ...state, skipped: [...skipped, request], mapVersion: mapVersion + 1 }, nodeId: 0 };
@@ -216,7 +216,7 @@ function report(state: MetaState, group: GroupId, members: GroupMembers): MetaOu
     return { state, nodeId: 0 };
   const problem = refusalOfReport(state, known, members);
   if (problem !== null)
-    return refused(state, 'REFUSED', `no leader of group ${group} can have this configuration: ${problem}`);
+    return refused(state, 'REFUSED', `group ${group}'s leader can't have this configuration: ${problem}`);
   const next = inFormerOrder(known, members);
   const mapVersion = state.mapVersion + 1;
   if (group === META_GROUP) return { state: { ...state, mapVersion, metaGroup: next }, nodeId: 0 };
@@ -225,8 +225,8 @@ function report(state: MetaState, group: GroupId, members: GroupMembers): MetaOu
 }
 
 /**
- * Keeps the order of the replicas: the first one is the preferred leader. A replica that replaces another one on the
- * same node gets its position.
+ * Preserves the order of the replicas, because the first is the preferred leader. A replica that replaces another on
+ * the same node takes its position.
  */
 function inFormerOrder(known: GroupMembers, members: GroupMembers): GroupMembers {
   const placeOf = (node: number): number => {
@@ -241,19 +241,19 @@ function inFormerOrder(known: GroupMembers, members: GroupMembers): GroupMembers
 
 // ---- report validation ------------------------------------------------------------------------------------------
 //
-// Checks whether a report of a group's configuration can come from its leader. The meta group knows groups only by
-// such reports, so it checks for what a group never does: list a replica twice, move one to another node, have no
-// voters, or increase numbers by too much.
+// Checks whether a report of a group's configuration could have come from its leader. The meta group knows about groups
+// only through these reports, so it rejects anything that a group never does: listing a replica twice, moving one to
+// another node, having no voters, or increasing numbers by too much.
 
 /**
- * Changes that the meta group may have missed. It causes most changes itself; a group makes others only to replace
- * suspect replicas, with three versions each.
+ * How many changes the meta group may have missed. It initiates most changes itself. A group makes its own changes only
+ * to replace suspect replicas, at three versions each.
  */
 const VERSIONS_MISSED_MAX = 1_000;
-/** A recovery uses much higher numbers (recoveries.ts), and the meta group may have missed several. */
+/** A recovery jumps to much higher numbers (recoveries.ts), and the meta group may have missed several recoveries. */
 const RECOVERIES_MISSED_MAX = 100;
 
-/** Why a report with a higher version is impossible; null if it is possible. */
+/** Why a report with a higher version is impossible, or null if it is possible. */
 export function refusalOfReport(
   { nextNodeId }: MetaState,
   known: GroupMembers,
@@ -263,18 +263,18 @@ export function refusalOfReport(
   const wasRecovered = ids >= REPLICA_ID_GAP;
   const versionsMax = wasRecovered ? RECOVERIES_MISSED_MAX * VERSION_GAP : VERSIONS_MISSED_MAX;
   if (ids < 0 || ids > RECOVERIES_MISSED_MAX * REPLICA_ID_GAP)
-    return `its highest replica id is ${highestId}, and was ${known.highestId}`;
+    return `its highest replica id went from ${known.highestId} to ${highestId}`;
   if (configurationVersion - known.configurationVersion > versionsMax)
-    return `its version is ${configurationVersion}, and was ${known.configurationVersion}`;
+    return `its version went from ${known.configurationVersion} to ${configurationVersion}`;
   if (!replicas.some(({ isLearner }) => !isLearner)) return 'it has no voter';
   if (new Set(replicas.map(({ replica }) => replica)).size < replicas.length)
-    return 'it names a replica twice';
+    return 'it lists a replica twice';
   for (const { replica, node } of replicas) {
     if (node === 0 || node >= nextNodeId) return `there is no node ${node}`;
     if (replica === 0 || replica > highestId) return `replica ${replica} is above its highest id`;
     const before = known.replicas.find((other) => other.replica === replica);
     if (before !== undefined && before.node !== node)
-      return `replica ${replica} lives on node ${before.node}`;
+      return `replica ${replica} is on node ${before.node}`;
   }
   return null;
 }

@@ -1,10 +1,12 @@
 /**
- * The cluster's list of events, as the replicas of the meta group keep it (docs/decisions/0064-events.md). It is no part of
- * `MetaState`, so an event makes no new version of the shard map, and is not sent to every node.
+ * The cluster's event list, as stored by the meta group's replicas (docs/decisions/0064-events.md). It isn't part of
+ * `MetaState`, so an event doesn't create a new shard map version and isn't sent to every node.
  *
- * Invariants: ids grow by one; a batch is added once; the list has at most `EVENTS_MAX` events.
+ * Invariants: ids increase by one, a batch is added only once, and the list has at most `EVENTS_MAX` events.
  *
- * Encoded: u8 layout 1 | u64 last id | u32 count | (u64 id | event)… | u32 count | (u32 node | u64 boot number | u64 sequence)…
+ * Encoding:
+ *   u8 layout 1 | u64 last id | u32 count | (u64 id | event)… | u32 count | (u32 node | u64 boot number | u64
+ *   sequence)…
  */
 import {
   ByteReader,
@@ -33,11 +35,11 @@ export interface StoredEvent extends NewEvent {
 }
 
 export class EventList {
-  /** The id of the newest event; 0 before the first. */
+  /** The newest event's id, or 0 if there are no events yet. */
   lastId = 0;
   private readonly events: StoredEvent[] = [];
   private readonly countsByKind = new Map<string, number>();
-  /** The last batch of each node. */
+  /** Each node's last batch. */
   private readonly batches = new Map<NodeId, Pick<EventBatch, 'bootNumber' | 'sequence'>>();
 
   /** Oldest first. */
@@ -50,7 +52,7 @@ export class EventList {
     if (this.events.length > EVENTS_MAX) this.dropOne();
   }
 
-  /** Does nothing for a batch that was added before, or whose sender is not among the `nodes` of the cluster. */
+  /** Ignores a duplicate batch, and a batch whose sender isn't one of the cluster's `nodes`. */
   addBatch({ sender, bootNumber, sequence, events }: EventBatch, nodes: ReadonlySet<NodeId>): void {
     const last = this.batches.get(sender) ?? { bootNumber: -1, sequence: 0 };
     const isNew = bootNumber === last.bootNumber ? sequence > last.sequence : bootNumber > last.bootNumber;
@@ -82,13 +84,13 @@ export class EventList {
   static decode(bytes: Uint8Array): EventList {
     const r = new ByteReader(bytes);
     const layout = r.u8();
-    if (layout !== LAYOUT) throw new RangeError(`events of layout ${layout}, this build reads ${LAYOUT}`);
+    if (layout !== LAYOUT) throw new RangeError(`the event list has layout ${layout}, but this build reads layout ${LAYOUT}`);
     const list = new EventList();
     list.lastId = r.u64();
     for (let left = r.u32(); left > 0; left--) list.keep({ id: r.u64(), ...decodeEvent(r) });
     for (let left = r.u32(); left > 0; left--)
       list.batches.set(r.u32(), { bootNumber: r.u64(), sequence: r.u64() });
-    if (r.remaining > 0) throw new RangeError(`events with ${r.remaining} bytes left over`);
+    if (r.remaining > 0) throw new RangeError(`the event list has ${r.remaining} trailing bytes`);
     return list;
   }
 
@@ -97,7 +99,7 @@ export class EventList {
     this.countsByKind.set(event.kind, (this.countsByKind.get(event.kind) ?? 0) + 1);
   }
 
-  /** Drops the oldest event of the most frequent kind, so that a flood of one kind pushes out no other. */
+  /** Drops the oldest event of the most frequent kind, so that a flood of one kind doesn't push out the others. */
   private dropOne(): void {
     const { events, countsByKind } = this;
     const most = Math.max(...countsByKind.values());
@@ -110,7 +112,7 @@ export class EventList {
 
 // ---- event batch ------------------------------------------------------------------------------------------------
 //
-// Events as bytes, and the command by which a node adds some to the cluster's list.
+// The encoding of events, and the command with which a node adds events to the cluster's list.
 //
 //   event:        u64 wall ms | string16 kind | u32 node | u32 shard | u32 count | string16 text
 //   batch:        u32 node | u64 boot number | u64 sequence | u16 count | event…
@@ -132,7 +134,7 @@ export interface NewEvent {
 }
 
 export interface EventBatch {
-  /** The node that sends the batch. With its boot number and the sequence, a repeated batch is recognised. */
+  /** The node that sent the batch. Together with the boot number and sequence, it identifies duplicates. */
   readonly sender: NodeId;
   readonly bootNumber: number;
   readonly sequence: number;
@@ -159,9 +161,9 @@ export function encodeRecordEvents(batch: Uint8Array): Uint8Array {
 /** Throws `RangeError` or `ShortBytesError`. */
 export function decodeEventBatch(r: ByteReader): EventBatch {
   const [sender, bootNumber, sequence, count] = [r.u32(), r.u64(), r.u64(), r.u16()];
-  if (count > BATCH_EVENTS_MAX) throw new RangeError(`a batch of ${count} events`);
+  if (count > BATCH_EVENTS_MAX) throw new RangeError(`too many events in one batch: ${count}`);
   const events = Array.from({ length: count }, () => decodeEvent(r));
-  if (r.remaining > 0) throw new RangeError(`a batch of events with ${r.remaining} bytes left over`);
+  if (r.remaining > 0) throw new RangeError(`the event batch has ${r.remaining} trailing bytes`);
   return { sender, bootNumber, sequence, events };
 }
 
@@ -181,15 +183,18 @@ export function decodeEvent(r: ByteReader): NewEvent {
   return event;
 }
 
-/** The text as an event may have it: short, and without characters that control a terminal or are half of one. */
+/** Makes text safe for an event: truncates it, and replaces terminal control characters and lone surrogates. */
 export function eventText(text: string): string {
   const short = text.length > EVENT_TEXT_LENGTH_MAX ? `${text.slice(0, EVENT_TEXT_LENGTH_MAX - 1)}…` : text;
   return short.replace(/[\p{Cc}\p{Cs}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu, '?');
 }
 
-/** The setting of settings/cluster-values.ts. Its value may end with the token of a writer, which says nothing to people. */
+/** Defined in settings/cluster-values.ts. Its value may end with a writer's token, which is meaningless to people. */
 const READ_ONLY = 'readOnly';
-/** Entries in which backups and restores keep their state. They may name places and prefixes, so no event shows them. */
+/**
+ * The entries in which backups and restores keep their state. They may contain locations and prefixes, so events never
+ * show them.
+ */
 const LAST_BACKUP = 'backup:last';
 const ARCHIVE = 'backup:archive';
 const RESTORE = 'restore:state';
@@ -198,10 +203,11 @@ const NOT_SET = 'not set';
 export type AddEvent = (kind: ClusterEventKind, text: string, node?: NodeId, shard?: GroupId) => void;
 
 /**
- * The events that follow from a change of the cluster's state. Every replica of the meta group derives them as it applies the
- * change, so they cost no log entry, and none is lost or doubled.
+ * Derives events from a change to the cluster state. Every meta group replica does this as it applies the change, so
+ * these events need no log entry, and are never lost or duplicated.
  *
- * Which changes make an event decides the ids, so it belongs to the cluster version. The wording does not.
+ * The set of changes that produce events determines the event ids, so it is part of the cluster version. The wording
+ * isn't.
  */
 export function addEventsBetween(before: MetaState, after: MetaState, add: AddEvent): void {
   const { clusterId, clusterVersion, nodes, shards } = after;
@@ -209,17 +215,17 @@ export function addEventsBetween(before: MetaState, after: MetaState, add: AddEv
     return add('cluster_recovered', 'the meta group was recovered from one copy; later changes may be lost');
   if (before.clusterId === '') {
     const size = `${counted(nodes.length, 'node')} and ${counted(shards.length, 'shard')}`;
-    return add('cluster_founded', `cluster ${clusterId} was founded with ${size}`);
+    return add('cluster_founded', `cluster ${clusterId} was created with ${size}`);
   }
   if (clusterVersion !== before.clusterVersion)
-    add('upgrade', `the cluster version is ${clusterVersion} now`);
+    add('upgrade', `the cluster version is now ${clusterVersion}`);
   if (nodes !== before.nodes || after.profiles !== before.profiles) addOfNodes(before, after, add);
   if (after.settings !== before.settings) addOfSettings(before, after, add);
   if (after.placements !== before.placements) addOfPlacements(before, after, add);
   if (after.plans !== before.plans) addOfPlans(before, after, add);
   if (shards.length < before.shards.length) {
     for (const { id } of before.shards.filter((shard) => isRetired(after, shard.id)))
-      add('shard_retired', `shard ${id} was deleted, since it has no slots`, 0, id);
+      add('shard_retired', `shard ${id} was deleted because it has no slots`, 0, id);
   }
   if (after.users?.version !== before.users?.version) add('users', 'users, roles or tokens were changed');
   for (const { group, index, position } of after.skipped?.slice(before.skipped?.length ?? 0) ?? [])
@@ -243,13 +249,13 @@ function addOfPlacements(before: MetaState, after: MetaState, add: AddEvent): vo
 function addOfNodes(before: MetaState, after: MetaState, add: AddEvent): void {
   const states = new Map(before.nodes.map(({ id, state }) => [id, state]));
   for (const { id, state, addresses } of after.nodes) {
-    if (!states.has(id)) add('node_joined', `node ${id} joined, at ${addresses.grpc}`, id);
-    else if (states.get(id) !== state) add('node_state', `node ${id} is ${state} now`, id);
+    if (!states.has(id)) add('node_joined', `node ${id} joined at ${addresses.grpc}`, id);
+    else if (states.get(id) !== state) add('node_state', `node ${id} is now ${state}`, id);
   }
   const boots = new Map(before.profiles.map(({ node, bootNumber }) => [node, bootNumber]));
   for (const { node, bootNumber } of after.profiles) {
     if (bootNumber > (boots.get(node) ?? Infinity))
-      add('node_started', `node ${node} was started again`, node);
+      add('node_started', `node ${node} restarted`, node);
   }
 }
 
@@ -260,22 +266,22 @@ function addOfSettings(before: MetaState, after: MetaState, add: AddEvent): void
   };
   for (const name of new Set([...before.settings, ...after.settings].map(({ name }) => name))) {
     const [was, is] = [valueOf(before, name), valueOf(after, name)];
-    // The program that follows another cluster stores its progress in a setting, again and again.
+    // The process that follows another cluster constantly stores its progress in a setting.
     if (was === is || name === LEADERS_BY_LOAD_ENTRY || name.startsWith(`${READ_ONLY}.`)) continue;
     if (name.startsWith(HOLD_PREFIX) || name === ARCHIVE) continue;
-    if (name === LAST_BACKUP) add('backup', 'a backup was finished');
+    if (name === LAST_BACKUP) add('backup', 'a backup finished');
     else if (name === RESTORE) addOfRestore(was, is, add);
-    else if (name !== READ_ONLY) add('setting', `${name} is ${is} now, and was ${was}`);
-    else if (!isWritable(is)) add('read_only', `the cluster refuses the writes of clients: ${is}`);
-    else if (!isWritable(was)) add('writable', `the cluster takes writes again, after: ${was}`);
+    else if (name !== READ_ONLY) add('setting', `${name} changed from ${was} to ${is}`);
+    else if (!isWritable(is)) add('read_only', `the cluster is read-only: ${is}`);
+    else if (!isWritable(was)) add('writable', `the cluster accepts writes again; the reason for read-only mode was: ${was}`);
   }
 }
 
-/** The steps in between are left out. */
+/** Intermediate steps produce no events. */
 function addOfRestore(was: string, is: string, add: AddEvent): void {
   const isRunning = (value: string): boolean => value !== NOT_SET && !value.startsWith('{"endedBy"');
   if (isRunning(was) !== isRunning(is))
-    add('restore', isRunning(is) ? 'a restore began' : 'the restore is over');
+    add('restore', isRunning(is) ? 'a restore started' : 'the restore ended');
 }
 
 function isWritable(readOnly: string): boolean {
@@ -289,8 +295,8 @@ function addOfPlans(before: MetaState, after: MetaState, add: AddEvent): void {
     const name = `plan ${plan.id} (${plan.kind})`;
     if (former === undefined) {
       const why = plan.note === '' ? '' : `: ${plan.note}`;
-      const moves = plan.handOver === undefined ? `, with ${counted(plan.moves.length, 'move')}` : '';
-      add('plan_begun', `${name} began${moves}${why}`, plan.node, plan.handOver?.source);
+      const moves = plan.handOver === undefined ? ` with ${counted(plan.moves.length, 'move')}` : '';
+      add('plan_begun', `${name} started${moves}${why}`, plan.node, plan.handOver?.source);
       continue;
     }
     addOfMoves(former, plan, add);
@@ -306,7 +312,7 @@ function addOfHandOver(former: Plan, { id, kind, state, handOver }: Plan, add: A
     const what =
       placements === null
         ? `${describeSlots(slots)} moved from shard ${source} to shard ${target}`
-        : 'the keys of a placement moved to their shards';
+        : "a placement's keys moved to their shards";
     add('hand_over', `${what} (plan ${id})`, 0, target);
   }
   if (state === 'aborting' && former.state !== 'aborting')
@@ -321,7 +327,7 @@ function addOfHandOver(former: Plan, { id, kind, state, handOver }: Plan, add: A
 function addOfMoves(former: Plan, plan: Plan, add: AddEvent): void {
   for (const [at, move] of plan.moves.entries()) {
     const formerMove = former.moves[at];
-    // A move that was never begun has changed nothing.
+    // A move that never started changed nothing.
     if (formerMove === undefined || formerMove.phase === 'planned') continue;
     if (isMoveOver(formerMove) || !isMoveOver(move)) continue;
     add('move', `${describeMove(move)} (plan ${plan.id})`, move.add[0]?.node ?? 0, move.group);
@@ -332,9 +338,9 @@ function describeMove({ group, add, drop, phase, note }: Move): string {
   const name = group === META_GROUP ? 'the meta group' : `shard ${group}`;
   const nodes = (placements: readonly ReplicaPlacement[]): string =>
     `node ${placements.map(({ node }) => node).join(', ')}`;
-  if (phase === 'aborted') return `a move of ${name} was taken back${note === '' ? '' : `: ${note}`}`;
-  if (add.length === 0) return `${name} gave up its replica on ${nodes(drop)}`;
-  if (drop.length === 0) return `${name} got a replica on ${nodes(add)}`;
+  if (phase === 'aborted') return `a move of ${name} was rolled back${note === '' ? '' : `: ${note}`}`;
+  if (add.length === 0) return `${name} removed its replica on ${nodes(drop)}`;
+  if (drop.length === 0) return `${name} added a replica on ${nodes(add)}`;
   return `${name} moved from ${nodes(drop)} to ${nodes(add)}`;
 }
 

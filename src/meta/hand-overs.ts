@@ -1,14 +1,14 @@
 /**
- * The commands that split and merge shards, move slots, and place keys (docs/decisions/0110-hand-over.md). Each raises the map
- * version, so that every node learns of it.
+ * The commands that split and merge shards, move slots, and place keys (docs/decisions/0110-hand-over.md). Each raises
+ * the map version, so that every node learns of it.
  *
- *   beginHandOver:  u8 kind | string16 note | u64 routing version | what is wanted (plans.ts)
+ *   beginHandOver:  u8 kind | string16 note | u64 routing version | wanted (plans.ts)
  *   handOverStep:   u32 plan | u8 step | u64 epoch | string16 note
  *   place:          u64 routing version | placements (base/key-placements.ts)       when no key changes its shard
  *   retire:         u32 shard
  *
- * A step names the epoch that the coordinator saw, and is refused in any other. So an attempt commits only if no later one has
- * begun, and nobody has aborted it.
+ * A step includes the epoch that the coordinator saw, and is rejected in any other epoch. An attempt therefore commits
+ * only if no later attempt has started and nobody has aborted it.
  */
 import {
   areSameSlots,
@@ -52,7 +52,7 @@ import {
 } from './plans.js';
 import { firstMembers, type MetaShard, type MetaState } from './state.js';
 
-/** The most shards with slots. */
+/** The maximum number of shards that have slots. */
 export const SHARDS_MAX = 4096;
 
 export const HAND_OVER_KINDS = ['split', 'merge', 'move-slots', 'place'] as const;
@@ -60,13 +60,13 @@ export type HandOverKind = (typeof HAND_OVER_KINDS)[number];
 
 export interface NewHandOver extends Partial<WantedHandOver> {
   readonly kind: HandOverKind;
-  /** Why the plan was made, for people. */
+  /** A human-readable reason for the plan. */
   readonly note: string;
-  /** With `placements`: the routing version of the state from which they were made. */
+  /** With `placements`: the routing version of the state that they were derived from. */
   readonly routingVersion?: MapVersion;
 }
 
-/** `start` leaves the phase `waiting`, `attempt` begins another attempt, and `cleaned` ends the last phase. */
+/** `start` leaves the `waiting` phase, `attempt` starts another attempt, and `cleaned` finishes the last phase. */
 const STEPS = ['start', 'attempt', 'commit', 'abort', 'cleaned'] as const;
 export type HandOverStep = (typeof STEPS)[number];
 
@@ -83,7 +83,7 @@ function wantedOf(request: Partial<WantedHandOver>): WantedHandOver {
   return { source, target, slots, nodes, placements, isForced, isAutomatic };
 }
 
-/** Check `handOverProblem` first: slots that don't exist can't be encoded. */
+/** Check `handOverProblem` first, because slots that don't exist can't be encoded. */
 export function encodeBeginHandOver(request: NewHandOver): Uint8Array {
   const w = new ByteWriter(256);
   w.u8(CommandKind.beginHandOver);
@@ -94,7 +94,7 @@ export function encodeBeginHandOver(request: NewHandOver): Uint8Array {
   return w.take();
 }
 
-/** `note` says why an attempt or the plan is given up. */
+/** `note` explains why an attempt or the plan is abandoned. */
 export function encodeHandOverStep(
   { id, handOver }: HandOverPlan,
   step: HandOverStep,
@@ -109,7 +109,7 @@ export function encodeHandOverStep(
   return w.take();
 }
 
-/** `seen` is the state from which the placements were made. */
+/** `seen` is the state that the placements were derived from. */
 export function encodePlace(seen: MetaState, placements: KeyPlacements): Uint8Array {
   const w = new ByteWriter(256);
   w.u8(CommandKind.place);
@@ -132,7 +132,7 @@ export interface HandOverProblem {
   readonly message: string;
 }
 
-/** Why the meta group would refuse the hand-over; null if it wouldn't. */
+/** Why the meta group would reject the hand-over, or null if it wouldn't. */
 export function handOverProblem(
   state: MetaState,
   request: Omit<NewHandOver, 'note'>,
@@ -151,10 +151,10 @@ function placeProblem({ source, target, slots, nodes, placements }: WantedHandOv
   const isPlain = source === 0 && target === 0 && !hasSlots(slots) && nodes.length === 0;
   return isPlain && placements !== null
     ? placedSlotProblem(placements)
-    : 'a change of the placements names no shards or slots';
+    : "a placement change can't specify shards or slots";
 }
 
-/** No shard would own the keys. */
+/** No shard would own keys that are placed in a nonexistent slot. */
 function placedSlotProblem({ list }: KeyPlacements): string | null {
   const lost = list.find(({ slot }) => slot >= SLOT_COUNT);
   return lost === undefined ? null : `there is no slot ${lost.slot}`;
@@ -168,14 +168,14 @@ function slotsProblem(state: MetaState, kind: string, wanted: WantedHandOver): s
   if (wanted.placements !== null || !hasSlots(slots) || !isSlotRange(slots) || !containsSlots(source, slots))
     return `${has}, so it can't hand over ${describeSlots(slots)}`;
   if (slots.firstSlot !== source.firstSlot && slots.lastSlot !== source.lastSlot)
-    return `a shard's slots are one range, so only slots at its start or end can move: ${has}`;
+    return `a shard's slots must be one range, so only slots at its start or end can move; ${has}`;
   if (areSameSlots(slots, source) !== (kind === 'merge'))
-    return kind === 'merge' ? `a merge moves all slots: ${has}` : `${has}, and must keep at least one`;
+    return kind === 'merge' ? `a merge must move all slots, and ${has}` : `${has} and must keep at least one`;
   if (kind === 'split') return wanted.target === 0 && nodes.length > 0 ? null : 'a split needs a new shard';
   if (target === undefined || !hasSlots(target)) return `there is no shard ${wanted.target}`;
-  if (target === source || nodes.length > 0) return 'slots move between two existing shards';
+  if (target === source || nodes.length > 0) return 'slots can move only between two existing shards';
   if (target.lastSlot + 1 === slots.firstSlot || slots.lastSlot + 1 === target.firstSlot) return null;
-  return `a shard's slots are one range: shard ${target.id} has ${describeSlots(target)}, which is not next to ${describeSlots(slots)}`;
+  return `a shard's slots must be one range, but shard ${target.id} has ${describeSlots(target)}, which isn't next to ${describeSlots(slots)}`;
 }
 
 export function describeSlots({ firstSlot, lastSlot }: SlotRange): string {
@@ -191,9 +191,10 @@ function busyProblem(state: MetaState): string | null {
 }
 
 function changedProblem({ routingVersion = 0 }: MetaState, seen: MapVersion): string | null {
-  return seen === routingVersion ? null : 'the shards or the placements were changed meanwhile; try again';
+  return seen === routingVersion ? null : 'the shards or placements changed during the request; try again';
 }
 
+/** These messages can end up in the replicated state as a plan's note, so their wording is part of the cluster version. */
 function newShardProblem(state: MetaState, nodes: readonly NodeId[]): string | null {
   if (state.shards.filter(hasSlots).length >= SHARDS_MAX) return `a cluster has at most ${SHARDS_MAX} shards`;
   if (new Set(nodes).size < nodes.length) return 'a node can have only one replica of a shard';
@@ -207,7 +208,7 @@ function newShardProblem(state: MetaState, nodes: readonly NodeId[]): string | n
   return null;
 }
 
-/** Why a hand-over stays in the phase `waiting`; null if it needn't. */
+/** Why a hand-over must stay in the `waiting` phase, or null if it can start. */
 export function whyHandOversWait(state: MetaState): string | null {
   if (isOwnershipUnconfirmed(state)) return UNCONFIRMED;
   const [hold] = holdsOf(state);
@@ -260,7 +261,7 @@ export function applyHandOverStep(state: MetaState, r: ByteReader, nowMs: WallMs
   return { state: after, nodeId: 0, planId: id };
 }
 
-/** Null if the step can't follow. */
+/** Returns null if the step isn't valid in the current phase. */
 function takeStep(
   state: MetaState,
   plan: HandOverPlan,
@@ -316,7 +317,7 @@ function createTarget(state: MetaState, plan: HandOverPlan, nowMs: WallMs): Meta
   return withProgress(created, plan, { phase: 'creating', target: id }, nowMs);
 }
 
-/** Gives the shards that pass the test the next map version as their epoch. */
+/** Sets the epoch of the shards that pass the test to the next map version. */
 export function withNextEpoch(state: MetaState, test: (shard: MetaShard) => boolean): MetaState {
   const epoch = state.mapVersion + 1;
   return { ...state, shards: state.shards.map((shard) => (test(shard) ? { ...shard, epoch } : shard)) };
@@ -365,7 +366,10 @@ function withNewRouting(state: MetaState): MetaState {
   return { ...state, routingVersion: state.mapVersion + 1, routingChanges: (state.routingChanges ?? 0) + 1 };
 }
 
-/** Before the commit. The new epoch unseals the shards. A new shard has never had a client, so it is retired at once. */
+/**
+ * Aborts a hand-over that hasn't committed. The new epoch unseals the shards. A new shard has never had a client, so it
+ * is retired immediately.
+ */
 export function abortHandOver(state: MetaState, plan: HandOverPlan, note: string, nowMs: WallMs): MetaState {
   const { handOver } = plan;
   if (handOver.phase === 'cleaning' || handOver.phase === 'over') return state;
@@ -389,7 +393,7 @@ export function applyPlace(state: MetaState, r: ByteReader): MetaOutcome {
   return { state: { ...withPlacements(state, placements), mapVersion: state.mapVersion + 1 }, nodeId: 0 };
 }
 
-/** Whether a key could get another shard from these placements. */
+/** Whether these placements could move any key to another shard. */
 export function movesKeys(state: MetaState, placements: KeyPlacements): boolean {
   return state.shards.filter(hasSlots).length > 1 && !placements.hasSlotsOf(placementsOf(state));
 }
@@ -401,7 +405,7 @@ export function applyRetire(state: MetaState, r: ByteReader, nowMs: WallMs): Met
   return { state: { ...withoutShard(state, id, nowMs), mapVersion: state.mapVersion + 1 }, nodeId: 0 };
 }
 
-/** Its unfinished moves end, since all of its replicas are deleted. */
+/** Also aborts the shard's unfinished moves, because all of its replicas are deleted. */
 export function withoutShard(state: MetaState, id: GroupId, nowMs: WallMs): MetaState {
   const withoutMoves = (plan: Plan): Plan => {
     if (plan.moves.every((move) => move.group !== id || isMoveOver(move))) return plan;

@@ -1,11 +1,12 @@
 /**
- * Holds, by which restores make hand-overs wait (docs/decisions/0115-changing-shards.md). Each is an entry among the
- * settings:
+ * Holds, which restores use to block hand-overs (docs/decisions/0115-changing-shards.md). Each hold is stored as an
+ * entry among the settings:
  *
- *   hold:PURPOSE:ID = the time at which it expires, in milliseconds since 1970
+ *   hold:PURPOSE:ID = expiration time in Unix milliseconds
  *
- * A hold counts for as long as its entry exists. Only the leader of the meta group looks at the time, to remove the entry. So
- * a command that still finds its hold knows that no hand-over has begun since it was taken.
+ * A hold is in effect for as long as its entry exists. Only the meta group's leader checks the time, in order to remove
+ * the entry. A command that still finds its hold therefore knows that no hand-over has started since the hold was
+ * taken.
  */
 import type { WallMs } from '../base/index.js';
 import type { MemoryState } from './settings-and-shares.js';
@@ -13,19 +14,19 @@ import type { MemoryState } from './settings-and-shares.js';
 export const HOLD_PREFIX = 'hold:';
 
 /**
- * Set when the meta group is recovered, until the shards have confirmed that the map knows of all their hand-overs. It never expires,
- * and while it exists nothing but a commit may give a shard a new epoch (recoveries.ts).
+ * Set when the meta group is recovered, until the shards have confirmed that the map includes all their hand-overs. It
+ * never expires. While it exists, only a commit may give a shard a new epoch (recoveries.ts).
  */
 export const RECOVERY_HOLD = `${HOLD_PREFIX}recovery`;
 export const UNCONFIRMED = 'the meta group was recovered, and some shards have not confirmed their slots yet';
 
-/** How long a hold lasts without a renewal. */
+/** How long a hold lasts unless it is renewed. */
 export const HOLD_MS = 60_000;
 
 export interface Hold {
   /** The name of its entry. */
   readonly name: string;
-  /** Such as `restore`. */
+  /** For example, `restore`. */
   readonly purpose: string;
   readonly untilMs: WallMs;
 }
@@ -34,7 +35,10 @@ export function holdName(purpose: string, id: string): string {
   return `${HOLD_PREFIX}${purpose}:${id}`;
 }
 
-/** Its command has died or stalled. A time far in the future comes from a wrong clock. */
+/**
+ * Whether the hold's command has died or stalled. A time far in the future comes from a wrong clock, and also counts as
+ * expired.
+ */
 export function isHoldExpired({ untilMs }: Hold, nowMs: WallMs): boolean {
   return untilMs < nowMs || untilMs > nowMs + 2 * HOLD_MS;
 }
@@ -43,7 +47,7 @@ export function isOwnershipUnconfirmed({ settings }: Pick<MemoryState, 'settings
   return settings.some(({ name }) => name === RECOVERY_HOLD);
 }
 
-/** Those of restores. */
+/** The holds taken by restores, excluding the recovery hold. */
 export function holdsOf({ settings }: Pick<MemoryState, 'settings'>): Hold[] {
   return settings
     .filter(({ name }) => name.startsWith(HOLD_PREFIX) && name !== RECOVERY_HOLD)

@@ -1,4 +1,7 @@
-/** Level 1: the state machine of the meta group. Pure. state.ts has the state, commands.ts what changes it. */
+/**
+ * Level 1: the meta group's state machine. Pure. state.ts defines the state, and commands.ts the commands that change
+ * it.
+ */
 export * from './commands.js';
 export * from './state.js';
 export {

@@ -1,6 +1,6 @@
 /**
- * The state machine of the meta group. Its entries are encoded like those of a shard, with the commands of
- * commands.ts. A snapshot has one chunk with the state, and a second one with the events, if there are any.
+ * The meta group's state machine. Its entries are encoded like a shard's, but contain the commands in commands.ts. A
+ * snapshot has one chunk with the state, and a second with the events if there are any.
  */
 import {
   ByteReader,
@@ -18,9 +18,9 @@ import { addEventsBetween, decodeEventBatch, EventList, eventText } from './even
 import { CommandKind } from './outcome.js';
 import { decodeMetaState, EMPTY_META, encodeMetaState, type MetaState } from './state.js';
 
-/** First byte of the result of a command that couldn't be read. */
+/** The first result byte for a command that couldn't be decoded. */
 const MALFORMED = 6;
-/** First byte of the result of a command that was refused. */
+/** The first result byte for a rejected command. */
 const REFUSED = 7;
 
 export class MetaMachine implements StateMachine {
@@ -29,7 +29,7 @@ export class MetaMachine implements StateMachine {
   private stampMs = 0;
   private readonly result = new ByteWriter(1024);
 
-  /** `onChange` is called after an entry or a snapshot changed the state. */
+  /** `onChange` is called after an entry or a snapshot changes the state. */
   constructor(private readonly onChange: (state: MetaState) => void) {}
 
   get state(): MetaState {
@@ -43,7 +43,7 @@ export class MetaMachine implements StateMachine {
   apply(_index: LogIndex, _term: Term, data: Uint8Array, results: EntryResults | null): void {
     const before = this.current;
     const r = new ByteReader(data);
-    if (r.u8() !== ENTRY_VERSION) throw new RangeError('meta entry of an unknown version');
+    if (r.u8() !== ENTRY_VERSION) throw new RangeError('the meta entry has an unknown version');
     this.stampMs = Math.max(this.stampMs, r.u64());
     const count = r.u32();
     for (let position = 0; position < count; position++) {
@@ -54,7 +54,7 @@ export class MetaMachine implements StateMachine {
     if (this.current !== before) this.onChange(this.current);
   }
 
-  /** Runs one command. A malformed one changes nothing, on every replica alike. */
+  /** Runs one command. A malformed command changes nothing, on any replica. */
   private run(command: Uint8Array): void {
     try {
       if (command[0] === CommandKind.recordEvents) return this.recordEvents(command);
@@ -89,7 +89,7 @@ export class MetaMachine implements StateMachine {
     this.result.u32(0);
   }
 
-  /** Writes the same bytes as a shard's result `failed`, so that callers read both alike. */
+  /** Writes the same bytes as a shard's `failed` result, so that callers can decode both the same way. */
   private refuse(code: ErrorReason, message: string): void {
     this.result.u8(REFUSED);
     this.result.u8(ERROR_REASONS[code].number);
@@ -103,7 +103,7 @@ export class MetaMachine implements StateMachine {
 
   stateHash(): string {
     const bytes = this.encode();
-    // Only the number of events counts, since their wording may differ between builds.
+    // Only the number of events is hashed, because their wording may differ between builds.
     let a = 0x811c9dc5 ^ this.eventList.lastId;
     let b = 0x9747b28c;
     for (const byte of bytes) {
@@ -124,7 +124,7 @@ export class MetaMachine implements StateMachine {
     };
   }
 
-  /** Does nothing: the state is small, and the node uses it until there is another. */
+  /** Does nothing, because the state is small and the node keeps using it until it is replaced. */
   discardState(): void {}
 
   loader(): SnapshotLoader {

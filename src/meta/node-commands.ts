@@ -1,13 +1,13 @@
 /**
- * Commands for nodes that start, are admitted, and are forgotten (docs/decisions/0016-coordinator.md).
+ * Commands that register, admit and forget nodes (docs/decisions/0016-coordinator.md).
  *
- *   register: instanceId | addresses | versions | profile       sent at every start of a node, new or known
+ *   register: instanceId | addresses | versions | profile       sent every time a node starts, new or known
  *   admit:    u32 node                                          from `joining` to `up`, or back from `draining`
- *   forget:   u32 node | u64 boot number | string16 nonce       removes a node that is gone and holds nothing, unless it was
- *                                                               started again since
+ *   forget:   u32 node | u64 boot number | string16 nonce       removes a node that is gone and holds no data,
+ *                                                               unless it has restarted since
  *
- * Invariants: a node's boot number never falls; a removed node stays removed; no node leaves that is needed for the
- * wanted number of replicas.
+ * Invariants: a node's boot number never decreases, a removed node stays removed, and a node can't leave if it is
+ * needed for the configured number of replicas.
  */
 import {
   ByteWriter,
@@ -35,8 +35,8 @@ import { abort, groupOn } from './plan-commands.js';
 import { isMoveOver, isPlanOver } from './plans.js';
 
 /**
- * The instance id of the first node is part of the seeds of the shards' hash tables
- * (node/replicas/replica-loader.ts), so this node is never forgotten.
+ * The first node's instance id is part of the shards' hash seed (node/replicas/replica-loader.ts), so this node is
+ * never forgotten.
  */
 const FIRST_NODE: NodeId = 1;
 
@@ -64,7 +64,7 @@ export function encodeAdmit(node: NodeId): Uint8Array {
   return w.take();
 }
 
-/** Whether the meta group has registered this start of the node. */
+/** Whether the meta group has registered this boot of the node. */
 export function knowsStart(state: MetaState, start: NodeStart): boolean {
   const node = state.nodes.find(({ instanceId }) => instanceId === start.instanceId);
   if (node === undefined || !isAsReported(node, start.addresses, start.versions)) return false;
@@ -100,8 +100,8 @@ export function applyRegister(state: MetaState, r: ByteReader): MetaOutcome {
     return refused(
       state,
       'OLD_DATA_DIRECTORY',
-      `this data directory of node ${known.id} is an old or a second copy: this is start ${profile.bootNumber} of it, ` +
-        `and the cluster has seen start ${before.bootNumber}. Start the newest copy, or this node with an empty directory`,
+      `this data directory is an old or duplicate copy of node ${known.id}'s: this is its boot number ${profile.bootNumber}, ` +
+        `but the cluster has seen boot number ${before.bootNumber}. Start the newest copy, or start this node with an empty directory`,
     );
   if (knowsStart(state, { instanceId, addresses, versions, profile })) return { state, nodeId: known.id };
   const nodes = state.nodes.map((node) => (node === known ? { ...known, addresses, versions } : node));
@@ -109,8 +109,8 @@ export function applyRegister(state: MetaState, r: ByteReader): MetaOutcome {
 }
 
 function refusedAsRemoved(state: MetaState, node: NodeId): MetaOutcome {
-  const next = 'start it with an empty data directory to join anew';
-  return refused(state, 'NODE_REMOVED', `node ${node} was removed from the cluster: ${next}`);
+  const next = 'start it with an empty data directory to join as a new node';
+  return refused(state, 'NODE_REMOVED', `node ${node} was removed from the cluster; ${next}`);
 }
 
 function isOlder(start: StartProfile, known: NodeProfile): boolean {
@@ -135,7 +135,7 @@ export function applyAdmit(state: MetaState, r: ByteReader, nowMs: WallMs): Meta
   const node = state.nodes.find((known) => known.id === id);
   if (node === undefined) return refused(state, 'INVALID_ARGUMENT', noSuchNode(state, id));
   if (node.state === 'removed')
-    return refused(state, 'REFUSED', `node ${id} was removed: it can't come back under its id`);
+    return refused(state, 'REFUSED', `node ${id} was removed and can't come back under the same id`);
   let after = state;
   for (const plan of state.plans) {
     const isLeaving = plan.kind === 'drain' || plan.kind === 'remove';
@@ -144,7 +144,7 @@ export function applyAdmit(state: MetaState, r: ByteReader, nowMs: WallMs): Meta
   return { state: withNodeState(after, id, 'up'), nodeId: id };
 }
 
-/** The argument is the last start, which is known to have ended. */
+/** The argument describes the node's last boot, which is known to have exited. */
 export function encodeForget({ node, bootNumber, nonce }: NodeProfile): Uint8Array {
   const w = new ByteWriter(64);
   w.u8(CommandKind.forget);
@@ -154,13 +154,13 @@ export function encodeForget({ node, bootNumber, nonce }: NodeProfile): Uint8Arr
   return w.take();
 }
 
-/** Why the node can't be forgotten; null if it can. */
+/** Why the node can't be forgotten, or null if it can. */
 export function refusalToForget(state: MetaState, id: NodeId): string | null {
   const node = state.nodes.find((known) => known.id === id);
   if (node === undefined) return noSuchNode(state, id);
-  // A removed node must be refused for ever, and a draining one has a plan.
+  // A removed node must be rejected forever, and a draining node has a plan.
   if (id === FIRST_NODE || node.state === 'removed' || node.state === 'draining')
-    return `node ${id} has to be remembered`;
+    return `node ${id} must be remembered`;
   const group = groupOn(state, id);
   if (group !== null) return `node ${id} has a replica of group ${group}`;
   const isNamed = state.plans.some(
@@ -172,7 +172,7 @@ export function refusalToForget(state: MetaState, id: NodeId): string | null {
             !isMoveOver(move) && [...move.add, ...move.drop].some((placement) => placement.node === id),
         )),
   );
-  return isNamed ? `a plan that is not over names node ${id}` : null;
+  return isNamed ? `an unfinished plan involves node ${id}` : null;
 }
 
 export function applyForget(state: MetaState, r: ByteReader): MetaOutcome {
@@ -181,7 +181,7 @@ export function applyForget(state: MetaState, r: ByteReader): MetaOutcome {
   if (refusal !== null) return refused(state, 'REFUSED', refusal);
   const last = state.profiles.find((profile) => profile.node === id);
   if (last?.bootNumber !== bootNumber || last.nonce !== nonce)
-    return refused(state, 'REFUSED', `node ${id} was started again`);
+    return refused(state, 'REFUSED', `node ${id} has restarted`);
   const nodes = state.nodes.filter((node) => node.id !== id);
   const profiles = state.profiles.filter(({ node }) => node !== id);
   return { state: { ...state, nodes, profiles, mapVersion: state.mapVersion + 1 }, nodeId: id };

@@ -1,6 +1,6 @@
 /**
- * Questions about nodes in the meta group's state: whether a node is registered as it reports itself, whether the
- * cluster can do without it, and which cluster versions the nodes allow.
+ * Queries about the nodes in the meta group's state: whether a node's registration is current, whether the cluster can
+ * spare a node, and which cluster versions the nodes support.
  */
 import {
   describeVersions,
@@ -14,11 +14,11 @@ import {
 } from '../base/index.js';
 import type { MetaNode, MetaState } from './state.js';
 
-/** Names of the cluster settings that are used here; settings/cluster-settings.ts defines them. */
+/** The names of the cluster settings used here. They are defined in settings/cluster-settings.ts. */
 export const SETTING_ADMISSION = 'admission';
 export const SETTING_REPLICAS = 'replicas';
 
-/** The most ids that are listed in a message. */
+/** The maximum number of ids to list in a message. */
 const NAMED_MAX = 20;
 
 /** Whether the node is registered with these addresses and versions. */
@@ -40,7 +40,7 @@ export function sameAddresses(a: NodeAddresses, b: NodeAddresses): boolean {
   );
 }
 
-/** Whether the node is known never to come back: it was in memory, and a later node has its address. */
+/** Whether the node can never come back, because it was an in-memory node and a newer node has its address. */
 export function hasEnded({ clusterId, nodes }: MetaState, id: NodeId): boolean {
   const node = isInMemory(clusterId) ? nodes.find((known) => known.id === id) : undefined;
   if (node === undefined) return false;
@@ -55,37 +55,37 @@ export function withNodeState(state: MetaState, node: NodeId, to: MetaNode['stat
 }
 
 /**
- * Why the node can't leave; null if it can. Nodes that are down count as there, since the log doesn't know about
- * them.
+ * Why the node can't leave, or null if it can. Nodes that are down count as present, because the log doesn't record
+ * that they are down.
  */
 export function refusalToLeave(state: MetaState, id: NodeId): string | null {
   const node = state.nodes.find((known) => known.id === id);
   if (node === undefined) return noSuchNode(state, id);
-  if (node.state === 'removed') return `node ${id} was removed already`;
+  if (node.state === 'removed') return `node ${id} was already removed`;
   const machines = machinesOf(state, (other) => other.id !== id && other.state === 'up');
   const others = machines.size;
   const wanted = wantedReplicas(state);
-  // Another process on its machine takes its place.
+  // Another process on the same machine can take its place.
   const [own = id] = machinesOf(state, (other) => other.id === id);
   if (machines.has(own) || (others >= wanted && others > 0)) return null;
   return (
-    `without node ${id} there would be ${others} nodes for ${wanted} replicas of each shard: ` +
-    'start another node first, or lower the setting replicas'
+    `without node ${id}, there would be ${others} nodes for ${wanted} replicas of each shard; ` +
+    'start another node first, or lower the replicas setting'
   );
 }
 
-/** Why the number of replicas can't become what these settings say; null if it can. */
+/** Why the number of replicas can't change to the value in these settings, or null if it can. */
 export function refusalOfReplicas(state: MetaState, settings: MetaState['settings']): string | null {
   if (replicasIn(settings) === replicasIn(state.settings)) return null;
   const wanted = wantedReplicas({ ...state, settings });
   const nodes = machinesOf(state, (node) => node.state === 'up').size;
   if (nodes >= wanted) return null;
   if (state.nodes.filter((node) => node.state === 'up').length > nodes)
-    return `${wanted} replicas of each shard need ${wanted} machines, and ${nodes} are up: start servers on more of them first`;
-  return `${wanted} replicas of each shard need ${wanted} nodes, and ${nodes} are up: start more of them first`;
+    return `${wanted} replicas of each shard need ${wanted} machines, but only ${nodes} are up; start servers on more machines first`;
+  return `${wanted} replicas of each shard need ${wanted} nodes, but only ${nodes} are up; start more nodes first`;
 }
 
-/** The machines of these nodes. The processes of one server count once. */
+/** The distinct machines of these nodes. One server's processes count as one machine. */
 function machinesOf(
   { nodes, profiles }: MetaState,
   isWanted: (node: MetaNode) => boolean,
@@ -108,23 +108,23 @@ function replicasIn(settings: MetaState['settings']): number {
 export function noSuchNode(state: MetaState, id: NodeId): string {
   const ids = state.nodes.filter((node) => node.state !== 'removed').map((node) => node.id);
   const more = ids.length > NAMED_MAX ? ` and ${ids.length - NAMED_MAX} more` : '';
-  return `there is no node ${id}: there are ${ids.slice(0, NAMED_MAX).join(', ')}${more}`;
+  return `there is no node ${id}; the cluster's nodes are ${ids.slice(0, NAMED_MAX).join(', ')}${more}`;
 }
 
 // ---- upgrade ----------------------------------------------------------------------------------------------------
 //
-// The cluster version in the meta group's state (docs/decisions/0015-cluster-version.md): which nodes may join, and
-// whether it can be raised. This is decided when a command is applied, from the state in the log, so that it doesn't
-// matter whether a raise or a node's report comes first.
+// Rules for the cluster version (docs/decisions/0015-cluster-version.md): which nodes may join, and whether the version
+// can be raised. Both are decided when a command is applied, from the state in the log, so it doesn't matter whether a
+// raise or a node's registration comes first.
 
-/** u32 to */
+/** Reads the operand of `raise`: u32 to. */
 export function readRaise(r: ByteReader): number {
   const to = r.u32();
   if (r.remaining > 0 || to === 0) throw new RangeError('malformed raise');
   return to;
 }
 
-/** Why a node whose build knows these versions can't join; null if it can. */
+/** Why a node whose build supports these versions can't join, or null if it can. */
 export function joinRefusal(
   state: MetaState,
   nodeId: number | null,
@@ -136,26 +136,26 @@ export function joinRefusal(
   const who = nodeId === null ? `the new node at ${address}` : `node ${nodeId} (${address})`;
   const next =
     versions.max < clusterVersion
-      ? `start it with a build that knows ${clusterVersion}`
+      ? `start it with a build that supports ${clusterVersion}`
       : `the cluster must be upgraded to ${versions.min} first`;
-  return `the cluster is at version ${clusterVersion}, and ${who} knows ${describeVersions(versions)}: ${next}`;
+  return `the cluster is at version ${clusterVersion}, but ${who} supports ${describeVersions(versions)}; ${next}`;
 }
 
-/** Why the version can't be raised yet; null if it can, or already is. */
+/** Why the version can't be raised yet. Null if it can be, or already has been. */
 export function raiseRefusal(state: MetaState, to: number): string | null {
   const { clusterVersion } = state;
-  if (state.clusterId === '') return 'the cluster is being founded';
+  if (state.clusterId === '') return 'the cluster is still being created';
   if (to === clusterVersion) return null;
-  if (to < clusterVersion) return `the cluster is at version ${clusterVersion}, which never goes back`;
+  if (to < clusterVersion) return `the cluster is at version ${clusterVersion} and can't be downgraded`;
   const without = nodesOf(state).filter(({ versions }) => !knowsVersion(versions, to));
   if (without.length === 0) return null;
   const names = without.map(
-    ({ id, addresses, versions }) => `node ${id} (${addresses.grpc}) knows ${describeVersions(versions)}`,
+    ({ id, addresses, versions }) => `node ${id} (${addresses.grpc}) supports ${describeVersions(versions)}`,
   );
-  return `version ${to} is not known to all nodes: ${names.join(', ')}. Upgrade them, then finish again`;
+  return `not all nodes support version ${to}: ${names.join(', ')}. Upgrade those nodes, then finish the upgrade again`;
 }
 
-/** The newest version that any node knows: the target of an upgrade. */
+/** An upgrade's target, which is the newest version that any node supports. */
 export function upgradeTarget(state: MetaState): number {
   return Math.max(state.clusterVersion, ...nodesOf(state).map(({ versions }) => versions.max));
 }

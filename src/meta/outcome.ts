@@ -1,8 +1,8 @@
-/** The outcome of a meta group command, and the numbers of the commands' kinds. */
+/** The outcome of a meta group command, and the number for each kind of command. */
 import type { ErrorReason, NodeId } from '../base/index.js';
 import type { MetaState } from './state.js';
 
-/** First byte of a command. Numbers must never be reused. */
+/** A command's first byte. Numbers must never be reused. */
 export const CommandKind = {
   bootstrap: 1,
   report: 4,
@@ -30,11 +30,11 @@ export const CommandKind = {
 
 export interface MetaOutcome {
   readonly state: MetaState;
-  /** The node that the command was about; 0: none. */
+  /** The node that the command affected, or 0. */
   readonly nodeId: NodeId;
-  /** The plan that the command was about; absent: none. */
+  /** The plan that the command affected, if any. */
   readonly planId?: number;
-  /** Why the command was refused, for people, and the reason for programs; absent when it ran. */
+  /** Why the command was rejected, as a message and a code. Both are absent if it succeeded. */
   readonly refusal?: string;
   readonly code?: ErrorReason;
 }

@@ -1,4 +1,4 @@
-/** Which keys each shard owns, as the meta group has decided (docs/decisions/0110-hand-over.md). */
+/** Which keys each shard owns, according to the meta group (docs/decisions/0110-hand-over.md). */
 import {
   containsSlots,
   hasSlots,
@@ -15,7 +15,7 @@ import type { MetaShard, MetaState } from './state.js';
 
 export type HandOverPlan = Plan & { readonly handOver: HandOver };
 
-/** The hand-over that has not ended. There is at most one. */
+/** The unfinished hand-over, if any. There is at most one. */
 export function openHandOver({ plans }: Pick<MetaState, 'plans'>): HandOverPlan | undefined {
   return plans.find((plan): plan is HandOverPlan => plan.handOver !== undefined && !isPlanOver(plan));
 }
@@ -32,10 +32,10 @@ const NAMED_MAX = 16;
 
 export function noSuchShard({ shards }: Pick<MetaState, 'shards'>, id: GroupId): string {
   const ids = shards.filter(hasSlots).map((shard) => shard.id);
-  if (ids.length === 1) return `there is no shard ${id}: there is only shard ${ids[0]}`;
+  if (ids.length === 1) return `there is no shard ${id}; the only shard is ${ids[0]}`;
   const more = ids.length > NAMED_MAX ? ` and ${ids.length - NAMED_MAX} more` : '';
   const known = ids.at(-1) === ids.length ? `1 to ${ids.length}` : ids.slice(0, NAMED_MAX).join(', ') + more;
-  return `there is no shard ${id}: there are ${known}`;
+  return `there is no shard ${id}; the cluster's shards are ${known}`;
 }
 
 /** The id that the next new shard gets. Ids are never reused. */
@@ -43,17 +43,17 @@ export function nextShardIdOf({ shards, nextShardId }: MetaState): GroupId {
   return nextShardId ?? (shards.at(-1)?.id ?? 0) + 1;
 }
 
-/** Whether the cluster had this shard, and will never need it again. */
+/** Whether the cluster once had this shard and will never need it again. */
 export function isRetired(state: MetaState, group: GroupId): boolean {
   return group > 0 && group < (state.nextShardId ?? 0) && shardWithId(state, group) === undefined;
 }
 
-/** Whether the shard gives or gets keys. A change of the placements involves every shard that has slots. */
+/** Whether the shard gives up or receives keys. A placement change involves every shard that has slots. */
 export function takesPart({ source, target, placements }: HandOver, shard: MetaShard): boolean {
   return placements === null ? shard.id === source || shard.id === target : hasSlots(shard);
 }
 
-/** What the shard's log must have. */
+/** The ownership that the shard's log must have. */
 export function ownershipOf(state: MetaState, shard: MetaShard): Ownership {
   const { epoch = 0, firstSlot, lastSlot } = shard;
   const handOver = openHandOver(state)?.handOver;
@@ -62,7 +62,7 @@ export function ownershipOf(state: MetaState, shard: MetaShard): Ownership {
   return { epoch, firstSlot, lastSlot, placements: placementsOf(state), next };
 }
 
-/** What the shard owns once a hand-over commits that hasn't yet. */
+/** What the shard will own after a pending hand-over commits. */
 export function keysAfter(state: MetaState, handOver: HandOver, shard: MetaShard): OwnedKeys {
   const { source, target, slots, placements } = handOver;
   const { firstSlot, lastSlot } =
@@ -78,7 +78,7 @@ function slotsWithout(range: SlotRange, part: SlotRange): SlotRange {
     : { firstSlot: range.firstSlot, lastSlot: part.firstSlot - 1 };
 }
 
-/** `part` must be next to `range`, unless that is empty. */
+/** `part` must be adjacent to `range`, unless `range` is empty. */
 function slotsWith(range: SlotRange, part: SlotRange): SlotRange {
   if (!hasSlots(range)) return part;
   return {

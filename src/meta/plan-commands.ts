@@ -1,15 +1,16 @@
 /**
  * Commands that change plans (docs/decisions/0016-coordinator.md). Whether a step is allowed is decided when the
- * command is applied, from the state in the log. So two administrators at once, or an outdated coordinator, can't
- * leave anything half done.
+ * command is applied, from the state in the log. Concurrent administrators or a stale coordinator therefore can't leave
+ * anything half done.
  *
- *   begin:   u32 plan (0: a new one) | u8 kind | u32 node | string16 note | moves
- *            (moves are added to a running plan; a second drain of a node returns the running plan; for a recovery only shard
- *            and node are used: recoveries.ts)
+ *   begin:   u32 plan (0 for a new plan) | u8 kind | u32 node | string16 note | moves
+ *            (With a plan id, the moves are added to that plan. A second drain of a node returns the running plan.
+ *            A recovery uses only the shard and the node; see recoveries.ts.)
  *   advance: u32 plan | u32 move | u8 from | u8 to | u32 count | u32 replica… | string16 note
- *            (replicas: ids for what the move adds, in its order; none: unchanged)
+ *            (The ids of the replicas that the move adds, in order. An empty list leaves them unchanged.)
  *   action:  u32 plan | u8 action
- *   prefer:  u32 count | (u32 group | u32 node)…     (preferred leaders: the node's replica becomes the first of the shard)
+ *   prefer:  u32 count | (u32 group | u32 node)…
+ *            (Sets preferred leaders by moving the node's replica to the front of the shard's list.)
  */
 import type { ByteReader } from '../base/index.js';
 import { ByteWriter, META_GROUP, type GroupId, type NodeId, type WallMs } from '../base/index.js';
@@ -41,18 +42,18 @@ import { membersOf, type MetaState } from './state.js';
 
 const PLANS_NAMED_MAX = 5;
 
-/** The most ended plans that are kept. */
+/** The maximum number of finished plans to keep. */
 export const ENDED_PLANS_MAX = 32;
 
 export const PLAN_ACTIONS = ['pause', 'resume', 'abort', 'end'] as const;
-/** `end` is sent by the coordinator once all moves of the plan are over. */
+/** The coordinator sends `end` once all of the plan's moves have finished. */
 export type PlanAction = (typeof PLAN_ACTIONS)[number];
 
 export interface NewPlan {
-  /** 0: a new plan; else the plan that gets more moves. */
+  /** 0 for a new plan, or the id of the plan to add moves to. */
   readonly id: number;
   readonly kind: PlanKind;
-  /** 0: the plan is not about a node. */
+  /** 0 if the plan isn't about a node. */
   readonly node: NodeId;
   readonly note: string;
   readonly moves: readonly NewMove[];
@@ -60,11 +61,11 @@ export interface NewPlan {
 
 export interface Advance {
   readonly plan: number;
-  /** Index of the move in the plan's list. */
+  /** The move's index in the plan. */
   readonly move: number;
   readonly from: MovePhase;
   readonly to: MovePhase;
-  /** Ids for the replicas that the move adds, in its order; empty: unchanged. */
+  /** The ids of the replicas that the move adds, in order. Empty leaves them unchanged. */
   readonly replicas: readonly number[];
   readonly note: string;
 }
@@ -165,11 +166,11 @@ function extend(state: MetaState, id: number, moves: readonly Move[]): MetaOutco
   const plan = state.plans.find((known) => known.id === id);
   if (plan === undefined) return refused(state, 'INVALID_ARGUMENT', noSuchPlan(state, id));
   if (plan.state !== 'running' || plan.handOver !== undefined || plan.moves.length + moves.length > MOVES_MAX)
-    return refused(state, 'REFUSED', `plan ${id} is ${plan.state}: it gets no more moves`);
+    return refused(state, 'REFUSED', `plan ${id} is ${plan.state}, so no moves can be added to it`);
   return { state: withPlan(state, { ...plan, moves: [...plan.moves, ...moves] }), nodeId: 0, planId: id };
 }
 
-/** Why a group can't be changed in this way now; null if it can. */
+/** Why this change to a group isn't possible now, or null if it is. */
 function problemOf(state: MetaState, { group, add, drop }: NewMove): string | null {
   const known = membersOf(state, group);
   if (known === null) return `there is no shard ${group}`;
@@ -178,17 +179,17 @@ function problemOf(state: MetaState, { group, add, drop }: NewMove): string | nu
   const busy = state.plans.find((plan) =>
     plan.moves.some((move) => move.group === group && !isMoveOver(move)),
   );
-  if (busy !== undefined) return `${name} is being changed by plan ${busy.id} already`;
+  if (busy !== undefined) return `${name} is already being changed by plan ${busy.id}`;
   for (const { node } of add) {
     const target = state.nodes.find(({ id }) => id === node);
     if (target === undefined) return `there is no node ${node}`;
-    if (target.state !== 'up') return `node ${node} is ${target.state}: it gets no replicas`;
+    if (target.state !== 'up') return `node ${node} is ${target.state}, so it can't get replicas`;
     if (
       known.replicas.some(
         (member) => member.node === node && !drop.some((placement) => placement.node === node),
       )
     )
-      return `node ${node} has a replica of ${name} already`;
+      return `node ${node} already has a replica of ${name}`;
   }
   for (const { node, replica } of drop) {
     if (!known.replicas.some((member) => member.node === node && member.replica === replica))
@@ -213,7 +214,7 @@ export function applyAdvance(state: MetaState, r: ByteReader, nowMs: WallMs): Me
     !mayFollow(from, to) ||
     (replicas.length > 0 && replicas.length !== move.add.length)
   )
-    return refused(state, 'REFUSED', `move ${index} of plan ${id} is ${move.phase}: ${to} can't follow`);
+    return refused(state, 'REFUSED', `move ${index} of plan ${id} can't go from ${move.phase} to ${to}`);
   const isForward = to === 'adding' || to === 'switching';
   if (plan.state === 'aborting' && isForward) return refused(state, 'REFUSED', `plan ${id} is being aborted`);
   if (plan.state === 'paused' && isForward) return refused(state, 'REFUSED', `plan ${id} is paused`);
@@ -226,13 +227,13 @@ export function applyAdvance(state: MetaState, r: ByteReader, nowMs: WallMs): Me
   return { state: after, nodeId: 0, planId: id };
 }
 
-/** Old plans are removed after a while: the message lists the last known ones. */
+/** Old plans are eventually removed, so the message lists the most recent ones. */
 function noSuchPlan({ plans }: MetaState, id: number): string {
   const known = plans.map((plan) => plan.id).slice(-PLANS_NAMED_MAX);
-  return `there is no plan ${id}: ${known.length === 0 ? 'there are none' : `the last are ${known.join(', ')}`}`;
+  return `there is no plan ${id}; ${known.length === 0 ? 'there are no plans' : `the most recent plans are ${known.join(', ')}`}`;
 }
 
-// ---- steer -------------------------------------------------------------------------------------------------------
+// ---- pause, resume, abort and end --------------------------------------------------------------------------------
 
 export function applyPlanAction(state: MetaState, r: ByteReader, nowMs: WallMs): MetaOutcome {
   const id = r.u32();
@@ -241,7 +242,7 @@ export function applyPlanAction(state: MetaState, r: ByteReader, nowMs: WallMs):
   if (plan === undefined) return refused(state, 'INVALID_ARGUMENT', noSuchPlan(state, id));
   if (isPlanOver(plan)) {
     if (steer === 'end') return { state, nodeId: 0, planId: id };
-    return refused(state, 'REFUSED', `plan ${id} is over: ${plan.state}`);
+    return refused(state, 'REFUSED', `plan ${id} is already ${plan.state}`);
   }
   switch (steer) {
     case 'pause':
@@ -257,10 +258,10 @@ export function applyPlanAction(state: MetaState, r: ByteReader, nowMs: WallMs):
         return refused(
           state,
           'REFUSED',
-          `plan ${id} has handed over its keys already, and is only cleaning up`,
+          `plan ${id} has already handed over its keys and is only cleaning up`,
         );
       if (plan.handOver !== undefined && isOwnershipUnconfirmed(state))
-        return refused(state, 'REFUSED', `plan ${id} may have handed over its keys already: ${UNCONFIRMED}`);
+        return refused(state, 'REFUSED', `plan ${id} may have already handed over its keys: ${UNCONFIRMED}`);
       return { state: abort(state, plan, nowMs), nodeId: 0, planId: id };
     case 'end':
       return end(state, plan, nowMs);
@@ -268,8 +269,8 @@ export function applyPlanAction(state: MetaState, r: ByteReader, nowMs: WallMs):
 }
 
 /**
- * Aborts a plan: moves that have not begun end at once, those that can be undone are undone, and the others end as
- * planned.
+ * Aborts a plan. Moves that haven't started are aborted immediately, moves that can be undone are rolled back, and the
+ * rest finish as planned.
  */
 export function abort(state: MetaState, plan: Plan, nowMs: WallMs): MetaState {
   const { handOver } = plan;
@@ -290,11 +291,11 @@ function end(state: MetaState, plan: Plan, nowMs: WallMs): MetaOutcome {
     return refused(
       state,
       'REFUSED',
-      `plan ${plan.id} is not over: a move of shard ${open.group} is ${open.phase}`,
+      `plan ${plan.id} isn't finished: a move of shard ${open.group} is ${open.phase}`,
     );
   if (plan.handOver !== undefined && plan.handOver.phase !== 'over')
-    return refused(state, 'REFUSED', `plan ${plan.id} is not over: it is ${plan.handOver.phase}`);
-  // A drain is done when the node has no replicas left, whatever became of single moves.
+    return refused(state, 'REFUSED', `plan ${plan.id} isn't finished: it is ${plan.handOver.phase}`);
+  // A drain is done when the node has no replicas left, regardless of what happened to individual moves.
   const isAboutNode = plan.kind === 'drain' || plan.kind === 'remove';
   const isFailed = !isAboutNode && plan.moves.some(({ phase }) => phase === 'aborted');
   const isAborted = plan.state === 'aborting' || isFailed;
@@ -305,13 +306,13 @@ function end(state: MetaState, plan: Plan, nowMs: WallMs): MetaOutcome {
       return refused(state, 'REFUSED', `node ${plan.node} still has a replica of group ${group}`);
     after = withNodeState(state, plan.node, 'removed');
   }
-  // Nodes get plans with the map, and must learn that a hand-over has ended.
+  // Nodes receive plans with the map, and must learn that a hand-over has finished.
   if (plan.handOver !== undefined) after = { ...state, mapVersion: state.mapVersion + 1 };
   const ended: Plan = { ...plan, state: isAborted ? 'aborted' : 'done', endedMs: nowMs };
   return { state: forgetOldest(withPlan(after, ended)), nodeId: 0, planId: plan.id };
 }
 
-/** A group of which the node has a replica; null when it has none. */
+/** Any group that has a replica on the node, or null if there is none. */
 export function groupOn(state: MetaState, node: NodeId): GroupId | null {
   if (state.metaGroup.replicas.some((replica) => replica.node === node)) return META_GROUP;
   return state.shards.find((shard) => shard.replicas.some((replica) => replica.node === node))?.id ?? null;

@@ -1,9 +1,10 @@
 /**
- * Plans of the coordinator, and their progress (docs/decisions/0016-coordinator.md). A plan is a list of moves. A
- * move changes the members of one group in several phases, each of which is committed here before it is carried out.
+ * The coordinator's plans and their progress (docs/decisions/0016-coordinator.md). A plan is a list of moves. A move
+ * changes one group's members in several phases, each of which is committed here before it is executed.
  *
  *   plan: u32 id | u8 kind | u8 state | u32 node | u64 begun ms | u64 ended ms | string16 note | u32 count | move…
- *         | u8 has hand-over | [wanted | u8 phase | u64 since ms | u64 epoch | u32 attempts | u8 is committed | string16 note]
+ *         | u8 has hand-over
+ *         | [wanted | u8 phase | u64 since ms | u64 epoch | u32 attempts | u8 is committed | string16 note]
  *   wanted: u32 source | u32 target | slots | u32 count | u32 node… | u8 flags | u8 has placements | [placements]
  *   move: u32 group | u8 phase | u8 stays learner | u64 since ms | string16 note | replicas to add | replicas to drop
  *   replicas: u32 count | (u32 node | u32 replica)…
@@ -24,7 +25,7 @@ import {
   type WallMs,
 } from '../base/index.js';
 
-/** The position in these lists is the number on disk: only ever append. */
+/** A value's position in these lists is its number on disk, so only ever append. */
 export const PLAN_KINDS = [
   'migrate',
   'rebalance',
@@ -57,9 +58,9 @@ export const MOVE_PHASES = [
 export type MovePhase = (typeof MOVE_PHASES)[number];
 
 /**
- * The phases that may follow each phase. `adding` may follow itself or a later phase, when the replica ids were taken
- * by something else meanwhile, or the new replica was lost. `switching` goes back only when the group has not
- * changed, and a node was lost or the plan is aborted.
+ * The phases that may follow each phase. `adding` may follow itself or a later phase if the replica ids were used for
+ * something else in the meantime, or the new replica was lost. `switching` goes back only if the group hasn't changed,
+ * and either a node was lost or the plan is being aborted.
  */
 const NEXT: Readonly<Record<MovePhase, readonly MovePhase[]>> = {
   planned: ['adding', 'switching', 'aborted'],
@@ -72,7 +73,7 @@ const NEXT: Readonly<Record<MovePhase, readonly MovePhase[]>> = {
   aborted: [],
 };
 
-/** A replica and its node; the id is 0 until the move is `adding`. */
+/** A replica and its node. The id is 0 until the move reaches `adding`. */
 export interface ReplicaPlacement {
   readonly node: NodeId;
   readonly replica: ReplicaId;
@@ -88,9 +89,9 @@ export interface NewMove {
 
 export interface Move extends NewMove {
   readonly phase: MovePhase;
-  /** Log time at which the move entered the phase. */
+  /** The log time at which the move entered this phase. */
   readonly sinceMs: WallMs;
-  /** Why the move is in this phase, for people; may be empty. */
+  /** A human-readable reason why the move is in this phase. May be empty. */
   readonly note: string;
 }
 
@@ -99,15 +100,15 @@ export interface Plan {
   readonly id: number;
   readonly kind: PlanKind;
   readonly state: PlanState;
-  /** The node that the plan is about; 0: none. */
+  /** The node that the plan is about, or 0. */
   readonly node: NodeId;
   readonly begunMs: WallMs;
-  /** 0 until it has ended. */
+  /** 0 until the plan has finished. */
   readonly endedMs: WallMs;
-  /** Why the plan was made, for people. */
+  /** A human-readable reason for the plan. */
   readonly note: string;
   readonly moves: readonly Move[];
-  /** Set in a plan that changes which shard owns some keys. It has no moves. */
+  /** Set if the plan changes which shard owns some keys. Such a plan has no moves. */
   readonly handOver?: HandOver;
 }
 
@@ -115,16 +116,16 @@ export interface Plan {
 export const HAND_OVER_PHASES = ['waiting', 'creating', 'copying', 'cleaning', 'over'] as const;
 export type HandOverPhase = (typeof HAND_OVER_PHASES)[number];
 
-/** Either slots go from `source` to `target`, or the cluster gets other `placements`. */
+/** Either slots move from `source` to `target`, or the cluster gets new `placements`. */
 export interface WantedHandOver {
   readonly source: GroupId;
   /** For a split, 0 until the new shard is created. */
   readonly target: GroupId;
   readonly slots: SlotRange;
-  /** For a split, the nodes of the new shard, its preferred leader first. */
+  /** For a split, the new shard's nodes, with the preferred leader first. */
   readonly nodes: readonly NodeId[];
   readonly placements: KeyPlacements | null;
-  /** It may separate keys that have been used together. */
+  /** The hand-over may separate keys that have been used together. */
   readonly isForced: boolean;
   /** A split by the balancer, which may undo it later. */
   readonly isAutomatic?: boolean;
@@ -132,13 +133,13 @@ export interface WantedHandOver {
 
 export interface HandOver extends WantedHandOver {
   readonly phase: HandOverPhase;
-  /** Log time at which it entered the phase. */
+  /** The log time at which the hand-over entered this phase. */
   readonly sinceMs: WallMs;
-  /** The epoch of the shards that take part; 0 before the first attempt. */
+  /** The epoch of the participating shards. 0 before the first attempt. */
   readonly epoch: MapVersion;
   readonly attempts: number;
   readonly isCommitted: boolean;
-  /** Why the last attempt, or the plan, was given up; may be empty. */
+  /** Why the last attempt or the plan was abandoned. May be empty. */
   readonly note: string;
 }
 
@@ -156,8 +157,8 @@ export function isMoveOver({ phase }: Move): boolean {
 }
 
 /**
- * Whether the move can simply be aborted. From `switching` on the group may have changed, and the coordinator has to
- * find out.
+ * Whether the move can be aborted directly. From `switching` on, the group may have changed, so the coordinator has to
+ * check first.
  */
 export function isAbortable({ phase }: Move): boolean {
   return phase === 'planned' || phase === 'adding' || phase === 'catching_up';
@@ -296,7 +297,7 @@ function decodePlacements(r: ByteReader): ReplicaPlacement[] {
 
 export function listOf<T>(r: ByteReader, max: number, item: () => T): T[] {
   const count = r.u32();
-  if (count > max) throw new RangeError(`meta state with a list of ${count}`);
+  if (count > max) throw new RangeError(`the meta state has a list with too many items: ${count}`);
   const items: T[] = [];
   for (let i = 0; i < count; i++) items.push(item());
   return items;
@@ -305,6 +306,6 @@ export function listOf<T>(r: ByteReader, max: number, item: () => T): T[] {
 /** Throws `RangeError` for a number that this build doesn't know. */
 export function nameOf<T extends string>(names: readonly T[], number: number): T {
   const name = names[number];
-  if (name === undefined) throw new RangeError(`${number} is none of ${names.join(', ')}`);
+  if (name === undefined) throw new RangeError(`${number} isn't a valid index into ${names.join(', ')}`);
   return name;
 }

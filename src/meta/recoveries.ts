@@ -1,16 +1,18 @@
 /**
- * The meta group's part in a recovery, when a shard has lost its majority and goes on from one replica
+ * The meta group's part in a recovery, in which a shard that has lost its majority continues from one replica
  * (docs/decisions/0018-lost-majority.md). The coordinator checks which nodes are alive. A recovery is a plan with one
- * move: it adds the successor, and drops all present replicas.
+ * move, which adds the successor and drops all current replicas.
  *
- *   recovered: members | cluster state   (the meta group itself was recovered from one replica: its new members, and the
- *                                         newest state known there)
- *   adoptShards: cluster state           (a map from before that recovery, with hand-overs that the recovered one lacks)
- *   confirmOwnership: u64 highest epoch  (no shard with slots is ahead of the map that had this highest epoch)
+ *   - recovered: members | cluster state
+ *     The meta group itself was recovered from one replica. These are its new members and the newest state known there.
+ *   - adoptShards: cluster state
+ *     A map from before that recovery, with hand-overs that the recovered map is missing.
+ *   - confirmOwnership: u64 highest epoch
+ *     No shard with slots is ahead of the map that had this highest epoch.
  *
- * Each recovery of the meta group begins a new history of the cluster's state. Its number is in the upper part of the
- * version of the meta group's configuration. Two nodes may have been recovered without knowing of each other: the
- * higher number wins (docs/decisions/0027-one-cluster-state.md).
+ * Each recovery of the meta group starts a new history of the cluster state. The history's number is in the upper part
+ * of the meta group's configuration version. If two nodes were recovered independently, the higher number wins
+ * (docs/decisions/0027-one-cluster-state.md).
  */
 import {
   ByteWriter,
@@ -36,29 +38,29 @@ import {
   type MetaState,
 } from './state.js';
 
-/** Gaps for ids and versions that the lost replicas may have used without this node's knowledge. */
+/** Gaps that skip ids and versions that the lost replicas may have used without this node knowing. */
 export const REPLICA_ID_GAP = 1_000;
 export const VERSION_GAP = 2 ** 20;
 
-/** A successor's id is also higher by this for each history before. */
+/** A successor's id is also increased by this much for each earlier history. */
 const REPLICA_IDS_PER_HISTORY = 100;
 
-/** The same for ids of nodes, shards and plans, when the meta group itself is recovered. */
+/** The gaps for node, shard and plan ids when the meta group itself is recovered. */
 const NODE_ID_GAP = 100;
 const SHARD_ID_GAP = 100;
 const PLAN_ID_GAP = 1_000;
 
-/** The number of the history to which a configuration of the meta group belongs; 0 before its first recovery. */
+/** The number of the history that a meta group configuration belongs to. 0 before the first recovery. */
 export function historyOf({ configurationVersion }: Pick<GroupMembers, 'configurationVersion'>): number {
   return Math.floor(configurationVersion / VERSION_GAP);
 }
 
-/** The id of a successor: above all ids that the lost replicas, or an earlier history, can have used. */
+/** A successor's id, which is above all ids that the lost replicas or an earlier history could have used. */
 export function successorId(highestId: ReplicaId, history: number): ReplicaId {
   return highestId + REPLICA_ID_GAP + REPLICA_IDS_PER_HISTORY * history;
 }
 
-/** `members` are the meta group's members from now on. */
+/** `members` are the meta group's new members. */
 export function encodeMetaRecovered(known: MetaState, members: GroupMembers): Uint8Array {
   const w = new ByteWriter(1024);
   w.u8(CommandKind.recovered);
@@ -67,13 +69,15 @@ export function encodeMetaRecovered(known: MetaState, members: GroupMembers): Ui
   return w.take();
 }
 
-/** Maps are only sent to nodes with an older one, so the recovered state must get a higher version than any before. */
+/**
+ * A map is sent only to nodes that have an older one, so the recovered state needs a higher version than any previous
+ * state.
+ */
 export function applyRecovered(state: MetaState, r: ByteReader): MetaOutcome {
   const members = decodeMembers(r);
   const known = decodeMetaState(r.bytes(r.remaining));
   const newest = known.mapVersion > state.mapVersion ? known : state;
-  // The map version grows with the number of the history, so that every node and client takes the map of the latest
-  // one.
+  // The map version increases with the history number, so that every node and client adopts the latest history's map.
   const steps = Math.max(1, historyOf(members) - historyOf(newest.metaGroup));
   const after = {
     ...newest,
@@ -87,20 +91,23 @@ export function applyRecovered(state: MetaState, r: ByteReader): MetaOutcome {
   return { state: after, nodeId: 0 };
 }
 
-// ---- hand-overs that the recovered state lacks (docs/decisions/0115-changing-shards.md) --------------------------------
+// ---- hand-overs missing from the recovered state (docs/decisions/0115-changing-shards.md) -------------------------
 
-/** It takes the place of the other holds, whose restores then fail. */
+/** The recovery hold replaces all other holds, whose restores then fail. */
 function withRecoveryHold(settings: MetaState['settings']): MetaState['settings'] {
   const others = settings.filter(({ name }) => !name.startsWith(HOLD_PREFIX));
   return [...others, { name: RECOVERY_HOLD, value: 'on' }].sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-/** Within one history this never goes back: a shard is retired only after another one got its epoch or a higher one. */
+/**
+ * This never decreases within one history, because a shard is retired only after another shard has reached its epoch or
+ * a higher one.
+ */
 function highestEpochOf({ shards }: MetaState): MapVersion {
   return shards.reduce((highest, { epoch = 0 }) => Math.max(highest, epoch), 0);
 }
 
-/** Whether `recovered` came from a replica that missed a step of a hand-over which `older` has. */
+/** Whether `recovered` came from a replica that missed a hand-over step that `older` has. */
 export function lacksHandOversOf(recovered: MetaState, older: MetaState): boolean {
   if (!isOwnershipUnconfirmed(recovered) || older.clusterId !== recovered.clusterId) return false;
   return older.mapVersion < recovered.mapVersion && highestEpochOf(older) > highestEpochOf(recovered);
@@ -113,7 +120,9 @@ export function encodeAdoptShards(older: MetaState): Uint8Array {
   return w.take();
 }
 
-/** Takes everything that hand-overs change from the older map. Each shard keeps the newest members that either map has. */
+/**
+ * Takes everything that hand-overs change from the older map. Each shard keeps the newer membership from the two maps.
+ */
 export function applyAdoptShards(state: MetaState, r: ByteReader, nowMs: WallMs): MetaOutcome {
   const older = decodeMetaState(r.bytes(r.remaining));
   if (!lacksHandOversOf(state, older)) return { state, nodeId: 0 };
@@ -145,7 +154,7 @@ export function applyAdoptShards(state: MetaState, r: ByteReader, nowMs: WallMs)
   return { state: after, nodeId: 0 };
 }
 
-/** `seen` is the state with which the shards were compared. */
+/** `seen` is the state that the shards were compared with. */
 export function encodeConfirmOwnership(seen: MetaState): Uint8Array {
   const w = new ByteWriter(16);
   w.u8(CommandKind.confirmOwnership);
@@ -153,10 +162,13 @@ export function encodeConfirmOwnership(seen: MetaState): Uint8Array {
   return w.take();
 }
 
-/** Every shard gets an epoch of the new history. That ends attempts which the map doesn't know of, and makes older maps void. */
+/**
+ * Gives every shard an epoch in the new history. That cancels attempts that the map doesn't know about, and invalidates
+ * older maps.
+ */
 export function applyConfirmOwnership(state: MetaState, r: ByteReader): MetaOutcome {
   if (r.u64() !== highestEpochOf(state) || !isOwnershipUnconfirmed(state))
-    return refused(state, 'REFUSED', 'the shards have changed since they were asked');
+    return refused(state, 'REFUSED', 'the shards have changed since they were queried');
   const mapVersion = state.mapVersion + 1;
   const settings = state.settings.filter(({ name }) => name !== RECOVERY_HOLD);
   return {
@@ -165,14 +177,17 @@ export function applyConfirmOwnership(state: MetaState, r: ByteReader): MetaOutc
   };
 }
 
-/** The running recovery of this shard, or null. */
+/** This shard's running recovery, or null. */
 export function openRecovery(state: MetaState, group: GroupId): Plan | null {
   const isOfGroup = (plan: Plan): boolean =>
     plan.kind === 'recover' && !isPlanOver(plan) && plan.moves.some((move) => move.group === group);
   return state.plans.find(isOfGroup) ?? null;
 }
 
-/** The recovery from this replica, running or done, as long as its plan is kept: a repeated request returns it. */
+/**
+ * The running or finished recovery from this replica, as long as its plan is kept. A repeated request returns this
+ * plan.
+ */
 export function recoveryFrom(state: MetaState, group: GroupId, replica: ReplicaId): Plan | null {
   const isFrom = ({ group: other, add, drop }: Move): boolean =>
     other === group &&
@@ -183,8 +198,8 @@ export function recoveryFrom(state: MetaState, group: GroupId, replica: ReplicaI
 }
 
 /**
- * Returns the state in which the recovery can begin, and its move; or the answer to give instead. Other moves of the
- * shard are aborted, since no leader can carry them on.
+ * Returns either the state in which the recovery can start along with its move, or the outcome to return instead. The
+ * shard's other moves are aborted, because there is no leader to continue them.
  */
 export function prepareRecovery(
   state: MetaState,
@@ -196,7 +211,7 @@ export function prepareRecovery(
   const node = move?.add[0]?.node ?? 0;
   const members = move === undefined || move.group === META_GROUP ? null : membersOf(state, move.group);
   if (move === undefined || members === null || moves.length > 1)
-    return refuse('a recovery is of one shard that there is');
+    return refuse('a recovery must specify exactly one existing shard');
   if (!members.replicas.some((replica) => replica.node === node))
     return refuse(`node ${node} has no replica of shard ${move.group}`);
   const running = openRecovery(state, move.group);
@@ -204,7 +219,7 @@ export function prepareRecovery(
     const from = running.moves[0]?.add[0]?.node ?? 0;
     if (from === node) return { answer: { state, nodeId: 0, planId: running.id } };
     return refuse(
-      `shard ${move.group} is being recovered from node ${from} already: quorate plan abort ${running.id} ends that`,
+      `shard ${move.group} is already being recovered from node ${from}; to cancel that, run quorate plan abort ${running.id}`,
     );
   }
   const plans = state.plans.map((plan) => ({
@@ -222,9 +237,8 @@ export function prepareRecovery(
 }
 
 /**
- * Records the successor's id. From now on reports of old replicas are ignored, and a later recovery gets a higher
- * version. The members stay as they were until the successor reports itself. Versions of an earlier history are
- * lower.
+ * Records the successor's id. From now on, reports from old replicas are ignored, and a later recovery gets a higher
+ * version. The members stay unchanged until the successor reports itself. Versions from an earlier history are lower.
  */
 export function recordSuccessor(state: MetaState, group: GroupId, replica: ReplicaId): MetaState {
   const shards = state.shards.map((shard) => {
@@ -238,24 +252,24 @@ export function recordSuccessor(state: MetaState, group: GroupId, replica: Repli
 
 // ---- differences ------------------------------------------------------------------------------------------------
 //
-// Describes what one copy of the cluster's state has and another one hasn't, for a log.
+// Describes what one copy of the cluster state has that another doesn't, for logging.
 
-/** The most differences that are listed; the rest is counted. */
+/** The maximum number of differences to list. The rest are only counted. */
 const NAMED_MAX = 50;
 
-/** Settings, nodes and plans of `lost` that `kept` doesn't have. */
+/** The settings, nodes and plans in `lost` that aren't in `kept`. */
 export function differencesBetween(lost: MetaState, kept: MetaState): string[] {
   const valueOf = (state: MetaState, name: string): string =>
     state.settings.find((setting) => setting.name === name)?.value ?? 'its default';
   const names = new Set([...lost.settings, ...kept.settings].map(({ name }) => name));
   const settings = [...names]
     .filter((name) => valueOf(lost, name) !== valueOf(kept, name))
-    .map((name) => `${name} was ${valueOf(lost, name)} and is ${valueOf(kept, name)}`);
+    .map((name) => `${name} was ${valueOf(lost, name)} and is now ${valueOf(kept, name)}`);
   const nodes = lost.nodes
     .filter(({ instanceId }) => !kept.nodes.some((node) => node.instanceId === instanceId))
     .map(
       ({ id, addresses }) =>
-        `node ${id} (${addresses.grpc}) is unknown: start it with an empty data directory`,
+        `node ${id} (${addresses.grpc}) is unknown; start it with an empty data directory`,
     );
   const plans = lost.plans
     .filter(({ id, begunMs }) => !kept.plans.some((plan) => plan.id === id && plan.begunMs === begunMs))

@@ -1,12 +1,12 @@
 /**
- * Settings of the cluster, and each shard's share of the nodes' memory. Both increase the map version, by which the
- * state is sent to every node.
+ * Cluster settings, and each shard's share of the nodes' memory. Changing either increases the map version, which
+ * causes the state to be sent to every node.
  *
  *   settings: u32 count | (name | value)…, names ascending
  *   shares:   u32 count | (u32 group | u64 version | u64 bytesMax | u64 itemsMax)…, groups ascending
  *
- * A value is text. It is checked only where it is set (settings/cluster-settings.ts), so that an older build can
- * store values that only a newer one understands.
+ * Values are strings. They are validated only where they are set (settings/cluster-settings.ts), so that an older build
+ * can store values that only a newer build understands.
  */
 import type { ByteReader, ByteWriter, GroupId, MapVersion } from '../base/index.js';
 
@@ -17,20 +17,20 @@ export interface ClusterSetting {
 
 export interface MemoryShare {
   readonly group: GroupId;
-  /** The map version at which the share got these numbers. */
+  /** The map version at which the share last changed. */
   readonly version: MapVersion;
-  /** 0: no limit. */
+  /** 0 means no limit. */
   readonly bytesMax: number;
-  /** 0: no limit. */
+  /** 0 means no limit. */
   readonly itemsMax: number;
 }
 
 export type NewShare = Omit<MemoryShare, 'version'>;
 
-/** An entry among the settings. While it is set, the preferred leaders are chosen by load, and not by count. */
+/** An internal entry among the settings. While it is set, preferred leaders are chosen by load rather than by count. */
 export const LEADERS_BY_LOAD_ENTRY = 'balance:leaders';
 
-/** Limits how far commands can make the state grow. */
+/** These limit how much commands can grow the state. */
 export const SETTINGS_MAX = 256;
 export const SETTING_NAME_MAX = 64;
 export const SETTING_VALUE_MAX = 1024;
@@ -58,7 +58,7 @@ export function encodeMemory(w: ByteWriter, { settings, shares }: MemoryState): 
 
 export function decodeMemory(r: ByteReader): MemoryState {
   const settings: ClusterSetting[] = [];
-  // A recovery adds its hold even to a full list.
+  // A recovery adds its hold even if the list is full.
   for (let left = countOf(r, SETTINGS_MAX + 1); left > 0; left--) {
     settings.push({ name: r.string16(), value: r.string16() });
   }
@@ -70,8 +70,8 @@ export function decodeMemory(r: ByteReader): MemoryState {
 }
 
 /**
- * Operands of `set`. An empty value resets the setting to its default. With `expected`,
- * nothing is changed unless the setting has that value; one that was never set has `off`.
+ * The operands of `set`. An empty value restores the default. With `expected`, nothing changes unless the setting
+ * currently has that value. A setting that was never set counts as `off`.
  */
 export function encodeSettingOperands(w: ByteWriter, name: string, value: string, expected = ''): void {
   w.string16(name);
@@ -79,7 +79,7 @@ export function encodeSettingOperands(w: ByteWriter, name: string, value: string
   if (expected !== '') w.string16(expected);
 }
 
-/** The settings after the command; the same list when nothing changed. */
+/** Returns the settings after the command, or the same list if nothing changed. */
 export function withSetting(settings: readonly ClusterSetting[], r: ByteReader): readonly ClusterSetting[] {
   const name = r.string16();
   const value = r.string16();
@@ -107,8 +107,8 @@ export function encodeSharesOperands(w: ByteWriter, seen: MapVersion, shares: re
 }
 
 /**
- * The shares after the command. Those that change get the next map version. The same list when nothing changed, or
- * when the state has changed since the shares were computed.
+ * Returns the shares after the command. Changed shares get the next map version. Returns the same list if nothing
+ * changed, or if the state has changed since the shares were computed.
  */
 export function withShares(
   state: MemoryState & { readonly mapVersion: MapVersion },
@@ -136,6 +136,6 @@ export function withShares(
 
 function countOf(r: ByteReader, max: number): number {
   const count = r.u32();
-  if (count > max) throw new RangeError(`meta state with a list of ${count}`);
+  if (count > max) throw new RangeError(`the meta state has a list with too many items: ${count}`);
   return count;
 }

@@ -1,13 +1,16 @@
 /**
- * The state of the meta group: the cluster, its nodes, its shards. It is the only truth about them, except for a
- * group's members, for which the group's own configuration counts.
+ * The meta group's state: the cluster, its nodes and its shards. It is the source of truth for all of them, except that
+ * a group's own configuration is authoritative for its members.
  *
- * Encoded: u8 layout | clusterId | u32 clusterVersion | u64 mapVersion | u32 nextNodeId | u32 replicas
- * | nodes | shards | meta group | settings and shares (settings-and-shares.ts) | profiles and plans
- * | u8 has users | [users] | skipped requests | u32 nextShardId | u64 routingVersion | placements (base/key-placements.ts)
- * | [u32 routingChanges | u32 placementChanges], unless routingVersion is 0
+ * Encoding:
  *
- *   shard: u32 id | slots | u32 initialClusterVersion | members | u64 epoch | u8 flags | [founding slots] | u64 mergedAtMs
+ *   state: u8 layout | clusterId | u32 clusterVersion | u64 mapVersion | u32 nextNodeId | u32 replicas
+ *          | nodes | shards | meta group | settings and shares (settings-and-shares.ts) | profiles and plans
+ *          | u8 has users | [users] | skipped requests | u32 nextShardId | u64 routingVersion
+ *          | placements (base/key-placements.ts)
+ *          | [u32 routingChanges | u32 placementChanges], unless routingVersion is 0
+ *   shard: u32 id | slots | u32 initialClusterVersion | members | u64 epoch | u8 flags | [initial slots]
+ *          | u64 mergedAtMs
  *
  * An absent number is encoded as 0.
  */
@@ -46,54 +49,57 @@ export interface MetaNode {
   readonly instanceId: string;
   readonly addresses: NodeAddresses;
   readonly state: NodeState;
-  /** Cluster versions that the node's build knows, as reported at its last start. */
+  /** The cluster versions that the node's build supports, as reported at its last start. */
   readonly versions: VersionRange;
 }
 
 export interface MetaReplica {
   readonly replica: ReplicaId;
   readonly node: NodeId;
-  /** A learner has a copy, and neither votes nor leads. */
+  /** A learner has a copy of the data, but doesn't vote or lead. */
   readonly isLearner: boolean;
 }
 
-/** A group's configuration, as its leader reported it. */
+/** A group's configuration as reported by its leader. */
 export interface GroupMembers {
-  /** Grows with every change. Reports with a lower version are ignored. */
+  /** Increases with every change. Reports with a lower version are ignored. */
   readonly configurationVersion: number;
-  /** The highest replica id that the group ever had. */
+  /** The highest replica id that the group has ever used. */
   readonly highestId: ReplicaId;
   readonly replicas: readonly MetaReplica[];
 }
 
-/** It has `NO_SLOTS` while it is the target of a split, and from its merge until it is retired. */
+/** A shard has `NO_SLOTS` while it is the target of a split, and from its merge until it is retired. */
 export interface MetaShard extends GroupMembers, SlotRange {
   readonly id: GroupId;
-  /** The cluster version at which the shard's log began; never changes. */
+  /** The cluster version at which the shard's log started. Never changes. */
   readonly initialClusterVersion: number;
   /** See `Ownership.epoch`. Absent until that first changes. */
   readonly epoch?: MapVersion;
-  /** The slots with which its log began. Absent if it was created with the cluster, and its slots never changed. */
+  /**
+   * The slots that the shard's log started with. Absent if the shard was created with the cluster and its slots never
+   * changed.
+   */
   readonly foundingSlots?: SlotRange;
-  /** When it handed over its last slots. */
+  /** When the shard handed over its last slots. */
   readonly mergedAtMs?: WallMs;
-  /** The balancer created it, and may merge it away. Other shards are the operator's choice. */
+  /** The balancer created this shard and may merge it away. All other shards are the operator's choice. */
   readonly isAutomatic?: boolean;
 }
 
 export interface MetaState extends MemoryState, CoordinationState {
   readonly clusterId: string;
-  /** The cluster version in force (base/cluster-version.ts). It never goes back. */
+  /** The current cluster version (base/cluster-version.ts). It never decreases. */
   readonly clusterVersion: number;
-  /** Version of the shard map: grows with every change of nodes or shards. */
+  /** The shard map's version, which increases with every change to nodes or shards. */
   readonly mapVersion: MapVersion;
   readonly nextNodeId: NodeId;
-  /** Replicas of each shard, as chosen when the cluster was created. */
+  /** The number of replicas per shard that was chosen when the cluster was created. */
   readonly replicas: number;
   readonly nodes: readonly MetaNode[];
-  /** Ascending by id, which says nothing about their slots. */
+  /** Sorted by id, which is unrelated to slot order. */
   readonly shards: readonly MetaShard[];
-  /** Members of the meta group. */
+  /** The meta group's members. */
   readonly metaGroup: GroupMembers;
   /** Absent until the first user or role is stored. */
   readonly users?: StoredUsers;
@@ -101,9 +107,12 @@ export interface MetaState extends MemoryState, CoordinationState {
   readonly skipped?: readonly SkippedRequest[];
   /** May be absent if no keys are placed. */
   readonly placements?: KeyPlacements;
-  /** The map version at which a key last changed its shard or its slot. Absent if none ever did. */
+  /** The map version at which a key last changed its shard or slot. Absent if that has never happened. */
   readonly routingVersion?: MapVersion;
-  /** How often that happened, and how often through placements. SCAN's cursors have no room for a version. */
+  /**
+   * How many times that has happened, in total and through placements. SCAN cursors use these because a version doesn't
+   * fit in them.
+   */
   readonly routingChanges?: number;
   readonly placementChanges?: number;
   /** Absent until a shard is added or retired. */
@@ -129,7 +138,7 @@ export const EMPTY_META: MetaState = {
 const LAYOUT = 10;
 /** Limits what a malformed count can allocate. */
 const COUNT_MAX = 65_536;
-/** The flags of a shard. */
+/** Shard flags. */
 const HAS_FOUNDING_SLOTS = 1;
 const IS_AUTOMATIC = 2;
 
@@ -185,7 +194,7 @@ export function decodeMetaState(bytes: Uint8Array): MetaState {
   const r = new ByteReader(bytes);
   const layout = r.u8();
   if (layout !== LAYOUT)
-    throw new RangeError(`cluster state of layout ${layout}, this build reads ${LAYOUT}`);
+    throw new RangeError(`the cluster state has layout ${layout}, but this build reads layout ${LAYOUT}`);
   const clusterId = r.string16();
   const clusterVersion = r.u32();
   const mapVersion = r.u64();
@@ -197,7 +206,7 @@ export function decodeMetaState(bytes: Uint8Array): MetaState {
     const addresses = decodeAddresses(r);
     const stateNumber = r.u8();
     const state = NODE_STATES[stateNumber];
-    if (state === undefined) throw new RangeError(`meta state with a node in state ${stateNumber}`);
+    if (state === undefined) throw new RangeError(`the meta state has a node in unknown state ${stateNumber}`);
     return { id, instanceId, addresses, state, versions: decodeVersions(r) };
   });
   const shards = list(r, (): MetaShard => {
@@ -221,7 +230,7 @@ export function decodeMetaState(bytes: Uint8Array): MetaState {
   const skipped = list(r, () => decodeSkipped(r));
   const [nextShardId, routingVersion, placements] = [r.u32(), r.u64(), readPlacements(r)];
   const [routingChanges, placementChanges] = routingVersion > 0 ? [r.u32(), r.u32()] : [0, 0];
-  if (r.remaining > 0) throw new RangeError(`meta state with ${r.remaining} bytes left over`);
+  if (r.remaining > 0) throw new RangeError(`the meta state has ${r.remaining} trailing bytes`);
   return {
     clusterId,
     clusterVersion,
@@ -244,7 +253,7 @@ export function decodeMetaState(bytes: Uint8Array): MetaState {
   };
 }
 
-/** Decodes bytes from another node; null when they are not a cluster state. */
+/** Decodes bytes from another node. Returns null if they aren't a valid cluster state. */
 export function readMetaState(bytes: Uint8Array): MetaState | null {
   try {
     return decodeMetaState(bytes);
@@ -280,7 +289,7 @@ export function encodeVersions(w: ByteWriter, versions: VersionRange): void {
 
 export function decodeVersions(r: ByteReader): VersionRange {
   const versions = { min: r.u32(), max: r.u32() };
-  if (versions.min > versions.max) throw new RangeError(`versions ${versions.min} to ${versions.max}`);
+  if (versions.min > versions.max) throw new RangeError(`invalid version range ${versions.min} to ${versions.max}`);
   return versions;
 }
 
@@ -303,7 +312,7 @@ export function decodeMembers(r: ByteReader): GroupMembers {
   return { configurationVersion, highestId, replicas };
 }
 
-/** The first members of a new group: voters only. */
+/** A new group's initial members, which are all voters. */
 export function firstMembers(
   homes: readonly { readonly replica: ReplicaId; readonly node: NodeId }[],
 ): GroupMembers {
@@ -316,7 +325,7 @@ export function firstMembers(
 
 function list<T>(r: ByteReader, item: () => T): T[] {
   const count = r.u32();
-  if (count > COUNT_MAX) throw new RangeError(`meta state with a list of ${count}`);
+  if (count > COUNT_MAX) throw new RangeError(`the meta state has a list with too many items: ${count}`);
   const items: T[] = [];
   for (let i = 0; i < count; i++) items.push(item());
   return items;
@@ -324,7 +333,7 @@ function list<T>(r: ByteReader, item: () => T): T[] {
 
 // ---- coordination -----------------------------------------------------------------------------------------------
 //
-// The coordinator's part of the meta group's state: what nodes reported at their start, and plans.
+// The coordinator's part of the meta group's state: what nodes reported at startup, and the plans.
 //
 //   u32 count | profile… | u32 next plan id | u32 count | plan…       (plans.ts)
 //   profile: u32 node | u32 weight | u64 boot number | string16 nonce | u32 count | string16 label…
@@ -335,10 +344,10 @@ export interface NodeProfile extends StartProfile {
 }
 
 export interface CoordinationState {
-  /** Ascending by node. A node that reported nothing has none. */
+  /** Sorted by node id. A node that hasn't reported has no profile. */
   readonly profiles: readonly NodeProfile[];
   readonly nextPlanId: number;
-  /** Ascending by id: all plans that have not ended, and the last ones that have. */
+  /** All unfinished plans and the most recently finished ones, sorted by id. */
   readonly plans: readonly Plan[];
 }
 
@@ -377,12 +386,12 @@ export function decodeProfile(r: ByteReader): StartProfile {
 
 // ---- users ------------------------------------------------------------------------------------------------------
 //
-// The table of users, which the meta group stores without reading it (docs/decisions/0045-users.md).
+// The user table, which the meta group stores as opaque bytes (docs/decisions/0045-users.md).
 //
 //   in the state:  u64 version | u32 length | table
 //   storeUsers:    u8 18 | u64 version of the table that was changed, 0 for none | u32 length | new table
 
-/** The table is a part of every state that nodes store and send. */
+/** The size is limited because the table is part of every state that nodes store and send. */
 export const USER_TABLE_BYTES_MAX = 256 * 1024;
 
 export interface StoredUsers {
@@ -400,20 +409,20 @@ export function encodeUsers(w: ByteWriter, { version, table }: StoredUsers): voi
 export function decodeUsers(r: ByteReader): StoredUsers {
   const version = r.u64();
   const length = r.u32();
-  if (length > USER_TABLE_BYTES_MAX) throw new RangeError(`a table of users of ${length} bytes`);
+  if (length > USER_TABLE_BYTES_MAX) throw new RangeError(`the user table is too large: ${length} bytes`);
   return { version, table: r.bytes(length) };
 }
 
 // ---- skipped requests -------------------------------------------------------------------------------------------
 //
-// Requests in the logs of shards that an operator turned into errors (docs/decisions/0073-apply-failures.md). They are
-// kept forever, because any replica may still replay them.
+// Requests in shard logs that an operator turned into errors (docs/decisions/0073-apply-failures.md). They are kept
+// forever, because any replica may still replay them.
 //
 //   request       u32 group | u64 index | u64 term | u32 position | u8 count | u32 abandoned replica…
 //   in the state  u32 count | request…
 //   skipRequest   u8 25 | u64 map version | request
 
-/** The list is part of every state that nodes store and send. */
+/** The length is limited because the list is part of every state that nodes store and send. */
 export const SKIPPED_REQUESTS_MAX = 1024;
 
 export interface SkippedRequest {

@@ -1,16 +1,16 @@
 /**
- * Failure domains: a tree made of the nodes' labels, with the widest domains at the top. It computes how much a
- * replica would share with the other replicas of its shard, and the least that is possible.
+ * Failure domains form a tree built from the nodes' labels, with the widest domains at the top. This file computes how
+ * much a replica would share domains with its shard's other replicas, and the minimum that is possible.
  *
- * Sharing is one number, only for comparison. The number of other replicas in the node's widest domain counts more
- * than any number in narrower domains, and so on. A set of nodes shares as little as possible when no exchange of one
- * node lowers what that one shares; so everything here handles one replica at a time.
+ * "Sharing" is a single number that is only used for comparisons. The count of other replicas in the node's widest
+ * domain outweighs any count in narrower domains, and so on down. A set of nodes has minimal sharing when no single
+ * node can be swapped out to lower its own sharing, so everything here handles one replica at a time.
  *
- * Nodes are numbers from 0.
+ * Nodes are numbered from 0.
  */
 
 export interface Domain {
-  /** The label; empty for the root, which contains all nodes. */
+  /** The label. Empty for the root, which contains all nodes. */
   readonly name: string;
   readonly subdomains: Domain[];
   /** Nodes that accept replicas and have no narrower label. */
@@ -19,23 +19,23 @@ export interface Domain {
   acceptingNodes: number;
   /** Number of direct subdomains and nodes that accept replicas. */
   acceptingParts: number;
-  /** Added to a replica's sharing for each other replica in the domain; 0 for the root. */
+  /** Added to a replica's sharing for each other replica in the domain. 0 for the root. */
   readonly sharingCost: number;
 }
 
 export class FailureDomains {
   readonly root: Domain;
-  /** The domains of each node, the widest first. */
+  /** Each node's domains, widest first. */
   private readonly paths: Domain[][];
 
-  /** `membersMax` is the highest number of replicas of any shard. */
+  /** `membersMax` is the largest number of replicas that any shard has. */
   constructor(
     labels: readonly (readonly string[])[],
     private readonly accepts: readonly boolean[],
     membersMax: number,
   ) {
-    // Each level's count is a digit of the sharing. Labels beyond the digits of a double (17 with 7 replicas) are
-    // ignored.
+    // Each level's count is one digit of the sharing number. Labels that don't fit in a double (more than 17, with 7
+    // replicas) are ignored.
     const levelsMax = Math.floor(52 / Math.log2(membersMax + 1));
     const levels = Math.min(levelsMax, Math.max(0, ...labels.map((list) => list.length)));
     const priceAt = (level: number): number => (membersMax + 1) ** (levels - level - 1);
@@ -59,7 +59,7 @@ export class FailureDomains {
     return this.paths[node] as Domain[];
   }
 
-  /** What `node` shares with the others. */
+  /** How much `node` shares with `others`. */
   sharing(others: readonly number[], node: number): number {
     const path = this.paths[node] as Domain[];
     let sum = 0;
@@ -76,8 +76,7 @@ export class FailureDomains {
   }
 
   /**
-   * The least that any node would share that accepts replicas and is not one of `others`; infinite when there is
-   * none.
+   * The minimum sharing over all nodes that accept replicas and aren't in `others`. Infinity if there is no such node.
    */
   leastSharing(others: readonly number[]): number {
     return this.root.acceptingParts > others.length ? 0 : this.leastWithin(this.root, 0, others);
@@ -119,14 +118,14 @@ function countAccepting(domain: Domain): number {
 }
 
 /**
- * A pool of nodes to choose from, by failure domain. A domain in which a replica would share too much, or which has
- * no nodes left, is skipped as a whole. So a search for many shards visits each node a few times, and not once for
- * each shard.
+ * A pool of nodes to choose from, organized by failure domain. A whole domain is skipped if it has no nodes left or a
+ * replica there would share too much. A search for many shards therefore visits each node only a few times, rather than
+ * once per shard.
  */
 export class NodePool {
-  /** By domain, the nodes without a narrower domain. */
+  /** For each domain, its nodes that have no narrower domain. */
   private readonly nodes = new Map<Domain, number[]>();
-  /** By domain, the number of nodes, including narrower domains. */
+  /** For each domain, its number of nodes, including narrower domains. */
   private readonly counts = new Map<Domain, number>();
 
   constructor(private readonly domains: FailureDomains) {
@@ -134,8 +133,8 @@ export class NodePool {
   }
 
   /**
-   * Calls `isFound` for nodes that share at most `sharingMax` with `others`, and aren't among them, until it returns
-   * true; returns that node, or -1. Nodes for which it returns false leave the pool.
+   * Calls `isFound` for nodes that aren't in `others` and share at most `sharingMax` with them, until it returns true.
+   * Returns that node, or -1. Nodes for which it returns false are removed from the pool.
    */
   find(others: readonly number[], sharingMax: number, isFound: (node: number) => boolean): number {
     return this.findWithin(this.domains.root, 0, others, others, sharingMax, isFound);
@@ -187,10 +186,10 @@ export class NodePool {
   }
 }
 
-// Computes how many replicas each node should have: in proportion to its weight, as far as labels allow. A domain
-// gets a share by the weight of its nodes, but at least as much as every shard must have in it, and at most as much
-// as a shard may have. (With three zones and three replicas each zone has one replica of every shard, however many
-// nodes it has.) Then the same is done within the domain.
+// Computes how many replicas each node should have, in proportion to its weight as far as labels allow. A domain's
+// share is based on its nodes' weights, bounded by how many replicas each shard must and may have in it. For example,
+// with three zones and three replicas, each zone has one replica of every shard, however many nodes it has. The same
+// calculation is then repeated within each domain.
 
 interface Part {
   readonly weight: number;
@@ -199,18 +198,18 @@ interface Part {
 }
 
 export interface Shares {
-  /** Replicas of all shards on nodes that accept replicas. */
+  /** The total number of replicas on nodes that accept replicas. */
   readonly total: number;
   readonly shards: number;
-  /** Replicas of each shard. */
+  /** Replicas per shard. */
   readonly replicas: number;
-  /** Weight of each node. */
+  /** Each node's weight. */
   readonly weights: readonly number[];
-  /** By domain, replicas that stay on nodes that accept no new ones. */
+  /** For each domain, the replicas that stay on nodes that don't accept new ones. */
   readonly kept: ReadonlyMap<Domain, number>;
 }
 
-/** The share of each node; 0 for those that accept no replicas. */
+/** Returns each node's share, which is 0 for nodes that don't accept replicas. */
 export function fairShares(root: Domain, wanted: Shares): Float64Array {
   const { weights, shards, kept } = wanted;
   const shares = new Float64Array(weights.length);
@@ -225,7 +224,7 @@ export function fairShares(root: Domain, wanted: Shares): Float64Array {
   );
   return shares;
 
-  /** Computes what each further replica of a shard would share within the domain, the best positions first. */
+  /** Computes the sharing cost of each additional replica of a shard within the domain, cheapest first. */
   function measure(domain: Domain): void {
     let weight = 0;
     for (const node of domain.nodes) weight += weights[node] as number;
@@ -236,11 +235,11 @@ export function fairShares(root: Domain, wanted: Shares): Float64Array {
       merged.push(...(costs.get(sub) as number[]).map((cost, i) => cost + i * sub.sharingCost));
     }
     weightOf.set(domain, weight);
-    // One more than a shard has, to see whether the last position has an equally good alternative.
+    // Keep one more position than a shard needs, to detect whether the last one has an equally good alternative.
     costs.set(domain, merged.sort((a, b) => a - b).slice(0, wanted.replicas + 1));
   }
 
-  /** `least` and `most`: how many replicas of one shard are in the domain when it shares as little as possible. */
+  /** `least` and `most` bound how many of a shard's replicas are in the domain when sharing is minimal. */
   function divide(domain: Domain, total: number, least: number, most: number): void {
     const all = costs.get(domain) as number[];
     const parts: Part[] = domain.nodes.map((node) => ({
@@ -271,8 +270,8 @@ export function fairShares(root: Domain, wanted: Shares): Float64Array {
 }
 
 /**
- * How many of the `count` cheapest positions of `all` can belong to the part with the positions `own`: at least and
- * at most.
+ * The minimum and maximum number of the `count` cheapest positions in `all` that can belong to the part whose positions
+ * are `own`.
  */
 function placesIn(
   own: readonly number[],
@@ -287,8 +286,9 @@ function placesIn(
 }
 
 /**
- * Divides `total` in proportion to the weights, within the limits of each part. Parts that reach a limit are fixed,
- * on the side where more is cut off, and the rest is divided again.
+ * Divides `total` in proportion to the weights, within each part's limits. In each pass, the parts that exceed their
+ * upper limits or those below their lower limits (whichever were clamped by more) are fixed, and the remainder is
+ * divided again.
  */
 function divideByWeight(total: number, parts: readonly Part[]): number[] {
   const shares = parts.map(() => 0);

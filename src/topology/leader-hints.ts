@@ -1,10 +1,10 @@
 /**
- * The leader of each group, as far as this node has heard. A hint has the term and the configuration version in which
- * it was seen. A lower pair never replaces a higher one, so gossip may arrive late, twice or in any order, and all
- * nodes end up with the same hints. Hints are for routing, and prove nothing.
+ * Each group's last known leader. A hint records the term and configuration version in which the leader was seen. A
+ * lower pair never replaces a higher one, so gossip can arrive late, twice or out of order, and all nodes still
+ * converge on the same hints. Hints are only used for routing, and guarantee nothing.
  *
- * Every accepted hint gets the next sequence number of this table. Gossip keeps one cursor for each peer and sends what came
- * after it. So the cost of a round depends on the number of changes, not on the number of groups.
+ * Every accepted hint gets this table's next sequence number. Gossip keeps a cursor for each peer and sends the hints
+ * after it, so a round's cost depends on the number of changes rather than the number of groups.
  */
 import {
   isImplausible,
@@ -18,13 +18,14 @@ import {
 export interface LeaderHint {
   readonly term: Term;
   readonly configurationVersion: number;
-  /** 0: the term is known, but not its leader. */
+  /** 0 if the term is known but its leader isn't. */
   readonly node: NodeId;
 }
 
 interface StoredHint extends LeaderHint {
   /**
-   * The hint was stored before the last start of this node: good for routing, but no sign that there is a leader now.
+   * The hint was stored before this node last started. It is useful for routing, but doesn't show that there is a
+   * leader now.
    */
   readonly isOld: boolean;
   readonly sequence: number;
@@ -33,19 +34,19 @@ interface StoredHint extends LeaderHint {
 const FORMAT_VERSION = 1;
 /** u32 group, u64 term, u64 configuration version, u32 node. */
 const HINT_BYTES = 24;
-/** Twice as many as a cluster with one shard for each slot has. Hints for more groups are dropped. */
+/** Twice the number of groups in a cluster with one shard per slot. Hints for further groups are dropped. */
 const GROUP_COUNT_MAX = 32_768;
-/** Shorter lists of changes are not compacted. */
+/** Change lists shorter than this aren't compacted. */
 const CHANGES_COMPACT_MIN = 64;
 
 export class LeaderHints {
   private readonly hints = new Map<GroupId, StoredHint>();
-  /** Changes in order: ascending sequence numbers, and the group of each. `compact` removes outdated ones. */
+  /** The changes in order, as ascending sequence numbers and their groups. `compact` removes superseded changes. */
   private changeSequences: number[] = [];
   private changeGroups: GroupId[] = [];
   private lastSequence = 0;
 
-  /** A cursor after all present hints. */
+  /** A cursor that points past all current hints. */
   get sequence(): number {
     return this.lastSequence;
   }
@@ -58,18 +59,18 @@ export class LeaderHints {
     return this.hints.get(group) ?? null;
   }
 
-  /** The group's leader, 0 when unknown. */
+  /** The group's leader, or 0 if it is unknown. */
   nodeOf(group: GroupId): NodeId {
     return this.hints.get(group)?.node ?? 0;
   }
 
-  /** Whether a leader was heard of since this node started. */
+  /** Whether this node has learned of a leader since it started. */
   isFresh(group: GroupId): boolean {
     const hint = this.hints.get(group);
     return hint !== undefined && hint.node !== 0 && !hint.isOld;
   }
 
-  /** Accepts a hint unless it is lower than the present one; returns whether anything changed. */
+  /** Accepts a hint unless it is older than the current one. Returns whether anything changed. */
   update(group: GroupId, term: Term, configurationVersion: number, node: NodeId, isOld = false): boolean {
     const present = this.hints.get(group);
     if (present === undefined) {
@@ -86,8 +87,8 @@ export class LeaderHints {
   }
 
   /**
-   * Writes the hints that changed after `cursor` (0: all), oldest change first, at most `countMax`. Returns the next
-   * cursor, which equals `cursor` when there was nothing to write.
+   * Writes up to `countMax` hints that changed after `cursor` (0 for all), oldest change first. Returns the next
+   * cursor, which equals `cursor` if there was nothing to write.
    */
   encodeSince(cursor: number, countMax: number, w: ByteWriter): number {
     w.u8(FORMAT_VERSION);
@@ -105,7 +106,7 @@ export class LeaderHints {
     return reached;
   }
 
-  /** Visits the hints that `encodeSince` would write; returns the next cursor. */
+  /** Visits the hints that `encodeSince` would write, and returns the next cursor. */
   visitSince(cursor: number, countMax: number, visit: (group: GroupId, hint: LeaderHint) => void): number {
     let count = 0;
     let reached = cursor;
@@ -113,7 +114,7 @@ export class LeaderHints {
       const group = this.changeGroups[i] as GroupId;
       const hint = this.hints.get(group) as StoredHint;
       reached = this.changeSequences[i] as number;
-      if (hint.sequence !== reached) continue; // replaced by a later change of the same group
+      if (hint.sequence !== reached) continue; // superseded by a later change to the same group
       visit(group, hint);
       count++;
     }
@@ -121,15 +122,14 @@ export class LeaderHints {
   }
 
   /**
-   * Merges hints that `encodeSince` wrote before the last start; returns how many changed. Throws `ShortBytesError`
-   * or `RangeError` on malformed bytes. Hints before the malformed position may have been accepted by then, which is
-   * harmless.
+   * Merges hints that `encodeSince` wrote in a previous run, and returns how many changed. Throws `ShortBytesError` or
+   * `RangeError` on malformed input. Hints before the error may already have been accepted, which is harmless.
    */
   merge(reader: ByteReader): number {
     const format = reader.u8();
     if (format !== FORMAT_VERSION) throw new RangeError(`leader hints: format version ${format} is unknown`);
     const count = reader.u32();
-    if (count * HINT_BYTES > reader.remaining) throw new RangeError(`leader hints: ${count} do not fit`);
+    if (count * HINT_BYTES > reader.remaining) throw new RangeError(`leader hints: too few bytes for ${count} hints`);
     let changed = 0;
     for (let i = 0; i < count; i++) {
       const group = reader.u32();
@@ -140,7 +140,7 @@ export class LeaderHints {
     return changed;
   }
 
-  /** Drops the hints of the groups that `isGone` names. */
+  /** Drops the hints of groups for which `isGone` returns true. */
   forget(isGone: (group: GroupId) => boolean): void {
     const { size } = this.hints;
     for (const group of this.hints.keys()) if (isGone(group)) this.hints.delete(group);
@@ -158,7 +158,7 @@ export class LeaderHints {
     return low;
   }
 
-  /** Removes outdated changes. Cursors stay valid, since they are sequence numbers. */
+  /** Removes superseded changes. Cursors stay valid, because they are sequence numbers. */
   private compact(): void {
     const sequences: number[] = [];
     const groups: GroupId[] = [];
@@ -173,7 +173,9 @@ export class LeaderHints {
   }
 }
 
-/** Whether term and configuration version are higher; or equal, and the hint names a leader that wasn't known. */
+/**
+ * Whether the term and configuration version are higher, or are equal and the hint names a previously unknown leader.
+ */
 function isNewer(
   present: StoredHint,
   term: Term,
@@ -181,7 +183,7 @@ function isNewer(
   node: NodeId,
   isOld: boolean,
 ): boolean {
-  // An impossibly high term would hide all true ones, and is kept across restarts.
+  // An implausibly high term would hide all real ones, and would persist across restarts.
   if (term !== present.term) return term > present.term && !isImplausible(present.term, term);
   if (configurationVersion !== present.configurationVersion) {
     return configurationVersion > present.configurationVersion;

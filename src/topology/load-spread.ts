@@ -1,21 +1,24 @@
 /**
- * Finds the next change that spreads load more evenly over the nodes (docs/decisions/0114-balancing.md). A shard's load counts for
- * the node that leads it. A node's *level* is its load divided by its fair share, so 1 is even.
+ * Finds the next change that spreads load more evenly over the nodes (docs/decisions/0114-balancing.md). A shard's load
+ * counts toward the node that leads it. A node's *level* is its load divided by its fair share, so 1 is perfectly even.
  *
- * Every change lowers the sum of load times level over all nodes, and by a margin. So with a steady load there can be no cycle, and
- * errors of measurement don't cause a change to be undone.
+ * Every change lowers the sum of load times level over all nodes by at least a margin. A steady load therefore can't
+ * cause a cycle, and measurement errors don't cause a change to be undone.
  */
 import { machineOf, must, type GroupId, type NodeId } from '../base/index.js';
 import { planRelocations, type PlacedShard, type PlacementNode, type Relocation } from './placement.js';
 
-/** Balancing begins when a node's level is this far from 1, … */
+/** Balancing starts when a node's level is this far from 1. */
 export const UNEVEN_RATIO = 0.15;
-/** … and continues until all are this close. */
+/** Balancing continues until all levels are this close to 1. */
 export const EVEN_RATIO = 0.1;
-/** After a change, the giver must still be above where the receiver was by this much, plus a part of the shard's own level. */
+/**
+ * After a change, the source node must still exceed the receiver's previous level by this much, plus a fraction of the
+ * shard's own level.
+ */
 const MARGIN = 0.05;
 const MEASUREMENT_ERROR = 0.1;
-/** A shard with less than this part of a node's share isn't worth a move, unless most shards are that small. */
+/** A shard with less than this fraction of a node's share isn't worth moving, unless most shards are that small. */
 const MOVED_LEVEL_MIN = 0.02;
 /** These bound the work for one decision. */
 const SHARDS_PER_NODE_MAX = 16;
@@ -36,13 +39,13 @@ export interface LeaderMove {
   readonly load: number;
 }
 
-/** Moves of replicas, and the move of a leadership that they make possible. */
+/** Replica moves, and the leader move that they enable. */
 export interface ReplicaChange {
   readonly relocations: readonly Relocation[];
   readonly enables: LeaderMove;
 }
 
-/** `gain`: by how much the moves lower the sum of load times level; 0 if they aren't worth it. */
+/** `gain` is how much the moves lower the sum of load times level, or 0 if they aren't worthwhile. */
 interface Change {
   readonly moves: LeaderMove[];
   readonly gain: number;
@@ -52,17 +55,17 @@ type ShardFilter = (shard: LoadedShard) => boolean;
 type LeaderOptions = ReadonlyMap<NodeId, readonly LeaderMove[]>;
 
 export class LoadSpread {
-  /** The nodes that have a share, from the highest level to the lowest. */
+  /** The nodes that have a share, from highest to lowest level. */
   readonly ranked: readonly NodeId[];
   private readonly loads = new Map<NodeId, number>();
   private readonly shares = new Map<NodeId, number>();
-  /** The shards that each node leads and that are worth a move, the busiest first. */
+  /** The shards that each node leads and that are worth moving, busiest first. */
   private readonly movable = new Map<NodeId, LoadedShard[]>();
   private readonly movedLoadMin: number;
   /** The level that most nodes can reach. It is below 1 if some shards are larger than a node's share. */
   private readonly usualLevel: number;
 
-  /** Only nodes that take replicas have a share. */
+  /** Only nodes that accept replicas have a share. */
   constructor(
     private readonly nodes: readonly PlacementNode[],
     private readonly shards: readonly LoadedShard[],
@@ -93,7 +96,7 @@ export class LoadSpread {
     return this.loadOf(node) / (this.shares.get(node) ?? Infinity);
   }
 
-  /** The nodes that are far below the others, the idlest last. */
+  /** The nodes that are far below the others, with the idlest last. */
   private get idleNodes(): NodeId[] {
     return this.ranked.filter((node) => this.levelOf(node) < this.usualLevel * (1 - UNEVEN_RATIO));
   }
@@ -104,8 +107,8 @@ export class LoadSpread {
   }
 
   /**
-   * The best move of a leadership. If no single one helps, the best move from a busy node together with those by which its
-   * receiver passes other shards on, or back. Empty if there is none.
+   * Returns the best leader move. If no single move helps, returns the best move off a busy node together with moves in
+   * which the receiver hands other shards onward or back. Empty if nothing helps.
    */
   leaderMoves(mayMove: ShardFilter): LeaderMove[] {
     const options = this.leaderOptions(mayMove);
@@ -121,8 +124,8 @@ export class LoadSpread {
   }
 
   /**
-   * Gives an idle node a replica of a busy node's shard, which it can then lead. If the nodes' numbers of replicas would become
-   * uneven, a replica of another shard goes the other way, so that `planRelocations` has nothing to undo.
+   * Gives an idle node a replica of a busy node's shard, so that it can lead that shard. If that would make replica
+   * counts uneven, another shard's replica moves the other way, so that `planRelocations` has nothing to undo.
    */
   replicaChange(mayMove: ShardFilter, replicas: number): ReplicaChange | null {
     const options = this.leaderOptions(mayMove);
@@ -154,7 +157,7 @@ export class LoadSpread {
     return (this.movable.get(node) ?? []).filter(mayMove).slice(0, SHARDS_PER_NODE_MAX);
   }
 
-  /** The leaderships that each node could give away. */
+  /** The leader moves that are possible from each node. */
   private leaderOptions(mayMove: ShardFilter): LeaderOptions {
     const movesFrom = (from: NodeId): LeaderMove[] =>
       this.shardsToMove(from, mayMove).flatMap(({ id: group, nodes, load }) =>
@@ -163,7 +166,7 @@ export class LoadSpread {
     return new Map(this.ranked.map((node) => [node, movesFrom(node)]));
   }
 
-  /** Adds the moves that relieve the receiver of `first` most, one after the other, until the whole is worth it. */
+  /** Greedily adds the moves that best relieve the receiver of `first`, until the combination is worthwhile. */
   private withOnward(first: LeaderMove, options: LeaderOptions): Change {
     const moves = [first];
     const levelAfter = (node: NodeId, more: number): number =>
@@ -194,7 +197,7 @@ export class LoadSpread {
     )
       return none;
     const largest = Math.max(...moves.map(({ load }) => load));
-    // An exchange of two shards that only seem to differ would be undone later.
+    // Swapping two shards whose loads differ only by measurement error would be undone later.
     if (-changeAt(first.from, moves) < Math.max(this.movedLoadMin, 2 * MEASUREMENT_ERROR * largest))
       return none;
     let [gain, moved, margin, highestBefore, highestAfter] = [0, 0, 0, 0, 0];
@@ -210,14 +213,14 @@ export class LoadSpread {
     return highestAfter < highestBefore && gain >= 2 * moved * margin ? { moves, gain } : none;
   }
 
-  /** A follower's replica is tried first, since moving it pauses no writes. */
+  /** Tries followers first, because moving a follower doesn't pause writes. */
   private *waysToMove(shard: LoadedShard, move: LeaderMove, mayMove: ShardFilter): Generator<Relocation[]> {
     const { to } = move;
     for (const from of [...shard.nodes.filter((node) => node !== shard.leader), shard.leader]) {
       if (!this.shares.has(from) || !this.mayReplace(shard, from, to)) continue;
       const there: Relocation = { group: shard.id, add: [to], drop: [from], reason: 'balance' };
       if (this.replicasPerWeight(to) < this.replicasPerWeight(from)) yield [there];
-      // A shard that `to` leads takes its load to its next replica.
+      // If `to` leads the shard, the shard's load goes to its next replica.
       const isHarmless = ({ id: group, leader, nodes, load }: LoadedShard): boolean =>
         leader !== to ||
         this.rated([move, { group, from: to, to: nodes.find((node) => node !== to) ?? from, load }]).gain > 0;
@@ -236,7 +239,10 @@ export class LoadSpread {
     );
   }
 
-  /** Whether `to` shares no machine with the shard's other replicas, and no wider failure domain than `from` does. */
+  /**
+   * Whether `to` is on a different machine from the shard's other replicas, and shares failure domains with them no
+   * more than `from` does.
+   */
   private mayReplace({ nodes }: PlacedShard, from: NodeId, to: NodeId): boolean {
     const labelsOf = (node: NodeId): readonly string[] =>
       this.nodes.find(({ id }) => id === node)?.labels ?? [];

@@ -1,6 +1,6 @@
 /**
- * Decides which nodes hold each shard's replicas, and which of them should lead. The coordinator carries a plan out,
- * with one joint change of members for each relocation.
+ * Decides which nodes hold each shard's replicas, and which replica should lead. The coordinator executes a plan with
+ * one joint membership change per relocation.
  */
 import { assert, machineOf, must, type GroupId, type NodeId } from '../base/index.js';
 import { FailureDomains, fairShares, NodePool, type Domain } from './failure-domains.js';
@@ -10,23 +10,24 @@ import { balance, shortestPath, transferAll, type NodeFilter, type TransferGraph
 /** A node as seen by placement. */
 export interface PlacementNode {
   readonly id: NodeId;
-  /** Share relative to other nodes; default 1. */
+  /** The node's share relative to other nodes. Defaults to 1. */
   readonly weight?: number;
   /**
-   * Failure domains, the widest first: ["zone=a", "host=h1"]. A narrower one counts only together with the wider ones
-   * before it. Empty: the node is a domain of its own.
+   * Failure domains, widest first, such as ["zone=a", "host=h1"]. A narrower label is only meaningful together with the
+   * wider ones before it. A node without labels is its own domain.
    */
   readonly labels?: readonly string[];
   /**
-   * `takes`: accepts new replicas. `keeps`: keeps its replicas, and gets no new ones. `leaves`: all its replicas have
-   * to be moved (it is drained, removed, or down for too long).
+   * - `takes`: The node accepts new replicas.
+   * - `keeps`: The node keeps its replicas but gets no new ones.
+   * - `leaves`: All of its replicas must move, because it is being drained or removed, or has been down for too long.
    */
   readonly role: 'takes' | 'keeps' | 'leaves';
 }
 
 export interface PlacedShard {
   readonly id: GroupId;
-  /** The nodes of its voters, the preferred leader first. */
+  /** The nodes of the shard's voters, with the preferred leader first. */
   readonly nodes: readonly NodeId[];
 }
 
@@ -37,18 +38,20 @@ export type RelocationReason =
   | 'two replicas in one failure domain'
   | 'balance';
 
-/** A joint change of one shard's members: adds a replica on each node of `add`, and removes those on `drop`. */
+/**
+ * A joint change to one shard's members. It adds a replica on each node in `add`, and removes the replicas on `drop`.
+ */
 export interface Relocation {
   readonly group: GroupId;
   readonly add: readonly NodeId[];
   readonly drop: readonly NodeId[];
-  /** For operators: the first reason that applies, in the order of the type. */
+  /** Shown to operators. If several reasons apply, this is the first in the type's order. */
   readonly reason: RelocationReason;
 }
 
 export interface RelocationPlan {
   readonly relocations: readonly Relocation[];
-  /** What can't be achieved, with the names of nodes and values. */
+  /** Sentences about what can't be achieved, naming the nodes and values involved. */
   readonly problems: readonly string[];
 }
 
@@ -58,8 +61,8 @@ export interface PreferredLeader {
 }
 
 /**
- * Returns the nodes of shard 1, 2, … `shardCount` (at index 0, 1, …), the preferred leader first. With fewer nodes
- * than `replicas` every node gets a replica of every shard.
+ * Returns the nodes for shards 1 to `shardCount` (at indexes 0, 1, …), with the preferred leader first. If there are
+ * fewer nodes than `replicas`, every node gets a replica of every shard.
  */
 export function planFirstPlacement(
   nodes: readonly Omit<PlacementNode, 'role'>[],
@@ -67,7 +70,7 @@ export function planFirstPlacement(
   replicas: number,
 ): NodeId[][] {
   assert(nodes.length > 0, 'placement needs a node');
-  assert(shardCount >= 1 && replicas >= 1, `placement of ${shardCount} shards with ${replicas} replicas`);
+  assert(shardCount >= 1 && replicas >= 1, `invalid placement of ${shardCount} shards with ${replicas} replicas`);
   const accepting = nodes.map((node): PlacementNode => ({ ...node, role: 'takes' }));
   const empty = Array.from({ length: shardCount }, (_, i): PlacedShard => ({ id: i + 1, nodes: [] }));
   const { relocations } = planRelocations(accepting, empty, replicas, 'balance');
@@ -79,25 +82,25 @@ export function planFirstPlacement(
   });
 }
 
-// Plans which replicas move to which nodes. First what is necessary, for each shard: replicas on leaving nodes are
-// moved, missing ones are added, and no two replicas share a failure domain unnecessarily. Then, if requested,
-// balance: the fewest moves that bring each node to its fair share, rounded up or down. Replicas within that stay
-// where they are, so after a plan is carried out there is nothing left to plan.
+// Plans which replicas move to which nodes. The necessary changes come first: replicas on leaving nodes are moved,
+// missing replicas are added, and replicas that needlessly share a failure domain are separated. Then, if requested, it
+// balances with the fewest moves that bring each node to its fair share, rounded up or down. All other replicas stay
+// where they are, so once a plan has been executed, there is nothing left to plan.
 //
-// Two replicas never come to the same machine, even if a shard then has too few.
+// Two replicas are never placed on the same machine, even if that leaves a shard with too few.
 //
-// The ring proposes where a replica goes, among the nodes with space for it. Nodes and shards are numbers from 0
-// here, in the order of their ids, so that the result doesn't depend on the order of the input.
+// The ring proposes a target among the nodes that are below their share. Nodes and shards are numbered from 0 here, in
+// id order, so that the result doesn't depend on the input order.
 
-/** Shares are sums of fractions: a share this close to a whole number is one. */
+/** Shares are sums of fractions, so a share this close to an integer is treated as that integer. */
 const ROUNDING = 1e-6;
 
 type AllowedMoves = 'free moves' | 'all moves';
 
 /**
- * `needed`: only necessary changes (nodes that leave, a wrong number of replicas, avoidable sharing of a domain).
- * `balance`: these, and then the fewest moves that bring every node within one replica of its weighted fair share, as
- * far as labels allow.
+ * - `needed`: Only necessary changes (leaving nodes, a wrong number of replicas, avoidable sharing of a domain).
+ * - `balance`: Those changes, plus the fewest moves that bring every node within one replica of its weighted fair
+ *   share, as far as labels allow.
  */
 export function planRelocations(
   nodes: readonly PlacementNode[],
@@ -119,21 +122,23 @@ class Placement {
   private readonly domains: FailureDomains;
   private readonly accepts: boolean[];
   private readonly acceptingNodes: number[];
-  /** The machine of each node; null if each node is a machine of its own. */
+  /** Each node's machine, or null if no two nodes share a machine. */
   private readonly machines: readonly (string | number)[] | null;
   private readonly acceptingMachines: number;
-  /** The present nodes of each shard's replicas. */
+  /** The current nodes of each shard's replicas. */
   private readonly before: number[][];
-  /** The planned nodes of each shard's replicas, without those that leave. */
+  /** The planned nodes of each shard's replicas, excluding leaving nodes. */
   private readonly members: number[][];
-  /** Shards on each node. Those for which it is the preferred leader come last, so that they are moved last. */
+  /**
+   * The shards on each node. Shards for which the node is the preferred leader come last, so that they are moved last.
+   */
   private readonly shardsOn: Set<number>[];
-  /** The fewest and the most replicas that each node should have. */
+  /** The minimum and maximum number of replicas that each node should have. */
   private readonly floor: Int32Array;
   private readonly ceiling: Int32Array;
   /** Shards whose members change. */
   private readonly changed = new Set<number>();
-  /** Shards that had two replicas in one domain unnecessarily. */
+  /** Shards that needlessly had two replicas in one domain. */
   private readonly separated = new Set<number>();
 
   constructor(
@@ -171,7 +176,7 @@ class Placement {
     this.ceiling = Int32Array.from(shares, (share) => Math.ceil(share - ROUNDING));
   }
 
-  /** Gives every shard its number of replicas, none of which share a domain unnecessarily. */
+  /** Gives every shard the right number of replicas, without avoidable sharing of a domain. */
   fill(): void {
     let rings: OpenRing[] | null = null;
     const place = (shard: number, members: readonly number[]): boolean => {
@@ -203,9 +208,9 @@ class Placement {
   }
 
   /**
-   * Moves replicas until no node is above its ceiling or below its floor, as far as possible, without making any
-   * shard share more. Free moves don't make the plan longer: they only change the target of a replica that is moved
-   * anyway, or which of a shard's replicas stays.
+   * Moves replicas until no node is above its ceiling or below its floor, as far as that is possible without increasing
+   * any shard's sharing. Free moves don't make the plan longer, because they only change the target of a replica that
+   * moves anyway, or which of a shard's replicas stays.
    */
   balance(allowed: AllowedMoves): void {
     balance(
@@ -222,7 +227,7 @@ class Placement {
     const stuck = new Map<number, number>();
     for (const [shard, members] of this.members.entries()) {
       const before = this.before[shard] as number[];
-      // If no other node can take its replica, a leaving node keeps it: there must never be fewer voters than before.
+      // If no other node can take its replica, a leaving node keeps it, because the number of voters must never drop.
       const stay = before
         .filter((node) => this.nodes[node]?.role === 'leaves')
         .sort((a, b) => Number(this.isApart(members, b)) - Number(this.isApart(members, a)))
@@ -270,7 +275,7 @@ class Placement {
     });
   }
 
-  /** Moves replicas directly from nodes that give to nodes that receive, which the ring chooses. */
+  /** Moves replicas directly from giving nodes to receiving nodes, which the ring chooses. */
   private moveDirectly(allowed: AllowedMoves, gives: NodeFilter, receives: NodeFilter): number {
     const surplus = (node: number): number => this.load(node) - this.high(node);
     const givers = this.acceptingNodes.filter(gives).sort((a, b) => surplus(b) - surplus(a) || a - b);
@@ -285,7 +290,7 @@ class Placement {
         if (to < 0) continue;
         const isReturn = (this.before[shard] as number[]).includes(to);
         if (!isReturn) to = ring.first(this.groupOf(shard), this.sharesNoMore(shard, from));
-        assert(to >= 0, 'the ring has whom the pool has');
+        assert(to >= 0, 'the ring has every node that the pool has');
         this.replace(shard, from, to);
         moves++;
       }
@@ -293,7 +298,9 @@ class Placement {
     return moves;
   }
 
-  /** Where labels prevent a direct move: a replica goes to a third node, and another one from there. */
+  /**
+   * Where labels prevent a direct move, moves one replica to a third node, and a different replica onward from there.
+   */
   private moveAlongPaths(allowed: AllowedMoves, gives: NodeFilter, receives: NodeFilter): number {
     const graph: TransferGraph = {
       nodeCount: this.nodes.length,
@@ -312,7 +319,8 @@ class Placement {
   }
 
   /**
-   * A node that can replace `from` without sharing more, and for which `isFound` returns true; -1 when there is none.
+   * Finds a node that can replace `from` without increasing sharing, and for which `isFound` returns true. Returns -1
+   * if there is none.
    */
   private replacement(
     shard: number,
@@ -342,7 +350,7 @@ class Placement {
     return (to) => to !== from && this.isApart(others, to) && this.domains.sharing(others, to) <= sharing;
   }
 
-  /** Whether the node is on another machine than all of these. */
+  /** Whether the node is on a different machine from all of `others`. */
   private isApart(others: readonly number[], node: number): boolean {
     const { machines } = this;
     return machines === null
@@ -350,14 +358,14 @@ class Placement {
       : others.every((other) => machines[other] !== machines[node]);
   }
 
-  /** The least that an accepting node on another machine would share; infinite when there is none. */
+  /** The minimum sharing over accepting nodes on other machines. Infinity if there is no such node. */
   private leastSharing(others: readonly number[]): number {
     if (this.machines === null) return this.domains.leastSharing(others);
     const apart = this.acceptingNodes.filter((node) => this.isApart(others, node));
     return Math.min(...apart.map((node) => this.domains.sharing(others, node)));
   }
 
-  /** The member that another node could replace to share less; -1 when there is none. */
+  /** The member that could be replaced by another node to reduce sharing, or -1 if there is none. */
   private avoidablySharing(members: readonly number[]): number {
     let found = -1;
     let gainMax = 0;
@@ -375,8 +383,8 @@ class Placement {
   }
 
   /**
-   * The member to remove when there are too many: the one that shares most; then one that accepts no new replicas;
-   * then the last in the list.
+   * Picks the member to remove when there are too many. It prefers the one that shares the most, then one that accepts
+   * no new replicas, then the last in the list.
    */
   private mostShared(members: readonly number[]): number {
     const rank = (node: number): number => {
@@ -387,7 +395,7 @@ class Placement {
   }
 
   /**
-   * A ring of the nodes that accept replicas, in the order of `acceptingNodes`. Built on first use, since most plans
+   * A ring of the nodes that accept replicas, in the order of `acceptingNodes`. It is built lazily, because most plans
    * place nothing.
    */
   private openRing(isOpen: NodeFilter): OpenRing {
@@ -438,20 +446,20 @@ class Placement {
   }
 }
 
-/** Only ratios count: with the weights as they are, large ones would make a large ring. */
+/** Normalizes the weights, because only their ratios matter and large weights would make a large ring. */
 function ringByShare(nodes: readonly PlacementNode[]): Ring {
   const average = nodes.reduce((sum, { weight }) => sum + (weight ?? 1), 0) / nodes.length;
   return buildRing(nodes.map(({ id, weight }) => ({ id, weight: (weight ?? 1) / (average || 1) })));
 }
 
-/** Adds nodes that shards refer to, but that are not in the list: they are gone. */
+/** Adds nodes that shards refer to but that aren't in the list. They are gone, so they count as leaving. */
 function withUnknown(nodes: readonly PlacementNode[], shards: readonly PlacedShard[]): PlacementNode[] {
   const known = new Set(nodes.map(({ id }) => id));
   const gone = new Set(shards.flatMap((shard) => shard.nodes).filter((id) => !known.has(id)));
   return [...nodes, ...[...gone].map((id): PlacementNode => ({ id, role: 'leaves' }))];
 }
 
-/** The most names in a message: a cluster may have hundreds. */
+/** The maximum number of names in a message. A cluster may have hundreds. */
 const NAMES_MAX = 5;
 
 export interface StuckNode {
@@ -460,11 +468,11 @@ export interface StuckNode {
   readonly count: number;
 }
 
-/** Describes what a placement can't achieve, with the names of nodes and values. */
+/** Describes what a placement can't achieve, naming the nodes and values involved. */
 function placementProblems(
   root: Domain,
   replicas: number,
-  /** How many machines the nodes that accept replicas are on. */
+  /** The number of machines that have a node that accepts replicas. */
   machines: number,
   stuck: readonly StuckNode[],
 ): readonly string[] {
@@ -472,11 +480,11 @@ function placementProblems(
   if (machines < replicas) {
     const takers = machines < root.acceptingNodes ? 'machines' : 'nodes';
     problems.push(
-      `${replicas} replicas of each shard are wanted, and only ${machines} ${takers} take replicas`,
+      `each shard should have ${replicas} replicas, but only ${machines} ${takers} accept replicas`,
     );
   }
   for (const { id, count } of stuck) {
-    problems.push(`node ${id} leaves, and no other node can take its replicas of ${count} shards`);
+    problems.push(`node ${id} is leaving, but no other node can take its replicas of ${count} shards`);
   }
   const domain = widestWithParts(root);
   if (domain.acceptingParts < Math.min(replicas, machines)) {
@@ -497,13 +505,13 @@ function widestWithParts(domain: Domain): Domain {
   return domain.acceptingParts === 1 && only !== undefined ? widestWithParts(only) : domain;
 }
 
-// Chooses preferred leaders so that nodes lead equally many shards. It changes as few shards as possible: first until
-// every node is at the average, then, where replicas don't allow that, as long as some node leads at least two more
-// shards than another one that it can reach.
+// Chooses preferred leaders so that all nodes lead the same number of shards, changing as few shards as possible. It
+// first tries to bring every node to the average. Where the replicas don't allow that, it continues as long as some
+// node leads at least two more shards than another node that it can pass a shard to.
 
 /**
- * The numbers of shards led by each node, apart from leaving nodes, differ by at most one as far as replicas allow.
- * Returns only shards whose preferred leader changes.
+ * As far as the replicas allow, the number of shards that each node leads differs by at most one, ignoring leaving
+ * nodes. Returns only the shards whose preferred leader changes.
  */
 export function planLeaders(
   nodes: readonly PlacementNode[],
@@ -522,7 +530,8 @@ export function planLeaders(
 }
 
 /**
- * The leader of each shard, one of its candidates; -1 when it has none. `present` is the present leader, -1 for none.
+ * Returns each shard's leader, chosen from its candidates, or -1 if it has none. `present` has the current leaders,
+ * with -1 for none.
  */
 function balanceLeaders(
   nodeCount: number,
@@ -542,7 +551,7 @@ function balanceLeaders(
   const graph: TransferGraph = {
     nodeCount,
     offers: () => (from, reach) => {
-      // Shards that get another leader anyway come first: moving them on is no further change.
+      // Shards whose leader is changing anyway come first, because moving them again isn't an additional change.
       const led = [...(ledBy[from] as Set<number>)];
       const changed = led.filter((shard) => present[shard] !== from);
       for (const shard of [...changed, ...led]) {
@@ -567,9 +576,9 @@ function balanceLeaders(
 }
 
 /**
- * Starts with the nodes that lead the most shards: each gives one to a node that leads at least two fewer. No node
- * comes to lead as many again. A node that can't reach such a node can't do so later either, nor can the nodes that
- * it reached.
+ * Starting with the nodes that lead the most shards, each gives one to a node that leads at least two fewer. No node
+ * gets back up to that maximum. If a node can't reach such a node, it never will, and neither will the nodes that it
+ * reached.
  */
 function reduceMaximum(graph: TransferGraph, load: (node: number) => number): void {
   const nodes = Array.from({ length: graph.nodeCount }, (_, node) => node);

@@ -1,12 +1,12 @@
 /**
- * Knows which nodes can reach each other. Each node reports the nodes that it no longer hears, whenever that changes. Gossip
- * spreads the latest report of each node, so that also nodes that it can't reach get it. A node without a report counts as
- * hearing all others: nobody must be given up on a guess.
+ * Tracks which nodes can reach each other. Each node reports the nodes that it no longer receives frames from, whenever
+ * that set changes. Gossip spreads each node's latest report, so it also arrives at nodes that the reporter can't
+ * reach. A node without a report is assumed to reach all others, because no node should be declared dead on a guess.
  */
 import type { NodeId } from '../base/index.js';
 
 export interface ReachabilityReport {
-  /** The reporting node, the boot number of its start, and the number of this report since then. */
+  /** The reporting node, its boot number, and this report's sequence number within that boot. */
   readonly node: NodeId;
   readonly bootNumber: number;
   readonly sequence: number;
@@ -16,11 +16,11 @@ export interface ReachabilityReport {
 export class Reachability {
   private readonly reports = new Map<NodeId, ReachabilityReport>();
   private changes = 0;
-  /** By node, the number of others that can't hear it. Valid for the change number `countedAt`. */
+  /** For each node, the number of other nodes that can't reach it. Valid while `changes` equals `countedAt`. */
   private readonly missedBy = new Map<NodeId, number>();
   private countedAt = 0;
 
-  /** Number of changes so far: a cursor for gossip. */
+  /** The number of changes so far, which gossip uses as a cursor. */
   get sequence(): number {
     return this.changes;
   }
@@ -29,7 +29,7 @@ export class Reachability {
     return [...this.reports.values()];
   }
 
-  /** Makes a new report of this node, if anything has changed since its last one. */
+  /** Creates a new report for this node, if anything has changed since its last report. */
   report(node: NodeId, bootNumber: number, unreachable: readonly NodeId[]): void {
     const last = this.reports.get(node);
     const isOwn = last?.bootNumber === bootNumber;
@@ -37,7 +37,7 @@ export class Reachability {
     this.merge({ node, bootNumber, sequence: isOwn ? last.sequence + 1 : 1, unreachable });
   }
 
-  /** Takes a report from any node. Older ones than the known one change nothing. */
+  /** Accepts a report from any node. Reports older than the known one are ignored. */
   merge(report: ReachabilityReport): void {
     const known = this.reports.get(report.node);
     if (known !== undefined && !isNewer(report, known)) return;
@@ -50,8 +50,8 @@ export class Reachability {
   }
 
   /**
-   * Whether the links to most other nodes are broken, in either direction. Nodes that most others can't hear don't
-   * count: they are dead, and many dead nodes must not make every node look isolated.
+   * Whether the node's links to most other nodes are broken, in either direction. Nodes that most others can't reach
+   * are ignored, because they are dead, and many dead nodes must not make every node look isolated.
    */
   isIsolated(node: NodeId, others: readonly NodeId[]): boolean {
     const present = others.filter((other) => !this.isMissedByMost(other));
@@ -60,8 +60,8 @@ export class Reachability {
   }
 
   /**
-   * Whether most reporting nodes can't hear the node. Counted once for each change, since leaders ask for many
-   * groups.
+   * Whether most reporting nodes can't reach the node. The counts are cached until the next change, because leaders
+   * call this for many groups.
    */
   private isMissedByMost(node: NodeId): boolean {
     if (this.countedAt !== this.changes) {

@@ -1,42 +1,42 @@
 /**
- * A consistent-hash ring. Every node has 256 points (times its weight) on a circle of 2^32 positions. A shard starts
- * at its own position and meets the nodes in the order of their points. So adding or removing a node moves only about
- * its own share. The same nodes always give the same ring, in whatever order they are listed.
+ * A consistent hash ring. Every node has 256 points (times its weight) on a circle of 2^32 positions. A shard starts at
+ * its own position and visits the nodes in the order of their points, so adding or removing a node moves only about
+ * that node's share. The same nodes always produce the same ring, in whatever order they are listed.
  *
- * The ring only proposes; the placement that the meta group has committed counts. So the hash below may change
- * between versions without moving anything.
+ * The ring only makes proposals, and the placement that the meta group has committed is authoritative. The hash below
+ * can therefore change between versions without moving anything.
  */
 import { assert, type GroupId, type NodeId } from '../base/index.js';
 
-/** Points of a node with weight 1: enough for the shares of equal nodes to differ by a few per cent only. */
+/** Points per unit of weight. This is enough for the shares of equal nodes to differ by only a few percent. */
 const VIRTUAL_NODES = 256;
 
 export interface RingNode {
   readonly id: NodeId;
-  /** Share relative to other nodes; default 1. */
+  /** The node's share relative to other nodes. Defaults to 1. */
   readonly weight?: number;
 }
 
 export interface Ring {
-  /** Ascending by id. */
+  /** Sorted by id. */
   readonly nodes: readonly RingNode[];
-  /** Points, ascending. */
+  /** The points in ascending order. */
   readonly positions: Uint32Array;
-  /** For each point the index of its node in `nodes`. */
+  /** For each point, its node's index in `nodes`. */
   readonly owners: Uint32Array;
 }
 
-/** This many node indexes fit into an exact double together with a 32-bit position. */
+/** A node index below this limit fits in a double together with a 32-bit position, without rounding. */
 const NODE_INDEX_LIMIT = 2 ** 20;
 
 export function buildRing(nodes: readonly RingNode[]): Ring {
-  assert(nodes.length < NODE_INDEX_LIMIT, `ring of ${nodes.length} nodes`);
+  assert(nodes.length < NODE_INDEX_LIMIT, `too many nodes for a ring: ${nodes.length}`);
   const sorted = [...nodes].sort((a, b) => a.id - b.id);
   const counts = sorted.map(({ weight }) => Math.max(1, Math.round(VIRTUAL_NODES * (weight ?? 1))));
   const unsorted = new Float64Array(counts.reduce((sum, count) => sum + count, 0));
   let length = 0;
   for (const [index, { id }] of sorted.entries()) {
-    assert(index === 0 || id !== sorted[index - 1]?.id, `node ${id} is twice in the ring`);
+    assert(index === 0 || id !== sorted[index - 1]?.id, `node ${id} is in the ring twice`);
     const count = counts[index] as number;
     for (let i = 0; i < count; i++) unsorted[length++] = hashPair(id, i) * NODE_INDEX_LIMIT + index;
   }
@@ -51,7 +51,7 @@ export function buildRing(nodes: readonly RingNode[]): Ring {
   return { nodes: sorted, positions, owners };
 }
 
-/** The ring of some of the nodes. `isKept` gets an index into `ring.nodes`. */
+/** Returns the ring for a subset of the nodes. `isKept` gets an index into `ring.nodes`. */
 function thinOut(ring: Ring, isKept: (index: number) => boolean): Ring {
   const nodes: RingNode[] = [];
   const newIndexes = ring.nodes.map((node, index) => (isKept(index) ? nodes.push(node) - 1 : -1));
@@ -68,8 +68,8 @@ function thinOut(ring: Ring, isKept: (index: number) => boolean): Ring {
 }
 
 /**
- * Index into `ring.nodes` of the first node that the shard meets and `accepts` returns true for; -1 when there is
- * none. Each node is asked once.
+ * Returns the index in `ring.nodes` of the first node after the shard's position for which `accepts` returns true, or
+ * -1 if there is none. Each node is tested once.
  */
 export function firstOnRing(ring: Ring, shard: GroupId, accepts: (index: number) => boolean): number {
   const seen = new Uint8Array(ring.nodes.length);
@@ -87,20 +87,20 @@ export function firstOnRing(ring: Ring, shard: GroupId, accepts: (index: number)
 }
 
 /**
- * The ring of the nodes that are open for something, such as one more replica. Nodes that are no longer open are skipped.
- * Once they are half of all, they are removed, so that the last open nodes are found as fast as the first.
+ * A ring of the nodes that are still open, for example to take one more replica. Closed nodes are skipped. Once half of
+ * the nodes are closed, they are removed, so that finding the last open nodes is as fast as finding the first.
  */
 export class OpenRing {
   private readonly closed = new Set<number>();
 
-  /** `numbers`: the caller's numbers of the ring's nodes. */
+  /** `numbers` holds the caller's number for each of the ring's nodes. */
   constructor(
     private ring: Ring,
     private numbers: readonly number[],
     private readonly isOpen: (node: number) => boolean,
   ) {}
 
-  /** The first open node that the shard meets and `accepts` returns true for; -1 when there is none. */
+  /** The first open node after the shard's position for which `accepts` returns true, or -1 if there is none. */
   first(shard: GroupId, accepts: (node: number) => boolean): number {
     const index = firstOnRing(this.ring, shard, (at) => {
       const node = this.numbers[at] as number;
@@ -118,7 +118,7 @@ export class OpenRing {
   }
 }
 
-/** Index of the first point at or after `position`. After the last point the circle begins again. */
+/** The index of the first point at or after `position`. The caller wraps around after the last point. */
 function firstPointFrom(positions: Uint32Array, position: number): number {
   let low = 0;
   let high = positions.length;
@@ -130,7 +130,7 @@ function firstPointFrom(positions: Uint32Array, position: number): number {
   return low;
 }
 
-/** Mixes two integers into 32 bits. Node ids begin at 1, so pairs that begin with 0 are those of shards. */
+/** Hashes two integers into 32 bits. Node ids start at 1, so pairs that start with 0 are reserved for shards. */
 function hashPair(a: number, b: number): number {
   let h = Math.imul(a, 0x9e3779b1) ^ Math.imul(b + 1, 0x85ebca77);
   h = Math.imul(h ^ (h >>> 16), 0x21f0aaad);

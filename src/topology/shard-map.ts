@@ -1,9 +1,9 @@
 /**
- * The shard map: the cluster's nodes, which shard owns a slot, and which nodes have its replicas. There is one
- * immutable object for each version, which a newer one replaces as a whole.
+ * The shard map: the cluster's nodes, which shard owns each slot, and which nodes have its replicas. Each version is an
+ * immutable object that is replaced as a whole by the next.
  *
- * Invariants: node ids and shard ids are unique; slot ranges don't overlap; replica ids are unique within a shard,
- * and their nodes are in the map. Slots may have no owner while a cluster is being created.
+ * Invariants: node ids and shard ids are unique, slot ranges don't overlap, replica ids are unique within a shard, and
+ * every replica's node is in the map. Slots may have no owner while a cluster is being created.
  */
 import {
   assert,
@@ -26,7 +26,7 @@ export type NodeState = 'joining' | 'up' | 'draining' | 'removed';
 export interface NodeEntry {
   readonly id: NodeId;
   readonly addresses: NodeAddresses;
-  /** Drawn once for each data directory. */
+  /** Randomly generated once per data directory. */
   readonly instanceId: string;
   readonly state: NodeState;
 }
@@ -38,34 +38,34 @@ export interface ReplicaEntry {
 
 export interface ShardEntry extends SlotRange {
   readonly id: GroupId;
-  /** See `Ownership.epoch`; absent: 0. */
+  /** See `Ownership.epoch`. Defaults to 0. */
   readonly epoch?: MapVersion;
-  /** The preferred leader first. */
+  /** The preferred leader comes first. */
   readonly replicas: readonly ReplicaEntry[];
 }
 
 const NO_SHARD = 0xffff;
 
 export class ShardMap {
-  /** The shards that have slots, in the order of their slots. */
+  /** The shards that have slots, in slot order. */
   readonly shards: readonly ShardEntry[];
   /** Index into `shards` for each slot. */
   private readonly bySlot = new Uint16Array(SLOT_COUNT).fill(NO_SHARD);
   private readonly nodesById = new Map<NodeId, NodeEntry>();
   private readonly shardsById = new Map<GroupId, ShardEntry>();
 
-  /** Throws `RangeError` when the parts contradict each other (see the invariants above). */
+  /** Throws `RangeError` if the arguments violate the invariants above. */
   constructor(
-    /** Only grows; 0 for the map of a node that has none yet. */
+    /** Never decreases. 0 for the empty map of a node that has no map yet. */
     readonly version: MapVersion,
     readonly nodes: readonly NodeEntry[],
-    /** Including those without slots: the target of a split, and merged shards that aren't retired yet. */
+    /** Includes shards without slots: the target of a split, and merged shards that aren't retired yet. */
     readonly allShards: readonly ShardEntry[],
-    /** Gives each key its slot. */
+    /** Maps each key to its slot. */
     readonly placements: KeyPlacements = NO_PLACEMENTS,
-    /** The version at which a key last changed its shard or its slot. */
+    /** The version at which a key last changed its shard or slot. */
     readonly routingVersion: MapVersion = 0,
-    /** How often that has happened, and how often through placements. */
+    /** How many times that has happened, in total and through placements. */
     readonly routingChanges = 0,
     readonly placementChanges = 0,
   ) {
@@ -88,7 +88,7 @@ export class ShardMap {
     return this.shards[this.bySlot[slot] as number]?.id ?? -1;
   }
 
-  /** It may have no slots. */
+  /** Also finds shards that have no slots. */
   shard(id: GroupId): ShardEntry | null {
     return this.shardsById.get(id) ?? null;
   }
@@ -120,7 +120,9 @@ export class ShardMap {
 
 export const EMPTY_SHARD_MAP = new ShardMap(0, [], []);
 
-/** Divides all slots into `shardCount` contiguous ranges whose sizes differ by at most one: those of a new cluster's shards. */
+/**
+ * Divides all slots into `shardCount` contiguous ranges for a new cluster's shards. Their sizes differ by at most one.
+ */
 export function slotRanges(shardCount: number): SlotRange[] {
   assert(
     Number.isInteger(shardCount) && shardCount >= 1 && shardCount <= SLOT_COUNT,

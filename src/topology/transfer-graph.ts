@@ -1,6 +1,7 @@
 /**
- * Balances load by passing items along: a node with too many gives one item to a second node, which gives another
- * item to a third that has space. The shortest path moves the fewest items. Nodes are numbers from 0 here.
+ * Balances load by passing items along a path: a node with too many gives one item to a second node, which gives a
+ * different item to a third node that has capacity. The shortest path moves the fewest items. Nodes are numbered from 0
+ * here.
  */
 
 export type NodeFilter = (node: number) => boolean;
@@ -15,16 +16,16 @@ interface Transfer {
 export interface TransferGraph {
   readonly nodeCount: number;
   /**
-   * Called for each search. The function that it returns calls `reach` for every item that `from` could give away,
-   * and for every receiver, until `reach` returns true.
+   * Called once per search. The returned function calls `reach` for every item that `from` could give away and every
+   * possible receiver, until `reach` returns true.
    */
   readonly offers: () => (from: number, reach: (to: number, item: number) => boolean) => void;
   readonly transfer: (item: number, from: number, to: number) => void;
 }
 
 /**
- * Brings every node between its floor and its ceiling, as far as possible. `move` gets which nodes give and which
- * receive, and returns how many items it moved.
+ * Brings every node between its floor and its ceiling, as far as possible. `move` gets filters for the giving and
+ * receiving nodes, and returns how many items it moved.
  */
 export function balance(
   load: (node: number) => number,
@@ -56,8 +57,8 @@ export function transferAll(graph: TransferGraph, gives: NodeFilter, receives: N
 }
 
 /**
- * The shortest path from one of `givers` to a node that `receives`; empty when there is none. In that case all nodes
- * that were reached are marked in `barred`, so that later searches can skip them.
+ * The shortest path from one of `givers` to a node that `receives`. If there is none, returns an empty list and marks
+ * all visited nodes in `barred`, so that later searches can skip them.
  */
 export function shortestPath(
   graph: TransferGraph,

@@ -1,6 +1,7 @@
 /**
- * Runs the balancing policy on the coordinator: asks all nodes for the usage of the shards that they lead, proposes the policy's
- * decision to the meta group, and records it as an event. A new coordinator starts without history, so it measures before it acts.
+ * Runs the balancing policy on the coordinator. It queries all nodes for the usage of the shards that they lead,
+ * proposes the policy's decision to the meta group, and records it as an event. A new coordinator starts with no
+ * history, so it measures before it acts.
  */
 import type { MetricsRegistry, MonoMs, NodeId } from '../../base/index.js';
 import {
@@ -20,21 +21,21 @@ import { STEPS_PER_WINDOW, type LeaderReport } from './shard-history.js';
 
 export interface BalancerDeps extends Pick<CoordinatorPorts, 'state' | 'propose' | 'isAlive' | 'logger'> {
   readonly facts: (nowMs: MonoMs) => PlanningFacts;
-  /** `done` gets null if the node doesn't answer. */
+  /** `done` gets null if the node doesn't respond. */
   readonly askUsage: (node: NodeId, done: (report: LeaderReport | null) => void) => void;
   readonly whyCopyDoesNotFit: WhyCopyDoesNotFit;
   readonly events: EventRecorder;
   readonly metrics: MetricsRegistry;
 }
 
-const DECISIONS_HELP = 'Changes that the coordinator on this node made because of load or size';
+const DECISIONS_HELP = 'Changes that this node made as the coordinator to balance load or size';
 const ACTIONS = ['leader', 'replica', 'split', 'merge'] as const;
 
 export class Balancer {
-  /** Null while this node doesn't balance. */
+  /** Null while this node isn't balancing. */
   private policy: BalancePolicy | null = null;
   private askedAtMs: MonoMs = 0;
-  /** The answers of the current round; null between rounds. */
+  /** The current round's responses. Null between rounds. */
   private round: { readonly reports: LeaderReport[]; left: number } | null = null;
   private isProposing = false;
   private readonly decisions;
@@ -96,7 +97,7 @@ export class Balancer {
         return propose(command, (refusal) => {
           this.isProposing = false;
           if (refusal === null) proposeNext();
-          else logger.warn('balancing refused', { decision: decision.text, reason: refusal.message });
+          else logger.warn('balancing decision rejected', { decision: decision.text, reason: refusal.message });
         });
       }
       const action = actionOf(decision);
@@ -107,7 +108,7 @@ export class Balancer {
   }
 }
 
-/** The meta group's commands for a decision, in order. */
+/** The meta group commands for a decision, in order. */
 function commandsOf(state: MetaState, decision: BalanceDecision): Uint8Array[] {
   // This must come first, or the count-based planner would undo the change.
   const claim = areLeadersByLoad(state) ? [] : [encodeSetting(LEADERS_BY_LOAD_ENTRY, 'on')];

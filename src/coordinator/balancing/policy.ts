@@ -1,8 +1,9 @@
 /**
- * Decides the next change by load and size (docs/decisions/0114-balancing.md): move a leadership, else a replica, else split a
- * shard, else merge two. Pure: it gets the meta group's state, the leaders' reports and the time, and returns at most one decision.
+ * Decides the next change based on load and size (docs/decisions/0114-balancing.md). In order of preference, it moves a
+ * leader, moves a replica, splits a shard, or merges two shards. Pure: it takes the meta group's state, the leaders'
+ * reports and the time, and returns at most one decision.
  *
- * All times are multiples of the setting `balance.windowMs`.
+ * All times are multiples of the `balance.windowMs` setting.
  */
 import {
   must,
@@ -50,39 +51,48 @@ import {
   type ShardHistory,
 } from './shard-history.js';
 
-/** How long the load must be uneven before a leadership moves, and before a replica does. */
+/** How long the load must be uneven before a leader moves, and before a replica moves. */
 const LEADER_WINDOWS = 1;
 const REPLICA_WINDOWS = 3;
-/** How long a shard must be hot, and its node overloaded on average, before it splits. */
+/** How long a shard must be hot, and its node overloaded on average, before the shard is split. */
 const SPLIT_WINDOWS = 5;
-/** How long shards must be quiet before they merge, and the cluster before leaders are spread by count again. */
+/**
+ * How long shards must be quiet before they are merged, and how long the cluster must be quiet before leaders are
+ * spread by count again.
+ */
 const QUIET_WINDOWS = 60;
-/** How long a shard is left alone after its leadership moved, after a plan moved it, and after an operator did. */
+/** A shard's cooldown after its leader moved, after a plan moved it, and after an operator moved it. */
 const LEADER_REST_WINDOWS = 3;
 const PLAN_REST_WINDOWS = 10;
 const OPERATOR_REST_WINDOWS = 60;
-/** A split is pointless if one side would get less, which happens when one slot has nearly everything. */
+/** A split is pointless if one side would get less than this, which happens when one slot has nearly everything. */
 export const SMALLER_PERCENT_MIN = 10;
-/** A shard with less than this part of its node's share is not the reason why the load can't be spread. */
+/** A shard with less than this fraction of its node's fair share isn't what prevents the load from being spread. */
 const SPLIT_LEVEL_MIN = 1 / 4;
-/** Once balancing is under way, splits continue down to this, so that no node is left just below the level that starts them. */
+/**
+ * Once balancing has started, splits continue down to this level, so that no node is left just below the level that
+ * triggers them.
+ */
 const SPLIT_UNTIL_RATIO = (EVEN_RATIO + UNEVEN_RATIO) / 2;
 
-/** A full cache would evict a third of its keys to split its only shard. Unasked, it evicts at most this part of a node's memory. */
+/**
+ * A full cache would have to evict a third of its keys to split its only shard. An automatic split may evict at most
+ * this fraction of a node's memory.
+ */
 const EVICTED_RATIO_MAX = 1 / 10;
 
-/** `text` explains the decision with its figures. It names no keys. */
+/** `text` explains the decision with numbers. It never names keys. */
 export type BalanceDecision = { readonly text: string; readonly shard: GroupId } & (
   | { readonly kind: 'leaders'; readonly moves: readonly LeaderMove[] }
   | { readonly kind: 'replicas'; readonly plan: NewPlan }
   | { readonly kind: 'handOver'; readonly handOver: NewHandOver }
   /** Leaders are spread by count again. */
   | { readonly kind: 'release' }
-  /** Nothing changes: a shard should be split, but can't be. */
+  /** No change: a shard should be split, but can't be. */
   | { readonly kind: 'blocked' }
 );
 
-/** Why the memory limits have no space for a copy of this part of the source's data; null if they have. */
+/** Why a copy of this fraction of the source's data doesn't fit within the memory limits, or null if it fits. */
 export type WhyCopyDoesNotFit = (
   state: MetaState,
   wanted: Pick<WantedHandOver, 'source' | 'target' | 'nodes'>,
@@ -90,16 +100,16 @@ export type WhyCopyDoesNotFit = (
   evictedRatioMax: number,
 ) => string | null;
 
-/** What one decision is based on. */
+/** The inputs for one decision. */
 interface Round {
   readonly state: MetaState;
   readonly settings: ClusterSettings;
   readonly facts: PlanningFacts;
   readonly nodes: readonly PlacementNode[];
-  /** By slot. */
+  /** Sorted by slot. */
   readonly shards: readonly ShardHistory[];
   readonly spread: LoadSpread;
-  /** The nodes that have had too much load for long enough to split one of their shards. */
+  /** The nodes that have been overloaded long enough to split one of their shards. */
   readonly overloaded: ReadonlySet<NodeId>;
   readonly whyCopyDoesNotFit: WhyCopyDoesNotFit;
   readonly nowMs: MonoMs;
@@ -107,7 +117,10 @@ interface Round {
 
 export class BalancePolicy {
   private readonly histories = new LoadHistories();
-  /** From when a node leaves the outer band, until all are back in the inner one, or in the outer one if nothing helps. */
+  /**
+   * Starts when a node leaves the outer band. Ends when all nodes are back in the inner band, or in the outer band if
+   * no change helps.
+   */
   private readonly uneven = new Streak();
   private readonly light = new Streak();
   private readonly levels = new LevelHistories(SPLIT_WINDOWS * STEPS_PER_WINDOW);
@@ -115,7 +128,7 @@ export class BalancePolicy {
 
   constructor(private readonly whyCopyDoesNotFit: WhyCopyDoesNotFit) {}
 
-  /** To be called `STEPS_PER_WINDOW` times in each window, with a report from each node that answered. */
+  /** Call this `STEPS_PER_WINDOW` times per window, with a report from each node that responded. */
   decide(
     state: MetaState,
     reports: readonly LeaderReport[],
@@ -126,7 +139,7 @@ export class BalancePolicy {
     if (shards === null) return null;
     const settings = clusterSettingsOf(state);
     const { loadMin, loadWindowMs } = settings;
-    // A preferred leader that doesn't lead has a problem, such as a full disk.
+    // If a preferred leader isn't leading, it has a problem, such as a full disk.
     const avoided = new Set([
       ...flappingNodes(state.plans, given.nowMs),
       ...shards.flatMap(({ shard, displaced }) => (displaced.lengthMs < 0 ? [] : shard.replicas[0]?.node)),
@@ -156,7 +169,8 @@ export class BalancePolicy {
     };
     if (!isSettled(round, reports)) return null;
     const decision =
-      // Moves can go on for as long as the load shifts. They can't help these two, which shouldn't wait for that.
+      // Moves can continue for as long as the load keeps shifting. They can't help in these two cases, which therefore
+      // go first.
       splitBySize(round, 2 * settings.splitBytes) ??
       (isMeasured ? this.splitByLoad(round, 1 + UNEVEN_RATIO) : null) ??
       (isMeasured ? this.move(round) : null) ??
@@ -166,13 +180,13 @@ export class BalancePolicy {
       merge(round) ??
       this.release(round);
     if (decision === 'wait' || decision === null) return null;
-    // The count-based planner goes first. Asking it is expensive, so it comes last here.
+    // The count-based planner takes priority, but it is expensive, so it is checked last.
     if (decision.kind !== 'leaders' && neededPlans(state, given).length > 0) return null;
     this.changedAtMs = nowMs;
     return decision;
   }
 
-  /** 'wait': a move will help once it is allowed, so nothing more expensive should be done. */
+  /** Returns 'wait' if a move will help once it is allowed, so that nothing more expensive is done in the meantime. */
   private move(round: Round): BalanceDecision | 'wait' | null {
     const { settings, shards, spread, state, facts, nowMs } = round;
     const { balancesLoad, loadWindowMs } = settings;
@@ -189,8 +203,8 @@ export class BalancePolicy {
       for (const { group } of moves) historyOf(group).leaderMovedAtMs = nowMs;
       const onward = others.map((move) => `${describeShard(move)} to node ${move.to}`).join(', ');
       const text =
-        `moving the leadership of ${describeShard(first)} from node ${first.from} to node ${first.to}: ` +
-        `${describeLevels(spread, first)}${onward && ` and passes on ${onward}`}`;
+        `moving the leader of ${describeShard(first)} from node ${first.from} to node ${first.to}: ` +
+        `${describeLevels(spread, first)}${onward && ` and hands ${onward}`}`;
       return { kind: 'leaders', moves, shard: first.group, text };
     }
     if (spread.leaderMoves(isInPlace).length > 0) return 'wait';
@@ -204,7 +218,7 @@ export class BalancePolicy {
     const { relocations, enables } = change;
     const planned = relocations.map((relocation) => moveOf(state, relocation));
     if (!planned.every((move) => move !== null)) return null;
-    const back = relocations[1] === undefined ? '' : `, in exchange for one of shard ${relocations[1].group}`;
+    const back = relocations[1] === undefined ? '' : `, in exchange for a replica of shard ${relocations[1].group}`;
     const text =
       `moving a replica of ${describeShard(enables)} to node ${enables.to} so that it can lead there${back}: ` +
       describeLevels(spread, enables);
@@ -212,7 +226,10 @@ export class BalancePolicy {
     return { kind: 'replicas', plan, shard: enables.group, text };
   }
 
-  /** Splits a hot shard on an overloaded node, so that a part of it can move. It must have `levelMin` times that node's share. */
+  /**
+   * Splits a hot shard on an overloaded node, so that part of it can move. The shard's load must be at least `levelMin`
+   * times that node's fair share.
+   */
   private splitByLoad(round: Round, levelMin: number): BalanceDecision | null {
     const { settings, shards, spread, overloaded } = round;
     const sustainedMs = SPLIT_WINDOWS * settings.loadWindowMs;
@@ -236,7 +253,10 @@ export class BalancePolicy {
   }
 }
 
-/** One change at a time, and none while nodes come and go, or a leadership is on its way back to its preferred node. */
+/**
+ * Allows only one change at a time, and none while nodes are joining or leaving or leadership is moving back to its
+ * preferred node.
+ */
 function isSettled({ state, settings, facts, shards }: Round, reports: readonly LeaderReport[]): boolean {
   const answered = new Set(reports.map(({ node }) => node));
   return (
@@ -270,7 +290,7 @@ function mayHandOver({ state, settings, facts }: Round): boolean {
   const wasAborted = state.plans.some(
     (plan) => plan.handOver !== undefined && plan.state === 'aborted' && facts.nowMs - plan.endedMs < restMs,
   );
-  // An expired hold is removed only once a hand-over waits for it.
+  // An expired hold is removed only once a hand-over is waiting for it.
   const isHeld = holdsOf(state).some((hold) => !isHoldExpired(hold, facts.nowMs));
   return settings.splitsAutomatically && !wasAborted && !isHeld && !isOwnershipUnconfirmed(state);
 }
@@ -283,7 +303,7 @@ function splitBySize(round: Round, bytesMin: number): BalanceDecision | null {
   }));
 }
 
-/** Spreads a cluster that has more nodes or processes than replicas. */
+/** Splits a shard when the cluster has more nodes or processes than replicas, so that empty nodes get data. */
 function splitForEmptyNodes(round: Round): BalanceDecision | null {
   const { state, settings, facts, shards } = round;
   const empty = emptyNodes(round, shards);
@@ -307,7 +327,7 @@ function splitForEmptyNodes(round: Round): BalanceDecision | null {
   );
 }
 
-/** Splits the first candidate that can be split. One that can't is reported instead, but only once in a while. */
+/** Splits the first candidate that can be split. A candidate that can't is reported instead, at a limited rate. */
 function splitFirst(
   round: Round,
   candidates: readonly ShardHistory[],
@@ -357,14 +377,14 @@ function obstacleOf(
     state,
     split,
     point === usage.bySize ? 1 / 2 : slotCountOf(split.slots) / slotCountOf(shard),
-    // Near its size limit, a shard has no better option.
+    // Close to the size limit, the shard must be split no matter how much gets evicted.
     usage.bytes >= tooLargeBytes(settings) ? Infinity : EVICTED_RATIO_MAX,
   );
 }
 
 /**
- * Merges the smallest pair of quiet neighbors that the balancer has split. The operator's shards stay, and so does the slot at which
- * each of them begins. Otherwise the smaller shard's keys move.
+ * Merges the smallest pair of quiet neighbors that the balancer itself split. Shards that an operator created are kept,
+ * along with their first slot. Otherwise, the smaller shard's keys move.
  */
 function merge(round: Round): BalanceDecision | null {
   const { settings, shards } = round;
@@ -380,7 +400,7 @@ function merge(round: Round): BalanceDecision | null {
     return { target, source, ...sums, isTiny: left.tinyWithNext.lengthMs >= quietMs };
   });
   for (const { target, source, bytes, load, isTiny } of pairs.sort((a, b) => a.bytes - b.bytes)) {
-    // The merged shard must also stay far from being split again for a node without replicas.
+    // The merged shard must also stay well below the threshold for being split again to fill an empty node.
     const others = shards.filter((shard) => shard !== source);
     if (!isTiny && emptyNodes(round, others).length > 0) continue;
     const { id, firstSlot, lastSlot } = source.shard;

@@ -1,4 +1,7 @@
-/** What the coordinator remembers of the leaders' reports: each shard's steady load, and how long it has been busy or quiet. Pure. */
+/**
+ * The coordinator's history of the leaders' reports: each shard's sustained load, and how long it has been busy or
+ * quiet. Pure.
+ */
 import {
   areSameSlots,
   hasSlot,
@@ -18,13 +21,13 @@ import { splitPoints } from '../planning/hand-over-requests.js';
 
 /** Load is measured this many times in each `balance.windowMs`. */
 export const STEPS_PER_WINDOW = 6;
-/** Merged shards stay this far below the limits for a split. */
+/** A merged shard must stay below this fraction of the split thresholds. */
 const MERGE_RATIO = 1 / 4;
-/** A shard with this part of the limits for a split is split already if that gives an empty node a replica. */
+/** A shard is split at this fraction of the split thresholds if that gives an empty node a replica. */
 export const SPREAD_BYTES_RATIO = 1 / 16;
 export const SPREAD_LOAD_RATIO = 1 / 4;
 
-/** A gibibyte below the most that a shard can hold. */
+/** 1 GiB below the maximum shard size. */
 const WARNING_BYTES_MAX = 2.5 * 1024 ** 3;
 
 /** A shard of this size should have been split long ago. */
@@ -37,7 +40,10 @@ export interface LeaderReport {
   readonly shards: readonly ShardUsage[];
 }
 
-/** For a leader's report: the cut that comes closest to halving the weight. A slot that has most of it ends up at one end, and after a second split alone. */
+/**
+ * For a leader's report: the split point that comes closest to halving the weight. A slot that has most of the weight
+ * ends up at one end of a shard, and in its own shard after a second split.
+ */
 export function splitPointOf(range: SlotRange, weights: ReadonlyMap<Slot, number>): SplitPoint {
   if (slotCountOf(range) < 2) return { slot: range.firstSlot, smallerPercent: 0 };
   const [slot = 0] = splitPoints(range, (each) => weights.get(each) ?? 0, 2);
@@ -50,7 +56,7 @@ export function splitPointOf(range: SlotRange, weights: ReadonlyMap<Slot, number
   return { slot, smallerPercent: Math.round((100 * Math.min(below, above)) / Math.max(1, below + above)) };
 }
 
-/** Tells for how long a condition has held. */
+/** Tracks how long a condition has held. */
 export class Streak {
   private sinceMs: MonoMs | null = null;
   /** Negative while the condition doesn't hold. */
@@ -62,7 +68,10 @@ export class Streak {
   }
 }
 
-/** The last levels of each node. A single one is off by a few percent, so among many nodes some always seem higher than they are. */
+/**
+ * Each node's recent load levels. A single measurement is off by a few percent, so among many nodes, some always look
+ * higher than they are.
+ */
 export class LevelHistories {
   private levels = new Map<NodeId, number[]>();
 
@@ -82,18 +91,23 @@ export class LevelHistories {
   }
 }
 
-/** It starts over when the shard's slots change. */
+/** One shard's history. It starts over when the shard's slots change. */
 export class ShardHistory {
-  /** The median of the last window, in key operations per second, so that a short burst doesn't count. */
+  /** The median over the last window, in key operations per second, so that short bursts are ignored. */
   load = 0;
   readonly known = new Streak();
-  /** Above the load for a split, and above the load at which it is split to fill empty nodes. */
+  /**
+   * `hot`: above the load threshold for a split. `busy`: above the lower threshold for splitting to fill empty nodes.
+   */
   readonly hot = new Streak();
   readonly busy = new Streak();
-  /** Merged with the next shard, it would be far below the limits for a split, and far below those for filling empty nodes. */
+  /**
+   * If merged with the next shard, this shard would be far below the split thresholds (`small`), or far below those for
+   * filling empty nodes (`tiny`).
+   */
   readonly smallWithNext = new Streak();
   readonly tinyWithNext = new Streak();
-  /** Another node than the preferred one leads. */
+  /** The leader isn't on the preferred node. */
   readonly displaced = new Streak();
   leaderMovedAtMs: MonoMs = -Infinity;
   blockReportedAtMs: MonoMs = -Infinity;
@@ -139,7 +153,10 @@ export class ShardHistory {
 export class LoadHistories {
   private readonly histories = new Map<GroupId, ShardHistory>();
 
-  /** Adds a round of reports. Returns the shards that have slots, by slot; null if one of them has no single leader's report. */
+  /**
+   * Adds a round of reports. Returns the shards that have slots, sorted by slot, or null unless each of them was
+   * reported by exactly one leader.
+   */
   add(state: MetaState, reports: readonly LeaderReport[], nowMs: MonoMs): ShardHistory[] | null {
     const rows = new Map<GroupId, { readonly node: NodeId; readonly usage: ShardUsage } | null>();
     for (const { node, shards } of reports)

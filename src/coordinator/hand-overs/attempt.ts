@@ -1,11 +1,15 @@
 /**
- * One attempt of a hand-over (docs/decisions/0110-hand-over.md), from the first batch until all shards are prepared for the commit.
+ * One attempt at a hand-over (docs/decisions/0110-hand-over.md), from the first batch until all shards are prepared to
+ * commit.
  *
- *   tell the shards -> send the targets their settings -> copy, in rounds, as far as the targets have memory -> seal the sources
- *   -> the last changes -> prepare all shards -> compare their tallies
+ *   1. Send the shards their ownership, and the targets their settings.
+ *   2. Copy in rounds, as far as the targets' memory allows.
+ *   3. Seal the sources, and copy the last changes.
+ *   4. Prepare all shards, and compare their tallies.
  *
- * A round reads a batch from some sources, and writes its records to their targets. One command is in flight for each shard, and
- * is repeated until it has a result. An attempt is never resumed: whatever goes wrong, the next one starts from the beginning.
+ * A round reads a batch from some of the sources, and writes its records to their targets. Each shard has one command
+ * in flight, which is retried until it has a result. An attempt is never resumed: after any failure, the next attempt
+ * starts from the beginning.
  */
 import {
   ByteWriter,
@@ -47,29 +51,32 @@ import {
 import type { CoordinatorPorts, ShardSettings } from '../ports.js';
 
 /**
- * `copyBytes` is the size of the new keys in one batch; a small entry keeps the target's clients from waiting behind it. A round is
- * followed by a rest of `restRatio` times its duration, so a loaded cluster copies more slowly.
+ * `copyBytes` is the size of the new keys in one batch. Small entries keep the target's clients from waiting behind
+ * them. Each round is followed by a pause of `restRatio` times its duration, so a loaded cluster copies more slowly.
  */
 const BUSY_PACE = { copyBytes: 32 * 1024, restRatio: 3 };
 const IDLE_PACE = { copyBytes: 128 * 1024, restRatio: 1 };
 /** The sources count as idle when none of the copied keys has changed for this long. */
 const IDLE_AFTER_MS = 1000;
-/** If rounds are slow, the batches grow up to this size, so that the copy keeps this part of the allowed speed. */
+/** If rounds are slow, batches grow up to this size, so that the copy maintains this fraction of the allowed speed. */
 const COPY_BYTES_MAX = 512 * 1024;
 const LEAST_SPEED_RATIO = 1 / 32;
-/** At a low speed the batches are smaller, so that the copy is steady. */
+/** At a low speed limit, batches are smaller, so that the copy runs steadily. */
 const ROUNDS_PER_SECOND = 50;
-/** Sources that are read in one round while none is sealed. */
+/** The number of sources read per round before sealing. */
 const SOURCES_AT_ONCE = 8;
-/** How often a copy fetches the changes while it is paused, or is far ahead of its speed limit. */
+/** How often a copy fetches changes while it is paused or throttled. */
 const PAUSED_ROUND_MS = 100;
-/** The sources are sealed after this time even if changes come faster than they are copied. */
+/** The sources are sealed after this time even if changes arrive faster than they are copied. */
 const CATCH_UP_MS_MAX = 10_000;
-/** The plan is aborted when a target has had no memory for this long. */
+/** The plan is aborted if a target has been out of memory for this long. */
 const FULL_MS_MAX = 30_000;
-/** The plan is aborted if the shards were sealed for this long in vain: every further attempt would stop their clients again. */
+/**
+ * The plan is aborted if the shards were sealed for this long without success, because every further attempt would
+ * block their clients again.
+ */
 export const SEALED_MS_MAX = 32_000;
-/** The deadline of a command doubles each time that it passes, since a batch may have a value of 64 MiB. */
+/** A command's timeout doubles each time it expires, because a batch may contain a 64 MiB value. */
 const WAIT_MS = 2000;
 const WAIT_MS_MAX = 16_000;
 const RETRY_MS = 10;
@@ -79,16 +86,19 @@ const RECEIVE_BYTES = 2 * 1024 * 1024;
 
 export interface HandOverProgress {
   readonly plan: number;
-  /** The keys of this attempt, and their bytes with all changes. */
+  /** The keys copied in this attempt, and their bytes including later changes. */
   keys: number;
   bytes: number;
-  /** How much of the sources has been visited, from 0 to 1. */
+  /** The fraction of the sources that has been scanned, from 0 to 1. */
   ratio: number;
-  /** From the seal until the targets have applied the commit; 0 before that. */
+  /** The time from sealing until the targets have applied the commit. 0 until then. */
   pausedMs: number;
 }
 
-/** `commit`: every shard is prepared. `attempt`: try again. `abort`: that wouldn't help. */
+/**
+ * `commit` means that every shard is prepared, `attempt` means try again, and `abort` means that retrying wouldn't
+ * help.
+ */
 export type AttemptEnd = (step: 'commit' | 'attempt' | 'abort', note: string) => void;
 
 interface Participant {
@@ -97,26 +107,29 @@ interface Participant {
   readonly next: OwnedKeys;
   readonly isSource: boolean;
   readonly isTarget: boolean;
-  /** As a source: its last batch, without the records. */
+  /** For a source: its last batch, without the records. */
   last: Omit<Batch, 'records'> | null;
-  /** As a target: the records of this round, and the number of commands that it has got. */
+  /** For a target: this round's records, and the number of commands that it has received. */
   records: Uint8Array[];
   receivedCount: number;
-  /** As a target: the key of the settings that it has applied. */
+  /** For a target: the key of the settings that it has applied. */
   settingsKey?: string;
 }
 
 export class Attempt {
   readonly epoch: MapVersion;
   readonly progress: HandOverProgress;
-  /** When the first source was asked to seal; null before. */
+  /** When the first source was asked to seal, or null before that. */
   sealedAtMs: MonoMs | null = null;
   private isOver = false;
   private readonly shards: readonly Participant[];
   private readonly sources: readonly Participant[];
   readonly targets: readonly Participant[];
   private readonly placements: KeyPlacements;
-  /** A placement is how an operator says which keys belong together. */
+  /**
+   * Whether linked keys may be separated. This includes placements, because they are the operator's statement of which
+   * keys belong together.
+   */
   private readonly maySeparate: boolean;
   private nextSource = 0;
   private copiedAtMs: MonoMs | null = null;
@@ -125,7 +138,10 @@ export class Attempt {
   /** The last round that was allowed to copy new keys. */
   private lastCopy = { beganAtMs: 0, bytes: 0 };
 
-  /** @param sealedMsMax The attempt is given up, which unseals the shards, if they aren't prepared after this time. */
+  /**
+   * @param sealedMsMax If the shards aren't prepared after being sealed for this long, the attempt is abandoned, which
+   *   unseals them.
+   */
   constructor(
     private readonly ports: CoordinatorPorts,
     state: MetaState,
@@ -149,7 +165,7 @@ export class Attempt {
     this.placements = must(this.shards[0], 'a shard in an attempt').next.placements;
   }
 
-  /** @param restMs The time between telling the shards, which unseals them, and the first round. */
+  /** @param restMs The delay between sending the shards their ownership, which unseals them, and the first round. */
   start(delayMs: number, restMs: number): void {
     this.after(delayMs, () =>
       forAll(
@@ -163,7 +179,7 @@ export class Attempt {
     );
   }
 
-  /** Nothing more is sent, and `onEnd` is not called. */
+  /** Stops sending commands, without calling `onEnd`. */
   cancel(): void {
     this.isOver = true;
   }
@@ -186,7 +202,7 @@ export class Attempt {
     });
   }
 
-  /** The targets that lack some of the cluster's present settings. */
+  /** The targets that don't have all of the cluster's current settings. */
   private missingSettings(): { readonly target: Participant; readonly settings: ShardSettings }[] {
     const state = this.ports.state();
     return this.targets.flatMap((target) => {
@@ -222,14 +238,14 @@ export class Attempt {
     const beganAtMs = ports.monoMs();
     const state = ports.state();
     const isRunning = state !== null && openHandOver(state)?.state === 'running';
-    // Changes of keys that were copied are never held back.
+    // Changes to keys that were already copied are never held back.
     const lacksMemory =
       this.copiedAtMs === null && !ports.copyMemory.hasRoom(this.progress.keys, this.progress.bytes);
     if (this.hadRoomAtMs === null || !(isRunning && lacksMemory)) this.hadRoomAtMs = beganAtMs;
     if (beganAtMs - this.hadRoomAtMs >= FULL_MS_MAX)
       return this.end(
         'abort',
-        'the target got no memory for the keys: its nodes must be up, and have memory to spare',
+        'the target has no memory for the keys; its nodes must be up and have memory to spare',
       );
     const isPaused = !isRunning || lacksMemory;
     const round = Array.from(
@@ -265,7 +281,7 @@ export class Attempt {
           : isBehind
             ? 0
             : Math.min(PAUSED_ROUND_MS, pace.restRatio * tookMs);
-        // A source that isn't read gives up.
+        // A source abandons the copy if it isn't read regularly.
         if (throttledMs > 2 * PAUSED_ROUND_MS) this.after(PAUSED_ROUND_MS, () => this.copyRound(true));
         else this.after(Math.max(restMs, throttledMs), () => this.copyRound());
       }),
@@ -322,7 +338,7 @@ export class Attempt {
       if (this.missingSettings().length > 0) return this.end('attempt', "the cluster's settings changed");
       if (received.equals(sent)) return this.end('commit', '');
       const fields = { plan: this.progress.plan, sentKeys: sent.keyCount, receivedKeys: received.keyCount };
-      this.ports.logger.error('the copy of a hand-over differs from its source', fields);
+      this.ports.logger.error("a hand-over's copy differs from its source", fields);
       this.end('attempt', 'the copy differed from its source');
     });
   }
@@ -401,7 +417,7 @@ export class Attempt {
       const receipt = readReceipt(result);
       if (receipt === Receipt.done || receipt instanceof Tally)
         done(receipt === Receipt.done ? new Tally() : receipt);
-      else if (receipt === Receipt.broken) this.end('attempt', `shard ${id} lost a part of the copy`);
+      else if (receipt === Receipt.broken) this.end('attempt', `shard ${id} lost part of the copy`);
       else if (receipt === Receipt.linked) this.end('abort', linkedNote(id));
       else if (receipt !== Receipt.full) return false;
       else if (this.ports.monoMs() - (fullSinceMs ??= this.ports.monoMs()) < FULL_MS_MAX) return false;
@@ -410,7 +426,7 @@ export class Attempt {
     });
   }
 
-  /** Sends the command until `accept` returns true for its result, each time a little later. */
+  /** Resends the command with exponential backoff until `accept` returns true for its result. */
   private send(
     shard: GroupId,
     command: ByteWriter,
@@ -436,10 +452,10 @@ export class Attempt {
   }
 }
 
-/** It names no prefix, because it also goes into the event log. */
+/** The note doesn't name a prefix, because it also goes into the event log. */
 function linkedNote(shard: GroupId): string {
   return (
-    `transactions or scripts have begun to use keys of shard ${shard} together; ` +
+    `transactions or scripts have started using keys of shard ${shard} together; ` +
     `quorate shard split ${shard} --dry-run shows how to place them, and --force separates them`
   );
 }
@@ -448,7 +464,7 @@ function bytesOf(records: readonly Uint8Array[]): number {
   return records.reduce((sum, { length }) => sum + length, 0);
 }
 
-/** Runs `step` for all items at once, and `done` after each has called back. */
+/** Runs `step` for all items concurrently, and calls `done` after all have called back. */
 export function forAll<T>(
   items: readonly T[],
   step: (item: T, done: () => void) => void,

@@ -1,6 +1,7 @@
 /**
- * Takes the open hand-over through its phases, and retires merged shards (docs/decisions/0110-hand-over.md). Each step is committed in
- * the meta group before anything is done about it. A coordinator continues only an attempt that it has begun itself.
+ * Drives the active hand-over through its phases, and retires merged shards (docs/decisions/0110-hand-over.md). Each
+ * step is committed in the meta group before it is acted on. A coordinator continues only attempts that it started
+ * itself.
  */
 import { ByteWriter, hasSlots, type GroupId, type MonoMs } from '../../base/index.js';
 import { encodeSetOwnership, readOwnershipStatus, type OwnershipStatus } from '../../kv/index.js';
@@ -26,31 +27,34 @@ import { Attempt, forAll, SEALED_MS_MAX, type HandOverProgress } from './attempt
 
 /** A split is aborted if its new shard has no leader after this time. */
 const CREATING_MS_MAX = 60_000;
-/** The shards may stay sealed for this long. It doubles each time that an attempt fails while they are sealed. */
+/** How long the shards may stay sealed. This doubles each time an attempt fails while they are sealed. */
 const SEALED_MS = 2000;
-/** The wait before the third attempt of a plan, which doubles with each further one. */
+/** The delay before a plan's third attempt. It doubles with each further attempt. */
 const BACKOFF_MS = 100;
 const BACKOFF_MS_MAX = 5000;
-/** Commands that waited for a failed attempt get this long before the next seal. The rest of a SWAPDB depends on it (decision 0111). */
+/**
+ * Commands that were blocked by a failed attempt get this long to run before the next seal. Finishing a SWAPDB depends
+ * on this (decision 0111).
+ */
 const UNSEALED_MS_MIN = 500;
-/** How often a shard is asked whether it has a leader yet, or has finished cleaning. */
+/** How often to check whether a shard has a leader yet, or has finished cleaning up. */
 const ASK_MS = 50;
 const CONFIRM_RETRY_MS = 1000;
 const RETIRE_RETRY_MS = 5000;
 
 export class HandOverDriver {
-  /** The progress of the last attempt that this node has run. */
+  /** The progress of the last attempt that this node ran. */
   progress: HandOverProgress | null = null;
   private attempt: Attempt | null = null;
-  /** A command to the meta group, or a question to the shards, is in flight. */
+  /** A meta group command or a query to the shards is in flight. */
   private isBusy = false;
   private sealedMsMax = SEALED_MS;
-  /** When a merged shard may be asked again whether it can be retired. */
+  /** When to next check whether each merged shard can be retired. */
   private readonly retireAtMs = new Map<GroupId, MonoMs>();
 
   constructor(private readonly ports: CoordinatorPorts) {}
 
-  /** This node no longer coordinates. */
+  /** Called when this node is no longer the coordinator. */
   forget(): void {
     this.attempt?.cancel();
     this.attempt = null;
@@ -67,7 +71,8 @@ export class HandOverDriver {
     }
     if (plan === undefined || this.isBusy) return;
     const { phase, target, sinceMs } = plan.handOver;
-    // Clients need the memory more than the copy does. Once the shards are sealed, finishing frees it as soon.
+    // Clients need the memory more than the copy does. Once the shards are sealed, though, finishing frees it just as
+    // quickly as aborting.
     const mayAbort =
       (phase === 'creating' || phase === 'copying') && (this.attempt?.sealedAtMs ?? null) === null;
     const noRoom = mayAbort ? this.ports.copyMemory.whyNoRoom() : null;
@@ -83,7 +88,7 @@ export class HandOverDriver {
         return;
       case 'creating': {
         if (this.ports.wallMs() - sinceMs > CREATING_MS_MAX)
-          return this.takeStep(plan, 'abort', `the new shard ${target} got no leader`);
+          return this.takeStep(plan, 'abort', `the new shard ${target} didn't elect a leader`);
         const created = state.shards.filter(({ id }) => id === target);
         return this.whenSettled(state, created, () => this.takeStep(plan, 'attempt'));
       }
@@ -122,7 +127,9 @@ export class HandOverDriver {
     attempt.start(delayMs, attempts > 1 ? UNSEALED_MS_MIN : 0);
   }
 
-  /** The targets' leaders would learn of the commit from the map, but clients are waiting. */
+  /**
+   * Notifies the targets' leaders of the commit directly. They would learn of it from the map, but clients are waiting.
+   */
   private openTargets(state: MetaState, { targets, progress, sealedAtMs }: Attempt): void {
     const shards = state.shards.filter((shard) => targets.some(({ id }) => id === shard.id));
     const tell = (shard: MetaShard, done: () => void): void => this.tell(state, shard, done);
@@ -133,7 +140,7 @@ export class HandOverDriver {
     });
   }
 
-  /** Calls `then` if each shard has applied its ownership, and has no strays. Otherwise a later poll asks again. */
+  /** Calls `then` if every shard has applied its ownership and has no strays. Otherwise, a later poll checks again. */
   private whenSettled(state: MetaState, shards: readonly MetaShard[], then: () => void): void {
     let isSettled = true;
     const ask = (shard: MetaShard, done: () => void): void =>
@@ -152,8 +159,9 @@ export class HandOverDriver {
   }
 
   /**
-   * After the meta group was recovered, a shard may have applied a commit that the map lacks. That of the open plan is repeated. For
-   * any other, this waits until a node sends its older map (docs/decisions/0115-changing-shards.md).
+   * After the meta group is recovered, a shard may have applied a commit that the map doesn't have. If it is the active
+   * plan's commit, it is repeated. For any other commit, this waits until a node sends its older map
+   * (docs/decisions/0115-changing-shards.md).
    */
   private confirmOwnership(state: MetaState, plan: HandOverPlan | undefined): void {
     const { ports } = this;
@@ -161,7 +169,7 @@ export class HandOverDriver {
     const takingPart = state.shards.filter(
       (shard) => copying !== undefined && takesPart(copying.handOver, shard),
     );
-    // The source still has all keys of a new shard whose nodes are all lost.
+    // A new shard whose nodes are all lost needn't respond, because the source still has all of its keys.
     const mustAnswer = (shard: MetaShard): boolean =>
       hasSlots(shard) ||
       (takingPart.includes(shard) && shard.replicas.some(({ node }) => ports.isAlive(node)));
@@ -188,7 +196,10 @@ export class HandOverDriver {
     });
   }
 
-  /** A merged shard is needed while a write in doubt may be looked up there, or a pop redelivered. */
+  /**
+   * A merged shard is still needed while a write with an unknown outcome may be looked up there, or a pop may be
+   * redelivered.
+   */
   private retireMergedShards(state: MetaState, open: HandOverPlan | undefined, nowMs: MonoMs): void {
     const { ports, retireAtMs } = this;
     const mergedByMs = ports.wallMs() - ports.settings().retireAfterMs;
@@ -212,7 +223,10 @@ export class HandOverDriver {
     this.ports.askShard(shard.id, w.view(), (result) => done(readOwnershipStatus(result)));
   }
 
-  /** `done` gets the state after the command, unless it was refused or this node no longer coordinates. */
+  /**
+   * `done` gets the state after the command. It isn't called if the command was rejected or this node is no longer the
+   * coordinator.
+   */
   private propose(command: Uint8Array, done: (state: MetaState) => void): void {
     const { ports } = this;
     this.isBusy = true;

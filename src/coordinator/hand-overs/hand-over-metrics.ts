@@ -1,4 +1,4 @@
-/** Metrics of hand-overs, and how long the open one has made no progress. The node that coordinates them counts them. */
+/** Hand-over metrics, including how long the active hand-over has been stalled. Only the coordinator records them. */
 import type { Counter, Histogram, MetricsRegistry, MonoMs } from '../../base/index.js';
 import { isPlanOver, openHandOver, type HandOverPhase, type MetaState } from '../../meta/index.js';
 import type { HandOverProgress } from './attempt.js';
@@ -9,16 +9,16 @@ const PHASES = ['waiting', 'creating', 'copying', 'cleaning'] as const;
 interface Watched {
   readonly plan: number;
   phase: HandOverPhase;
-  /** The most that any attempt has copied. Attempts that fail again and again make no progress. */
+  /** The most that any attempt has copied, so that repeatedly failing attempts don't count as progress. */
   bytesMax: number;
   progressedAtMs: MonoMs;
 }
 
 export class HandOverMetrics {
-  /** How long the open hand-over had made no progress at the last poll. A paused plan isn't stalled. */
+  /** How long the active hand-over had made no progress as of the last poll. A paused plan isn't stalled. */
   stalledMs = 0;
   private watched: Watched | null = null;
-  /** What the metrics include of the last attempt. */
+  /** How much of the last attempt has been added to the metrics. */
   private counted: { readonly progress: HandOverProgress; bytes: number; pausedMs: number } | null = null;
   private readonly copiedBytes: Counter;
   private readonly pauses: Histogram;
@@ -26,26 +26,26 @@ export class HandOverMetrics {
   constructor(private readonly registry: MetricsRegistry) {
     this.copiedBytes = registry.counter(
       'hand_over_copied_bytes_total',
-      'Bytes that hand-overs copied between shards',
+      'Bytes copied between shards by hand-overs',
     );
     this.pauses = registry.histogram(
       'hand_over_pause_seconds',
-      'How long commands on the moving keys waited while a hand-over committed',
+      'How long commands on the moving keys were paused while a hand-over committed',
       {},
       PAUSE_SECONDS,
     );
-    registry.gauge('hand_over_phase', '1 for the phase of the running hand-over, otherwise 0', () =>
+    registry.gauge('hand_over_phase', "1 for the running hand-over's current phase, otherwise 0", () =>
       PHASES.map((phase) => ({ labels: { phase }, value: Number(phase === this.watched?.phase) })),
     );
     registry.gaugeValue(
       'hand_over_stalled_seconds',
-      'How long the running hand-over has made no progress',
+      'Time since the running hand-over last made progress',
       () => this.stalledMs / 1000,
     );
     for (const outcome of ['done', 'aborted']) this.ended('split', outcome);
   }
 
-  /** This node no longer coordinates. */
+  /** Called when this node is no longer the coordinator. */
   forget(): void {
     this.watched = null;
     this.stalledMs = 0;
@@ -79,7 +79,7 @@ export class HandOverMetrics {
   }
 
   private ended(kind: string, outcome: string): Counter {
-    return this.registry.counter('hand_overs_total', 'Splits, merges, slot moves and placements that ended', {
+    return this.registry.counter('hand_overs_total', 'Finished splits, merges, slot moves and placements', {
       kind,
       outcome,
     });

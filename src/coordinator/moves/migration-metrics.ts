@@ -1,4 +1,4 @@
-/** Metrics of moves and rebalances, counted by the node that coordinates them. */
+/** Metrics for moves and rebalances. Only the coordinator records them. */
 import { JANITOR_HELP, type Counter, type Histogram, type MetricsRegistry } from '../../base/index.js';
 import type { Plan } from '../../meta/index.js';
 
@@ -7,7 +7,7 @@ export interface MigrationMetrics {
   readonly succeeded: Counter;
   readonly failed: (reason: 'aborted' | 'target_lost') => Counter;
   readonly duration: Histogram;
-  /** Counts a leader transfer, and how long it made writes wait. */
+  /** Counts a leadership transfer, and how long it paused writes. */
   readonly countPause: (pausedMs: number) => void;
   readonly rebalances: Counter;
   readonly rebalancesDone: (isWhole: boolean) => Counter;
@@ -25,12 +25,12 @@ export function createMigrationMetrics(
 ): MigrationMetrics {
   const isActive = ({ phase }: Plan['moves'][number]): boolean =>
     phase !== 'planned' && phase !== 'done' && phase !== 'aborted';
-  registry.gaugeValue('migration_active', 'Moves of replicas that have begun and are not over', () =>
+  registry.gaugeValue('migration_active', 'Replica moves in progress', () =>
     plans().reduce((sum, plan) => sum + plan.moves.filter(isActive).length, 0),
   );
   registry.gauge(
     'migration_lag_entries',
-    'Entries that the learners of a plan are behind their leaders',
+    "Log entries by which a plan's learners lag behind their leaders",
     () =>
       plans()
         .filter((plan) => plan.moves.some(isActive))
@@ -41,22 +41,22 @@ export function createMigrationMetrics(
   );
   const blocked = registry.counter(
     'write_blocked_during_migration_total',
-    'Leader transfers of moves in which writes of the shard paused, with those that were undone',
+    "Leadership transfers for replica moves that paused a shard's writes, including canceled transfers",
   );
   const blockedSeconds = registry.histogram(
     'write_blocked_during_migration_seconds',
-    'How long writes paused in a leader transfer of a move',
+    'How long writes paused during a leadership transfer for a replica move',
     {},
     PAUSE_SECONDS,
   );
   return {
-    begun: registry.counter('migration_total', 'Moves of replicas that were begun'),
-    succeeded: registry.counter('migration_success_total', 'Moves of replicas that came to their end'),
+    begun: registry.counter('migration_total', 'Replica moves started'),
+    succeeded: registry.counter('migration_success_total', 'Replica moves completed'),
     failed: (reason) =>
-      registry.counter('migration_failures_total', 'Moves of replicas that were taken back', { reason }),
+      registry.counter('migration_failures_total', 'Replica moves that were rolled back', { reason }),
     duration: registry.histogram(
       'migration_duration_seconds',
-      'From the beginning of a move to its end',
+      'Duration of replica moves',
       {},
       MOVE_SECONDS,
     ),
@@ -64,14 +64,14 @@ export function createMigrationMetrics(
       blocked.inc();
       blockedSeconds.observe(pausedMs / 1000);
     },
-    rebalances: registry.counter('rebalance_total', 'Plans to make nodes even that were begun'),
+    rebalances: registry.counter('rebalance_total', 'Rebalance plans started'),
     rebalancesDone: (isWhole) =>
       isWhole
-        ? registry.counter('rebalance_success_total', 'Plans to make nodes even that came to their end')
-        : registry.counter('rebalance_failures_total', 'Plans to make nodes even that were aborted'),
+        ? registry.counter('rebalance_success_total', 'Rebalance plans completed')
+        : registry.counter('rebalance_failures_total', 'Rebalance plans aborted'),
     rebalanceDuration: registry.histogram(
       'rebalance_duration_seconds',
-      'From the beginning of a plan to make nodes even to its end',
+      'Duration of rebalance plans',
       {},
       MOVE_SECONDS,
     ),

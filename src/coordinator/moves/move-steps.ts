@@ -1,10 +1,11 @@
 /**
- * Decides the next step of a move (docs/decisions/0016-coordinator.md). A pure function of the phase that the meta group has
- * committed and the state that the group reports. The coordinator asks for the next step until the move is over. If the
- * coordinator dies, the next one may repeat a step, so each step must be harmless when it is done twice.
+ * Decides a move's next step (docs/decisions/0016-coordinator.md). This is a pure function of the phase that the meta
+ * group has committed and the state that the group reports. The coordinator keeps requesting the next step until the
+ * move is finished. If the coordinator dies, the next one may repeat a step, so every step must be idempotent.
  *
- * In a recovery (docs/decisions/0018-lost-majority.md) the group has no leader to ask. Then the node of the surviving replica
- * is ordered to create the replica's successor, until the meta group has heard of the successor.
+ * In a recovery (docs/decisions/0018-lost-majority.md), the group has no leader to query. Instead, the surviving
+ * replica's node is ordered to create the replica's successor, repeatedly until the meta group has recorded the
+ * successor.
  */
 import { type NodeId, type ReplicaId, must } from '../../base/index.js';
 import {
@@ -32,7 +33,7 @@ export type Step =
       readonly promote: readonly ReplicaId[];
       readonly remove: readonly ReplicaId[];
     }
-  /** Asks a node whether it still has a replica that was removed from its group. */
+  /** Checks whether a node still has a replica that was removed from its group. */
   | { readonly kind: 'ask_gone'; readonly placement: ReplicaPlacement }
   /** Orders the replica `from` to continue alone, under the id in `placement` and with this configuration version. */
   | {
@@ -43,22 +44,22 @@ export type Step =
     };
 
 export interface MoveFacts {
-  /** The last answer of the group's leader since the move entered its phase; null when there is none. */
+  /** The group leader's latest response since the move entered its current phase, or null. */
   readonly seen: OrderResponse | null;
-  /** The configuration version of the group that its leader has reported to the meta group. */
+  /** The configuration version that the group's leader has reported to the meta group. */
   readonly reportedVersion: number;
-  /** Nodes that said that they have deleted their replica. */
+  /** Nodes that have confirmed that they deleted their replica. */
   readonly gone: ReadonlySet<NodeId>;
   readonly isAlive: (node: NodeId) => boolean;
-  /** The plan is being aborted: what has not changed the group's voters yet is undone. */
+  /** The plan is being aborted, so moves that haven't changed the group's voters yet are undone. */
   readonly isAborting: boolean;
-  /** A node that is needed has been down for too long. */
+  /** A required node has been down for too long. */
   readonly isOverdue: boolean;
 }
 
-/** A learner that lacks at most this many entries can become a voter without delaying commits. */
+/** A learner that is at most this many entries behind can become a voter without delaying commits. */
 const CLOSE_ENTRIES = 64;
-const UNSAFE_NOTE = 'too few of the replicas that would stay answer';
+const UNSAFE_NOTE = 'too few of the remaining replicas are responding';
 
 /** Returns null when there is nothing to do now. */
 export function nextStep(move: Move, facts: MoveFacts): Step | null {
@@ -82,8 +83,8 @@ export function nextStep(move: Move, facts: MoveFacts): Step | null {
 }
 
 /**
- * Why a planned move can't begin now, for people; null when it can. `nodes`: null when the state of the target nodes doesn't
- * matter.
+ * A user-facing reason why a planned move can't start now, or null if it can. Pass null for `nodes` if the target
+ * nodes' state doesn't matter.
  */
 export function obstacleTo(
   move: Move,
@@ -94,10 +95,10 @@ export function obstacleTo(
   if (move.add.some(({ node }) => !isAlive(node))) return downNote(move, { isAlive });
   if (move.add.length === 0 && !isSafeToShrink(stayingOf(move, members), { isAlive })) return UNSAFE_NOTE;
   const unfit = nodes?.find(({ id, state }) => state !== 'up' && move.add.some(({ node }) => node === id));
-  return unfit === undefined ? null : `node ${unfit.id} is ${unfit.state}: it gets no replicas`;
+  return unfit === undefined ? null : `node ${unfit.id} is ${unfit.state}, so it can't get replicas`;
 }
 
-/** The first step of a planned move. New replicas get ids above all that the group ever had. */
+/** A planned move's first step. New replicas get ids above any that the group has ever used. */
 export function beginning({ add }: Move, { highestId }: GroupMembers): Step {
   if (add.length === 0) return advance('switching');
   return advance(
@@ -123,7 +124,7 @@ function catchUp(move: Move, seen: OrderResponse, facts: MoveFacts): Step {
   const refused = refusedBy(move, learners);
   if (refused !== null) return advance('aborting', [], refused);
   const isClose = move.add.every(({ replica }) => {
-    // The learner may have become a voter in another way.
+    // The learner may have become a voter some other way.
     if (members.replicas.some((member) => member.replica === replica && !member.isLearner)) return true;
     const learner = learners.find((known) => known.replica === replica);
     return learner !== undefined && learner.isReplicating && learner.entriesBehind <= CLOSE_ENTRIES;
@@ -132,25 +133,28 @@ function catchUp(move: Move, seen: OrderResponse, facts: MoveFacts): Step {
   return advance(move.staysLearner ? 'done' : 'switching');
 }
 
-/** If the leader is one of the replicas to remove, its leadership is transferred first. Then one change replaces all replicas. */
+/**
+ * If the leader is one of the replicas to remove, leadership is transferred first. A single membership change then
+ * swaps all the replicas.
+ */
 function change(move: Move, { members, isJoint, leader }: OrderResponse, facts: MoveFacts): Step | null {
   const leaving = move.drop.filter((placement) => isMember(members, placement));
   const waiting = addedLearners(move, members);
   if (isJoint) return order('observe');
   const isLost = move.add.some((placement) => !isMember(members, placement));
-  // If the replicas to remove are gone, the change was made, whatever has become of the new replicas since.
+  // If the replicas to remove are gone, the change was made, regardless of what has happened to the new replicas since.
   const isUnchanged = leaving.length > 0 || move.drop.length === 0;
   if (isLost && isUnchanged) return facts.isAborting ? advance('aborting') : withFreshIds(move, members);
-  // The meta group must know of the change first. Else the planner would see the old members without a move, and plan the same
-  // again.
+  // The meta group must learn of the change first. Otherwise, the planner would see the old members without a move, and
+  // plan the same move again.
   if (leaving.length === 0 && waiting.length === 0)
     return facts.reportedVersion < members.configurationVersion ? null : advance('cleaning');
-  // Nothing has changed yet, so the move can be aborted when a target is down.
+  // Nothing has changed yet, so the move can be aborted if a target is down.
   if (waiting.length > 0 && deadTarget(move, facts) !== null)
     return advance('aborting', [], downNote(move, facts));
   const staying = stayingOf(move, members);
   if (waiting.length === 0 && !isSafeToShrink(staying, facts)) {
-    // A move that adds nothing has changed nothing yet, and another replica may be a better one to remove.
+    // A move that adds nothing hasn't changed anything yet, and another replica may be a better one to remove.
     return move.add.length === 0 ? advance('aborting', [], UNSAFE_NOTE) : order('observe');
   }
   const remove = leaving.map(({ replica }) => replica);
@@ -169,7 +173,7 @@ function stayingOf({ drop }: Move, { replicas }: GroupMembers): readonly MetaRep
   );
 }
 
-/** When replicas are removed and none is added, the remaining ones must have a quorum that is alive. */
+/** When replicas are removed and none is added, a majority of the remaining replicas must be alive. */
 function isSafeToShrink(staying: readonly MetaReplica[], { isAlive }: Pick<MoveFacts, 'isAlive'>): boolean {
   return staying.filter(({ node }) => isAlive(node)).length > staying.length / 2;
 }
@@ -184,13 +188,14 @@ export function cleanUp(move: Move, { gone, isAlive, isOverdue }: MoveFacts): St
   const placement = move.drop.find(({ node }) => !gone.has(node) && isAlive(node));
   if (placement !== undefined && !isOverdue) return { kind: 'ask_gone', placement };
   const left = move.drop.filter(({ node }) => !gone.has(node)).map(({ node }) => node);
-  const note = left.length === 0 ? '' : `node ${left.join(', ')} deletes its copy when it can`;
+  const note = left.length === 0 ? '' : `node ${left.join(', ')} will delete its copy when it can`;
   return advance('done', [], note);
 }
 
 /**
- * Gives new ids to replicas that are no members: their ids were used for something else, or the replicas were replaced. If a
- * suspect learner has a successor on its node, the successor is taken: a node has one replica of a group at most.
+ * Assigns new ids to replicas that aren't members, because their ids were used for something else or the replicas were
+ * replaced. If a suspect learner has a successor on its node, the successor is used, because a node can have only one
+ * replica per group.
  */
 function withFreshIds(move: Move, members: GroupMembers): Step {
   let next = members.highestId;
@@ -209,36 +214,39 @@ function deadTarget(move: Move, facts: MoveFacts): Step | null {
   return advance('aborting', [], downNote(move, facts));
 }
 
-/** Aborts the move if a target got a replica of the group in another way: a node has one replica of a group at most. */
+/**
+ * Aborts the move if a target has acquired a replica of the group some other way, because a node can have only one
+ * replica per group.
+ */
 function takenTarget(missing: readonly ReplicaPlacement[], { replicas }: GroupMembers): Step | null {
   const taken = replicas.find(
     ({ node, isLearner }) => !isLearner && missing.some((placement) => placement.node === node),
   );
   return taken === undefined
     ? null
-    : advance('aborting', [], `node ${taken.node} has a replica of the group by now`);
+    : advance('aborting', [], `node ${taken.node} now has a replica of the group`);
 }
 
-/** A node that is alive may refuse the data, usually for want of disk space. Its message becomes the reason. */
+/** A live node may reject the data, usually because it is low on disk space. Its message becomes the reason. */
 function refusedBy({ add }: Move, learners: readonly CatchUp[]): string | null {
   for (const { node, replica } of add) {
     const refusal = learners.find((learner) => learner.replica === replica)?.refusal ?? '';
-    if (refusal !== '') return `node ${node} takes no data: ${refusal}`;
+    if (refusal !== '') return `node ${node} rejected the data: ${refusal}`;
   }
   return null;
 }
 
 function downNote({ add }: Move, { isAlive }: Pick<MoveFacts, 'isAlive'>): string {
   const down = add.filter(({ node }) => !isAlive(node)).map(({ node }) => node);
-  return `node ${down.join(', ')} does not answer`;
+  return `node ${down.join(', ')} isn't responding`;
 }
 
-/** Compares the node as well: the id may have been given to a replica on another node. */
+/** Also compares the node, because the id may have been given to a replica on another node. */
 function isMember({ replicas }: GroupMembers, placement: ReplicaPlacement): boolean {
   return replicas.some(({ replica, node }) => replica === placement.replica && node === placement.node);
 }
 
-/** Replicas that the move has added and that have no vote yet. */
+/** Replicas that the move has added and that aren't voters yet. */
 function addedLearners({ add }: Move, { replicas }: GroupMembers): readonly MetaReplica[] {
   return replicas.filter(
     ({ replica, node, isLearner }) =>
@@ -260,20 +268,20 @@ function order(action: OrderAction, { add = [], promote = [], remove = [] }: Ord
   return { kind: 'order', action, add, promote, remove };
 }
 
-/** The first step of a recovery, which chooses the id of the successor. `history`: see `historyOf` in meta/recoveries.ts. */
+/** A recovery's first step, which picks the successor's id. For `history`, see `historyOf` in meta/recoveries.ts. */
 export function beginningOfRecovery({ highestId }: GroupMembers, history: number): Step {
   return advance('switching', [successorId(highestId, history)]);
 }
 
-/** The next step of a recovery; null when there is nothing to do now. `members`: as the meta group has them. */
+/** A recovery's next step, or null if there is nothing to do now. `members` comes from the meta group's state. */
 export function nextOfRecovery(move: Move, members: GroupMembers, facts: MoveFacts): Step | null {
   if (move.phase === 'cleaning') return cleanUp(move, facts);
-  if (move.phase === 'aborting') return advance('aborted', [], 'ended by hand');
+  if (move.phase === 'aborting') return advance('aborted', [], 'aborted by an operator');
   if (move.phase !== 'switching') return null;
   const placement = must(move.add[0], 'a successor');
   if (members.replicas.some(({ replica }) => replica === placement.replica)) return advance('cleaning');
-  // A recovery is aborted when the node of the surviving replica is lost, too. That node may have created the successor
-  // already, which does no harm: the successor of the next recovery gets a higher id.
+  // A recovery is aborted if the surviving replica's node is lost too. That node may have created the successor
+  // already, which is harmless, because the next recovery's successor gets a higher id.
   if (facts.isAborting) return advance('aborting');
   const from = must(
     move.drop.find(({ node }) => node === placement.node),

@@ -1,11 +1,11 @@
 /**
- * Drives plans. Each poll takes every open move one step further, as move-steps.ts decides, and ends plans whose moves are
- * over. What it remembers between polls may be lost at any time: a new coordinator starts with nothing, and asks the groups
- * again.
+ * Executes plans. Each poll advances every open move by one step, as decided by move-steps.ts, and finishes plans whose
+ * moves are done. The state kept between polls can be lost at any time: a new coordinator starts with none, and queries
+ * the groups again.
  *
  * Invariants:
- *   - A move has one order or proposal under way at a time.
- *   - Nothing is done in a phase before the meta group has committed that phase.
+ *   - A move has at most one order or proposal in flight.
+ *   - Nothing is done in a phase until the meta group has committed that phase.
  *   - No node takes part in more than `moves.perNodeMax` moves at a time.
  */
 import { META_GROUP, must, type MonoMs, type NodeId, type WallMs } from '../../base/index.js';
@@ -36,38 +36,38 @@ import {
   nextOfRecovery,
 } from './move-steps.js';
 
-/** Time between two questions to a group that is catching up. */
+/** Time between queries to a group that is catching up. */
 const POLL_MS = 250;
 const RETRY_MS_MIN = 250;
 const RETRY_MS_MAX = 8_000;
-/** Time until a leader is asked again to transfer its leadership, after a transfer that took too long. */
+/** Delay before retrying a leadership transfer that took too long. */
 const TRANSFER_RETRY_MS = 2_000;
-/** A node that a move needs may be down for this long. Then the move goes on without it, or is aborted. */
+/** How long a node that a move needs may be down. After that, the move continues without it or is aborted. */
 const PATIENCE_MS = 30_000;
 
-/** What this coordinator knows of a move. */
+/** This coordinator's state for one move. */
 interface MoveTrack {
   phase: MovePhase;
   readonly enteredAtMs: MonoMs;
-  /** When the move began, or when this coordinator first saw it. */
+  /** When the move started, or when this coordinator first saw it. */
   begunAtMs: MonoMs;
   seen: OrderResponse | null;
   readonly gone: Set<NodeId>;
   isBusy: boolean;
   notBeforeMs: MonoMs;
   failures: number;
-  /** Since when a node that the move needs has been down, or the move could not begin; null when neither is so. */
+  /** Since when a required node has been down or the move has been unable to start. Null if neither applies. */
   downSinceMs: MonoMs | null;
   readonly progress: MoveProgress;
 }
 
 export class PlanDriver {
-  /** Kept when a plan ends. */
+  /** Outlives individual plans. */
   readonly snapshotRefusals = new SnapshotRefusals();
   private readonly tracks = new Map<string, MoveTrack>();
   private readonly ending = new Set<number>();
   private readonly drainLeaders: DrainLeaders;
-  /** The time of the last poll, which answers in between use as the present time. */
+  /** The time of the last poll. Responses that arrive between polls use it as the current time. */
   private polledAtMs: MonoMs = 0;
 
   constructor(
@@ -81,7 +81,7 @@ export class PlanDriver {
     return this.tracks.get(keyOf(plan, move))?.progress ?? null;
   }
 
-  /** This node does not coordinate any more. */
+  /** Called when this node is no longer the coordinator. */
   forget(): void {
     this.tracks.clear();
     this.ending.clear();
@@ -151,7 +151,8 @@ export class PlanDriver {
     track.downSinceMs = obstacle === null ? null : (track.downSinceMs ?? nowMs);
     if (plan.state !== 'running' || track.isBusy || nowMs < track.notBeforeMs) return;
     if (obstacle !== null) {
-      // While the move waits, nothing else is planned for its shard. A recovery can't use another node, and waits for this one.
+      // While the move waits, nothing else is planned for its shard, so give up eventually. A recovery can't use
+      // another node, so it keeps waiting.
       const isGivenUp = !isRecovery && nowMs - (track.downSinceMs ?? nowMs) >= PATIENCE_MS;
       if (isGivenUp) this.perform(plan, index, move, track, advance('aborted', [], obstacle), nowMs);
       return;
@@ -163,12 +164,15 @@ export class PlanDriver {
     this.perform(plan, index, move, track, step, nowMs);
   }
 
-  /** Why a target gets no replica now. A move by hand is tried all the same: the administrator may have made space. */
+  /**
+   * Why a target can't get a replica now. A manual move is attempted regardless, because the administrator may have
+   * freed up space.
+   */
   private refusalOf({ kind }: Plan, { add }: Move, nowMs: MonoMs): string | null {
     const placement = add.find(({ node }) => this.snapshotRefusals.isAvoided(node, nowMs));
     return placement === undefined || kind === 'migrate' || kind === 'recover'
       ? null
-      : `node ${placement.node} took no data of another shard`;
+      : `node ${placement.node} recently rejected another shard's data`;
   }
 
   private perform(plan: Plan, index: number, move: Move, track: MoveTrack, step: Step, nowMs: MonoMs): void {
@@ -226,8 +230,8 @@ export class PlanDriver {
       }
       this.ports.wake();
       const details = { plan: plan.id, group: move.group, from: move.phase, to, note };
-      this.ports.logger.info('move of a replica', details);
-      // A move that is aborted before it began counts neither as begun nor as failed.
+      this.ports.logger.info('replica move progressed', details);
+      // A move that is aborted before it starts counts as neither started nor failed.
       if (move.phase === 'planned' && to === 'aborted') return;
       if (move.phase === 'planned') this.metrics.begun.inc();
       if (to === 'done') this.metrics.succeeded.inc();
@@ -261,13 +265,13 @@ export class PlanDriver {
       track.isBusy = false;
       if (action === 'transfer_leader') this.countPause(failure, response, pauseMsMax);
       if (response === null) {
-        // The order may have failed because the last answer is out of date: ask the group again first.
+        // The order may have failed because the last response is stale, so query the group again first.
         track.seen = null;
         this.backOff(track);
-        // Writes had to wait for nothing.
+        // Writes were paused in vain.
         if (action === 'transfer_leader' && failure?.code === 'TARGET_TOO_SLOW')
           track.notBeforeMs = this.polledAtMs + TRANSFER_RETRY_MS;
-        this.ports.logger.debug('order not obeyed', { plan: plan.id, group: move.group, action, ...failure });
+        this.ports.logger.debug('order failed', { plan: plan.id, group: move.group, action, ...failure });
         return;
       }
       track.failures = 0;
@@ -293,7 +297,7 @@ export class PlanDriver {
     }
   }
 
-  /** `TARGET_TOO_SLOW` is the only failure after which writes had to wait. */
+  /** `TARGET_TOO_SLOW` is the only failure in which writes were paused. */
   private countPause(
     failure: ControlFailure | null,
     response: OrderResponse | null,
@@ -308,9 +312,9 @@ export class PlanDriver {
     track.failures++;
   }
 
-  // ---- what is known of a move -----------------------------------------------------------------------------------
+  // ---- per-move state --------------------------------------------------------------------------------------------
 
-  /** Answers from an earlier phase don't count: the group is asked again. */
+  /** Discards responses from an earlier phase, so that the group is queried again. */
   private trackOf(plan: number, index: number, { phase }: Move, nowMs: MonoMs): MoveTrack {
     const key = keyOf(plan, index);
     const known = this.tracks.get(key);
@@ -339,7 +343,7 @@ export class PlanDriver {
 
   private factsOf(plan: Plan, reportedVersion: number, track: MoveTrack, nowMs: MonoMs): MoveFacts {
     const { seen, gone, downSinceMs, enteredAtMs, phase } = track;
-    // Each node deletes its data by itself sooner or later, so a plan does not wait for ever to hear of it.
+    // Each node eventually deletes its data on its own, so a plan doesn't wait forever for confirmation.
     const sinceMs = phase === 'cleaning' ? enteredAtMs : downSinceMs;
     return {
       seen,
@@ -351,9 +355,9 @@ export class PlanDriver {
     };
   }
 
-  // ---- the end of a plan -----------------------------------------------------------------------------------------
+  // ---- finishing a plan ------------------------------------------------------------------------------------------
 
-  /** Refused while a node that leaves still has replicas: the planner then adds the missing moves. */
+  /** A plan can't finish while a leaving node still has replicas. In that case, the planner adds the missing moves. */
   private end(state: MetaState, plan: Plan): void {
     if (this.ending.has(plan.id) || isStillNeeded(state, plan)) return;
     this.ending.add(plan.id);
@@ -362,7 +366,7 @@ export class PlanDriver {
       if (refusal !== null) return;
       this.ports.wake();
       const ended = this.ports.state()?.plans.find(({ id }) => id === plan.id) ?? plan;
-      this.ports.logger.info('plan is over', { plan: plan.id, kind: plan.kind, state: ended.state });
+      this.ports.logger.info('plan finished', { plan: plan.id, kind: plan.kind, state: ended.state });
       if (plan.kind !== 'rebalance') return;
       this.metrics.rebalancesDone(ended.state === 'done').inc();
       this.metrics.rebalanceDuration.observe((this.ports.wallMs() - plan.begunMs) / 1000);
@@ -370,7 +374,7 @@ export class PlanDriver {
   }
 }
 
-/** Whether the node that leaves still has replicas. */
+/** Whether the leaving node still has replicas. */
 function isStillNeeded(state: MetaState, plan: Plan): boolean {
   if ((plan.kind !== 'drain' && plan.kind !== 'remove') || plan.state === 'aborting') return false;
   return [state.metaGroup, ...state.shards].some(({ replicas }) =>
@@ -383,29 +387,32 @@ function keyOf(plan: number, move: number): string {
 }
 
 /**
- * The moves begin when the number of leaderships has not fallen for this long. Other nodes may be unable to lead for a long
- * time, because of a wrong clock or a slow disk, and this node may have to leave because of its own disk. Usually a transfer
- * takes milliseconds, and begins within half a second.
+ * The moves start anyway if the number of groups that the node leads hasn't fallen for this long. Other nodes may be
+ * unable to lead for a long time because of a wrong clock or a slow disk, and this node may need to leave because of
+ * its own disk. A transfer normally starts within half a second and takes milliseconds.
  */
 const STUCK_MS = 5_000;
 
 interface Waiting {
-  /** The lowest number of leaderships that was seen, and since when. */
+  /** The fewest groups that the node has been seen to lead, and since when. */
   fewest: number;
   fellAtMs: MonoMs;
-  /** The last check. One check serves all moves of a plan. */
+  /** The time of the last check. One check serves all of a plan's moves. */
   lookedAtMs: MonoMs;
-  /** Stays true. The node may get leaderships again when other leaders die, and these delay nothing. */
+  /**
+   * Once true, this stays true. The node may become a leader again when other leaders die, but that doesn't delay the
+   * moves.
+   */
   isOver: boolean;
 }
 
 /**
- * Delays the moves of a node that is being drained until it leads nothing (docs/decisions/0016-coordinator.md). The node
- * transfers its leaderships by itself (leaders.ts). The moves don't wait for a group that no other node could lead, nor
- * for a node that is down.
+ * Delays a draining node's moves until it leads no groups (docs/decisions/0016-coordinator.md). The node transfers
+ * leadership on its own (leaders.ts). The moves don't wait for a group that no other node could lead, or for a node
+ * that is down.
  */
 class DrainLeaders {
-  /** By the id of the plan. */
+  /** By plan id. */
   private readonly waiting = new Map<number, Waiting>();
 
   constructor(private readonly ports: Pick<CoordinatorPorts, 'leaderOf' | 'isAlive'>) {}
@@ -418,7 +425,7 @@ class DrainLeaders {
   isHeld(state: MetaState, plan: Plan, move: Move, nowMs: MonoMs): boolean {
     if (plan.kind !== 'drain' && plan.kind !== 'remove') return false;
     const { node } = plan;
-    // A group without another possible leader is moved together with its leadership.
+    // A group with no other possible leader is moved while this node still leads it.
     const members = must(membersOf(state, move.group), `group ${move.group}`);
     const isOnlyOne = this.ports.leaderOf(move.group) === node && !this.hasOtherLeader(state, members, node);
     return !isOnlyOne && this.isWaiting(state, plan, nowMs);
@@ -462,15 +469,15 @@ class DrainLeaders {
 
 // ---- move limits ------------------------------------------------------------------------------------------------
 //
-// Which nodes can take part in another move: each node takes part in a limited number at a time, and gets no replica for a
-// while after it refused a snapshot.
+// Determines which nodes can take part in another move. Each node takes part in a limited number of moves at a time,
+// and gets no replicas for a while after it rejects a snapshot.
 
 class MoveLoads {
   private readonly counts = new Map<NodeId, number>();
 
   constructor(
     plans: readonly Plan[],
-    /** Whether the first phase of a planned move is proposed and not committed yet. */
+    /** Whether a planned move's first phase has been proposed but not committed yet. */
     isBeginning: (plan: Plan, move: number) => boolean,
     private readonly perNodeMax: number,
   ) {
@@ -483,7 +490,7 @@ class MoveLoads {
     }
   }
 
-  /** Counts a move on all its nodes. Returns false, and counts nothing, when one of them takes part in too many. */
+  /** Counts a move against all of its nodes. Returns false, and counts nothing, if any of them is at its limit. */
   take(move: Move): boolean {
     const nodes = nodesOf(move);
     if (nodes.some((node) => (this.counts.get(node) ?? 0) >= this.perNodeMax)) return false;
@@ -496,7 +503,7 @@ function nodesOf({ add, drop }: Move): NodeId[] {
   return [...new Set([...add, ...drop].map(({ node }) => node))];
 }
 
-/** After this time the node is tried again: it may have more disk space. */
+/** After this time the node is tried again, because it may have more disk space by then. */
 const AVOIDED_MS = 600_000;
 
 class SnapshotRefusals {
@@ -510,22 +517,24 @@ class SnapshotRefusals {
     return nowMs < (this.untilMs.get(node) ?? 0);
   }
 
-  /** All nodes that are avoided, as a text. When it changes, the coordinator has to plan anew. */
+  /** A fingerprint of the avoided nodes. When it changes, the coordinator must plan again. */
   describe(nowMs: MonoMs): string {
     return [...this.untilMs.keys()].filter((node) => this.isAvoided(node, nowMs)).join();
   }
 }
 
-/** Weight of the newest rate: the average covers about the last seconds. */
+/** The weight of the newest rate, so that the average covers roughly the last few seconds. */
 const SMOOTHING = 0.3;
 
-/** The progress of a move, for people: bytes, entries behind, rate, and the remaining time. */
+/** A move's progress for display: bytes, lag in entries, rate and remaining time. */
 export class MoveProgress {
   sentBytes = 0;
   totalBytes = 0;
   entriesBehind = 0;
   bytesPerSecond = 0;
-  /** The rate at which the learners catch up; negative while more entries are written than arrive. */
+  /**
+   * The rate at which the learners are catching up. Negative while entries are written faster than they are replicated.
+   */
   private entriesPerSecond = 0;
   private notedAtMs: WallMs = 0;
 
@@ -546,7 +555,7 @@ export class MoveProgress {
       }
       this.entriesPerSecond = smoothed(this.entriesPerSecond, (this.entriesBehind - entriesBehind) / seconds);
     }
-    // After the snapshot has arrived, its size is not reported any more: the last known size stays.
+    // The snapshot's size is no longer reported after it has arrived, so keep the last known size.
     if (totalBytes > 0) this.totalBytes = totalBytes;
     this.sentBytes = totalBytes > 0 ? sentBytes : this.totalBytes;
     this.entriesBehind = entriesBehind;
@@ -554,7 +563,7 @@ export class MoveProgress {
   }
 
   /**
-   * The time until the snapshot has arrived, and after that the time until the learners have caught up with the log; 0 when
+   * The time until the snapshot has arrived or, after that, until the learners have caught up with the log. 0 if
    * unknown.
    */
   get leftMs(): number {

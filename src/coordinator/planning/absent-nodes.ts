@@ -1,4 +1,4 @@
-/** Tracks nodes that are absent: dead ones, ones that keep failing and returning, and ones that can be forgotten. */
+/** Tracks absent nodes: dead nodes, flapping nodes, and nodes that can be forgotten. */
 import type { MonoMs, NodeId, WallMs } from '../../base/index.js';
 import {
   encodeBeginPlan,
@@ -14,15 +14,15 @@ import {
 import type { CoordinatorPorts } from '../ports.js';
 
 /**
- * Finds nodes that have been gone for so long that their replicas have to be rebuilt elsewhere. If only this coordinator does
- * not hear a node, the coordinator itself may be cut off. So a node counts as dead only when most of the other nodes don't hear
- * it either.
+ * Finds nodes that have been down for so long that their replicas must be rebuilt elsewhere. If only the coordinator
+ * can't reach a node, the coordinator itself may be partitioned, so a node counts as dead only when most other nodes
+ * can't reach it either.
  */
 export class DeadNodes {
-  /** Nodes that this coordinator does not hear, and since when. */
+  /** Nodes that this coordinator can't reach, and since when. */
   private readonly absent = new Map<NodeId, MonoMs>();
   private present: NodeId[] = [];
-  /** Those of them that can't come back, and are not waited for. */
+  /** The absent nodes that can never come back, so there is no point in waiting for them. */
   private ended: NodeId[] = [];
 
   constructor(private readonly ports: Pick<CoordinatorPorts, 'isAlive' | 'hears' | 'settings'>) {}
@@ -50,7 +50,7 @@ export class DeadNodes {
     return sinceMs !== undefined && nowMs - sinceMs >= waitMs && this.isUnheardByMost(node);
   }
 
-  /** How long this coordinator has not heard the node; 0 while most other nodes hear it. */
+  /** How long this coordinator has been unable to reach the node. 0 while most other nodes can reach it. */
   absentForMs(node: NodeId, nowMs: MonoMs): number {
     const sinceMs = this.absent.get(node);
     return sinceMs !== undefined && this.isUnheardByMost(node) ? nowMs - sinceMs : 0;
@@ -61,7 +61,7 @@ export class DeadNodes {
     return 2 * deaf > this.present.length;
   }
 
-  /** All dead nodes, as a text. When it changes, the coordinator has to plan anew. */
+  /** A fingerprint of the dead nodes. When it changes, the coordinator must plan again. */
   describe(nowMs: MonoMs): string {
     return [...this.absent.keys()].filter((node) => this.isGivenUp(node, nowMs)).join();
   }
@@ -69,14 +69,14 @@ export class DeadNodes {
 
 // ---- flapping nodes ---------------------------------------------------------------------------------------------
 //
-// Finds nodes that fail and come back again and again. Each time their replicas are rebuilt elsewhere, and then a rebalance
-// gives them others. So a flapping node gets no replicas in rebalances. That limits its cost to two repairs and two rebalances
-// in an hour. Pure.
+// Finds nodes that repeatedly fail and come back. Each time, their replicas are rebuilt elsewhere, and then a rebalance
+// gives them new ones. To prevent that, rebalances give a flapping node no replicas, which limits its cost to two
+// repairs and two rebalances per hour. Pure.
 
 const REPAIRS_MAX = 2;
 const WITHIN_MS = 3_600_000;
 
-/** Judges by the plans that the meta group remembers. `endedMs` is 0 for plans that are not over. */
+/** Based on the plans that the meta group remembers. `endedMs` is 0 for unfinished plans. */
 export function flappingNodes(
   plans: readonly Pick<Plan, 'kind' | 'node' | 'endedMs'>[],
   nowMs: WallMs,
@@ -89,16 +89,16 @@ export function flappingNodes(
   return [...times].filter(([, repairs]) => repairs >= REPAIRS_MAX).map(([node]) => node);
 }
 
-/** The time limit when a later node has the same address: then the earlier one has ended for good. */
+/** The timeout if a newer node has the same address, which means that the older node is permanently gone. */
 const REPLACED_MS = 300_000;
-/** The time limit otherwise. The node may come back after a repair, and keeps its id until then. */
+/** The timeout in all other cases. The node may come back after it is repaired, and keeps its id until then. */
 const AWAY_MS = 24 * 3_600_000;
 const RETRY_MS = 1_000;
 
 /**
- * Makes the cluster forget members that are gone and hold nothing (docs/decisions/0037-voters-and-members.md). A container
- * without a volume joins as a new node at each of its starts. Without this, the cluster would remember all of them, and every
- * node would go on connecting to them.
+ * Makes the cluster forget members that are gone and hold no data (docs/decisions/0037-voters-and-members.md). A
+ * container without a volume joins as a new node every time it starts. Without this, the cluster would remember all of
+ * those nodes, and every node would keep trying to connect to them.
  */
 export class Forgetting {
   private isAsking = false;
@@ -109,7 +109,7 @@ export class Forgetting {
     private readonly deadNodes: Pick<DeadNodes, 'absentForMs'>,
   ) {}
 
-  /** Forgets one node at a time: each changes the map, which all nodes get. */
+  /** Forgets one node at a time, because each one changes the map, which is sent to all nodes. */
   poll(state: MetaState, nowMs: MonoMs): void {
     if (this.isAsking || nowMs < this.notBeforeMs) return;
     this.notBeforeMs = nowMs + RETRY_MS;
@@ -121,20 +121,20 @@ export class Forgetting {
       this.isAsking = false;
       const { id, addresses } = node;
       if (refusal === null)
-        this.ports.logger.info('a node that is gone and holds nothing was forgotten', {
+        this.ports.logger.info('forgot a node that is gone and holds no data', {
           node: id,
           address: addresses.grpc,
         });
     });
   }
 
-  /** The first node can't be forgotten. If it was in memory and has ended, it is removed instead. */
+  /** The first node can't be forgotten. If it was an in-memory node and has exited, it is removed instead. */
   private removeEnded(state: MetaState): void {
     const [first] = state.nodes;
     if (first?.state !== 'up' || !hasEnded(state, first.id)) return;
     if (groupOn(state, first.id) !== null || refusalToLeave(state, first.id) !== null) return;
     this.isAsking = true;
-    const note = `node ${first.id} was in memory, and has ended`;
+    const note = `in-memory node ${first.id} has exited`;
     this.ports.propose(encodeBeginPlan({ id: 0, kind: 'remove', node: first.id, note, moves: [] }), () => {
       this.isAsking = false;
     });

@@ -1,6 +1,6 @@
 /**
- * Turns administrators' requests into plans. Pure, so that a request can be tried without any effect. The meta group checks the
- * plan again when it applies it.
+ * Turns administrators' requests into plans. Pure, so that a request can be dry-run. The meta group validates the plan
+ * again when it applies it.
  */
 import { META_GROUP, type GroupId, type NodeId } from '../../base/index.js';
 import {
@@ -19,7 +19,10 @@ import { leavingPlan, movesToEmpty, rebalancePlan } from './planner.js';
 import { moveOf, placementNodes, type NodeFacts } from './placement-view.js';
 import type { Refusal } from '../ports.js';
 
-/** `plan`: null when there is nothing to do. `problems` and `losses`: sentences about what can't be done, and what is lost. */
+/**
+ * `plan` is null if there is nothing to do. `problems` and `losses` are sentences about what can't be done and what
+ * would be lost.
+ */
 export type PlanDecision =
   | {
       readonly plan: NewPlan | null;
@@ -29,8 +32,8 @@ export type PlanDecision =
   | { readonly refusal: Refusal };
 
 /**
- * Moves all replicas off a node. With `remove`, the node leaves the cluster after that. If other nodes that would have to take
- * the replicas are down, the plan waits for them, and the answer names them.
+ * Moves all replicas off a node. With `remove`, the node then leaves the cluster. If the nodes that would take the
+ * replicas are down, the plan waits for them, and the response names them.
  */
 export function planToLeave(
   state: MetaState,
@@ -41,7 +44,7 @@ export function planToLeave(
   if (!state.nodes.some(({ id }) => id === node)) return refuse(noSuchNode(state, node), 'INVALID_ARGUMENT');
   const problem = refusalToLeave(state, node) ?? conflictWith(state, node, kind);
   if (problem !== null) return refuse(problem);
-  const note = kind === 'drain' ? `node ${node} is drained` : `node ${node} is removed`;
+  const note = kind === 'drain' ? `drain node ${node}` : `remove node ${node}`;
   const { moves, problems } = movesToEmpty(state, facts, node);
   return {
     plan: { id: 0, kind, node, note, moves },
@@ -49,38 +52,38 @@ export function planToLeave(
   };
 }
 
-/** Clients don't miss such a shard, so it is easy to overlook that the plan waits for it. */
+/** Clients don't notice that such a shard is unavailable, so it is easy to miss that the plan is waiting for it. */
 function lostMergedShards({ shards }: MetaState, { isAlive }: NodeFacts, leaving: NodeId): string[] {
   return shards.flatMap(({ id, mergedAtMs, replicas }) => {
     const voters = replicas.filter(({ isLearner }) => !isLearner).map(({ node }) => node);
     const hasMajority = 2 * voters.filter((node) => isAlive(node)).length > voters.length;
     if (mergedAtMs === undefined || hasMajority || !voters.includes(leaving)) return [];
-    return `shard ${id} has no slots, but can't be moved or retired until it has a majority again: see quorate doctor`;
+    return `shard ${id} has no slots, but can't be moved or retired until it has a majority again; see quorate doctor`;
   });
 }
 
-/** A node has one plan to leave at most. Returns why this one can't begin, or null. */
+/** A node can have only one drain or removal plan. Returns the reason this one can't start, or null. */
 function conflictWith(state: MetaState, node: NodeId, kind: PlanKind): string | null {
   const running = leavingPlan(state, node);
   if (kind === 'drain' && running?.kind === 'remove' && running.state !== 'aborting')
-    return `node ${node} is being removed by plan ${running.id}: to keep it, quorate plan abort ${running.id}`;
-  // The meta group would answer with the plan that is being aborted, and the node would stay.
+    return `node ${node} is being removed by plan ${running.id}; to keep the node, run quorate plan abort ${running.id}`;
+  // The meta group would return the plan that is being aborted, and the node would stay.
   const aborting = state.plans.find(
     (plan) => plan.kind === kind && plan.node === node && plan.state === 'aborting',
   );
   if (aborting === undefined) return null;
-  return `plan ${aborting.id} (${kind} node ${node}) is still being aborted: ask again when it is over`;
+  return `plan ${aborting.id} (${kind} node ${node}) is still being aborted; try again when it has finished`;
 }
 
-/** A removal replaces a drain that is under way: the drain is aborted first. */
+/** A removal replaces a running drain, which is aborted first. */
 export function hasRunningDrain(state: MetaState, node: NodeId): boolean {
   const running = leavingPlan(state, node);
   return running?.kind === 'drain' && running.state !== 'aborting';
 }
 
 /**
- * The command that aborts a plan; null when the plan is being aborted already. A node that was to leave is admitted again,
- * which aborts all plans to empty it. Else one of them could take the node away at its next drain.
+ * The command that aborts a plan, or null if the plan is already being aborted. A leaving node is readmitted, which
+ * aborts all plans that would empty it. Otherwise, one of those plans could remove the node at its next drain.
  */
 export function commandToAbort(state: MetaState, id: number): Uint8Array | null {
   const plan = state.plans.find((known) => known.id === id);
@@ -94,7 +97,7 @@ export function planToRebalance(state: MetaState, facts: NodeFacts): PlanDecisio
   return { plan, problems: withDownNodes(problems, state, facts) };
 }
 
-/** Adds the nodes that are down: once they are back, the problems may be gone. */
+/** Adds the nodes that are down, because the problems may go away once they are back. */
 function withDownNodes(
   problems: readonly string[],
   state: MetaState,
@@ -103,7 +106,7 @@ function withDownNodes(
 ): readonly string[] {
   if (problems.length === 0) return problems;
   const down = state.nodes.filter((node) => node.state === 'up' && node.id !== leaving && !isAlive(node.id));
-  return [...problems, ...down.map(({ id }) => `node ${id} is down, and gets no replicas until it is back`)];
+  return [...problems, ...down.map(({ id }) => `node ${id} is down and can't get replicas until it is back`)];
 }
 
 export function planToMigrate(
@@ -119,12 +122,12 @@ export function planToMigrate(
   const target = state.nodes.find(({ id }) => id === to);
   const holders = members.replicas.filter(({ isLearner }) => !isLearner).map(({ node }) => node);
   if (!holders.includes(from))
-    return refuse(`node ${from} has no replica of ${name}: it is on ${holders.join(', ')}`);
+    return refuse(`node ${from} has no replica of ${name}; the replicas are on nodes ${holders.join(', ')}`);
   if (target === undefined) return refuse(noSuchNode(state, to), 'INVALID_ARGUMENT');
   if (members.replicas.some(({ node }) => node === to))
-    return refuse(`node ${to} has a replica of ${name} already`);
-  if (target.state !== 'up') return refuse(`node ${to} is ${target.state}: it gets no replicas`);
-  if (!facts.isAlive(to)) return refuse(`node ${to} is down: start it first`);
+    return refuse(`node ${to} already has a replica of ${name}`);
+  if (target.state !== 'up') return refuse(`node ${to} is ${target.state}, so it can't get replicas`);
+  if (!facts.isAlive(to)) return refuse(`node ${to} is down; start it first`);
   const crowded = crowdedLabel(
     state,
     holders.filter((node) => node !== from),
@@ -133,22 +136,23 @@ export function planToMigrate(
   );
   if (crowded !== null) return refuse(crowded);
   const move = moveOf(state, { group, add: [to], drop: [from] });
-  if (move === null) return refuse(`${name} is being changed already: quorate plan list shows by which plan`);
+  if (move === null) return refuse(`another plan is already changing ${name}; see quorate plan list`);
   const note = `${name} from node ${from} to node ${to}`;
   return { plan: { id: 0, kind: 'migrate', node: 0, note, moves: [move] } };
 }
 
-/** Why a move by hand is refused: it would put two replicas into one failure domain that are in different ones now. */
+/** Rejects a manual move that would put two replicas that are now in different failure domains into the same one. */
 function crowdedLabel(state: MetaState, others: readonly NodeId[], from: NodeId, to: NodeId): string | null {
   const labelsOf = (node: NodeId): readonly string[] =>
     state.profiles.find((profile) => profile.node === node)?.labels ?? [];
-  // From the widest domain to the narrowest: hosts of the same name in two zones are different hosts.
+  // Go from the widest domain to the narrowest, because hosts with the same name in different zones are different
+  // hosts.
   for (let depth = 1; depth <= labelsOf(to).length; depth++) {
     const domain = (node: NodeId): string => labelsOf(node).slice(0, depth).join(', ');
     const neighbour = others.find((node) => domain(node) === domain(to));
     if (neighbour === undefined) return null;
     if (!others.some((node) => domain(node) === domain(from)))
-      return `nodes ${to} and ${neighbour}, which has a replica, are both ${domain(to)}: they would fail together`;
+      return `node ${to} and node ${neighbour}, which has a replica, are both in ${domain(to)}, so they could fail together`;
   }
   return null;
 }

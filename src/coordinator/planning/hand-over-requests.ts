@@ -1,6 +1,6 @@
 /**
- * Turns requests to split, merge or move slots into hand-overs: checks their slots, and chooses where to split and which nodes get
- * a new shard. Pure. The meta group checks the hand-over again when it begins it.
+ * Turns split, merge and slot move requests into hand-overs. It validates the slots, and chooses where to split and
+ * which nodes get a new shard. Pure. The meta group validates the hand-over again when it starts it.
  */
 import {
   containsSlots,
@@ -37,24 +37,24 @@ type RequestOf<Action> = Extract<HandOverRequest, { action: Action }>;
 /** How much data or load a slot has, in any unit. */
 export type SlotWeights = (slot: Slot) => number;
 
-/** A hand-over of slots, as opposed to one of placed keys. */
+/** A hand-over of slots, as opposed to a hand-over of placed keys. */
 export type SlotHandOver = Required<Omit<NewHandOver, 'placements' | 'routingVersion' | 'isAutomatic'>>;
 
-/** `handOvers`: in the order in which they must run. Only a split into more than two parts has several. */
+/** `handOvers` is in execution order. Only a split into more than two parts has more than one. */
 export type HandOverDecision =
   | { readonly handOvers: readonly SlotHandOver[] }
   | { readonly refusal: Refusal };
 
 const ONE_RANGE = "a shard's slots must stay one contiguous range";
 
-/** The shard that would give up slots; 0 if there is none. */
+/** The shard that would give up slots, or 0 if there is none. */
 export function sourceOf(state: MetaState, request: HandOverRequest): GroupId {
   if (request.action === 'moveSlots')
     return state.shards.find((shard) => hasSlot(shard, request.firstSlot))?.id ?? 0;
   return request.action === 'split' ? request.group : request.source;
 }
 
-/** `weightOf` describes the slots of the source. */
+/** `weightOf` gives the weights of the source's slots. */
 export function planHandOvers(
   state: MetaState,
   facts: NodeFacts,
@@ -81,10 +81,10 @@ function planSplit(
   const parts = request.parts || 2;
   const source = shardWithSlots(state, group);
   if (typeof source === 'string') return invalid(source);
-  if (parts < 2 || parts > SPLIT_PARTS_MAX) return invalid(`a split has 2 to ${SPLIT_PARTS_MAX} parts`);
+  if (parts < 2 || parts > SPLIT_PARTS_MAX) return invalid(`a split must have 2 to ${SPLIT_PARTS_MAX} parts`);
   if (slotCountOf(source) < parts)
     return invalid(`shard ${group} has only ${describeSlots(source)}, which is too few for ${parts} shards`);
-  if (at !== 0 && parts > 2) return invalid('a split at a given slot has two parts');
+  if (at !== 0 && parts > 2) return invalid('a split at a given slot must have two parts');
   if (at !== 0 && (at <= source.firstSlot || at > source.lastSlot)) {
     const allowed = `from ${source.firstSlot + 1} to ${source.lastSlot}`;
     return invalid(
@@ -94,7 +94,7 @@ function planSplit(
   const refusal = named.length === 0 ? null : refusalOfNodes(state, facts, named);
   if (refusal !== null) return { refusal };
 
-  // The highest part leaves first, so that no key moves twice.
+  // The highest slots are split off first, so that no key moves twice.
   const points = at === 0 ? splitPoints(source, weightOf, parts).reverse() : [at];
   const planned: PlacedShard[] = [];
   const handOvers = points.map((firstSlot, i): SlotHandOver => {
@@ -106,7 +106,7 @@ function planSplit(
   });
   const [wanted, found] = [replicasOfNewShard(state), handOvers[0]?.nodes.length ?? 0];
   if (found >= wanted) return { handOvers };
-  const message = `the new shard needs ${wanted} replicas, but only ${found} can be placed now: start the nodes that are down, or add one`;
+  const message = `the new shard needs ${wanted} replicas, but only ${found} can be placed now; start the nodes that are down, or add a node`;
   return { refusal: { code: 'REFUSED', message } };
 }
 
@@ -126,32 +126,33 @@ function refusalOfNodes(state: MetaState, facts: NodeFacts, nodes: readonly Node
   const wanted = replicasOfNewShard(state);
   if (nodes.length !== wanted || new Set(nodes).size !== wanted)
     return invalid(
-      `name ${wanted} different node${wanted === 1 ? '' : 's'}, one for each replica of the new shard`,
+      `specify ${wanted} different node${wanted === 1 ? '' : 's'}, one for each replica of the new shard`,
     ).refusal;
   for (const id of nodes) {
     const node = state.nodes.find((known) => known.id === id);
     if (node === undefined) return invalid(noSuchNode(state, id)).refusal;
     if (node.state !== 'up')
-      return { code: 'REFUSED', message: `node ${id} is ${node.state}: it gets no replicas` };
-    if (!facts.isAlive(id)) return { code: 'REFUSED', message: `node ${id} is down: start it first` };
+      return { code: 'REFUSED', message: `node ${id} is ${node.state}, so it can't get replicas` };
+    if (!facts.isAlive(id)) return { code: 'REFUSED', message: `node ${id} is down; start it first` };
     const first = nodes.find((other) => machineOfNode(state, other) === machineOfNode(state, id));
     if (first !== id)
       return {
         code: 'REFUSED',
-        message: `nodes ${first} and ${id} are on one machine: they would fail together`,
+        message: `nodes ${first} and ${id} are on the same machine, so they could fail together`,
       };
   }
   // The coordinator would otherwise move a replica as soon as the shard exists.
   const shard = { id: nextShardIdOf(state), nodes };
   const [move] = planRelocations(placementNodes(state, facts), [shard], wanted, 'needed').relocations;
   if (move?.reason !== 'two replicas in one failure domain') return null;
-  const message = `node ${move.drop.join(', ')} shares a failure domain with another of these nodes: use node ${move.add.join(', ')} instead`;
+  const message = `node ${move.drop.join(', ')} shares a failure domain with another of these nodes; use node ${move.add.join(', ')} instead`;
   return { code: 'REFUSED', message };
 }
 
 /**
- * The nodes for a new shard, the preferred leader first. They are in different failure domains, and have the fewest replicas for
- * their weights. There are too few if nodes are down. `planned`: other new shards that will exist by then.
+ * Picks the nodes for a new shard, with the preferred leader first. They are in different failure domains, and have the
+ * fewest replicas relative to their weights. The result is too short if nodes are down. `planned` lists other new
+ * shards that will exist by then.
  */
 export function nodesForNewShard(
   state: MetaState,
@@ -172,12 +173,12 @@ export function nodesForNewShard(
   return [...chosen].sort((a, b) => ledBy(a) - ledBy(b));
 }
 
-/** The part of the total weight that is spread evenly, so that slots without any weight are divided too. */
+/** The fraction of the total weight that is spread evenly, so that slots with no weight are divided too. */
 const EVEN_SHARE = 0.01;
 
 /**
- * Divides a range into parts of about equal weight, each with at least one slot. Returns the first slot of each part but the
- * first, in ascending order.
+ * Divides a range into parts of roughly equal weight, each with at least one slot. Returns the first slot of every part
+ * except the first, in ascending order.
  */
 export function splitPoints(range: SlotRange, weightOf: SlotWeights, parts: number): Slot[] {
   const { firstSlot, lastSlot } = range;
@@ -210,7 +211,7 @@ function planMerge(state: MetaState, { group, source: from, force }: RequestOf<'
     const [a, b] = [target, source].map((shard) => `shard ${shard.id} (${describeSlots(shard)})`);
     const neighbors = state.shards.filter((shard) => areAdjacent(shard, target)).map(({ id }) => id);
     return invalid(
-      `${a} and ${b} aren't neighbors, and ${ONE_RANGE}: shard ${group} can merge with shard ${neighbors.join(' or ')}`,
+      `${a} and ${b} aren't neighbors, and ${ONE_RANGE}; shard ${group} can merge with shard ${neighbors.join(' or ')}`,
     );
   }
   return between(source, target, source, force);
@@ -223,19 +224,19 @@ function planMoveSlots(state: MetaState, request: RequestOf<'moveSlots'>): HandO
     return invalid(`expected a range of slots within 0-${SLOT_COUNT - 1}`);
   const target = shardWithSlots(state, to);
   if (typeof target === 'string') return invalid(target);
-  if (containsSlots(target, slots)) return invalid(`shard ${to} has ${describeSlots(slots)} already`);
+  if (containsSlots(target, slots)) return invalid(`shard ${to} already has ${describeSlots(slots)}`);
   const source = must(
     state.shards.find((shard) => hasSlot(shard, firstSlot)),
     'owner of a slot',
   );
   if (!containsSlots(source, slots))
     return invalid(
-      `${describeSlots(slots)} are in several shards, since shard ${source.id} ends at slot ${source.lastSlot}: move the slots of one shard at a time`,
+      `${describeSlots(slots)} span several shards, because shard ${source.id} ends at slot ${source.lastSlot}; move one shard's slots at a time`,
     );
   if (!areAdjacent(slots, target)) {
     const ends = [
       ...(target.firstSlot > 0 ? [`ends at slot ${target.firstSlot - 1}`] : []),
-      ...(target.lastSlot < SLOT_COUNT - 1 ? [`begins at slot ${target.lastSlot + 1}`] : []),
+      ...(target.lastSlot < SLOT_COUNT - 1 ? [`starts at slot ${target.lastSlot + 1}`] : []),
     ];
     return invalid(
       `${ONE_RANGE}: shard ${to} has ${describeSlots(target)}, so it can only take a range that ${ends.join(' or ')}`,
@@ -244,7 +245,7 @@ function planMoveSlots(state: MetaState, request: RequestOf<'moveSlots'>): HandO
   return between(source, target, slots, force);
 }
 
-/** A shard that gives up all its slots is merged, however that was requested. */
+/** A shard that gives up all of its slots is merged, no matter how that was requested. */
 function between(
   source: MetaShard,
   target: MetaShard,
@@ -263,11 +264,11 @@ function between(
   return { handOvers: [handOver] };
 }
 
-/** Returns the shard, or why it can't take part. */
+/** Returns the shard, or the reason it can't take part. */
 function shardWithSlots(state: MetaState, id: GroupId): MetaShard | string {
   const shard = shardWithId(state, id);
   if (shard === undefined) return noSuchShard(state, id);
-  return hasSlots(shard) ? shard : `shard ${id} has no slots: a split is still filling it, or it was merged`;
+  return hasSlots(shard) ? shard : `shard ${id} has no slots, because a split is still filling it or it was merged`;
 }
 
 function areAdjacent(a: SlotRange, b: SlotRange): boolean {

@@ -1,7 +1,8 @@
 /**
- * Removes learners that are not needed. They may be left by an order that arrived late, or by a plan whose last steps the meta
- * group never heard of. A learner is needed when an open move names it, or when it is to replace a suspect replica on its node.
- * Replicas that a node has and their group doesn't know are removed by the node (node/replicas/lifecycle.ts).
+ * Removes orphaned learners. They can be left behind by an order that arrived late, or by a plan whose last steps never
+ * reached the meta group. A learner is needed only if an open move names it or it is replacing a suspect replica on its
+ * node. Replicas that a node has but their group doesn't know about are removed by that node
+ * (node/replicas/lifecycle.ts).
  */
 import { META_GROUP, type GroupId, type MonoMs, type ReplicaId } from '../../base/index.js';
 import type { MetaReplica, MetaState } from '../../meta/index.js';
@@ -9,7 +10,7 @@ import type { MigrationMetrics } from '../moves/migration-metrics.js';
 import { openMoves } from './placement-view.js';
 import type { CoordinatorPorts } from '../ports.js';
 
-/** A learner without a reason is removed after this time. Until then no voter can be placed on its node. */
+/** An orphaned learner is removed after this time. Until then, no voter can be placed on its node. */
 const ORPHAN_MS = 5_000;
 const RETRY_MS = 5_000;
 
@@ -31,7 +32,7 @@ export class Janitor {
     this.orphans.clear();
   }
 
-  /** Finds the learners that are not needed. To be called when the state has changed, and now and then. */
+  /** Finds orphaned learners. Call this when the state changes, and periodically. */
   sweep(state: MetaState, nowMs: MonoMs): void {
     const found = new Set<string>();
     const open = openMoves(state);
@@ -73,7 +74,7 @@ export class Janitor {
       if (response === null) return;
       this.orphans.delete(`${group}/${replica}`);
       this.metrics.janitorRemoved.inc();
-      this.ports.logger.warn('a learner that no plan knows was removed', { group, replica });
+      this.ports.logger.warn('removed a learner that belongs to no plan', { group, replica });
     });
   }
 }

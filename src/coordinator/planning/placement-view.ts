@@ -1,6 +1,6 @@
 /**
- * Translates between the state of the meta group and the placement planner (topology/placement.ts): nodes and shards as
- * its input, its relocations as moves of a plan. Also chooses the meta group's voters. Pure.
+ * Translates between the meta group's state and the placement planner (topology/placement.ts). Nodes and shards become
+ * the planner's input, and its relocations become a plan's moves. Also chooses the meta group's voters. Pure.
  */
 import { hasSlots, META_GROUP, must, type GroupId, type NodeId } from '../../base/index.js';
 import {
@@ -22,13 +22,13 @@ import {
 
 export interface NodeFacts {
   readonly isAlive: (node: NodeId) => boolean;
-  /** The node has been down for too long: its replicas are rebuilt elsewhere. */
+  /** The node has been down for too long, so its replicas are rebuilt elsewhere. */
   readonly isGivenUp: (node: NodeId) => boolean;
-  /** The node refused the data of a replica lately: it gets no other replica for a while. */
+  /** The node recently rejected a replica's data, so it gets no new replicas for a while. */
   readonly isAvoided: (node: NodeId) => boolean;
 }
 
-/** `leaving`: a node that counts as draining. */
+/** `leaving` is a node to treat as draining. */
 export function placementNodes(state: MetaState, facts: NodeFacts, leaving: NodeId = 0): PlacementNode[] {
   const profiles = new Map(state.profiles.map((profile) => [profile.node, profile]));
   return state.nodes.map((node) => {
@@ -52,14 +52,14 @@ function roleOf(
 }
 
 /**
- * Nodes with a voter, each once. While a suspect replica is being replaced, both it and its successor are voters on the same
- * node. If they counted as two, the shard would lose a sound replica elsewhere.
+ * The distinct nodes that have a voter. While a suspect replica is being replaced, both it and its successor are voters
+ * on the same node. If they counted as two, the shard would lose a healthy replica elsewhere.
  */
 export function votersOf(replicas: GroupMembers['replicas']): NodeId[] {
   return [...new Set(replicas.filter(({ isLearner }) => !isLearner).map(({ node }) => node))];
 }
 
-/** The nodes of each shard's voters, as they will be when open moves are over. */
+/** The nodes of each shard's voters, as they will be after open moves finish. */
 export function placedShards(state: MetaState): PlacedShard[] {
   const open = openMoves(state);
   return state.shards.map(({ id, replicas }) => {
@@ -69,7 +69,10 @@ export function placedShards(state: MetaState): PlacedShard[] {
   });
 }
 
-/** As `placedShards`, without those that a split is still filling or that were merged: they have nothing to spread. */
+/**
+ * Like `placedShards`, but omits merged shards and shards that a split is still filling, because they have no load to
+ * spread.
+ */
 export function shardsWithSlots(state: MetaState): PlacedShard[] {
   return placedShards({ ...state, shards: state.shards.filter(hasSlots) });
 }
@@ -90,7 +93,10 @@ export function openMoves(state: MetaState): Map<GroupId, Move> {
   return open;
 }
 
-/** Returns null when this is not possible now: the group has an open move, or a target node has a learner of it. */
+/**
+ * Returns null if the move isn't possible now, because the group has an open move or a target node has one of its
+ * learners.
+ */
 export function moveOf(
   state: MetaState,
   { group, add, drop }: Pick<Relocation, 'group' | 'add' | 'drop'>,
@@ -110,20 +116,23 @@ export function moveOf(
 
 // ---- meta voters ------------------------------------------------------------------------------------------------
 //
-// Chooses the voters of the meta group. It has 1, 3 or 5 voters, depending on the number of nodes. They are spread over failure
-// domains like the replicas of a shard.
+// Chooses the meta group's voters. The group has 1, 3 or 5 voters, depending on the number of nodes. They are spread
+// over failure domains like a shard's replicas.
 //
-// A majority should survive the loss of a whole domain, so fewer voters may be better. Example: with nodes in the zones a, a,
-// a, b and c, five voters lose their majority with zone a. Three voters, one in each zone, don't. Pure.
+// A majority should survive the loss of a whole domain, so fewer voters may be better. For example, with nodes in zones
+// a, a, a, b and c, five voters lose their majority if zone a fails. Three voters, one per zone, don't. Pure.
 
 const SIZES = [5, 3, 1] as const;
 
-/** The highest number of voters for a given number of nodes. */
+/** The maximum number of voters for a given number of nodes. */
 export function votersMaxOf(nodes: number): number {
   return SIZES.find((size) => size <= nodes) ?? 1;
 }
 
-/** Returns the change that leads to the best voters, at most `votersMax` of them; null when these are the best. */
+/**
+ * Returns the change that leads to the best set of at most `votersMax` voters, or null if the current voters are the
+ * best.
+ */
 export function planMetaVoters(
   nodes: readonly PlacementNode[],
   voters: readonly NodeId[],
@@ -136,7 +145,7 @@ export function planMetaVoters(
     const { relocations } = planRelocations(nodes, [{ id: META_GROUP, nodes: voters }], size, 'needed');
     const relocation = relocations[0] ?? null;
     const survived = lossesSurvived(nodes, votersAfter(voters, relocation));
-    // Of equal ones the larger group is better, since it survives more single nodes. It comes first.
+    // On a tie, prefer the larger group, which comes first, because it survives more individual node failures.
     if (bestSurvived !== '' && survived <= bestSurvived) continue;
     best = relocation;
     bestSurvived = survived;
@@ -150,8 +159,8 @@ export function votersAfter(voters: readonly NodeId[], relocation: Relocation | 
 }
 
 /**
- * For each kind of failure domain, from the widest: 1 if a majority survives the loss of any one domain, else 0. The result is
- * a text, so that the better one is the greater one.
+ * Returns one digit per kind of failure domain, widest first: 1 if a majority survives the loss of any one domain,
+ * otherwise 0. The result is a string, so that a better result compares as greater.
  */
 function lossesSurvived(nodes: readonly PlacementNode[], voters: readonly NodeId[]): string {
   const labels = voters.map((voter) => nodes.find(({ id }) => id === voter)?.labels ?? []);
@@ -160,7 +169,7 @@ function lossesSurvived(nodes: readonly PlacementNode[], voters: readonly NodeId
   for (let level = 0; level < levels; level++) {
     const counts = new Map<string, number>();
     for (const [i, list] of labels.entries()) {
-      // A node without a label of this kind is a domain of its own.
+      // A node without a label of this kind is its own domain.
       const domain = list.length > level ? JSON.stringify(list.slice(0, level + 1)) : `${i}`;
       counts.set(domain, (counts.get(domain) ?? 0) + 1);
     }

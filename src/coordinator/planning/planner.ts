@@ -1,7 +1,7 @@
 /**
- * Finds the plans that are needed now (docs/decisions/0016-coordinator.md): to empty nodes that leave, to give shards the right
- * number of replicas, to give the meta group the right size, and to rebalance nodes. A pure function of the state of the meta
- * group and the health of the nodes. When the plans are done, it finds nothing more to do.
+ * Finds the plans that are needed now (docs/decisions/0016-coordinator.md): to empty leaving nodes, give shards the
+ * right number of replicas, resize the meta group, and rebalance nodes. This is a pure function of the meta group's
+ * state and the nodes' health. Once the plans are done, it finds nothing more to do.
  */
 import { countMachines, META_GROUP, type NodeId, type WallMs } from '../../base/index.js';
 import {
@@ -36,14 +36,14 @@ import {
 import { flappingNodes } from './absent-nodes.js';
 
 export interface PlanningFacts extends NodeFacts {
-  /** Nodes are rebalanced without a request. */
+  /** Nodes are rebalanced automatically. */
   readonly isRebalancing: boolean;
-  /** No node has come, gone or failed for a while. */
+  /** No node has joined, left or failed for a while. */
   readonly areNodesStable: boolean;
   readonly nowMs: WallMs;
 }
 
-/** After a plan failed or was aborted, another one of its kind waits for this long. */
+/** The delay after a plan fails or is aborted, before another plan of the same kind can start. */
 export const PAUSE_MS_MAX = 600_000;
 const PAUSE_MS: Readonly<Partial<Record<PlanKind, number>>> = {
   rebalance: PAUSE_MS_MAX,
@@ -69,8 +69,9 @@ export function neededPlans(state: MetaState, facts: PlanningFacts): NewPlan[] {
 }
 
 /**
- * The preferred leaders that should change: off nodes that leave, and otherwise so that all nodes lead equally many shards. The
- * second part is left out while the balancer chooses leaders by load, and during a hand-over, whose copy would start again.
+ * The preferred leaders that should change, to move them off leaving nodes and to make all nodes lead the same number
+ * of shards. Evening out is skipped while the balancer chooses leaders by load, and during a hand-over, whose copy
+ * would have to restart.
  */
 export function neededLeaders(state: MetaState, facts: NodeFacts): PreferredLeader[] {
   const nodes = placementNodes(state, facts);
@@ -89,7 +90,7 @@ export function areLeadersByLoad({ settings }: MetaState): boolean {
   return settings.some(({ name }) => name === LEADERS_BY_LOAD_ENTRY);
 }
 
-/** `plan`: null when the nodes are balanced as well as possible. `problems`: sentences about what is not possible. */
+/** `plan` is null if the nodes are as balanced as possible. `problems` are sentences about what isn't possible. */
 export function rebalancePlan(
   state: MetaState,
   nodes: readonly PlacementNode[],
@@ -119,7 +120,7 @@ export function movesToEmpty(
     moves.push(moveOf(state, meta.relocation, meta.staysLearner));
   const isInMeta = state.metaGroup.replicas.some((replica) => replica.node === node);
   const isMetaStuck = isInMeta && meta === null && !openMoves(state).has(META_GROUP);
-  const stuck = `node ${node} leaves, and no other node can take its replica of the meta group`;
+  const stuck = `node ${node} is leaving, but no other node can take its meta group replica`;
   return {
     moves: moves.filter((move) => move !== null),
     problems: isMetaStuck ? [...problems, stuck] : problems,
@@ -134,9 +135,9 @@ interface MetaChange {
 }
 
 /**
- * The change of the meta group's members that is needed, or null. With two nodes, the second one has a learner: two voters
- * would lose their majority with either node. The same applies while a third node waits for admission, or is down and never had
- * a vote. The processes of one machine count as one node.
+ * The membership change that the meta group needs, or null. With two nodes, the second gets only a learner, because two
+ * voters would lose their majority if either node failed. The same applies while a third node is waiting for admission,
+ * or is down and has never been a voter. Processes on the same machine count as one node.
  */
 function metaRelocation(state: MetaState, nodes: readonly PlacementNode[]): MetaChange | null {
   if (openMoves(state).has(META_GROUP)) return null;
@@ -147,16 +148,16 @@ function metaRelocation(state: MetaState, nodes: readonly PlacementNode[]): Meta
   const copies = replicas
     .filter(({ isLearner, node }) => isLearner && !voters.includes(node))
     .map(({ node }) => node);
-  // A node that is down gets no vote, but its absence does not make the group smaller either.
+  // A node that is down isn't made a voter, but its absence doesn't shrink the group either.
   const able = countMachines(present.filter(({ id, role }) => role === 'takes' || voters.includes(id)));
   const machines = countMachines(present);
   const votersMax = votersMaxOf(Math.min(machines, Math.max(able, voters.length)));
   const needsCopy = votersMax === 1 && machines > 1;
   const stale = copies.filter((id) => !needsCopy || !present.some((node) => node.id === id));
-  // A learner that is not needed is removed first: a voter on its node gets a new id.
+  // Remove unneeded learners first, because a voter on the same node gets a new id.
   if (stale.length > 0) return metaChange([], stale, false);
   const relocation = planMetaVoters(nodes, voters, votersMax);
-  // The same applies to a learner on a node that is to get a vote.
+  // The same applies to a learner on a node that is about to get a voter.
   const inTheWay = copies.filter((id) => relocation?.add.includes(id) === true);
   if (inTheWay.length > 0) return metaChange([], inTheWay, false);
   if (relocation !== null) return { relocation, staysLearner: false };
@@ -174,7 +175,7 @@ function metaChange(add: readonly NodeId[], drop: readonly NodeId[], staysLearne
 
 // ---- plans -------------------------------------------------------------------------------------------------------
 
-/** Sorts moves into plans. Moves that belong to a running plan are added to it. */
+/** Groups moves into plans. Moves that belong to a running plan are added to it. */
 class Drafts {
   private readonly drafts = new Map<string, { plan: NewPlan; readonly moves: NewMove[] }>();
 
@@ -202,15 +203,15 @@ class Drafts {
     const running = leaving === undefined ? undefined : leavingPlan(state, leaving);
     if (running !== undefined && running.state !== 'running') return null;
     if (leaving !== undefined)
-      return this.draft('drain', leaving, `node ${leaving} leaves`, running?.id ?? 0);
+      return this.draft('drain', leaving, `node ${leaving} is leaving`, running?.id ?? 0);
     if (lost !== undefined) return this.draft('repair', lost, `node ${lost} has been down for too long`);
     const isShared = reason === 'two replicas in one failure domain';
-    // This move costs little, so it needs no request. But a node that fails and comes back should not move votes each time.
+    // This move is cheap, so it happens automatically. A flapping node shouldn't move voters each time, though.
     if (group === META_GROUP && isShared)
       return facts.areNodesStable
-        ? this.draft('meta', 0, 'two voters of the meta group in one failure domain')
+        ? this.draft('meta', 0, 'two meta group voters in one failure domain')
         : null;
-    if (group === META_GROUP) return this.draft('meta', 0, 'size of the meta group');
+    if (group === META_GROUP) return this.draft('meta', 0, 'resize the meta group');
     if (!isShared) return this.draft('replicas', 0, reason);
     return facts.isRebalancing && facts.areNodesStable ? this.draft('rebalance', 0, reason) : null;
   }
@@ -232,7 +233,7 @@ class Drafts {
   }
 }
 
-/** The newest plan that empties the node. An earlier one that it replaced may still be undoing its moves. */
+/** The newest plan that empties the node. An earlier plan that it replaced may still be undoing its moves. */
 export function leavingPlan(state: MetaState, node: NodeId): Plan | undefined {
   return state.plans.findLast(
     (plan) => (plan.kind === 'drain' || plan.kind === 'remove') && plan.node === node && !isPlanOver(plan),

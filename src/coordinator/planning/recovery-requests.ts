@@ -1,5 +1,6 @@
 /**
- * Checks an operator's requests to recover a shard: after it lost its majority, or after a request made apply throw.
+ * Validates an operator's requests to recover a shard, either after it lost its majority or after a request threw while
+ * being applied.
  */
 import { META_GROUP, type GroupId, type LogIndex, type NodeId, type ReplicaId } from '../../base/index.js';
 import type { Halt } from '../../group/index.js';
@@ -9,36 +10,37 @@ import { refuse, type PlanDecision } from './admin-requests.js';
 
 // ---- lost majority ----------------------------------------------------------------------------------------------
 //
-// Decides whether a shard may continue from one of its replicas (docs/decisions/0018-lost-majority.md), and tells what is lost.
-// A pure function of the reports of the replicas that answer.
+// Decides whether a shard can be recovered from one of its replicas (docs/decisions/0018-lost-majority.md), and
+// describes what would be lost. This is a pure function of the reports from the replicas that respond.
 
 /** A halted replica, as its node reports it (docs/decisions/0073-apply-failures.md). */
 export interface HaltReport extends Halt {
   /**
-   * `halted`: it takes part in Raft. `retrying`: its node restarted, and it is about to try the entry again.
-   * `parked`: it has left Raft too, because the shard was fenced too often.
+   * - `halted`: The replica still takes part in Raft.
+   * - `retrying`: Its node restarted, and it is about to retry the entry.
+   * - `parked`: It has also left Raft, because the shard was fenced too often.
    */
   readonly state: 'halted' | 'retrying' | 'parked';
 }
 
-/** What a replica reports of itself. */
+/** A replica's report about itself. */
 export interface ReplicaReport {
   readonly isLeading: boolean;
   readonly applied: LogIndex;
   readonly commit: LogIndex;
   readonly lastIndex: LogIndex;
   readonly suspect: string | null;
-  /** Absent unless apply threw. */
+  /** Absent unless the replica threw while applying an entry. */
   readonly halt?: HaltReport | undefined;
-  /** How many transactions across shards hold locks in its state. */
+  /** The number of cross-shard transactions that hold locks in its state. */
   readonly preparedParts?: number;
-  /** The version of the configuration in force at the replica. */
+  /** The replica's current configuration version. */
   readonly version: number;
   readonly voters: readonly ReplicaId[];
   readonly outgoing: readonly ReplicaId[];
 }
 
-/** Returns null when the node does not answer, or does not have the replica. */
+/** Returns null if the node doesn't respond or doesn't have the replica. */
 export type ReportOf = (node: NodeId, replica: ReplicaId) => ReplicaReport | null;
 
 export function planToRecover(
@@ -48,7 +50,7 @@ export function planToRecover(
   reportOf: ReportOf,
 ): PlanDecision {
   if (group === META_GROUP)
-    return refuse('the meta group is recovered on a stopped node: quorate recover-meta --help');
+    return refuse('the meta group must be recovered on a stopped node; see quorate recover-meta --help');
   const members = membersOf(state, group);
   if (members === null) return refuse(noSuchShard(state, group));
   const all = members.replicas.map((placement) => ({
@@ -60,28 +62,31 @@ export function planToRecover(
   const answering = all.filter(({ report }) => report !== null);
   const choice = answering.map(({ name }) => name).join(', ') || 'none';
   if (chosen === undefined)
-    return refuse(`shard ${group} has no replica ${replica}; those that answer: ${choice}`);
+    return refuse(`shard ${group} has no replica ${replica}; responding replicas: ${choice}`);
   const quorum = quorumOf(all);
   if (quorum !== null)
     return refuse(`shard ${group} has not lost its majority: ${quorum.map(({ name }) => name).join(', ')}`);
   const { report, node } = chosen;
-  if (report === null) return refuse(`${chosen.name} does not answer; those that do: ${choice}`);
+  if (report === null) return refuse(`${chosen.name} isn't responding; responding replicas: ${choice}`);
   const losses = lossesOf(`shard ${group}`, all, report.lastIndex);
   if (state.shards.length > 1) losses.push(...tornTransactionsOf(group, report));
-  const note = `shard ${group} goes on from ${chosen.name}`;
+  const note = `recover shard ${group} from ${chosen.name}`;
   const add = [{ node, replica: 0 }];
   const move = { group, add, drop: [{ node, replica }], staysLearner: false };
   return { plan: { id: 0, kind: 'recover', node: 0, note, moves: [move] }, losses };
 }
 
-/** Only the lost entries knew their transactions, so the first warning holds for every shard that isn't alone. */
+/**
+ * Only the lost entries recorded their transactions, so the first warning applies whenever the cluster has more than
+ * one shard.
+ */
 function tornTransactionsOf(group: GroupId, { preparedParts = 0 }: ReplicaReport): string[] {
   const lost =
-    `transactions across shards in the lost entries may be left half applied: shard ${group} loses its part, while other shards keep theirs. ` +
-    `Shards that still wait for a lost decision of shard ${group} abort; quorate doctor names their keys, so run it first`;
+    `cross-shard transactions in the lost entries may be left partly applied, because shard ${group} loses its part while other shards keep theirs. ` +
+    `Shards that are still waiting for a lost decision from shard ${group} will abort; run quorate doctor first to see their keys`;
   const prepared =
-    `transactions with locks in this replica: ${preparedParts}. ` +
-    'Each is applied only if its home still has the commit, and is otherwise dropped here, even if other shards have applied it';
+    `transactions that hold locks in this replica: ${preparedParts}. ` +
+    'Each is applied only if its home shard still has the commit record. Otherwise it is dropped here, even if other shards have applied it';
   return preparedParts === 0 ? [lost] : [lost, prepared];
 }
 
@@ -92,20 +97,20 @@ export interface Member {
   readonly report: ReplicaReport | null;
 }
 
-/** Describes the replicas, and what is lost when the group continues from a log that ends at this index. */
+/** Describes the replicas, and what is lost if the group continues from a log that ends at this index. */
 export function lossesOf(group: string, members: readonly Member[], lastIndex: LogIndex): string[] {
   return [
     ...members.map(({ name, report }) => `${name}: ${describe(report)}`),
-    `what was acknowledged behind entry ${lastIndex} of ${group} is gone`,
+    `writes acknowledged after entry ${lastIndex} of ${group} are lost`,
     ...members
       .filter(({ report }) => report !== null && report.commit > lastIndex)
-      .map(({ name, report }) => `${name} has more of it, up to entry ${report?.commit ?? 0}`),
+      .map(({ name, report }) => `${name} has more entries, up to entry ${report?.commit ?? 0}`),
   ];
 }
 
 /**
- * The replicas that can elect a leader, or the leader itself; null when there is no quorum. The newest configuration that any
- * replica has decides.
+ * The leader, or else the replicas that can elect one. Null if there is no quorum. Uses the newest configuration that
+ * any replica has.
  */
 export function quorumOf(members: readonly Member[]): readonly Member[] | null {
   const leading = members.filter(({ report }) => report?.isLeading === true);
@@ -123,30 +128,30 @@ export function quorumOf(members: readonly Member[]): readonly Member[] | null {
 }
 
 function describe(report: ReplicaReport | null): string {
-  if (report === null) return 'does not answer';
+  if (report === null) return 'not responding';
   const { applied, commit, lastIndex, suspect } = report;
   const log = `entries up to ${lastIndex}, ${commit} known to be committed, ${applied} applied`;
-  return suspect === null ? log : `${log}; its disk lost something: ${suspect}`;
+  return suspect === null ? log : `${log}; its disk lost data: ${suspect}`;
 }
 
 export interface SkipOrder {
   readonly group: GroupId;
   readonly index: LogIndex;
   readonly position: number;
-  /** Nodes whose replicas the operator gives up. */
+  /** Nodes whose replicas the operator abandons. */
   readonly withoutNodes: readonly NodeId[];
 }
 
 export type SkipDecision =
   | { readonly refusal: Refusal }
-  /** `request` is null if it was skipped before. */
+  /** `request` is null if the request was already skipped. */
   | { readonly request: SkippedRequest | null; readonly losses: readonly string[] };
 
 /**
- * Decides whether a request that made apply throw may be turned into an error (docs/decisions/0073-apply-failures.md).
- * A pure function of what the replicas report.
+ * Decides whether a request that threw while being applied may be skipped, which turns it into an error
+ * (docs/decisions/0073-apply-failures.md). This is a pure function of the replicas' reports.
  *
- * Invariant: every member is either halted at or before the request, or is abandoned by the operator.
+ * Invariant: every member is either halted at or before the request, or abandoned by the operator.
  */
 export function decideSkip(state: MetaState, order: SkipOrder, reportOf: ReportOf): SkipDecision {
   const { group, index, position, withoutNodes } = order;
@@ -166,24 +171,24 @@ export function decideSkip(state: MetaState, order: SkipOrder, reportOf: ReportO
   );
   if (earlier !== undefined && earlier.term === (target ?? earlier).term)
     return { request: null, losses: [] };
-  if (target === undefined) return refuse(`no replica is halted at ${what}: see quorate doctor`);
+  if (target === undefined) return refuse(`no replica is halted at ${what}; see quorate doctor`);
 
   const past = all.find(({ report }) => report !== null && isPast(report, order));
   if (past !== undefined) return refuse(`${past.name} has applied ${what}, so it can't be skipped`);
   if (all.some(({ report }) => report !== null && report.version > members.configurationVersion))
-    return refuse(`the members of shard ${group} are changing: try again`);
+    return refuse(`shard ${group}'s membership is changing; try again`);
   const unknown = all.filter(({ report }) => !isHalted(report));
   const blocking = unknown.find(({ node }) => !withoutNodes.includes(node));
   if (blocking !== undefined) {
     return refuse(
       `${blocking.name} ${whyUnknown(blocking.report)}. Try again when it has halted too. ` +
-        `If it never will, give it up with --without-node ${blocking.node}`,
+        `If it never will, abandon it with --without-node ${blocking.node}`,
     );
   }
   const voters = all.filter(({ isLearner }) => !isLearner);
   if (2 * voters.filter(({ report }) => isHalted(report)).length <= voters.length)
     return refuse(
-      `a majority of the voters of shard ${group} must be halted: see quorate shard recover --help`,
+      `a majority of shard ${group}'s voters must be halted; see quorate shard recover --help`,
     );
   return {
     request: { group, index, term: target.term, position, abandoned: unknown.map(({ replica }) => replica) },
@@ -204,7 +209,7 @@ function isHalted(report: ReplicaReport | null): boolean {
 }
 
 function whyUnknown(report: ReplicaReport | null): string {
-  if (report === null) return 'does not answer and may have applied the request';
+  if (report === null) return "isn't responding and may have applied the request";
   return report.suspect === null
     ? 'has not tried the request yet'
     : 'is suspect and may have applied the request';

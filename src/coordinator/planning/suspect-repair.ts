@@ -1,10 +1,11 @@
 /**
- * Replaces suspect replicas: followers that may have lost entries that they acknowledged (docs/decisions/0005-membership.md).
- * The leader of the group adds a successor on the same node, with a new id, as a learner. Then one joint change exchanges the
- * two.
+ * Replaces suspect replicas, which are followers that may have lost entries they acknowledged
+ * (docs/decisions/0005-membership.md). The group's leader adds a successor with a new id as a learner on the same node.
+ * One joint consensus change then swaps the two.
  *
- * Each node does that for the groups that it leads. What is refused is tried again with the next poll. A new leader continues
- * from the configuration: two members on one node show that an exchange was begun, even if the suspect replica is gone by then.
+ * Each node does this for the groups that it leads. A rejected change is retried at the next poll. A new leader resumes
+ * from the configuration: two members on one node show that a swap has started, even if the suspect replica is gone by
+ * then.
  */
 import type { GroupId, ReplicaId } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
@@ -20,7 +21,7 @@ export class SuspectRepair {
     private readonly logger: Logger,
   ) {}
 
-  /** A follower reported that it is suspect. */
+  /** Called when a follower reports that it is suspect. */
   onSuspect(replica: Replica): void {
     this.groups.add(replica.group);
   }
@@ -29,7 +30,7 @@ export class SuspectRepair {
     this.onConfiguration(replica);
   }
 
-  /** An earlier leader may have begun an exchange. */
+  /** An earlier leader may have started a swap. */
   onConfiguration({ raft, group }: Replica): void {
     if (raft.role === 'leader' && supersededOf(raft.configuration) !== 0) this.groups.add(group);
   }
@@ -45,7 +46,7 @@ export class SuspectRepair {
   private repair(replica: Replica): boolean {
     if (replica.raft.role !== 'leader') return false;
     const { configuration } = replica;
-    // The newest suspect replica comes first: if it is itself a successor, it can't replace the older one.
+    // Handle the newest suspect replica first, because if it is itself a successor, it can't replace the older one.
     const follower = replica.raft.status().followers.findLast(({ suspect }) => suspect);
     const suspect = follower?.id ?? supersededOf(configuration);
     if (suspect === 0) return false;
@@ -57,19 +58,19 @@ export class SuspectRepair {
       this.logger.warn('suspect replica is being replaced', {
         group: replica.group,
         suspect,
-        step: change.promote === undefined ? 'learner added' : 'learner takes its place',
+        step: change.promote === undefined ? 'learner added' : 'learner promoted',
       });
     }
     return true;
   }
 
-  /** Whether the successor's node is down. To try again and again would only keep the group awake until the node is back. */
+  /** Whether the successor's node is down. Retrying would only keep the group from quiescing until the node is back. */
   private isSuccessorDown({ homes }: Configuration, { promote = [] }: MembershipChange): boolean {
     return homes.some(({ replica, node }) => promote.includes(replica) && this.host.isNodeDown(node));
   }
 }
 
-/** A member that has a successor on its node; 0 when there is none. */
+/** A member that has a successor on its node, or 0 if there is none. */
 export function supersededOf({ homes, learners }: Configuration): ReplicaId {
   if (learners.length === 0) return 0;
   const old = homes.find((home) => homes.some((at) => at.node === home.node && at.replica > home.replica));
@@ -77,7 +78,7 @@ export function supersededOf({ homes, learners }: Configuration): ReplicaId {
 }
 
 /**
- * First adds a learner on the node of the suspect replica, then exchanges the two. A suspect learner is replaced in the same
+ * First adds a learner on the suspect replica's node, and then swaps the two. A suspect learner is replaced in the same
  * way.
  */
 export function nextStep(configuration: Configuration, suspect: ReplicaId): MembershipChange {
