@@ -1,4 +1,4 @@
-# An image that runs `quorate`: a node unless told otherwise. Only /data is written to, so that the rest may be read-only.
+# An image that runs `quorate`, by default as a server. It writes only to /data, so the root file system can be read-only.
 FROM node:20-bookworm-slim AS build
 WORKDIR /quorate
 COPY package.json package-lock.json ./
@@ -27,7 +27,8 @@ USER node
 VOLUME /data
 EXPOSE 7600 7650 7379 7700
 STOPSIGNAL SIGTERM
-# Alive, not ready: a node that waits for its cluster is healthy. A node with TLS answers this check without TLS.
+# This checks liveness, not readiness, so a node that is waiting for its cluster is healthy.
+# A node with TLS also accepts this check in plaintext.
 HEALTHCHECK --interval=5s --timeout=3s --start-period=30s --retries=6 \
   CMD ["node", "-e", "fetch('http://127.0.0.1:7700/healthz').then((r) => process.exit(r.ok ? 0 : 1), () => process.exit(1))"]
 ENTRYPOINT ["node", "dist/bin/quorate.js"]

@@ -1,5 +1,5 @@
-# A cluster of three nodes to try, with Prometheus and Grafana: docker compose up --build
-# It has neither users nor TLS, so what is published is for this machine only.
+# A three-node demo cluster with Prometheus and Grafana: docker compose up --build
+# It has no users or TLS, so its ports are published only on this machine.
 # docs/operations/deployment.md#run-in-docker shows how to add them.
 
 x-quorate: &quorate
@@ -21,12 +21,12 @@ x-node: &node
     QUORATE_MEMORY_MAX: 512mb
   depends_on:
     token: { condition: service_completed_successfully }
-  # More than shutdown.timeoutMs, in which a node hands its leaderships over.
+  # Longer than shutdown.timeoutMs, so that a node has time to shut down gracefully.
   stop_grace_period: 45s
   restart: unless-stopped
 
 services:
-  # Writes the token by which the nodes know each other until they have the cluster secret. It is valid for an hour.
+  # Writes the join token that authenticates the nodes until they have the cluster secret. It is valid for an hour.
   token:
     <<: *quorate
     command: [join-token, --new-cluster, --out, /data/join-token]
@@ -50,7 +50,7 @@ services:
     volumes: ['n3:/data', 'token:/token:ro']
     ports: ['127.0.0.1:7381:7379', '127.0.0.1:7702:7700']
 
-  # Founds the cluster, once. When it is there already this is refused (exit code 3), and changes nothing.
+  # Creates the cluster. If the cluster already exists, this changes nothing and exits with code 3.
   init:
     <<: *quorate
     command: [init, --endpoint, 'n1:7600', --replicas, '3', --wait, 60s]
@@ -70,7 +70,7 @@ services:
   grafana:
     image: grafana/grafana:12.1.0
     environment:
-      # To look, without an account; to change dashboards, admin and admin.
+      # Viewing needs no account. To edit dashboards, log in as admin with the password admin.
       GF_AUTH_ANONYMOUS_ENABLED: 'true'
       GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /etc/grafana/dashboards/quorate.json
     volumes:

@@ -1,4 +1,4 @@
-# Scrapes the nodes of docker-compose.yml. `node` tells them apart in alerts.yml and in the dashboard.
+# Scrapes the nodes in docker-compose.yml. The `node` label identifies them in alerts.yml and in the dashboard.
 # For a cluster with TLS and users, see docs/operations/monitoring.md#set-up-prometheus-and-alerts.
 global:
   scrape_interval: 5s

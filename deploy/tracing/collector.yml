@@ -1,4 +1,4 @@
-# The collector takes spans by OTLP over HTTP, and passes them on to Jaeger.
+# The collector receives spans with OTLP over HTTP, and forwards them to Jaeger.
 receivers:
   otlp:
     protocols:

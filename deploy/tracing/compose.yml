@@ -1,11 +1,11 @@
-# Adds an OpenTelemetry collector and Jaeger to the cluster to try (docs/operations/tracing.md). From the root of the repository:
+# Adds an OpenTelemetry collector and Jaeger to the demo cluster (docs/operations/tracing.md). From the repository root:
 #   docker compose -f docker-compose.yml -f deploy/tracing/compose.yml up --build
 # Jaeger is then at http://127.0.0.1:16686, and programs on this machine send their spans to http://127.0.0.1:4318.
 
 x-traced: &traced
   environment:
     QUORATE_TRACING_ENDPOINT: http://collector:4318
-    # Every request, so that the first command shows. The default is one in a thousand.
+    # Trace every request, so that even the first command shows up. The default is one in a thousand.
     QUORATE_TRACING_SAMPLE_RATIO: '1'
 
 services:
@@ -21,7 +21,7 @@ services:
     depends_on: [jaeger]
     restart: unless-stopped
 
-  # It keeps the traces in memory.
+  # Jaeger keeps the traces in memory.
   jaeger:
     image: jaegertracing/jaeger:2.10.0
     environment: { JAEGER_LISTEN_HOST: 0.0.0.0 }

@@ -1,13 +1,13 @@
 /**
- * Every metric of a node: the places in `src/` that register one are the catalogue. Read from the syntax, since some
- * are only registered when there is something to count.
+ * Lists every metric that a node exports, by finding the calls in `src/` that register one. It parses the source instead
+ * of running a node, because some metrics are registered only when there is something to count.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import ts from 'typescript';
 
 export interface CataloguedMetric {
-  /** As it is scraped. */
+  /** The full name, including the prefix. */
   readonly name: string;
   readonly kind: 'counter' | 'gauge' | 'histogram';
   readonly labels: readonly string[];
@@ -24,7 +24,7 @@ const KINDS: Readonly<Record<string, CataloguedMetric['kind']>> = {
 const PREFIX = 'quorate_';
 const NAME = /^[a-z][a-z0-9_]*$/;
 
-/** What a call registers, or a function that passes its `name` and `help` on to such a call. */
+/** What a call registers, directly or through a wrapper function that forwards its `name` and `help`. */
 type Registration = Pick<CataloguedMetric, 'kind' | 'labels'>;
 
 export function metricsCatalogue(root = path.resolve(import.meta.dirname, '..', '..')): CataloguedMetric[] {
@@ -70,7 +70,7 @@ function registeredIn(source: ts.SourceFile, texts: ReadonlyMap<string, string>)
   return metrics;
 }
 
-/** Names in an object of labels: given as an argument, or with each row of a gauge. */
+/** The label names, from an object that is either passed as an argument or returned with each row of a gauge. */
 function labelsIn(call: ts.CallExpression): string[] {
   const objects = [
     ...call.arguments.filter(ts.isObjectLiteralExpression),
@@ -87,7 +87,7 @@ function calledName({ expression }: ts.CallExpression): string {
   return ts.isPropertyAccessExpression(expression) ? expression.name.text : expression.getText();
 }
 
-/** `const NAME = 'text'`, wherever it stands. */
+/** Finds all string constants (`const NAME = 'text'`) at any depth. */
 function constantTexts(source: ts.SourceFile): [string, string][] {
   return descendants(source)
     .filter(ts.isVariableDeclaration)

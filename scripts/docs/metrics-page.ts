@@ -1,22 +1,24 @@
-/** `docs/reference/metrics.md`: every metric, and what each alert means. */
+/** Generates `docs/reference/metrics.md`: every metric, and what each alert means. */
 import { ALERTS } from './alerts.js';
 import { metricsCatalogue } from './metrics-catalogue.js';
 import { table } from './table.js';
 
 const HEAD = `# Metrics
 
-This page is made from the code by \`npm run docs\`.
+This page lists every Prometheus metric that a node exports, and the [alerts](#alerts) that ship with Quorate. It is
+generated from the code by \`npm run docs\`. To set up scraping, see [Monitoring](../operations/monitoring.md).
 
-Each node shows its metrics at \`/metrics\` of its HTTP address, in Prometheus' format, together with prom-client's metrics of the
-process (\`process_*\`, \`nodejs_*\`). A counter with labels appears when it first counts something. No label holds a key, or anything
-else that clients choose.
+Each node serves its metrics at \`/metrics\` on its HTTP address, along with prom-client's process metrics (\`process_*\`,
+\`nodejs_*\`). A counter with labels appears after its first increment. Labels never contain keys or any other value
+that clients choose.
 `;
 
 const ALERT_HEAD = `## Alerts
 
-\`deploy/prometheus/alerts.yml\` has the rules for Prometheus, and \`deploy/grafana/dashboards/quorate.json\` is a dashboard. Both need the
-label \`node\`, which the scrape adds (\`deploy/prometheus/prometheus.yml\` shows how). Severity \`page\` needs somebody now, \`ticket\` in
-working hours.
+The Prometheus rules are in \`deploy/prometheus/alerts.yml\`, and a Grafana dashboard is in
+\`deploy/grafana/dashboards/quorate.json\`. Both need a \`node\` label, which your scrape configuration must add (see
+\`deploy/prometheus/prometheus.yml\`). Severity \`page\` needs immediate attention, and \`ticket\` can wait for working
+hours. [Troubleshooting](../operations/troubleshooting.md#alerts-and-runbooks) has the runbooks.
 `;
 
 export function metricsPage(): string {
@@ -29,8 +31,8 @@ export function metricsPage(): string {
   const alerts = ALERTS.map(({ name, severity, means, todo }) => [`\`${name}\``, severity, means, todo]);
   return [
     HEAD,
-    table(['name', 'kind', 'labels', 'what it shows'], metrics),
+    table(['Name', 'Type', 'Labels', 'Description'], metrics),
     ALERT_HEAD,
-    table(['alert', 'severity', 'means', 'what to do'], alerts),
+    table(['Alert', 'Severity', 'Meaning', 'What to do'], alerts),
   ].join('\n');
 }

@@ -1,13 +1,13 @@
-/** Checksums and hashes from Node.js: CRC-32, SHA-1, and the hashes of passwords and tokens. */
+/** Checksums and hashes from Node.js: CRC-32, SHA-1, and password and token hashes. */
 import { createHash, scrypt } from 'node:crypto';
 import { crc32 as zlibCrc32 } from 'node:zlib';
 import type { Crc32, CreateSha1, PasswordHasher } from '../ports/index.js';
 
 /**
- * zlib's CRC-32: native, several GB/s.
+ * zlib's native CRC-32, which runs at several GB/s.
  *
- * For an empty array the seed is returned without asking zlib, which may take such an array for the start of a
- * new sum, and would return 0 whatever the seed.
+ * For an empty array, this returns the seed without calling zlib. zlib may treat an empty array as the start of a new
+ * checksum, and return 0 regardless of the seed.
  */
 export const crc32: Crc32 = (bytes, seed = 0) => (bytes.length === 0 ? seed >>> 0 : zlibCrc32(bytes, seed));
 
@@ -17,7 +17,7 @@ export const createSha1: CreateSha1 = () => createHash('sha1');
 const HASH_BYTES = 32;
 const BLOCK_SIZE = 8;
 
-/** Hashes of passwords and tokens, by `node:crypto`. scrypt runs in Node's pool of threads. */
+/** Hashes passwords and tokens with `node:crypto`. scrypt runs in Node's thread pool. */
 export const passwordHasher: PasswordHasher = {
   sha256: (bytes) => createHash('sha256').update(bytes).digest('hex'),
   scrypt(text, salt, cost, done) {

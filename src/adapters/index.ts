@@ -1,4 +1,4 @@
-/** Level 3: the only code that touches Node.js and the outside. Imported by the composition roots alone. */
+/** Level 3: the only code that uses Node.js APIs and does I/O. Only the composition roots import it. */
 export { ClientSockets, SocketAllowLists } from './tcp/admission.js';
 export { createSystemEntropy, systemClock, systemTimers } from './system.js';
 export { crc32, createSha1, passwordHasher } from './hashes.js';

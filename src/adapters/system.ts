@@ -4,13 +4,13 @@ import { performance } from 'node:perf_hooks';
 import { assert } from '../base/index.js';
 import type { Clock, Entropy, Timers } from '../ports/index.js';
 
-/** The machine's clocks. The monotonic one has fractions of a millisecond. */
+/** The machine's clocks. The monotonic clock has sub-millisecond resolution. */
 export const systemClock: Clock = {
   wallMs: () => Date.now(),
   monoMs: () => performance.now(),
 };
 
-/** Node fires a longer timer at once, so delays are limited to this (24 days). */
+/** Node fires a longer timer immediately, so delays are capped at this (24 days). */
 const DELAY_MS_MAX = 2 ** 31 - 1;
 
 const RESOLVED = Promise.resolve();
@@ -27,7 +27,8 @@ function runJobs(): void {
     while (jobsStarted < jobs.length) (jobs[jobsStarted++] as () => void)();
     for (; jobsStarted > 0; jobsStarted--) jobs.pop();
   } catch (error) {
-    // Node reports a rejection only after all microtasks, so a node with a broken invariant would still send frames and replies.
+    // Node reports a rejection only after all microtasks have run, so a node with a broken invariant would still send
+    // frames and replies.
     queueMicrotask(() => {
       throw error;
     });
@@ -35,7 +36,10 @@ function runJobs(): void {
   }
 }
 
-/** Node's event loop as the `Timers` port. `soon` is `setImmediate`, which runs after the sockets were polled. */
+/**
+ * Implements the `Timers` port with Node's event loop. `soon` is `setImmediate`, which runs after the sockets have been
+ * polled.
+ */
 export const systemTimers: Timers = {
   after(delayMs, run) {
     const timer = setTimeout(run, Math.min(Math.max(0, Math.ceil(delayMs)), DELAY_MS_MAX));
@@ -51,8 +55,8 @@ const BLOCK_WORDS = 256;
 const U32_VALUES = 2 ** 32;
 
 /**
- * Unpredictable numbers from the operating system. They are read in blocks, since a system call for four bytes
- * is expensive.
+ * Cryptographically secure random numbers from the OS. They are read in blocks, because a system call for four bytes is
+ * expensive.
  */
 export function createSystemEntropy(): Entropy {
   const block = new Uint32Array(BLOCK_WORDS);
@@ -69,8 +73,8 @@ export function createSystemEntropy(): Entropy {
   return {
     u32,
     below(limit) {
-      assert(Number.isInteger(limit) && limit > 0 && limit <= U32_VALUES, `entropy: limit ${limit}`);
-      // Words above the largest multiple of the limit would favour small results, so they are skipped.
+      assert(Number.isInteger(limit) && limit > 0 && limit <= U32_VALUES, `entropy: invalid limit ${limit}`);
+      // Words above the largest multiple of the limit would favor small results, so they are skipped.
       const usable = U32_VALUES - (U32_VALUES % limit);
       for (;;) {
         const word = u32();

@@ -1,2 +1,2 @@
-/** The fourth entry of `adapters`: makes certificates, for `quorate cert` alone. */
+/** A separate `adapters` entry point that creates certificates. Only `quorate cert` loads it. */
 export { issueCertificate, makeAuthority } from './issue.js';

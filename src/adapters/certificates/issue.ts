@@ -1,5 +1,8 @@
-/** Makes the certificate of a CA, and certificates of nodes and clients that it signs, with their keys. All are in PEM. */
-// The next package needs it, and has to find it there already.
+/**
+ * Creates a CA certificate, and node and client certificates signed by that CA, along with their keys. Everything is in
+ * PEM format.
+ */
+// The next package requires this to be loaded first.
 import 'reflect-metadata';
 import { createPrivateKey, randomBytes, webcrypto } from 'node:crypto';
 import { isIP } from 'node:net';
@@ -18,10 +21,10 @@ import {
 } from '@peculiar/x509';
 import { QuorateError } from '../../base/errors/index.js';
 
-/** Small keys, and fast handshakes. */
+/** Chosen for small keys and fast handshakes. */
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' } as const;
 const DAY_MS = 86_400_000;
-/** The clocks of other machines may be behind. */
+/** Certificates are backdated by this much, because other machines' clocks may be behind. */
 const CLOCK_TOLERANCE_MS = 3_600_000;
 
 export interface KeyAndCertificate {
@@ -31,7 +34,7 @@ export interface KeyAndCertificate {
 
 export interface CertificateRequest {
   readonly name: string;
-  /** Host names and IP addresses at which a node is reached. Empty: the certificate is a client's. */
+  /** The node's host names and IP addresses. Empty for a client certificate. */
   readonly hosts: readonly string[];
   readonly days: number;
 }
@@ -52,7 +55,7 @@ export async function makeAuthority(name: string, days: number): Promise<KeyAndC
   return { cert: pemOf(certificate), key: await keyPem(keys.privateKey) };
 }
 
-/** Throws INVALID_ARGUMENT if `authority` is no CA of which this program can use the key. */
+/** Throws INVALID_ARGUMENT if `authority` has expired or its key type isn't supported. */
 export async function issueCertificate(
   authority: KeyAndCertificate,
   { name, hosts, days }: CertificateRequest,
@@ -60,12 +63,12 @@ export async function issueCertificate(
   const issuer = new X509Certificate(authority.cert);
   if (issuer.notAfter.getTime() <= Date.now()) {
     throw new QuorateError('INVALID_ARGUMENT', `the CA expired on ${issuer.notAfter.toISOString()}`, {
-      next: 'make a new one with `quorate cert ca`',
+      next: 'create a new CA with `quorate cert ca`',
     });
   }
   const keys = await webcrypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify']);
   const isNode = hosts.length > 0;
-  // A node is a server, and a client of other nodes. By that other nodes tell it from a client.
+  // A node is both a server and a client of other nodes. Having both purposes is what distinguishes it from a client.
   const purposes = isNode
     ? [ExtendedKeyUsage.serverAuth, ExtendedKeyUsage.clientAuth]
     : [ExtendedKeyUsage.clientAuth];
@@ -96,7 +99,7 @@ export async function issueCertificate(
 
 function datesOf(days: number): { serialNumber: string; notBefore: Date; notAfter: Date } {
   const nowMs = Date.now();
-  // Positive, as the first bit of a serial number has to be 0.
+  // The serial number must be positive, so its first bit must be 0.
   const serialNumber = `01${randomBytes(15).toString('hex')}`;
   return {
     serialNumber,
@@ -116,8 +119,8 @@ async function keyPem(key: webcrypto.CryptoKey): Promise<string> {
 function signingKeyOf(pem: string): Promise<webcrypto.CryptoKey> {
   const key = createPrivateKey(pem);
   if (key.asymmetricKeyDetails?.namedCurve !== 'prime256v1') {
-    throw new QuorateError('INVALID_ARGUMENT', 'the key of the CA was not made by `quorate cert ca`', {
-      next: 'let the tool that made this CA sign the certificates: its key is of another kind',
+    throw new QuorateError('INVALID_ARGUMENT', "the CA's key wasn't created by `quorate cert ca`", {
+      next: "this key type isn't supported; sign the certificates with the tool that created the CA",
     });
   }
   const bytes = key.export({ type: 'pkcs8', format: 'der' });

@@ -1,6 +1,6 @@
 /**
- * The files of the audit trail, such as `admin.jsonl`. A full file becomes `.1`, that one `.2`, and so on; the oldest is
- * replaced. A file is opened for each batch of lines, so other programs may move it away.
+ * The audit log files, such as `admin.jsonl`. A full file is rotated to `.1`, the previous `.1` to `.2`, and so on,
+ * replacing the oldest. The file is reopened for each batch of lines, so other programs can safely move it.
  */
 import { mkdir, open, rename, stat } from 'node:fs/promises';
 import path from 'node:path';
@@ -9,12 +9,12 @@ import type { AuditFiles, AuditLine } from '../../ports/index.js';
 export interface AuditFileOptions {
   readonly folder: string;
   readonly fileBytesMax: number;
-  /** Full files of each kind that are kept. */
+  /** The number of rotated files to keep for each kind. */
   readonly filesKept: number;
 }
 
 export function createAuditFiles(options: AuditFileOptions): AuditFiles {
-  /** After a failed write the file may end within a line. */
+  /** Files that may end in the middle of a line, because a write failed. */
   const torn = new Set<string>();
   return {
     append(name, lines, done) {
@@ -41,7 +41,7 @@ async function append(
   options: AuditFileOptions,
 ): Promise<void> {
   const size = (await stat(file).catch(ignoring('ENOENT')))?.size ?? 0;
-  // Not recursive: a data directory that was removed must not come back.
+  // Not recursive, so that a deleted data directory isn't recreated.
   if (size === 0) await mkdir(options.folder, { mode: 0o700 }).catch(ignoring('EEXIST'));
   else if (size + Buffer.byteLength(text) > options.fileBytesMax) await rotate(file, options.filesKept);
   const handle = await open(file, 'a', 0o600);

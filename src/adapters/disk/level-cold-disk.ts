@@ -1,9 +1,9 @@
 /**
- * The `ColdDisk` port over classic-level (LevelDB). It is a database of its own, apart from the log: it is never fsynced and
- * never opened a second time, so no crash can leave it in a state that matters.
+ * Implements the `ColdDisk` port with classic-level (LevelDB). This database is separate from the log. It is never
+ * synced and never reopened, so its state after a crash doesn't matter.
  *
- * LevelDB has one thread for the compactions of all databases of a process. So the files are small here, and the log never
- * waits long for its turn.
+ * LevelDB has one compaction thread for all databases in a process. The files here are therefore kept small, so that
+ * the log's compactions never wait long.
  */
 import { mkdir, rm } from 'node:fs/promises';
 import { ClassicLevel } from 'classic-level';
@@ -18,13 +18,13 @@ const OPTIONS = {
   compression: false,
   writeBufferSize: 4 * 1024 * 1024,
   maxFileSize: 4 * 1024 * 1024,
-  /** A read searches one block, and hashes leave no order that a larger one could use. */
+  /** A read searches one block. Keys are hashed, so a larger block wouldn't improve locality. */
   blockSize: 2048,
-  /** The system's page cache does this work. */
+  /** The OS page cache does the caching. */
   cacheSize: 1024 * 1024,
 } as const;
 
-/** Opens disks that keep at most this many files open. */
+/** Returns a function that opens disks with at most this many open files. */
 export function levelColdDisks(maxOpenFiles: number): OpenColdDisk {
   return (folder) => new LevelColdDisk(folder, Math.floor(maxOpenFiles));
 }
@@ -39,7 +39,7 @@ class LevelColdDisk implements ColdDisk {
     private readonly maxOpenFiles: number,
   ) {
     this.erased = rm(folder, { recursive: true, force: true });
-    // The first write reports the error. A node without a cold tier doesn't need the folder.
+    // The first write reports the error. A node without a cold tier doesn't need the directory.
     this.erased.catch(() => undefined);
   }
 
@@ -60,11 +60,11 @@ class LevelColdDisk implements ColdDisk {
   }
 
   clear(gte: Uint8Array, lt: Uint8Array, done: Done): void {
-    this.run('deleting failed', done, (level) => level.clear({ gte, lt }));
+    this.run('delete failed', done, (level) => level.clear({ gte, lt }));
   }
 
   close(done: Done): void {
-    if (this.opened === null) finish(this.erased, 'erasing failed', done);
+    if (this.opened === null) finish(this.erased, 'erase failed', done);
     else this.run('close failed', done, (level) => level.close());
   }
 
@@ -81,7 +81,7 @@ class LevelColdDisk implements ColdDisk {
   }
 }
 
-/** Leaves the promise, so that an error in the callback is an uncaught exception. */
+/** Runs the callback outside the promise chain, so that an error in it is an uncaught exception. */
 function finish(work: Promise<void>, failure: string, done: Done): void {
   work.then(
     () => setImmediate(done, null),

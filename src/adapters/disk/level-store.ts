@@ -1,11 +1,11 @@
 /**
- * The `OpenOrderedStore` port over classic-level (LevelDB). Its promises become callbacks from the event loop.
+ * Implements the `OpenOrderedStore` port with classic-level (LevelDB), turning its promises into event loop callbacks.
  *
- * Compression would cost more than it saves, since checkpoints compress the same data again. `sync` is always passed:
- * classic-level's default is no fsync.
+ * Compression is off. It would cost more than it saves, because checkpoints compress the same data again. `sync` is
+ * always passed explicitly, because classic-level doesn't fsync by default.
  *
- * After a failed write every further call fails. LevelDB itself would continue: it was seen to acknowledge
- * synced writes that were gone when the store was opened again.
+ * After a failed write, every later call fails. LevelDB itself would continue, and has been seen to acknowledge synced
+ * writes that were gone after the store was reopened.
  */
 import { ClassicLevel } from 'classic-level';
 import { spawn } from 'node:child_process';
@@ -29,21 +29,22 @@ const OPTIONS = {
   keyEncoding: 'view',
   valueEncoding: 'view',
   compression: false,
-  // LevelDB writes a table with two system calls for each block, and the log is read in long ranges only.
+  // LevelDB makes two system calls per block when it writes a table, and the log is only read in long ranges.
   blockSize: 64 * 1024,
 } as const;
-/** If the system's limit for the process is high enough. */
+/** Used if the process's open file limit is high enough. */
 const OPEN_FILES_MAX = 1000;
 const MISSING_FILE = /IO error: .*: No such file or directory$/;
 /** Records per call into LevelDB while scanning. */
 const SCAN_STEP_RECORDS = 1000;
 const SCAN_STEP_BYTES = 1024 * 1024;
-/** A batch keeps the memory of its largest write, so one that was larger than this isn't used again. */
+/** A batch retains the memory of its largest write, so batches larger than this aren't reused. */
 const REUSED_BATCH_BYTES_MAX = 8 * 1024 * 1024;
 
 /**
- * The log's ports for a journal of this size. One drain under load fills LevelDB's write buffer, so it never holds two. A generation
- * stays below the 100 MiB at which LevelDB begins to move its tables to another level.
+ * Returns the log's ports for a journal of this size. Under load, one drain of the journal fills LevelDB's write
+ * buffer, so the buffer never holds two. A generation stays below the 100 MiB at which LevelDB starts moving tables to
+ * the next level.
  */
 export function levelLog(
   journalBytes: number,
@@ -55,14 +56,14 @@ export function levelLog(
   };
 }
 
-/** Opens stores with a write buffer of this many bytes. */
+/** Returns a function that opens stores with a write buffer of this many bytes. */
 export function levelStores(writeBufferSize: number, maxOpenFiles = OPEN_FILES_MAX): OpenOrderedStore {
   const options = { ...OPTIONS, writeBufferSize, maxOpenFiles };
   return (path, done) => {
     const guard = new CrashLoopGuard(path);
     const open = async (): Promise<Level> => {
       await guard.begin();
-      // The library would let all users read it, and the data directory may have been made by somebody else.
+      // The library would make the directory world-readable, and someone else may have created the data directory.
       await mkdir(path, { recursive: true, mode: 0o700 });
       const level: Level = new ClassicLevel<Uint8Array, Uint8Array>(path, options);
       await level.open();
@@ -72,7 +73,7 @@ export function levelStores(writeBufferSize: number, maxOpenFiles = OPEN_FILES_M
       (level) => onNextTurn(() => done(null, new LevelStore(level, guard))),
       async (error: unknown) => {
         if ((error as Coded).code !== 'LOG_UNUSABLE') await guard.end();
-        const described = describeLevelError(error, `${path} can't be opened`);
+        const described = describeLevelError(error, `can't open ${path}`);
         // LevelDB reports a missing table as corruption, but a missing manifest as an I/O error.
         if (MISSING_FILE.test(described.message)) described.code = 'CORRUPT';
         onNextTurn(() => done(described, null));
@@ -81,7 +82,10 @@ export function levelStores(writeBufferSize: number, maxOpenFiles = OPEN_FILES_M
   };
 }
 
-/** The methods that classic-level implements for abstract-level. Unlike the public ones they work after a write, too. */
+/**
+ * The methods that classic-level implements for abstract-level. Unlike the public methods, they still work after a
+ * write.
+ */
 interface NativeBatch {
   _put(key: Uint8Array, value: Uint8Array): void;
   _del(key: Uint8Array): void;
@@ -112,8 +116,8 @@ class LevelStore implements OrderedStore {
   private writing = false;
   private failure: Error | null = null;
   /**
-   * Batches that were written, to be used again. The library frees a batch only in a full garbage collection, and V8,
-   * which doesn't know its size, sees no reason for one: new batches would keep every byte of the log for that long.
+   * Written batches, kept for reuse. The library frees a batch only in a full garbage collection, and V8 doesn't know
+   * the batch's size, so it sees no reason to run one. New batches would keep every log byte in memory until then.
    */
   private readonly spareBatches: NativeBatch[] = [];
 
@@ -127,7 +131,7 @@ class LevelStore implements OrderedStore {
   }
 
   write(batch: StoreBatch, sync: boolean, done: Done): void {
-    assert(batch instanceof LevelBatch, 'batch of another store');
+    assert(batch instanceof LevelBatch, 'the batch belongs to another store');
     assert(!this.writing, 'two writes in flight on one store');
     if (this.failure) return onNextTurn(() => done(this.failure));
     this.writing = true;
@@ -196,8 +200,8 @@ class LevelStore implements OrderedStore {
 }
 
 /**
- * Leaves the promise, so that an error in a callback is an uncaught exception, and not a rejection that may be
- * ignored.
+ * Runs a callback outside the promise chain, so that an error in it is an uncaught exception rather than a rejection
+ * that may be ignored.
  */
 function onNextTurn(run: () => void): void {
   setImmediate(run);
@@ -208,7 +212,7 @@ interface Coded {
   readonly cause?: unknown;
 }
 
-/** Adds the error codes that callers check. LevelDB has them only as text. */
+/** Adds the error codes that callers check, which LevelDB provides only as text. */
 export function describeLevelError(thrown: unknown, what: string): Error & { code?: string } {
   const cause = (thrown as Coded).cause ?? thrown;
   const text = cause instanceof Error ? cause.message : String(cause);
@@ -229,14 +233,14 @@ function codeOf(cause: unknown, text: string): string | null {
   return typeof code === 'string' ? code : null;
 }
 
-// Keeps a damaged store from crashing the node at every start. LevelDB doesn't verify checksums when it merges
-// tables. A damaged table can make it abort the process, which can't be caught here, and again at each start,
-// since the merge is then continued.
+// Prevents a corrupt store from crashing the node at every start. LevelDB doesn't verify checksums during compaction,
+// so a corrupt table can make it abort the process. That can't be caught here, and it happens again at every start,
+// when the compaction resumes.
 //
-// So a file in the folder of the store counts attempts to open it, until one has lasted for a while. After two crashes
-// the next attempt is first made in a process of its own. If that crashes, too, the store is refused.
+// A file in the store's directory therefore counts attempts to open it, and is removed once an attempt has survived for
+// a while. After two crashes, the store is first opened in a child process. If that crashes too, the store is rejected.
 
-/** Pending merges start when the store is opened. An attempt that lasts this long has succeeded. */
+/** Pending compactions start when the store is opened, so an attempt that survives this long has succeeded. */
 const SUCCESS_MS = 5_000;
 const TRIAL_MS = 2_000;
 const CRASHES_SUSPICIOUS = 2;
@@ -252,19 +256,22 @@ export class CrashLoopGuard {
     this.file = `${store}/OPENINGS`;
   }
 
-  /** To be called before the store is opened. Rejects with `LOG_UNUSABLE` if that would crash the process. */
+  /** Call this before opening the store. Rejects with `LOG_UNUSABLE` if opening it would crash the process. */
   async begin(): Promise<void> {
     if (!existsSync(this.store)) return;
     const crashes = existsSync(this.file) ? Number(await readFile(this.file, 'latin1')) || 0 : 0;
     if (crashes >= CRASHES_SUSPICIOUS && (await crashesProcess(this.store))) {
-      const what = `a damaged file of ${this.store} crashes the process: replace the node (docs/operations/troubleshooting.md#disk-failure)`;
+      const what = `a corrupt file in ${this.store} crashes the process; replace the node (docs/operations/troubleshooting.md#disk-failure)`;
       throw Object.assign(new Error(what), { code: 'LOG_UNUSABLE' });
     }
     await writeFile(this.file, String(crashes + 1));
     setTimeout(() => void this.end(), SUCCESS_MS).unref();
   }
 
-  /** The attempt did not crash the process, whether it failed or not. A count that can't be removed costs a trial at most. */
+  /**
+   * Records that the attempt didn't crash the process, whether or not it succeeded. If the counter can't be removed,
+   * the worst case is an extra trial.
+   */
   async end(): Promise<void> {
     await rm(this.file, { force: true }).catch(() => undefined);
   }

@@ -1,13 +1,12 @@
 /**
- * LZ4 frames, as the `lz4` tool reads and writes them. Their blocks are handled by lz4js, which works
- * everywhere. If the optional package lz4-napi is installed, checkpoints are compressed with it, off the event loop, and decompressed
+ * LZ4 frames that are compatible with the `lz4` tool. Blocks are handled by lz4js, which works everywhere. If the
+ * optional lz4-napi package is installed, it is used to compress checkpoints off the event loop and to decompress them
  * (docs/decisions/0092-lz4-libraries.md).
  *
- * A frame is not trusted: every length in it is checked against the bytes that are there, and memory is
- * allocated by the size that the caller expects. Checksums in the frame are ignored, since callers have CRCs of
- * their own.
+ * Frames are untrusted. Every length is checked against the available bytes, and memory is allocated based on the size
+ * that the caller expects. Frame checksums are ignored, because callers have their own CRCs.
  *
- * Results are returned in memory that the next call reuses, since new memory costs more than the work itself.
+ * Results are returned in a buffer that the next call reuses, because allocating costs more than the work itself.
  */
 import { createRequire } from 'node:module';
 import * as lz4js from 'lz4js';
@@ -19,7 +18,7 @@ const VERSION_MASK = 0xc0;
 const VERSION = 0x40;
 const FLAG = { blockChecksum: 0x10, contentSize: 0x08, contentChecksum: 0x04, dictionary: 0x01 } as const;
 const UNCOMPRESSED = 0x80000000;
-/** Maximum size of a block by the code in the frame's header. */
+/** The maximum block size for each code in the frame header. */
 const BLOCK_BYTES = new Map([
   [4, 64 * 1024],
   [5, 256 * 1024],
@@ -28,12 +27,14 @@ const BLOCK_BYTES = new Map([
 ]);
 
 /**
- * Larger frames, which hold one large value, are written without compression. A frame is written at once, and
- * to compress 8 MiB would block the event loop, heartbeats included, for longer than everything else that is
- * done with such a value.
+ * Larger frames, which hold one large value, are written uncompressed. A frame is written synchronously, and
+ * compressing 8 MiB would block the event loop, including heartbeats, for longer than all other work on such a value.
  */
 const COMPRESSED_BYTES_MAX = 1024 * 1024;
-/** Magic number; version 1, no sums; blocks of at most 4 MiB; a byte of the xxHash of the two bytes before. */
+/**
+ * The magic number; version 1 without checksums; blocks of at most 4 MiB; one byte of the xxHash of the previous two
+ * bytes.
+ */
 const FRAME_HEADER = Uint8Array.of(0x04, 0x22, 0x4d, 0x18, 0x40, 0x70, 0xdf);
 const WRITTEN_BLOCK_BYTES = 4 * 1024 * 1024;
 const FIRST_BLOCK_AT = FRAME_HEADER.length + 4;
@@ -63,7 +64,7 @@ export const lz4Compressor: Compressor = {
       if (word === 0) break;
       const blockBytes = word & ~UNCOMPRESSED;
       if (blockBytes > frame.blockBytesMax || from + blockBytes > packed.length) {
-        throw new Error(`LZ4 block of ${blockBytes} bytes at ${from} of ${packed.length}`);
+        throw new Error(`invalid LZ4 block of ${blockBytes} bytes at ${from} of ${packed.length}`);
       }
       if (word >= UNCOMPRESSED) {
         if (to + blockBytes > plainBytes) throw new Error(`LZ4 frame holds more than ${plainBytes} bytes`);
@@ -92,7 +93,7 @@ export function loadFastCompressor(): Compressor {
   }
   const compress = async (plain: Uint8Array): Promise<Uint8Array> => {
     try {
-      const block = (await native.compress(plain)).subarray(4); // after the plain length
+      const block = (await native.compress(plain)).subarray(4); // skip the uncompressed length
       const isSmaller = block.length < plain.length;
       const frame = new Uint8Array(FIRST_BLOCK_AT + Math.min(block.length, plain.length) + 4);
       if (isSmaller) frame.set(block, FIRST_BLOCK_AT);
@@ -114,15 +115,15 @@ export function loadFastCompressor(): Compressor {
       return lz4Compressor.decompress(packed, plainBytes);
     },
     compressInBackground(chunks, done) {
-      // The callback runs outside the promise chain, so that what it throws is an uncaught exception.
+      // The callback runs outside the promise chain, so that an error in it is an uncaught exception.
       void Promise.all(chunks.map(compress)).then((frames) => process.nextTick(done, frames));
     },
   };
 }
 
 /**
- * A copy of the frame's block after the plain length, as lz4-napi takes it. Null unless the frame has a single compressed block,
- * as `compress` writes it.
+ * Returns the uncompressed length followed by a copy of the frame's block, which is the format that lz4-napi expects.
+ * Returns null unless the frame has a single compressed block, as `compress` writes it.
  */
 function onlyBlockOf(packed: Uint8Array, plainBytes: number): Uint8Array | null {
   const blockBytes = packed.length - FIRST_BLOCK_AT - 4;
@@ -136,12 +137,15 @@ function onlyBlockOf(packed: Uint8Array, plainBytes: number): Uint8Array | null 
   return block;
 }
 
-/** The bound for one compressed block also leaves room for the lengths of several uncompressed ones. */
+/** The bound for one compressed block is also large enough for the length fields of several uncompressed blocks. */
 function frameBytesMax(plain: Uint8Array): number {
   return FIRST_BLOCK_AT + lz4js.compressBound(plain.length) + 4;
 }
 
-/** Completes a frame that has a block of `blockBytes` at `FIRST_BLOCK_AT`. Without a block that saves space, `plain` is stored as it is. */
+/**
+ * Completes a frame that has a block of `blockBytes` at `FIRST_BLOCK_AT`. If the block saves no space, `plain` is
+ * stored uncompressed.
+ */
 function writeFrame(frame: Uint8Array, plain: Uint8Array, blockBytes: number): Uint8Array {
   const view = new DataView(frame.buffer, frame.byteOffset, frame.length);
   frame.set(FRAME_HEADER);
@@ -162,8 +166,9 @@ function writeFrame(frame: Uint8Array, plain: Uint8Array, blockBytes: number): U
 }
 
 /**
- * Throws unless the block `packed[from, end)`, decompressed to `at`, stays within its input and output. lz4js checks nothing,
- * and would spend seconds on a block that claims a gigabyte. A block is a list of: token, literals, distance of a match.
+ * Throws unless the block `packed[from, end)`, decompressed to offset `at`, stays within its input and output. lz4js
+ * does no bounds checks, and would spend seconds on a block that claims to hold a gigabyte. A block is a list of
+ * sequences, each with a token, literals and a match distance.
  */
 function checkBlock(packed: Uint8Array, from: number, end: number, at: number, plainBytes: number): void {
   while (from < end) {
@@ -177,12 +182,12 @@ function checkBlock(packed: Uint8Array, from: number, end: number, at: number, p
     if (from === end) return; // the last sequence has no match
     if (from + 2 > end) break;
     const distance = (packed[from++] as number) | ((packed[from++] as number) << 8);
-    if (distance === 0 || distance > at) throw new Error(`LZ4 block: a match ${distance} bytes before ${at}`);
+    if (distance === 0 || distance > at) throw new Error(`LZ4 block has an invalid match ${distance} bytes before ${at}`);
     at += (token & 15) + 4;
     for (let goesOn = (token & 15) === 15; goesOn && from < end; goesOn = packed[from++] === 255)
       at += packed[from] as number;
   }
-  throw new Error('LZ4 block ends in the middle');
+  throw new Error('LZ4 block is truncated');
 }
 
 interface FrameHeader {
@@ -193,10 +198,10 @@ interface FrameHeader {
 }
 
 function readFrameHeader(view: DataView, plainBytes: number): FrameHeader {
-  if (u32(view, 0) !== MAGIC || view.byteLength < 7) throw new Error('no LZ4 frame');
+  if (u32(view, 0) !== MAGIC || view.byteLength < 7) throw new Error('not an LZ4 frame');
   const flags = view.getUint8(4);
   if ((flags & VERSION_MASK) !== VERSION || (flags & FLAG.dictionary) !== 0) {
-    throw new Error(`LZ4 frame with flags ${flags}`);
+    throw new Error(`LZ4 frame with unsupported flags ${flags}`);
   }
   const blockBytesMax = BLOCK_BYTES.get((view.getUint8(5) >> 4) & 7);
   if (blockBytesMax === undefined) throw new Error('LZ4 frame with an unknown block size');
@@ -214,6 +219,6 @@ function readFrameHeader(view: DataView, plainBytes: number): FrameHeader {
 }
 
 function u32(view: DataView, at: number): number {
-  if (at + 4 > view.byteLength) throw new Error('LZ4 frame ends in the middle');
+  if (at + 4 > view.byteLength) throw new Error('LZ4 frame is truncated');
   return view.getUint32(at, true);
 }

@@ -1,4 +1,4 @@
-/** The ports of a node with `--storage memory`, in place of those that write to a data directory. */
+/** The storage ports for `--storage memory`, which replace those that write to a data directory. */
 import { posix } from 'node:path';
 import { assert, copyBytes, toHex } from '../../base/index.js';
 import type {
@@ -32,7 +32,7 @@ export function createMemoryStorage(): {
   };
 }
 
-/** Writes the audit trail to the node's log, where it has no folder. */
+/** Writes audit records to the node's log, for when there is no audit directory. */
 export function createLoggedAuditFiles(logger: Logger): AuditFiles {
   return {
     append(trail, lines, done) {
@@ -42,20 +42,20 @@ export function createLoggedAuditFiles(logger: Logger): AuditFiles {
   };
 }
 
-/** A run that grows longer is split in two. */
+/** A run that grows longer than this is split in two. */
 const RUN_RECORDS_MAX = 256;
 
 /**
- * An ordered store in the memory of the process, for `--storage memory`. The records stand in sorted runs of limited length, so
- * that a write moves few of them wherever its key belongs.
+ * An in-memory ordered store for `--storage memory`. Records are kept in sorted runs of limited length, so that an
+ * insert anywhere moves only a few of them.
  *
- * Stores keep their records, also while they are closed, until they are deleted from `stores`.
+ * A store keeps its records even while it is closed, until it is deleted from `stores`.
  */
 export function memoryStores(stores = new Map<string, MemoryStore>()): OpenOrderedStore {
   return (path, done) => {
     const before = stores.get(path);
     if (before?.isOpen === true) {
-      setImmediate(done, Object.assign(new Error(`${path} is open already`), { code: 'LOCKED' }), null);
+      setImmediate(done, Object.assign(new Error(`${path} is already open`), { code: 'LOCKED' }), null);
       return;
     }
     const store = new MemoryStore(before?.records ?? new SortedRecords());
@@ -92,8 +92,8 @@ class MemoryStore implements OrderedStore {
   }
 
   write(batch: StoreBatch, _sync: boolean, done: Done): void {
-    assert(!this.isWriting, 'a write is in flight already');
-    assert(batch instanceof MemoryBatch, 'the batch is of another store');
+    assert(!this.isWriting, 'a write is already in flight');
+    assert(batch instanceof MemoryBatch, 'the batch belongs to another store');
     if (!this.isOpen) return void setImmediate(done, closedError());
     for (const { key, value } of batch.operations) {
       if (value === null) this.records.delete(key);
@@ -150,13 +150,13 @@ class SortedRecords {
     if (run.length === 0 && this.runs.length > 1) this.runs.splice(runAt, 1);
   }
 
-  /** From `first` up to `end`, which is excluded. */
+  /** From `first` (inclusive) to `end` (exclusive). */
   *between(first: string, end: string): Generator<KeptRecord> {
     for (const run of this.runs.slice(this.runOf(first), this.runOf(end) + 1))
       yield* run.slice(placeOf(run, first), placeOf(run, end));
   }
 
-  /** The last run that begins at or before the key, or else the first one. */
+  /** The last run that starts at or before the key, or else the first run. */
   private runOf(key: string): number {
     let [low, high] = [0, this.runs.length - 1];
     while (low < high) {
@@ -168,7 +168,7 @@ class SortedRecords {
   }
 }
 
-/** The place of the first record whose key is not below this one. */
+/** The index of the first record whose key is greater than or equal to `key`. */
 function placeOf(run: readonly KeptRecord[], key: string): number {
   let [low, high] = [0, run.length];
   while (low < high) {
@@ -179,7 +179,7 @@ function placeOf(run: readonly KeptRecord[], key: string): number {
   return low;
 }
 
-/** One character for each byte, so that texts compare as the bytes do. */
+/** Uses one character per byte, so that strings sort in the same order as the bytes. */
 function textOf(key: Uint8Array): string {
   return Buffer.from(key.buffer, key.byteOffset, key.length).toString('latin1');
 }
@@ -189,13 +189,13 @@ function closedError(): Error {
 }
 
 const PAGE_BYTES = 16 * 1024;
-/** There is no disk that could be full. The tables' limit bounds what is written here. */
+/** There is no disk that could fill up. The key tables' memory limit bounds what is written here. */
 const SPACE_BYTES = 2 ** 50;
 
-/** Files in the memory of the process, for `--storage memory`. A file is a list of pages, so that it grows without being copied. */
+/** In-memory files for `--storage memory`. A file is a list of pages, so that it can grow without being copied. */
 export class MemoryFiles implements Files {
   private readonly files = new Map<string, MemoryFile>();
-  /** The names in each folder. */
+  /** The names in each directory. */
   private readonly folders = new Map<string, Set<string>>();
 
   constructor(private readonly onFolderRemoved: (folder: string) => void = () => undefined) {}
@@ -251,7 +251,7 @@ export class MemoryFiles implements Files {
     setImmediate(done, null, SPACE_BYTES, SPACE_BYTES);
   }
 
-  /** Makes the folder and its parents if they are not there. */
+  /** Creates the directory and its parents if they don't exist. */
   private namesIn(folder: string): Set<string> {
     let names = this.folders.get(folder);
     if (names === undefined) {
@@ -262,7 +262,7 @@ export class MemoryFiles implements Files {
     return names;
   }
 
-  /** Returns false when there is no such folder. */
+  /** Returns false if the directory doesn't exist. */
   private link(path: string, file: MemoryFile): boolean {
     const normal = posix.normalize(path);
     const names = this.folders.get(posix.dirname(normal))?.add(posix.basename(normal));
@@ -300,7 +300,7 @@ class MemoryFile implements OpenFile {
     setImmediate(done, null);
   }
 
-  /** Visits the parts of pages that make up a range. `at`: where the part begins within the range. */
+  /** Visits the page fragments that make up a range. `at` is the fragment's offset within the range. */
   private forEachPart(offset: number, length: number, visit: (part: Uint8Array, at: number) => void): void {
     for (let at = 0; at < length;) {
       const page = this.pages[Math.floor((offset + at) / PAGE_BYTES)] as Uint8Array;
@@ -313,15 +313,15 @@ class MemoryFile implements OpenFile {
 }
 
 function missing(path: string): Error {
-  return Object.assign(new Error(`ENOENT: no such file or folder: ${path}`), { code: 'ENOENT' });
+  return Object.assign(new Error(`ENOENT: no such file or directory: ${path}`), { code: 'ENOENT' });
 }
 
 /**
- * The disk of the cold tier for a node with `--storage memory`. Such a node refuses to set a rule with `max-disk`, but it must
- * apply the same log as the other replicas if the cluster has one all the same.
+ * The cold tier's disk for `--storage memory`. Such a node rejects requests to set a rule with `max-disk`, but if the
+ * cluster has one anyway, the node must apply the same log as the other replicas.
  */
 function createMemoryColdDisk(): ColdDisk {
-  /** By the key in hexadecimal digits, which sort as the bytes do. */
+  /** Keyed by hex strings, which sort in the same order as the bytes. */
   const records = new Map<string, Uint8Array>();
   return {
     get: (key) => records.get(toHex(key)) ?? null,

@@ -1,4 +1,7 @@
-/** The `Files` port over node:fs, with callbacks. `sync` is fdatasync: it makes bytes and size durable. */
+/**
+ * Implements the `Files` port with node:fs callbacks. `sync` is fdatasync, which makes the data and the file size
+ * durable.
+ */
 import fs from 'node:fs';
 import { accessSync, constants, existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { userInfo } from 'node:os';
@@ -50,7 +53,7 @@ export const nodeFiles: Files = {
   },
 
   removeFolder(folder, done) {
-    // By itself `fs.rm` deletes all files at once. That fills the thread pool, and the journal's write would have to wait.
+    // `fs.rm` alone would delete all files concurrently. That fills the thread pool and delays journal writes.
     fs.readdir(folder, (listError, names) => {
       const left = [folder, ...(listError ? [] : names.map((name) => path.join(folder, name)))];
       const removeNext: Done = (error) => {
@@ -101,7 +104,7 @@ class NodeFile implements OpenFile {
         if (error) return done(error);
         const now = have + count;
         if (now >= bytes.length) done(null);
-        else more(now); // the kernel took only a part
+        else more(now); // partial write
       });
     };
     more(0);
@@ -123,16 +126,16 @@ class NodeFile implements OpenFile {
   }
 }
 
-// Explains why the system denies this process its data directory: names the file, its owner, and the command
-// that changes that. Most often the server was once run as root, or a volume was created by another user.
+// Explains why this process can't access its data directory. It names the file, its owner, and the command that fixes
+// the problem. The usual causes are that the server once ran as root, or that another user created the volume.
 
-/** The process that is denied access; tests pass another one. */
+/** The process that is denied access. Tests pass a fake one. */
 export interface Caller {
   readonly uid: number;
   readonly mayUse: (file: string, isFolder: boolean) => boolean;
 }
 
-/** Describes a file of the folder that the process may not use; null when it may use all. */
+/** Describes a file in the directory that the process can't access, or returns null if it can access all of them. */
 export function describeDenied(folder: string, caller: Caller = thisProcess()): string | null {
   const existing = nearestFolder(path.resolve(folder));
   const denied = findDenied(existing, caller, existing === path.resolve(folder));
@@ -140,22 +143,22 @@ export function describeDenied(folder: string, caller: Caller = thisProcess()): 
   const { uid } = statSync(denied);
   const user = nameOf(caller.uid);
   if (uid === caller.uid) {
-    return `${denied} belongs to the user of this process, ${user}, who may not read and write it: chmod -R u+rwX ${folder}`;
+    return `${denied} belongs to this process's user, ${user}, but isn't readable and writable; run: chmod -R u+rwX ${folder}`;
   }
-  const owners = `${denied} belongs to user ${nameOf(uid)}, and this process runs as user ${user}`;
+  const owners = `${denied} belongs to user ${nameOf(uid)}, but this process runs as user ${user}`;
   return existing === path.resolve(folder)
-    ? `${owners}: chown -R ${user} ${folder}`
-    : `${owners}: mkdir -p ${folder} && chown -R ${user} ${folder}`;
+    ? `${owners}; run: chown -R ${user} ${folder}`
+    : `${owners}; run: mkdir -p ${folder} && chown -R ${user} ${folder}`;
 }
 
-/** The folder, or the nearest parent that exists. */
+/** The directory itself, or its nearest existing parent. */
 function nearestFolder(folder: string): string {
   return existsSync(folder) || folder === path.dirname(folder) ? folder : nearestFolder(path.dirname(folder));
 }
 
 /**
- * The first file that the process may not use. Without `isDeep` only the folder itself is checked, and not what
- * is in it.
+ * The first file that the process can't access. Without `isDeep`, only the directory itself is checked, not its
+ * contents.
  */
 function findDenied(file: string, caller: Caller, isDeep: boolean): string | null {
   const isFolder = statSync(file).isDirectory();
@@ -182,7 +185,7 @@ function mayUse(file: string, isFolder: boolean): boolean {
   }
 }
 
-/** The number, if the user has no name, as is usual in containers. */
+/** Returns the numeric id if the user has no name, which is common in containers. */
 function nameOf(uid: number): string {
   try {
     const line = readFileSync('/etc/passwd', 'utf8')

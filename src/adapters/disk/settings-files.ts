@@ -1,6 +1,6 @@
 /**
- * Reads the files with settings: quorate.yaml, and `settings.json` in the data directory. The latter stores
- * what was given by flag, so that `--data DIR` alone starts a node again.
+ * Reads the settings files: quorate.yaml, and `settings.json` in the data directory. `settings.json` stores the
+ * settings that were passed as flags, so that `--data DIR` alone is enough to restart a node.
  */
 import { closeSync, fsyncSync, mkdirSync, openSync, readFileSync, renameSync, writeSync } from 'node:fs';
 import path from 'node:path';
@@ -21,7 +21,7 @@ const STORED_NAME = 'settings.json';
 export interface SettingsRequest {
   readonly flags: ReadonlyMap<SettingName, string>;
   readonly environment: Readonly<Record<string, string | undefined>>;
-  /** A file that must exist; null: quorate.yaml in the current folder, if there is one. */
+  /** A file that must exist. If null, quorate.yaml in the current directory is used if it exists. */
   readonly configPath: string | null;
 }
 
@@ -31,7 +31,7 @@ export function readSettings(request: SettingsRequest): LoadResult {
     const configPath = request.configPath ?? environment['QUORATE_CONFIG'] ?? null;
     const file = readText(configPath ?? DEFAULT_CONFIG);
     if (!file && configPath !== null) {
-      return { ok: false, reason: 'usage', problems: [`--config: there is no file ${configPath}`] };
+      return { ok: false, reason: 'usage', problems: [`--config: ${configPath} doesn't exist`] };
     }
     const given = { flags, environment, file, resolvePath: (...paths: string[]) => path.resolve(...paths) };
     const folder = dataFolderOf(given);
@@ -59,7 +59,7 @@ export function storeSettings(folder: string, text: string): void {
   renameSync(temporary, file);
 }
 
-/** The stored settings, or as a string why this process may not read them. */
+/** Returns the stored settings, or a string that explains why this process can't read them. */
 function readStored(folder: string): SettingsText | string | null {
   try {
     return readText(path.join(folder, STORED_NAME));

@@ -1,10 +1,10 @@
 /**
- * The methods of the service `Cache`: connects their calls with ports/cache-calls.ts. A request is read only once its
- * call has a login.
+ * The methods of the `Cache` service, which connect gRPC calls to ports/cache-calls.ts. A request is read only after
+ * its call has logged in.
  *
- * Invariants: `onClose` of a stream's handler is called exactly once, and nothing after it. A unary call is cancelled only
- * if it has no answer. If a stream has ended, and its client does not read what is queued, the connection is closed after
- * `LINGER_MS`.
+ * Invariants: a stream handler's `onClose` is called exactly once, and nothing is called after it. A unary call is
+ * canceled only if it has no response yet. If a stream has ended and its client doesn't read the queued messages, the
+ * connection is closed after `LINGER_MS`.
  */
 import { status } from '@grpc/grpc-js';
 import { ERROR_REASONS } from '../../base/index.js';
@@ -18,13 +18,13 @@ import type {
 import { toBuffer } from '../tcp/buffers.js';
 import { readRequest, refuseEmptyRequest, type LogIn, type Method, type ServerCall } from './server-call.js';
 
-/** Trailer with the encoded `Error`; gRPC demands `-bin` at the end of names whose values are bytes. */
+/** The trailer that holds the encoded `Error`. gRPC requires the `-bin` suffix for binary values. */
 const ERROR_KEY = 'quorate-error-bin';
-/** How long a client may take to read what was queued when its call ended. */
+/** How long a client has to read the messages that were queued when its call ended. */
 const LINGER_MS = 5_000;
 
 /**
- * A late call is answered this share of its time before the client's deadline, and at most this many
+ * A slow call gets its response this fraction of its timeout before the client's deadline, up to this many
  * milliseconds.
  */
 const ANSWER_RATIO = 0.1;
@@ -52,7 +52,7 @@ const SERVICE = '/quorate.v1.Cache/';
 const STREAM_METHODS = ['Pipeline', 'Watch', 'WatchShardMap'] as const;
 type StreamMethod = (typeof STREAM_METHODS)[number];
 
-/** Returns the methods by their paths. */
+/** Returns the methods keyed by path. */
 export function cacheMethods(logIn: LogIn): [string, Method][] {
   const entry = (name: string, serve: (call: ServerCall, cache: CacheHandler) => void): [string, Method] => [
     SERVICE + name,
@@ -78,7 +78,7 @@ function serveUnary(call: ServerCall, cache: CacheHandler, method: CacheUnaryMet
       (failure, response) => {
         isAnswered = true;
         if (failure !== null) fail(call, failure);
-        else if (response === null) call.finish(status.INTERNAL, 'no answer');
+        else if (response === null) call.finish(status.INTERNAL, 'no response');
         else call.answer(response);
       },
       call.header('traceparent'),
@@ -90,8 +90,9 @@ function serveUnary(call: ServerCall, cache: CacheHandler, method: CacheUnaryMet
 }
 
 /**
- * The time until the call's deadline, less what the answer needs to arrive. A client whose deadline passes
- * resets the call, and a connection is closed with all its calls after too many resets (docs/reference/grpc.md).
+ * The time until the call's deadline, minus the time that the response needs to arrive. A client resets a call whose
+ * deadline passes, and after too many resets its connection is closed along with all its calls
+ * (docs/reference/grpc.md).
  */
 function timeToAnswerMs({ timeLeftMs }: ServerCall): number {
   return timeLeftMs - Math.min(ANSWER_MS_MAX, timeLeftMs * ANSWER_RATIO);
@@ -102,7 +103,7 @@ function fail(call: ServerCall, { code, message, details }: CacheFailure): void 
 }
 
 /**
- * With `Pipeline` and `Watch` the client sends a stream of messages to the handler; with `WatchShardMap` its only
+ * For `Pipeline` and `Watch`, the client streams messages to the handler. For `WatchShardMap`, the client's only
  * message opens the stream.
  */
 class StreamCall implements MessageStream, MessageStreamHandler {
@@ -115,14 +116,14 @@ class StreamCall implements MessageStream, MessageStreamHandler {
   ) {}
 
   open(method: StreamMethod): void {
-    // The headers are sent at once, so that the client knows that its stream is open.
+    // Send the headers immediately, so that the client knows that its stream is open.
     this.call.respond();
     if (method === 'Pipeline') this.handler = this.cache.pipeline(this);
     else if (method === 'Watch') this.handler = this.cache.watch(this);
     this.call.listen(this);
   }
 
-  // Called by the call.
+  // Called by the `ServerCall`.
 
   onMessage(bytes: Uint8Array): void {
     if (this.handler === null) this.handler = this.cache.watchShardMap(bytes, this);

@@ -1,9 +1,9 @@
-/** What the gRPC clients share: the `authorization` header, and explanations of connection failures. */
+/** Code shared by the gRPC clients: the `authorization` header, and explanations of connection failures. */
 import { InterceptingCall, type ClientOptions, type Interceptor } from '@grpc/grpc-js';
 import { CLIENT_NAME_HEADER } from '../../codec/cache/index.js';
 import type { LoginOptions } from '../../ports/index.js';
 
-/** `authorization`: empty for a client that doesn't log in. */
+/** `authorization` is empty for a client that doesn't log in. */
 export function withAuthorization(
   options: ClientOptions,
   authorization: string,
@@ -20,35 +20,35 @@ export function withAuthorization(
   return authorization === '' && clientName === '' ? options : { ...options, interceptors: [addHeader] };
 }
 
-/** The value of the header `authorization`; empty without a password and a token. */
+/** The value of the `authorization` header. Empty if there is neither a password nor a token. */
 export function authorizationOf({ user = '', password, token }: LoginOptions): string {
   const secret = token ?? password;
   return secret === undefined ? '' : `Basic ${Buffer.from(`${user}:${secret}`).toString('base64')}`;
 }
 
 const REASONS: readonly (readonly [RegExp, string])[] = [
-  [/ECONNREFUSED/, 'connection refused, no process listens there'],
-  [/Name resolution failed|ENOTFOUND|EAI_AGAIN/, 'its name is not found'],
-  [/EHOSTUNREACH|ENETUNREACH/, 'no route leads there'],
-  [/ETIMEDOUT/, 'no answer'],
+  [/ECONNREFUSED/, 'connection refused (nothing is listening there)'],
+  [/Name resolution failed|ENOTFOUND|EAI_AGAIN/, 'host name not found'],
+  [/EHOSTUNREACH|ENETUNREACH/, 'no route to host'],
+  [/ETIMEDOUT/, 'connection timed out'],
   [/certificate has expired/, 'its certificate has expired'],
-  [/self-signed certificate|unable to (get|verify)/, 'its certificate is not from a CA that is trusted here'],
-  [/before secure TLS connection|wrong version number/, 'it does not speak TLS'],
+  [/self-signed certificate|unable to (get|verify)/, "its certificate isn't signed by a trusted CA"],
+  [/before secure TLS connection|wrong version number/, "it doesn't use TLS"],
 ];
 
 const OTHER_HOST = /altnames: (.+?)\.? Resolution note:/;
 const CLOSED = /Protocol error|Failed to connect|ECONNRESET|EPIPE/;
 
-/** `isEncrypted`: the client speaks TLS. */
+/** `isEncrypted` is whether the client uses TLS. */
 export function connectionFailureText(details: string, isEncrypted: boolean): string {
-  if (details.startsWith('Deadline exceeded')) return 'there was no connection in time';
+  if (details.startsWith('Deadline exceeded')) return 'timed out while connecting';
   const known = REASONS.find(([pattern]) => pattern.test(details));
   if (known !== undefined) return known[1];
   const otherHost = OTHER_HOST.exec(details)?.[1];
   if (otherHost !== undefined) return `its certificate is for another host: ${otherHost}`;
   if (CLOSED.test(details)) {
-    const or = isEncrypted ? 'refuses this client, as it has no valid certificate' : 'speaks TLS only';
-    return `what listens there is not the gRPC port of a Quorate node, or ${or}`;
+    const or = isEncrypted ? 'it rejected this client for not having a valid certificate' : 'it requires TLS';
+    return `this isn't a Quorate node's gRPC port, or ${or}`;
   }
   return /Last error: (?:Error: )?(.+?)\.? Resolution note:/.exec(details)?.[1] ?? details;
 }

@@ -1,9 +1,10 @@
 /**
- * The SDK's connection to nodes over gRPC (grpc-js). Messages are bytes. Each client has one connection per
- * address, for the stream of operations, the stream of shard maps, and its watches.
+ * The SDK's gRPC transport (grpc-js). Messages are raw bytes. Each client has one connection per address, which carries
+ * its operation stream, its shard map stream and its watches.
  *
- * Invariant: `onOpen` is called when the server's headers arrive, which it sends once it has the stream. The
- * library never sends twice what is written after that, since it does not retry a call that has headers.
+ * Invariant: `onOpen` is called when the server's headers arrive, which the server sends once it has accepted the
+ * stream. Anything written after that is never sent twice, because the library doesn't retry a call that has received
+ * headers.
  */
 import {
   Client,
@@ -23,17 +24,17 @@ import type { ClientCredentials } from '../tls/client-tls.js';
 const PIPELINE_PATH = '/quorate.v1.Cache/Pipeline';
 const WATCH_PATH = '/quorate.v1.Cache/Watch';
 const SHARD_MAP_PATH = '/quorate.v1.Cache/WatchShardMap';
-/** A response holds the results of many operations; a server's own limit is 16 MiB unless set otherwise. */
+/** A response holds the results of many operations. A server's own limit is 16 MiB by default. */
 const MESSAGE_BYTES_MAX = 64 * 1024 * 1024;
 
 const CHANNEL_OPTIONS = {
-  // A node restarts within a second. The library would wait up to two minutes before it tries again.
+  // A node restarts within a second, but by default the library backs off for up to two minutes.
   'grpc.initial_reconnect_backoff_ms': 50,
   'grpc.max_reconnect_backoff_ms': 1000,
-  // A node may have another address after a restart, as containers do. The library would look its name up again
-  // after 30 s.
+  // A node's IP address may change after a restart, as with containers. By default the library would resolve its name
+  // again only after 30 s.
   'grpc.dns_min_time_between_resolutions_ms': 1000,
-  // Detects connections whose other end has vanished.
+  // Detects connections whose peer has disappeared.
   'grpc.keepalive_time_ms': 10_000,
   'grpc.keepalive_timeout_ms': 5000,
   // With the default of 64 KiB, the client would send a window update for every 32 KiB of responses. With much more,
@@ -43,22 +44,22 @@ const CHANNEL_OPTIONS = {
   'grpc.enable_retries': 0,
   'grpc.enable_channelz': 0,
   'grpc.service_config_disable_resolution': 1,
-  // Clients don't share connections, so that one can be closed without the others.
+  // Clients don't share connections, so that closing one client doesn't affect the others.
   'grpc.use_local_subchannel_pool': 1,
   'grpc.max_send_message_length': MESSAGE_BYTES_MAX,
   'grpc.max_receive_message_length': MESSAGE_BYTES_MAX,
 } as const;
 
-/** An empty `GetShardMapRequest`: no header. */
+/** An empty `GetShardMapRequest`, without a header. */
 const NO_BYTES = new Uint8Array(0);
 
-/** `tls`: null for connections that are not encrypted. */
+/** `tls` is null for unencrypted connections. */
 export function createGrpcClientTransport(
   tls: ClientCredentials | null = null,
   authorization = '',
   clientName = '',
 ): ClientTransport {
-  setLogVerbosity(logVerbosity.NONE); // it would write to standard error; callers get all failures
+  setLogVerbosity(logVerbosity.NONE); // it would write to stderr, and callers get all failures anyway
   const channels = new Map<string, Client>();
   const open = new Set<{ close(): void }>();
   let stopWatch: (() => void) | null = null;
@@ -94,7 +95,7 @@ export function createGrpcClientTransport(
     call.on('drain', () => {
       if (!isOver) handler.onDrain();
     });
-    call.on('error', () => undefined); // its status follows
+    call.on('error', () => undefined); // a status event follows
     call.on('status', ({ code, details }: Pick<ServiceError, 'code' | 'details'>) => {
       if (isOver) return;
       isOver = true;
@@ -134,8 +135,8 @@ function reasonOf(code: status): ErrorReason {
 }
 
 function describe(code: status, details: string, isEncrypted: boolean): string {
-  if (code === status.OK) return 'the node ended the stream';
-  if (code === status.UNIMPLEMENTED) return 'no Quorate node, or one of another version';
+  if (code === status.OK) return 'the node closed the stream';
+  if (code === status.UNIMPLEMENTED) return 'not a Quorate node, or an incompatible version';
   if (details.startsWith('No connection established')) return connectionFailureText(details, isEncrypted);
   return details || status[code];
 }

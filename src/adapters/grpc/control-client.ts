@@ -1,7 +1,7 @@
 /**
- * A client of the control calls over gRPC (grpc-js), for nodes and the command line.
+ * A gRPC client (grpc-js) for control calls, used by nodes and the CLI.
  *
- * A call that fails without an answer of the node is `UNAVAILABLE` if there was no connection for it, and
+ * A call that fails without a response from the node is `UNAVAILABLE` if it never had a connection, and
  * `OUTCOME_UNKNOWN` otherwise.
  */
 import {
@@ -24,28 +24,29 @@ import type { NodeTls } from '../tls/node-tls.js';
 import { connectionFailureText, withAuthorization } from './channels.js';
 import { CONTROL_MESSAGE_BYTES_MAX, REASON_KEY, rpcFor, TRACE_PARENT_KEY } from './control-services.js';
 
-/** Channels that are kept open; beyond that the least recently used one is closed. */
+/** Maximum number of open channels. Above this, the least recently used channel is closed. */
 const CHANNELS_MAX = 64;
 
-/** A node restarts within a second; grpc-js would wait up to two minutes before it tries again. */
+/** A node restarts within a second, but by default grpc-js backs off for up to two minutes. */
 const CHANNEL_OPTIONS = {
   'grpc.initial_reconnect_backoff_ms': 100,
   'grpc.max_reconnect_backoff_ms': 1000,
-  // A node may have another address after a restart. The library would look its name up again after 30 s.
+  // A node's IP address may change after a restart. By default the library would resolve its name again only after 30
+  // s.
   'grpc.dns_min_time_between_resolutions_ms': 1000,
   'grpc.enable_http_proxy': 0,
-  // Nodes in one process don't share connections, so that those of a node end with it.
+  // Nodes in the same process don't share connections, so that a node's connections close when it stops.
   'grpc.use_local_subchannel_pool': 1,
   'grpc.max_send_message_length': CONTROL_MESSAGE_BYTES_MAX,
   'grpc.max_receive_message_length': CONTROL_MESSAGE_BYTES_MAX,
 } as const;
 
 export interface ClosableControlClient extends ControlClient {
-  /** Closes every channel, so that the process can end; open calls still get their answer. */
+  /** Closes every channel, so that the process can exit. Calls in flight still get their responses. */
   close(): void;
 }
 
-/** `tlsOf`: null for calls without TLS. `wrap` may add a step to the opening of each connection. */
+/** `tlsOf` returns null for calls without TLS. `wrap` can add a step to each connection's setup. */
 export function createGrpcControlClient(
   tlsOf: (method: ControlMethod) => CallTls | null = () => null,
   authorization = '',
@@ -109,9 +110,9 @@ interface Channel {
   readonly isEncrypted: boolean;
 }
 
-/** Open channels with the same credentials. */
+/** Open channels that share the same credentials. */
 class Channels {
-  /** The least recently used first. */
+  /** Least recently used first. */
   private readonly open = new Map<string, Client>();
 
   constructor(
@@ -164,8 +165,8 @@ function answerDecoded<T>(
 }
 
 /**
- * Messages of grpc-js for a call that waited for a connection until it failed. There is no other way to tell
- * such a call from one that was sent. With any other message, a call counts as sent.
+ * The grpc-js messages for a call that failed while waiting for a connection. There is no other way to distinguish such
+ * a call from one that was sent. A call that fails with any other message counts as sent.
  */
 const NEVER_SENT =
   /^No connection established|^Name resolution failed|waiting for name resolution|Waiting for LB pick/;
@@ -176,7 +177,7 @@ function asFailure(error: ServiceError, address: string, isEncrypted: boolean): 
     return { code: reason as ErrorReason, message: error.details };
   }
   if (error.code === status.UNIMPLEMENTED) {
-    return { code: 'UNAVAILABLE', message: `${address} is no Quorate node, or one of another version` };
+    return { code: 'UNAVAILABLE', message: `${address} isn't a Quorate node, or runs an incompatible version` };
   }
   if (NEVER_SENT.test(error.details)) {
     return {
@@ -185,16 +186,18 @@ function asFailure(error: ServiceError, address: string, isEncrypted: boolean): 
     };
   }
   if (error.code === status.DEADLINE_EXCEEDED) {
-    return { code: 'OUTCOME_UNKNOWN', message: `${address} did not answer in time`, isTimeout: true };
+    return { code: 'OUTCOME_UNKNOWN', message: `${address} didn't respond in time`, isTimeout: true };
   }
   if (error.code === status.UNAVAILABLE || error.code === status.CANCELLED) {
-    const message = `the connection to ${address} broke before the answer came: ${error.details}`;
+    const message = `the connection to ${address} was lost before the response arrived: ${error.details}`;
     return { code: 'OUTCOME_UNKNOWN', message };
   }
   return { code: 'INTERNAL', message: `${address}: ${error.details}` };
 }
 
-/** The client for control calls of a node: its connections to the port for nodes begin with the handshake (node-auth/handshake.ts). */
+/**
+ * A node's client for control calls. Its connections to peer ports start with the handshake (node-auth/handshake.ts).
+ */
 export function createNodeControlClient(
   authenticator: SocketAuthenticator,
   tls: Pick<NodeTls, 'callTls' | 'atNodesPort'>,
@@ -250,5 +253,5 @@ class ProvingCredentials extends ChannelCredentials {
   }
 }
 
-/** Every error of a socket is followed by 'close', which ends the handshake. */
+/** Every socket error is followed by 'close', which ends the handshake. */
 function ignore(): void {}

@@ -1,10 +1,9 @@
 /**
- * The gRPC services `Control`, `Admin` and `Monitor` (proto/quorate/v1): which control call each of their methods is.
- * `Admin` has names of its own for what administrators ask, and some calls of
- * `Control` besides.
+ * Maps the methods of the `Control`, `Admin` and `Monitor` gRPC services (proto/quorate/v1) to control calls. `Admin`
+ * has its own method names for administrative requests, and also exposes some of `Control`'s calls.
  *
- * A failure crosses as the metadata entry `quorate-reason`; the gRPC status beside it is the nearest one, for
- * tools that know only those.
+ * A failure's reason is sent in the `quorate-reason` metadata entry. It comes with the closest gRPC status, for tools
+ * that only understand those.
  */
 import type { MessageType } from '../../base/protobuf/index.js';
 import {
@@ -24,7 +23,7 @@ export const CONTROL_MESSAGE_BYTES_MAX = 16 * 1024 * 1024;
 export interface ControlRpc<M extends ControlMethod = ControlMethod> {
   readonly path: string;
   readonly method: M;
-  /** The action of a `manage` request. The name of the gRPC method says it, and no field does. */
+  /** The action of a `manage` request. It is implied by the gRPC method name rather than sent in a field. */
   readonly action?: AdminRequest['action'];
   readonly request: MessageType<object>;
   readonly response: MessageType<ControlMethods[M]['response']>;
@@ -33,13 +32,13 @@ export interface ControlRpc<M extends ControlMethod = ControlMethod> {
 export const CONTROL_RPCS = [
   ...Object.entries(CONTROL_CALLS).map(([method, rpc]) => ({ ...rpc, method })),
   ...Object.entries(MANAGE_CALLS).map(([action, rpc]) => ({ ...rpc, method: 'manage', action })),
-  // Methods of `Control` that `Admin` has too.
+  // The `Control` methods that `Admin` also has.
   ...Object.entries(ADMIN_SERVICE).flatMap(([method, rpc]) =>
     method in CONTROL_CALLS ? { ...rpc, method } : [],
   ),
 ] as readonly ControlRpc[];
 
-/** The gRPC method by which a client makes a call. */
+/** The gRPC method that a client uses for a call. */
 export function rpcFor<M extends ControlMethod>(
   method: M,
   request: ControlMethods[M]['request'],

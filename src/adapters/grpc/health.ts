@@ -1,6 +1,6 @@
 /**
- * The standard health service (grpc.health.v1). The implementation of the grpc-health-check package keeps an
- * entry for every name that a client ever watched; this one knows only the names of this server.
+ * The standard health service (grpc.health.v1). The grpc-health-check package keeps an entry for every name that a
+ * client has ever watched, so this implementation is used instead. It tracks only this server's names.
  */
 import { status } from '@grpc/grpc-js';
 import { must, SMALL_INPUT_BYTES } from '../../base/index.js';
@@ -15,14 +15,14 @@ import {
 import { readRequest, type Method, type ServerCall } from './server-call.js';
 
 const LIVENESS = 'liveness';
-/** All but the last name say whether the node is ready. Kubernetes' documentation suggests the last two for its probes. */
+/** All names except the last report readiness. The Kubernetes documentation suggests the last two for its probes. */
 const NAMES = ['', 'quorate.v1.Cache', 'readiness', LIVENESS];
 /** How often the status is checked for watchers. */
 const POLL_MS = 100;
 
 export interface HealthService {
   readonly methods: readonly [string, Method][];
-  /** Ends the service, and the calls of all that watch. */
+  /** Stops the service and finishes all watch calls. */
   end(): void;
 }
 
@@ -35,7 +35,7 @@ export function createHealthService({ ready, alive }: Pick<RpcHandlers, 'ready' 
 
   const check = methodOf('Check', (call, name) => {
     if (NAMES.includes(name)) call.answer(RESPONSE.encode(probeOf(name).current()));
-    else call.finish(status.NOT_FOUND, 'no service of that name is served here');
+    else call.finish(status.NOT_FOUND, 'unknown service');
   });
   const watch = methodOf('Watch', (call, name) => {
     const isKnown = NAMES.includes(name);
@@ -70,7 +70,7 @@ export function createHealthService({ ready, alive }: Pick<RpcHandlers, 'ready' 
   };
 }
 
-/** `serve` gets the name of the service that the request asks about. */
+/** `serve` gets the service name from the request. */
 function methodOf(
   method: string,
   serve: (call: ServerCall, name: string) => (() => void) | void,

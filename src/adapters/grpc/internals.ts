@@ -1,8 +1,8 @@
 /**
- * The only code that relies on internals of grpc-js and of Node's `http2`. grpc-js has no options to limit what a client
- * makes it buffer, so the server has to see each session and stream before the library does
- * (docs/decisions/0091-grpc-js-server.md). The library's version is pinned, and `test/unit/adapters/grpc/internals.test.ts`
- * fails if an assumption made here no longer holds.
+ * The only code that relies on internals of grpc-js and Node's `http2`. grpc-js has no options to limit how much a
+ * client can make it buffer, so the server has to see each session and stream before the library does
+ * (docs/decisions/0091-grpc-js-server.md). The library's version is pinned, and
+ * `test/unit/adapters/grpc/internals.test.ts` fails if an assumption made here no longer holds.
  */
 import type { Http2Server, IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2';
 import type { Server } from '@grpc/grpc-js';
@@ -28,22 +28,22 @@ let uncountedBytes = 0;
 let ballast: WeakRef<Buffer>[] = [];
 
 /**
- * Node.js keeps long header values outside the heap until the next full garbage collection, and V8 doesn't count them when
- * it schedules one. So a flood of large headers would pile up. This allocates as much memory of a kind that V8 does count.
- * Its pages are never touched, and only a full collection clears a `WeakRef`.
+ * Node.js keeps long header values outside the heap until the next full garbage collection, and V8 doesn't count them
+ * when it schedules one, so a flood of large headers would pile up. This allocates the same amount of memory in a form
+ * that V8 does count. Its pages are never touched, and only a full collection clears a `WeakRef`.
  */
 export function countHeaderGarbage(bytes: number): void {
   if (bytes <= ORDINARY_HEADER_BYTES) return;
   uncountedBytes += bytes;
   if (uncountedBytes < BALLAST_BYTES) return;
   uncountedBytes = 0;
-  // No `deref`, which would keep the buffers alive. V8 collects long before there are this many.
+  // Never call `deref`, which would keep the buffers alive. V8 collects them long before there are this many.
   ballast = [...ballast.slice(-31), new WeakRef(Buffer.allocUnsafeSlow(BALLAST_BYTES))];
 }
 
 /**
- * Takes a request's bytes as they arrive, in place of grpc-js. They bypass the stream's own buffer, where every one-byte
- * frame of a paused call would be an object that keeps a whole socket read in memory.
+ * Receives a request's bytes as they arrive, instead of grpc-js. The bytes bypass the stream's own buffer, where every
+ * one-byte frame of a paused call would be an object that keeps a whole socket read in memory.
  */
 export class RequestReader {
   private isPaused = true;

@@ -1,9 +1,9 @@
 /**
- * The two gRPC listeners. The one for clients serves control calls, the cache, health and reflection. The one for other
- * nodes serves only control calls, at the port of the peer links, which has already authenticated each connection.
+ * The two gRPC listeners. The client listener serves control calls, the cache, health checks and reflection. The node
+ * listener serves only control calls, on the peer port, where each connection is already authenticated.
  *
- * Invariants for clients: at most `connectionsMax` sockets are open, including those that have sent nothing yet. A socket
- * is closed if it doesn't send the HTTP/2 preface within `prefaceMs`, or lacks a login for `loginMs`.
+ * Invariants for clients: at most `connectionsMax` sockets are open, including those that haven't sent anything yet. A
+ * socket is closed if it doesn't send the HTTP/2 preface within `prefaceMs`, or doesn't log in within `loginMs`.
  */
 import { createServer, type Socket } from 'node:net';
 import { status } from '@grpc/grpc-js';
@@ -43,30 +43,30 @@ import { readRequest, type LogIn, type Method, type ServerCall } from './server-
 import { GrpcServer } from './server.js';
 
 const PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
-/** Connections that wait to be accepted while the event loop is busy. */
+/** The number of connections that can wait to be accepted while the event loop is busy. */
 const BACKLOG = 1024;
-/** How long a new connection may take to send the preface. */
+/** How long a new connection has to send the preface. */
 export const PREFACE_MS = 10_000;
-/** How long a connection may be without a login that it needs, as at the listeners for Redis clients. */
+/** How long a connection may go without a required login. The Redis listeners use the same limit. */
 export const LOGIN_MS = 30_000;
-/** How often the logins are checked in that time. */
+/** How many times logins are checked within that period. */
 const LOGIN_CHECKS = 6;
 
-/** Each node has one connection to every node that it calls, and calls rarely. */
+/** Each node has one connection to every node that it calls, and calls are rare. */
 const NODE_CONNECTIONS_MAX = 1024;
 const NODE_STREAMS_MAX = 256;
-/** How long open calls of other nodes may take when the listener closes. */
+/** How long in-flight calls from other nodes have to finish when the listener closes. */
 const NODE_GRACE_MS = 500;
 
 export interface GrpcServerLimits {
   readonly grpcConnectionsMax: number;
-  /** Open calls of one connection. */
+  /** Maximum concurrent calls per connection. */
   readonly grpcStreamsMax: number;
-  /** One message in either direction, after decompression. */
+  /** Maximum size of a message in either direction, after decompression. */
   readonly grpcMessageBytesMax: number;
-  /** Responses that the client of one connection may leave unread. */
+  /** Maximum bytes of unread responses per connection. */
   readonly outputBytesMax: number;
-  /** How long open calls may take when the listener closes. */
+  /** How long in-flight calls have to finish when the listener closes. */
   readonly requestTimeoutMs: number;
 }
 
@@ -74,9 +74,9 @@ export interface GrpcServerOptions {
   readonly limits: GrpcServerLimits;
   readonly metrics: MetricsRegistry;
   readonly admit: Admit;
-  /** For messages that have arrived in part. */
+  /** The budget for partially received messages. */
   readonly input: InputBudget;
-  /** Undefined: without TLS. */
+  /** Omit for plaintext. */
   readonly protect?: Protect | null;
 }
 
@@ -175,7 +175,10 @@ export function createGrpcNodeServer(port: NodePort): NodeCallServer {
   };
 }
 
-/** Requests are read before the login, since some need none. So they must be small, except for the keys and users of a restore. */
+/**
+ * Requests are read before the login is checked, because some calls need no login, so they must be small. The
+ * exceptions are a restore's keys and users.
+ */
 function controlMethods(logIn: LogIn, answerHello?: ControlHandler): [string, Method][] {
   return CONTROL_RPCS.map((rpc) => {
     const small: Method = (call) =>
@@ -216,7 +219,7 @@ function answerControlCall(
   );
   handler(method, whole as ControlMethods[typeof method]['request'], (failure, result) => {
     if (failure === null && result) call.answer(response.encode(result));
-    else failControlCall(call, failure ?? { code: 'INTERNAL', message: `${method}: no answer` });
+    else failControlCall(call, failure ?? { code: 'INTERNAL', message: `${method}: no response` });
   });
 }
 
@@ -225,31 +228,31 @@ function failControlCall(call: ServerCall, { code, message }: ControlFailure): v
 }
 
 export interface GrpcConnections {
-  /** Accepts no more connections. */
+  /** Stops accepting connections. */
   stop(): void;
-  /** Closes the open connections; calls back once the address is free. */
+  /** Closes the open connections, and calls back once the address is free. */
   close: CloseListener;
 }
 
 interface Connection {
   readonly socket: Socket;
-  /** Null until the connection speaks HTTP/2. */
+  /** Null until the connection has sent the HTTP/2 preface. */
   caller: Caller | null;
-  /** The checks in a row at which it lacked a login. */
+  /** The number of consecutive checks at which it had no login. */
   checksWithoutLogin: number;
 }
 
 interface Options {
   readonly connectionsMax: number;
   readonly metrics: MetricsRegistry;
-  /** Returns whether the process can take the connection; closes it if not. */
+  /** Returns whether the process can accept the connection, and closes it if not. */
   readonly admit: Admit;
   readonly prefaceMs: number;
   readonly loginMs: number;
   readonly lacksLogin: (caller: Caller) => boolean;
-  /** Undefined or null: without TLS. */
+  /** Undefined or null for plaintext. */
   readonly protect?: Protect | null;
-  /** Takes a connection that speaks HTTP/2. */
+  /** Called for each connection that has sent the HTTP/2 preface. */
   readonly serve: (socket: Socket, caller: Caller) => void;
 }
 
@@ -304,7 +307,8 @@ export function acceptGrpcConnections(
     if (!options.admit(socket, false)) return;
     const peer = peerName(socket);
     const connection = { socket, caller: null, checksWithoutLogin: 0 };
-    // One port of a client can be connected to two addresses of this machine. Its calls must not get the other one's login.
+    // One client port can be connected to two of this machine's addresses. One connection's calls must not get the
+    // other's login.
     open.get(peer)?.socket.destroy();
     open.set(peer, connection);
     socket.once('close', () => {
@@ -337,14 +341,14 @@ export function acceptGrpcConnections(
   };
 }
 
-/** The same for a TCP socket and for the TLS socket above it. */
+/** The name is the same for a TCP socket and the TLS socket that wraps it. */
 function peerName(socket: Socket): string {
   return `${socket.remoteAddress ?? ''}:${socket.remotePort ?? 0}`;
 }
 
 /**
- * `done` gets whether the connection begins with the preface of HTTP/2; false also if its first bytes don't
- * come in time.
+ * `done` gets whether the connection starts with the HTTP/2 preface. It also gets false if the first bytes don't arrive
+ * in time.
  */
 function awaitPreface(socket: Socket, prefaceMs: number, done: (isHttp2: boolean) => void): void {
   peekFirstBytes(socket, PREFACE.length, prefaceMs, (bytes) => done(bytes !== null && PREFACE.equals(bytes)));

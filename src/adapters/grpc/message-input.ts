@@ -1,10 +1,10 @@
 /**
- * Splits the request of one gRPC call into messages, and delivers them one at a time. grpc-js would do that without
- * limits: it keeps every frame of an incomplete message, and inflates all compressed messages at the same time.
+ * Splits one gRPC call's request stream into messages, and delivers them one at a time. grpc-js would do this without
+ * limits: it keeps every frame of an incomplete message, and inflates all compressed messages concurrently.
  *
- * A message that lies within one frame is not copied. All other bytes are held here, and count against the budget for input
- * (base/input-budget.ts). If the call or the budget says so, the stream is paused: HTTP/2's flow control then makes the
- * client wait, while other calls of the connection continue.
+ * A message that fits within one frame isn't copied. All other bytes are buffered here, and count against the input
+ * budget (base/input-budget.ts). The call or the budget can pause the stream, in which case HTTP/2 flow control makes
+ * the client wait while the connection's other calls continue.
  */
 import { unzip, unzipSync } from 'node:zlib';
 import { status } from '@grpc/grpc-js';
@@ -12,24 +12,24 @@ import { EMPTY_BYTES, SMALL_INPUT_BYTES, type InputBudget, type PartialInput } f
 import { plainBytes } from '../tcp/buffers.js';
 import type { RequestReader } from './internals.js';
 
-/** In front of each message: a byte that says whether it is compressed, and four with its length. */
+/** Each message starts with a one-byte compression flag and a four-byte length. */
 const PREFIX_BYTES = 5;
-const TOO_SLOW = 'the message came too slowly: other clients wait for the memory that its first part uses';
+const TOO_SLOW = 'the message arrived too slowly while other clients were waiting for its buffer memory';
 
 export interface MessageReceiver {
-  /** The value of the header `grpc-encoding`. */
+  /** The value of the `grpc-encoding` header. */
   readonly encoding: string;
-  /** The largest message, also after decompression. */
+  /** The maximum message size, both before and after decompression. */
   readonly messageBytesMax: number;
   onMessage(bytes: Uint8Array): void;
   onHalfClose(): void;
-  /** Ends the call, and stops this input. */
+  /** Finishes the call and stops this input. */
   finish(code: status, message: string): void;
 }
 
 export class MessageInput implements PartialInput {
   receivedBytes = 0;
-  /** The bytes that weren't handed on are `held[start, end)`. Those before `end` are never changed. */
+  /** The undelivered bytes are `held[start, end)`. Bytes before `end` are never modified. */
   private held: Uint8Array = EMPTY_BYTES;
   private start = 0;
   private end = 0;
@@ -39,11 +39,11 @@ export class MessageInput implements PartialInput {
   private isDelivering = false;
   private isCounted = false;
   private waitsForBudget = false;
-  /** Set while the first of the held messages is inflated. */
+  /** Set while the first buffered message is being inflated. */
   private cancelInflation: (() => void) | null = null;
   private inflated: Inflated | null = null;
 
-  /** It begins paused. */
+  /** The input starts out paused. */
   constructor(
     private readonly receiver: MessageReceiver,
     private readonly stream: RequestReader,
@@ -61,7 +61,7 @@ export class MessageInput implements PartialInput {
       this.end = bytes.length;
     } else this.append(bytes);
     this.deliver();
-    // A rest is copied, since a view would keep all that the socket has read with it.
+    // Copy the remainder, because a view would keep the whole socket read in memory.
     if (isBorrowed && this.start < this.end) this.moveTo(this.end - this.start);
   }
 
@@ -70,7 +70,7 @@ export class MessageInput implements PartialInput {
     this.stream.setPaused(true);
   }
 
-  /** Held messages are handed on before this returns. */
+  /** Buffered messages are delivered before this returns. */
   resume(): void {
     this.isPaused = false;
     this.deliver();
@@ -80,7 +80,7 @@ export class MessageInput implements PartialInput {
     return this.start < this.end || this.isComplete;
   }
 
-  /** Drops what is held, and all that follows. */
+  /** Discards the buffered bytes and all further input. */
   stop(): void {
     this.isStopped = true;
     this.held = EMPTY_BYTES;
@@ -94,7 +94,8 @@ export class MessageInput implements PartialInput {
       const neededBytes = this.end - this.start + bytes.length;
       const messageBytes =
         this.end - this.start < PREFIX_BYTES ? 0 : PREFIX_BYTES + lengthAt(this.held, this.start);
-      // The length that a client announces is believed only as far as bytes have followed it.
+      // Don't trust the length that the client declares. Grow the buffer only in proportion to the bytes that have
+      // arrived.
       this.moveTo(
         neededBytes <= messageBytes
           ? Math.min(2 * neededBytes, messageBytes)
@@ -127,12 +128,12 @@ export class MessageInput implements PartialInput {
     if (this.start === this.end) this.held = EMPTY_BYTES;
     if (!this.isComplete || this.isBlockedByNode) return this.count();
     if (this.start < this.end)
-      return this.receiver.finish(status.INTERNAL, 'the request ends inside a message');
+      return this.receiver.finish(status.INTERNAL, 'the request ends in the middle of a message');
     this.stop();
     this.receiver.onHalfClose();
   }
 
-  /** Returns null if the next message is incomplete, is being inflated, or has ended the call. */
+  /** Returns null if the next message is incomplete, is being inflated, or caused the call to fail. */
   private takeMessage(): Uint8Array | null {
     const { held, start } = this;
     if (this.end - start < PREFIX_BYTES) return null;
@@ -168,9 +169,9 @@ export class MessageInput implements PartialInput {
 
   private refuse(why: 'tooLarge' | 'malformed'): null {
     const { receiver } = this;
-    if (why === 'malformed') receiver.finish(status.INTERNAL, "a compressed message can't be inflated");
+    if (why === 'malformed') receiver.finish(status.INTERNAL, "can't decompress a message");
     else
-      receiver.finish(status.RESOURCE_EXHAUSTED, `a message has more than ${receiver.messageBytesMax} bytes`);
+      receiver.finish(status.RESOURCE_EXHAUSTED, `a message is larger than ${receiver.messageBytesMax} bytes`);
     return null;
   }
 
@@ -212,10 +213,10 @@ function lengthAt(bytes: Uint8Array, start: number): number {
   return length;
 }
 
-// Small messages are inflated at once. Large ones are inflated in the background, one at a time in the whole process, so
+// Small messages are inflated synchronously. Large ones are inflated in the background, one at a time per process, so
 // that a few kilobytes from each of many calls can't add up to gigabytes.
 
-/** The values of `grpc-encoding` that are understood, besides `identity`. */
+/** The supported values of `grpc-encoding`, besides `identity`. */
 const ENCODINGS: readonly string[] = ['gzip', 'deflate'];
 const AT_ONCE_BYTES_MAX = 64 * 1024;
 
@@ -242,7 +243,7 @@ function inflateNow(bytes: Uint8Array, bytesMax: number): Inflated | null {
   }
 }
 
-/** Returns a function that gives the job up; `done` is not called then. */
+/** Returns a function that cancels the job, in which case `done` isn't called. */
 function inflateLater(bytes: Uint8Array, bytesMax: number, done: Job['done']): () => void {
   const job = { bytes, bytesMax, done };
   waiting.add(job);

@@ -1,6 +1,6 @@
 /**
- * Server reflection (`grpcurl`, `grpcui`), from the .proto files. It is built when a client first asks for it,
- * since that takes a fifth of a node's start, and most nodes are never asked.
+ * Server reflection (for `grpcurl` and `grpcui`), based on the .proto files. It is loaded on first use, because loading
+ * it would take a fifth of a node's startup time, and most nodes never need it.
  */
 import { EventEmitter } from 'node:events';
 import { existsSync } from 'node:fs';
@@ -24,7 +24,10 @@ const FILES = [
   'health/v1/health.proto',
 ];
 
-/** A method as the library gives it to grpc-js. Of the stream it uses the events `data` and `end`, and two methods. */
+/**
+ * A method in the form that the library passes to grpc-js. It uses only the stream's `data` and `end` events and two of
+ * its methods.
+ */
 interface LibraryMethod {
   readonly handle: (stream: EventEmitter & { write(answer: unknown): void; end(): void }) => void;
   readonly serialize: (answer: unknown) => Buffer;
@@ -33,7 +36,7 @@ interface LibraryMethod {
 
 let loaded: ReadonlyMap<string, LibraryMethod> | null = null;
 
-/** Returns the methods by their paths. */
+/** Returns the methods keyed by path. */
 export function reflectionMethods(): [string, Method][] {
   return SERVICES.map((name) => `/${name}/ServerReflectionInfo`).map((path) => [
     path,
@@ -67,7 +70,7 @@ function serve(call: ServerCall, { handle, serialize, deserialize }: LibraryMeth
   );
 }
 
-/** The library adds its services to a server of its own, from which they are taken. */
+/** The library registers its services on a server, so pass it a fake server that collects them. */
 function load(): ReadonlyMap<string, LibraryMethod> {
   const require = createRequire(import.meta.url);
   const { ReflectionService } = require('@grpc/reflection') as typeof reflection;
@@ -120,15 +123,13 @@ function fixMapEntries(encoded: Buffer): Buffer {
   return toBuffer(FileDescriptorProto.encode(file).finish());
 }
 
-/**
- * The folders with the .proto files: that of this package, and that with the definition of the health service.
- */
+/** The directories with the .proto files: this package's, and the one that defines the health service. */
 export function protoFolders(): string[] {
   const healthPackage = createRequire(import.meta.url).resolve('grpc-health-check/package.json');
   return [ownFolder(), path.join(path.dirname(healthPackage), 'proto')];
 }
 
-/** `proto/` is in the package's root, which is higher above the built files than above the sources. */
+/** Searches upward, because `proto/` is in the package root, whose distance differs for built files and sources. */
 function ownFolder(): string {
   let folder = path.dirname(fileURLToPath(import.meta.url));
   for (;;) {

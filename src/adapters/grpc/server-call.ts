@@ -1,8 +1,8 @@
 /**
- * One gRPC call, as the services see it: a grpc-js call with backpressure in both directions, whose memory is counted.
+ * One gRPC call as the services see it: a grpc-js call with backpressure in both directions and memory accounting.
  *
- * Invariants: the handler is never called from inside a method of the call other than `listen`. Its `onClose` is
- * called once, and nothing after it. Once the call has its status, the handler gets nothing but `onClose`.
+ * Invariants: the handler is never called from inside any of the call's methods except `listen`. Its `onClose` is
+ * called once, and nothing is called after it. Once the call has a status, the handler gets only `onClose`.
  */
 import type { IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2';
 import { Metadata, status, type ServerInterceptingCallInterface } from '@grpc/grpc-js';
@@ -12,18 +12,27 @@ import { plainBytes } from '../tcp/buffers.js';
 import { RequestReader } from './internals.js';
 import { MessageInput, type MessageReceiver } from './message-input.js';
 
-/** Above this number of queued bytes `write` returns false; `onDrain` is called when it has fallen below. */
+/**
+ * `write` returns false when more than this many bytes are queued. `onDrain` is called when the queue falls below it
+ * again.
+ */
 const HIGH_WATER_BYTES = 64 * 1024;
-/** The objects around a queued message. Without them, tiny responses would stay far below the limits for anonymous calls. */
+/**
+ * The object overhead per queued message. Without it, tiny responses could use far more memory than the limits for
+ * anonymous calls allow.
+ */
 const QUEUED_MESSAGE_BYTES = 512;
 
-/** Serves the calls of one method. */
+/** Serves calls to one method. */
 export type Method = (call: ServerCall) => void;
 
-/** Finds the handlers for a call by its connection and metadata. */
+/** Finds a call's handlers based on its connection and metadata. */
 export type LogIn = (call: ServerCall, done: (handlers: CallHandlers) => void) => void;
 
-/** What the calls of one connection share. Counts are negative when memory is released. Exceeding a limit closes the connection. */
+/**
+ * State shared by one connection's calls. Counts are negative when memory is released. Exceeding a limit closes the
+ * connection.
+ */
 export interface CallConnection {
   readonly caller: Caller;
   readonly options: { readonly input: InputBudget; readonly messageBytesMax: number };
@@ -35,18 +44,20 @@ export interface CallConnection {
   countOutput(bytes: number): void;
   /** Counts calls without a login, and the bytes that they hold. */
   countAnonymous(bytes: number, calls: number): void;
-  /** Counts something that costs the client less than the server, such as a call that is abandoned while its work goes on. */
+  /**
+   * Counts an action that costs the server more than the client, such as abandoning a call while its work continues.
+   */
   spend(): void;
   cutOff(reason: 'output_limit'): void;
 }
 
 export class ServerCall implements MessageReceiver {
-  /** The largest request message. */
+  /** The maximum size of a request message. */
   messageBytesMax = 0;
   queuedBytes = 0;
   private readonly input: MessageInput;
   private handler: MessageStreamHandler | null = null;
-  /** Null once the call has logged in, or is closed. */
+  /** Null once the call has logged in or closed. */
   private anonymousBytes: number | null = 0;
   private isFinished = false;
   private isClosed = false;
@@ -83,28 +94,28 @@ export class ServerCall implements MessageReceiver {
     });
   }
 
-  /** The call has its status, has expired, or is closed. */
+  /** Whether the call has a status, has expired, or is closed. */
   get isOver(): boolean {
     return this.isFinished || this.connection.isCutOff || this.stream.writableEnded || this.stream.destroyed;
   }
 
-  /** The request's metadata of that name; empty without it. */
+  /** The request's metadata value with this name, or '' if there is none. */
   header(name: string): string {
     return String(this.headers[name] ?? '');
   }
 
-  /** Infinity without a deadline. */
+  /** Infinity if the call has no deadline. */
   get timeLeftMs(): number {
     return Math.max(0, Number(this.call.getDeadline()) - Date.now());
   }
 
-  /** Lifts the limits for anonymous clients from the call and its connection. */
+  /** Exempts the call and its connection from the limits for anonymous clients. */
   onLogin(): void {
     this.releaseAnonymous();
     this.connection.onLogin();
   }
 
-  /** Begins to read the request, whose messages may have at most `messageBytesMax` bytes. */
+  /** Starts reading the request, whose messages are limited to `messageBytesMax` bytes. */
   listen(handler: MessageStreamHandler, messageBytesMax = this.connection.options.messageBytesMax): void {
     this.handler = handler;
     this.messageBytesMax = messageBytesMax;
@@ -126,7 +137,7 @@ export class ServerCall implements MessageReceiver {
     });
   }
 
-  /** Sends the response headers. The first message does that, too. */
+  /** Sends the response headers. Writing the first message also sends them. */
   respond(): void {
     if (!this.isOver) this.call.sendMetadata(new Metadata());
   }
@@ -136,7 +147,7 @@ export class ServerCall implements MessageReceiver {
     const { length } = message;
     const { messageBytesMax } = this.connection.options;
     if (length > messageBytesMax)
-      this.finish(status.RESOURCE_EXHAUSTED, `the answer has more than ${messageBytesMax} bytes`);
+      this.finish(status.RESOURCE_EXHAUSTED, `the response is larger than ${messageBytesMax} bytes`);
     if (this.isOver) return false;
     this.call.sendMessage(message, () => this.onSent(length));
     this.countOutput(length);
@@ -145,20 +156,20 @@ export class ServerCall implements MessageReceiver {
     return !this.isFull;
   }
 
-  /** Ends the call with its only message. */
+  /** Sends the call's only message and finishes it. */
   answer(message: Uint8Array): void {
     this.write(message);
     this.finish(status.OK, '');
   }
 
-  /** Sends the status after the queued messages, unless the call is over. */
+  /** Sends the status after the queued messages, unless the call has already finished. */
   finish(code: status, message: string, trailer?: readonly [name: string, value: string | Buffer]): void {
     this.input.stop();
     if (this.isOver) return;
     this.isFinished = true;
     const metadata = new Metadata();
     if (trailer !== undefined) metadata.set(...trailer);
-    // The round trip through UTF-8 replaces lone surrogates, on which grpc-js would throw.
+    // The round trip through UTF-8 replaces lone surrogates, which would make grpc-js throw.
     this.call.sendStatus({ code, details: message && Buffer.from(message).toString(), metadata });
   }
 
@@ -187,7 +198,10 @@ export class ServerCall implements MessageReceiver {
     if (!this.isOver) this.handler?.onDrain();
   }
 
-  /** Tells a client that is still sending to stop (RFC 9113, section 8.1). Node.js sends the trailers in this turn's immediates. */
+  /**
+   * Signals a client that is still sending to stop (RFC 9113, section 8.1). Node.js sends the trailers in this turn's
+   * immediates.
+   */
   private onStatusSent(): void {
     const { stream } = this;
     this.input.stop();
@@ -199,7 +213,8 @@ export class ServerCall implements MessageReceiver {
     this.input.stop();
     this.countOutput(-this.queuedBytes);
     this.releaseAnonymous();
-    // Expired calls count like resets. Otherwise a short deadline would do what a reset does, without its limit.
+    // Expired calls count as resets. Otherwise, a short deadline would have the effect of a reset without its rate
+    // limit.
     if (!this.isFinished) this.connection.spend();
     this.handler?.onClose();
   }
@@ -222,8 +237,8 @@ export class ServerCall implements MessageReceiver {
 }
 
 /**
- * Reads a request of one message. `serve` may return a function, which is called once when the call is closed, whether it
- * was answered or not.
+ * Reads a single-message request. `serve` may return a function, which is called once when the call closes, whether or
+ * not it got a response.
  */
 export function readRequest(
   call: ServerCall,
@@ -252,7 +267,7 @@ class SingleRequest implements MessageStreamHandler {
   }
 
   onDrain(): void {
-    // Nothing waits for it.
+    // A single response never waits for a drain.
   }
 
   onClose(): void {

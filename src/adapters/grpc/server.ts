@@ -1,7 +1,7 @@
 /**
- * A grpc-js server for connections that a listener has accepted. Node.js speaks HTTP/2, and grpc-js handles routing,
- * deadlines, responses, keepalive and graceful shutdown. This file adds the limits that neither has
- * (docs/decisions/0091-grpc-js-server.md). A client that exceeds one loses its connection.
+ * A grpc-js server for connections that a listener has accepted. Node.js handles HTTP/2, and grpc-js handles routing,
+ * deadlines, responses, keepalive and graceful shutdown. This file adds the limits that neither of them has
+ * (docs/decisions/0091-grpc-js-server.md). A client that exceeds a limit is disconnected.
  */
 import {
   constants,
@@ -27,38 +27,38 @@ import { ServerCall, type CallConnection, type Method } from './server-call.js';
 
 const KIB = 1024;
 const HEADER_BYTES_MAX = 32 * KIB;
-/** Longer than any method's path. grpc-js repeats an unknown path in its response, which no budget counts. */
+/** Longer than any method's path. grpc-js echoes an unknown path in its response, which no budget accounts for. */
 const PATH_LENGTH_MAX = 128;
-/** What RFC 9113 adds to the size of each header field. */
+/** The per-field overhead that RFC 9113 adds to a header's size. */
 const FIELD_BYTES = 32;
-/** Large, since it is the windows of the streams that hold a client back. */
+/** This is large because the per-stream windows provide the backpressure. */
 const CONNECTION_WINDOW_BYTES = 4096 * KIB;
 const STREAM_WINDOW_BYTES = 65_535;
-/** The sum of a connection's stream windows until it logs in. A client that has more to send waits. */
+/** The total of a connection's stream windows before it logs in. A client with more to send has to wait. */
 const WINDOWS_BEFORE_LOGIN_BYTES = 256 * KIB;
-/** Headers, requests and unread responses of calls without a login: per connection, and per server. */
+/** Limits on the headers, requests and unread responses of calls without a login, per connection and per server. */
 export const ANONYMOUS_BYTES_MAX = 1024 * KIB;
 export const ANONYMOUS_TOTAL_BYTES_MAX = 32 * 1024 * KIB;
-/** The objects of an open call, which count toward the server's total. */
+/** The object overhead of an open call, which counts toward the server's total. */
 const CALL_BYTES = 4 * KIB;
-/** The allowance for abandoned calls and SETTINGS frames, and how fast it grows back. */
+/** A token bucket for abandoned calls and SETTINGS frames: its size and refill rate. */
 const ALLOWANCE_MAX = 1000;
 const ALLOWANCE_PER_SECOND = 100;
 const DEAD_CHECK_MS = 5_000;
-/** grpc-js computes timeouts in 32 bits, so a longer one would expire at once. */
+/** grpc-js computes timeouts in 32 bits, so a longer timeout would expire immediately. */
 const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 const MS_OF_UNIT: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1000 };
 
 export interface ServerOptions {
-  /** Open calls of one connection. */
+  /** Maximum concurrent calls per connection. */
   readonly streamsMax: number;
-  /** One message in either direction, after decompression. */
+  /** Maximum size of a message in either direction, after decompression. */
   readonly messageBytesMax: number;
-  /** Responses that the client of one connection may leave unread. */
+  /** Maximum bytes of unread responses per connection. */
   readonly outputBytesMax: number;
-  /** For messages that have arrived in part. */
+  /** The budget for partially received messages. */
   readonly input: InputBudget;
-  /** The server closes a connection because of what its client did. */
+  /** Called when the server closes a connection because of its client's behavior. */
   readonly onCutOff: (reason: 'protocol' | 'no_login' | 'output_limit') => void;
 }
 
@@ -72,13 +72,14 @@ export class GrpcServer {
   private newStream: [Connection, ServerHttp2Stream, IncomingHttpHeaders, headerBytes: number] | undefined;
   private isClosing = false;
 
-  /** `methods` are given by their paths. */
+  /** `methods` is keyed by path. */
   constructor(
     methods: ReadonlyMap<string, Method>,
     private readonly options: ServerOptions,
   ) {
-    setLogVerbosity(logVerbosity.NONE); // it would write to standard error
-    // The interceptor serves each call. A registered handler would read the request before the login, and read ahead.
+    setLogVerbosity(logVerbosity.NONE); // it would write to stderr
+    // The interceptor serves each call, because a registered handler would read the request before the login, and would
+    // read ahead.
     const serveCall: ServerInterceptor = ({ path }, call) => {
       must(methods.get(path), path)(new ServerCall(call, ...must(this.newStream, 'the stream of a call')));
       return new ServerInterceptingCall(call, { start: ignore });
@@ -103,11 +104,11 @@ export class GrpcServer {
       countHeaderGarbage(headerBytes);
       const connection = this.connections.get(stream.session as ServerHttp2Session);
       if (connection === undefined || connection.isCutOff) return void stream.resume();
-      // grpc-js would answer an unknown method on a stream that was reset, which throws where nothing can catch it.
+      // grpc-js would respond to an unknown method on a stream that was reset, which throws an uncatchable error.
       if (stream.closed || stream.destroyed) return void stream.destroy();
       // Node.js enforces the setting only after the client has acknowledged it.
       if (headerBytes > HEADER_BYTES_MAX) return connection.cutOff('protocol');
-      // grpc-js ignores the method, and a call with HEAD could never be answered.
+      // grpc-js ignores the HTTP method, and a HEAD request could never get a response body.
       if (headers[':method'] !== 'POST')
         return stream.respond({ ':status': 405, allow: 'POST' }, { endStream: true });
       this.newStream = [connection, stream, headers, headerBytes];
@@ -116,10 +117,10 @@ export class GrpcServer {
     });
   }
 
-  /** Serves a socket that begins with the HTTP/2 preface. Until its first login, a connection has small limits. */
+  /** Serves a socket that starts with the HTTP/2 preface. A connection has small limits until its first login. */
   serve(socket: Socket, caller: Caller, hasLogin: boolean): void {
     if (this.isClosing) return void socket.destroy();
-    // Node.js would refuse a TLS client that doesn't use ALPN.
+    // Otherwise Node.js would reject a TLS client that doesn't use ALPN.
     this.injector.injectConnection(Object.assign(socket, { alpnProtocol: 'h2' }));
     const session = must(this.newSession, 'the session of a connection');
     this.newSession = undefined;
@@ -168,7 +169,7 @@ class Connection implements CallConnection {
       if (code?.startsWith('ERR_HTTP2') === true && code !== 'ERR_HTTP2_SESSION_ERROR')
         options.onCutOff('protocol');
     });
-    // Node.js keeps the socket of a destroyed session until the client has read everything, which it may never do.
+    // Node.js keeps a destroyed session's socket open until the client has read everything, which it may never do.
     const check = setInterval(() => session.destroyed && socket.destroy(), DEAD_CHECK_MS).unref();
     socket.once('close', () => {
       clearInterval(check);
@@ -208,7 +209,8 @@ class Connection implements CallConnection {
     this.isCutOff = true;
     this.anonymous.remove(this);
     if (!this.session.destroyed) this.options.onCutOff(reason);
-    // Events of a session run inside nghttp2. Destroying it from there frees a stream twice, which aborts the process.
+    // Session events run inside nghttp2. Destroying the session from there frees a stream twice, which aborts the
+    // process.
     setImmediate(() => {
       this.session.destroy(undefined, constants.NGHTTP2_ENHANCE_YOUR_CALM);
       this.socket.destroy();
@@ -216,7 +218,10 @@ class Connection implements CallConnection {
   }
 }
 
-/** The memory of all calls without a login. Over the limit, the connection with the most is closed, so health checks get through. */
+/**
+ * Tracks the memory of all calls without a login. Over the limit, the connection that uses the most is closed, so that
+ * health checks still get through.
+ */
 class AnonymousBudget {
   private readonly held = new Map<Connection, number>();
   private totalBytes = 0;
@@ -246,7 +251,9 @@ function countTrailers(trailers: IncomingHttpHeaders): void {
   countHeaderGarbage(sizeOf(trailers));
 }
 
-/** grpc-js gets only the headers that it acts on. It would make a buffer for every comma in a binary header. */
+/**
+ * Passes grpc-js only the headers that it uses, because it would allocate a buffer for every comma in a binary header.
+ */
 function headersForLibrary(headers: IncomingHttpHeaders): IncomingHttpHeaders {
   const { ':path': path, 'content-type': type, 'grpc-timeout': timeout } = headers;
   const needed = { ':path': path?.slice(0, PATH_LENGTH_MAX), 'content-type': type };

@@ -1,13 +1,13 @@
 /**
- * One HTTP request and its response. A body is read only when the node asks for it, which it does after the login, and counts
- * against the memory for incomplete input. Responses that clients leave unread have one limit for the whole listener.
+ * One HTTP request and its response. The body is read only when the node requests it, after the login, and counts
+ * against the input budget. Unread responses share one limit for the whole listener.
  */
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { ByteWriter, SMALL_INPUT_BYTES, type InputBudget } from '../../base/index.js';
 import type { Caller, HttpRequest, HttpResponse, HttpStream } from '../../ports/index.js';
 
-/** A browser must not run, frame, keep or pass on what it gets here. The console's page has a policy of its own. */
+/** Browsers must not execute, frame, cache or share these responses. The console's page has its own policy. */
 const HEADERS: OutgoingHttpHeaders = {
   'cache-control': 'no-store',
   'x-content-type-options': 'nosniff',
@@ -44,7 +44,7 @@ export class HttpExchange implements HttpRequest {
     this.awaitBody();
   }
 
-  /** Closes the connection unless the body is complete in time. */
+  /** Closes the connection unless the body arrives in time. */
   private awaitBody(): void {
     const { request } = this;
     const { socket } = request;
@@ -68,7 +68,8 @@ export class HttpExchange implements HttpRequest {
     const { input } = this.deps;
     if (request.destroyed) return done('OVERLOADED');
     if (Number(this.header('content-length')) > bytesMax) return done('TOO_LARGE');
-    // The chunks are not kept: a client may send one for each byte, and each takes hundreds of bytes of memory.
+    // Copy the chunks instead of keeping them. A client may send one chunk per byte, and each uses hundreds of bytes of
+    // memory.
     const body = new ByteWriter();
     const finish = (outcome: Parameters<typeof done>[0]): void => {
       request.off('data', onData).off('end', onEnd).off('close', sender.refuseInput).resume();
@@ -122,7 +123,7 @@ export class HttpExchange implements HttpRequest {
   answer({ status, contentType, body, headers }: HttpResponse): void {
     const { response, request } = this;
     if (response.headersSent || request.socket.destroyed) return;
-    // The rest of a body is dropped, since many clients read nothing before they have sent all.
+    // Discard the rest of the body, because many clients don't read the response until they have sent everything.
     if (this.bodyTimer === undefined && request.isPaused()) this.awaitBody();
     request.resume();
     const bytes = typeof body === 'string' ? Buffer.from(body, 'utf8') : body;
@@ -142,12 +143,13 @@ export class HttpExchange implements HttpRequest {
   ): HttpStream {
     const { response, request } = this;
     const { socket } = request;
-    // The connection ends with the stream. A response that waits behind another one learns of that only from the socket.
+    // The connection closes with the stream. A pipelined response that is still waiting only finds out through the
+    // socket.
     const onClose = (): void => handler.onClose();
     if (socket.destroyed) setImmediate(onClose);
     else socket.once('close', onClose);
     response.on('drain', () => handler.onDrain());
-    // Without the last header nginx holds events back.
+    // Without `x-accel-buffering`, nginx buffers the events.
     response.writeHead(200, {
       ...HEADERS,
       ...headers,
@@ -168,7 +170,7 @@ export class HttpExchange implements HttpRequest {
   }
 }
 
-/** Counts what waits to be sent. Beyond the limit, the connections with the most unread bytes are closed. */
+/** Tracks unsent response bytes. Over the limit, the connections with the most unread bytes are closed. */
 export class UnsentResponses {
   private readonly bySocket = new Map<Socket, number>();
   private readonly watched = new WeakSet<Socket>();
@@ -176,7 +178,7 @@ export class UnsentResponses {
 
   constructor(private readonly bytesMax: number) {}
 
-  /** `bytes` is below 0 for what has been sent. */
+  /** `bytes` is negative for bytes that have been sent. */
   add(socket: Socket, bytes: number): void {
     if (socket.destroyed) return;
     if (!this.watched.has(socket)) socket.once('close', () => this.forget(socket));

@@ -1,11 +1,11 @@
 /**
- * The HTTP listener, over `node:http`.
+ * The HTTP listener, built on `node:http`.
  *
- * A supervisor that gets no answer from `/healthz` ends the node. So a new connection is always accepted: at
- * the limit, another one is closed (see below).
+ * A process supervisor kills the node if `/healthz` doesn't respond, so a new connection is always accepted. At the
+ * connection limit, another connection is closed instead (see `Connections`).
  *
- * The requests of a connection are served one after the other, so pipelined writes keep their order, and the limit for connections
- * also bounds the work under way.
+ * A connection's requests are served one at a time, so pipelined writes stay in order, and the connection limit also
+ * bounds the work in progress.
  */
 import { existsSync, readFile } from 'node:fs';
 import { createServer, type Server } from 'node:http';
@@ -21,34 +21,39 @@ import { HttpExchange, UnsentResponses } from './http-exchange.js';
 
 type Handle = (request: HttpRequest, answer: (response: HttpResponse) => void) => void;
 
-/** For a whole body, which is enough for a large value; or for each piece of one that is read in pieces. */
+/**
+ * The time limit for a whole body, which is enough for a large value, or for each piece of a body that is read in
+ * pieces.
+ */
 const BODY_MS_MAX = 60_000;
 const BACKLOG = 1024;
-/** A connection with more unanswered requests is closed. */
+/** A connection with more pending requests than this is closed. */
 export const PIPELINED_MAX = 32;
 /** Enough for a request line and a few headers. */
 const LIMITS = {
   maxHeaderSize: 16 * 1024,
   headersTimeout: 5_000,
-  /** http-exchange.ts limits the time for a body, since that of a restore may have any size. */
+  /** A restore's body can be any size, so http-exchange.ts enforces the body timeout instead. */
   requestTimeout: 0,
-  /** Longer than load balancers keep an idle connection, so that they send no request on one that is just being closed. */
+  /**
+   * Longer than load balancers keep an idle connection, so that they never send a request on one that is being closed.
+   */
   keepAliveTimeout: 65_000,
-  /** How often Node.js checks the time limit for headers. */
+  /** How often Node.js checks the header timeout. */
   connectionsCheckingInterval: 1_000,
 };
 const HEALTH_CHECK = /^\/(healthz|readyz)(\?|$)/;
 
 export interface HttpListenerOptions {
   readonly connectionsMax: number;
-  /** Responses that all clients together may leave unread. A single one may be larger. */
+  /** Maximum total bytes of unread responses across all clients. A single response may be larger. */
   readonly unsentBytesMax: number;
-  /** For bodies that have arrived in part. */
+  /** The budget for partially received bodies. */
   readonly input: InputBudget;
-  /** Null or absent: without TLS. */
+  /** Null or absent for plaintext. */
   readonly protect?: Protect | null;
   readonly admit?: Admit;
-  /** Absent: `BODY_MS_MAX`. */
+  /** Defaults to `BODY_MS_MAX`. */
   readonly bodyMsMax?: number;
 }
 
@@ -92,7 +97,7 @@ function listen(
       if (--client.openCount === 0) connections.endRequest(socket);
     });
     const serve = (): void => handle(exchange, (answer) => exchange.answer(answer));
-    // A response gets the socket when the one before it has been sent.
+    // A response gets the socket once the previous response has been sent.
     if (response.socket !== null) serve();
     else response.once('socket', () => process.nextTick(serve));
   });
@@ -110,7 +115,7 @@ function listen(
   });
 }
 
-/** Accepts the connections, and passes them on to the HTTP server once they are encrypted. */
+/** Accepts connections, and passes them to the HTTP server after the TLS handshake. */
 function listenerBefore(server: Server, protect: Protect, forHealthChecks: WeakSet<Socket>): TcpServer {
   const begin = protect((socket, isForHealthChecks) => {
     if (isForHealthChecks === true) forHealthChecks.add(socket);
@@ -120,29 +125,33 @@ function listenerBefore(server: Server, protect: Protect, forHealthChecks: WeakS
     socket.on('error', () => undefined); // 'close' follows
     begin(socket);
   });
-  // From this event on the HTTP server checks its time limits.
+  // The HTTP server starts enforcing its timeouts on this event.
   listener.once('listening', () => server.emit('listening'));
   return listener;
 }
 
-/** Every connection starts without a login, so this share of them is spared. Otherwise new connections would close each other. */
+/**
+ * Every connection starts without a login, so this fraction of the limit is reserved for such connections. Otherwise,
+ * new connections would close each other.
+ */
 const NEWCOMER_SHARE = 1 / 16;
 
 interface Connection {
   readonly socket: Socket;
-  /** Null without a login. */
+  /** Null until the connection logs in. */
   user: string | null;
   isBusy: boolean;
 }
 
 /**
- * The open connections of the HTTP listener, and which one is closed at the limit. Connections without a login go first. Otherwise
- * the user with the most connections loses one, so that no client can cut off the downloads and watches of another user.
+ * Tracks the HTTP listener's open connections, and picks one to close at the limit. Connections without a login are
+ * closed first. Otherwise the user with the most connections loses one, so that no client can interrupt another user's
+ * downloads and watches.
  */
 class Connections {
   /**
-   * By the address of the client, which is the same for a TCP connection and for the TLS inside it. The connection that was used
-   * least recently comes first.
+   * Keyed by client address, which is the same for a TCP connection and the TLS connection inside it. Least recently
+   * used first.
    */
   private readonly open = new Map<string, Connection>();
 
@@ -179,7 +188,7 @@ class Connections {
     const connection = this.open.get(client);
     if (connection === undefined) return;
     connection.isBusy = isBusy;
-    // Requests without a login don't count as use, or a flood of them would make a new connection the oldest.
+    // Requests without a login don't count as use, because a flood of them would make a new connection the oldest.
     if (connection.user === null) return;
     this.open.delete(client);
     this.open.set(client, connection);
@@ -207,14 +216,14 @@ function clientOf(socket: Socket): string {
   return formatAddress(socket.remoteAddress, socket.remotePort);
 }
 
-/** Reads the files of the web console, which the build puts into `dist/console`. */
+/** Reads the web console's files, which the build puts in `dist/console`. */
 function readConsoleFile(name: string, done: (bytes: Uint8Array | null) => void): void {
   readFile(path.join(packageRoot(), 'dist', 'console', path.basename(name)), (error, bytes) =>
     done(error === null ? bytes : null),
   );
 }
 
-/** The root is higher above the built files than above the sources. */
+/** Searches upward, because the distance to the package root differs for built files and sources. */
 function packageRoot(): string {
   let folder = path.dirname(fileURLToPath(import.meta.url));
   while (!existsSync(path.join(folder, 'proto', 'quorate')) && path.dirname(folder) !== folder)

@@ -1,16 +1,17 @@
 /**
- * The handshake by which two nodes prove a key to each other (docs/decisions/0046-cluster-secret.md):
+ * The handshake in which two nodes prove to each other that they have the same key
+ * (docs/decisions/0046-cluster-secret.md):
  *
  *   dialer    offer
  *   listener  offer
- *   dialer    [public key] | MAC of "dialer", both offers, and what precedes it here
- *   listener  [public key | its secret, encrypted] | MAC of "listener", all earlier messages, and what precedes it here
+ *   dialer    [public key] | MAC of "dialer", both offers, and the start of this message
+ *   listener  [public key | its secret, encrypted] | MAC of "listener", all earlier messages, and the start of this one
  *
- * The parts in brackets are there only when the dialer fetches the secret. Each side is a generator that yields how many bytes
- * it needs next, so the same code runs on sockets and in the simulator.
+ * The parts in brackets are present only when the dialer is fetching the secret. Each side is a generator that yields
+ * the number of bytes that it needs next, so the same code runs on sockets and in the simulator.
  *
- * Invariant: until the dialer has proven the key, the listener reads a fixed number of bytes, computes only a few hashes, and
- * sends nothing but its offer.
+ * Invariant: until the dialer has proven that it has the key, the listener reads a fixed number of bytes, computes only
+ * a few hashes, and sends nothing but its offer.
  */
 import {
   createCipheriv,
@@ -43,12 +44,14 @@ import type { ClusterSecret, FetchedSecret } from '../../ports/index.js';
 export const MAC_BYTES = 32;
 export const PUBLIC_KEY_BYTES = 32;
 export const TAG_BYTES = 16;
-/** Each key encrypts one message, so the nonce needn't change. */
+/** Each key encrypts only one message, so a fixed nonce is safe. */
 const NONCE = new Uint8Array(12);
-/** The listener's public key, and encrypted: u32 the node that drew the secret | its key. */
+/**
+ * The listener's public key, followed by the encrypted payload: u32 node that generated the secret | the secret's key.
+ */
 const SEALED_BYTES = PUBLIC_KEY_BYTES + 4 + SECRET_KEY_BYTES + TAG_BYTES;
 
-/** An offer with the keys that it names. They stay the same for the whole handshake. */
+/** An offer and the keys that it refers to. They stay the same throughout the handshake. */
 export interface OwnSide {
   readonly offer: KeyOffer;
   readonly secret: ClusterSecret | null;
@@ -58,7 +61,7 @@ export interface OwnSide {
 export type Outcome =
   | Refusal
   | { readonly kind: 'accepted'; readonly hasKey: boolean }
-  /** The two ends of a fetch. The connection is of no further use. */
+  /** The outcomes of a fetch, for the dialer and the listener. The connection isn't used afterward. */
   | { readonly kind: 'fetched'; readonly fetched: FetchedSecret }
   | { readonly kind: 'given' };
 
@@ -91,8 +94,8 @@ export function* dialerHandshake(own: OwnSide, send: Send): Handshake {
   );
   if (plain === null) return WRONG_PROOF;
   const r = new ByteReader(plain);
-  const { clusterId } = must(own.secret, 'only members fetch');
-  const stage = must(other.stage, 'only members are fetched from');
+  const { clusterId } = must(own.secret, 'only members fetch the secret');
+  const stage = must(other.stage, 'the secret is fetched only from members');
   const secret = { clusterId, stage, drawnBy: r.u32(), key: r.bytes(SECRET_KEY_BYTES) };
   return { kind: 'fetched', fetched: { from: other.nodeId, secret } };
 }
@@ -113,7 +116,7 @@ export function* listenerHandshake(sideFor: (isFetch: boolean) => OwnSide, send:
   const publicKey = verified(third, key, 'dialer', [first, second]);
   const body = publicKey && (isFetch ? seal(own, publicKey, mac(key, 'fetch', first, second)) : EMPTY_BYTES);
   if (body === null) {
-    // Zeros let the dialer tell a wrong key from a broken connection.
+    // Sending zeros lets the dialer distinguish a wrong key from a broken connection.
     send(new Uint8Array((isFetch ? SEALED_BYTES : 0) + MAC_BYTES));
     return WRONG_PROOF;
   }
@@ -142,7 +145,7 @@ function signed(body: Uint8Array, key: Uint8Array, role: string, earlier: readon
   return concatBytes([body, mac(key, role, ...earlier, body)]);
 }
 
-/** Returns the message without its MAC; null when that is wrong. */
+/** Returns the message without its MAC, or null if the MAC is wrong. */
 function verified(
   message: Uint8Array,
   key: Uint8Array,
@@ -153,7 +156,8 @@ function verified(
   return timingSafeEqual(message, signed(body, key, role, earlier)) ? body : null;
 }
 
-// The cryptography of connections between nodes. Each use of a key has a label of its own, so that no result fits another use.
+// Cryptography for connections between nodes. Each use of a key has its own label, so that no result is valid for
+// another use.
 
 export function mac(key: Uint8Array, label: string, ...parts: readonly Uint8Array[]): Uint8Array {
   const hmac = createHmac('sha256', key).update(`quorate ${label}\n`);
@@ -173,14 +177,16 @@ export function digestOf(name: string): Uint8Array {
   return createHash('sha256').update(name).digest().subarray(0, NAME_DIGEST_BYTES);
 }
 
-/** One side of an X25519 exchange, for one message with AES-256-GCM. `salt` ties it to its handshake. */
+/**
+ * One side of an X25519 key exchange, used to encrypt one message with AES-256-GCM. `salt` binds it to its handshake.
+ */
 export class KeyExchange {
   private readonly pair = generateKeyPairSync('x25519');
   readonly publicKey = this.pair.publicKey
     .export({ type: 'spki', format: 'der' })
     .subarray(-PUBLIC_KEY_BYTES);
 
-  /** Returns null when the other side's public key can't be used. */
+  /** Returns null if the other side's public key is invalid. */
   encrypt(theirs: Uint8Array, salt: Uint8Array, message: Uint8Array): Uint8Array | null {
     try {
       const cipher = createCipheriv('aes-256-gcm', this.sharedKey(theirs, salt), NONCE);
@@ -190,7 +196,7 @@ export class KeyExchange {
     }
   }
 
-  /** Returns null when the message was not encrypted for this side. */
+  /** Returns null if the message wasn't encrypted for this side. */
   decrypt(theirs: Uint8Array, salt: Uint8Array, encrypted: Uint8Array): Uint8Array | null {
     try {
       const cipher = createDecipheriv('aes-256-gcm', this.sharedKey(theirs, salt), NONCE);
@@ -209,30 +215,30 @@ export class KeyExchange {
   }
 }
 
-// Says in words why two servers don't accept each other, and what the operator can do.
+// Explains why two servers don't accept each other, and what the operator can do.
 
 export interface Refusal {
   readonly kind: 'refused';
   readonly reason: KeyRefusal | 'wrong_proof' | 'no_proof';
   readonly text: string;
-  /** The other side says that it is a member of no cluster, or of another one. */
+  /** The other side reports that it belongs to no cluster, or to a different one. */
   readonly isStranger?: boolean;
 }
 
 export const GIVE_TOKEN =
-  'make one with `quorate join-token` (before `quorate init`: with --new-cluster, the same for all servers), ' +
-  'and give it by --join-token-file or QUORATE_JOIN_TOKEN';
+  'create one with `quorate join-token` (before `quorate init`, add --new-cluster and use the same token for all servers), ' +
+  'and pass it with --join-token-file or QUORATE_JOIN_TOKEN';
 
 export const NO_PROOF: Refusal = {
   kind: 'refused',
   reason: 'no_proof',
-  text: 'the other side offers no proof: it is not a node, or it runs a build with an incompatible format',
+  text: "the other side didn't authenticate: it isn't a node, or it runs a build with an incompatible format",
 };
 
 export const WRONG_PROOF: Refusal = {
   kind: 'refused',
   reason: 'wrong_proof',
-  text: 'a proof is wrong: a join token was not copied correctly, or the other side is no node of this cluster',
+  text: "authentication failed: a join token wasn't copied correctly, or the other side isn't a node in this cluster",
 };
 
 export function refusalOf(reason: KeyRefusal, own: KeyOffer, other: KeyOffer): Refusal {
@@ -247,19 +253,19 @@ function describe(reason: KeyRefusal, own: KeyOffer, other: KeyOffer): string {
     case 'no_token':
       return `${who} has neither the cluster secret nor a join token; ${GIVE_TOKEN}`;
     case 'unknown_token':
-      return `the join token of ${who} is not one of this cluster; ${GIVE_TOKEN}`;
+      return `${who}'s join token isn't valid for this cluster; ${GIVE_TOKEN}`;
     case 'expired_token': {
       const { tokenId } = isOwnFault ? own : other;
       const when = tokenId === null ? '' : ` at ${new Date(expiresMsOf(tokenId)).toISOString()}`;
-      return `the join token of ${who} expired${when}; ${GIVE_TOKEN}`;
+      return `${who}'s join token expired${when}; ${GIVE_TOKEN}`;
     }
     case 'other_secret':
       return (
         'the two nodes have different cluster secrets; stop the one that differs from the rest, ' +
-        'remove the file cluster-secret from its data directory, and start it with a join token'
+        'delete the cluster-secret file from its data directory, and start it with a join token'
       );
     case 'other_address':
-      return 'the node that answers advertises another address than the one that was dialled; check --advertise-host and --join';
+      return 'the responding node advertises a different address than the one that was dialed; check --advertise-host and --join';
     case 'other_cluster':
       return 'the two servers are not members of the same cluster; check their addresses';
   }

@@ -1,6 +1,6 @@
 /**
- * Holds the keys of a server, decides what it offers in a handshake, and reports refusals. It knows no sockets:
- * socket-authenticator.ts adds them, and the simulator its own network.
+ * Holds a server's keys, decides what it offers in a handshake, and reports rejections. It doesn't use sockets:
+ * socket-authenticator.ts adds those, and the simulator adds its own network.
  */
 import { readFileSync } from 'node:fs';
 import type { MetricsRegistry, MonoMs } from '../../base/index.js';
@@ -36,18 +36,18 @@ import {
   type Send,
 } from './handshake.js';
 
-/** A refused node dials again every second. A refusal that is older than this is no longer reported. */
+/** A rejected node redials every second, so a rejection older than this is no longer reported. */
 const PROBLEM_MS = 10_000;
 const PROBLEMS_MAX = 64;
-/** Each reason is logged once in this time, whatever the number of addresses. */
+/** Each reason is logged at most once per interval, regardless of the number of addresses. */
 const WARN_EVERY_MS = 60_000;
 
 export interface KeyringDeps {
-  /** Null: the operator named no token. */
+  /** Null if the operator didn't configure a token. */
   readonly token: TokenSource | null;
   /** Only programs on this machine can reach the server. */
   readonly isLocal: boolean;
-  /** The port for nodes speaks TLS. */
+  /** The peer port uses TLS. */
   readonly hasCertificate: boolean;
   readonly clock: Clock;
   readonly entropy: Entropy;
@@ -58,12 +58,12 @@ export interface KeyringDeps {
 export interface Dial {
   readonly address: string;
   readonly isFetch: boolean;
-  /** The other side showed the certificate of a node. */
+  /** The other side presented a node certificate. */
   readonly isCertified: boolean;
 }
 
 export abstract class Keyring implements NodeAuthenticator {
-  /** A private field of the language, so that no dump of this object shows the secret. */
+  /** A native private field, so that dumping this object never shows the secret. */
   #credentials: NodeCredentials = { address: '', nodeId: 0, secret: null };
   private readonly refusedAt = new Map<string, Refusal & { readonly atMs: MonoMs }>();
   private readonly warnedAtMs = new Map<string, MonoMs>();
@@ -97,14 +97,14 @@ export abstract class Keyring implements NodeAuthenticator {
     const sinceMs = this.deps.clock.monoMs() - PROBLEM_MS;
     return [...this.refusedAt]
       .filter(([, { atMs, isStranger }]) => atMs > sinceMs && (withStrangers || isStranger !== true))
-      .map(([address, { text }]) => `no connection to ${address}: ${text}`);
+      .map(([address, { text }]) => `can't connect to ${address}: ${text}`);
   }
 
   *dial({ address, isFetch, isCertified }: Dial, send: Send): Handshake {
     const side = this.side(address, isFetch, this.isOpen(isCertified));
     const outcome = yield* dialerHandshake(side, send);
     this.refusedAt.delete(address);
-    // Right after `init`, some members have not heard of it yet.
+    // Right after `init`, some members don't know about the new cluster yet.
     if (outcome.kind !== 'refused' || (isFetch && outcome.reason === 'other_cluster')) return outcome;
     if (this.refusedAt.size >= PROBLEMS_MAX) this.refusedAt.clear();
     this.refusedAt.set(address, { ...outcome, atMs: this.deps.clock.monoMs() });
@@ -122,7 +122,7 @@ export abstract class Keyring implements NodeAuthenticator {
     return outcome;
   }
 
-  /** Whether the other side needs no key. */
+  /** Whether the other side can connect without a key. */
   private isOpen(isCertified: boolean): boolean {
     return this.deps.token === null && (this.deps.isLocal || isCertified);
   }
@@ -132,17 +132,17 @@ export abstract class Keyring implements NodeAuthenticator {
     metrics
       .counter(
         'peer_authentication_failures_total',
-        'Connections between nodes that ended for lack of a proof.',
+        'Connections between nodes that were closed because authentication failed.',
         { reason },
       )
       .inc();
     const kind = `${direction} ${reason}`;
     if (clock.monoMs() - (this.warnedAtMs.get(kind) ?? -Infinity) < WARN_EVERY_MS) return;
     this.warnedAtMs.set(kind, clock.monoMs());
-    logger.warn('a connection between nodes was refused', { [direction]: address, reason, text });
+    logger.warn('a connection between nodes was rejected', { [direction]: address, reason, text });
   }
 
-  /** A node that has the secret needs no token any more. */
+  /** A node that has the secret no longer needs a token. */
   private tokenProblem(): string | null {
     const stage = this.#credentials.secret?.stage;
     if (stage === 'agreed') return null;
@@ -154,7 +154,7 @@ export abstract class Keyring implements NodeAuthenticator {
     if (typeof token === 'string') return token;
     const expiresMs = expiresMsOf(token.id);
     if (expiresMs > this.deps.clock.wallMs()) return null;
-    return `the join token of this server expired at ${new Date(expiresMs).toISOString()}`;
+    return `this server's join token expired at ${new Date(expiresMs).toISOString()}`;
   }
 
   private side(address: string, isFetch: boolean, isOpen: boolean): OwnSide {
@@ -177,17 +177,18 @@ export abstract class Keyring implements NodeAuthenticator {
   }
 }
 
-/** However many connections come, the file is read once in this time. */
+/** The file is read at most once per interval, however many connections arrive. */
 const READ_EVERY_MS = 1000;
 
-/** Returns the token, or a sentence that says why there is none. */
+/** Returns the token, or a sentence that explains why there is none. */
 export type TokenSource = () => JoinToken | string;
 
 /**
- * Reads the join token of a server from a file or the environment. The token is no setting, since settings are logged and
- * stored. A file is read again while the server runs, so an expired token can be replaced without a restart.
+ * Reads a server's join token from a file or the environment. The token isn't a setting, because settings are logged
+ * and stored. The file is reread while the server runs, so an expired token can be replaced without a restart.
  *
- * Returns null when no token was named. Removes the variable, since diagnostic reports of Node.js list the environment.
+ * Returns null if no token was configured. Deletes the environment variable, because Node.js diagnostic reports include
+ * the environment.
  */
 export function openTokenSource(
   file: string,
@@ -197,7 +198,7 @@ export function openTokenSource(
   const text = environment[JOIN_TOKEN_VARIABLE] ?? '';
   delete environment[JOIN_TOKEN_VARIABLE];
   if (text !== '') {
-    const token = parseJoinToken(text) ?? `${JOIN_TOKEN_VARIABLE} holds no join token`;
+    const token = parseJoinToken(text) ?? `${JOIN_TOKEN_VARIABLE} doesn't contain a join token`;
     return () => token;
   }
   if (file === '') return null;
@@ -210,8 +211,8 @@ export function openTokenSource(
 
 function readToken(file: string): JoinToken | string {
   try {
-    return parseJoinToken(readFileSync(file, 'utf8')) ?? `the file ${file} holds no join token`;
+    return parseJoinToken(readFileSync(file, 'utf8')) ?? `the file ${file} doesn't contain a join token`;
   } catch (error) {
-    return `the join token in ${file} can't be read (${(error as NodeJS.ErrnoException).code ?? 'unknown error'})`;
+    return `can't read the join token in ${file} (${(error as NodeJS.ErrnoException).code ?? 'unknown error'})`;
   }
 }

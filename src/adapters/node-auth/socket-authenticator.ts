@@ -1,7 +1,7 @@
 /**
- * Runs the handshake between nodes (handshake.ts) on sockets, before links or gRPC use them.
+ * Runs the node handshake (handshake.ts) on sockets, before peer links or gRPC use them.
  *
- * Invariant: a handshake ends within `HANDSHAKE_MS`, and its socket is closed unless the other side was accepted.
+ * Invariant: a handshake finishes within `HANDSHAKE_MS`, and its socket is closed unless the other side was accepted.
  */
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
@@ -15,7 +15,7 @@ import { Keyring, type KeyringDeps } from './keyring.js';
 const HANDSHAKE_MS = 2000;
 
 export class SocketAuthenticator extends Keyring {
-  /** For fetching the secret, by the addresses of members. */
+  /** Dialers for fetching the secret, keyed by member address. */
   private readonly dialers = new Map<string, PeerDialer>();
 
   constructor(
@@ -45,7 +45,10 @@ export class SocketAuthenticator extends Keyring {
     );
   }
 
-  /** For a connection that this node opened, once it is connected and TLS is checked. `done` gets null on success. */
+  /**
+   * Authenticates an outgoing connection, after it has connected and TLS has been verified. `done` gets null on
+   * success.
+   */
   prove(socket: Socket, address: string, done: (problem: string | null) => void): void {
     run(socket, this.dialOn(socket, address, false), (outcome) => {
       if (outcome?.kind !== 'accepted')
@@ -54,7 +57,7 @@ export class SocketAuthenticator extends Keyring {
     });
   }
 
-  /** For an accepted connection that begins with an offer. */
+  /** Authenticates an incoming connection that starts with an offer. */
   check(socket: Socket, accepted: () => void): void {
     const handshake = this.listen(socket.remoteAddress ?? '', isCertified(socket), (bytes) =>
       socket.write(bytes),
@@ -64,7 +67,7 @@ export class SocketAuthenticator extends Keyring {
     });
   }
 
-  /** Closes an accepted connection that begins without an offer. */
+  /** Closes an incoming connection that doesn't start with an offer. */
   refuseUnproven(socket: Socket): void {
     this.report('from', socket.remoteAddress ?? '', NO_PROOF);
     socket.destroy();
@@ -75,12 +78,12 @@ export class SocketAuthenticator extends Keyring {
   }
 }
 
-/** At the port for nodes, TLS lets only certificates of nodes through (tls/tls-acceptor.ts, tls/peer-dialer.ts). */
+/** On the peer port, TLS accepts only node certificates (tls/tls-acceptor.ts, tls/peer-dialer.ts). */
 function isCertified(socket: Socket): boolean {
   return socket instanceof TLSSocket && socket.authorized;
 }
 
-/** `done` gets null when the connection ends first. Bytes that follow the handshake stay in the socket. */
+/** `done` gets null if the connection closes first. Bytes that follow the handshake stay in the socket. */
 function run(socket: Socket, handshake: Handshake, done: (outcome: Outcome | null) => void): void {
   let step = handshake.next(EMPTY_BYTES);
   const finish = (outcome: Outcome | null): void => {

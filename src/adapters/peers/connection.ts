@@ -1,7 +1,7 @@
 /**
- * One TCP connection between two nodes, from the first byte of the handshake to the end. The node that opened
- * it sends its frames on it; the node that accepted it sends only the welcome and keep-alives. Malformed bytes
- * close this connection and no other. It reports to its owner, which decides about links.
+ * One TCP connection between two nodes, from the first byte of the handshake until it closes. The node that opened it
+ * sends its frames on it, and the node that accepted it sends only the welcome and keep-alives. Malformed data closes
+ * only this connection. It reports events to its owner, which manages the links.
  */
 import type { Socket } from 'node:net';
 import { assert, ByteWriter, copyBytes, EMPTY_BYTES, type Counter, type MonoMs } from '../../base/index.js';
@@ -22,17 +22,15 @@ import {
 import { COPIED_FRAME_BYTES_MAX, type Clock, type Crc32 } from '../../ports/index.js';
 import { DirectWriter, readDirectly } from '../tcp/streams.js';
 
-/** Nothing is called after `onClosed`, which is called once, and not from within `close`. */
+/** `onClosed` is called once, never from within `close`, and nothing is called after it. */
 export interface ConnectionOwner {
-  /**
-   * The handshake of the other side: a hello on an accepted connection, a welcome on one that this node opened.
-   */
+  /** The other side's handshake message: a hello on an incoming connection, or a welcome on an outgoing one. */
   onHandshake(connection: PeerConnection, payload: Uint8Array): void;
-  /** Something was received on an open connection. */
+  /** Called whenever data arrives on an open connection. */
   onPiece(connection: PeerConnection): void;
   onFrame(connection: PeerConnection, frame: Uint8Array, isForward: boolean): void;
   onProgress(connection: PeerConnection): void;
-  /** `malformed`: what was wrong with the bytes, if that was the reason. */
+  /** If malformed data closed the connection, `malformed` describes the problem. */
   onClosed(connection: PeerConnection, malformed: string | null): void;
 }
 
@@ -55,11 +53,11 @@ export class PeerConnection {
   lastSentMs: MonoMs;
   private readonly parser: FrameParser;
 
-  /** The connection was refused, since no process listens there. */
+  /** The connection was refused because no process is listening there. */
   wasRefused = false;
-  /** Why the certificate of the other side, or of this one, was refused; empty: it was not. */
+  /** Why either side's certificate was rejected, or '' if neither was. */
   tlsProblem = '';
-  /** The other side is not checked yet, so nothing is sent or read. */
+  /** The other side hasn't been authenticated yet, so nothing is sent or read. */
   private isHeld = true;
 
   constructor(
@@ -93,7 +91,7 @@ export class PeerConnection {
     socket.on('close', () => this.onSocketClosed());
   }
 
-  /** Begins to read and to send. Until then the socket belongs to TLS and to the authenticator. */
+  /** Starts reading and sending. Until then, the socket belongs to TLS and the authenticator. */
   release(): void {
     this.isHeld = false;
     readDirectly(this.socket, (bytes) => this.onData(bytes));
@@ -110,13 +108,13 @@ export class PeerConnection {
     this.flush();
   }
 
-  /** The handshake is over. */
+  /** Marks the handshake as complete. */
   accept(): void {
     this.open = true;
     this.parser.onAccepted();
   }
 
-  /** Sends what the outbox holds. */
+  /** Sends the outbox's contents. */
   flush(): void {
     if (this.closed || this.isHeld) return;
     this.lastSentMs = this.deps.clock.monoMs();
@@ -128,12 +126,12 @@ export class PeerConnection {
     this.flush();
   }
 
-  /** Closes once everything queued was sent, so that the other side can read why it was refused. */
+  /** Closes once everything queued has been sent, so that the other side can read why it was rejected. */
   endAfterFlush(): void {
     this.socket.end();
   }
 
-  /** Closes the connection at once, without calling the owner. */
+  /** Closes the connection immediately, without notifying the owner. */
   close(): void {
     if (this.closed) return;
     this.closed = true;
@@ -141,7 +139,7 @@ export class PeerConnection {
     this.socket.destroy();
   }
 
-  /** Closes the connection at once, and calls the owner. */
+  /** Closes the connection immediately, and notifies the owner. */
   fail(malformed: string | null): void {
     if (this.closed) return;
     this.close();
@@ -174,21 +172,18 @@ export class PeerConnection {
   }
 }
 
-/** Errors of TLS and of certificates have no number of the operating system. */
+/** TLS and certificate errors have a code but no OS error number. */
 function isTlsProblem({ code, errno }: NodeJS.ErrnoException): boolean {
   return code !== undefined && errno === undefined;
 }
 
-/**
- * Size of a shared segment: enough for the small frames of a turn, or for a chunk of a checkpoint (128 KiB)
- * with its headers.
- */
+/** The size of a shared segment. It fits one turn's small frames, or a checkpoint chunk (128 KiB) with its headers. */
 const SEGMENT_BYTES = 132 * 1024;
-/** One piece: with more, small frames would wait longer. */
+/** One piece. With more, small frames would wait longer. */
 const WRITE_AHEAD_BYTES = PIECE_BYTES_MAX;
-/** Free segments kept for the next turns (2 MiB). */
+/** Free segments to keep for later turns (2 MiB). */
 const FREE_SEGMENTS_MAX = 16;
-/** A socket that takes everything at once would else keep the event loop until the whole queue is sent. */
+/** Otherwise, a socket that accepts everything immediately would hog the event loop until the whole queue is sent. */
 const PIECES_PER_TURN_MAX = 8;
 
 /** Bytes for the socket. */
@@ -212,25 +207,27 @@ export class SegmentPool {
 }
 
 /**
- * The send queue of one peer connection. A small frame is copied once, with its header, into a segment; a segment
- * is one buffer that is passed to the socket. Small frames share segments, so that all frames of one turn are
- * one write. A large frame is cut into pieces only when the socket takes them, so its size costs nothing at once.
+ * One peer connection's send queue. A small frame is copied once, with its header, into a segment, which is a buffer
+ * that is passed to the socket. Small frames share segments, so that all of a turn's frames go out in one write. A
+ * large frame is cut into pieces only as the socket accepts them, so its size has no up-front cost.
  *
- *   express  segments of small frames; on the bulk channel also the large frames, in order
- *   large    large raft frames, and forward frames that are large, or find `express` long, or follow such a one. A piece is
- *            sent whenever `express` is empty. So forward frames stay in order, and a flood of them delays no heartbeat.
+ * There are two lanes:
+ *   - `express` holds segments of small frames. On the bulk channel it also holds the large frames, in order.
+ *   - `large` holds large Raft frames. It also holds forward frames that are large, that arrive while `express` is
+ *     long, or that follow such a frame. A piece is sent whenever `express` is empty. Forward frames therefore stay in
+ *     order, and a flood of them doesn't delay heartbeats.
  *
- * The socket gets at most about `WRITE_AHEAD_BYTES` at a time. The rest waits here, where a later small frame
- * can still overtake the pieces of a large one.
+ * The socket gets at most about `WRITE_AHEAD_BYTES` at a time. The rest waits here, where a later small frame can still
+ * overtake the pieces of a large one.
  */
 export class Outbox {
-  /** Bytes that were added and are not written yet. */
+  /** Bytes that are queued but not yet written. */
   bytes = 0;
   /** The part of `bytes` that belongs to frames with a body, until their last piece is passed to the socket. */
   bodyBytes = 0;
-  /** The same for forward frames in `large`. */
+  /** The part of `bytes` that belongs to forward frames in `large`. */
   forwardBytes = 0;
-  /** The number of frames with a body, which a small one would pass. */
+  /** The number of frames with a body, which a small frame would overtake. */
   bodyFrames = 0;
   private express: (Segment | FrameCutter)[] = [];
   private large: { readonly cutter: FrameCutter; readonly bodyBytes: number }[] = [];
@@ -246,15 +243,15 @@ export class Outbox {
     private readonly socket: Socket,
     private readonly crc32: Crc32,
     private readonly pool: SegmentPool,
-    /** Whether small frames may pass large ones. */
+    /** Whether small frames may overtake large ones. */
     private readonly overtaking: boolean,
-    /** Something was written, so the queue may have space again. */
+    /** Called after a write, when the queue may have space again. */
     private readonly onProgress: () => void,
   ) {
     this.direct = new DirectWriter(socket);
   }
 
-  /** Adds the frame to the queue, as `PeerNetwork.send` says; `pump` sends it. */
+  /** Queues a frame as described in `PeerNetwork.send`. `pump` sends it. */
   add(frame: Uint8Array): void {
     if (frame.length <= PIECE_BYTES_MAX) {
       this.addPiece(PieceKind.whole, frame);
@@ -267,7 +264,7 @@ export class Outbox {
     this.bytes += framedBytes(frame.length);
   }
 
-  /** As `add`, for a frame of the forward channel. */
+  /** Like `add`, but for the forward channel. */
   addForward(frame: Uint8Array): void {
     if (frame.length <= PIECE_BYTES_MAX && this.forwardBytes === 0 && this.express.length <= 1)
       return this.addPiece(PieceKind.wholeForward, frame);
@@ -277,7 +274,7 @@ export class Outbox {
     this.forwardBytes += framedBytes(frame.length);
   }
 
-  /** Adds a frame behind the large ones, whatever its size. Copies `head`, and keeps `body`. */
+  /** Queues a frame after the large frames, regardless of its size. Copies `head`, and keeps a reference to `body`. */
   addWithBody(head: Uint8Array, body: Uint8Array): void {
     const cutter = new FrameCutter(copyBytes(head), body, this.crc32);
     const bodyBytes = framedBytes(cutter.frameBytes);
@@ -287,7 +284,7 @@ export class Outbox {
     this.bodyFrames++;
   }
 
-  /** Adds a small piece of any kind, in order with the other small ones. */
+  /** Queues a small piece of any kind, in order with the other small pieces. */
   addPiece(kind: PieceKind, payload: Uint8Array): void {
     const size = PIECE_HEADER_BYTES + payload.length;
     let segment = this.express.at(-1);
@@ -303,7 +300,7 @@ export class Outbox {
     this.bytes += size;
   }
 
-  /** Passes as much to the socket as it may have now, as one write. */
+  /** Passes as much to the socket as is currently allowed, in one write. */
   pump(): void {
     if (this.closed || this.writingBytes >= WRITE_AHEAD_BYTES || !this.hasMore()) return;
     const first = this.express[0];
@@ -324,7 +321,7 @@ export class Outbox {
     this.socket.uncork();
   }
 
-  /** Usually all frames of a turn are in one segment, and the system takes it at once. */
+  /** Usually all of a turn's frames are in one segment, and the OS accepts it immediately. */
   private writeAlone(segment: Segment): void {
     this.express.pop();
     const writtenBytes = this.direct.write(segment.buffer, segment.length);
@@ -354,7 +351,7 @@ export class Outbox {
     this.socket.write(bytes, this.written);
   }
 
-  /** Drops everything, since the connection is closed. */
+  /** Discards everything when the connection closes. */
   close(): void {
     this.closed = true;
     this.express = [];
@@ -370,7 +367,7 @@ export class Outbox {
   private onWritten(): void {
     if (this.closed) return;
     const segment = this.writing.shift();
-    assert(segment !== undefined, 'a write ended that had not begun');
+    assert(segment !== undefined, 'a write finished that was never started');
     this.writingBytes -= segment.length;
     this.release(segment);
   }

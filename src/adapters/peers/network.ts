@@ -1,11 +1,11 @@
 /**
  * The peer network over TCP (`node:net`). See codec/peer/framing.ts for frames, and codec/peer/handshake.ts for the
- * handshake. This file accepts connections of other nodes, keeps the links, sends
- * keep-alives, and closes connections that are silent or whose handshake does not come.
+ * handshake. This file accepts connections from other nodes, maintains the links, sends keep-alives, and closes
+ * connections that go silent or don't complete their handshake.
  *
- * The raft and forward channels share a link, and the bulk channel has its own (docs/decisions/0100-shared-link.md). There
- * is one write per turn and connection: frames sent during one callback of the event loop are collected,
- * and written when it returns.
+ * The raft and forward channels share a link, and the bulk channel has its own (docs/decisions/0100-shared-link.md).
+ * There is one write per turn and connection: frames sent during an event loop callback are collected, and written when
+ * it returns.
  */
 import type { Socket } from 'node:net';
 import {
@@ -49,23 +49,23 @@ import { PeerDialer, type PeerTls } from '../tls/peer-dialer.js';
 import { PeerConnection, SegmentPool, type ConnectionDeps, type Outbox } from './connection.js';
 import { NodePort } from './node-port.js';
 
-/** Interval of the checks: a quarter of a keep-alive. */
+/** The interval of the periodic checks, which is a quarter of the keep-alive interval. */
 const HOUSEKEEPING_MS = 250;
-/** If a check is later than this, this process was stalled. */
+/** If a check runs later than this, this process was stalled. */
 const STALL_MS = 1000;
 /**
- * Idle time after which a keep-alive is sent. It detects dead connections; whether a node is alive is judged by
- * its Raft frames.
+ * A keep-alive is sent after this much idle time. Keep-alives only detect dead connections. Node liveness is based on
+ * Raft frames.
  */
 const KEEP_ALIVE_MS = 1000;
-/** A node that was heard within this time is still running: longer than a keep-alive. */
+/** A node that sent anything within this time is still running. This must be longer than the keep-alive interval. */
 const SPEAKING_MS = 1500;
-/** A connection that was silent for this long is dead. */
+/** A connection that has been silent for this long is dead. */
 const IDLE_MS = 5000;
 const HANDSHAKE_MS = 2000;
-/** Accepted connections without a hello; more are closed at once. */
+/** Maximum number of accepted connections that haven't sent a hello. Any more are closed immediately. */
 const UNIDENTIFIED_MAX = 256;
-/** Refusals and malformed bytes are logged once in this time for each peer and reason. */
+/** Rejections and malformed data are logged at most once per interval for each peer and reason. */
 const WARN_EVERY_MS = 60_000;
 const WARNED_KEYS_MAX = 1000;
 
@@ -77,11 +77,11 @@ export interface TcpPeersOptions {
   readonly entropy: Entropy;
   readonly metrics?: MetricsRegistry;
   readonly frameBytesMax?: number;
-  /** Shared with the control calls of other nodes; undefined: a port of its own. */
+  /** The port shared with control calls from other nodes. If omitted, the network opens its own. */
   readonly port?: NodePort;
-  /** Undefined: links are not encrypted. */
+  /** If omitted, links aren't encrypted. */
   readonly tls?: PeerTls | null;
-  /** The one that `port` has; undefined: nothing is proven. */
+  /** Must be the same authenticator that `port` uses. If omitted, peers aren't authenticated. */
   readonly authenticator?: SocketAuthenticator;
 }
 
@@ -106,7 +106,7 @@ class TcpPeers implements PeerNetwork, LinkDeps {
   private readonly addresses = new Map<NodeId, string>();
   /** Every connection, for the periodic checks. */
   private readonly connections = new Set<PeerConnection>();
-  /** Accepted connections without a hello. */
+  /** Accepted connections that haven't sent a hello. */
   private readonly unidentified = new Set<PeerConnection>();
   private dirty: PeerConnection[] = [];
   private readonly flushDirty = (): void => this.flush();
@@ -134,11 +134,11 @@ class TcpPeers implements PeerNetwork, LinkDeps {
   }
 
   get guard(): HandshakeGuard {
-    return must(this.started, 'identity: start comes first').guard;
+    return must(this.started, 'the identity, which start() sets').guard;
   }
 
   get handlers(): PeerHandlers {
-    return must(this.started, 'handlers: start comes first').handlers;
+    return must(this.started, 'the handlers, which start() sets').handlers;
   }
 
   setVersions(known: VersionRange, inForce: number): void {
@@ -178,7 +178,7 @@ class TcpPeers implements PeerNetwork, LinkDeps {
   }
 
   setAddress(node: NodeId, address: string): void {
-    if (address !== '') parseAddress(address); // a malformed address fails here, and not when it is used
+    if (address !== '') parseAddress(address); // fail here on a malformed address, rather than when it is used
     this.addresses.set(node, address);
     for (const link of this.links.get(node) ?? []) link.setAddress(address);
   }
@@ -217,7 +217,7 @@ class TcpPeers implements PeerNetwork, LinkDeps {
   // --- for the links ---
 
   markDirty(connection: PeerConnection): void {
-    // Runs when the current callback of the event loop returns, so that everything it sends is one write.
+    // Runs when the current event loop callback returns, so that everything it sends goes out in one write.
     if (this.dirty.length === 0) afterEvent(this.flushDirty);
     if (this.dirty.at(-1) !== connection) this.dirty.push(connection);
   }
@@ -232,7 +232,7 @@ class TcpPeers implements PeerNetwork, LinkDeps {
 
   refused(link: PeerLink, reason: string, text: string): void {
     this.counts.refused(reason);
-    this.warnLimited(`${link.node} ${reason}`, 'peer refused the handshake', {
+    this.warnLimited(`${link.node} ${reason}`, 'peer rejected the handshake', {
       peer: link.node,
       channel: link.channel,
       reason,
@@ -251,11 +251,11 @@ class TcpPeers implements PeerNetwork, LinkDeps {
 
   malformed(from: string, text: string): void {
     this.counts.malformed.inc();
-    this.warnLimited(`malformed ${from}`, 'peer connection closed: malformed bytes', { from, text });
+    this.warnLimited(`malformed ${from}`, 'peer connection closed because of malformed data', { from, text });
   }
 
   untrusted({ node, channel }: PeerLink, address: string, text: string): void {
-    this.warnLimited(`tls ${node}`, 'no link to a node, since TLS fails', {
+    this.warnLimited(`tls ${node}`, "can't connect to a peer because the TLS handshake failed", {
       peer: node,
       channel,
       address,
@@ -274,7 +274,7 @@ class TcpPeers implements PeerNetwork, LinkDeps {
       socket.destroy();
       return;
     }
-    // Set by the hello; until then the peer is unknown.
+    // Set by the hello. The peer is unknown until then.
     let link: PeerLink | null = null;
     const accepted = new PeerConnection(socket, false, false, this.connectionDeps, {
       onHandshake: (connection, payload) => {
@@ -303,7 +303,7 @@ class TcpPeers implements PeerNetwork, LinkDeps {
     accepted.release();
   }
 
-  /** Returns the link to the node that sent the hello; null if that node was refused. */
+  /** Returns the link to the node that sent the hello, or null if that node was rejected. */
   private onHello(connection: PeerConnection, payload: Uint8Array): PeerLink | null {
     if (connection.open) throw new MalformedFrame('a second hello');
     const hello = decodeHello(payload);
@@ -313,7 +313,7 @@ class TcpPeers implements PeerNetwork, LinkDeps {
     const { nodeId } = hello.identity;
     if (verdict.kind === 'refused') {
       this.counts.refused(verdict.reason);
-      this.warnLimited(`in ${nodeId} ${verdict.reason}`, 'peer refused', {
+      this.warnLimited(`in ${nodeId} ${verdict.reason}`, 'rejected a peer', {
         peer: nodeId,
         from: connection.remoteAddress,
         reason: verdict.reason,
@@ -346,8 +346,8 @@ class TcpPeers implements PeerNetwork, LinkDeps {
 
   private housekeeping(): void {
     const now = this.clock.monoMs();
-    // After a stall of this process, what the others sent is still in the sockets. So silence is judged at the
-    // next check.
+    // After this process stalls, the peers' data is still waiting in the sockets, so don't check for silence until the
+    // next run.
     const stalled = now - this.lastHousekeepingMs > STALL_MS;
     this.lastHousekeepingMs = now;
     for (const connection of this.connections) {
@@ -369,7 +369,7 @@ class TcpPeers implements PeerNetwork, LinkDeps {
   private link(node: NodeId, channel: PeerChannel): PeerLink {
     let links = this.links.get(node);
     if (links === undefined) {
-      assert(node !== this.guard.self.nodeId, 'a node needs no link to itself');
+      assert(node !== this.guard.self.nodeId, "a node doesn't need a link to itself");
       links = [new PeerLink(this, node, 'raft'), new PeerLink(this, node, 'bulk')];
       this.links.set(node, links);
       const address = this.addresses.get(node) ?? '';
@@ -403,7 +403,7 @@ class TcpPeers implements PeerNetwork, LinkDeps {
   }
 }
 
-/** Refusals that fence off a node which must not take part; the others are disagreements. */
+/** Rejections that fence off a node that must not take part. All other rejections are mismatches. */
 const FENCED_KINDS: ReadonlyMap<string, string> = new Map([
   ['WRONG_CLUSTER', 'wrong_cluster'],
   ['OLD_DATA_DIRECTORY', 'old_data_directory'],
@@ -426,20 +426,20 @@ class PeerCounters {
       forward: this.registry.counter(name, help, { channel: 'forward' }),
       bulk: this.registry.counter(name, help, { channel: 'bulk' }),
     });
-    this.sent = perChannel('peer_frames_sent_total', 'Frames queued for peers.');
-    this.received = perChannel('peer_frames_received_total', 'Whole frames that came from peers.');
-    this.dropped = perChannel('peer_frames_dropped_total', 'Frames refused: link down or its queue full.');
+    this.sent = perChannel('peer_frames_sent_total', 'Frames queued for sending to peers.');
+    this.received = perChannel('peer_frames_received_total', 'Complete frames received from peers.');
+    this.dropped = perChannel('peer_frames_dropped_total', 'Frames dropped because the link was down or its queue was full.');
     this.malformed = this.registry.counter(
       'peer_malformed_total',
-      'Peer connections closed for malformed bytes.',
+      'Peer connections closed because of malformed data.',
     );
-    this.bytesIn = this.registry.counter('peer_bytes_in_total', 'Bytes that came on peer connections.');
-    this.registry.gaugeValue('peer_queue_bytes', 'Bytes that wait to be sent to peers.', queuedBytes);
+    this.bytesIn = this.registry.counter('peer_bytes_in_total', 'Bytes received on peer connections.');
+    this.registry.gaugeValue('peer_queue_bytes', 'Bytes waiting to be sent to peers.', queuedBytes);
   }
 
   refused(reason: string): void {
     this.registry
-      .counter('peer_handshakes_refused_total', 'Handshakes refused, by either side.', { reason })
+      .counter('peer_handshakes_refused_total', 'Peer handshakes rejected by either side.', { reason })
       .inc();
     const kind = FENCED_KINDS.get(reason);
     if (kind === undefined) return;
@@ -448,29 +448,31 @@ class PeerCounters {
 }
 
 const MIB = 1024 * 1024;
-/** Bytes that may wait for one link. A single larger frame is accepted by an empty queue. */
+/** Maximum bytes queued per link. An empty queue also accepts a single larger frame. */
 const QUEUE_BYTES_MAX: Record<PeerChannel, number> = { raft: 32 * MIB, forward: 16 * MIB, bulk: 4 * MIB };
-/** Frames with a body have a limit of their own, so that they never take the place of a heartbeat. */
+/** Frames with a body have their own limit, so that they never crowd out a heartbeat. */
 const BODIES_BYTES_MAX = 64 * MIB;
 const BACKOFF_MS_MIN = 50;
 const BACKOFF_MS_MAX = 1000;
 /**
- * The longer a node has been absent, the longer the pause between two attempts: this share of its absence, up
- * to a limit. So dead members cost little. A node that starts again connects by itself, and is then connected
- * to at once.
+ * The backoff grows to this fraction of the time that a node has been absent, up to a limit, so that dead members cost
+ * little. A restarted node connects on its own, and this node then connects back immediately.
  */
 const ABSENT_BACKOFF_RATIO = 1 / 10;
 const ABSENT_BACKOFF_MS_MAX = 10_000;
-/** After a link that was up for this long the backoff starts over. */
+/** The backoff resets after a link has been up for this long. */
 const STABLE_MS = 1000;
 
-/** Without frames that have a body. Once forward frames take the slow lane, the segments before them count as theirs. */
+/**
+ * Excludes frames that have a body. Once forward frames use the slow lane, the segments ahead of them count toward
+ * their total.
+ */
 function queuedBytesOf({ bytes, bodyBytes, forwardBytes }: Outbox, channel: PeerChannel): number {
   if (channel !== 'forward') return bytes - bodyBytes - forwardBytes;
   return forwardBytes === 0 ? 0 : forwardBytes + PIECE_BYTES_MAX;
 }
 
-/** Collaborators that all links share. */
+/** Dependencies that all links share. */
 export interface LinkDeps {
   readonly connectionDeps: ConnectionDeps;
   readonly clock: Clock;
@@ -478,7 +480,7 @@ export interface LinkDeps {
   readonly entropy: Entropy;
   readonly guard: HandshakeGuard;
   readonly handlers: PeerHandlers;
-  /** Null: without TLS. */
+  /** Null for plaintext. */
   readonly tls: PeerTls | null;
   readonly authenticator: SocketAuthenticator | null;
   /** Flushes the connection at the end of this turn. */
@@ -486,53 +488,54 @@ export interface LinkDeps {
   track(connection: PeerConnection): void;
   untrack(connection: PeerConnection): void;
   refused(link: PeerLink, reason: string, text: string): void;
-  /** A frame above the limit was dropped: the other side would close the connection. */
+  /** Called when an oversized frame is dropped. Sending it would make the other side close the connection. */
   tooLarge(link: PeerLink, bytes: number): void;
   malformed(from: string, text: string): void;
-  /** There is no link, since one of the two nodes refuses the other's certificate. */
+  /** Called when the link fails because one node rejects the other's certificate. */
   untrusted(link: PeerLink, address: string, text: string): void;
-  /** The node has restarted, so its other connections are void. */
+  /** Called when the node has restarted, so its other connections are stale. */
   onRestart(node: NodeId, except: PeerLink): void;
 }
 
 /**
- * One link between this node and another one. It has two connections: this node opens the outgoing one and
- * sends its frames on it; the other node opens the incoming one. They are closed together, so that both sides
- * know when frames were lost:
+ * One link between this node and another. It has two connections: this node opens the outgoing connection and sends its
+ * frames on it, and the other node opens the incoming one. They are closed together, so that both sides know when
+ * frames were lost.
  *
- *   up      the other node accepted the outgoing connection
- *   broken  one of the two was closed, or the other node opened a new one, because it had lost the old one. Both
- *           are closed, and each node opens its own again. Neither side keeps an old connection, so they can't
- *           break each other's again and again.
+ *   - The link is up once the other node has accepted the outgoing connection.
+ *   - The link breaks when either connection closes, or when the other node opens a new one because it lost the old
+ *     one. Both connections are then closed, and each node reopens its own. Neither side keeps an old connection, so
+ *     they can't keep breaking each other's.
  *
- *   1. A and B are linked by A's connection a1 and B's b1. b1 breaks, and B does not notice.
- *   2. A notices: it closes a1 and b1, and opens a2.
- *   3. B accepts a2 while it still has a1: it closes a1 and b1, reports the link down, and opens b2.
- *   4. A accepts b2. It has no older one, so nothing breaks.
+ * For example:
+ *   1. A and B are linked by A's connection a1 and B's connection b1. b1 breaks, and B doesn't notice.
+ *   2. A notices, closes a1 and b1, and opens a2.
+ *   3. B accepts a2 while it still has a1. It closes a1 and b1, reports the link down, and opens b2.
+ *   4. A accepts b2. It has no older incoming connection, so nothing breaks.
  *
- * If the outgoing connection can't be opened, the incoming one stays. While there is an incoming one, frames
- * are queued before the outgoing one is open: the answer to a first request is ready before that.
+ * If the outgoing connection can't be opened, the incoming one stays. While there is an incoming connection, frames are
+ * queued even before the outgoing one is open, because the response to a first request is ready before then.
  */
 class PeerLink {
   private out: PeerConnection | null = null;
   private incoming: PeerConnection | null = null;
-  /** `out` was accepted, and `onLinkUp` called. */
+  /** `out` was accepted, and `onLinkUp` was called. */
   private up = false;
   private upSinceMs = 0;
-  /** There was something to send, or the other side connected: a broken connection is opened again. */
+  /** Whether to reopen a broken connection. Set once there is something to send or the other side connects. */
   private isKeptOpen = false;
   /** Frames were queued before the outgoing connection was accepted. */
   private hasEarlyFrames = false;
-  /** The channels that refused a frame because their queue was full, so `onDrain` has to follow. */
+  /** The channels that rejected a frame because their queue was full, and must therefore get `onDrain`. */
   private readonly fullChannels = new Set<PeerChannel>();
   private attempts = 0;
-  /** `onEnded` was called, and there was no connection since. */
+  /** `onEnded` was called, and there has been no connection since. */
   private hasReportedEnd = false;
-  /** The last attempt reached another node, which has the address now. */
+  /** The last attempt reached a different node, which has the address now. */
   private foundOtherNode = false;
   /**
-   * Since when every attempt to connect has found no process, or another node. Null when the last attempt found
-   * the node.
+   * Since when every connection attempt has found no process or a different node. Null if the last attempt found the
+   * right node.
    */
   private absentSinceMs: MonoMs | null = null;
   private cancelRetry: CancelTimer | null = null;
@@ -542,7 +545,7 @@ class PeerLink {
   constructor(
     private readonly deps: LinkDeps,
     readonly node: NodeId,
-    /** `raft` carries the forward channel, too. */
+    /** The `raft` link also carries the forward channel. */
     readonly channel: 'raft' | 'bulk',
   ) {
     this.dialer = new PeerDialer(deps.tls);
@@ -557,7 +560,7 @@ class PeerLink {
     return this.out?.outbox.bodyFrames ?? 0;
   }
 
-  /** When something was received last; 0 without a connection. */
+  /** When data was last received, or 0 if there is no connection. */
   get heardAtMs(): MonoMs {
     const { out, incoming, up } = this;
     return Math.max(up && out !== null ? out.lastReceivedMs : 0, incoming?.lastReceivedMs ?? 0);
@@ -575,7 +578,7 @@ class PeerLink {
     if (this.isKeptOpen && this.out === null) this.scheduleDial(0);
   }
 
-  /** With `body` as `PeerNetwork.sendLarge`. */
+  /** With `body`, this behaves like `PeerNetwork.sendLarge`. */
   send(channel: PeerChannel, frame: Uint8Array, body: Uint8Array | null = null): boolean {
     const { out } = this;
     if (out === null || !(this.up || this.incoming !== null)) {
@@ -602,32 +605,32 @@ class PeerLink {
     return true;
   }
 
-  /** Takes over the incoming connection, which was accepted. */
+  /** Takes ownership of an accepted incoming connection. */
   adopt(connection: PeerConnection): void {
     if (this.incoming !== null) this.breakLink();
     this.incoming = connection;
     this.hasReportedEnd = false;
     this.absentSinceMs = null;
     if (this.out === null) {
-      // The node is there, so connect at once: the answer to its first request needs the outgoing connection.
+      // The node is up, so connect immediately. The response to its first request needs the outgoing connection.
       this.clearRetry();
       this.attempts = 0;
     }
     this.keepOpen();
   }
 
-  /** The node has restarted: closes the connections to its previous process. */
+  /** Called when the node has restarted. Closes the connections to its previous process. */
   onRestart(): void {
     if (this.up || this.incoming !== null) this.breakLink();
     else if (this.cancelRetry !== null) {
-      // It was absent, and is there again.
+      // The node was absent and is back.
       this.attempts = 0;
       this.absentSinceMs = null;
       this.scheduleDial(0);
     }
   }
 
-  /** The other node answered the handshake of the outgoing connection. */
+  /** Called when the other node responds to the outgoing connection's handshake. */
   onWelcome(connection: PeerConnection, payload: Uint8Array): void {
     if (connection !== this.out) return;
     const { guard, handlers } = this.deps;
@@ -728,13 +731,15 @@ class PeerLink {
     this.absentSinceMs = isAbsent ? (this.absentSinceMs ?? this.deps.clock.monoMs()) : null;
     this.scheduleDial(this.backoffMs());
     if (lostFrames) this.reportDown();
-    // With an incoming connection the node is alive, whatever is wrong with its address.
+    // If there is an incoming connection, the node is alive, whatever is wrong with its address.
     if (!wasRefused || this.incoming !== null || this.channel !== 'raft' || this.hasReportedEnd) return;
     this.hasReportedEnd = true;
     this.deps.handlers.onEnded?.(this.node);
   }
 
-  /** Closes both connections, and opens the outgoing one again. If that is not accepted yet, it stays. */
+  /**
+   * Closes both connections and reopens the outgoing one. An outgoing connection that hasn't been accepted yet is kept.
+   */
   private breakLink(): void {
     const wasUp = this.up;
     this.up = false;
@@ -747,7 +752,7 @@ class PeerLink {
     this.reportDown();
   }
 
-  /** Closes an outgoing connection that was not accepted yet: it leads to an old address. */
+  /** Closes an outgoing connection that hasn't been accepted yet, because it goes to an old address. */
   private dropDial(): void {
     if (this.out === null) return;
     this.dropOut();
@@ -791,8 +796,8 @@ class PeerLink {
   }
 
   /**
-   * 50 ms, doubled with every failure up to 1 s, or more for a node that has been absent for long. Up to a half
-   * is subtracted at random, so that nodes don't connect in step.
+   * Starts at 50 ms and doubles with every failure up to 1 s, or more for a node that has been absent for a long time.
+   * Up to half is subtracted as jitter, so that nodes don't connect in lockstep.
    */
   private backoffMs(): number {
     const absentMs = this.absentSinceMs === null ? 0 : this.deps.clock.monoMs() - this.absentSinceMs;

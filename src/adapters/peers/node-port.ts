@@ -1,15 +1,16 @@
 /**
- * The port for other nodes. It serves two protocols: the frames of the peer links (network.ts), and gRPC for the
- * control calls that nodes send each other (grpc/listeners.ts). The first four bytes of a connection tell
- * them apart: HTTP/2 begins with `PRI `, and a frame can't, since that would be a length of 1.3 GB.
+ * The peer port. It serves two protocols: the peer links' frames (network.ts), and gRPC for control calls between nodes
+ * (grpc/listeners.ts). A connection's first four bytes distinguish them. HTTP/2 starts with `PRI `, which a frame
+ * can't, because that would be a length of 1.3 GB. If the nodes have certificates, the port uses TLS, and these are the
+ * first bytes inside the TLS stream.
  *
- * Each protocol has its own listener. The address stays open while there is at least one, and connections of a
- * protocol without a listener are closed. With TLS, which nodes speak at this port if they have certificates, these are the first
- * bytes inside it.
+ * Each protocol has its own listener. The address stays open while there is at least one listener, and connections for
+ * a protocol without a listener are closed.
  *
- * Before either protocol, the other side proves that it is a node (node-auth/handshake.ts).
+ * Before either protocol starts, the other side must authenticate as a node (node-auth/handshake.ts).
  *
- * Invariant: at most `UNIDENTIFIED_MAX` connections have not reached a listener yet, and each step on the way has a time limit.
+ * Invariant: at most `UNIDENTIFIED_MAX` connections haven't reached a listener yet, and each step before that has a
+ * timeout.
  */
 import { createServer, type Server, type Socket } from 'node:net';
 import { equalBytes } from '../../base/index.js';
@@ -19,7 +20,7 @@ import type { SocketAuthenticator } from '../node-auth/socket-authenticator.js';
 import { boundAddress, formatAddress, parseAddress } from '../tcp/address.js';
 import { closeServer, listenOn, peekFirstBytes, type Admit, type Protect } from '../tcp/listen.js';
 
-/** All other nodes may connect at once. */
+/** All other nodes may connect at the same time. */
 const BACKLOG = 512;
 const UNIDENTIFIED_MAX = 256;
 const UNIDENTIFIED_MS = 2000;
@@ -32,7 +33,7 @@ type ListenDone = (error: Error | null, bound: string, close: CloseListener) => 
 interface OpenAddress {
   readonly server: Server;
   readonly listeners: Partial<Record<NodeProtocol, Accept>>;
-  /** By the address of the other side, which is the same for a TCP connection and the TLS inside it. */
+  /** Keyed by remote address, which is the same for a TCP connection and the TLS connection inside it. */
   readonly unidentified: Map<string, Socket>;
   /** The outcome of listening, once it is known, and the callbacks that wait for it. */
   outcome: { readonly error: Error | null; readonly bound: string } | null;
@@ -48,7 +49,7 @@ export class NodePort {
     private readonly authenticator: SocketAuthenticator | null = null,
   ) {}
 
-  /** `done` gets the bound address. Closing ends no connection that was accepted. */
+  /** `done` gets the bound address. Closing the listener doesn't close accepted connections. */
   listen(protocol: NodeProtocol, address: string, accept: Accept, done: ListenDone): void {
     const at = this.open.get(address) ?? this.openAddress(address);
     at.listeners[protocol] = accept;
@@ -120,7 +121,7 @@ export class NodePort {
   }
 }
 
-/** Closes the oldest connection of the host that has the most, so that a flood from one host keeps no node out. */
+/** Closes the oldest connection from the host that has the most, so that a flood from one host can't lock out nodes. */
 function closeOneOf(unidentified: Map<string, Socket>): void {
   const counts = new Map<string | undefined, number>();
   for (const { remoteAddress } of unidentified.values())

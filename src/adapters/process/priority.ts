@@ -1,17 +1,20 @@
-/** Lowers CPU priorities on Linux: of a node while it starts, and of V8's helper threads. */
+/** Lowers CPU priorities on Linux, for a node while it starts and for V8's helper threads. */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 
-/** A tenth of the usual weight. It has an effect only while the machine is busy. */
+/** A tenth of the normal weight. It only has an effect while the machine is busy. */
 const START_NICE = 10;
 const START_MS = 4_000;
-/** Without privileges the kernel accepts one change in 100 ms, for all processes together. */
+/** Without privileges, the kernel accepts one change per 100 ms across all processes. */
 const RETRY_MS = 250;
 
 export interface Autogroup {
-  /** Priority of the session that this process leads; null if it leads none, or the system has no autogroups. */
+  /**
+   * The priority of the session that this process leads. Null if it isn't a session leader or the system has no
+   * autogroups.
+   */
   nice(): number | null;
-  /** Throws when the kernel refuses the change for now. */
+  /** Throws if the kernel temporarily rejects the change. */
   setNice(nice: number): void;
 }
 
@@ -20,7 +23,7 @@ const FILE = '/proc/self/autogroup';
 export const autogroup: Autogroup = {
   nice: () => {
     try {
-      // The fields behind the name: state, parent, process group, session.
+      // The fields after the name are state, parent, process group and session.
       const session = readFileSync('/proc/self/stat', 'utf8').split(') ').at(-1)?.split(' ')[3];
       const nice = / nice (-?\d+)$/.exec(readFileSync(FILE, 'utf8').trim())?.[1];
       return session === String(process.pid) && nice !== undefined ? Number(nice) : null;
@@ -32,26 +35,25 @@ export const autogroup: Autogroup = {
 };
 
 /**
- * Lowers the priority of a node while it starts. It compiles, loads and catches up for seconds; other nodes on
- * the same machine, which serve its shards meanwhile, would wait for the processor
+ * Lowers a node's priority while it starts. It spends seconds compiling, loading and catching up, and would otherwise
+ * take CPU time from other nodes on the same machine that are serving its shards in the meantime
  * (`docs/benchmarks/2026-12.md`).
  *
- * This uses Linux' autogroups, sched(7): the only priority that a process without privileges may lower and then
- * raise again. It applies to a whole session, so it is changed only if this process leads its session, as it
- * does under supervisors and `quorate dev`. Elsewhere, and where control groups are used instead, nothing
- * changes.
+ * This uses Linux autogroups (see sched(7)), the only priority that an unprivileged process can lower and then raise
+ * again. It applies to a whole session, so it is changed only if this process is the session leader, as it is under
+ * supervisors and `quorate dev`. In other cases, and where cgroups are used instead, nothing changes.
  *
- * Called first of all. A priority that was set by a user stays as it is.
+ * Call this before anything else. A priority that a user has set is left unchanged.
  */
 export function lowerPriorityWhileStarting(group: Autogroup = autogroup): void {
   if (group.nice() !== 0) return;
   try {
     group.setNice(START_NICE);
   } catch {
-    return; // not this time; nothing depends on it
+    return; // best effort
   }
   const restore = (): void => {
-    if (group.nice() !== START_NICE) return; // a user has set another one meanwhile
+    if (group.nice() !== START_NICE) return; // a user has changed it in the meantime
     try {
       group.setNice(0);
     } catch {
@@ -61,25 +63,24 @@ export function lowerPriorityWhileStarting(group: Autogroup = autogroup): void {
   setTimeout(restore, START_MS).unref();
 }
 
-/** A tenth of the usual weight. */
+/** A tenth of the normal weight. */
 const HELPER_NICE = 10;
 /**
- * Node starts them before any other thread: one for delayed tasks, and the default number of workers
+ * Node starts the helpers before any other thread: one for delayed tasks, plus the default number of workers
  * (`--v8-pool-size`).
  */
 const HELPERS = 1 + 4;
 
 /**
- * Gives V8's helper threads, which collect garbage and compile, a lower priority than the event loop, from
- * which all answers come. Where processes share few cores, and one produces much garbage (while it receives a
- * checkpoint, for example), its helpers would otherwise use up the processor share for which its event loop
- * waits (`docs/benchmarks/2026-12.md`).
+ * Gives V8's garbage collection and compilation threads a lower priority than the event loop, which sends all replies.
+ * When processes share few cores and one produces a lot of garbage (while receiving a checkpoint, for example), its
+ * helpers would otherwise use up the CPU share that its event loop is waiting for (`docs/benchmarks/2026-12.md`).
  *
- * This is done only where Linux gives each session its own share (autogroups, sched(7)). There the helpers
- * yield to the threads of this process alone. If they yielded to all processes, they might not run for long,
- * and the event loop sometimes waits for them.
+ * This is done only where Linux gives each session its own CPU share (autogroups; see sched(7)), so that the helpers
+ * yield only to this process's threads. If they yielded to all processes, they could be starved, and the event loop
+ * sometimes waits for them.
  *
- * Called once, at any time.
+ * Call this once, at any time.
  */
 export function lowerHelperPriority(): void {
   const options = [...process.execArgv, process.env['NODE_OPTIONS']].join(' ');
@@ -89,11 +90,11 @@ export function lowerHelperPriority(): void {
     for (const thread of inOrderOfStart(threads, process.pid).slice(1, 1 + HELPERS))
       os.setPriority(thread, HELPER_NICE);
   } catch {
-    // Not permitted here: the priorities stay as they are.
+    // Not permitted here, so leave the priorities unchanged.
   }
 }
 
-/** The kernel numbers threads upwards, and starts over after its highest number. */
+/** The kernel assigns increasing thread ids, and wraps around after the highest. */
 export function inOrderOfStart(threads: readonly number[], first: number): number[] {
   const order = (thread: number): number => (thread >= first ? thread : thread + 2 ** 32);
   return threads.toSorted((a, b) => order(a) - order(b));

@@ -1,9 +1,9 @@
-/** How a node's process ends: reasons and exit codes, signals, and the end of the process that started it. */
+/** How a node's process exits: reasons and exit codes, signals, and detecting that its parent has exited. */
 import { EXIT_CODES, isError, QuorateError, type Fatal, type FatalReason } from '../../base/index.js';
 import type { Logger } from '../../ports/index.js';
 import { describeDenied } from '../disk/node-files.js';
 
-/** Error codes which mean that this node can't use the data directory or belong to the cluster. */
+/** Error codes that mean this node can't use the data directory or be a member of the cluster. */
 const REFUSALS: ReadonlySet<string> = new Set([
   'LOCKED',
   'REFUSED',
@@ -34,11 +34,11 @@ const DISK_PROBLEMS: ReadonlySet<string> = new Set([
   'DISK_FULL',
 ]);
 
-/** The reason why a node could not start. */
+/** Classifies the error that prevented a node from starting. */
 export function fatalReasonOf(error: unknown): FatalReason {
   for (let cause: unknown = error; isError(cause); cause = cause.cause) {
     const code = 'code' in cause && typeof cause.code === 'string' ? cause.code : '';
-    // EACCES of `listen` means a port below 1024, and not a file.
+    // EACCES from `listen` means a privileged port (below 1024), not a file permission problem.
     if (PORT_PROBLEMS.has(code) || ('syscall' in cause && cause.syscall === 'listen')) return 'port_in_use';
     if (REFUSALS.has(code)) return 'refused';
     if (DISK_PROBLEMS.has(code)) return 'disk';
@@ -46,7 +46,7 @@ export function fatalReasonOf(error: unknown): FatalReason {
   return 'internal';
 }
 
-/** The message for an operator when a node could not start. */
+/** The message for the operator when a node fails to start. */
 export function describeStartFailure(error: Error, dataFolder: string): string {
   if (hasCode(error, new Set(['LOCKED']))) {
     return `the data directory ${dataFolder} is in use by another process`;
@@ -62,30 +62,30 @@ function hasCode(error: unknown, codes: ReadonlySet<string>): boolean {
   return false;
 }
 
-/** What the operator can do; written to the last line of the log. */
+/** What the operator can do. This goes in the log's last line. */
 const NEXT: Readonly<Partial<Record<FatalReason, string>>> = {
-  port_in_use: 'stop what listens there, or give this node another address',
-  disk: 'free disk space, or replace the disk, and start the node again; see docs/operations/troubleshooting.md',
-  refused: 'check which node this directory belongs to; a new node needs an empty one: --data DIR',
-  internal: 'start the node again: acknowledged writes are safe; report this line',
+  port_in_use: 'stop the process that is listening there, or give this node a different address',
+  disk: 'free up disk space or replace the disk, then restart the node; see docs/operations/troubleshooting.md',
+  refused: 'check which node this data directory belongs to; a new node needs an empty directory (--data DIR)',
+  internal: 'restart the node (acknowledged writes are safe), and report this log line as a bug',
 };
 
-/** For a write that failed because too many files were open: the disk is fine. */
+/** For a write that failed because too many files were open, which isn't a disk problem. */
 const NEXT_WITHOUT_FILES =
-  'raise the limit of open files (`ulimit -n`, LimitNOFILE of systemd, nofile of the container), and start the node again';
+  'raise the open file limit (`ulimit -n`, LimitNOFILE in systemd, or nofile for a container), then restart the node';
 
 function nextOf(reason: FatalReason, cause: unknown): string | undefined {
   if (reason === 'refused' && hasCode(cause, DENIED))
-    return 'let this process read and write the files, and start the node again';
+    return 'give this process read and write access to the files, then restart the node';
   if (reason === 'refused' && hasCode(cause, DAMAGED))
-    return 'the data directory is damaged: replace this node; see docs/operations/troubleshooting.md#disk-failure';
+    return 'the data directory is corrupt; replace this node (docs/operations/troubleshooting.md#disk-failure)';
   if (hasCode(cause, new Set(['FOLDER_GONE'])))
-    return 'put the directory back and start the node again; with an empty one it joins as a new node';
+    return 'restore the data directory and restart the node; with an empty directory, it joins as a new node';
   if (hasCode(cause, new Set(['EMFILE']))) return NEXT_WITHOUT_FILES;
   return NEXT[reason];
 }
 
-/** Logs the reason and ends the process at once, with the reason's exit code. */
+/** Logs the reason and exits immediately with the reason's exit code. */
 export function createFatal(logger: Logger): Fatal {
   return (reason, message, cause) => {
     const exitCode = EXIT_CODES[reason];
@@ -109,16 +109,16 @@ function describeCause(cause: unknown): Record<string, unknown> {
   return { cause: cause.message, ...code, stack: cause.stack };
 }
 
-/** Uncaught errors, such as broken invariants, end the process with the reason `internal`. */
+/** Makes uncaught errors, such as broken invariants, exit the process with the reason `internal`. */
 export function endOnUncaught(fatal: Fatal): void {
   process.on('uncaughtException', (error) => fatal('internal', 'uncaught error', error));
   process.on('unhandledRejection', (reason) => fatal('internal', 'unhandled rejection', reason));
 }
 
 /**
- * Calls `onRequest` when the process is first asked to stop. A second signal ends it at once. With
- * `watchParent`, the end of standard input is such a request, too, or that of the channel to a supervisor. SIGHUP calls `reload` instead, if there is something to
- * load again.
+ * Calls `onRequest` the first time the process is asked to stop. A second signal exits immediately. With `watchParent`,
+ * it also counts as a stop request when standard input or the supervisor's channel closes. If `reload` is given, SIGHUP
+ * calls it instead of stopping.
  */
 export function onStopRequest(
   watchParent: boolean | 'channel',
@@ -142,20 +142,20 @@ export function onStopRequest(
         reload();
         return;
       }
-      // A service manager may signal all processes of a server, and then the supervisor does so again.
+      // A service manager may signal all of a server's processes, after which the supervisor signals them again.
       if (isStopping && watchParent !== 'channel') process.exit(128 + number);
       request(signal);
     });
   }
   if (watchParent === 'channel') {
-    if (process.connected) process.once('disconnect', () => request('its supervisor has ended'));
-    else process.nextTick(request, 'its supervisor has ended');
+    if (process.connected) process.once('disconnect', () => request('its supervisor exited'));
+    else process.nextTick(request, 'its supervisor exited');
   }
   if (watchParent !== true) return;
-  // The process that started this one holds the other end of standard input, and never writes: the input ends
-  // when that process does.
-  process.stdin.on('end', () => request('the process that started it has ended'));
-  process.stdin.on('close', () => request('the process that started it has ended'));
-  process.stdin.on('error', () => request('the process that started it has ended'));
+  // The parent process holds the other end of standard input and never writes to it, so the input ends when the parent
+  // exits.
+  process.stdin.on('end', () => request('its parent process exited'));
+  process.stdin.on('close', () => request('its parent process exited'));
+  process.stdin.on('error', () => request('its parent process exited'));
   process.stdin.resume();
 }

@@ -1,14 +1,14 @@
 /**
- * Profiles this process with V8's samplers, while it goes on serving. No port is opened.
+ * Profiles this process with V8's sampling profilers while it keeps serving. No port is opened.
  *
- * A profile of the heap names the functions that allocated what is still alive. It is not a snapshot, which would stop the node
- * for seconds and contain keys, values and the cluster's secret.
+ * A heap profile shows which functions allocated the memory that is still live. It isn't a heap snapshot, which would
+ * pause the node for seconds and contain keys, values and the cluster secret.
  */
 import { promisify } from 'node:util';
 import { gzip } from 'node:zlib';
 import type { Diagnostics } from '../../ports/index.js';
 
-/** V8 has one profiler for the process. */
+/** V8 has one profiler per process. */
 let isRunning = false;
 
 export const profileProcess: Diagnostics['profile'] = (kind, durationMs, done) => {

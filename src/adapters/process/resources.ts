@@ -6,7 +6,7 @@ import type { ProcessFigures } from '../../ports/index.js';
 
 const ROOT = '/sys/fs/cgroup';
 
-/** Returns an empty text for a file that can't be read. */
+/** Returns '' for a file that can't be read. */
 export type ReadText = (file: string) => string;
 
 export function machineMemoryBytes(read: ReadText = readText): number {
@@ -16,7 +16,7 @@ export function machineMemoryBytes(read: ReadText = readText): number {
   return lowest([totalmem(), process.constrainedMemory(), ...limits]);
 }
 
-/** May be a fraction. Node.js 20 knows which cores the process may run on, but not its quota of time. */
+/** May be fractional. Node.js 20 knows which cores the process can run on, but not its CPU quota. */
 export function machineCores(read: ReadText = readText, cores = availableParallelism()): number {
   const quotas = groupsOf('cpu', read).map((group) => {
     const text =
@@ -28,7 +28,10 @@ export function machineCores(read: ReadText = readText, cores = availableParalle
   return lowest([cores, ...quotas]);
 }
 
-/** The folders of the process's control group and of all above it, in both versions of cgroups(7). A limit in any of them counts. */
+/**
+ * The directories of the process's cgroup and all its ancestors, for both versions of cgroups(7). A limit in any of
+ * them applies.
+ */
 function groupsOf(controller: string, read: ReadText): string[] {
   return read('/proc/self/cgroup')
     .split('\n')
@@ -42,7 +45,7 @@ function groupsOf(controller: string, read: ReadText): string[] {
     });
 }
 
-/** Anything but a positive number means that there is no limit. */
+/** Anything other than a positive number means no limit. */
 function lowest(limits: readonly number[]): number {
   return Math.min(...limits.filter((limit) => limit > 0));
 }
@@ -58,7 +61,7 @@ function readText(file: string): string {
 const MICROSECONDS_A_SECOND = 1e6;
 const BYTES_A_KIB = 1024;
 
-/** Reads what INFO shows of the process: processor time and memory. */
+/** Reads the process statistics that INFO shows: CPU time and memory. */
 export function readProcessFigures(): ProcessFigures {
   const { rss, heapUsed, external } = process.memoryUsage();
   const { userCPUTime, systemCPUTime, maxRSS } = process.resourceUsage();
@@ -74,27 +77,30 @@ export function readProcessFigures(): ProcessFigures {
   };
 }
 
-// Divides the files that the process may have open. Every client connection needs one. When none is left,
-// LevelDB can't create a file, and a node that can't write its log has to end. So some are reserved for files
-// and for connections between nodes, and clients share the rest (admission.ts).
+// Divides up the process's open file limit. Every client connection needs a file descriptor. If none is left, LevelDB
+// can't create a file, and a node that can't write its log has to exit. Some descriptors are therefore reserved for
+// files and peer connections, and clients share the rest (admission.ts).
 
-/** Enough for a node without clients: program, log, checkpoints, listeners, and links to a few dozen nodes. */
+/** Enough for a node without clients: the program, log, checkpoints, listeners, and links to a few dozen nodes. */
 const RESERVED_MIN = 256;
 /** Higher limits reserve more, for clusters with many nodes. */
 const RESERVED_RATIO = 1 / 16;
-/** Shares of the reserved files. */
+/** Fractions of the reserved descriptors. */
 const STORE_RATIO = 1 / 2;
 const HTTP_RATIO = 1 / 4;
 const STORE_FILES_MAX = 1000;
 const HTTP_CONNECTIONS_MAX = 256;
 
 export interface OpenFilesPlan {
-  /** The system's limit for this process; Infinity where it is unknown. */
+  /** The OS limit for this process, or Infinity if it is unknown. */
   readonly limit: number;
-  /** Client connections over RESP and gRPC together. */
+  /** The total for RESP and gRPC client connections. */
   readonly clientsMax: number;
   readonly httpConnectionsMax: number;
-  /** Tables that each LevelDB database keeps open. It maps the first 1,000 of the process, which then need no descriptor. */
+  /**
+   * The number of tables that each LevelDB database keeps open. LevelDB memory-maps the process's first 1,000 tables,
+   * which then need no descriptor.
+   */
   readonly storeFilesMax: number;
 }
 

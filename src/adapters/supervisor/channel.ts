@@ -6,42 +6,45 @@ import { adoptConnection } from '../tcp/listen.js';
 
 /** Set in the environment of a process that a supervisor started. */
 export const SUPERVISED_VARIABLE = 'QUORATE_SUPERVISED';
-/** The exit code by which a process says that its node was removed from the cluster. */
+/** The exit code with which a process reports that its node was removed from the cluster. */
 export const REMOVED_EXIT_CODE = 3;
 
 export interface ProcessOrder {
   readonly number: number;
   readonly settings: NodeSettings;
-  /** The node is to have itself removed from the cluster. */
+  /** The node must remove itself from the cluster. */
   readonly isLeaving: boolean;
 }
 
 export type ProcessState = 'starting' | 'listening' | 'ready';
 
-/** A connection comes with its socket, and names the process's own listener that is to serve it. */
+/** A connection message comes with its socket, and names the listener in the process that should serve it. */
 export type ToProcess =
   | { readonly order: ProcessOrder }
   | { readonly connectionFor: string }
   | { readonly isServerReady: true };
 
 export class SupervisorChannel {
-  /** Until every process of the server has been ready. */
+  /** True until each of the server's processes has been ready. */
   isServerStarting = true;
   private told: ProcessState | null = null;
 
-  /** Null in a process that no supervisor started. */
+  /** Returns null in a process that wasn't started by a supervisor. */
   static open(): SupervisorChannel | null {
     const isSupervised = process.env[SUPERVISED_VARIABLE] !== undefined && process.send !== undefined;
     return isSupervised ? new SupervisorChannel() : null;
   }
 
-  /** Asks for the order, and serves connections from then on. Resolves with null if the supervisor has ended. */
+  /**
+   * Requests this process's order, and serves passed connections from then on. Resolves to null if the supervisor has
+   * exited.
+   */
   receiveOrder(): Promise<ProcessOrder | null> {
     return new Promise((resolve) => {
       process.on('message', (message: ToProcess, socket) => {
         if ('order' in message) resolve(message.order);
         else if ('isServerReady' in message) this.isServerStarting = false;
-        // The client may have gone while the connection was passed on.
+        // The client may have disconnected while the connection was being passed.
         else if (socket !== undefined) adoptConnection(message.connectionFor, socket as Socket);
       });
       this.onClose(() => resolve(null));
@@ -54,7 +57,7 @@ export class SupervisorChannel {
     this.told = state;
   }
 
-  /** The process is about to end, because its node was removed. */
+  /** Call this when the process is about to exit because its node was removed. */
   tellRemoved(): void {
     process.once('exit', () => (process.exitCode = REMOVED_EXIT_CODE));
   }

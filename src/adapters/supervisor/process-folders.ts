@@ -1,4 +1,7 @@
-/** The folder `processes` of a data directory: the machine's id, and the data of all processes but the first (docs/internals/formats.md). */
+/**
+ * The `processes` subdirectory of a data directory. It holds the machine id, and the data of all processes except the
+ * first (docs/internals/formats.md).
+ */
 import { randomBytes } from 'node:crypto';
 import fs from 'node:fs';
 
@@ -13,7 +16,7 @@ export function drawMachineId(): string {
   return randomBytes(6).toString('hex');
 }
 
-/** Its methods throw what the file system does. */
+/** The methods throw file system errors. */
 export class ProcessFolders {
   private readonly folder: string;
 
@@ -21,7 +24,7 @@ export class ProcessFolders {
     this.folder = `${data}/processes`;
   }
 
-  /** The numbers of the processes that have a folder of their own, ascending. */
+  /** The numbers of the processes that have their own directory, in ascending order. */
   numbers(): number[] {
     return this.names()
       .filter((name) => /^([2-9]|[1-9]\d)$/.test(name))
@@ -29,7 +32,10 @@ export class ProcessFolders {
       .sort((a, b) => a - b);
   }
 
-  /** Makes the folder, and returns the machine's id. A missing or damaged id is drawn anew: all processes get it at each start. */
+  /**
+   * Creates the directory and returns the machine id. A missing or corrupt id is regenerated, which is safe because all
+   * processes receive it at every start.
+   */
   open(): string {
     fs.mkdirSync(this.folder, { recursive: true, mode: 0o700 });
     for (const name of this.names())
@@ -43,8 +49,8 @@ export class ProcessFolders {
   }
 
   /**
-   * Called before each start of a process. A new one gets the cluster secret of the first. Returns whether the process is to
-   * leave: it is surplus, or was when it last ran.
+   * Called before each process start. A new process gets a copy of the first process's cluster secret. Returns whether
+   * the process must leave the cluster, because it is surplus or was when it last ran.
    */
   prepare(number: number, isSurplus: boolean): boolean {
     if (number === 1) return false;
@@ -56,7 +62,7 @@ export class ProcessFolders {
     return fs.existsSync(`${own}/${LEAVING}`);
   }
 
-  /** The folder is renamed first, so that no start finds a part of it. */
+  /** Renames the directory first, so that a later start never finds a partly deleted one. */
   delete(number: number): void {
     const own = processFolder(this.data, number);
     fs.renameSync(own, own + DELETED);

@@ -1,9 +1,9 @@
 /**
- * Starts the processes of a server, starts them again when they end, passes connections to them, and stops them
+ * Starts a server's processes, restarts them when they exit, passes connections to them, and stops them
  * (docs/decisions/0053-processes.md).
  *
- * The first process starts alone: it takes the lock of the data directory, and has the cluster secret for new ones. Clients get in
- * once all processes have listened, so that a cluster is founded with all of them.
+ * The first process starts alone, because it locks the data directory and has the cluster secret that new processes
+ * need. Clients are accepted once all processes are listening, so that a new cluster includes all of them.
  */
 import { fork, type ChildProcess } from 'node:child_process';
 import { createServer, type Socket } from 'node:net';
@@ -22,30 +22,33 @@ import {
 
 const RESTART_MS_MIN = 250;
 const RESTART_MS_MAX = 30_000;
-/** A process that ran for this long had no trouble to start. */
+/** A process that ran for this long counts as having started successfully. */
 const STEADY_MS = 60_000;
-/** The processes of a supervisor that was killed hold ports and directories while they stop. They are waited for this long. */
+/**
+ * After a supervisor is killed, its processes hold ports and directories while they shut down. This is how long to wait
+ * for them.
+ */
 const PREDECESSORS_MS = 36_000;
 const TAKEN_CODES: readonly (number | null)[] = [EXIT_CODES.port_in_use, EXIT_CODES.refused];
 const TAKEN_RETRY_MS_MAX = 4_000;
 const HTTP_LISTENER = 0;
 
 export interface SupervisorDeps {
-  /** The numbers of the processes to start, ascending from 1. Those above `count` are to leave. */
+  /** The numbers of the processes to start, ascending from 1. Those above `count` must leave the cluster. */
   readonly numbers: readonly number[];
   readonly count: number;
-  /** After this time, processes that were told to stop are killed. */
+  /** Processes that haven't stopped within this time are killed. */
   readonly stopMsMax: number;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
-  /** Called before each start of a process. */
+  /** Called before each process start. */
   readonly orderFor: (number: number) => ProcessOrder;
   readonly fork: (order: ProcessOrder, events: ProcessEvents) => SupervisedProcess;
   readonly deleteFolder: (number: number) => void;
-  /** All processes have listened. */
+  /** Called once all processes are listening. */
   readonly onStarted: () => void;
-  /** No process is left. */
+  /** Called when no process is left. */
   readonly onEnded: (exitCode: number) => void;
 }
 
@@ -81,7 +84,7 @@ export class Supervisor {
     for (const slot of this.slots.slice(0, 1)) this.run(slot);
   }
 
-  /** All at the same time, so that leaderships go to other machines. */
+  /** Stops all processes at the same time, so that leadership moves to other machines. */
   stop(): void {
     if (this.phase === 'stopping') return;
     this.phase = 'stopping';
@@ -95,7 +98,10 @@ export class Supervisor {
     for (const { running } of this.slots) running?.signal(signal);
   }
 
-  /** Metrics stay comparable if one process answers HTTP. Other connections go to each process in turn. */
+  /**
+   * HTTP always goes to the same process, so that metrics stay comparable. Other connections are distributed
+   * round-robin.
+   */
   onConnection(socket: Socket, listener: number): void {
     const all = this.phase === 'serving' ? this.slots.flatMap(({ running }) => running ?? []) : [];
     const ready = all.filter(({ state, order }) => state === 'ready' && !order.isLeaving);
@@ -135,10 +141,10 @@ export class Supervisor {
     const { number } = slot;
     if (isLeaving) {
       deleteFolder(number);
-      logger.info('a surplus process has left the cluster, and its folder was deleted', { process: number });
+      logger.info('a surplus process left the cluster, and its directory was deleted', { process: number });
     } else {
-      const next = `to let it join anew, delete its data in ${settings.data} and restart the server`;
-      logger.warn('the node of a process was removed from the cluster', { process: number, next });
+      const next = `to have it join as a new node, delete its data in ${settings.data} and restart the server`;
+      logger.warn("a process's node was removed from the cluster", { process: number, next });
     }
     if (isLeaving && number <= count && this.phase !== 'stopping') this.run(slot);
     else this.slots = this.slots.filter((other) => other !== slot);
@@ -148,19 +154,19 @@ export class Supervisor {
     const { clock, timers, logger } = this.deps;
     const mayBeTaken = TAKEN_CODES.includes(code) && clock.monoMs() - this.beganAtMs < PREDECESSORS_MS;
     if (!slot.hasListened && !mayBeTaken) {
-      logger.error('a process could not start: its own last line says why', { process: slot.number, why });
+      logger.error('a process failed to start; see its last log line for the reason', { process: slot.number, why });
       this.exitCode = code || EXIT_CODES.internal;
       this.stop();
       return;
     }
-    logger.error('a process ended, and is started again', { process: slot.number, why, inMs: slot.waitMs });
+    logger.error('a process exited and will be restarted', { process: slot.number, why, inMs: slot.waitMs });
     slot.cancelStart = timers.after(slot.waitMs, () => this.run(slot));
     slot.waitMs = Math.min(2 * slot.waitMs, slot.hasListened ? RESTART_MS_MAX : TAKEN_RETRY_MS_MAX);
   }
 
   private advance(): void {
     const { slots, deps } = this;
-    // One process answers `/readyz` for the whole server, so none reports ready before all have caught up.
+    // One process serves `/readyz` for the whole server, so none reports ready until all have caught up.
     if (slots.every(({ wasReady }) => wasReady))
       for (const { running } of slots) if (running?.state === 'ready') running.tellServerReady();
     if (slots.length === 0 || (this.phase === 'stopping' && slots.every(({ running }) => running === null))) {
@@ -179,12 +185,12 @@ export class Supervisor {
   }
 }
 
-/** Connections that a process has yet to take. One that has so many stands still, and gets no more. */
+/** Maximum connections that a process hasn't picked up yet. A process at this limit is stalled, and gets no more. */
 const PASSING_MAX = 1024;
 
 export interface ProcessEvents {
   onState(): void;
-  /** `code`: null if a signal ended the process, or it could not be started. */
+  /** `code` is null if a signal killed the process, or if it couldn't be started. */
   onEnd(code: number | null, why: string): void;
 }
 
@@ -192,16 +198,16 @@ export interface SupervisedProcess {
   readonly order: ProcessOrder;
   readonly pid: number;
   readonly state: ProcessState;
-  /** Connections that were passed to the process, and that it has not taken yet. */
+  /** Connections that were passed to the process but that it hasn't picked up yet. */
   readonly backlog: number;
-  /** `listener`: its place in `clientAddresses`. */
+  /** `listener` is an index into `clientAddresses`. */
   pass(socket: Socket, listener: number): void;
-  /** Every process of the server has been ready. */
+  /** Notifies the process that all of the server's processes have been ready. */
   tellServerReady(): void;
   signal(signal: NodeJS.Signals): void;
 }
 
-/** One start of one process of a server, as its supervisor sees it. */
+/** One run of one server process, as its supervisor sees it. */
 export class ForkedProcess implements SupervisedProcess {
   state: ProcessState = 'starting';
   private readonly child: ChildProcess;
@@ -212,7 +218,8 @@ export class ForkedProcess implements SupervisedProcess {
     environment: NodeJS.ProcessEnv,
     events: ProcessEvents,
   ) {
-    // The arguments are for `ps`. In a session of its own, the process gets no Ctrl-C: the supervisor tells it once.
+    // The arguments are only for `ps`. The process runs in its own session, so it doesn't get Ctrl-C and is signaled
+    // only once, by the supervisor.
     this.child = fork(process.argv[1] ?? '', ['server', '--data', order.settings.data], {
       stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
       detached: true,
@@ -249,7 +256,7 @@ export class ForkedProcess implements SupervisedProcess {
     const message: ToProcess = { connectionFor: clientAddresses(this.order.settings)[listener] ?? '' };
     this.child.send(message, socket, () => {
       this.passing.delete(socket);
-      socket.destroy(); // the process has its own descriptor, unless the sending failed
+      socket.destroy(); // the process has its own descriptor, unless sending failed
     });
   }
 
@@ -265,9 +272,10 @@ export class ForkedProcess implements SupervisedProcess {
 const BACKLOG = 1024;
 
 /**
- * Listens at the addresses that the processes of a server share. It reads nothing from a connection.
+ * Listens on the addresses that a server's processes share, without reading from the connections.
  *
- * Resolves with the function that stops listening. Rejects as `listenOn` fails. `listener`: the place of the address.
+ * Resolves to a function that stops listening, or rejects with the error from `listenOn`. `listener` is the address's
+ * index.
  */
 export async function listenShared(
   addresses: readonly string[],

@@ -1,4 +1,4 @@
-/** Decides whether a new client connection is accepted: by its network, and by the number of open connections. */
+/** Decides whether to accept a new client connection, based on its network and the number of open connections. */
 import { BlockList, type Socket } from 'node:net';
 import type { MetricsRegistry } from '../../base/index.js';
 import type { AllowLists, Clock, ListenerKind, Logger, Network } from '../../ports/index.js';
@@ -6,9 +6,9 @@ import type { AllowLists, Clock, ListenerKind, Logger, Network } from '../../por
 const WARN_EVERY_MS = 60_000;
 const ANY_PORT = 0;
 
-/** Closes connections from networks that a listener doesn't allow, before a byte of them is read. */
+/** Closes connections from networks that a listener doesn't allow, before reading any data. */
 export class SocketAllowLists implements AllowLists {
-  /** By listener and local port. A listener without an entry allows everybody. */
+  /** Keyed by listener and local port. A listener without an entry allows everyone. */
   private readonly lists = new Map<ListenerKind, Map<number, BlockList>>();
   private readonly open = new Map<Socket, ListenerKind>();
   private warnedMs = -Infinity;
@@ -27,10 +27,10 @@ export class SocketAllowLists implements AllowLists {
     for (const [socket, kind] of this.open) if (kind === listener) this.check(kind, socket);
   }
 
-  /** Returns whether a new connection may stay; closes it if not. */
+  /** Returns whether a new connection is allowed, and closes it if not. */
   admit(listener: ListenerKind, socket: Socket): boolean {
     if (!this.check(listener, socket)) return false;
-    // Links between nodes outlive a new list: without them a mistake in it could not be corrected.
+    // Existing peer links survive a new allow list, because without them a mistake in the list couldn't be corrected.
     if (listener === 'peer') return true;
     this.open.set(socket, listener);
     socket.once('close', () => this.open.delete(socket));
@@ -48,8 +48,8 @@ export class SocketAllowLists implements AllowLists {
       .inc();
     if (performance.now() - this.warnedMs >= WARN_EVERY_MS) {
       this.warnedMs = performance.now();
-      const why = `its address is not in the setting allow.${listener}`;
-      this.deps.logger.warn('a connection was refused', { listener, from, why });
+      const why = `its address isn't in the allow.${listener} setting`;
+      this.deps.logger.warn('a connection was rejected', { listener, from, why });
     }
     return false;
   }
@@ -65,7 +65,7 @@ export type ClientProtocol = 'resp' | 'grpc';
 
 export interface ClientSocketsOptions {
   readonly clientsMax: number;
-  /** The system's limit for the process, for the log. */
+  /** The OS limit for the process, used in log messages. */
   readonly openFilesMax: number;
   readonly metrics: MetricsRegistry;
   readonly logger: Logger;
@@ -73,12 +73,12 @@ export interface ClientSocketsOptions {
 }
 
 /**
- * Limits client connections, over all listeners for clients together: each needs an open file, and some files
- * are reserved for the log and for other nodes (process/resources.ts).
+ * Limits the total number of connections across all client listeners. Each needs a file descriptor, and some
+ * descriptors are reserved for the log and for peers (process/resources.ts).
  *
- * Invariants: at most `clientsMax` admitted sockets are open. One protocol can use at most seven eighths of
- * them, so that a flood of Redis clients leaves some for administrators, who use gRPC. A refused socket is
- * closed before `admit` returns.
+ * Invariants: at most `clientsMax` admitted sockets are open. One protocol can use at most seven eighths of them, so
+ * that a flood of Redis clients leaves some for administrators, who use gRPC. A rejected socket is closed before
+ * `admit` returns.
  */
 export class ClientSockets {
   private readonly open: Record<ClientProtocol, number> = { resp: 0, grpc: 0 };
@@ -89,10 +89,7 @@ export class ClientSockets {
     this.perProtocolMax = Math.ceil(options.clientsMax * ONE_PROTOCOL_RATIO);
   }
 
-  /**
-   * Returns whether the socket may stay. If not, it is closed; `refusal` is sent first, as far as the socket
-   * takes it at once.
-   */
+  /** Returns whether the socket is admitted. If not, it is closed after a best-effort write of `refusal`. */
   admit(protocol: ClientProtocol, socket: Socket, refusal: Uint8Array | null): boolean {
     const { open } = this;
     if (open.resp + open.grpc >= this.options.clientsMax || open[protocol] >= this.perProtocolMax) {
@@ -112,10 +109,10 @@ export class ClientSockets {
     const nowMs = clock.monoMs();
     if (nowMs - this.warnedAtMs < WARN_EVERY_MS) return;
     this.warnedAtMs = nowMs;
-    logger.warn('client connections are refused: the limit of open files is reached', {
+    logger.warn('rejecting client connections because the open file limit is reached', {
       connections: { ...this.open },
       openFilesMax,
-      next: 'raise the limit of open files: `ulimit -n`, LimitNOFILE of systemd, or nofile of the container',
+      next: 'raise the open file limit (`ulimit -n`, LimitNOFILE in systemd, or nofile for a container)',
     });
   }
 }

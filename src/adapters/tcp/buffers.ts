@@ -1,8 +1,8 @@
-/** Between Node's `Buffer` and the plain `Uint8Array` that everything else knows; both over the same memory. */
+/** Converts, without copying, between Node's `Buffer` and the plain `Uint8Array` that the rest of the code uses. */
 
 /**
- * `Buffer.slice` shares memory where `Uint8Array.slice` copies: a Buffer that got past the adapters would turn
- * every copy into a view.
+ * `Buffer.slice` shares memory while `Uint8Array.slice` copies, so a Buffer that got past the adapters would turn every
+ * copy into a view.
  */
 export function plainBytes(buffer: Uint8Array): Uint8Array {
   return new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.length);
@@ -12,7 +12,7 @@ export function toBuffer(bytes: Uint8Array): Buffer {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
 }
 
-/** For grpc-js, where a message stays bytes. */
+/** An identity codec for grpc-js, so that messages stay raw bytes. */
 export function asIs(bytes: Buffer): Buffer {
   return bytes;
 }

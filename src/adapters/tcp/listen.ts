@@ -1,30 +1,36 @@
-/** What all TCP listeners share: listening and closing, a connection's first bytes, and its caller. */
+/**
+ * Code shared by all TCP listeners: listening and closing, peeking at a connection's first bytes, and identifying its
+ * caller.
+ */
 import type { Server, Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
 import type { Caller } from '../../ports/index.js';
 import { formatAddress } from './address.js';
 
 /**
- * Idle time before TCP keep-alive probes begin, as in Redis. Without them, a client that vanishes without a FIN would hold its
- * connection and its quota forever.
+ * Idle time before TCP keep-alive probes start, as in Redis. Without them, a client that disappears without a FIN would
+ * hold its connection and quota forever.
  */
 const KEEP_ALIVE_MS = 300_000;
 
-/** The servers of this process, by the address that they were given. */
+/** This process's servers, keyed by their configured address. */
 const servers = new Map<string, Server>();
 
-/** Returns whether a new connection may stay; closes it if not. `isPlain`: it is not encrypted, so it can be told why. */
+/**
+ * Returns whether a new connection is allowed, and closes it if not. `isPlain` means that it is unencrypted, so it can
+ * be sent the reason.
+ */
 export type Admit = (socket: Socket, isPlain: boolean) => boolean;
 
 /**
- * Puts TLS before a listener: returns the function that takes its TCP connections, and passes on those that may talk.
- * `isForHealthChecks`: a connection without TLS that may make health checks and nothing else.
+ * Wraps a listener in TLS. Returns a function that takes raw TCP connections and passes the accepted ones to `serve`.
+ * `isForHealthChecks` marks a plaintext connection that may only make health checks.
  */
 export type Protect = (
   serve: (socket: Socket, isForHealthChecks?: boolean) => void,
 ) => (socket: Socket) => void;
 
-/** Calls `done` once. The error names the address. */
+/** Calls `done` once. An error includes the address. */
 export function listenOn(
   server: Server,
   where: { host: string; port: number; backlog: number },
@@ -36,7 +42,7 @@ export function listenOn(
   server.prependListener('connection', (socket) => socket.setKeepAlive(true, KEEP_ALIVE_MS));
   server.listen(where, () => {
     server.off('error', failed);
-    // Later errors concern single connections, for example when no file descriptor is left.
+    // Later errors affect only single connections, for example when no file descriptor is left.
     server.on('error', () => undefined);
     servers.set(address, server);
     server.once('close', () => servers.get(address) === server && servers.delete(address));
@@ -44,7 +50,10 @@ export function listenOn(
   });
 }
 
-/** Serves a connection that another process accepted, as if the server at this address had. Closes it if there is none. */
+/**
+ * Serves a connection that another process accepted, as if the server at this address had accepted it. Closes it if
+ * there is no such server.
+ */
 export function adoptConnection(address: string, socket: Socket): void {
   const server = servers.get(address);
   if (server?.listening !== true) return void socket.destroy();
@@ -53,7 +62,7 @@ export function adoptConnection(address: string, socket: Socket): void {
   server.emit('connection', socket);
 }
 
-/** The error of `listen` with the address in its message and its code kept (`EADDRINUSE`, …). */
+/** Wraps a `listen` error, adding the address to its message and keeping its code, such as `EADDRINUSE`. */
 function listenError(error: Error, address: string): Error {
   const code = (error as { code?: unknown }).code;
   const text = code === 'EADDRINUSE' ? 'the address is in use' : error.message;
@@ -67,8 +76,8 @@ export function closeServer(server: Server, done: () => void): void {
 }
 
 /**
- * `done` gets the first `count` bytes; null if they don't come in time, or the other side ends before. It is
- * not called if the socket is closed.
+ * `done` gets the first `count` bytes, or null if they don't arrive in time or the other side ends the stream first. It
+ * isn't called if the socket is closed.
  */
 export function peekFirstBytes(
   socket: Socket,
@@ -94,11 +103,11 @@ export function peekFirstBytes(
   timer.unref();
   socket.on('readable', look);
   socket.once('close', stop);
-  // Bytes that an earlier call put back cause no event.
+  // Bytes that an earlier call put back don't trigger an event.
   if (socket.readableLength > 0) look();
 }
 
-/** What listeners tell the node about a client's connection. */
+/** The information about a client's connection that listeners pass to the node. */
 export function callerOf(socket: Socket): Caller {
   return {
     address: formatAddress(socket.remoteAddress, socket.remotePort),
@@ -107,9 +116,9 @@ export function callerOf(socket: Socket): Caller {
   };
 }
 
-/** The subject of the client's certificate, such as `O=Shop,CN=alice`; empty unless the CA has issued it. */
+/** The client certificate's subject, such as `O=Shop,CN=alice`. Empty unless the CA issued the certificate. */
 export function subjectOf(socket: Socket): string {
   if (!(socket instanceof TLSSocket) || !socket.authorized) return '';
-  // A certificate may have no subject, whatever its type says.
+  // A certificate may have no subject, despite what its type declares.
   return socket.getPeerX509Certificate()?.subject?.replaceAll('\n', ',') ?? '';
 }

@@ -1,4 +1,7 @@
-/** Byte streams of RESP clients over `node:net`, a function to open one, and the fast socket I/O that they share with peer links. */
+/**
+ * Byte streams for RESP clients over `node:net`, a function to open one, and the fast socket I/O that they share with
+ * peer links.
+ */
 import { Slab } from '../../base/index.js';
 import fs from 'node:fs';
 import { connect, createServer, type Socket } from 'node:net';
@@ -13,15 +16,15 @@ import { boundAddress, formatAddress, parseAddress } from './address.js';
 import { plainBytes } from './buffers.js';
 import { closeServer, listenOn, subjectOf, type Admit, type Protect } from './listen.js';
 
-/** Connections that wait to be accepted while the event loop is busy. */
+/** The number of connections that can wait to be accepted while the event loop is busy. */
 const BACKLOG = 1024;
 
-/** A client that ended its side gets the answers under way, until none has come for this long. */
+/** A client that has half-closed its connection still gets pending replies, until there has been none for this long. */
 const HALF_OPEN_MS = 250;
 
 let nextStreamId = 1;
 
-/** `protectOf`: null for an address without TLS. */
+/** `protectOf` returns null for an address without TLS. */
 export function createTcpStreams(
   admit: Admit,
   protectOf: (address: string) => Protect | null = () => null,
@@ -48,7 +51,7 @@ function listen(
     if (admit(socket, protect === null)) begin(socket);
   });
   listenOn(server, { ...asked, backlog: BACKLOG }, address, (error) => {
-    // The address is free at once. Open streams continue, and their handlers close them.
+    // The address is released immediately. Open streams continue until their handlers close them.
     const close: CloseListener = (closed) => {
       closeServer(server, () => undefined);
       process.nextTick(closed);
@@ -57,12 +60,12 @@ function listen(
   });
 }
 
-/** Opens a stream, which is usable at once. If it can't be opened, `onClose` is called. */
+/** Opens a stream that can be used immediately. If connecting fails, `onClose` is called. */
 export function connectTcpStream(address: string, handler: StreamHandler): ByteStream {
   return streamOver(connect({ ...parseAddress(address), noDelay: true, allowHalfOpen: true }), handler);
 }
 
-/** A stream over a socket that was just opened. */
+/** Wraps a newly opened socket in a stream. */
 export function streamOver(socket: Socket, handler: StreamHandler): ByteStream {
   socket.on('error', () => undefined);
   const stream = new TcpStream(socket);
@@ -88,7 +91,7 @@ class TcpStream implements ByteStream {
     const { socket } = this;
     readDirectly(socket, (bytes) => handler.onData(isBorrowed(bytes) ? slab.copy(bytes) : bytes));
     socket.on('drain', () => handler.onDrain());
-    // A client that ended its side (`printf … | nc`) still gets the answers under way.
+    // A client that has half-closed its connection (`printf … | nc`) still gets its pending replies.
     socket.on('end', () => {
       socket.setTimeout(HALF_OPEN_MS, () => socket.end());
       handler.onEnd?.();
@@ -129,20 +132,21 @@ class TcpStream implements ByteStream {
   }
 }
 
-/** Each connection may keep one copy of what it received. */
+/** Each connection may retain one copy of the data that it received. */
 const slab = new Slab();
 
-// Reads and writes a TCP socket past Node's stream classes. For each read Node allocates 64 KiB and shrinks them, and for each
-// write it makes a request object and a callback. With one small command at a time, that costs as much as the command.
+// Reads and writes a TCP socket without going through Node's stream classes. For each read, Node allocates 64 KiB and
+// then shrinks the buffer, and for each write it creates a request object and a callback. With one small command at a
+// time, that costs as much as the command itself.
 //
-// Node offers a buffer of one's own only for sockets that a program opens (`onread` of `net.connect`), not for accepted ones.
-// So this code uses the socket's native handle, which Node doesn't document. Where the handle isn't as expected, and with TLS,
-// the streams do the work. They always handle the end, errors, and bytes that have to wait.
+// Node supports a custom read buffer only for outgoing sockets (`onread` in `net.connect`), not for accepted ones, so
+// this code uses the socket's undocumented native handle. It falls back to streams with TLS, or if the handle isn't as
+// expected. Streams always handle end of input, errors, and bytes that have to wait.
 
 /** In the built program, each use of an import from `node:fs` would be a slow lookup. */
 const { writeSync } = fs;
 
-/** All sockets read into this buffer, one after the other. */
+/** All sockets read into this buffer, one at a time. */
 const received = new Uint8Array(64 * 1024);
 
 interface TcpHandle {
@@ -155,7 +159,7 @@ interface TcpHandle {
   readStop(): number;
 }
 
-/** Null for a socket with TLS, one that is closed, and a version of Node whose handles are different. */
+/** Returns null for a TLS socket, a closed socket, or a Node version whose handles are different. */
 function handleOf(socket: Socket): TcpHandle | null {
   const handle = (socket as { _handle?: Partial<TcpHandle> | null })._handle;
   const isKnown =
@@ -167,14 +171,14 @@ function handleOf(socket: Socket): TcpHandle | null {
   return isKnown && !('encrypted' in socket) ? (handle as TcpHandle) : null;
 }
 
-/** Whether the bytes are in the buffer that the next read of any socket overwrites. */
+/** Whether the bytes are in the shared buffer, which the next read from any socket overwrites. */
 export function isBorrowed(bytes: Uint8Array): boolean {
   return bytes.buffer === received.buffer;
 }
 
 /**
- * Calls `onData` with what the socket receives, in order, unless the socket is paused. The bytes may be valid only during the
- * call: see `isBorrowed`.
+ * Calls `onData` with the data that the socket receives, in order, unless the socket is paused. The bytes may be valid
+ * only during the call (see `isBorrowed`).
  */
 export function readDirectly(socket: Socket, onData: (bytes: Uint8Array) => void): void {
   socket.on('data', (bytes) => onData(plainBytes(bytes)));
@@ -196,7 +200,7 @@ function takeOverReads(socket: Socket, onData: (bytes: Uint8Array) => void): voi
     const bytes = received.subarray(0, length);
     if (socket.readableFlowing === true && socket.readableLength === 0) onData(bytes);
     else if (!socket.push(Buffer.from(bytes))) {
-      // The stream is full. It starts reading again by itself.
+      // The stream's buffer is full. It resumes reading on its own.
       handle.reading = false;
       handle.readStop();
     }
@@ -204,18 +208,21 @@ function takeOverReads(socket: Socket, onData: (bytes: Uint8Array) => void): voi
 }
 
 export class DirectWriter {
-  /** Negative when there is none that may be used; null until the first write, since a socket gets it when it connects. */
+  /**
+   * Negative if there is no usable descriptor. Null until the first write, because a socket gets its descriptor when it
+   * connects.
+   */
   private fd: number | null = null;
 
   constructor(private readonly socket: Socket) {}
 
   /**
-   * Writes as many of the first `length` bytes as the system takes at once, and returns their number. The caller passes the rest
-   * to `socket.write`, which also reports an error. The bytes aren't kept.
+   * Writes as many of the first `length` bytes as the OS accepts immediately, and returns how many. The caller passes
+   * the rest to `socket.write`, which also reports any error. The bytes aren't retained.
    */
   write(bytes: Uint8Array, length: number): number {
     const { socket } = this;
-    // A socket whose other side has ended may have a time-out, which only the stream's own writes put off.
+    // A half-closed socket may have a timeout, which only writes through the stream reset.
     if (
       socket.writableLength > 0 ||
       socket.destroyed ||

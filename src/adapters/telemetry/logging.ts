@@ -1,9 +1,9 @@
 /**
- * A server's log: one JSON object a line by pino, or lines for people (docs/operations/logs.md). They are written synchronously, so that
- * the last line before an exit is not lost. Nothing on the hot path logs.
+ * A server's log, as either one JSON object per line (pino) or human-readable lines (docs/operations/logs.md). Lines
+ * are written synchronously, so that the last line before an exit isn't lost. Nothing on the hot path logs.
  *
- * Invariants: the field `key` is redacted before a line exists anywhere. A level that was set at run time has an end. At most
- * `RECENT_CHARACTERS_MAX` of lines are kept.
+ * Invariants: the `key` field is redacted before a line is formatted. A level that is set at runtime always expires. At
+ * most `RECENT_CHARACTERS_MAX` characters of recent lines are kept.
  */
 import { isatty } from 'node:tty';
 import { pino, destination } from 'pino';
@@ -27,11 +27,11 @@ const RECENT_CHARACTERS_MAX = 512 * 1024;
 
 export interface PinoLoggerOptions {
   readonly level: LogLevel;
-  /** `json` when absent. `auto` is `text` on a terminal. */
+  /** Defaults to `json`. `auto` means `text` on a terminal. */
   readonly format?: 'auto' | 'json' | 'text';
-  /** What is shown of a key; `hide` when absent. */
+  /** How much of a key to show. Defaults to `hide`. */
   readonly keys?: 'hide' | 'prefix' | 'show';
-  /** File descriptor; standard output when absent. */
+  /** The file descriptor to write to. Defaults to standard output. */
   readonly descriptor?: number;
   /** Added to every line. */
   readonly fields?: LogFields;
@@ -103,7 +103,7 @@ export function createPinoLogger(options: PinoLoggerOptions): ServerLogger {
 
 function printerOf({ descriptor = 1, format = 'json' }: PinoLoggerOptions): (line: string) => void {
   const sink = destination({ dest: descriptor, sync: true });
-  // If the reader of the logs goes away, the node must not end.
+  // The node must not exit if the log's reader goes away.
   sink.on('error', () => undefined);
   const isTerminal = isatty(descriptor);
   if (format === 'json' || (format === 'auto' && !isTerminal)) return (line) => void sink.write(line);
@@ -117,12 +117,12 @@ function shownKey(key: unknown, keys: PinoLoggerOptions['keys']): string {
   return `${keys === 'prefix' ? text.slice(0, text.indexOf(':') + 1) : ''}(hidden)`;
 }
 
-/** The parameters of ANSI's graphic rendition. */
+/** ANSI SGR codes. */
 const DIM = 2;
 const COLOUR_OF_LEVEL: Readonly<Record<string, number>> = { debug: 34, info: 32, warn: 33, error: 31 };
 const COMPONENT_WIDTH = 11;
 
-/** A line of the log for people. Pure. Nothing that a client has sent can begin a new line, or control the terminal. */
+/** Formats a human-readable log line. Pure. Client input can never start a new line or control the terminal. */
 export function textOfLine(line: LogFields, hasColours: boolean): string {
   const { time, level, component, event, pid: _, ...fields } = line;
   const paint = (code: number, text: string): string => (hasColours ? `\x1b[${code}m${text}\x1b[0m` : text);
@@ -151,16 +151,17 @@ export const LEASE_MS = 10_000;
 interface ClientTrace {
   untilMs: MonoMs;
   commands: TracedCommand[];
-  /** Commands that have begun since the last fetch. */
+  /** The number of commands that have started since the last fetch. */
   begun: number;
 }
 
 /**
- * Tells of single requests: in the log while the component `request` is at `debug`, and to an administrator who traces a client.
- * The tracer follows these requests as it follows sampled ones, and a trace's id is the correlation id.
+ * Reports individual requests, both in the log while the `request` component is at `debug`, and to an administrator who
+ * is tracing a client. The tracer follows these requests just like sampled ones, and the trace id is the correlation
+ * id.
  *
- * Invariants: at most `CLIENTS_MAX` clients are traced, each with at most `COMMANDS_MAX` commands that were not fetched. A trace
- * ends `LEASE_MS` after it was last fetched. Its commands and their keys never get into the log.
+ * Invariants: at most `CLIENTS_MAX` clients are traced, each with at most `COMMANDS_MAX` unfetched commands. A trace
+ * expires `LEASE_MS` after it was last fetched. Its commands and their keys never go into the log.
  */
 export class RequestLog implements RequestWatcher {
   private readonly traces = new Map<string, ClientTrace>();

@@ -1,6 +1,6 @@
 /**
- * Sends spans to a collector by OTLP over HTTP, in its JSON encoding. A request that fails is not repeated. The file with
- * headers is read for each request, so a token in it can be changed while the node runs.
+ * Sends spans to a collector with OTLP over HTTP, in the JSON encoding. Failed requests aren't retried. The headers
+ * file is read for each request, so a token in it can be changed while the node runs.
  */
 import { readFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
@@ -13,17 +13,17 @@ const TIMEOUT_MS = 10_000;
 const TRACES_PATH = '/v1/traces';
 const KINDS = { internal: 1, server: 2, client: 3 } as const;
 const STATUS_ERROR = 2;
-/** The wall clock has whole milliseconds, so a smaller difference says nothing. */
+/** The wall clock has millisecond resolution, so a smaller difference is meaningless. */
 const CLOCK_STEP_MS_MIN = 2;
 
 export interface OtlpOptions {
-  /** A URL. Without a path it gets the standard one. */
+  /** A URL. If it has no path, the standard path is used. */
   readonly endpoint: string;
-  /** A file with a line `NAME: VALUE` for each header; empty: none. */
+  /** A file with one `NAME: VALUE` line per header, or '' for none. */
   readonly headersFile: string;
 }
 
-/** `environment`: for OpenTelemetry's standard variables that name headers and describe the service. */
+/** `environment` provides OpenTelemetry's standard variables for headers and the service description. */
 export function createOtlpExporter(
   { endpoint, headersFile }: OtlpOptions,
   clock: Clock,
@@ -58,7 +58,10 @@ export function createOtlpExporter(
   };
 }
 
-/** The wall time at which the monotonic clock was 0. Node.js knows it exactly, unless the wall clock was set since. */
+/**
+ * The wall time at which the monotonic clock was 0. Node.js knows it exactly, unless the wall clock has been changed
+ * since.
+ */
 function monoOriginMs(clock: Clock): number {
   const measuredMs = clock.wallMs() - clock.monoMs();
   return Math.abs(measuredMs - performance.timeOrigin) < CLOCK_STEP_MS_MIN
@@ -97,7 +100,7 @@ function parsePairs(text = ''): Record<string, string> {
   return Object.fromEntries(pairs.map(([, name = '', value = '']) => [name, unescape(value.trim())]));
 }
 
-/** An error names the line by its number alone, since it may hold a secret. */
+/** Errors identify a line only by its number, because it may contain a secret. */
 function parseHeaders(text: string, file: string): Record<string, string> {
   const headers: Record<string, string> = {};
   for (const [i, line] of text.split('\n').entries()) {
@@ -116,10 +119,10 @@ async function post(url: URL, headers: Record<string, string>, body: string): Pr
       const { statusCode = 0 } = response;
       response.on('error', reject).resume();
       if (statusCode < 300) response.on('end', resolve);
-      else reject(new Error(`${url.origin}${url.pathname} answered with status ${statusCode}`));
+      else reject(new Error(`${url.origin}${url.pathname} responded with status ${statusCode}`));
     });
     const timer = setTimeout(
-      () => sent.destroy(new Error(`${url.origin} did not answer in ${TIMEOUT_MS} ms`)),
+      () => sent.destroy(new Error(`${url.origin} didn't respond within ${TIMEOUT_MS} ms`)),
       TIMEOUT_MS,
     );
     timer.unref();

@@ -1,6 +1,6 @@
 /**
- * The metrics registry as Prometheus text. The node increments plain numbers. When they are scraped, this reads
- * them, and prom-client formats them together with its own metrics of the process (`process_*`, `nodejs_*`).
+ * Renders the metrics registry as Prometheus text. The node only increments plain numbers. On a scrape, this reads
+ * them, and prom-client formats them along with its own process metrics (`process_*`, `nodejs_*`).
  */
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -14,7 +14,7 @@ import {
 } from '../../base/index.js';
 
 const PREFIX = 'quorate_';
-/** A page takes 5 to 10 ms with 16 shards, so other work runs after each slice of this length. */
+/** Rendering takes 5 to 10 ms with 16 shards, so it yields to other work after each slice of this length. */
 const SLICE_MS = 0.5;
 
 interface Sample {
@@ -33,7 +33,7 @@ function sampleProcess(): Registry {
   return register;
 }
 
-/** prom-client's sampling of the process can't be stopped. So it is only for a node that has its process to itself. */
+/** prom-client's process sampling can't be stopped, so it is enabled only for a node that owns its process. */
 export function createPromRenderer(metrics: MetricsRegistry, { ownsProcess = true } = {}): RenderMetrics {
   const processMetrics = ownsProcess ? (sampledProcess ??= sampleProcess()) : new Registry();
   return (done) => {
@@ -46,7 +46,7 @@ export function createPromRenderer(metrics: MetricsRegistry, { ownsProcess = tru
   };
 }
 
-/** Each metric is read when its turn comes, so two metrics may be a few milliseconds apart. */
+/** Each metric is read just before it is formatted, so two metrics may be a few milliseconds apart. */
 async function formatInSlices(registries: readonly Registry[]): Promise<string> {
   const parts: string[] = [];
   let untilMs = 0;
@@ -62,13 +62,13 @@ async function formatInSlices(registries: readonly Registry[]): Promise<string> 
   return `${parts.join('\n\n')}\n`;
 }
 
-/** Metrics of the process that prom-client doesn't have. The returned function stops the sampling. */
+/** Registers process metrics that prom-client doesn't provide. The returned function stops the sampling. */
 export function registerProcessMetrics(metrics: MetricsRegistry, version: string): () => void {
-  metrics.gauge('build_info', 'Version of this node and of Node.js.', () => [
+  metrics.gauge('build_info', 'The Quorate and Node.js versions that this node runs.', () => [
     { labels: { version, node_version: process.version }, value: 1 },
   ]);
   const delay = measureLoopDelay();
-  metrics.gauge('event_loop_delay_seconds', 'Delay of the event loop over the last 30 to 60 seconds.', () =>
+  metrics.gauge('event_loop_delay_seconds', 'Event loop delay over the last 30 to 60 seconds.', () =>
     [0.5, 0.9, 0.99, 1].map((quantile) => ({
       labels: { quantile: String(quantile) },
       value: delay.at(quantile),
@@ -114,15 +114,15 @@ const RESET_MS = 30_000;
 const NANOSECONDS_PER_SECOND = 1e9;
 
 export interface LoopDelay {
-  /** In seconds; `quantile` above 0, at most 1. */
+  /** In seconds. `quantile` must be above 0 and at most 1. */
   at(quantile: number): number;
   stop(): void;
 }
 
 /**
- * Measures the delay of the event loop over the last 30 to 60 seconds. Every reader gets the same figures: if a
- * reading reset the measurement, readers would hide delays from each other. So there are two measurements.
- * Every 30 s the older one is reset, and the older one is what is read.
+ * Measures event loop delay over the last 30 to 60 seconds. Reading doesn't reset the measurement, because readers
+ * would then hide delays from each other. Instead there are two overlapping measurements. Readers get the older one,
+ * which is reset every 30 s.
  */
 export function measureLoopDelay(): LoopDelay {
   let older = monitorEventLoopDelay({ resolution: RESOLUTION_MS });

@@ -1,10 +1,10 @@
 /**
- * Samples requests, gives their spans ids, and collects the spans that have ended for an exporter. It also follows the
- * requests that a watcher wants to hear of (logging.ts); their spans are not exported for that.
+ * Samples requests, assigns span ids, and collects finished spans for an exporter. It also follows the requests that a
+ * watcher is interested in (logging.ts), which doesn't cause their spans to be exported.
  *
- * Invariants: at most `requestsPerSecondMax` requests of clients are traced, whatever the clients ask for. A request has at
- * most `SPANS_OF_REQUEST_MAX` spans on one node. At most `WAITING_SPANS_MAX` spans wait, and one export is under way. Spans
- * beyond these limits are dropped and counted; no request ever waits for the collector.
+ * Invariants: at most `requestsPerSecondMax` client requests are traced per second, whatever the clients request. A
+ * request has at most `SPANS_OF_REQUEST_MAX` spans per node. At most `WAITING_SPANS_MAX` spans are queued, and one
+ * export is in flight. Spans beyond these limits are dropped and counted. Requests never wait for the collector.
  */
 import {
   copyBytes,
@@ -17,20 +17,20 @@ import type { Clock, Entropy, Logger, Span, SpanAttributes, Timers, Tracer } fro
 
 export const SPANS_OF_REQUEST_MAX = 256;
 export const WAITING_SPANS_MAX = 8192;
-/** Writing this many spans stops the event loop for a millisecond or two. */
+/** Serializing this many spans blocks the event loop for a millisecond or two. */
 const EXPORTED_SPANS_MAX = 256;
-/** How long spans are collected, and how long a failed export is followed by no other. */
+/** How long spans are batched, and the delay after a failed export. */
 const EXPORT_DELAY_MS = 1_000;
 const FLUSH_MS_MAX = 1_000;
 const WARN_EVERY_MS = 60_000;
 const KEY_BYTES_MAX = 256;
 const STAGES_CHARACTERS_MAX = 500;
-const SPANS_HELP = 'Spans of traces, by whether they reached the collector';
+const SPANS_HELP = 'Trace spans, by whether they were exported to the collector or dropped';
 
 export interface EndedSpan {
   readonly traceId: string;
   readonly spanId: string;
-  /** Empty for the first span of a trace. */
+  /** Empty for a trace's root span. */
   readonly parentId: string;
   readonly name: string;
   readonly kind: 'server' | 'internal' | 'client';
@@ -40,7 +40,7 @@ export interface EndedSpan {
   readonly error: string | null;
 }
 
-/** Sends spans to a collector. `done` is called once, within seconds, with null or with what went wrong. */
+/** Sends spans to a collector. `done` is called once, within seconds, with null or an error message. */
 export type ExportSpans = (
   spans: readonly EndedSpan[],
   node: SpanAttributes,
@@ -50,24 +50,24 @@ export type ExportSpans = (
 /** A request, or the part of one that was forwarded to this node. */
 export interface EndedRequest {
   readonly span: EndedSpan;
-  /** Null if it was forwarded. */
+  /** Null if the request was forwarded. */
   readonly client: string | null;
   readonly key: Uint8Array | null;
-  /** The spans below it that have ended, such as `fsync=0.80ms commit=1.20ms`. */
+  /** Its finished child spans, such as `fsync=0.80ms commit=1.20ms`. */
   readonly stages: string;
-  /** Whether `tracesNextOf` wanted it. */
+  /** Whether `tracesNextOf` selected it. */
   readonly isTraced: boolean;
 }
 
 export interface RequestWatcher {
   readonly logsRequests: boolean;
-  /** Whether it wants the request that this client begins now, whatever the limit of requests. */
+  /** Whether to trace the request that this client is starting now, regardless of the rate limit. */
   tracesNextOf(client: string): boolean;
   onEnded(request: EndedRequest): void;
 }
 
 export interface TracerOptions {
-  /** The share of the requests without a `traceparent` that is traced. */
+  /** The fraction of requests without a `traceparent` that is traced. */
   readonly sampleRatio: number;
   readonly requestsPerSecondMax: number;
 }
@@ -78,7 +78,7 @@ export interface TracerDeps {
   readonly entropy: Entropy;
   readonly logger: Logger;
   readonly metrics: MetricsRegistry;
-  /** Null: no request is sampled. */
+  /** If null, no request is sampled. */
   readonly exportSpans: ExportSpans | null;
   readonly watcher?: RequestWatcher | undefined;
 }
@@ -87,7 +87,7 @@ export function createTracer(options: TracerOptions, deps: TracerDeps): Tracer {
   return new SamplingTracer(options, deps);
 }
 
-/** What the spans of one request on this node share. */
+/** State shared by one request's spans on this node. */
 interface Request {
   readonly tracer: SamplingTracer;
   readonly traceId: string;
@@ -106,7 +106,7 @@ class SamplingTracer implements Tracer {
   private readonly exported: Counter;
   private readonly limited: Counter;
   private node: SpanAttributes = {};
-  /** Requests that are passed over before the next one is sampled. */
+  /** The number of requests to skip before the next one is sampled. */
   private skipCount: number;
   private tokens: number;
   private tokensAtMs: MonoMs;
@@ -183,7 +183,7 @@ class SamplingTracer implements Tracer {
     return true;
   }
 
-  /** One draw from the geometric distribution does what a draw for each request would do. */
+  /** One draw from the geometric distribution is equivalent to a separate draw for each request. */
   private drawSkipCount(): number {
     const { sampleRatio } = this.options;
     if (sampleRatio === 0) return Infinity;
@@ -203,7 +203,7 @@ class SamplingTracer implements Tracer {
     return true;
   }
 
-  /** Returns 8 bytes in hexadecimal, which are never all zero. */
+  /** Returns 8 random bytes in hex, which are never all zero. */
   drawId(): string {
     const { entropy } = this.deps;
     return entropy.u32().toString(16).padStart(8, '0') + (entropy.u32() || 1).toString(16).padStart(8, '0');
@@ -262,7 +262,7 @@ class SamplingTracer implements Tracer {
     const nowMs = this.deps.clock.monoMs();
     if (nowMs - this.warnedAtMs < WARN_EVERY_MS) return;
     this.warnedAtMs = nowMs;
-    this.deps.logger.warn('spans were lost: check tracing.endpoint and the collector', { problem });
+    this.deps.logger.warn('spans were lost; check tracing.endpoint and the collector', { problem });
   }
 }
 

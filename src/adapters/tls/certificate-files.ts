@@ -1,6 +1,6 @@
 /**
- * Reads a certificate, its key and the certificates of CAs from files in PEM, and checks that they can be used. Each problem
- * names the file and says what to do.
+ * Reads a certificate, its key and CA certificates from PEM files, and checks that they are usable. Each problem names
+ * the file and explains what to do.
  */
 import { createPrivateKey, X509Certificate, type KeyObject } from 'node:crypto';
 import { readFileSync } from 'node:fs';
@@ -8,7 +8,7 @@ import { isIP } from 'node:net';
 import path from 'node:path';
 import { isError } from '../../base/index.js';
 
-/** Empty: there is none. A text that begins with `-----BEGIN` is no path but the content. */
+/** Each field is a path, PEM content (if it starts with `-----BEGIN`), or '' for none. */
 export interface CertificateFiles {
   readonly cert: string;
   readonly key: string;
@@ -16,12 +16,12 @@ export interface CertificateFiles {
 }
 
 export interface LoadedFiles {
-  /** Empty: there is none. */
+  /** Empty if there is none. */
   readonly cert: string;
   readonly key: string;
-  /** Empty: the CAs that Node.js knows are trusted. */
+  /** If empty, Node.js's built-in CAs are trusted. */
   readonly ca: string;
-  /** The certificate of this process, behind it those between it and its CA. */
+  /** This process's certificate, followed by its intermediate certificates. */
   readonly chain: readonly X509Certificate[];
   readonly authorities: readonly X509Certificate[];
   readonly path: CertificatePath;
@@ -49,7 +49,7 @@ export function readCertificateFiles(from: CertificateFiles, nowMs: number): Rea
     const name = nameOf(from.cert, 'the certificate');
     if (privateKey !== null && !own.checkPrivateKey(privateKey)) {
       problems.push(
-        `${nameOf(from.key, 'the key')} is not the key of ${name}: give the two that were made together`,
+        `${nameOf(from.key, "${nameOf(from.key, 'the key')} doesn't match ${name}; use the key that was created with the certificate")} is not the key of ${name}: give the two that were made together`,
       );
     }
     checkTime(own, name, nowMs, problems);
@@ -78,7 +78,7 @@ function checkRoots(
   const roots = authorities.filter(isRoot);
   if (roots.length === 0) {
     problems.push(
-      `${name} has no root certificate, and an intermediate CA alone is not trusted: append the certificate of ` +
+      `${name} has no root certificate, and an intermediate CA alone isn't trusted; append the certificate of ` +
         `"${oneLine(last.issuer)}" and any above it`,
     );
     return;
@@ -88,7 +88,7 @@ function checkRoots(
   if (outdated.length === roots.length) problems.push(...outdated);
 }
 
-/** A subject or an issuer, which Node.js prints with one line for each part, and omits if it is empty. */
+/** Formats a subject or issuer. Node.js puts each part on its own line, and omits the name if it is empty. */
 export function oneLine(name: string | undefined): string {
   return (name ?? '').replaceAll('\n', ', ');
 }
@@ -104,8 +104,9 @@ export function isValidFor(certificate: X509Certificate, host: string): boolean 
 }
 
 /**
- * Clients have certificates of the same CA, but only those of nodes are made for servers. `openssl x509 -req` writes no purposes
- * unless it is told to; such a certificate counts as a node's only if it has an alternative name that is a host.
+ * Client certificates come from the same CA, but only node certificates are issued for server use. `openssl x509 -req`
+ * writes no purposes by default. Such a certificate counts as a node's only if it has a host as a subject alternative
+ * name.
  */
 export function isOfNode(certificate: X509Certificate): boolean {
   if ((certificate.keyUsage as unknown) !== undefined) return hasPurpose(certificate, 'serverAuth');
@@ -116,7 +117,7 @@ export function isPem(text: string): boolean {
   return text.trimStart().startsWith('-----BEGIN');
 }
 
-/** `fallback`: for content that was given without a file. */
+/** `fallback` is the name to use for inline PEM content. */
 export function nameOf(fileOrPem: string, fallback: string): string {
   return isPem(fileOrPem) ? fallback : path.resolve(fileOrPem);
 }
@@ -126,13 +127,13 @@ function readText(fileOrPem: string, what: string, problems: string[]): string {
   const file = path.resolve(fileOrPem);
   try {
     const text = readFileSync(file, 'utf8');
-    // An empty text stands for no file at all, and without a CA of its own Node.js trusts the public ones.
+    // An empty string would mean that there is no file, and without a configured CA, Node.js trusts the public CAs.
     if (text === '') problems.push(`${what} ${file}: the file is empty`);
     return text;
   } catch (error) {
     const code = isError(error) && 'code' in error ? String(error.code) : String(error);
     const why =
-      code === 'ENOENT' ? 'there is no such file' : code === 'EACCES' ? 'this user may not read it' : code;
+      code === 'ENOENT' ? 'file not found' : code === 'EACCES' ? 'permission denied' : code;
     problems.push(`${what} ${file}: ${why}`);
     return '';
   }
@@ -143,10 +144,10 @@ function parseCertificates(pem: string, name: string, problems: string[]): X509C
   try {
     const found = (pem.match(CERTIFICATE) ?? []).map((one) => new X509Certificate(one));
     if (found.length === 0)
-      problems.push(`${name} holds no certificate in PEM (-----BEGIN CERTIFICATE-----)`);
+      problems.push(`${name} doesn't contain a PEM certificate (-----BEGIN CERTIFICATE-----)`);
     return found;
   } catch {
-    problems.push(`${name} holds a damaged certificate`);
+    problems.push(`${name} contains a corrupt certificate`);
     return [];
   }
 }
@@ -154,15 +155,15 @@ function parseCertificates(pem: string, name: string, problems: string[]): X509C
 function parseKey(pem: string, name: string, problems: string[]): KeyObject | null {
   if (ENCRYPTED.test(pem)) {
     problems.push(
-      `${name} is encrypted, and nobody is there to type its password: write it without one ` +
-        '(openssl pkey -in ENCRYPTED -out PLAIN), readable for this user alone',
+      `${name} is encrypted, which isn't supported; save it without a password ` +
+        '(openssl pkey -in ENCRYPTED -out PLAIN), readable only by this user',
     );
     return null;
   }
   try {
     return createPrivateKey(pem);
   } catch {
-    problems.push(`${name} holds no private key in PEM`);
+    problems.push(`${name} doesn't contain a PEM private key`);
     return null;
   }
 }
@@ -172,18 +173,18 @@ function checkTime(certificate: X509Certificate, name: string, nowMs: number, pr
   if (nowMs > toMs) {
     const days = Math.floor((nowMs - toMs) / DAY_MS);
     problems.push(
-      `${name} has expired on ${certificate.validTo} (${days} days ago): make a new one with \`quorate cert\`, or where it is from`,
+      `${name} expired on ${certificate.validTo} (${days} days ago); get a new one from \`quorate cert\` or its original issuer`,
     );
   } else if (nowMs < Date.parse(certificate.validFrom)) {
-    problems.push(`${name} is not valid before ${certificate.validFrom}: check the clock of this machine`);
+    problems.push(`${name} is not valid before ${certificate.validFrom}; check this machine's clock`);
   }
 }
 
-// Finds the path from a certificate to a root CA, to tell which certificate expires first and what is missing. Whether the
-// path is acceptable in every other respect is left to OpenSSL (node-tls.ts).
+// The path from a certificate to a root CA, used to report which certificate expires first and what is missing. All
+// other validation is left to OpenSSL (node-tls.ts).
 
 export interface CertificatePath {
-  /** The certificate itself, then its issuers, as far as they are known. */
+  /** The certificate itself, followed by its known issuers. */
   readonly certificates: readonly X509Certificate[];
   /** Whether it ends at a root in the CA file. */
   readonly isTrusted: boolean;
@@ -193,13 +194,13 @@ export function isRoot({ subject, issuer }: X509Certificate): boolean {
   return subject === issuer;
 }
 
-/** When the first of them expires; Infinity if there are none. */
+/** When the earliest of these certificates expires, or Infinity if there are none. */
 export function expiryMsOf(certificates: readonly X509Certificate[]): number {
   return Math.min(...certificates.map(({ validTo }) => Date.parse(validTo)));
 }
 
 /**
- * `chain`: the certificate and its intermediates. A renewed or cross-signed CA allows several paths. The best one is
+ * `chain` is the certificate and its intermediates. A renewed or cross-signed CA allows several paths. The best path is
  * trusted, is already valid, and expires last.
  */
 function findPath(

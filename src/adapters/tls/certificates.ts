@@ -1,6 +1,6 @@
 /**
- * The certificate, key and CAs that one or more listeners use, and what replaces them when their files change. New connections
- * use the new ones; open connections stay as they are. If the new files can't be used, the old ones stay in force.
+ * The certificate, key and CAs that one or more listeners use, reloaded when their files change. New connections use
+ * the new certificates, and open connections are unaffected. If the new files are unusable, the old ones stay in use.
  */
 import { constants } from 'node:crypto';
 import { stat } from 'node:fs/promises';
@@ -16,10 +16,10 @@ import {
   type LoadedFiles,
 } from './certificate-files.js';
 
-/** Returns why the files can't be used; null if they can. */
+/** Returns the reason the files are unusable, or null. */
 export type CertificateCheck = (files: LoadedFiles) => string | null;
 
-/** Resolves with why a handshake with the files fails; null if it succeeds. */
+/** Resolves to the reason a handshake with the files fails, or null if it succeeds. */
 export type HandshakeTest = (files: LoadedFiles) => Promise<string | null>;
 
 interface Usable {
@@ -30,7 +30,7 @@ interface Usable {
 export class Certificates {
   loaded: LoadedFiles;
   context: SecureContext;
-  /** Why the files on disk are not in force; empty: they are. */
+  /** Why the files on disk aren't in use. Empty if they are. */
   problems: readonly string[] = [];
   private readonly checks: CertificateCheck[] = [];
   private readonly handshakes: HandshakeTest[] = [];
@@ -48,19 +48,19 @@ export class Certificates {
     this.context = read.context;
   }
 
-  /** Files have to pass this check from now on. Throws INVALID_ARGUMENT if those in force don't. */
+  /** Requires files to pass this check from now on. Throws INVALID_ARGUMENT if the current files don't. */
   addCheck(check: CertificateCheck): void {
     const problem = check(this.loaded);
     if (problem !== null) throw new QuorateError('INVALID_ARGUMENT', problem);
     this.checks.push(check);
   }
 
-  /** New files have to pass this handshake. `testHandshakes` tries it with those in force. */
+  /** Requires new files to pass this handshake. `testHandshakes` runs it on the current files. */
   addHandshake(test: HandshakeTest): void {
     this.handshakes.push(test);
   }
 
-  /** Resolves with the problems; empty if every handshake succeeds. */
+  /** Resolves to the problems, which are empty if every handshake succeeds. */
   async testHandshakes(loaded = this.loaded): Promise<string[]> {
     for (const test of this.handshakes) {
       const problem = await test(loaded);
@@ -69,7 +69,9 @@ export class Certificates {
     return [];
   }
 
-  /** Resolves with whether other content is in force now. Without handshakes to test, it takes effect before it returns. */
+  /**
+   * Resolves to whether new content is now in use. If there are no handshakes to test, it takes effect synchronously.
+   */
   async reload(): Promise<boolean> {
     const count = ++this.reloadCount;
     let read = this.read();
@@ -95,12 +97,15 @@ export class Certificates {
     return () => void this.listeners.delete(listener);
   }
 
-  /** When handshakes begin to fail: the certificate, an intermediate or the root expires. Infinity without any. */
+  /**
+   * When handshakes will start to fail because the certificate, an intermediate or the root expires. Infinity if there
+   * are no certificates.
+   */
   get expiresMs(): number {
     const { path, authorities } = this.loaded;
     const ownMs = expiryMsOf(path.certificates);
     if (path.isTrusted || authorities.length === 0) return ownMs;
-    // The CA file is for the other side alone, and works as long as one of its roots does.
+    // The CA file is only used to verify the other side, and works as long as one of its roots is valid.
     return Math.min(ownMs, Math.max(...authorities.filter(isRoot).map((root) => expiryMsOf([root]))));
   }
 
@@ -114,7 +119,7 @@ export class Certificates {
       return { loaded: read.files, context: createSecureContext(tlsFilesOf(read.files)) };
     } catch (error) {
       const name = nameOf(this.files.cert, 'the certificate');
-      return [`OpenSSL refuses ${name} (${(error as Error).message}): make a new one with \`quorate cert\``];
+      return [`OpenSSL rejected ${name} (${(error as Error).message}); create a new one with \`quorate cert\``];
     }
   }
 }
@@ -125,7 +130,7 @@ export interface TlsFiles {
   readonly ca?: string | undefined;
 }
 
-/** As `node:tls` takes them. */
+/** The files as `node:tls` options. */
 export function tlsFilesOf({ cert, key, ca }: LoadedFiles): {
   readonly cert?: string;
   readonly key?: string;
@@ -137,7 +142,8 @@ export function tlsFilesOf({ cert, key, ca }: LoadedFiles): {
     ...(cert === '' ? {} : { cert, key }),
     ...(ca === '' ? {} : { ca }),
     minVersion: 'TLSv1.2',
-    // In a second handshake a client could show any certificate, and Node.js would still call the connection `authorized`.
+    // In a renegotiation, a client could present any certificate, and Node.js would still report the connection as
+    // `authorized`.
     secureOptions: constants.SSL_OP_NO_RENEGOTIATION,
   };
 }
@@ -145,19 +151,20 @@ export function tlsFilesOf({ cert, key, ca }: LoadedFiles): {
 const LOOK_EVERY_MS = 5_000;
 
 export interface CertificateWatch {
-  /** Loads all files again, whether they have changed or not. */
+  /** Reloads all files, whether or not they have changed. */
   reload(): void;
   stop(): void;
 }
 
 /**
- * Looks every few seconds whether files with certificates have changed, and loads them again. Events of the file system would
- * miss some changes: on network disks, and where a folder is replaced through a link, as Kubernetes does it.
+ * Polls the certificate files every few seconds, and reloads them when they change. File system events would miss some
+ * changes, such as those on network disks, or when a directory is swapped through a symlink, as Kubernetes does.
  *
- * A certificate and its key are two files. So a change counts once nothing has changed since the last look. Files that
- * were rejected are tried again at every look, because a certificate that is not valid yet becomes valid without a change.
+ * A certificate and its key are two files, so a change takes effect only once nothing has changed since the previous
+ * poll. Rejected files are retried at every poll, because a certificate that isn't valid yet becomes valid without
+ * changing.
  *
- * `onReload`: files were loaded, or could not be (`certificates.problems`).
+ * `onReload` is called when files were loaded or failed to load (see `certificates.problems`).
  */
 export function watchCertificates(
   all: readonly Certificates[],
@@ -184,7 +191,7 @@ function createLooker(
   certificates: Certificates,
   load: (isRetry: boolean) => Promise<void>,
 ): () => Promise<void> {
-  // The files may have changed before the first look, so they are loaded once in any case.
+  // The files may have changed before the first poll, so they are always reloaded once.
   let inForce: string | null = null;
   let before: string | null = null;
   return async () => {

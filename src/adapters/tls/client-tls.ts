@@ -1,4 +1,4 @@
-/** TLS of the command line and the SDK: certificates from files or texts, and what uses them. */
+/** TLS for the CLI and the SDK: certificates from files or strings, and the clients that use them. */
 import { ChannelCredentials, credentials, type CallCredentials, type experimental } from '@grpc/grpc-js';
 import { get } from 'node:https';
 import { isIP, type Socket } from 'node:net';
@@ -8,16 +8,17 @@ import { Certificates, tlsFilesOf, watchCertificates, type TlsFiles } from './ce
 
 export interface ClientCredentials {
   readonly credentials: ChannelCredentials;
-  /** Looks from now on whether the files change, until the returned function is called. */
+  /** Watches the files for changes until the returned function is called. */
   watch(): () => void;
-  /** Why nodes refuse this client's own certificate, which a failed handshake doesn't say; empty if no reason is known. */
+  /**
+   * Why nodes reject this client's certificate, which a failed handshake doesn't reveal. Empty if no reason is known.
+   */
   problem(): string;
 }
 
 /**
- * For a client that stays connected: changed files are used for new connections. They are also read after a failed handshake, so
- * that the next attempt succeeds. Throws INVALID_ARGUMENT if the files can't be
- * used.
+ * Credentials for a long-lived client. New connections use the latest files. The files are also reloaded after a failed
+ * handshake, so that the next attempt can succeed. Throws INVALID_ARGUMENT if the files can't be used.
  */
 export function createClientCredentials(files: TlsFiles): ClientCredentials {
   const certificates = loadClientCertificates(files);
@@ -36,7 +37,7 @@ export function loadClientCertificates({ cert = '', key = '', ca = '' }: TlsFile
   return new Certificates({ cert, key, ca }, Date.now);
 }
 
-/** Reads a page of a node's HTTP listener; null: there was no answer with status 200 in time. */
+/** Fetches a page from a node's HTTPS listener. Resolves to null unless a 200 response arrives in time. */
 export function readEncryptedPage(
   certificates: Certificates,
   url: string,
@@ -63,18 +64,18 @@ export function readEncryptedPage(
 /** How calls are encrypted. */
 export interface CallTls {
   readonly credentials: ChannelCredentials;
-  /** A node that does not speak TLS is called without it. */
+  /** Fall back to plaintext for a node that doesn't use TLS. */
   readonly isOptional: boolean;
 }
 
-// TLS for clients over gRPC. Each new connection uses the certificates that are in force then.
+// TLS for gRPC clients. Each new connection uses the current certificates.
 //
-// The gRPC library has credentials of its own, which read their certificates once, and send the name of the server even where
-// that is an IP address. So this class fills in what the library leaves abstract.
+// The gRPC library's own credentials read their certificates only once, and send the server name even if it is an IP
+// address. This class therefore implements the library's abstract methods itself.
 
 type Target = Parameters<ChannelCredentials['_createSecureConnector']>[0];
 
-/** `onFailure`: a handshake failed, perhaps since the certificates are out of date. */
+/** `onFailure` is called when a handshake fails, possibly because the certificates are out of date. */
 export function createChannelCredentials(
   certificates: Certificates,
   onFailure: () => void = () => undefined,
@@ -134,7 +135,7 @@ class TlsChannelCredentials extends ChannelCredentials {
   }
 }
 
-/** The name that a client asks for. TLS has no place for IP addresses there. */
+/** The server name (SNI) that a client sends. TLS doesn't allow IP addresses there. */
 export function serverNameOf(host: string): { readonly servername?: string } {
   return isIP(host) === 0 ? { servername: host } : {};
 }

@@ -1,4 +1,4 @@
-/** TLS of a node: what its listeners and its own calls to other nodes use, made from the settings `tls.*`. */
+/** A node's TLS setup for its listeners and its calls to other nodes, built from the `tls.*` settings. */
 import { duplexPair } from 'node:stream';
 import { connect, createServer, type SecureContextOptions, type TLSSocket } from 'node:tls';
 import { QuorateError, type MetricsRegistry } from '../../base/index.js';
@@ -17,21 +17,21 @@ import { createChannelCredentials, serverNameOf, type CallTls } from './client-t
 import type { PeerTls } from './peer-dialer.js';
 import { TLS_ONLY, TlsAcceptor, type TlsAcceptorOptions } from './tls-acceptor.js';
 
-/** Null stands for a listener without TLS. */
+/** Null means that the listener doesn't use TLS. */
 export interface NodeTls {
   readonly grpc: Protect | null;
   readonly http: Protect | null;
-  /** The port for other nodes. */
+  /** The peer port. */
   readonly peer: Protect | null;
-  /** By the address that the settings name. */
+  /** Takes the address as it appears in the settings. */
   readonly respAt: (address: string) => Protect | null;
   readonly links: PeerTls | null;
   readonly callTls: (method: ControlMethod) => CallTls | null;
-  /** For any call at the port for nodes. */
+  /** For all calls to the peer port. */
   readonly atNodesPort: CallTls | null;
-  /** Loads all files again at once; null: there are none. */
+  /** Reloads all files immediately. Null if there are no files. */
   readonly reload: (() => void) | null;
-  /** Stops looking whether the files change. */
+  /** Stops watching the files for changes. */
   readonly stop: () => void;
 }
 
@@ -43,10 +43,10 @@ export interface NodeTlsDeps {
 
 const GRPC_PROTOCOLS = ['h2'];
 const HTTP_PROTOCOLS = ['http/1.1'];
-const RESP_REFUSAL = '-ERR this port speaks TLS only: connect with rediss://, or with redis-cli --tls\r\n';
+const RESP_REFUSAL = '-ERR this port requires TLS: connect with rediss:// or redis-cli --tls\r\n';
 const HTTP_REFUSAL = `HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\n${TLS_ONLY}`;
 
-/** The certificates of all listeners, each set of files once. */
+/** All listeners' certificates, with each set of files loaded once. */
 export class NodeCertificates {
   private readonly sets = new Map<string, Certificates>();
 
@@ -72,7 +72,7 @@ export class NodeCertificates {
 }
 
 /**
- * Loads all files. Throws INVALID_ARGUMENT if one can't be used, or other nodes would refuse this one for it. Call
+ * Loads all files. Throws INVALID_ARGUMENT if a file is unusable or would make other nodes reject this one. Call
  * `testHandshakes` before the node starts.
  */
 export function loadNodeCertificates(settings: NodeSettings, wallMs: () => number): NodeCertificates {
@@ -104,7 +104,7 @@ export function loadNodeCertificates(settings: NodeSettings, wallMs: () => numbe
   return all;
 }
 
-/** Why a node would not start with these files; null: it would. */
+/** Why a node wouldn't start with these files, or null if it would. */
 export async function certificateProblem(settings: NodeSettings): Promise<string | null> {
   try {
     await loadNodeCertificates(settings, Date.now).testHandshakes();
@@ -124,29 +124,29 @@ function purposeProblem(
   const lacks = `the certificate ${cert} lacks the extended key usage`;
   if (!hasPurpose(own, 'serverAuth')) return `${lacks} serverAuth, so clients would reject this node`;
   if (!isMutual || hasPurpose(own, 'clientAuth')) return null;
-  return `${lacks} clientAuth, so other nodes would reject connections from this one: issue it for serverAuth and clientAuth`;
+  return `${lacks} clientAuth, so other nodes would reject connections from this node; issue it for serverAuth and clientAuth`;
 }
 
 function problemForLinks({ chain: [own] }: LoadedFiles, { cert }: ListenerTls): string | null {
   if (own === undefined || !hasPurpose(own, 'serverAuth') || isOfNode(own)) return null;
-  return `other nodes would take the certificate ${cert} for a client's: issue it with a subject alternative name, or for serverAuth and clientAuth`;
+  return `other nodes would treat the certificate ${cert} as a client certificate; issue it with a subject alternative name, or for serverAuth and clientAuth`;
 }
 
-/** Why other nodes would refuse these files; null: they would not. */
+/** Why other nodes would reject these files, or null if they wouldn't. */
 function problemForNodes({ path }: LoadedFiles, { cert, ca }: ListenerTls, host: string): string | null {
   const [own] = path.certificates;
   if (own === undefined) return null;
   if (ca !== '' && !path.isTrusted) {
     const missing = oneLine(path.certificates.at(-1)?.issuer);
     return (
-      `the certificate ${cert} is not from the CA in ${ca}, so other nodes would refuse this one: its chain needs ` +
-      `"${missing}" (a root belongs in the CA file, an intermediate after the certificate)`
+      `the certificate ${cert} isn't signed by the CA in ${ca}, so other nodes would reject this node; its chain needs ` +
+      `"${missing}" (put a root in the CA file, and an intermediate after the certificate)`
     );
   }
   if (isValidFor(own, host)) return null;
   return (
-    `the certificate ${cert} is valid for ${own.subjectAltName ?? 'no host'}, and not for ${host}, where others reach this ` +
-    `node: make one for it (quorate cert node ${host}), or name another host with --advertise-host`
+    `the certificate ${cert} is valid for ${own.subjectAltName ?? 'no host'}, but not for ${host}, which is this node's advertised ` +
+    `host; create a certificate for it (quorate cert node ${host}), or set a different --advertise-host`
   );
 }
 
@@ -212,16 +212,16 @@ function watch(all: NodeCertificates, { metrics, logger, clock }: NodeTlsDeps): 
     );
     metrics.gaugeRow(
       'tls_files_unusable',
-      '1 while changed files with certificates are not in force, since they can not be used',
+      '1 while changed certificate files are unusable, so the old certificates are still in use',
       { file },
       () => (certificates.problems.length > 0 ? 1 : 0),
     );
   }
   return watchCertificates(all.list(), ({ files, problems, expiresMs }, hasChanged) => {
     if (problems.length > 0) {
-      logger.error('new certificates can not be used, the old ones stay in force', { problems });
+      logger.error('the new certificates are unusable; still using the old ones', { problems });
     } else if (hasChanged) {
-      logger.info('new certificates are in force', {
+      logger.info('loaded new certificates', {
         file: files.cert,
         expires: new Date(expiresMs).toISOString(),
       });
@@ -230,17 +230,18 @@ function watch(all: NodeCertificates, { metrics, logger, clock }: NodeTlsDeps): 
 }
 
 export interface HandshakeOptions {
-  /** Where other nodes reach this one. */
+  /** The host at which other nodes reach this node. */
   readonly host: string;
-  /** Whether the certificate must also be accepted as a client's. */
+  /** Whether the certificate must also be valid as a client certificate. */
   readonly isMutual: boolean;
 }
 
 /**
- * Tests a node's certificate files with a TLS handshake in memory, in which the node plays both sides. OpenSSL then applies
- * every rule that it will apply between two nodes: key usage, name constraints, path length, signature strength and so on.
+ * Tests a node's certificate files with an in-memory TLS handshake in which the node plays both sides. OpenSSL then
+ * applies every rule that it would apply between two nodes, such as key usage, name constraints, path length and
+ * signature strength.
  *
- * Resolves with OpenSSL's reason if the handshake fails, and otherwise with null.
+ * Resolves to OpenSSL's reason if the handshake fails, and to null otherwise.
  */
 async function testHandshake(
   files: SecureContextOptions,

@@ -1,9 +1,9 @@
 /**
- * Opens connections to other nodes. With TLS both sides are checked: the other node's certificate must be from the CA, and valid
- * for the host at which it was called.
+ * Opens connections to other nodes. With TLS, both sides are verified. The other node's certificate must be signed by
+ * the CA and be valid for the host that was dialed.
  *
- * While a cluster changes to TLS (`isOptional`), some nodes don't speak it yet. So after an attempt that ended before the
- * handshake was over, the next one is made without TLS, and the one after that with it again.
+ * While a cluster is migrating to TLS (`isOptional`), some nodes don't use it yet. After an attempt that closes before
+ * the handshake finishes, attempts therefore alternate between plaintext and TLS.
  */
 import { connect as connectTcp, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
@@ -13,17 +13,20 @@ import { serverNameOf } from './client-tls.js';
 
 export interface PeerTls {
   readonly certificates: Certificates;
-  /** Nodes without TLS are called, too. */
+  /** Also connect to nodes that don't use TLS. */
   readonly isOptional: boolean;
 }
 
 export interface Dialled {
   readonly socket: Socket;
-  /** Nothing may be sent before the socket's event `secureConnect`, since the other side is not checked before that. */
+  /**
+   * If true, nothing may be sent before the socket's `secureConnect` event, because the other side isn't verified until
+   * then.
+   */
   readonly isSecure: boolean;
 }
 
-/** For one link. */
+/** The dialer for one link. */
 export class PeerDialer {
   private isPlainNext = false;
 

@@ -1,11 +1,12 @@
 /**
- * The server's side of TLS for one listener. It takes each accepted TCP connection, and hands it on once the handshake is over.
+ * The server side of TLS for one listener. It takes each accepted TCP connection, and passes it on once the handshake
+ * has finished.
  *
- * A connection that doesn't begin with a TLS handshake gets a refusal in the protocol of the listener, or is served as it is
- * while the cluster changes to TLS (`isOptional`), or may make health checks (`hasHealthCheck`).
+ * A connection that doesn't start with a TLS handshake normally gets an error in the listener's protocol. It is served
+ * in plaintext while the cluster is migrating to TLS (`isOptional`), and may make health checks with `hasHealthCheck`.
  *
- * Invariant: a connection that is neither encrypted nor served is closed within `HANDSHAKE_MS`,
- * and one of a node within `NODE_HANDSHAKE_MS`.
+ * Invariant: a connection that is neither encrypted nor served is closed within `HANDSHAKE_MS`, or `NODE_HANDSHAKE_MS`
+ * on the peer port.
  */
 import type { Socket } from 'node:net';
 import { createServer, type TLSSocket } from 'node:tls';
@@ -17,36 +18,36 @@ import { isOfNode } from './certificate-files.js';
 import { tlsFilesOf, type Certificates } from './certificates.js';
 
 const HANDSHAKE_MS = 10_000;
-/** A node that gets no answer in this time tries again. */
+/** A node retries if it gets no response within this time. */
 const NODE_HANDSHAKE_MS = 2_000;
-/** The first byte of a TLS connection: a record that holds a handshake. */
+/** The first byte of a TLS connection, which is the handshake record type. */
 const HANDSHAKE_RECORD = 0x16;
 const WARN_EVERY_MS = 60_000;
-/** What an HTTP client without TLS is told. */
-export const TLS_ONLY = 'this port speaks TLS only: use https://\n';
-const UNTRUSTED = 'is not from a CA that is trusted here';
-/** By the code of OpenSSL. */
+/** The response to an HTTP client that doesn't use TLS. */
+export const TLS_ONLY = 'this port requires TLS: use https://\n';
+const UNTRUSTED = "isn't signed by a trusted CA";
+/** Keyed by OpenSSL error code. */
 const CERTIFICATE_PROBLEMS: Readonly<Record<string, string>> = {
   CERT_HAS_EXPIRED: 'has expired',
-  DEPTH_ZERO_SELF_SIGNED_CERT: `is self-signed, and ${UNTRUSTED}`,
+  DEPTH_ZERO_SELF_SIGNED_CERT: `is self-signed and ${UNTRUSTED}`,
   SELF_SIGNED_CERT_IN_CHAIN: UNTRUSTED,
   UNABLE_TO_VERIFY_LEAF_SIGNATURE: UNTRUSTED,
 };
 
 export interface TlsAcceptorOptions {
-  /** Name of the listener, for logs and metrics. */
+  /** The listener's name, for logs and metrics. */
   readonly listener: string;
   readonly certificates: Certificates;
-  /** Connections without TLS are served, too. */
+  /** Plaintext connections are served too. */
   readonly isOptional: boolean;
   readonly clientAuth: 'none' | 'request' | 'require';
-  /** Protocols inside TLS that clients may ask for. */
+  /** The ALPN protocols that clients may request. */
   readonly protocols?: readonly string[];
   /** Only other nodes may connect. */
   readonly isForNodes?: boolean;
-  /** What a client without TLS is told, in the listener's protocol. */
+  /** The error sent to a plaintext client, in the listener's protocol. */
   readonly refusal?: string;
-  /** Connections without TLS from this machine are passed on for health checks, which have no certificate at hand. */
+  /** Plaintext connections from this machine are allowed for health checks, which have no certificate. */
   readonly hasHealthCheck?: boolean;
   readonly metrics: MetricsRegistry;
   readonly logger: Logger;
@@ -59,14 +60,14 @@ export class TlsAcceptor {
 
   constructor(private readonly options: TlsAcceptorOptions) {}
 
-  /** Returns the function that takes accepted TCP connections. `serve` gets those that may talk. */
+  /** Returns a function that takes accepted TCP connections. `serve` gets those that are allowed. */
   protect(serve: Serve): (socket: Socket) => void {
     const { certificates, clientAuth, protocols, isForNodes } = this.options;
     const handshakeMs = isForNodes === true ? NODE_HANDSHAKE_MS : HANDSHAKE_MS;
     const server = createServer({
       ...tlsFilesOf(certificates.loaded),
       requestCert: clientAuth !== 'none',
-      // Node.js would close the connection without a word: `problemOf` says why.
+      // Node.js would close the connection silently. `problemOf` checks instead, so that the reason is logged.
       rejectUnauthorized: false,
       handshakeTimeout: handshakeMs,
       ...(protocols === undefined ? {} : { ALPNProtocols: [...protocols] }),
@@ -103,22 +104,22 @@ export class TlsAcceptor {
       return;
     }
     if (hasHealthCheck === true && isFromThisMachine(socket)) return serve(socket, true);
-    this.refuse(socket, 'it does not speak TLS');
+    this.refuse(socket, "it doesn't use TLS");
     if (refusal === undefined) socket.destroy();
     else {
-      // What has arrived is read, since closing a socket with unread bytes would take the refusal away.
+      // Drain the input, because closing a socket with unread bytes would discard the error message.
       socket.resume();
       socket.end(refusal);
       socket.setTimeout(HANDSHAKE_MS, () => socket.destroy());
     }
   }
 
-  /** Why a client whose handshake succeeded may not connect. */
+  /** Why a client whose handshake succeeded isn't allowed to connect, or null if it is. */
   private problemOf(socket: TLSSocket): string | null {
     const { clientAuth, isForNodes } = this.options;
     if (clientAuth === 'none') return null;
     const certificate = socket.getPeerX509Certificate();
-    if (certificate === undefined) return clientAuth === 'require' ? 'it shows no certificate' : null;
+    if (certificate === undefined) return clientAuth === 'require' ? "it didn't present a certificate" : null;
     if (!socket.authorized) {
       const code = String(socket.authorizationError);
       return `its certificate ${CERTIFICATE_PROBLEMS[code] ?? `is not valid: ${code}`}`;
@@ -130,7 +131,7 @@ export class TlsAcceptor {
   private count(kind: 'encrypted' | 'plain'): void {
     const { metrics, listener } = this.options;
     metrics
-      .counter('tls_connections_total', 'Connections accepted by listeners that speak TLS', {
+      .counter('tls_connections_total', 'Connections accepted by TLS listeners', {
         listener,
         kind,
       })
@@ -140,12 +141,12 @@ export class TlsAcceptor {
   private refuse(socket: Socket, why: string): void {
     const { metrics, listener, logger } = this.options;
     metrics
-      .counter('tls_refused_total', 'Connections refused by listeners that speak TLS', { listener })
+      .counter('tls_refused_total', 'Connections rejected by TLS listeners', { listener })
       .inc();
     const nowMs = performance.now();
     if (nowMs - this.warnedAtMs < WARN_EVERY_MS) return;
     this.warnedAtMs = nowMs;
-    logger.warn('a connection was refused', { listener, from: socket.remoteAddress, why });
+    logger.warn('a connection was rejected', { listener, from: socket.remoteAddress, why });
   }
 }
 

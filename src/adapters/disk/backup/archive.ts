@@ -10,7 +10,7 @@ import { assert } from '../../../base/index.js';
 const BLOCK_BYTES = 512;
 const ZEROS = new Uint8Array(64 * 1024);
 
-/** Resolves to a .tar.gz with these texts, by their paths. */
+/** Resolves to a .tar.gz that contains these files, given as a map from path to text. */
 export async function packArchive(files: ReadonlyMap<string, string>): Promise<Uint8Array> {
   const archive = pack();
   for (const [name, text] of files) archive.entry({ name }, text);
@@ -18,7 +18,7 @@ export async function packArchive(files: ReadonlyMap<string, string>): Promise<U
   return promisify(gzip)(await buffer(archive));
 }
 
-/** Streams an archive, only as fast as `send` takes it. Its methods must be called one after the other. */
+/** Streams an archive, with backpressure from `send`. Each method call must finish before the next starts. */
 export class TarWriter {
   private readonly archive = pack();
   private readonly unsent: Uint8Array[] = [];
@@ -29,13 +29,13 @@ export class TarWriter {
     this.archive.on('data', (bytes: Uint8Array) => this.unsent.push(bytes));
   }
 
-  /** Adds a file that only its owner may read. If the chunks fail, the next call pads the entry with zeros. */
+  /** Adds a file that only its owner can read. If `chunks` throws, the next call pads the entry with zeros. */
   async add(name: string, bytes: number, wallMs: number, chunks: AsyncIterable<Uint8Array>): Promise<void> {
     await this.endEntry();
     this.entry = this.archive.entry({ name, size: bytes, mode: 0o600, mtime: new Date(wallMs) });
     this.missingBytes = bytes;
     for await (const chunk of chunks) await this.write(chunk);
-    assert(this.missingBytes === 0, 'a file has the size that was announced');
+    assert(this.missingBytes === 0, 'the file has its declared size');
     await this.endEntry();
   }
 
@@ -69,8 +69,8 @@ export function createTarWriter(send: (bytes: Uint8Array) => Promise<void>): Tar
 }
 
 /**
- * Parses the entry at the start of `head`; null if there is no valid header. `offset` is where its content begins. Since the
- * library sees only these bytes, a forged extended header can't make it buffer a whole upload.
+ * Parses the entry at the start of `head`, or returns null if there is no valid header. `offset` is where the entry's
+ * content starts. The library sees only these bytes, so a forged extended header can't make it buffer a whole upload.
  */
 export function readTarEntry(
   head: Uint8Array,

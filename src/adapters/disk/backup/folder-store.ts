@@ -1,12 +1,16 @@
-/** Backups in a folder: a folder for each, with its files. A file gets its name once it is durable, and only its owner may read it. */
+/**
+ * Stores backups in a directory, with one subdirectory per backup. A file gets its final name only once it is durable,
+ * and only its owner can read it.
+ */
 import { createReadStream } from 'node:fs';
 import { mkdir, open, readdir, rename, rm, rmdir, stat } from 'node:fs/promises';
 import path from 'node:path';
 
 const READ_BYTES = 256 * 1024;
 /**
- * A file is synced as it grows. Otherwise the kernel collects it in memory, whatever the backup's rate, and writes it in one burst.
- * A node on the same disk can't sync its log meanwhile, and gives up its leaderships after `raft.diskStallMs`.
+ * A file is synced as it grows. Otherwise, the kernel buffers it in memory regardless of the backup's rate limit, and
+ * writes it in one burst. A node on the same disk then can't sync its log, and gives up leadership after
+ * `raft.diskStallMs`.
  */
 const UNSYNCED_BYTES_MAX = 4 * 1024 * 1024;
 
@@ -20,7 +24,7 @@ export class FolderStore {
   async list(): Promise<Map<string, number>> {
     const sizes = new Map<string, number>();
     for (const folder of await unless(['ENOENT'], readdir(this.name), [])) {
-      // Other entries may be files, or be removed just now. A backup that this user may not read is an error.
+      // Other entries may be plain files, or may be deleted concurrently. An unreadable backup is an error, though.
       const passing = ['ENOENT', 'ENOTDIR', ...(/^\d/.test(folder) ? [] : ['EACCES'])];
       for (const file of await unless(passing, readdir(this.pathOf(folder)), [])) {
         const stats = await unless(passing, stat(this.pathOf(`${folder}/${file}`)), null);
@@ -73,7 +77,10 @@ export class FolderStore {
   }
 }
 
-/** Makes a folder and its parents, durably. Node's own recursion never ends where a file system answers `ENOENT`, as /proc does. */
+/**
+ * Durably creates a directory and its parents. Node's recursive `mkdir` loops forever on a file system that returns
+ * `ENOENT`, as /proc does.
+ */
 async function makeFolder(folder: string): Promise<void> {
   if ((await unless(['ENOENT'], stat(folder), null)) !== null) return;
   await makeFolder(path.dirname(folder));
@@ -90,7 +97,7 @@ async function syncFolder(folder: string): Promise<void> {
   }
 }
 
-/** The result, or `fallback` after an error with one of these codes. */
+/** Returns the result, or `fallback` if it fails with one of these codes. */
 async function unless<T, F>(codes: readonly string[], result: Promise<T>, fallback: F): Promise<T | F> {
   try {
     return await result;

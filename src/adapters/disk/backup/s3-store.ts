@@ -1,6 +1,6 @@
 /**
- * Backups in a bucket of S3, or of a store that speaks its protocol. The library finds credentials and address as all programs for
- * AWS do: in the environment, in profiles, or by the role of the machine.
+ * Stores backups in an S3 or S3-compatible bucket. The AWS SDK finds the credentials and endpoint in the usual places:
+ * the environment, profiles, or the machine's role.
  */
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
@@ -22,18 +22,21 @@ import {
 
 import { QuorateError } from '../../../base/index.js';
 
-/** Files are written and read in parts of this size. So no connection waits for the cluster, and a request can be repeated. */
+/**
+ * Files are written and read in parts of this size, so that no connection has to wait for the cluster and every request
+ * can be retried.
+ */
 const PART_BYTES = 8 * 1024 * 1024;
 const CONNECT_MS = 10_000;
-/** A store that sends and takes nothing for this long has failed. */
+/** A request fails if no data is sent or received for this long. */
 const SILENCE_MS = 60_000;
-/** After the library has given up a request, the transfer is retried until it has made no progress for this long. */
+/** After the library gives up on a request, the transfer is retried until it has made no progress for this long. */
 const OUTAGE_MS_MAX = 300_000;
 const PAUSE_MS_MIN = 50;
 const PAUSE_MS_MAX = 10_000;
-/** The library's option for where a bucket is. */
+/** The library's option for a bucket's location. */
 const LOCATION = 'region';
-/** Codes of the system and names of the library's errors. */
+/** System error codes and library error names that are worth a retry. */
 const TRANSIENT =
   /^(ECONN(RESET|REFUSED|ABORTED)|EPIPE|ETIMEDOUT|E(HOST|NET)UNREACH|ENOTFOUND|EAI_AGAIN|ERR_STREAM_PREMATURE_CLOSE|TimeoutError|RequestTimeout|BadDigest|IncompleteBody)$/;
 const TRANSIENT_STATUSES: readonly number[] = [408, 429, 500, 502, 503, 504];
@@ -43,10 +46,15 @@ export class S3Store {
   private readonly bucket: string;
   /** Empty, or ends with a slash. */
   private readonly prefix: string;
-  /** The user has asked for the newer checksums. The default is Content-MD5, since not all stores know them. */
+  /**
+   * Whether the user has enabled the newer checksums. The default is Content-MD5, because not all stores support them.
+   */
   private readonly usesCrc =
     process.env['AWS_REQUEST_CHECKSUM_CALCULATION']?.toUpperCase() === 'WHEN_SUPPORTED';
-  /** Until the store has responded once, a failure is more likely a wrong address than an outage, and is reported at once. */
+  /**
+   * Until the store has responded once, a failure is more likely a wrong address than an outage, so it is reported
+   * immediately.
+   */
   private hasAnswered = false;
 
   private constructor(
@@ -86,7 +94,10 @@ export class S3Store {
     }
   }
 
-  /** If the response breaks off, returns what has arrived, so that the next request resumes there. Empty past the end of the file. */
+  /**
+   * If the response is interrupted, returns what has arrived, so that the next request resumes from there. Returns
+   * nothing past the end of the file.
+   */
   private async readFrom(name: string, start: number, end: number): Promise<Uint8Array> {
     const chunks: Uint8Array[] = [];
     try {
@@ -115,7 +126,8 @@ export class S3Store {
     let bytes = 0;
     try {
       for await (const Body of inParts(chunks)) {
-        // The store rejects bytes that were damaged on the way. A bucket with Object Lock requires a checksum.
+        // The checksum lets the store reject data that was corrupted in transit. A bucket with Object Lock requires
+        // one.
         const checksum = this.usesCrc
           ? algorithm
           : { ContentMD5: createHash('md5').update(Body).digest('base64') };
@@ -135,7 +147,7 @@ export class S3Store {
       }
       await this.complete(name, UploadId, Parts, bytes);
     } catch (error) {
-      // The first error is the one to report.
+      // Ignore errors from the cleanup, so that the original error is reported.
       if (UploadId !== undefined)
         await client.send(new AbortMultipartUploadCommand({ ...object, UploadId })).catch(() => undefined);
       throw error;
@@ -155,7 +167,7 @@ export class S3Store {
         client.send(new CompleteMultipartUploadCommand({ ...object, UploadId, MultipartUpload: { Parts } })),
       );
     } catch (error) {
-      // An earlier attempt may have completed the upload, and lost its response.
+      // An earlier attempt may have completed the upload even though its response was lost.
       if ((error as Error).name !== 'NoSuchUpload') throw error;
       const head = await this.persist(() => client.send(new HeadObjectCommand(object))).catch(() => null);
       if (head?.ContentLength !== bytes) throw error;
@@ -166,7 +178,7 @@ export class S3Store {
     await this.persist(() => this.client.send(new DeleteObjectCommand(this.objectOf(name))));
   }
 
-  /** Repeats one step of a transfer while the store or the network is failing. */
+  /** Retries one step of a transfer while the store or the network is failing. */
   private async persist<T>(step: () => Promise<T>): Promise<T> {
     const endMs = performance.now() + OUTAGE_MS_MAX;
     for (let pauseMs = PAUSE_MS_MIN; ; pauseMs = Math.min(PAUSE_MS_MAX, 2 * pauseMs)) {
@@ -197,16 +209,16 @@ export class S3Store {
 
 async function createClient(): Promise<S3Client> {
   const { env } = process;
-  // The warning is about later releases of the library.
+  // The warning only concerns future releases of the library.
   env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] ??= 'true';
-  // What the library finds by itself, in the environment and in the profile.
+  // The configuration that the library finds on its own, in the environment and the profile.
   const { config } = new S3Client({});
   const caBundle = env['AWS_CA_BUNDLE'] ?? '';
   return new S3Client({
-    // The library doesn't know `AWS_DEFAULT_REGION`, and requires a value even for stores that ignore it.
+    // The library doesn't read `AWS_DEFAULT_REGION`, and requires a value even for stores that ignore it.
     [LOCATION]:
       env['AWS_REGION'] || env['AWS_DEFAULT_REGION'] || (await config[LOCATION]().catch(() => 'us-east-1')),
-    // Other stores seldom have a host name for each bucket.
+    // S3-compatible stores rarely have a host name for each bucket.
     forcePathStyle: Boolean(await config.serviceConfiguredEndpoint?.()),
     requestChecksumCalculation: 'WHEN_REQUIRED',
     // The manifest has a CRC for every file.
@@ -223,13 +235,16 @@ function readCaBundle(file: string): Buffer {
   try {
     return readFileSync(file);
   } catch (error) {
-    throw new QuorateError('INVALID_ARGUMENT', `AWS_CA_BUNDLE can't be read: ${(error as Error).message}`, {
-      next: 'set it to a PEM file with the CA certificates of the store, or unset it',
+    throw new QuorateError('INVALID_ARGUMENT', `can't read AWS_CA_BUNDLE: ${(error as Error).message}`, {
+      next: "set it to a PEM file with the store's CA certificates, or unset it",
     });
   }
 }
 
-/** All parts have `PART_BYTES`, as some stores demand. The last one has less, and may be empty. */
+/**
+ * Every part except the last has exactly `PART_BYTES`, as some stores require. The last part is smaller, and may be
+ * empty.
+ */
 async function* inParts(chunks: AsyncIterable<Uint8Array>): AsyncIterable<Buffer> {
   let held: Uint8Array[] = [];
   let bytes = 0;

@@ -1,6 +1,6 @@
 /**
- * The cold tier of a shard that a restore replays: one file that is only appended to. It is created by the first record and has no
- * name, so the system also frees it after a crash.
+ * The cold tier for a shard that a restore is replaying. It is a single append-only file, created for the first record
+ * and unlinked immediately, so that the OS frees it even after a crash.
  */
 import { randomUUID } from 'node:crypto';
 import { closeSync, openSync, readSync, unlinkSync, writeSync } from 'node:fs';
@@ -75,13 +75,13 @@ export class ScratchColdStore implements ColdStore {
   }
 
   private fill(into: Uint8Array, offset: number): Uint8Array {
-    if (readSync(this.file ?? -1, into, 0, into.length, offset) < into.length) this.fail('it is too short');
+    if (readSync(this.file ?? -1, into, 0, into.length, offset) < into.length) this.fail('the file is truncated');
     return into;
   }
 
   private fail(what: string): never {
-    throw new QuorateError('REFUSED', `the temporary file for cold keys in ${this.folder} failed: ${what}`, {
-      next: 'make room there for the cold keys of one shard; on the command line, TMPDIR chooses the folder',
+    throw new QuorateError('REFUSED', `can't use the temporary file for cold keys in ${this.folder}: ${what}`, {
+      next: "free up enough space there for one shard's cold keys; on the command line, TMPDIR selects the directory",
     });
   }
 }

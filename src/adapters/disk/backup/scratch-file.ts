@@ -1,4 +1,7 @@
-/** A file for as long as it is open. It has no name, so the system frees it also after a crash. It is never synced. */
+/**
+ * A temporary file that exists only while it is open. It is unlinked, so the OS frees it even after a crash. It is
+ * never synced.
+ */
 import { open, rm, type FileHandle } from 'node:fs/promises';
 
 let lastOpened = Promise.resolve();
@@ -6,7 +9,10 @@ let lastOpened = Promise.resolve();
 export class ScratchFile {
   private constructor(private readonly handle: FileHandle) {}
 
-  /** The file has this path only for a moment. Calls take turns, or two of them could open the same file. */
+  /**
+   * The file has this path only briefly. Calls run one at a time, because otherwise two of them could open the same
+   * file.
+   */
   static open(path: string): Promise<ScratchFile> {
     const opened = lastOpened.then(() => ScratchFile.create(path));
     lastOpened = opened.then(
@@ -31,7 +37,7 @@ export class ScratchFile {
     return this.handle.writeFile(bytes);
   }
 
-  /** Returns fewer bytes only at the end. */
+  /** Returns fewer bytes only at the end of the file. */
   async read(offset: number, length: number): Promise<Uint8Array> {
     const { buffer, bytesRead } = await this.handle.read(Buffer.allocUnsafeSlow(length), 0, length, offset);
     return buffer.subarray(0, bytesRead);
