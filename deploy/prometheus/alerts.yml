@@ -26,7 +26,7 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: the node reaches no leader with a majority for some shards: their keys can be neither read nor written there"
           description: "Next: `quorate doctor` names the nodes to start again; `/readyz` of the node names the shards."
-      - alert: QuorateWritesRefused
+      - alert: QuorateOutOfMemory
         expr: quorate_shards_out_of_memory > 0
         for: 1m
         labels:
@@ -74,7 +74,7 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: the tables take more than 90 % of `memory.max`, and nothing is evicted: soon writes are refused, or evictions begin"
           description: "Next: `quorate top --keys` shows the biggest keys; give the nodes more memory, or add nodes."
-      - alert: QuorateSlowAnswers
+      - alert: QuorateHighLatency
         expr: histogram_quantile(0.99, sum by (node, le) (rate(quorate_request_duration_seconds_bucket[5m]))) > 0.25 and sum by (node) (rate(quorate_requests_total[5m])) > 1
         for: 10m
         labels:
@@ -82,7 +82,7 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: one command in a hundred takes longer than 250 ms"
           description: "Next: `quorate slowlog` shows which commands, and `quorate top` whether one node or its disk is the cause."
-      - alert: QuorateCommandsFail
+      - alert: QuorateHighErrorRate
         expr: sum by (node) (rate(quorate_requests_total{outcome=~"failed|unknown"}[5m])) > 0.01 * sum by (node) (rate(quorate_requests_total[5m]))
         for: 5m
         labels:
@@ -90,7 +90,7 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: more than one command in a hundred fails for a reason of the cluster; clients' own mistakes don't count"
           description: "Next: `quorate events --since 1h` shows what happened, and `quorate doctor` what is wrong now."
-      - alert: QuorateHitRateFell
+      - alert: QuorateHitRateDropped
         expr: sum by (node) (rate(quorate_cache_get_hits_total[10m])) / (sum by (node) (rate(quorate_cache_get_total[10m])) > 1) < sum by (node) (rate(quorate_cache_get_hits_total[6h])) / sum by (node) (rate(quorate_cache_get_total[6h])) - 0.2
         for: 10m
         labels:
@@ -138,7 +138,7 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: one log write in a hundred takes longer than 100 ms, and so do the commands in it"
           description: "Next: find out what else uses the disk; if the disk is failing, `quorate node drain` empties the node."
-      - alert: QuorateLogDamaged
+      - alert: QuorateLogCorrupt
         expr: increase(quorate_log_corrupt_records_total[1h]) > 0
         for: 0s
         labels:
@@ -218,7 +218,7 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: a replica is behind its leader, so the shard survives one failure less"
           description: "Next: check the disk and the load of its node."
-      - alert: QuorateElections
+      - alert: QuorateFrequentElections
         expr: sum by (node) (rate(quorate_raft_elections_total[5m])) > 0.2
         for: 15m
         labels:
@@ -234,7 +234,7 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: commands are refused because a queue is full"
           description: "Next: send fewer commands at a time, or add nodes; `settings.md` has `limits.*`."
-      - alert: QuorateLoopSlow
+      - alert: QuorateEventLoopSlow
         expr: quorate_event_loop_delay_seconds{quantile="0.99"} > 0.2
         for: 5m
         labels:
@@ -242,7 +242,7 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: the event loop is late: the node has too much to do, or too little processor time"
           description: "Next: give the node more processor time, or add nodes."
-      - alert: QuorateClockOff
+      - alert: QuorateClockSkew
         expr: abs(quorate_clock_offset_seconds) > 0.25
         for: 5m
         labels:
@@ -250,7 +250,7 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: the clocks of two nodes differ; beyond 500 ms a node leads nothing"
           description: "Next: mend the time service of the node that is off."
-      - alert: QuorateCheckpointsFail
+      - alert: QuorateCheckpointsFailing
         expr: increase(quorate_snapshots_failed_total[30m]) > 1.5
         for: 0s
         labels:
@@ -258,7 +258,7 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: checkpoints repeatedly could not be written, loaded, sent or received"
           description: "Next: the node's log names the reason; logs grow until it works."
-      - alert: QuorateBackupOld
+      - alert: QuorateBackupTooOld
         expr: time() - quorate_backup_last_success_timestamp_seconds > quorate_backup_age_limit_seconds and quorate_backup_age_limit_seconds > 0
         for: 5m
         labels:
@@ -274,7 +274,7 @@ groups:
         annotations:
           summary: "{{ $labels.node }}: the archive's newest cut is older than `archive.lagMsMax` allows"
           description: "Next: check that `quorate backup archive` is running; its output says whether the target is full or slow."
-      - alert: QuorateCertificateExpires
+      - alert: QuorateCertificateExpiring
         expr: quorate_tls_certificate_seconds_left < 14 * 86400
         for: 0s
         labels:

@@ -43,7 +43,7 @@ export const ALERTS: readonly Alert[] = [
     todo: "run `quorate doctor` to see which nodes to restart; the node's `/readyz` lists the shards",
   },
   {
-    name: 'QuorateWritesRefused',
+    name: 'QuorateOutOfMemory',
     expr: 'quorate_shards_out_of_memory > 0',
     holds: '1m',
     severity: 'page',
@@ -91,7 +91,7 @@ export const ALERTS: readonly Alert[] = [
     todo: 'find the biggest keys with `quorate top --keys`, then add memory or nodes',
   },
   {
-    name: 'QuorateSlowAnswers',
+    name: 'QuorateHighLatency',
     expr: 'histogram_quantile(0.99, sum by (node, le) (rate(quorate_request_duration_seconds_bucket[5m]))) > 0.25 and sum by (node) (rate(quorate_requests_total[5m])) > 1',
     holds: '10m',
     severity: 'page',
@@ -99,7 +99,7 @@ export const ALERTS: readonly Alert[] = [
     todo: 'run `quorate slowlog` to find the slow commands, and `quorate top` to see whether one node or its disk is the cause',
   },
   {
-    name: 'QuorateCommandsFail',
+    name: 'QuorateHighErrorRate',
     expr: 'sum by (node) (rate(quorate_requests_total{outcome=~"failed|unknown"}[5m])) > 0.01 * sum by (node) (rate(quorate_requests_total[5m]))',
     holds: '5m',
     severity: 'page',
@@ -107,7 +107,7 @@ export const ALERTS: readonly Alert[] = [
     todo: 'run `quorate events --since 1h` to see what happened, and `quorate doctor` to see what is wrong now',
   },
   {
-    name: 'QuorateHitRateFell',
+    name: 'QuorateHitRateDropped',
     expr: 'sum by (node) (rate(quorate_cache_get_hits_total[10m])) / (sum by (node) (rate(quorate_cache_get_total[10m])) > 1) < sum by (node) (rate(quorate_cache_get_hits_total[6h])) / sum by (node) (rate(quorate_cache_get_total[6h])) - 0.2',
     holds: '10m',
     severity: 'ticket',
@@ -155,7 +155,7 @@ export const ALERTS: readonly Alert[] = [
     todo: DISK,
   },
   {
-    name: 'QuorateLogDamaged',
+    name: 'QuorateLogCorrupt',
     expr: 'increase(quorate_log_corrupt_records_total[1h]) > 0',
     holds: '0s',
     severity: 'page',
@@ -237,7 +237,7 @@ export const ALERTS: readonly Alert[] = [
     todo: "check the disk and load on the replica's node",
   },
   {
-    name: 'QuorateElections',
+    name: 'QuorateFrequentElections',
     expr: 'sum by (node) (rate(quorate_raft_elections_total[5m])) > 0.2',
     holds: '15m',
     severity: 'ticket',
@@ -253,7 +253,7 @@ export const ALERTS: readonly Alert[] = [
     todo: 'send fewer commands at a time, add nodes, or review the `limits.*` settings',
   },
   {
-    name: 'QuorateLoopSlow',
+    name: 'QuorateEventLoopSlow',
     expr: 'quorate_event_loop_delay_seconds{quantile="0.99"} > 0.2',
     holds: '5m',
     severity: 'ticket',
@@ -261,7 +261,7 @@ export const ALERTS: readonly Alert[] = [
     todo: 'give the node more CPU, or add nodes',
   },
   {
-    name: 'QuorateClockOff',
+    name: 'QuorateClockSkew',
     expr: 'abs(quorate_clock_offset_seconds) > 0.25',
     holds: '5m',
     severity: 'ticket',
@@ -269,7 +269,7 @@ export const ALERTS: readonly Alert[] = [
     todo: 'fix time synchronization (NTP) on the node whose clock is wrong',
   },
   {
-    name: 'QuorateCheckpointsFail',
+    name: 'QuorateCheckpointsFailing',
     expr: 'increase(quorate_snapshots_failed_total[30m]) > 1.5',
     holds: '0s',
     severity: 'ticket',
@@ -277,7 +277,7 @@ export const ALERTS: readonly Alert[] = [
     todo: "check the node's log for the reason; Raft logs keep growing until checkpoints succeed",
   },
   {
-    name: 'QuorateBackupOld',
+    name: 'QuorateBackupTooOld',
     expr:
       'time() - quorate_backup_last_success_timestamp_seconds > quorate_backup_age_limit_seconds ' +
       'and quorate_backup_age_limit_seconds > 0',
@@ -297,7 +297,7 @@ export const ALERTS: readonly Alert[] = [
     todo: 'check that `quorate backup archive` is running; its output shows whether the target is full or slow',
   },
   {
-    name: 'QuorateCertificateExpires',
+    name: 'QuorateCertificateExpiring',
     expr: 'quorate_tls_certificate_seconds_left < 14 * 86400',
     holds: '0s',
     severity: 'ticket',

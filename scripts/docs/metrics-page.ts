@@ -1,6 +1,6 @@
 /** Generates `docs/reference/metrics.md`: every metric, and what each alert means. */
 import { ALERTS } from './alerts.js';
-import { metricsCatalogue } from './metrics-catalogue.js';
+import { metricsCatalog } from './metrics-catalog.js';
 import { table } from './table.js';
 
 const HEAD = `# Metrics
@@ -22,7 +22,7 @@ hours. [Troubleshooting](../operations/troubleshooting.md#alerts-and-runbooks) h
 `;
 
 export function metricsPage(): string {
-  const metrics = metricsCatalogue().map(({ name, kind, labels, help }) => [
+  const metrics = metricsCatalog().map(({ name, kind, labels, help }) => [
     `\`${name}\``,
     kind,
     labels.map((label) => `\`${label}\``).join(', '),

@@ -58,6 +58,6 @@ export { authorizationOf } from './grpc/channels.js';
 export { createLoggedAuditFiles, createMemoryStorage } from './disk/memory-storage.js';
 export { SupervisorChannel, type ProcessOrder } from './supervisor/channel.js';
 export { ForkedProcess, listenShared, Supervisor } from './supervisor/supervisor.js';
-export { drawMachineId, ProcessFolders } from './supervisor/process-folders.js';
+export { generateMachineId, ProcessFolders } from './supervisor/process-folders.js';
 export { createOtlpExporter } from './telemetry/otlp-exporter.js';
 export { createTracer } from './telemetry/tracer.js';

@@ -5,7 +5,7 @@
  */
 import type { MetricsRegistry, MonoMs } from '../base/index.js';
 import { encodeBeginPlan, encodePrefer, isPlanOver, type MetaState, type NewPlan } from '../meta/index.js';
-import { DeadNodes, flappingNodes, Forgetting } from './planning/absent-nodes.js';
+import { DeadNodes, flappingNodes, NodeForgetter } from './planning/absent-nodes.js';
 import { neededLeaders, neededPlans, PAUSE_MS_MAX, type PlanningFacts } from './planning/planner.js';
 import { Janitor } from './planning/janitor.js';
 import { createMigrationMetrics, type MigrationMetrics } from './moves/migration-metrics.js';
@@ -38,7 +38,7 @@ export class Coordinator {
   private nodeStates = '';
   private unchangedSinceMs: MonoMs = 0;
   private readonly deadNodes: DeadNodes;
-  private readonly forgetting: Forgetting;
+  private readonly forgetting: NodeForgetter;
   private isPlanning = false;
 
   constructor(
@@ -57,7 +57,7 @@ export class Coordinator {
     this.handOverMetrics = new HandOverMetrics(registry);
     this.janitor = new Janitor(ports, this.metrics);
     this.deadNodes = new DeadNodes(ports);
-    this.forgetting = new Forgetting(ports, this.deadNodes);
+    this.forgetting = new NodeForgetter(ports, this.deadNodes);
   }
 
   /** Counts a leadership transfer that paused writes, whether or not it succeeded. */

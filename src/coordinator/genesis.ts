@@ -28,7 +28,7 @@ export function planGenesis(options: GenesisOptions): MetaState {
     compareAddresses(a.addresses.grpc, b.addresses.grpc),
   );
   assert(instances.length > 0, 'a new cluster needs at least one node');
-  const clusterVersion = foundingVersion(instances);
+  const clusterVersion = initialVersion(instances);
   assert(clusterVersion > 0, 'the initial nodes have no cluster version in common');
   const nodes = instances.map((instance, i): MetaNode => ({
     id: i + 1,
@@ -81,7 +81,7 @@ export function planGenesis(options: GenesisOptions): MetaState {
 }
 
 /** The newest cluster version that all servers support, or 0 if there is none. */
-export function foundingVersion(instances: readonly Instance[]): number {
+export function initialVersion(instances: readonly Instance[]): number {
   const newest = Math.min(...instances.map(({ versions }) => versions.max));
   return instances.every(({ versions }) => knowsVersion(versions, newest)) ? newest : 0;
 }

@@ -12,7 +12,7 @@ export {
   type ShardUse,
   type ShareInputs,
 } from './memory-shares.js';
-export { compareAddresses, foundingVersion, planGenesis, type GenesisOptions } from './genesis.js';
+export { compareAddresses, initialVersion, planGenesis, type GenesisOptions } from './genesis.js';
 export { LeaderBalance, ShutdownTransfers } from './leaders.js';
 export {
   decideSkip,

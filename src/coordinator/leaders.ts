@@ -106,29 +106,29 @@ export class LeaderBalance {
 }
 
 /** Maximum number of concurrent transfers. */
-const UNDER_WAY_MAX = 32;
+const IN_FLIGHT_MAX = 32;
 
 /** Transfers leadership of all groups away from a node that is shutting down, a limited number at a time. */
 export class ShutdownTransfers {
-  private readonly underWay = new Set<Replica>();
+  private readonly inFlight = new Set<Replica>();
 
   constructor(private readonly host: Pick<Host, 'all' | 'leaderTransfers'>) {}
 
   /** Call this every few milliseconds. Returns true once this node leads no group that another node could lead. */
   poll(): boolean {
     const { leaderTransfers: transfers } = this.host;
-    for (const replica of this.underWay) {
+    for (const replica of this.inFlight) {
       const isOver = replica.raft.role !== 'leader' || replica.raft.status().transferTarget === 0;
-      if (isOver) this.underWay.delete(replica);
+      if (isOver) this.inFlight.delete(replica);
     }
     let isWaiting = false;
     for (const replica of this.host.all()) {
-      if (this.underWay.size >= UNDER_WAY_MAX) break;
-      if (replica.raft.role !== 'leader' || this.underWay.has(replica)) continue;
+      if (this.inFlight.size >= IN_FLIGHT_MAX) break;
+      if (replica.raft.role !== 'leader' || this.inFlight.has(replica)) continue;
       if (!transfers.hasOtherLeader(replica)) continue;
       isWaiting = true;
-      if (transfers.begin(replica, { reason: 'shutdown' }) !== 0) this.underWay.add(replica);
+      if (transfers.begin(replica, { reason: 'shutdown' }) !== 0) this.inFlight.add(replica);
     }
-    return this.underWay.size === 0 && !isWaiting;
+    return this.inFlight.size === 0 && !isWaiting;
   }
 }

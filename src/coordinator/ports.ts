@@ -27,7 +27,7 @@ export interface CoordinatorSettings {
 /** Memory accounting for the active hand-over's copy (docs/decisions/0115-changing-shards.md). */
 export interface CopyMemory {
   /** Why the copy can't fit. Null if it fits or that isn't known yet. */
-  whyNoRoom(): string | null;
+  whyOutOfMemory(): string | null;
   /** Whether the targets have memory for more, given that the current attempt has read this much. */
   hasRoom(keys: number, bytes: number): boolean;
 }

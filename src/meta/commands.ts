@@ -273,8 +273,7 @@ export function refusalOfReport(
     if (node === 0 || node >= nextNodeId) return `there is no node ${node}`;
     if (replica === 0 || replica > highestId) return `replica ${replica} is above its highest id`;
     const before = known.replicas.find((other) => other.replica === replica);
-    if (before !== undefined && before.node !== node)
-      return `replica ${replica} is on node ${before.node}`;
+    if (before !== undefined && before.node !== node) return `replica ${replica} is on node ${before.node}`;
   }
   return null;
 }

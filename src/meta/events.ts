@@ -84,7 +84,8 @@ export class EventList {
   static decode(bytes: Uint8Array): EventList {
     const r = new ByteReader(bytes);
     const layout = r.u8();
-    if (layout !== LAYOUT) throw new RangeError(`the event list has layout ${layout}, but this build reads layout ${LAYOUT}`);
+    if (layout !== LAYOUT)
+      throw new RangeError(`the event list has layout ${layout}, but this build reads layout ${LAYOUT}`);
     const list = new EventList();
     list.lastId = r.u64();
     for (let left = r.u32(); left > 0; left--) list.keep({ id: r.u64(), ...decodeEvent(r) });
@@ -219,10 +220,10 @@ export function addEventsBetween(before: MetaState, after: MetaState, add: AddEv
   }
   if (clusterVersion !== before.clusterVersion)
     add('upgrade', `the cluster version is now ${clusterVersion}`);
-  if (nodes !== before.nodes || after.profiles !== before.profiles) addOfNodes(before, after, add);
-  if (after.settings !== before.settings) addOfSettings(before, after, add);
-  if (after.placements !== before.placements) addOfPlacements(before, after, add);
-  if (after.plans !== before.plans) addOfPlans(before, after, add);
+  if (nodes !== before.nodes || after.profiles !== before.profiles) addNodeEvents(before, after, add);
+  if (after.settings !== before.settings) addSettingEvents(before, after, add);
+  if (after.placements !== before.placements) addPlacementEvents(before, after, add);
+  if (after.plans !== before.plans) addPlanEvents(before, after, add);
   if (shards.length < before.shards.length) {
     for (const { id } of before.shards.filter((shard) => isRetired(after, shard.id)))
       add('shard_retired', `shard ${id} was deleted because it has no slots`, 0, id);
@@ -232,7 +233,7 @@ export function addEventsBetween(before: MetaState, after: MetaState, add: AddEv
     add('request_skipped', `request ${position} of entry ${index} in shard ${group} was skipped`, 0, group);
 }
 
-function addOfPlacements(before: MetaState, after: MetaState, add: AddEvent): void {
+function addPlacementEvents(before: MetaState, after: MetaState, add: AddEvent): void {
   const [former, present] = [placementsOf(before), placementsOf(after)];
   for (const placement of former.list)
     if (present.find(placement) === undefined)
@@ -246,7 +247,7 @@ function addOfPlacements(before: MetaState, after: MetaState, add: AddEvent): vo
   }
 }
 
-function addOfNodes(before: MetaState, after: MetaState, add: AddEvent): void {
+function addNodeEvents(before: MetaState, after: MetaState, add: AddEvent): void {
   const states = new Map(before.nodes.map(({ id, state }) => [id, state]));
   for (const { id, state, addresses } of after.nodes) {
     if (!states.has(id)) add('node_joined', `node ${id} joined at ${addresses.grpc}`, id);
@@ -254,12 +255,11 @@ function addOfNodes(before: MetaState, after: MetaState, add: AddEvent): void {
   }
   const boots = new Map(before.profiles.map(({ node, bootNumber }) => [node, bootNumber]));
   for (const { node, bootNumber } of after.profiles) {
-    if (bootNumber > (boots.get(node) ?? Infinity))
-      add('node_started', `node ${node} restarted`, node);
+    if (bootNumber > (boots.get(node) ?? Infinity)) add('node_started', `node ${node} restarted`, node);
   }
 }
 
-function addOfSettings(before: MetaState, after: MetaState, add: AddEvent): void {
+function addSettingEvents(before: MetaState, after: MetaState, add: AddEvent): void {
   const valueOf = ({ settings }: MetaState, name: string): string => {
     const value = settings.find((setting) => setting.name === name)?.value ?? NOT_SET;
     return value.replace(/ \[writer \d+\]$/, '');
@@ -270,15 +270,16 @@ function addOfSettings(before: MetaState, after: MetaState, add: AddEvent): void
     if (was === is || name === LEADERS_BY_LOAD_ENTRY || name.startsWith(`${READ_ONLY}.`)) continue;
     if (name.startsWith(HOLD_PREFIX) || name === ARCHIVE) continue;
     if (name === LAST_BACKUP) add('backup', 'a backup finished');
-    else if (name === RESTORE) addOfRestore(was, is, add);
+    else if (name === RESTORE) addRestoreEvents(was, is, add);
     else if (name !== READ_ONLY) add('setting', `${name} changed from ${was} to ${is}`);
     else if (!isWritable(is)) add('read_only', `the cluster is read-only: ${is}`);
-    else if (!isWritable(was)) add('writable', `the cluster accepts writes again; the reason for read-only mode was: ${was}`);
+    else if (!isWritable(was))
+      add('writable', `the cluster accepts writes again; the reason for read-only mode was: ${was}`);
   }
 }
 
 /** Intermediate steps produce no events. */
-function addOfRestore(was: string, is: string, add: AddEvent): void {
+function addRestoreEvents(was: string, is: string, add: AddEvent): void {
   const isRunning = (value: string): boolean => value !== NOT_SET && !value.startsWith('{"endedBy"');
   if (isRunning(was) !== isRunning(is))
     add('restore', isRunning(is) ? 'a restore started' : 'the restore ended');
@@ -288,7 +289,7 @@ function isWritable(readOnly: string): boolean {
   return readOnly === NOT_SET || readOnly === 'off';
 }
 
-function addOfPlans(before: MetaState, after: MetaState, add: AddEvent): void {
+function addPlanEvents(before: MetaState, after: MetaState, add: AddEvent): void {
   for (const plan of after.plans) {
     const former = before.plans.find(({ id }) => id === plan.id);
     if (former === plan) continue;
@@ -299,13 +300,13 @@ function addOfPlans(before: MetaState, after: MetaState, add: AddEvent): void {
       add('plan_begun', `${name} started${moves}${why}`, plan.node, plan.handOver?.source);
       continue;
     }
-    addOfMoves(former, plan, add);
-    addOfHandOver(former, plan, add);
+    addMoveEvents(former, plan, add);
+    addHandOverEvents(former, plan, add);
     if (former.state !== plan.state) add('plan_state', `${name} is ${plan.state}`, plan.node);
   }
 }
 
-function addOfHandOver(former: Plan, { id, kind, state, handOver }: Plan, add: AddEvent): void {
+function addHandOverEvents(former: Plan, { id, kind, state, handOver }: Plan, add: AddEvent): void {
   if (handOver === undefined) return;
   const { source, target, slots, placements, isCommitted, note } = handOver;
   if (isCommitted && former.handOver?.isCommitted === false) {
@@ -324,7 +325,7 @@ function addOfHandOver(former: Plan, { id, kind, state, handOver }: Plan, add: A
     );
 }
 
-function addOfMoves(former: Plan, plan: Plan, add: AddEvent): void {
+function addMoveEvents(former: Plan, plan: Plan, add: AddEvent): void {
   for (const [at, move] of plan.moves.entries()) {
     const formerMove = former.moves[at];
     // A move that never started changed nothing.

@@ -310,7 +310,7 @@ function createTarget(state: MetaState, plan: HandOverPlan, nowMs: WallMs): Meta
     initialClusterVersion: state.clusterVersion,
     ...firstMembers(plan.handOver.nodes.map((node, i) => ({ replica: i + 1, node }))),
     epoch: state.mapVersion + 1,
-    foundingSlots: NO_SLOTS,
+    initialSlots: NO_SLOTS,
     ...(plan.handOver.isAutomatic === true && { isAutomatic: true }),
   };
   const created = { ...state, nextShardId: id + 1, shards: [...state.shards, target] };
@@ -345,8 +345,8 @@ function commit(state: MetaState, plan: HandOverPlan, nowMs: WallMs): MetaState 
   const withNewSlots = (shard: MetaShard): MetaShard => {
     if (!takesPart(handOver, shard)) return shard;
     const { firstSlot, lastSlot } = keysAfter(state, handOver, shard);
-    const { foundingSlots = { firstSlot: shard.firstSlot, lastSlot: shard.lastSlot } } = shard;
-    const changed = { ...shard, firstSlot, lastSlot, epoch, foundingSlots };
+    const { initialSlots = { firstSlot: shard.firstSlot, lastSlot: shard.lastSlot } } = shard;
+    const changed = { ...shard, firstSlot, lastSlot, epoch, initialSlots };
     return hasSlots(changed) ? changed : { ...changed, mergedAtMs: Math.max(1, nowMs) };
   };
   const committed =

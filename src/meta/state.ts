@@ -80,7 +80,7 @@ export interface MetaShard extends GroupMembers, SlotRange {
    * The slots that the shard's log started with. Absent if the shard was created with the cluster and its slots never
    * changed.
    */
-  readonly foundingSlots?: SlotRange;
+  readonly initialSlots?: SlotRange;
   /** When the shard handed over its last slots. */
   readonly mergedAtMs?: WallMs;
   /** The balancer created this shard and may merge it away. All other shards are the operator's choice. */
@@ -139,7 +139,7 @@ const LAYOUT = 10;
 /** Limits what a malformed count can allocate. */
 const COUNT_MAX = 65_536;
 /** Shard flags. */
-const HAS_FOUNDING_SLOTS = 1;
+const HAS_INITIAL_SLOTS = 1;
 const IS_AUTOMATIC = 2;
 
 export function encodeMetaState(state: MetaState): Uint8Array {
@@ -166,10 +166,10 @@ export function encodeMetaState(state: MetaState): Uint8Array {
     encodeMembers(w, shard);
     w.u64(shard.epoch ?? 0);
     w.u8(
-      (shard.foundingSlots === undefined ? 0 : HAS_FOUNDING_SLOTS) |
+      (shard.initialSlots === undefined ? 0 : HAS_INITIAL_SLOTS) |
         (shard.isAutomatic === true ? IS_AUTOMATIC : 0),
     );
-    if (shard.foundingSlots !== undefined) putSlots(w, shard.foundingSlots);
+    if (shard.initialSlots !== undefined) putSlots(w, shard.initialSlots);
     w.u64(shard.mergedAtMs ?? 0);
   }
   encodeMembers(w, state.metaGroup);
@@ -206,19 +206,20 @@ export function decodeMetaState(bytes: Uint8Array): MetaState {
     const addresses = decodeAddresses(r);
     const stateNumber = r.u8();
     const state = NODE_STATES[stateNumber];
-    if (state === undefined) throw new RangeError(`the meta state has a node in unknown state ${stateNumber}`);
+    if (state === undefined)
+      throw new RangeError(`the meta state has a node in unknown state ${stateNumber}`);
     return { id, instanceId, addresses, state, versions: decodeVersions(r) };
   });
   const shards = list(r, (): MetaShard => {
     const shard = { id: r.u32(), ...readSlots(r), initialClusterVersion: r.u32(), ...decodeMembers(r) };
     const epoch = r.u64();
     const flags = r.u8();
-    const foundingSlots = (flags & HAS_FOUNDING_SLOTS) === 0 ? null : readSlots(r);
+    const initialSlots = (flags & HAS_INITIAL_SLOTS) === 0 ? null : readSlots(r);
     const mergedAtMs = r.u64();
     return {
       ...shard,
       ...(epoch > 0 && { epoch }),
-      ...(foundingSlots && { foundingSlots }),
+      ...(initialSlots && { initialSlots }),
       ...(mergedAtMs > 0 && { mergedAtMs }),
       ...((flags & IS_AUTOMATIC) !== 0 && { isAutomatic: true }),
     };
@@ -289,7 +290,8 @@ export function encodeVersions(w: ByteWriter, versions: VersionRange): void {
 
 export function decodeVersions(r: ByteReader): VersionRange {
   const versions = { min: r.u32(), max: r.u32() };
-  if (versions.min > versions.max) throw new RangeError(`invalid version range ${versions.min} to ${versions.max}`);
+  if (versions.min > versions.max)
+    throw new RangeError(`invalid version range ${versions.min} to ${versions.max}`);
   return versions;
 }
 

@@ -76,7 +76,7 @@ import { DebugService } from './monitor/debug-service.js';
 import { EventQueue } from './monitor/event-log.js';
 import { Monitor } from './monitor/monitor.js';
 import type { NodePorts, NodeService } from './api.js';
-import { FirstElections, MetaBootstrap } from './replicas/founding.js';
+import { FirstElections, MetaBootstrap } from './replicas/new-cluster.js';
 import { HaltedReplicas } from './replicas/halted-replicas.js';
 import { Lifecycle } from './replicas/lifecycle.js';
 import { Memory } from './replicas/memory.js';
@@ -255,7 +255,7 @@ export class ClusterNode {
       meta,
       logger,
       join: settings.join,
-      giveUpMembership: () => this.joinsAnew(),
+      giveUpMembership: () => this.rejoinAsNewNode(),
       onRefused: options.onRefused,
     });
 
@@ -299,7 +299,7 @@ export class ClusterNode {
       events,
       checkpoints: checkpointStore,
       firstState: options.state,
-      onFounded: (group) => this.firstElections.onShardFounded(group),
+      onCreated: (group) => this.firstElections.onShardCreated(group),
       knownVersionOf: (group) => view.configurationVersionOf(group),
       report: (group, members, done) => this.report(group, members, done),
       askGroup: (group, done) => this.coordination.askMembers(group, done),
@@ -573,7 +573,7 @@ export class ClusterNode {
           host.replica(group)?.machine.memory?.ownership.next ? 0 : view.preferredLeader(group),
         pauseMsMax: () => clusterSettingsOf(view.state).movesPauseMsMax,
         onPause: (pausedMs) => this.coordination.coordinator.countPause(pausedMs),
-        isPaused: () => shutdown.isUnderWay,
+        isPaused: () => shutdown.isInProgress,
       }),
       this.repair,
       this.lifecycle,
@@ -777,7 +777,7 @@ export class ClusterNode {
   }
 
   /** Called when the cluster has forgotten this node. Returns false if a local replica may still be needed. */
-  private joinsAnew(): boolean {
+  private rejoinAsNewNode(): boolean {
     const { nodeId, store, ports } = this.options;
     const message = `the cluster has forgotten node ${nodeId}, which held no data; restart it to join as a new node`;
     this.isForgotten = giveUpMembership(this.host, store, this.view.state, () =>

@@ -52,7 +52,7 @@ import { ClusterNode } from './cluster-node.js';
 import { DataFolder } from './start/data-folder.js';
 import {
   identityOf,
-  refusalToFound,
+  refusalToBootstrap,
   type Identity,
   decodeNumber,
   decodeRefusal,
@@ -71,7 +71,7 @@ import { openColdTier, type NodeColdTier } from './replicas/replica-loader.js';
 import { createFirstReplicas, createLostReplicas } from './replicas/recovery.js';
 import { SecretKeeper } from './start/cluster-secret.js';
 import { clusterNodeStatus, statusResponse, waitingStatus, withProblems } from './status.js';
-import { ownClusterOf, UninitialisedNode } from './start/bootstrap.js';
+import { ownClusterOf, UninitializedNode } from './start/bootstrap.js';
 
 /** More calls than people and tools would make while the data directory is being opened. */
 const EARLY_CALLS_MAX = 1000;
@@ -87,7 +87,7 @@ class QuorateNode implements Node {
   private readonly folder: DataFolder;
   private readonly access: NodeAccess;
   private readonly secret: SecretKeeper;
-  private uninitialisedNode: UninitialisedNode | null = null;
+  private uninitializedNode: UninitializedNode | null = null;
   private clusterNode: ClusterNode | null = null;
   /** The addresses where the node will serve Redis clients once it is a member. */
   private readonly reservation: PortReservation;
@@ -197,7 +197,7 @@ class QuorateNode implements Node {
 
   private stopParts(): void {
     this.answerEarlyCalls();
-    this.uninitialisedNode?.end();
+    this.uninitializedNode?.end();
     this.reservation.release();
     this.folder.stop();
     this.secret.stop();
@@ -269,7 +269,7 @@ class QuorateNode implements Node {
     const control = atClientsPort(withCallLog(this.control, ports), {
       hasAuthenticator: ports.authenticator !== null,
       clusterIdNow: () => this.clusterNode?.view.state.clusterId ?? '',
-      selfNow: () => ((this.clusterNode ?? this.uninitialisedNode) === null ? null : this.self),
+      selfNow: () => ((this.clusterNode ?? this.uninitializedNode) === null ? null : this.self),
     });
     const logins = new CallLogins({
       access: this.access.control,
@@ -396,7 +396,7 @@ class QuorateNode implements Node {
   private startWaiting(done: (error: Error | null) => void): void {
     const { ports, settings } = this;
     assert(this.self !== null && this.store !== null, "the node's identity is loaded");
-    const refusal = refusalToFound(this.store);
+    const refusal = refusalToBootstrap(this.store);
     if (refusal !== null) {
       if (settings.single && settings.join.length === 0)
         return done(new QuorateError('REFUSED', `this node can't create a cluster: ${refusal}`));
@@ -404,11 +404,11 @@ class QuorateNode implements Node {
         join: settings.join,
       });
     }
-    this.uninitialisedNode = new UninitialisedNode({
+    this.uninitializedNode = new UninitializedNode({
       self: this.self,
       join: settings.join,
       ownCluster: ownClusterOf(settings),
-      refusalToFound: refusal ?? this.access.refusalToFound()?.message ?? null,
+      refusalToBootstrap: refusal ?? this.access.refusalToBootstrap()?.message ?? null,
       firstUsers: this.access.firstUsers,
       clock: ports.clock,
       timers: ports.timers,
@@ -417,11 +417,11 @@ class QuorateNode implements Node {
       client: ports.controlClient,
       problems: this.addressProblems,
       authenticator: ports.authenticator,
-      becomeMember: (membership, isFounder, then) =>
-        this.secret.onNewMember(membership, isFounder, () => this.become(membership, then)),
+      becomeMember: (membership, isBootstrapNode, then) =>
+        this.secret.onNewMember(membership, isBootstrapNode, () => this.become(membership, then)),
       refused: (code, message) => this.onRefused(new QuorateError(code, message), false),
     });
-    this.uninitialisedNode.start();
+    this.uninitializedNode.start();
     this.answerEarlyCalls();
     if (!settings.single)
       for (const problem of this.secret.problems()) ports.logger.warn('no usable join token', { problem });
@@ -435,7 +435,7 @@ class QuorateNode implements Node {
   private become({ clusterId, nodeId, state }: Membership, then: () => void): void {
     const store = this.store;
     if (store === null || this.stopped) return;
-    this.uninitialisedNode?.end();
+    this.uninitializedNode?.end();
     this.warnOfFormerNode(nodeId, state);
     // A node that lost its membership record may still have records of its replicas. All of these replicas are suspect.
     const groups = [...store.recovered.groups, ...createFirstReplicas(nodeId, state, store)];
@@ -480,7 +480,10 @@ class QuorateNode implements Node {
       return done(new UnknownVersionError(`cluster ${membership.clusterId}`, clusterVersion, this.versions));
     this.folder.raiseFormat(clusterVersion);
     assert(store !== null && checkpoints !== null && self !== null, 'the stores are open');
-    ports.logger.info('node is a cluster member', { clusterId: membership.clusterId, nodeId: membership.nodeId });
+    ports.logger.info('node is a cluster member', {
+      clusterId: membership.clusterId,
+      nodeId: membership.nodeId,
+    });
     const clusterNode = new ClusterNode({
       ports: { ...ports, fatal: this.fatal },
       settings,
@@ -521,7 +524,7 @@ class QuorateNode implements Node {
     this.secret.agree(clusterNode);
     this.answerEarlyCalls();
     clusterNode.start((error) => {
-      if (error === null && isNewMember) clusterNode.firstElections.onFounded();
+      if (error === null && isNewMember) clusterNode.firstElections.onCreated();
       done(error);
     });
   }
@@ -566,14 +569,14 @@ class QuorateNode implements Node {
   }
 
   private readonly control: ControlHandler = (method, request, reply) => {
-    const isEarly = this.uninitialisedNode === null && this.clusterNode === null && !this.stopped;
+    const isEarly = this.uninitializedNode === null && this.clusterNode === null && !this.stopped;
     if (isEarly && this.earlyCalls.length < EARLY_CALLS_MAX && (method === 'init' || method === 'status')) {
       this.earlyCalls.push(() => this.control(method, request, reply));
       return;
     }
-    const { self, clusterNode, uninitialisedNode } = this;
+    const { self, clusterNode, uninitializedNode } = this;
     const status = () => statusResponse(clusterNode, this.status());
-    answerControlCall({ self, clusterNode, uninitialisedNode, status }, method, request, reply);
+    answerControlCall({ self, clusterNode, uninitializedNode, status }, method, request, reply);
   };
 }
 

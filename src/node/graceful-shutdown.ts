@@ -31,7 +31,7 @@ const BUSY_MS_MAX = 1000;
 /** Shutdown doesn't wait longer than this for checkpoints, because the log already has all the data. */
 const CHECKPOINTS_MS_MAX = 1000;
 /** The time limit when all other nodes are stopping too. Without a quorum, commands can't complete anyway. */
-const FORSAKEN_MS_MAX = 500;
+const ALONE_MS_MAX = 500;
 /** Time between checks of whether the other nodes have a quorum without this node. */
 const QUORUM_CHECK_MS = 250;
 /** The wait for a quorum reserves this much of the timeout for the later steps, but no more than half of it. */
@@ -63,7 +63,7 @@ export interface GracefulShutdownDeps {
 type Step = 'leaderships' | 'quorum' | 'clients' | 'peers' | 'checkpoints' | 'nothing';
 
 export class GracefulShutdown {
-  isUnderWay = false;
+  isInProgress = false;
   /** Other nodes that have announced their shutdown and haven't restarted since. */
   private readonly stopping = new Set<NodeId>();
   private readonly transfers: ShutdownTransfers;
@@ -110,12 +110,12 @@ export class GracefulShutdown {
    */
   onLinkUp(node: NodeId): void {
     this.stopping.delete(node);
-    if (this.isUnderWay) this.announceTo(node);
+    if (this.isInProgress) this.announceTo(node);
   }
 
   begin(done: () => void): void {
     const { clock, view, nodeId } = this.deps;
-    this.isUnderWay = true;
+    this.isInProgress = true;
     this.begunMs = this.stepBegunMs = clock.monoMs();
     for (const { id } of view.state.nodes) if (id !== nodeId) this.announceTo(id);
     this.poll(done);
@@ -160,9 +160,14 @@ export class GracefulShutdown {
     }
     const { step, tookMs } = this;
     const reasons = this.risks === null ? [] : describeRisks(this.risks);
-    if (step !== 'nothing') logger.warn('shutting down with unfinished work', { waitedFor: step, isLate, tookMs });
+    if (step !== 'nothing')
+      logger.warn('shutting down with unfinished work', { waitedFor: step, isLate, tookMs });
     else if (reasons.length === 0) logger.info('graceful shutdown finished', { tookMs });
-    else logger.warn('some groups will have no quorum until this node or other nodes are back', { reasons, tookMs });
+    else
+      logger.warn('some groups will have no quorum until this node or other nodes are back', {
+        reasons,
+        tookMs,
+      });
     done();
   }
 
@@ -236,6 +241,6 @@ export class GracefulShutdown {
     const isAlone = others.length > 0 && others.every(({ id }) => this.isStopping(id) || host.isNodeDown(id));
     if (!isAlone) this.aloneSinceMs = null;
     else this.aloneSinceMs ??= nowMs;
-    return this.aloneSinceMs !== null && nowMs - this.aloneSinceMs >= FORSAKEN_MS_MAX;
+    return this.aloneSinceMs !== null && nowMs - this.aloneSinceMs >= ALONE_MS_MAX;
   }
 }

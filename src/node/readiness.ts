@@ -31,7 +31,7 @@ import { servingGroups, type ServedGroups } from './cluster/served-groups.js';
 /**
  * After startup, peer links come up one by one. No shard is assumed to have lost its quorum until this time has passed.
  */
-const FIRST_LOOK_MS = 10_000;
+const STARTUP_GRACE_MS = 10_000;
 const NAMES_MAX = 16;
 /** Far longer than a write takes on any working disk. */
 const LOG_WRITE_MS_MAX = 120_000;
@@ -42,7 +42,7 @@ export const OTHER_PROCESSES_START = 'other processes of this server are still s
 export interface ReadinessDeps {
   /** Replicas are being loaded from disk. */
   readonly isLoading: boolean;
-  readonly shutdown: { readonly isUnderWay: boolean };
+  readonly shutdown: { readonly isInProgress: boolean };
   readonly host: { readonly logWriteMs: number };
   readonly view: { readonly state: MetaState };
   readonly served: Pick<ServedGroups, 'leaderless' | 'unserved' | 'hasMajority' | 'isBlocked'>;
@@ -87,7 +87,7 @@ export class Readiness {
   /** One sentence for each reason the node isn't ready. Empty if it is ready. */
   missing(): readonly string[] {
     const { shutdown, isLoading, view, served } = this.deps;
-    if (shutdown.isUnderWay) return ['the node is shutting down'];
+    if (shutdown.isInProgress) return ['the node is shutting down'];
     if (this.whyDead() !== '') return [this.whyDead()];
     if (isLoading) return ['replicas are being loaded from disk'];
     if (this.isStarting) {
@@ -105,7 +105,7 @@ export class Readiness {
 
   private missingAtStart(): string[] {
     const { served, catchUp, view } = this.deps;
-    const isSure = this.ports.clock.monoMs() - this.startedAtMs >= FIRST_LOOK_MS;
+    const isSure = this.ports.clock.monoMs() - this.startedAtMs >= STARTUP_GRACE_MS;
     const leaderless = served.leaderless();
     const electing = leaderless
       .filter((group) => !served.isBlocked(group))
@@ -118,7 +118,9 @@ export class Readiness {
       return led.length === 0 ? [] : [sentence(nameGroups(led).join(', '))];
     };
     const rebuilding = catchUp.predecessors().flatMap(({ node, groups }) => {
-      const next = isInMemory(view.state.clusterId) ? '' : ` (start the rebuild with quorate node remove ${node})`;
+      const next = isInMemory(view.state.clusterId)
+        ? ''
+        : ` (start the rebuild with quorate node remove ${node})`;
       return naming(groups, (names) => `node ${node}'s replicas of ${names} haven't been rebuilt yet${next}`);
     });
     return [...rebuilding, ...naming(catchUp.behind(), (names) => `replicas of ${names} are catching up`)];

@@ -40,7 +40,7 @@ export function clusterNodeStatus(clusterNode: ClusterNode): NodeStatus {
     whyDead: clusterNode.readiness.whyDead(),
     unserved: clusterNode.readiness.unserved(),
     catchingUp: clusterNode.catchUp.behind(),
-    isStopping: clusterNode.shutdown.isUnderWay,
+    isStopping: clusterNode.shutdown.isInProgress,
     replicas: replicas.map((replica): ReplicaStatus => ({
       group: replica.group,
       replica: replica.id,

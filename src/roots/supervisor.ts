@@ -4,7 +4,7 @@ import {
   createPinoLogger,
   createSystemEntropy,
   describeStartFailure,
-  drawMachineId,
+  generateMachineId,
   endOnUncaught,
   fatalReasonOf,
   ForkedProcess,
@@ -91,7 +91,7 @@ export async function runSupervisor(
     stopListening = await listenShared(clientAddresses(settings), (socket, listener) =>
       supervisor === null ? socket.destroy() : supervisor.onConnection(socket, listener),
     );
-    id = folders?.open() ?? drawMachineId();
+    id = folders?.open() ?? generateMachineId();
   } catch (error) {
     if (!isError(error)) throw error;
     fatal(fatalReasonOf(error), describeStartFailure(error, settings.data), error);

@@ -279,10 +279,10 @@ function placesIn(
   count: number,
 ): { readonly least: number; readonly most: number } {
   if (count === 0) return { least: 0, most: 0 };
-  const dearest = all[count - 1] as number;
-  const most = own.filter((cost) => cost <= dearest).length;
-  const hasRivals = all[count] === dearest;
-  return { least: hasRivals ? own.filter((cost) => cost < dearest).length : most, most };
+  const highestCost = all[count - 1] as number;
+  const most = own.filter((cost) => cost <= highestCost).length;
+  const hasRivals = all[count] === highestCost;
+  return { least: hasRivals ? own.filter((cost) => cost < highestCost).length : most, most };
 }
 
 /**

@@ -129,7 +129,8 @@ export class LeaderHints {
     const format = reader.u8();
     if (format !== FORMAT_VERSION) throw new RangeError(`leader hints: format version ${format} is unknown`);
     const count = reader.u32();
-    if (count * HINT_BYTES > reader.remaining) throw new RangeError(`leader hints: too few bytes for ${count} hints`);
+    if (count * HINT_BYTES > reader.remaining)
+      throw new RangeError(`leader hints: too few bytes for ${count} hints`);
     let changed = 0;
     for (let i = 0; i < count; i++) {
       const group = reader.u32();

@@ -70,7 +70,10 @@ export function planFirstPlacement(
   replicas: number,
 ): NodeId[][] {
   assert(nodes.length > 0, 'placement needs a node');
-  assert(shardCount >= 1 && replicas >= 1, `invalid placement of ${shardCount} shards with ${replicas} replicas`);
+  assert(
+    shardCount >= 1 && replicas >= 1,
+    `invalid placement of ${shardCount} shards with ${replicas} replicas`,
+  );
   const accepting = nodes.map((node): PlacementNode => ({ ...node, role: 'takes' }));
   const empty = Array.from({ length: shardCount }, (_, i): PlacedShard => ({ id: i + 1, nodes: [] }));
   const { relocations } = planRelocations(accepting, empty, replicas, 'balance');

@@ -4,10 +4,10 @@ import path from 'node:path';
 import { expect, it } from 'vitest';
 import { parse } from 'yaml';
 
-import { metricsCatalogue } from '../../scripts/docs/metrics-catalogue.js';
+import { metricsCatalog } from '../../scripts/docs/metrics-catalog.js';
 
 const root = path.resolve(import.meta.dirname, '..', '..');
-const catalogue = new Map(metricsCatalogue(root).map((metric) => [metric.name, metric]));
+const catalogue = new Map(metricsCatalog(root).map((metric) => [metric.name, metric]));
 
 interface Rules {
   readonly groups: readonly { readonly rules: readonly { readonly expr: string }[] }[];

@@ -174,7 +174,7 @@ function checkBlock(packed: Uint8Array, from: number, end: number, at: number, p
   while (from < end) {
     const token = packed[from++] as number;
     let literals = token >>> 4;
-    for (let goesOn = literals === 15; goesOn && from < end; goesOn = packed[from++] === 255)
+    for (let continues = literals === 15; continues && from < end; continues = packed[from++] === 255)
       literals += packed[from] as number;
     from += literals;
     at += literals;
@@ -182,9 +182,10 @@ function checkBlock(packed: Uint8Array, from: number, end: number, at: number, p
     if (from === end) return; // the last sequence has no match
     if (from + 2 > end) break;
     const distance = (packed[from++] as number) | ((packed[from++] as number) << 8);
-    if (distance === 0 || distance > at) throw new Error(`LZ4 block has an invalid match ${distance} bytes before ${at}`);
+    if (distance === 0 || distance > at)
+      throw new Error(`LZ4 block has an invalid match ${distance} bytes before ${at}`);
     at += (token & 15) + 4;
-    for (let goesOn = (token & 15) === 15; goesOn && from < end; goesOn = packed[from++] === 255)
+    for (let continues = (token & 15) === 15; continues && from < end; continues = packed[from++] === 255)
       at += packed[from] as number;
   }
   throw new Error('LZ4 block is truncated');

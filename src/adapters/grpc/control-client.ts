@@ -177,7 +177,10 @@ function asFailure(error: ServiceError, address: string, isEncrypted: boolean): 
     return { code: reason as ErrorReason, message: error.details };
   }
   if (error.code === status.UNIMPLEMENTED) {
-    return { code: 'UNAVAILABLE', message: `${address} isn't a Quorate node, or runs an incompatible version` };
+    return {
+      code: 'UNAVAILABLE',
+      message: `${address} isn't a Quorate node, or runs an incompatible version`,
+    };
   }
   if (NEVER_SENT.test(error.details)) {
     return {

@@ -171,7 +171,10 @@ export class MessageInput implements PartialInput {
     const { receiver } = this;
     if (why === 'malformed') receiver.finish(status.INTERNAL, "can't decompress a message");
     else
-      receiver.finish(status.RESOURCE_EXHAUSTED, `a message is larger than ${receiver.messageBytesMax} bytes`);
+      receiver.finish(
+        status.RESOURCE_EXHAUSTED,
+        `a message is larger than ${receiver.messageBytesMax} bytes`,
+      );
     return null;
   }
 

@@ -52,7 +52,7 @@ export class SocketAuthenticator extends Keyring {
   prove(socket: Socket, address: string, done: (problem: string | null) => void): void {
     run(socket, this.dialOn(socket, address, false), (outcome) => {
       if (outcome?.kind !== 'accepted')
-        done(outcome?.kind === 'refused' ? outcome.text : 'it did not finish the handshake between nodes');
+        done(outcome?.kind === 'refused' ? outcome.text : "it didn't finish the node handshake");
       else done(null);
     });
   }

@@ -59,7 +59,7 @@ const STALL_MS = 1000;
  */
 const KEEP_ALIVE_MS = 1000;
 /** A node that sent anything within this time is still running. This must be longer than the keep-alive interval. */
-const SPEAKING_MS = 1500;
+const RECENTLY_ACTIVE_MS = 1500;
 /** A connection that has been silent for this long is dead. */
 const IDLE_MS = 5000;
 const HANDSHAKE_MS = 2000;
@@ -154,7 +154,7 @@ class TcpPeers implements PeerNetwork, LinkDeps {
   ): void {
     assert(this.started === null, 'started twice');
     const { known, inForce } = this.versions;
-    const guard = new HandshakeGuard(identity, known, inForce, (node) => this.isSpeaking(node));
+    const guard = new HandshakeGuard(identity, known, inForce, (node) => this.isRecentlyActive(node));
     this.started = { guard, handlers };
     const accept = (socket: Socket): void => this.onAccept(socket);
     this.port.listen('links', listen, accept, (error, bound, close) => {
@@ -378,10 +378,10 @@ class TcpPeers implements PeerNetwork, LinkDeps {
     return links[channel === 'bulk' ? 1 : 0];
   }
 
-  private isSpeaking(node: NodeId): boolean {
+  private isRecentlyActive(node: NodeId): boolean {
     const links = this.links.get(node);
     if (links === undefined) return false;
-    const sinceMs = this.clock.monoMs() - SPEAKING_MS;
+    const sinceMs = this.clock.monoMs() - RECENTLY_ACTIVE_MS;
     return links.some((link) => link.heardAtMs > sinceMs);
   }
 
@@ -428,7 +428,10 @@ class PeerCounters {
     });
     this.sent = perChannel('peer_frames_sent_total', 'Frames queued for sending to peers.');
     this.received = perChannel('peer_frames_received_total', 'Complete frames received from peers.');
-    this.dropped = perChannel('peer_frames_dropped_total', 'Frames dropped because the link was down or its queue was full.');
+    this.dropped = perChannel(
+      'peer_frames_dropped_total',
+      'Frames dropped because the link was down or its queue was full.',
+    );
     this.malformed = this.registry.counter(
       'peer_malformed_total',
       'Peer connections closed because of malformed data.',

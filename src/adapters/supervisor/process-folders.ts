@@ -12,7 +12,7 @@ const SECRET = 'cluster-secret';
 const LEAVING = 'leaving';
 const DELETED = '.deleted';
 
-export function drawMachineId(): string {
+export function generateMachineId(): string {
   return randomBytes(6).toString('hex');
 }
 
@@ -43,7 +43,7 @@ export class ProcessFolders {
     const file = `${this.folder}/machine`;
     const stored = fs.existsSync(file) ? fs.readFileSync(file, 'utf8').trim() : '';
     if (MACHINE_ID.test(stored)) return stored;
-    const id = drawMachineId();
+    const id = generateMachineId();
     fs.writeFileSync(file, `${id}\n`, { flush: true });
     return id;
   }

@@ -154,7 +154,10 @@ export class Supervisor {
     const { clock, timers, logger } = this.deps;
     const mayBeTaken = TAKEN_CODES.includes(code) && clock.monoMs() - this.beganAtMs < PREDECESSORS_MS;
     if (!slot.hasListened && !mayBeTaken) {
-      logger.error('a process failed to start; see its last log line for the reason', { process: slot.number, why });
+      logger.error('a process failed to start; see its last log line for the reason', {
+        process: slot.number,
+        why,
+      });
       this.exitCode = code || EXIT_CODES.internal;
       this.stop();
       return;

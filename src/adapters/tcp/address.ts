@@ -13,7 +13,9 @@ export function parseAddress(address: string): HostPort {
   const host = match?.[1] ?? match?.[2];
   const port = Number(match?.[3]);
   if (host === undefined || port > 65_535) {
-    throw new QuorateError('INVALID_ARGUMENT', `'${address}' isn't a valid address: expected HOST:PORT`, { address });
+    throw new QuorateError('INVALID_ARGUMENT', `'${address}' isn't a valid address: expected HOST:PORT`, {
+      address,
+    });
   }
   return { host, port };
 }

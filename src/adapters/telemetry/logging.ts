@@ -107,8 +107,8 @@ function printerOf({ descriptor = 1, format = 'json' }: PinoLoggerOptions): (lin
   sink.on('error', () => undefined);
   const isTerminal = isatty(descriptor);
   if (format === 'json' || (format === 'auto' && !isTerminal)) return (line) => void sink.write(line);
-  const hasColours = isTerminal && !process.env['NO_COLOR'] && process.env['TERM'] !== 'dumb';
-  return (line) => void sink.write(textOfLine(JSON.parse(line) as LogFields, hasColours));
+  const hasColors = isTerminal && !process.env['NO_COLOR'] && process.env['TERM'] !== 'dumb';
+  return (line) => void sink.write(textOfLine(JSON.parse(line) as LogFields, hasColors));
 }
 
 function shownKey(key: unknown, keys: PinoLoggerOptions['keys']): string {
@@ -119,16 +119,16 @@ function shownKey(key: unknown, keys: PinoLoggerOptions['keys']): string {
 
 /** ANSI SGR codes. */
 const DIM = 2;
-const COLOUR_OF_LEVEL: Readonly<Record<string, number>> = { debug: 34, info: 32, warn: 33, error: 31 };
+const LEVEL_COLORS: Readonly<Record<string, number>> = { debug: 34, info: 32, warn: 33, error: 31 };
 const COMPONENT_WIDTH = 11;
 
 /** Formats a human-readable log line. Pure. Client input can never start a new line or control the terminal. */
-export function textOfLine(line: LogFields, hasColours: boolean): string {
+export function textOfLine(line: LogFields, hasColors: boolean): string {
   const { time, level, component, event, pid: _, ...fields } = line;
-  const paint = (code: number, text: string): string => (hasColours ? `\x1b[${code}m${text}\x1b[0m` : text);
+  const paint = (code: number, text: string): string => (hasColors ? `\x1b[${code}m${text}\x1b[0m` : text);
   const words = [
     paint(DIM, String(time)),
-    paint(COLOUR_OF_LEVEL[String(level)] ?? DIM, String(level).toUpperCase().padEnd(5)),
+    paint(LEVEL_COLORS[String(level)] ?? DIM, String(level).toUpperCase().padEnd(5)),
     paint(DIM, String(component).padEnd(COMPONENT_WIDTH)),
     escaped(String(event)),
     ...Object.entries(fields).map(([name, value]) => paint(DIM, `${name}=`) + textOf(value)),

@@ -251,9 +251,9 @@ class SamplingTracer implements Tracer {
       this.isExporting = false;
       (problem === null ? this.exported : this.dropped).inc(spans.length);
       if (problem !== null) this.warn(problem);
-      const goesOn =
+      const continues =
         this.whenFlushed !== null || (problem === null && this.waiting.length >= EXPORTED_SPANS_MAX);
-      if (goesOn) this.exportNow();
+      if (continues) this.exportNow();
       else if (this.waiting.length > 0) this.exportLater();
     });
   }

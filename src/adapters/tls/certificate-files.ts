@@ -108,7 +108,7 @@ export function isValidFor(certificate: X509Certificate, host: string): boolean 
  * writes no purposes by default. Such a certificate counts as a node's only if it has a host as a subject alternative
  * name.
  */
-export function isOfNode(certificate: X509Certificate): boolean {
+export function isNodeCertificate(certificate: X509Certificate): boolean {
   if ((certificate.keyUsage as unknown) !== undefined) return hasPurpose(certificate, 'serverAuth');
   return /(^|, )(DNS|IP Address):/.test(certificate.subjectAltName ?? '');
 }
@@ -132,8 +132,7 @@ function readText(fileOrPem: string, what: string, problems: string[]): string {
     return text;
   } catch (error) {
     const code = isError(error) && 'code' in error ? String(error.code) : String(error);
-    const why =
-      code === 'ENOENT' ? 'file not found' : code === 'EACCES' ? 'permission denied' : code;
+    const why = code === 'ENOENT' ? 'file not found' : code === 'EACCES' ? 'permission denied' : code;
     problems.push(`${what} ${file}: ${why}`);
     return '';
   }

@@ -119,7 +119,9 @@ export class Certificates {
       return { loaded: read.files, context: createSecureContext(tlsFilesOf(read.files)) };
     } catch (error) {
       const name = nameOf(this.files.cert, 'the certificate');
-      return [`OpenSSL rejected ${name} (${(error as Error).message}); create a new one with \`quorate cert\``];
+      return [
+        `OpenSSL rejected ${name} (${(error as Error).message}); create a new one with \`quorate cert\``,
+      ];
     }
   }
 }
@@ -148,7 +150,7 @@ export function tlsFilesOf({ cert, key, ca }: LoadedFiles): {
   };
 }
 
-const LOOK_EVERY_MS = 5_000;
+const POLL_EVERY_MS = 5_000;
 
 export interface CertificateWatch {
   /** Reloads all files, whether or not they have changed. */
@@ -169,17 +171,17 @@ export interface CertificateWatch {
 export function watchCertificates(
   all: readonly Certificates[],
   onReload: (certificates: Certificates, hasChanged: boolean) => void = () => undefined,
-  everyMs = LOOK_EVERY_MS,
+  everyMs = POLL_EVERY_MS,
 ): CertificateWatch {
   const load = async (certificates: Certificates, isRetry = false): Promise<void> => {
     const before = certificates.problems.join();
     const hasChanged = await certificates.reload();
     if (!isRetry || certificates.problems.join() !== before) onReload(certificates, hasChanged);
   };
-  const lookers = all.map((certificates) =>
-    createLooker(certificates, (isRetry) => load(certificates, isRetry)),
+  const pollers = all.map((certificates) =>
+    createPoller(certificates, (isRetry) => load(certificates, isRetry)),
   );
-  const timer = setInterval(() => lookers.forEach((look) => void look()), everyMs);
+  const timer = setInterval(() => pollers.forEach((look) => void look()), everyMs);
   timer.unref();
   return {
     reload: () => all.forEach((certificates) => void load(certificates)),
@@ -187,7 +189,7 @@ export function watchCertificates(
   };
 }
 
-function createLooker(
+function createPoller(
   certificates: Certificates,
   load: (isRetry: boolean) => Promise<void>,
 ): () => Promise<void> {

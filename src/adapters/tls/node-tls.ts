@@ -11,7 +11,7 @@ import {
   type NodeSettings,
 } from '../../settings/index.js';
 import type { Protect } from '../tcp/listen.js';
-import { hasPurpose, isOfNode, isValidFor, oneLine, type LoadedFiles } from './certificate-files.js';
+import { hasPurpose, isNodeCertificate, isValidFor, oneLine, type LoadedFiles } from './certificate-files.js';
 import { Certificates, tlsFilesOf, watchCertificates, type CertificateWatch } from './certificates.js';
 import { createChannelCredentials, serverNameOf, type CallTls } from './client-tls.js';
 import type { PeerTls } from './peer-dialer.js';
@@ -128,7 +128,7 @@ function purposeProblem(
 }
 
 function problemForLinks({ chain: [own] }: LoadedFiles, { cert }: ListenerTls): string | null {
-  if (own === undefined || !hasPurpose(own, 'serverAuth') || isOfNode(own)) return null;
+  if (own === undefined || !hasPurpose(own, 'serverAuth') || isNodeCertificate(own)) return null;
   return `other nodes would treat the certificate ${cert} as a client certificate; issue it with a subject alternative name, or for serverAuth and clientAuth`;
 }
 

@@ -17,7 +17,7 @@ export interface PeerTls {
   readonly isOptional: boolean;
 }
 
-export interface Dialled {
+export interface Dialed {
   readonly socket: Socket;
   /**
    * If true, nothing may be sent before the socket's `secureConnect` event, because the other side isn't verified until
@@ -32,7 +32,7 @@ export class PeerDialer {
 
   constructor(private readonly tls: PeerTls | null) {}
 
-  dial({ host, port }: HostPort): Dialled {
+  dial({ host, port }: HostPort): Dialed {
     const { tls } = this;
     if (tls === null || (tls.isOptional && this.isPlainNext)) {
       this.isPlainNext = false;

@@ -14,7 +14,7 @@ import type { MetricsRegistry } from '../../base/index.js';
 import type { Logger } from '../../ports/index.js';
 import { isLoopback } from '../../settings/index.js';
 import { peekFirstBytes } from '../tcp/listen.js';
-import { isOfNode } from './certificate-files.js';
+import { isNodeCertificate } from './certificate-files.js';
 import { tlsFilesOf, type Certificates } from './certificates.js';
 
 const HANDSHAKE_MS = 10_000;
@@ -124,7 +124,7 @@ export class TlsAcceptor {
       const code = String(socket.authorizationError);
       return `its certificate ${CERTIFICATE_PROBLEMS[code] ?? `is not valid: ${code}`}`;
     }
-    if (isForNodes !== true || isOfNode(certificate)) return null;
+    if (isForNodes !== true || isNodeCertificate(certificate)) return null;
     return 'its certificate is for clients, not for nodes';
   }
 
@@ -140,9 +140,7 @@ export class TlsAcceptor {
 
   private refuse(socket: Socket, why: string): void {
     const { metrics, listener, logger } = this.options;
-    metrics
-      .counter('tls_refused_total', 'Connections rejected by TLS listeners', { listener })
-      .inc();
+    metrics.counter('tls_refused_total', 'Connections rejected by TLS listeners', { listener }).inc();
     const nowMs = performance.now();
     if (nowMs - this.warnedAtMs < WARN_EVERY_MS) return;
     this.warnedAtMs = nowMs;

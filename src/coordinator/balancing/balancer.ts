@@ -55,7 +55,7 @@ export class Balancer {
     if (this.isProposing) return;
     const { balancesLoad, splitsAutomatically, loadWindowMs } = clusterSettingsOf(state);
     if (!balancesLoad && areLeadersByLoad(state))
-      return this.carryOut(state, { kind: 'release', shard: 0, text: 'spreading leaders by count again' });
+      return this.execute(state, { kind: 'release', shard: 0, text: 'spreading leaders by count again' });
     const hasChoices = balancesLoad && state.nodes.length > 1 && state.shards.length > 1;
     if (!hasChoices && !splitsAutomatically) return this.forget();
     if (this.policy === null) {
@@ -65,7 +65,7 @@ export class Balancer {
     if (this.round?.left === 0) {
       const decision = this.policy.decide(state, this.round.reports, this.deps.facts(nowMs), nowMs);
       this.round = null;
-      if (decision !== null) this.carryOut(state, decision);
+      if (decision !== null) this.execute(state, decision);
     } else if (this.round === null && nowMs - this.askedAtMs >= loadWindowMs / STEPS_PER_WINDOW) {
       this.askedAtMs = nowMs;
       this.askAll(state);
@@ -87,7 +87,7 @@ export class Balancer {
     }
   }
 
-  private carryOut(state: MetaState, decision: BalanceDecision): void {
+  private execute(state: MetaState, decision: BalanceDecision): void {
     const { propose, events, logger } = this.deps;
     const commands = commandsOf(state, decision);
     const proposeNext = (): void => {
@@ -97,7 +97,8 @@ export class Balancer {
         return propose(command, (refusal) => {
           this.isProposing = false;
           if (refusal === null) proposeNext();
-          else logger.warn('balancing decision rejected', { decision: decision.text, reason: refusal.message });
+          else
+            logger.warn('balancing decision rejected', { decision: decision.text, reason: refusal.message });
         });
       }
       const action = actionOf(decision);

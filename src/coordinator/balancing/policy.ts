@@ -149,9 +149,9 @@ export class BalancePolicy {
     const spread = new LoadSpread(nodes, shards.map(loadedShardOf));
     const isMeasured = shards.every((shard) => shard.isMeasured);
     const highest = Math.max(0, ...spread.ranked.map((node) => spread.loadOf(node)));
-    const isUnderWay =
+    const isInProgress =
       this.uneven.lengthMs >= 0 && nowMs - this.changedAtMs < PLAN_REST_WINDOWS * loadWindowMs;
-    const band = isUnderWay ? EVEN_RATIO : UNEVEN_RATIO;
+    const band = isInProgress ? EVEN_RATIO : UNEVEN_RATIO;
     if (isMeasured) this.uneven.update(highest >= loadMin && spread.deviation > band, nowMs);
     if (isMeasured) this.levels.add(spread);
     this.light.update(highest < loadMin / 2, nowMs);
@@ -163,7 +163,7 @@ export class BalancePolicy {
       nodes,
       shards,
       spread,
-      overloaded: this.levels.nodesAbove(1 + (isUnderWay ? SPLIT_UNTIL_RATIO : UNEVEN_RATIO)),
+      overloaded: this.levels.nodesAbove(1 + (isInProgress ? SPLIT_UNTIL_RATIO : UNEVEN_RATIO)),
       nowMs,
       whyCopyDoesNotFit: this.whyCopyDoesNotFit,
     };
@@ -218,7 +218,8 @@ export class BalancePolicy {
     const { relocations, enables } = change;
     const planned = relocations.map((relocation) => moveOf(state, relocation));
     if (!planned.every((move) => move !== null)) return null;
-    const back = relocations[1] === undefined ? '' : `, in exchange for a replica of shard ${relocations[1].group}`;
+    const back =
+      relocations[1] === undefined ? '' : `, in exchange for a replica of shard ${relocations[1].group}`;
     const text =
       `moving a replica of ${describeShard(enables)} to node ${enables.to} so that it can lead there${back}: ` +
       describeLevels(spread, enables);

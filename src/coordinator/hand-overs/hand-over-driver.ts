@@ -75,7 +75,7 @@ export class HandOverDriver {
     // quickly as aborting.
     const mayAbort =
       (phase === 'creating' || phase === 'copying') && (this.attempt?.sealedAtMs ?? null) === null;
-    const noRoom = mayAbort ? this.ports.copyMemory.whyNoRoom() : null;
+    const noRoom = mayAbort ? this.ports.copyMemory.whyOutOfMemory() : null;
     if (noRoom !== null) {
       this.attempt?.cancel();
       return this.takeStep(plan, 'abort', noRoom);

@@ -54,12 +54,7 @@ export function createMigrationMetrics(
     succeeded: registry.counter('migration_success_total', 'Replica moves completed'),
     failed: (reason) =>
       registry.counter('migration_failures_total', 'Replica moves that were rolled back', { reason }),
-    duration: registry.histogram(
-      'migration_duration_seconds',
-      'Duration of replica moves',
-      {},
-      MOVE_SECONDS,
-    ),
+    duration: registry.histogram('migration_duration_seconds', 'Duration of replica moves', {}, MOVE_SECONDS),
     countPause: (pausedMs) => {
       blocked.inc();
       blockedSeconds.observe(pausedMs / 1000);

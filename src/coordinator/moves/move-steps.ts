@@ -74,7 +74,7 @@ export function nextStep(move: Move, facts: MoveFacts): Step | null {
     case 'switching':
       return change(move, seen, facts);
     case 'aborting':
-      return takeBack(move, seen);
+      return rollBack(move, seen);
     case 'planned':
     case 'done':
     case 'aborted':
@@ -178,7 +178,7 @@ function isSafeToShrink(staying: readonly MetaReplica[], { isAlive }: Pick<MoveF
   return staying.filter(({ node }) => isAlive(node)).length > staying.length / 2;
 }
 
-function takeBack(move: Move, { members, isJoint }: OrderResponse): Step {
+function rollBack(move: Move, { members, isJoint }: OrderResponse): Step {
   if (isJoint) return order('observe');
   const remove = addedLearners(move, members).map(({ replica }) => replica);
   return remove.length === 0 ? advance('aborted', [], move.note) : order('change', { remove });

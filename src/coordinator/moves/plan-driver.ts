@@ -398,7 +398,7 @@ interface Waiting {
   fewest: number;
   fellAtMs: MonoMs;
   /** The time of the last check. One check serves all of a plan's moves. */
-  lookedAtMs: MonoMs;
+  checkedAtMs: MonoMs;
   /**
    * Once true, this stays true. The node may become a leader again when other leaders die, but that doesn't delay the
    * moves.
@@ -434,11 +434,11 @@ class DrainLeaders {
   private isWaiting(state: MetaState, { id, node }: Plan, nowMs: MonoMs): boolean {
     let waiting = this.waiting.get(id);
     if (waiting === undefined) {
-      waiting = { fewest: Infinity, fellAtMs: nowMs, lookedAtMs: -1, isOver: false };
+      waiting = { fewest: Infinity, fellAtMs: nowMs, checkedAtMs: -1, isOver: false };
       this.waiting.set(id, waiting);
     }
-    if (waiting.isOver || waiting.lookedAtMs === nowMs) return !waiting.isOver;
-    waiting.lookedAtMs = nowMs;
+    if (waiting.isOver || waiting.checkedAtMs === nowMs) return !waiting.isOver;
+    waiting.checkedAtMs = nowMs;
     const left = this.ports.isAlive(node) ? this.countLed(state, node) : 0;
     if (left < waiting.fewest) {
       waiting.fewest = left;

@@ -57,8 +57,8 @@ export class DeadNodes {
   }
 
   private isUnheardByMost(node: NodeId): boolean {
-    const deaf = this.present.filter((witness) => !this.ports.hears(witness, node)).length;
-    return 2 * deaf > this.present.length;
+    const cannotReach = this.present.filter((witness) => !this.ports.hears(witness, node)).length;
+    return 2 * cannotReach > this.present.length;
   }
 
   /** A fingerprint of the dead nodes. When it changes, the coordinator must plan again. */
@@ -100,7 +100,7 @@ const RETRY_MS = 1_000;
  * container without a volume joins as a new node every time it starts. Without this, the cluster would remember all of
  * those nodes, and every node would keep trying to connect to them.
  */
-export class Forgetting {
+export class NodeForgetter {
   private isAsking = false;
   private notBeforeMs: MonoMs = 0;
 

@@ -149,10 +149,10 @@ function crowdedLabel(state: MetaState, others: readonly NodeId[], from: NodeId,
   // hosts.
   for (let depth = 1; depth <= labelsOf(to).length; depth++) {
     const domain = (node: NodeId): string => labelsOf(node).slice(0, depth).join(', ');
-    const neighbour = others.find((node) => domain(node) === domain(to));
-    if (neighbour === undefined) return null;
+    const neighbor = others.find((node) => domain(node) === domain(to));
+    if (neighbor === undefined) return null;
     if (!others.some((node) => domain(node) === domain(from)))
-      return `node ${to} and node ${neighbour}, which has a replica, are both in ${domain(to)}, so they could fail together`;
+      return `node ${to} and node ${neighbor}, which has a replica, are both in ${domain(to)}, so they could fail together`;
   }
   return null;
 }

@@ -268,7 +268,9 @@ function between(
 function shardWithSlots(state: MetaState, id: GroupId): MetaShard | string {
   const shard = shardWithId(state, id);
   if (shard === undefined) return noSuchShard(state, id);
-  return hasSlots(shard) ? shard : `shard ${id} has no slots, because a split is still filling it or it was merged`;
+  return hasSlots(shard)
+    ? shard
+    : `shard ${id} has no slots, because a split is still filling it or it was merged`;
 }
 
 function areAdjacent(a: SlotRange, b: SlotRange): boolean {

@@ -187,9 +187,7 @@ export function decideSkip(state: MetaState, order: SkipOrder, reportOf: ReportO
   }
   const voters = all.filter(({ isLearner }) => !isLearner);
   if (2 * voters.filter(({ report }) => isHalted(report)).length <= voters.length)
-    return refuse(
-      `a majority of shard ${group}'s voters must be halted; see quorate shard recover --help`,
-    );
+    return refuse(`a majority of shard ${group}'s voters must be halted; see quorate shard recover --help`);
   return {
     request: { group, index, term: target.term, position, abandoned: unknown.map(({ replica }) => replica) },
     losses: [

@@ -179,19 +179,19 @@ export class CallLogins {
     return this.deps.access.correlationIds.of(traceParent);
   }
 
-  /** `ofRequest` is the correlation id to use when all calls belong to one HTTP request. */
+  /** `requestId` is the correlation id to use when all calls belong to one HTTP request. */
   private controlFor(
     protocol: Client['protocol'],
     { address }: Caller,
     outcome: Outcome,
     control: ControlHandler,
-    ofRequest?: string,
+    requestId?: string,
   ): ControlHandler {
     const { access } = this.deps;
     return (method, request, reply) => {
       const right = rightFor(method, request);
       if (right === null) return control(method, request, reply);
-      const correlationId = ofRequest ?? correlationIdOf(request) ?? access.correlationIds.of();
+      const correlationId = requestId ?? correlationIdOf(request) ?? access.correlationIds.of();
       const event: AuditEvent = {
         correlationId,
         user: userOf(outcome),
@@ -224,7 +224,10 @@ export class CallLogins {
     if (ended !== null) return { code: ended.reason, message: ended.message };
     if (!principal.permissions.allows(act)) {
       access.refusals.permission.inc();
-      return { code: 'PERMISSION_DENIED', message: `user ${principal.name} doesn't have the +${act.name} permission` };
+      return {
+        code: 'PERMISSION_DENIED',
+        message: `user ${principal.name} doesn't have the +${act.name} permission`,
+      };
     }
     const message = principal.chargeRequest(0, clock.monoMs());
     if (message === '') return null;

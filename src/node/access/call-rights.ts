@@ -19,11 +19,11 @@ const toRead = (act: Act): CallRight => ({ act, isChange: false });
 const onKeys = (act: Act): CallRight => ({ act, isChange: false, touchesKeys: true });
 const toChange = (act: Act): CallRight => ({ act, isChange: true });
 
-/** Settings that decide who gets in or what is recorded, and the quotas of prefixes, whose rules can delete keys. */
+/** Settings that control access, auditing or which prefixes appear in metrics, and rules, which can delete keys. */
 const ACCESS_SETTING = /^(allow|audit)\.|^admission$|^metrics\.prefixes$|^rule:/;
 
 /** Node-to-node calls. The client port rejects them regardless of permissions (call-filters.ts). */
-const ofNodes = (): CallRight => toRead(ACTS.changeAccess);
+const nodeOnly = (): CallRight => toRead(ACTS.changeAccess);
 
 /** Null means that anyone may make the call. */
 const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['request']) => CallRight | null } =
@@ -45,9 +45,9 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
     traceClient: () => onKeys(ACTS.debug),
     profile: () => toChange(ACTS.debug),
     nodeReport: () => toRead(ACTS.debug),
-    recordEvents: ofNodes,
-    usage: ofNodes,
-    slotUsage: ofNodes,
+    recordEvents: nodeOnly,
+    usage: nodeOnly,
+    slotUsage: nodeOnly,
     traceKey: () => onKeys(ACTS.traceKey),
     init: () => toChange(ACTS.changeAccess),
     // Nodes have unrestricted access, so a join token is as powerful as an administrator's permissions.
@@ -75,23 +75,23 @@ const RIGHTS: { readonly [M in ControlMethod]: (request: ControlMethods[M]['requ
     backupKeep: () => toRead(ACTS.backup),
     backupDone: () => toChange(ACTS.backup),
     archiveProgress: () => toRead(ACTS.backup),
-    cutStep: ofNodes,
+    cutStep: nodeOnly,
     holdHandOvers: () => onKeys(ACTS.restore),
     restoreState: ({ action, users }) => {
       if (action === 'get') return toRead(ACTS.restore);
       return toChange(users.length > 0 ? ACTS.changeAccess : ACTS.restore);
     },
     restoreShard: ({ action }) => (action === 'clear' ? toChange(ACTS.restore) : onKeys(ACTS.restore)),
-    join: ofNodes,
-    found: ofNodes,
-    report: ofNodes,
-    order: ofNodes,
-    mark: ofNodes,
-    nodeLoad: ofNodes,
-    audit: ofNodes,
-    fence: ofNodes,
-    writeCheckpoint: ofNodes,
-    storeUsers: ofNodes,
+    join: nodeOnly,
+    found: nodeOnly,
+    report: nodeOnly,
+    order: nodeOnly,
+    mark: nodeOnly,
+    nodeLoad: nodeOnly,
+    audit: nodeOnly,
+    fence: nodeOnly,
+    writeCheckpoint: nodeOnly,
+    storeUsers: nodeOnly,
   };
 
 export function rightFor<M extends ControlMethod>(

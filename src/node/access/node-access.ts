@@ -51,10 +51,11 @@ export class NodeAccess {
   start(state: MetaState | null, done: (error: Error | null) => void): void {
     const { ports, settings } = this;
     const file = settings.auth.adminPasswordFile;
-    if (settings.auth.recovery) ports.logger.warn('auth.recovery is on: clients on this machine have unrestricted access');
+    if (settings.auth.recovery)
+      ports.logger.warn('auth.recovery is on: clients on this machine have unrestricted access');
     if (state !== null) return done(this.join(state));
     const onlyJoins = settings.join.length > 0 && !settings.single && settings.storage === 'disk';
-    if (file === '') return done(onlyJoins ? null : this.refusalToFound());
+    if (file === '') return done(onlyJoins ? null : this.refusalToBootstrap());
     ports.readMachineFile(file, (error, bytes) => {
       const password = bytes === null ? '' : decodeUtf8(bytes).replace(/\r?\n$/, '');
       const problem = error?.message ?? (bytes === null ? `${file} doesn't exist` : `${file} is empty`);
@@ -69,7 +70,7 @@ export class NodeAccess {
   }
 
   /** Returns the reason this node must not create a cluster, or null if it may. */
-  refusalToFound(): QuorateError | null {
+  refusalToBootstrap(): QuorateError | null {
     if (this.firstUsers !== null) return null;
     return this.refusalWithoutUsers("put the first user's password in a file (auth.adminPasswordFile)");
   }
@@ -79,9 +80,12 @@ export class NodeAccess {
     this.onMap(state);
     if (state.users !== undefined) return null;
     if (this.settings.auth.adminPasswordFile !== '') {
-      this.ports.logger.warn('auth.adminPasswordFile has no effect because the cluster was created without it', {
-        next: 'quorate user add',
-      });
+      this.ports.logger.warn(
+        'auth.adminPasswordFile has no effect because the cluster was created without it',
+        {
+          next: 'quorate user add',
+        },
+      );
     }
     return this.refusalWithoutUsers('add users first (quorate user add)');
   }

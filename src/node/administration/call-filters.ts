@@ -17,7 +17,7 @@ import { formatRefusal, type Answered } from '../cluster/node-calls.js';
 // (docs/decisions/0026-calls-between-nodes.md and 0046-cluster-secret.md).
 
 /** The calls that only nodes may make. */
-export const OF_NODES: ReadonlySet<ControlMethod> = new Set([
+export const NODE_ONLY_CALLS: ReadonlySet<ControlMethod> = new Set([
   'join',
   'found',
   'report',
@@ -50,7 +50,7 @@ export function atClientsPort(control: ControlHandler, deps: ClientsPortDeps): C
   return (method, request, reply) => {
     if (method === 'hello' && deps.hasAuthenticator)
       return answerHello(deps, request as HelloRequest, reply as Answered<'hello'>);
-    if (OF_NODES.has(method)) {
+    if (NODE_ONLY_CALLS.has(method)) {
       const message = `only nodes can call ${method}, and they must use the peer port (--peer)`;
       return reply({ code: 'REFUSED', message }, null);
     }

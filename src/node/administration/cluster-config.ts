@@ -76,7 +76,8 @@ const ROW = {
   help: 'a rule for the keys with this prefix',
 };
 
-const NO_DISK = 'max-disk requires disk storage, but this node runs with --storage memory; use only max-memory';
+const NO_DISK =
+  'max-disk requires disk storage, but this node runs with --storage memory; use only max-memory';
 
 /** Handles `config` calls for prefix rules, whose names start with `rule:`. */
 function answerRuleConfig(

@@ -19,14 +19,14 @@ import { isUserTable } from '../access/user-administration.js';
 import type { ClusterNode } from '../cluster-node.js';
 import { STILL_STARTING } from '../cluster/addresses.js';
 import { leadingMetaReplica } from '../cluster/meta-client.js';
-import { isPassedOn, nameOf, noLeaderOf, type Answered } from '../cluster/node-calls.js';
-import type { UninitialisedNode } from '../start/bootstrap.js';
+import { isForwarded, nameOf, noLeaderOf, type Answered } from '../cluster/node-calls.js';
+import type { UninitializedNode } from '../start/bootstrap.js';
 import { answerConfig, answerUpgrade } from './cluster-config.js';
 import { answerCanStop } from './stop-check.js';
 
 export interface ControlledNode {
   readonly self: Instance | null;
-  readonly uninitialisedNode: UninitialisedNode | null;
+  readonly uninitializedNode: UninitializedNode | null;
   readonly clusterNode: ClusterNode | null;
   readonly status: () => ControlMethods['status']['response'];
 }
@@ -125,38 +125,39 @@ function byMetaLeader<M extends 'join' | 'report' | 'config' | 'upgrade' | 'stor
   answer: Handler<ClusterNode, M>,
 ): Handler<ControlledNode, M> {
   return byMember<M>((clusterNode, request, reply) => {
-    const isAstray = isPassedOn(request) && leadingMetaReplica(clusterNode.host, clusterNode.view) === null;
-    if (isAstray) reply(noLeaderOf(META_GROUP), null);
+    const isMisrouted =
+      isForwarded(request) && leadingMetaReplica(clusterNode.host, clusterNode.view) === null;
+    if (isMisrouted) reply(noLeaderOf(META_GROUP), null);
     else answer(clusterNode, request, reply);
   });
 }
 
 function hello(node: ControlledNode, request: Request<'hello'>, reply: Answered<'hello'>): void {
-  const { self, clusterNode, uninitialisedNode } = node;
+  const { self, clusterNode, uninitializedNode } = node;
   if (self === null) reply(STARTING, null);
   else if (clusterNode !== null)
     reply(null, { self, clusterId: clusterNode.view.state.clusterId, waiting: [] });
-  else if (uninitialisedNode !== null) reply(null, uninitialisedNode.onHello(request));
+  else if (uninitializedNode !== null) reply(null, uninitializedNode.onHello(request));
   else reply(STARTING, null);
 }
 
 function init(node: ControlledNode, request: Request<'init'>, reply: Answered<'init'>): void {
-  const { clusterNode, uninitialisedNode } = node;
+  const { clusterNode, uninitializedNode } = node;
   if (clusterNode !== null) {
     const { clusterId, nodes } = clusterNode.view.state;
     const message = `this node is already a member of cluster ${clusterId} (${nodes.length} nodes)`;
     reply({ code: 'ALREADY_INITIALISED', message }, null);
-  } else if (uninitialisedNode !== null) uninitialisedNode.onInit(request, reply);
+  } else if (uninitializedNode !== null) uninitializedNode.onInit(request, reply);
   else reply(STARTING, null);
 }
 
 function found(node: ControlledNode, request: Request<'found'>, reply: Answered<'found'>): void {
-  const { clusterNode, uninitialisedNode } = node;
+  const { clusterNode, uninitializedNode } = node;
   if (clusterNode !== null) {
     const { clusterId } = clusterNode.view.state;
     const mine = request.step === 'genesis' && readMetaState(request.state)?.clusterId === clusterId;
     reply(null, { accepted: mine, reason: mine ? '' : `it already belongs to cluster ${clusterId}` });
-  } else if (uninitialisedNode !== null) uninitialisedNode.onFound(request, reply);
+  } else if (uninitializedNode !== null) uninitializedNode.onFound(request, reply);
   else reply(STARTING, null);
 }
 
@@ -169,7 +170,7 @@ function join(clusterNode: ClusterNode, request: Request<'join'>, reply: Answere
   }
   const missed =
     request.clusterId === ''
-      ? missedGenesis(clusterNode.view.state, clusterNode.options.self, request.from)
+      ? missedInitialState(clusterNode.view.state, clusterNode.options.self, request.from)
       : null;
   if (missed !== null) return reply(null, missed);
   clusterNode.meta.register(request.from, '', (failure, outcome) => {
@@ -208,7 +209,7 @@ function storeUsers(
  * join. After a restart, it therefore sends the initial state to the same processes that it had claimed. This is safe
  * because they were never members, so they can't have forgotten a vote.
  */
-function missedGenesis(
+function missedInitialState(
   state: MetaState,
   self: Instance,
   from: Instance,
@@ -301,7 +302,10 @@ function answerJoinToken(
 ): void {
   const { validMs } = request;
   if (!(validMs >= 1 && validMs <= TOKEN_VALID_MS_MAX))
-    return reply({ code: 'INVALID_ARGUMENT', message: "a join token's lifetime must be between 1 ms and 365 days" }, null);
+    return reply(
+      { code: 'INVALID_ARGUMENT', message: "a join token's lifetime must be between 1 ms and 365 days" },
+      null,
+    );
   const expiresMs = Math.floor(ports.clock.wallMs() + validMs);
   const token = ports.authenticator?.createToken(expiresMs) ?? null;
   if (token === null) {

@@ -42,10 +42,10 @@ import { NOT_COORDINATOR, type Coordination } from './coordination.js';
 
 const USAGE_MS = 3000;
 /** Below these thresholds, there is too little data or load to predict how the shard will be used. */
-const TELLING_BYTES_MIN = 1024 * 1024;
-const TELLING_USES_MIN = 10_000;
+const SIGNIFICANT_BYTES_MIN = 1024 * 1024;
+const SIGNIFICANT_USES_MIN = 10_000;
 /** The total size can't be extrapolated until this fraction of the source has been scanned. */
-const TELLING_RATIO_MIN = 0.001;
+const SIGNIFICANT_RATIO_MIN = 0.001;
 
 export interface HandOverCallsDeps {
   readonly ports: Pick<NodePorts, 'clock' | 'logger'>;
@@ -164,14 +164,14 @@ export function askSlotUsage(
 
 /** Weights slots by data size if there is enough data, and otherwise by load. */
 function weightsOf({ slots, slotUses }: SlotUsageResponse, range: SlotRange): SlotWeights {
-  if (sizeOf(slots, range).totalBytes >= TELLING_BYTES_MIN) {
+  if (sizeOf(slots, range).totalBytes >= SIGNIFICANT_BYTES_MIN) {
     const bytes = new Map(slots.map(({ slot, memoryBytes }) => [slot, memoryBytes]));
     return (slot) => bytes.get(slot) ?? 0;
   }
   const usesOf: SlotWeights = (slot) => (slotUses[Math.floor(slot / SLOTS_PER_RANGE)] ?? 0) / SLOTS_PER_RANGE;
   let uses = 0;
   for (let slot = range.firstSlot; slot <= range.lastSlot; slot++) uses += usesOf(slot);
-  return uses >= TELLING_USES_MIN ? usesOf : () => 1;
+  return uses >= SIGNIFICANT_USES_MIN ? usesOf : () => 1;
 }
 
 function sizeOf(
@@ -202,7 +202,7 @@ export function describeHandOver(
   const { phase, source, target, slots, isCommitted, isForced, attempts, note } = plan.handOver;
   const { progress } = coordinator.handOvers;
   const { keys = 0, bytes = 0, ratio = 0, pausedMs = 0 } = progress?.plan === plan.id ? progress : {};
-  const totalOf = (sent: number): number => (ratio < TELLING_RATIO_MIN ? 0 : Math.round(sent / ratio));
+  const totalOf = (sent: number): number => (ratio < SIGNIFICANT_RATIO_MIN ? 0 : Math.round(sent / ratio));
   return {
     ...{
       phase,

@@ -228,7 +228,9 @@ export class Orders {
     // Corrupt records are truncated when the store is opened, so a replica that was already suspect at startup is
     // usable.
     const wasSuspect = groups.some((found) => found.group === group && found.suspect !== null);
-    return suspect === null || wasSuspect ? null : 'the replica found a corrupt record; restart the node first';
+    return suspect === null || wasSuspect
+      ? null
+      : 'the replica found a corrupt record; restart the node first';
   }
 
   private awaitLeader(group: GroupId, reply: Reply): void {

@@ -118,7 +118,10 @@ export class CutTaker {
     const missing = [...homes].find((id) => !shards.has(id) && shardWithId(before, id) !== undefined);
     if (missing === undefined) return null;
     this.mergedHomes = [...homes];
-    return { code: 'UNAVAILABLE', message: `a transaction is waiting for shard ${missing}, which was merged` };
+    return {
+      code: 'UNAVAILABLE',
+      message: `a transaction is waiting for shard ${missing}, which was merged`,
+    };
   }
 
   private pauseAll(

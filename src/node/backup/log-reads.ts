@@ -54,7 +54,10 @@ export class LogReads {
     const { group, raft } = replica;
     const { after, until } = request;
     if (after.index >= until.index || after.term === 0 || until.term === 0)
-      return reply({ code: 'INVALID_ARGUMENT', message: 'there are no entries between these positions' }, null);
+      return reply(
+        { code: 'INVALID_ARGUMENT', message: 'there are no entries between these positions' },
+        null,
+      );
     // After `shard recover`, the leader may never reach that entry.
     const isLost = replica.serves && raft.term > until.term && raft.termAt(until.index) !== until.term;
     if (replica.appliedIndex < until.index && !isLost)
@@ -72,10 +75,7 @@ export class LogReads {
     if (large?.index === after.index + 1) return answer([large]);
     host.store.fetch(group, after.index + 1, until.index + 1, PAGE_BYTES, (error, entries) => {
       if (error !== null)
-        reply(
-          { code: 'UNAVAILABLE', message: `can't read shard ${group}'s log: ${error.message}` },
-          null,
-        );
+        reply({ code: 'UNAVAILABLE', message: `can't read shard ${group}'s log: ${error.message}` }, null);
       else if (entries === null) reply(null, GONE);
       else answer(entries);
     });

@@ -84,8 +84,10 @@ export class RestoreService {
 
   constructor(private readonly deps: RestoreServiceDeps) {
     this.onMap(deps.view.state);
-    deps.metrics.gaugeValue('restore_unfinished', '1 while a restore is running or was interrupted, otherwise 0', () =>
-      this.restore === null ? 0 : 1,
+    deps.metrics.gaugeValue(
+      'restore_unfinished',
+      '1 while a restore is running or was interrupted, otherwise 0',
+      () => (this.restore === null ? 0 : 1),
     );
   }
 
@@ -136,7 +138,10 @@ export class RestoreService {
     if (!isUserTable(bytes)) return failed({ code: 'INVALID_ARGUMENT', message: 'malformed user table' });
     const table = USER_TABLE.encode(merge(tableOf(state), USER_TABLE.decode(bytes)));
     if (table.length > USER_TABLE_BYTES_MAX)
-      return failed({ code: 'REFUSED', message: "the backup's users and the cluster's users together exceed the size limit" });
+      return failed({
+        code: 'REFUSED',
+        message: "the backup's users and the cluster's users together exceed the size limit",
+      });
     const { meta } = this.deps;
     this.atLeader(meta.storeUsers.bind(meta, { version: state.users?.version ?? 0, table }), failed, next);
   }
@@ -336,9 +341,9 @@ function sumOfResults(result: ByteReader): number | ControlFailure {
 function failureOf(error: number): ControlFailure {
   if (error === KvError.prefixFull)
     return { code: 'PREFIX_FULL', message: "a prefix has reached its rule's memory limit" };
-  if (error === KvError.outOfMemory)
-    return { code: 'OUT_OF_MEMORY', message: 'the shard is out of memory' };
-  if (error === KvError.tooMuchWork) return { code: 'TOO_LARGE', message: 'the batch exceeds the work limit' };
+  if (error === KvError.outOfMemory) return { code: 'OUT_OF_MEMORY', message: 'the shard is out of memory' };
+  if (error === KvError.tooMuchWork)
+    return { code: 'TOO_LARGE', message: 'the batch exceeds the work limit' };
   if (error === KvError.readOnly) return { code: 'READ_ONLY', message: 'the cluster is read-only' };
   if (error === KvError.shardBusy)
     return { code: 'OVERLOADED', message: 'the shard is busy with long requests' };

@@ -26,7 +26,7 @@ import {
 import type { Answered } from '../cluster/node-calls.js';
 import { catchUp } from './replica-commands.js';
 
-const LOOK_MS = 1;
+const POLL_MS = 1;
 
 export interface WritePausesDeps {
   readonly host: Host;
@@ -95,7 +95,7 @@ export class WritePauses {
       const busy = replicas.find(isBusy);
       if (busy === undefined) reply(null, { shards: this.describe(replicas), pauseMs: 0 });
       else if (!busy.serves) reply(notLeading(host, busy.group), null);
-      else if (this.pause === pause) timers.after(LOOK_MS, look);
+      else if (this.pause === pause) timers.after(POLL_MS, look);
       else reply(notAtRest(busy), null);
     };
     look();

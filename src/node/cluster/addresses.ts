@@ -89,7 +89,7 @@ const LOG_INTERVAL_MS = 60_000;
  * look like a slow cluster.
  */
 export class AddressProblems {
-  private readonly known = new Map<string, { readonly text: string; readonly toldAtMs: MonoMs }>();
+  private readonly known = new Map<string, { readonly text: string; readonly loggedAtMs: MonoMs }>();
 
   constructor(
     private readonly clock: Clock,
@@ -105,8 +105,8 @@ export class AddressProblems {
   note(address: string, text: string): void {
     const known = this.known.get(address);
     const nowMs = this.clock.monoMs();
-    if (known?.text === text && nowMs - known.toldAtMs < LOG_INTERVAL_MS) return;
-    this.known.set(address, { text, toldAtMs: nowMs });
+    if (known?.text === text && nowMs - known.loggedAtMs < LOG_INTERVAL_MS) return;
+    this.known.set(address, { text, loggedAtMs: nowMs });
     this.logger.warn('an address is wrong or unreachable', { address, reason: text });
   }
 

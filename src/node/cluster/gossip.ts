@@ -28,12 +28,12 @@ import type { PeerBook } from './peer-book.js';
 
 const PERIOD_MS = 250;
 /** Every peer gets the full state again after this many periods. */
-const PERIODS_UNTIL_ALL = 240;
+const PERIODS_PER_FULL_SYNC = 240;
 /** Maximum hints per frame. The rest follow in the next period. */
 const HINTS_MAX = 4096;
 
 /** Links take a moment to come up after startup, so this node doesn't report unreachable nodes until then. */
-const PERIODS_UNTIL_SURE = 40;
+const PERIODS_UNTIL_FIRST_REPORT = 40;
 
 /**
  * What a peer has been sent so far: its position in the leader hints, the map version, and the sequence numbers for
@@ -87,11 +87,11 @@ export class Gossip {
       if (this.stopped) return;
       const { view, nodeId, bootNumber, unheard } = this.deps;
       const peers = this.deps.book.nodes();
-      if (++this.periods % PERIODS_UNTIL_ALL === 0) {
+      if (++this.periods % PERIODS_PER_FULL_SYNC === 0) {
         this.knowledge.clear();
         view.reachability.retain(new Set([nodeId, ...peers]));
       }
-      if (this.periods >= PERIODS_UNTIL_SURE) view.reachability.report(nodeId, bootNumber, unheard());
+      if (this.periods >= PERIODS_UNTIL_FIRST_REPORT) view.reachability.report(nodeId, bootNumber, unheard());
       for (const { node } of view.incomplete?.metaGroup.replicas ?? []) this.onMapRequest(node, -1);
       if (peers.length > 0) this.sendNews(peers[this.deps.entropy.below(peers.length)] as NodeId);
       this.start();

@@ -201,14 +201,14 @@ export function leadingMetaReplica(
 ): Replica | null {
   const replica = host.replica(META_GROUP);
   if (replica?.serves !== true) return null;
-  return isOfOlderHistory(replica, view.state) ? null : replica;
+  return hasOlderHistory(replica, view.state) ? null : replica;
 }
 
 /** Logs the changes that a meta group replica made in a losing history, before the replica is deleted. */
 export function logLostHistory(replica: Replica, state: MetaState, logger: Logger): void {
   if (replica.group !== META_GROUP || !(replica.machine instanceof MetaMachine)) return;
   const own = historyOf({ configurationVersion: replica.configuration.version });
-  if (own === 0 || !isOfOlderHistory(replica, state)) return;
+  if (own === 0 || !hasOlderHistory(replica, state)) return;
   logger.warn('the meta group was recovered on two nodes; this node is discarding its version', {
     history: own,
     wins: historyOf(state.metaGroup),
@@ -216,7 +216,7 @@ export function logLostHistory(replica: Replica, state: MetaState, logger: Logge
   });
 }
 
-function isOfOlderHistory({ configuration }: Replica, { metaGroup }: MetaState): boolean {
+function hasOlderHistory({ configuration }: Replica, { metaGroup }: MetaState): boolean {
   return historyOf({ configurationVersion: configuration.version }) < historyOf(metaGroup);
 }
 

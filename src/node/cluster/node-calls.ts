@@ -49,7 +49,7 @@ export interface LeaderCall<M extends ControlMethod> {
 }
 
 /** A node that receives one of these calls and isn't the leader forwards it, unless it was already forwarded. */
-const PASSED_ON: ReadonlySet<ControlMethod> = new Set([
+const FORWARDABLE: ReadonlySet<ControlMethod> = new Set([
   'join',
   'report',
   'transfer',
@@ -84,8 +84,8 @@ export class NodeCalls {
       return;
     }
     const leader = this.otherLeader(group);
-    if (isPassedOn(request) || this.memberOf(leader) === null) done(noLeaderOf(group), null);
-    else if (PASSED_ON.has(method))
+    if (isForwarded(request) || this.memberOf(leader) === null) done(noLeaderOf(group), null);
+    else if (FORWARDABLE.has(method))
       this.ask(leader, method, { ...request, forwarded: true }, deadlineMs, done);
     else this.ask(leader, method, request, deadlineMs, done);
   }
@@ -99,8 +99,7 @@ export class NodeCalls {
     done: Answered<M>,
   ): void {
     const member = this.memberOf(node);
-    if (member === null)
-      done({ code: 'UNAVAILABLE', message: `node ${node}'s address is unknown` }, null);
+    if (member === null) done({ code: 'UNAVAILABLE', message: `node ${node}'s address is unknown` }, null);
     else this.call(member, method, request, deadlineMs, done);
   }
 
@@ -141,7 +140,7 @@ export class NodeCalls {
 }
 
 /** Whether another node forwarded the call to this node. */
-export function isPassedOn(request: object): boolean {
+export function isForwarded(request: object): boolean {
   return 'forwarded' in request && request.forwarded === true;
 }
 

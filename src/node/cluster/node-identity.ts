@@ -141,7 +141,7 @@ export function identityOf({
 }
 
 /** Returns the reason this node must not create a cluster, or null if it may. */
-export function refusalToFound({ hasLostBatches }: Pick<LogStore, 'hasLostBatches'>): string | null {
+export function refusalToBootstrap({ hasLostBatches }: Pick<LogStore, 'hasLostBatches'>): string | null {
   return hasLostBatches
     ? 'its log lost batches, so it may already belong to a cluster, and can only rejoin that cluster. ' +
         'To create a new cluster, start it with an empty data directory'

@@ -87,7 +87,7 @@ export class PeerBook {
       if (later !== undefined && member.bootNumber >= later.record.bootNumber)
         this.laterStarts.delete(member.node);
       this.linked.set(member.node, Infinity);
-      this.tellAddress(member.node);
+      this.publishAddress(member.node);
     }
     for (const node of state.nodes)
       if (node.state === 'removed' && node.id !== this.self.node) this.remove(node.id, nowMs);
@@ -128,10 +128,10 @@ export class PeerBook {
     }
     this.laterStarts.set(node, start);
     this.changes++;
-    this.tellAddress(node);
+    this.publishAddress(node);
   }
 
-  private tellAddress(node: NodeId): void {
+  private publishAddress(node: NodeId): void {
     const peer = this.addressesOf(node)?.peer ?? '';
     if (isAddress(peer)) this.peers.setAddress(node, peer);
   }

@@ -16,7 +16,7 @@ import type { ClusterView } from './cluster-view.js';
 import type { MetaClient } from './meta-client.js';
 
 /** Meta group errors that force this process to exit. */
-export const ENDS_THE_PROCESS: ReadonlySet<ErrorReason> = new Set([
+export const FATAL_REJECTIONS: ReadonlySet<ErrorReason> = new Set([
   'UNSUPPORTED_VERSION',
   'OLD_DATA_DIRECTORY',
   'NODE_REMOVED',
@@ -97,7 +97,7 @@ export class NodeRegistration {
     meta.register(self, this.nextAddress(), (failure, outcome) => {
       this.isRegistering = false;
       if (this.isOver) return;
-      if (failure !== null && ENDS_THE_PROCESS.has(failure.code)) {
+      if (failure !== null && FATAL_REJECTIONS.has(failure.code)) {
         this.end(failure.code, failure.message);
         return;
       }

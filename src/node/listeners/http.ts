@@ -6,7 +6,7 @@ import type { ControlHandler, HttpRequest, HttpResponse } from '../../ports/inde
 import { splitAddress, tlsOfListener, type NodeSettings } from '../../settings/index.js';
 import type { CallLogins } from '../access/call-logins.js';
 import { rightFor } from '../access/call-rights.js';
-import { OF_NODES } from '../administration/call-filters.js';
+import { NODE_ONLY_CALLS } from '../administration/call-filters.js';
 import type { NodePorts, NodeStatus } from '../api.js';
 import type { ClusterNode } from '../cluster-node.js';
 import { nameGroups } from '../readiness.js';
@@ -121,7 +121,7 @@ function httpApiOf({ ports, settings, logins, member }: NodeHttpApiDeps): HttpAp
     correlationIdOf: (traceParent) => logins.correlationIdOf(traceParent),
     logIn: (caller, authorization, correlationId, done) =>
       logins.sessionFor(caller, authorization, correlationId, controlAt, done),
-    rightFor: (method, request) => (OF_NODES.has(method) ? null : rightFor(method, request)),
+    rightFor: (method, request) => (NODE_ONLY_CALLS.has(method) ? null : rightFor(method, request)),
     controlAt,
     hasRoomFor: (bytes) => member()?.options.hasRoomFor(bytes) ?? false,
     grpcAddress: () => member()?.options.self.addresses.grpc ?? '',

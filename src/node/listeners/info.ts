@@ -211,7 +211,8 @@ export class RedisOperations implements NodeOperations, NodeService {
     if (left === 0) return done('');
     for (const { group, checkpoints } of replicas) {
       checkpoints.request((outcome) => {
-        if (outcome.kind === 'refused') problem = `shard ${group} didn't write a checkpoint: ${outcome.reason}`;
+        if (outcome.kind === 'refused')
+          problem = `shard ${group} didn't write a checkpoint: ${outcome.reason}`;
         if (--left > 0) return;
         if (problem === '') this.lastCheckpointAtMs = this.deps.clock.wallMs();
         done(problem);

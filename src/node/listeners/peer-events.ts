@@ -14,7 +14,7 @@ import type { Gossip } from '../cluster/gossip.js';
 import type { PeerBook } from '../cluster/peer-book.js';
 import type { NodeRegistration } from '../cluster/registration.js';
 import type { GracefulShutdown } from '../graceful-shutdown.js';
-import type { FirstElections } from '../replicas/founding.js';
+import type { FirstElections } from '../replicas/new-cluster.js';
 import type { Memory } from '../replicas/memory.js';
 
 export interface PeerEventsDeps extends ForwardFramesDeps {

@@ -37,7 +37,7 @@ export class Listeners {
   }
 }
 
-const WHY_NOBODY_SERVES = encodeUtf8(`-${FAILURE_TEXTS.NOT_INITIALISED}\r\n`);
+const NOT_INITIALIZED_REPLY = encodeUtf8(`-${FAILURE_TEXTS.NOT_INITIALISED}\r\n`);
 
 /**
  * Listens on the Redis addresses from process startup, before the node is a cluster member. If a port is in use, the
@@ -73,13 +73,13 @@ export class PortReservation {
 
   private explain(stream: ByteStream): StreamHandler {
     this.clients.add(stream);
-    let isTold = false;
+    let hasReplied = false;
     return {
       onData: () => {
         // A request may arrive in several pieces, but gets only one reply.
-        if (isTold) return;
-        isTold = true;
-        stream.write(WHY_NOBODY_SERVES);
+        if (hasReplied) return;
+        hasReplied = true;
+        stream.write(NOT_INITIALIZED_REPLY);
         stream.end();
       },
       onDrain: () => undefined,

@@ -102,7 +102,8 @@ function unsplitShards({ nodes, state }: Facts): Advice[] {
     }
     if (link !== undefined && (bytes >= bytesMin || load >= loadMin)) {
       const what = `${figures}. It can't be split, because transactions or scripts use these keys together`;
-      const next = 'give these keys hash tags, or place them in one slot so that the rest of the shard can be split';
+      const next =
+        'give these keys hash tags, or place them in one slot so that the rest of the shard can be split';
       const advice = about(kind, `shard ${shard}, ${describeLink(link)}`, what, next, placeCommandsOf(link));
       return [{ ...advice, prefix: encodeUtf8(segmentOf(link.prefix)) }];
     }
@@ -217,7 +218,8 @@ function mostMisses(facts: Facts): Advice[] {
   if (most === evictedMisses)
     return [aboutPrefix('prefix_misses', row, what, ...keepFromEviction(row, facts))];
   if (most === expiredMisses) return [aboutPrefix('prefix_misses', row, what, ...lengthenTtl(row, facts))];
-  const next = 'have the application cache everything that it loads, including empty results. To see the keys';
+  const next =
+    'have the application cache everything that it loads, including empty results. To see the keys';
   return [aboutPrefix('prefix_misses', row, what, next, ['quorate top --keys --once'])];
 }
 

@@ -169,7 +169,7 @@ const alert = (
 export const NODE_ALERTS: Readonly<Record<string, NodeAlert>> = {
   QuorateNotReady: alert('ready', 120, "the node isn't ready for clients", (ready) => ready === 0),
   QuorateShardsUnserved: alert('shard_unserved', 30, 'some shards have no reachable leader'),
-  QuorateWritesRefused: alert('shards_out_of_memory', 60, 'writes are rejected because memory is full'),
+  QuorateOutOfMemory: alert('shards_out_of_memory', 60, 'writes are rejected because memory is full'),
   QuoratePrefixFull: alert('rule_full_shards', 60, 'writes to a prefix are rejected because it is full'),
   QuorateShardTooLarge: alert('shards_too_large', 300, "a shard is approaching the size limit and hasn't been split"),
   QuorateTransactionsStuck: alert('cross_shard_stuck', 30, 'keys are stuck locked by cross-shard transactions'),
@@ -180,8 +180,8 @@ export const NODE_ALERTS: Readonly<Record<string, NodeAlert>> = {
   QuorateReplicaHalted: alert('replica_halted', 0, 'a replica failed to apply a log entry'),
   QuorateFencingStopped: alert('shard_fencing_stopped', 0, 'a replica keeps failing and is no longer being rebuilt'),
   QuorateReplicaBehind: alert('replication_lag_seconds', 300, 'a replica lags behind a leader on this node', (lag) => lag > 30),
-  QuorateClockOff: alert('clock_offset_seconds', 300, "the node's clock differs from another node's", (offset) => Math.abs(offset) > 0.25),
-  QuorateCertificateExpires: alert('tls_certificate_seconds_left', 0, 'a certificate expires within two weeks', (left) => left < 14 * 86_400),
+  QuorateClockSkew: alert('clock_offset_seconds', 300, "the node's clock differs from another node's", (offset) => Math.abs(offset) > 0.25),
+  QuorateCertificateExpiring: alert('tls_certificate_seconds_left', 0, 'a certificate expires within two weeks', (left) => left < 14 * 86_400),
   QuorateCertificatesUnusable: alert('tls_files_unusable', 60, "the node can't use its new certificates"),
 };
 

@@ -1,6 +1,6 @@
 /**
- * Keeps what this node has served in the last hour, so that the console has charts from the moment at which it is opened.
- * It reads a few of the node's metrics every two seconds. Requests do no work for it.
+ * Keeps the last hour of this node's load, so that the console has charts as soon as it is opened. It samples a few
+ * metrics every two seconds, and adds no work to requests.
  */
 import { LOAD_HISTORY_MS, LOAD_SAMPLE_MS } from '../../api/index.js';
 import {

@@ -100,7 +100,7 @@ export class NodeFigures {
     for (const { principal, client } of access.control.logins()) {
       const { protocol, address, name = '', sinceMs = nowMs } = client;
       const known = { node, protocol, address, user: principal.name, ageMs: Math.floor(nowMs - sinceMs) };
-      if (protocol !== 'resp') clients.push({ ...UNKNOWN_OF_CALLERS, ...known, name });
+      if (protocol !== 'resp') clients.push({ ...EMPTY_CLIENT_FIELDS, ...known, name });
     }
     return { clients, total: clients.length, silentNodes: [] };
   }
@@ -135,7 +135,7 @@ export class NodeFigures {
   }
 }
 
-const UNKNOWN_OF_CALLERS = {
+const EMPTY_CLIENT_FIELDS = {
   id: 0,
   name: '',
   library: '',

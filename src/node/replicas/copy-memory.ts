@@ -144,7 +144,7 @@ export class HandOverMemory implements CopyMemory {
     );
   }
 
-  whyNoRoom(): string | null {
+  whyOutOfMemory(): string | null {
     const inputs = this.inputs();
     if (inputs === null) return null;
     // Once the copy is running, only data that has actually arrived can abort it.

@@ -109,7 +109,8 @@ export class HaltedReplicas {
     const { view, events, lifecycle } = this.deps;
     const { group, id } = replica;
     this.failures[halt === null ? 'read' : 'apply'].inc();
-    const what = halt === null ? 'failed during a read and is being reloaded' : `halted at entry ${halt.index}`;
+    const what =
+      halt === null ? 'failed during a read and is being reloaded' : `halted at entry ${halt.index}`;
     events.record('replica_failed', `a replica of shard ${group} ${what}`, { shard: group });
     if (halt !== null) {
       const wasSkipped = isSkipped(view.state, { group, ...halt });
@@ -283,7 +284,8 @@ function decode(bytes: Uint8Array | undefined): Map<GroupId, HaltRecord> {
   if (bytes === undefined) return records;
   const r = new ByteReader(bytes);
   const version = r.u8();
-  if (version !== VERSION) throw new RangeError(`the halt records have version ${version}, but this build reads version ${VERSION}`);
+  if (version !== VERSION)
+    throw new RangeError(`the halt records have version ${version}, but this build reads version ${VERSION}`);
   while (r.remaining > 0) {
     const [group, replica] = [r.u32(), r.u32()];
     const halt = { index: r.u64(), term: r.u64(), position: r.u32() - 1 };

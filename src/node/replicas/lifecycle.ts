@@ -69,7 +69,7 @@ export interface LifecycleDeps {
   /** The map that the node started with. */
   readonly firstState: MetaState;
   /** Called when a new shard's replica is running. */
-  readonly onFounded: (group: GroupId) => void;
+  readonly onCreated: (group: GroupId) => void;
   /** A group's configuration version in this node's copy of the meta group's state. */
   readonly knownVersionOf: (group: GroupId) => number;
   /**
@@ -167,7 +167,7 @@ export class Lifecycle {
     const firstNewId = nextShardIdOf(this.state);
     this.state = state;
     this.isRetirementDue = state.nextShardId !== undefined;
-    for (const shard of state.shards) if (shard.id >= firstNewId) this.found(shard);
+    for (const shard of state.shards) if (shard.id >= firstNewId) this.createForNewShard(shard);
     this.compare(META_GROUP, state.metaGroup);
     for (const shard of state.shards) this.compare(shard.id, shard);
   }
@@ -235,8 +235,8 @@ export class Lifecycle {
    * If the shard's members changed before this node learned of the shard, the leader creates the replica instead, as in
    * a move.
    */
-  private found(shard: MetaShard): void {
-    const { host, store, logger, recover, onFounded } = this.deps;
+  private createForNewShard(shard: MetaShard): void {
+    const { host, store, logger, recover, onCreated } = this.deps;
     const { id: group } = shard;
     const replica = shard.replicas.find(({ node }) => node === host.nodeId)?.replica;
     if (replica === undefined || shard.configurationVersion !== 1 || store.mayHaveLost(group, replica))
@@ -250,7 +250,7 @@ export class Lifecycle {
       recover(freshGroup(group, replica, configuration), () => {
         this.busy.delete(group);
         this.isRetirementDue = true;
-        onFounded(group);
+        onCreated(group);
       }),
     );
   }

@@ -144,15 +144,12 @@ export class Memory {
         return sum;
       },
     );
-    metrics.gauge(
-      'cache_budget_bytes',
-      'Memory budget of each shard on this node (0 means no limit)',
-      () =>
-        [...host.all()].flatMap(({ group, machine }) =>
-          machine.memory === undefined
-            ? []
-            : [{ labels: { shard: String(group) }, value: machine.memory.budget.bytesMax }],
-        ),
+    metrics.gauge('cache_budget_bytes', 'Memory budget of each shard on this node (0 means no limit)', () =>
+      [...host.all()].flatMap(({ group, machine }) =>
+        machine.memory === undefined
+          ? []
+          : [{ labels: { shard: String(group) }, value: machine.memory.budget.bytesMax }],
+      ),
     );
   }
 

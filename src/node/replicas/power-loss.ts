@@ -169,7 +169,9 @@ function decode(bytes: Uint8Array | undefined): Map<GroupId, readonly string[]> 
   const r = new ByteReader(bytes);
   const version = r.u8();
   if (version !== VERSION)
-    throw new RangeError(`the power loss records have version ${version}, but this build reads version ${VERSION}`);
+    throw new RangeError(
+      `the power loss records have version ${version}, but this build reads version ${VERSION}`,
+    );
   while (r.remaining > 0) {
     const group = r.u32();
     resumed.set(

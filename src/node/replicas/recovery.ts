@@ -88,7 +88,8 @@ export function recoverGroup(deps: RecoveryDeps, recovered: RecoveredGroup, done
     for (const pointer of broken) deps.host.store.dropCheckpoint(recovered.group, pointer.file);
     const stateLost = loaded === null && recovered.truncatedIndex > 0;
     const suspect =
-      recovered.suspect ?? (stateLost ? 'no checkpoint could be loaded, and the earlier log entries are gone' : null);
+      recovered.suspect ??
+      (stateLost ? 'no checkpoint could be loaded, and the earlier log entries are gone' : null);
     if (suspect !== null) {
       deps.logger.error("replica is suspect and won't vote or acknowledge writes", {
         group: recovered.group,

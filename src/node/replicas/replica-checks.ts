@@ -168,12 +168,12 @@ export class ReplicaChecks {
         this.running[kind] = null;
         this.searchAtMs = 0;
         if (this.isStopped) return;
-        const judgement = judgeReplicas(states, configuration, replica.id);
+        const comparison = compareReplicas(states, configuration, replica.id);
         const isComplete = states.length === configuration.homes.length;
-        this.record(kind, group, index, judgement, isComplete);
+        this.record(kind, group, index, comparison, isComplete);
         const isUnchanged =
           replica.raft.term === term && replica.configuration.version === configuration.version;
-        if (judgement.odd.length > 0 && replica.serves && isUnchanged) this.remedy(replica, judgement);
+        if (comparison.odd.length > 0 && replica.serves && isUnchanged) this.remedy(replica, comparison);
       }),
     );
   }
@@ -214,7 +214,7 @@ export class ReplicaChecks {
     kind: CheckKind,
     group: GroupId,
     index: LogIndex,
-    { odd, soundVoters, toFence }: Judgement,
+    { odd, soundVoters, toFence }: Comparison,
     isComplete: boolean,
   ): void {
     const { logger, events } = this.deps;
@@ -250,7 +250,7 @@ export class ReplicaChecks {
 
   // ---- fencing ---------------------------------------------------------------------------------------------------
 
-  private remedy(leader: Replica, { odd, soundVoters, toFence }: Judgement): void {
+  private remedy(leader: Replica, { odd, soundVoters, toFence }: Comparison): void {
     const { host, calls } = this.deps;
     // A response may be minutes old. A voter that has failed since then doesn't count toward the majority.
     const { followers } = leader.raft.status();
@@ -334,7 +334,7 @@ export interface ReplicaState {
   readonly isRotten: boolean;
 }
 
-export interface Judgement {
+export interface Comparison {
   /** Replicas that are corrupt or whose state differs from the healthy replicas. If none is healthy, all are odd. */
   readonly odd: readonly ReplicaState[];
   readonly soundVoters: readonly ReplicaId[];
@@ -343,11 +343,11 @@ export interface Judgement {
 }
 
 /** `states` has an entry for each replica that responded. */
-export function judgeReplicas(
+export function compareReplicas(
   states: readonly ReplicaState[],
   { voters, outgoing }: Pick<Configuration, 'voters' | 'outgoing'>,
   leader: ReplicaId,
-): Judgement {
+): Comparison {
   const voting = states.filter(({ replica }) => voters.includes(replica));
   const isMajority = (count: number): boolean => 2 * count > voters.length;
   const undamaged = new Set(voting.filter(({ isRotten }) => !isRotten).map(({ hash }) => hash));
@@ -365,7 +365,5 @@ export function judgeReplicas(
 }
 
 function describeOddness({ isRotten }: Pick<ReplicaState, 'isRotten'>): string {
-  return isRotten
-    ? 'its data in memory is corrupt'
-    : 'its state differs from the other replicas';
+  return isRotten ? 'its data in memory is corrupt' : 'its state differs from the other replicas';
 }

@@ -122,7 +122,7 @@ function createStateMachine(group: GroupId, deps: ReplicaLoaderDeps): Machine {
   const { shards } = view.state;
   const shard = shards.find(({ id }) => id === group);
   const initialClusterVersion = shard?.initialClusterVersion ?? versions.min;
-  const { firstSlot, lastSlot } = shard?.foundingSlots ?? shard ?? NO_SLOTS;
+  const { firstSlot, lastSlot } = shard?.initialSlots ?? shard ?? NO_SLOTS;
   const kv = createKv({
     hashSeed: hashSeed(view.state),
     valueBytesMax: APPLY_VALUE_BYTES_MAX,

@@ -50,7 +50,7 @@ export interface ShardCheckpointsDeps {
 }
 
 export class ShardCheckpoints {
-  private nextLookMs: MonoMs = 0;
+  private nextCheckMs: MonoMs = 0;
   private restsUntilMs: MonoMs = 0;
 
   constructor(private readonly deps: ShardCheckpointsDeps) {}
@@ -59,8 +59,8 @@ export class ShardCheckpoints {
     const { host, intervalMs } = this.deps;
     if (intervalMs === 0) return;
     if (nowMs >= this.restsUntilMs && !host.isNodeRestarting) this.writeMostGainful(nowMs);
-    if (nowMs < this.nextLookMs) return;
-    this.nextLookMs = nowMs + Math.min(AGE_CHECK_MS, intervalMs);
+    if (nowMs < this.nextCheckMs) return;
+    this.nextCheckMs = nowMs + Math.min(AGE_CHECK_MS, intervalMs);
     for (const replica of host.all()) replica.checkpoints.startIfOlder(intervalMs, nowMs);
   }
 

@@ -70,10 +70,7 @@ export class PrefixRules {
   constructor(private readonly deps: PrefixRulesDeps) {
     this.onMap(deps.view.state);
     const { metrics } = deps;
-    this.refused = metrics.counter(
-      'rule_refused_total',
-      'Writes rejected because their prefix was full',
-    );
+    this.refused = metrics.counter('rule_refused_total', 'Writes rejected because their prefix was full');
     const gauge = (name: string, help: string, of: (report: RuleReport) => number): void =>
       metrics.gauge(name, help, () =>
         (this.scraped ??= this.reports()).map((report) => ({
@@ -288,9 +285,11 @@ export class ReadOnlySwitch {
 
   constructor(private readonly deps: ReadOnlySwitchDeps) {
     const { metrics, clock } = deps;
-    metrics.gauge('read_only', '1 while the cluster is read-only and rejects client writes, otherwise 0', () => [
-      { labels: {}, value: this.settings.readOnly === null ? 0 : 1 },
-    ]);
+    metrics.gauge(
+      'read_only',
+      '1 while the cluster is read-only and rejects client writes, otherwise 0',
+      () => [{ labels: {}, value: this.settings.readOnly === null ? 0 : 1 }],
+    );
     metrics.gauge(
       'follow_lag_seconds',
       'How far this cluster lags behind the source that it follows (0 until it has a complete copy)',

@@ -174,7 +174,8 @@ function verdictOn({ member, failure, audit }: Answered, usual: string): Replica
   if (hash === '') {
     return { ...known, verdict: 'unreachable', detail: 'it no longer had its hash at the mark; try again' };
   }
-  if (hash !== usual) return { ...known, verdict: 'differs', detail: 'its state differs from most other replicas' };
+  if (hash !== usual)
+    return { ...known, verdict: 'differs', detail: 'its state differs from most other replicas' };
   return { ...known, verdict: 'equal', detail: '' };
 }
 

@@ -23,13 +23,13 @@ import {
   type MonoMs,
   type NodeId,
 } from '../../base/index.js';
-import { foundingVersion, planGenesis } from '../../coordinator/index.js';
+import { initialVersion, planGenesis } from '../../coordinator/index.js';
 import { SHARDS_MAX, encodeMetaState, readMetaState, type MetaState } from '../../meta/index.js';
 import type { NodeSettings } from '../../settings/index.js';
 import type { AddressProblems } from '../cluster/addresses.js';
 import { callNode, greet, type Answered } from '../cluster/node-calls.js';
 import type { Membership } from '../cluster/node-identity.js';
-import { ENDS_THE_PROCESS } from '../cluster/registration.js';
+import { FATAL_REJECTIONS } from '../cluster/registration.js';
 import type {
   Clock,
   ControlClient,
@@ -69,13 +69,13 @@ export function ownClusterOf({ single, storage, shards, replicas }: NodeSettings
   return single || storage === 'memory' ? { shards, replicas: single ? 1 : replicas } : null;
 }
 
-export interface UninitialisedNodeDeps {
+export interface UninitializedNodeDeps {
   readonly self: Instance;
   readonly join: readonly string[];
   /** Created as soon as all servers in `join` are waiting for a cluster. If null, only `init` creates a cluster. */
   readonly ownCluster: OwnCluster | null;
   /** The reason this server must not create a cluster, or null if it may. */
-  readonly refusalToFound: string | null;
+  readonly refusalToBootstrap: string | null;
   /** The initial user table if this node creates a cluster. */
   readonly firstUsers: Uint8Array | null;
   readonly clock: Clock;
@@ -86,12 +86,12 @@ export interface UninitialisedNodeDeps {
   readonly authenticator: NodeAuthenticator | null;
   readonly problems: AddressProblems;
   /** Makes this process a cluster member. `done` is called once the membership is durable. */
-  readonly becomeMember: (membership: Membership, isFounder: boolean, done: () => void) => void;
+  readonly becomeMember: (membership: Membership, isBootstrapNode: boolean, done: () => void) => void;
   /** Called when the cluster permanently rejects this build or data directory. The process exits. */
   readonly refused: (code: ErrorReason, message: string) => void;
 }
 
-interface Founding {
+interface PendingInit {
   readonly request: ControlMethods['init']['request'];
   readonly reply: Answered<'init'>;
   readonly sinceMs: MonoMs;
@@ -100,19 +100,19 @@ interface Founding {
   decided: boolean;
 }
 
-export class UninitialisedNode {
+export class UninitializedNode {
   private readonly heard = new Map<string, { instance: Instance; atMs: MonoMs }>();
   private readonly answered = new Set<string>();
   /** The addresses whose last response came from a waiting server. */
   private readonly waitingAt = new Set<string>();
   private claim: { founder: Instance; atMs: MonoMs } | null = null;
-  private founding: Founding | null = null;
+  private pendingInit: PendingInit | null = null;
   private over = false;
   private joining = false;
   /** The cluster that this server is joining, and the callbacks to run once the membership is durable. */
   private becoming: { readonly clusterId: string; readonly done: (() => void)[] } | null = null;
 
-  constructor(private readonly deps: UninitialisedNodeDeps) {}
+  constructor(private readonly deps: UninitializedNodeDeps) {}
 
   private get isInMemory(): boolean {
     return isInMemory(this.deps.self.instanceId);
@@ -125,7 +125,7 @@ export class UninitialisedNode {
   /** Called when the server becomes a member or stops. */
   end(): void {
     this.over = true;
-    this.failFounding('UNAVAILABLE', 'this node is shutting down');
+    this.failInit('UNAVAILABLE', 'this node is shutting down');
   }
 
   // ---- hello ---------------------------------------------------------------------------------------------------
@@ -159,7 +159,7 @@ export class UninitialisedNode {
     addresses.delete(this.deps.self.addresses.grpc);
     for (const address of addresses) this.helloTo(address);
     this.deps.timers.after(HELLO_MS, () => this.sayHello());
-    this.foundOwnCluster();
+    this.createOwnCluster();
   }
 
   private helloTo(address: string): void {
@@ -192,7 +192,7 @@ export class UninitialisedNode {
           if (!this.heard.has(instance.instanceId)) this.note(instance);
         }
         if (isGiven) this.waitingAt.add(address);
-        this.foundOwnCluster();
+        this.createOwnCluster();
       },
     );
   }
@@ -203,7 +203,7 @@ export class UninitialisedNode {
   }
 
   private joinAt(member: Instance): void {
-    if (this.joining || this.founding?.decided === true) return;
+    if (this.joining || this.pendingInit?.decided === true) return;
     this.joining = true;
     const address = member.addresses.grpc;
     callNode(
@@ -215,16 +215,20 @@ export class UninitialisedNode {
       (failure, response) => {
         this.joining = false;
         if (this.over) return;
-        if (failure !== null && ENDS_THE_PROCESS.has(failure.code)) {
+        if (failure !== null && FATAL_REJECTIONS.has(failure.code)) {
           this.deps.refused(failure.code, failure.message);
           return;
         }
         if (response === null) {
-          this.deps.logger.debug('no response to the join request yet', { address, reason: failure?.message });
+          this.deps.logger.debug('no response to the join request yet', {
+            address,
+            reason: failure?.message,
+          });
           return;
         }
         const state = readMetaState(response.state);
-        if (state === null) this.deps.logger.warn("the join response doesn't include the cluster state", { address });
+        if (state === null)
+          this.deps.logger.warn("the join response doesn't include the cluster state", { address });
         else this.member(response.clusterId, response.nodeId, state, () => undefined);
       },
     );
@@ -233,17 +237,17 @@ export class UninitialisedNode {
   private member(clusterId: string, nodeId: NodeId, state: MetaState, done: () => void): void {
     if (this.over) return;
     this.over = true;
-    this.failFounding(
+    this.failInit(
       'ALREADY_INITIALISED',
       `another init finished first; this node is now node ${nodeId} of cluster ${clusterId}`,
     );
     this.become({ clusterId, nodeId, state }, false, done);
   }
 
-  private become(membership: Membership, isFounder: boolean, done: () => void): void {
+  private become(membership: Membership, isBootstrapNode: boolean, done: () => void): void {
     const waiters = [done];
     this.becoming = { clusterId: membership.clusterId, done: waiters };
-    this.deps.becomeMember(membership, isFounder, () => {
+    this.deps.becomeMember(membership, isBootstrapNode, () => {
       for (const waiter of waiters.splice(0)) waiter();
     });
   }
@@ -257,15 +261,15 @@ export class UninitialisedNode {
     switch (request.step) {
       case 'claim':
         this.note(founder);
-        if (this.deps.refusalToFound !== null) refuse(this.deps.refusalToFound);
+        if (this.deps.refusalToBootstrap !== null) refuse(this.deps.refusalToBootstrap);
         else if (this.over) refuse('it is joining a cluster');
-        else if (this.founding?.decided === true) refuse('it is creating a cluster itself');
-        else if (this.founding !== null && founder.instanceId > this.deps.self.instanceId) {
+        else if (this.pendingInit?.decided === true) refuse('it is creating a cluster itself');
+        else if (this.pendingInit !== null && founder.instanceId > this.deps.self.instanceId) {
           refuse('it is creating a cluster itself');
         } else if (this.claimedByOther(founder)) {
           refuse(`it is claimed by ${this.claim?.founder.addresses.grpc ?? 'another init'}`);
         } else {
-          this.failFounding('ALREADY_INITIALISED', `an init at ${founder.addresses.grpc} started first`);
+          this.failInit('ALREADY_INITIALISED', `an init at ${founder.addresses.grpc} started first`);
           this.claim = { founder, atMs: this.deps.clock.monoMs() };
           accept();
         }
@@ -283,7 +287,7 @@ export class UninitialisedNode {
           this.becoming.done.push(accept); // the message is a duplicate, or this server already discovered the cluster
           return;
         }
-        if (this.over || this.claimedByOther(founder) || this.founding?.decided === true)
+        if (this.over || this.claimedByOther(founder) || this.pendingInit?.decided === true)
           return refuse('it is claimed by another init');
         this.member(state.clusterId, request.nodeId, state, accept);
         return;
@@ -300,38 +304,41 @@ export class UninitialisedNode {
   // ---- init ------------------------------------------------------------------------------------------------------
 
   onInit(request: ControlMethods['init']['request'], reply: Answered<'init'>): void {
-    if (this.deps.refusalToFound !== null)
-      return reply({ code: 'REFUSED', message: this.deps.refusalToFound }, null);
+    if (this.deps.refusalToBootstrap !== null)
+      return reply({ code: 'REFUSED', message: this.deps.refusalToBootstrap }, null);
     const { shards, replicas } = request;
     if (shards < 1 || shards > SHARDS_MAX || replicas < 1 || replicas > REPLICAS_MAX) {
       const message = `a cluster must have 1 to ${SHARDS_MAX} shards and 1 to ${REPLICAS_MAX} replicas per shard`;
       reply({ code: 'INVALID_ARGUMENT', message }, null);
       return;
     }
-    if (this.founding !== null)
-      return reply({ code: 'ALREADY_INITIALISED', message: 'another init is in progress on this node' }, null);
+    if (this.pendingInit !== null)
+      return reply(
+        { code: 'ALREADY_INITIALISED', message: 'another init is in progress on this node' },
+        null,
+      );
     if (this.over) {
       const message = `this node is already joining cluster ${this.becoming?.clusterId ?? '?'}`;
       reply({ code: 'ALREADY_INITIALISED', message }, null);
       return;
     }
-    this.founding = {
+    this.pendingInit = {
       request,
       reply,
       sinceMs: this.deps.clock.monoMs(),
       untilMs: this.deps.clock.monoMs() + Math.min(request.waitMs, WAIT_MS_MAX),
       decided: false,
     };
-    this.tryFound();
+    this.tryBootstrap();
   }
 
   /**
    * All servers in `join` must be waiting, because an unresponsive one may already be a cluster member. Failed attempts
    * are retried.
    */
-  private foundOwnCluster(): void {
-    const { ownCluster, join, self, refusalToFound } = this.deps;
-    if (ownCluster === null || refusalToFound !== null || this.over || this.founding !== null) return;
+  private createOwnCluster(): void {
+    const { ownCluster, join, self, refusalToBootstrap } = this.deps;
+    if (ownCluster === null || refusalToBootstrap !== null || this.over || this.pendingInit !== null) return;
     if (join.some((address) => address !== self.addresses.grpc && !this.waitingAt.has(address))) return;
     const instances = this.waiting();
     // If two servers have the same address, one of them has exited and will soon be forgotten.
@@ -341,33 +348,33 @@ export class UninitialisedNode {
     this.onInit({ ...ownCluster, waitMs: 0, allowFewer: true }, () => undefined);
   }
 
-  private tryFound(): void {
-    const founding = this.founding;
-    if (founding === null || this.over || founding.decided) return;
-    const { request } = founding;
+  private tryBootstrap(): void {
+    const pendingInit = this.pendingInit;
+    if (pendingInit === null || this.over || pendingInit.decided) return;
+    const { request } = pendingInit;
     const instances = this.waiting();
     const missing = this.deps.join.filter(
       (address) => address !== this.deps.self.addresses.grpc && !this.answered.has(address),
     );
-    const timeUp = this.deps.clock.monoMs() >= founding.untilMs;
+    const timeUp = this.deps.clock.monoMs() >= pendingInit.untilMs;
     const machines = countMachines(instances.map(({ profile }) => profile));
     const enough = machines >= request.replicas;
     if (this.claimedByOther(this.deps.self)) {
       if (timeUp)
-        this.failFounding('ALREADY_INITIALISED', 'another init claimed this node; try again to see its outcome');
-      else this.deps.timers.after(HELLO_MS, () => this.tryFound());
+        this.failInit('ALREADY_INITIALISED', 'another init claimed this node; try again to see its outcome');
+      else this.deps.timers.after(HELLO_MS, () => this.tryBootstrap());
       return;
     }
     // Once there are enough servers, wait only one call timeout for an unresponsive `--join` address.
-    const graceOver = this.deps.clock.monoMs() - founding.sinceMs >= CALL_MS;
+    const graceOver = this.deps.clock.monoMs() - pendingInit.sinceMs >= CALL_MS;
     if (!timeUp && (!enough || (missing.length > 0 && !graceOver))) {
-      this.deps.timers.after(HELLO_MS / 3, () => this.tryFound());
+      this.deps.timers.after(HELLO_MS / 3, () => this.tryBootstrap());
       return;
     }
     if (!enough && !request.allowFewer) {
       const names = missing.length > 0 ? `; no response from ${missing.join(', ')}` : '';
       const [problem] = this.deps.authenticator?.problems() ?? [];
-      this.failFounding(
+      this.failInit(
         'UNAVAILABLE',
         `${request.replicas} replicas need ${request.replicas} ${machines < instances.length ? 'machines' : 'nodes'}, but found only ${machines}` +
           ` (${instances.map((i) => i.addresses.grpc).join(', ')})${names}${problem === undefined ? '' : `; ${problem}`}. ` +
@@ -375,49 +382,49 @@ export class UninitialisedNode {
       );
       return;
     }
-    if (foundingVersion(instances) === 0) {
+    if (initialVersion(instances) === 0) {
       const known = instances.map((i) => `${i.addresses.grpc} supports ${describeVersions(i.versions)}`);
-      this.failFounding(
+      this.failInit(
         'UNSUPPORTED_VERSION',
         `the servers have no cluster version in common: ${known.join(', ')}. Start them all with the same build.`,
       );
       return;
     }
-    this.claimAll(founding, instances);
+    this.claimAll(pendingInit, instances);
   }
 
-  private claimAll(founding: Founding, instances: readonly Instance[]): void {
+  private claimAll(pendingInit: PendingInit, instances: readonly Instance[]): void {
     const others = instances.filter((i) => i.instanceId !== this.deps.self.instanceId);
     let left = others.length;
     let refusal = '';
     const decide = (): void => {
-      const current = !this.over && this.founding === founding;
+      const current = !this.over && this.pendingInit === pendingInit;
       if (current && refusal === '') {
-        this.decide(founding, instances);
+        this.decide(pendingInit, instances);
         return;
       }
-      for (const other of others) this.found(other, 'release', 0, new Uint8Array(0), () => undefined);
+      for (const other of others) this.sendStep(other, 'release', 0, new Uint8Array(0), () => undefined);
       if (!current) return;
-      if (this.deps.clock.monoMs() >= founding.untilMs) this.failFounding('UNAVAILABLE', refusal);
-      else this.deps.timers.after(HELLO_MS + this.deps.entropy.below(HELLO_MS), () => this.tryFound());
+      if (this.deps.clock.monoMs() >= pendingInit.untilMs) this.failInit('UNAVAILABLE', refusal);
+      else this.deps.timers.after(HELLO_MS + this.deps.entropy.below(HELLO_MS), () => this.tryBootstrap());
     };
     if (left === 0) decide();
     for (const other of others) {
-      this.found(other, 'claim', 0, new Uint8Array(0), (problem) => {
+      this.sendStep(other, 'claim', 0, new Uint8Array(0), (problem) => {
         if (problem !== '') refusal = `${other.addresses.grpc} can't be included: ${problem}`;
         if (--left === 0) decide();
       });
     }
   }
 
-  private decide(founding: Founding, instances: readonly Instance[]): void {
-    founding.decided = true;
+  private decide(pendingInit: PendingInit, instances: readonly Instance[]): void {
+    pendingInit.decided = true;
     const clusterId = (this.isInMemory ? IN_MEMORY_PREFIX : '') + toHex(this.deps.entropy.bytes(8));
     const planned = planGenesis({
       clusterId,
       instances,
-      shards: founding.request.shards,
-      replicas: founding.request.replicas,
+      shards: pendingInit.request.shards,
+      replicas: pendingInit.request.replicas,
     });
     const { firstUsers } = this.deps;
     const state = firstUsers
@@ -426,16 +433,16 @@ export class UninitialisedNode {
     const own = state.nodes.find((node) => node.instanceId === this.deps.self.instanceId);
     const bytes = encodeMetaState(state);
     this.over = true;
-    this.founding = null;
+    this.pendingInit = null;
     this.deps.logger.info('cluster created', {
-      correlationId: correlationIdOf(founding.request),
+      correlationId: correlationIdOf(pendingInit.request),
       clusterId,
       nodes: state.nodes.length,
       shards: state.shards.length,
     });
     this.become({ clusterId, nodeId: own?.id ?? 1, state }, true, () => {
-      this.spreadGenesis(state, bytes, () => {
-        founding.reply(null, {
+      this.sendInitialState(state, bytes, () => {
+        pendingInit.reply(null, {
           clusterId,
           nodes: state.nodes.map(({ id, addresses }) => ({ id, addresses })),
           shards: state.shards.length,
@@ -449,19 +456,22 @@ export class UninitialisedNode {
    * Sends the initial state to every initial node. A node that is down finds the cluster later through its `--join`
    * addresses.
    */
-  private spreadGenesis(state: MetaState, bytes: Uint8Array, done: () => void): void {
+  private sendInitialState(state: MetaState, bytes: Uint8Array, done: () => void): void {
     const others = state.nodes.filter((node) => node.instanceId !== this.deps.self.instanceId);
     let left = others.length;
     if (left === 0) done();
     for (const node of others) {
       const send = (attempt: number): void => {
-        this.found(node, 'genesis', node.id, bytes, (problem) => {
+        this.sendStep(node, 'genesis', node.id, bytes, (problem) => {
           if (problem !== '' && attempt < 20) {
             this.deps.timers.after(HELLO_MS, () => send(attempt + 1));
             return;
           }
           if (problem !== '')
-            this.deps.logger.warn("a node didn't accept the new cluster's initial state", { node: node.id, problem });
+            this.deps.logger.warn("a node didn't accept the new cluster's initial state", {
+              node: node.id,
+              problem,
+            });
           if (--left === 0) done();
         });
       };
@@ -469,7 +479,7 @@ export class UninitialisedNode {
     }
   }
 
-  private found(
+  private sendStep(
     other: Pick<Instance, 'addresses'>,
     step: ControlMethods['found']['request']['step'],
     nodeId: NodeId,
@@ -483,9 +493,9 @@ export class UninitialisedNode {
     });
   }
 
-  private failFounding(code: ControlFailure['code'], message: string): void {
-    const founding = this.founding;
-    this.founding = null;
-    founding?.reply({ code, message }, null);
+  private failInit(code: ControlFailure['code'], message: string): void {
+    const pendingInit = this.pendingInit;
+    this.pendingInit = null;
+    pendingInit?.reply({ code, message }, null);
   }
 }

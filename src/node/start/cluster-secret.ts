@@ -54,11 +54,11 @@ export class SecretKeeper {
   }
 
   /** Called before a new membership is stored. */
-  onNewMember(membership: Membership, isFounder: boolean, then: () => void): void {
+  onNewMember(membership: Membership, isBootstrapNode: boolean, then: () => void): void {
     if (this.ports.authenticator === null) return then();
     this.nodeId = membership.nodeId;
     if (this.#secret?.clusterId === membership.clusterId) this.use(this.#secret, then);
-    else this.draw(membership, isFounder ? 'agreed' : 'proposed', then);
+    else this.draw(membership, isBootstrapNode ? 'agreed' : 'proposed', then);
   }
 
   /** Runs rounds until the members agree on the secret. */

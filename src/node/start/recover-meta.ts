@@ -40,8 +40,8 @@ export type RecoveryPorts = Pick<
  * Each recovery's number exceeds the previous one by 1 to HISTORY_STEPS_MAX. The step depends on a random number and
  * the node id, so that two nodes that are recovered independently get different numbers.
  */
-const NODES_TOLD_APART = 64;
-const HISTORY_STEPS_MAX = 64 * NODES_TOLD_APART;
+const NODE_ID_BUCKETS = 64;
+const HISTORY_STEPS_MAX = 64 * NODE_ID_BUCKETS;
 
 export interface MetaRecovery {
   readonly clusterId: string;
@@ -95,7 +95,7 @@ function recoverIn(ports: RecoveryPorts, folder: string, store: LogStore, isDry:
     // A node that rejects this one is alive, and may be part of a majority.
     const [refused] = ports.authenticator?.refusalsByMembers() ?? [];
     if (refused !== undefined) return done(refusal(`can't query a running node: ${refused}`), null);
-    const members = [...membersOf(membership, group, reportOf), ...strangersOf(membership, found)];
+    const members = [...membersOf(membership, group, reportOf), ...unknownReplicasOf(membership, found)];
     // The local replica counts, because it only needs to be started.
     const quorum = quorumOf(members);
     if (quorum !== null) {
@@ -155,7 +155,7 @@ function membersOf({ nodeId, state }: Membership, group: RecoveredGroup, reportO
 }
 
 /** Meta group replicas that this node didn't know about. */
-function strangersOf({ state }: Membership, found: readonly FoundReplica[]) {
+function unknownReplicasOf({ state }: Membership, found: readonly FoundReplica[]) {
   const { replicas } = state.metaGroup;
   return found
     .filter(
@@ -199,7 +199,7 @@ function succeed(
   done: (error: Error | null) => void,
 ): void {
   const { highestId, configurationVersion } = state.metaGroup;
-  const steps = drawSteps(entropy, nodeId);
+  const steps = randomSteps(entropy, nodeId);
   const version = Math.max(configurationVersion, configuration.version) + steps * VERSION_GAP;
   const history = historyOf({ configurationVersion: version });
   const replica = successorId(Math.max(highestId, configuration.highestId), history);
@@ -221,7 +221,7 @@ function succeed(
   else store.flush(done);
 }
 
-function drawSteps(entropy: Entropy, nodeId: NodeId): number {
-  const chance = entropy.below(HISTORY_STEPS_MAX / NODES_TOLD_APART);
-  return 1 + chance * NODES_TOLD_APART + (nodeId % NODES_TOLD_APART);
+function randomSteps(entropy: Entropy, nodeId: NodeId): number {
+  const chance = entropy.below(HISTORY_STEPS_MAX / NODE_ID_BUCKETS);
+  return 1 + chance * NODE_ID_BUCKETS + (nodeId % NODE_ID_BUCKETS);
 }

@@ -5,7 +5,7 @@ import { readdirSync, readFileSync, mkdirSync } from 'node:fs';
 import { request } from 'node:http';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
-import { OF_NODES } from '../../../src/node/administration/call-filters.js';
+import { NODE_ONLY_CALLS } from '../../../src/node/administration/call-filters.js';
 import { BACKUP_METHODS, CONTROL_CALLS, type ControlMethod } from '../../../src/ports/index.js';
 import { OpenApiClient, type Answer, type ServerEvent } from '../../support/clients/openapi-client.js';
 import {
@@ -211,7 +211,7 @@ describe('administration', () => {
     for (const method of Object.keys(CONTROL_CALLS) as ControlMethod[])
       expect([method, served.has(method.toLowerCase())]).toEqual([
         method,
-        !OF_NODES.has(method) && !BACKUP_METHODS.includes(method) && method !== 'hello',
+        !NODE_ONLY_CALLS.has(method) && !BACKUP_METHODS.includes(method) && method !== 'hello',
       ]);
   });
 

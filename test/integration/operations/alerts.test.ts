@@ -86,7 +86,7 @@ const CASES: Readonly<Record<string, Case>> = {
   QuorateNodeDown: { ...gauge('up{job="quorate"}', 0, 1), labels: { job: 'quorate' } },
   QuorateNotReady: gauge('quorate_ready', 0, 1),
   QuorateShardsUnserved: gauge('quorate_shard_unserved{shard="5"}', 1, 0),
-  QuorateWritesRefused: gauge('quorate_shards_out_of_memory', 1, 0),
+  QuorateOutOfMemory: gauge('quorate_shards_out_of_memory', 1, 0),
   QuorateFollowerBehind: gauge('quorate_follow_lag_seconds', 90, 2),
   QuoratePrefixFull: gauge('quorate_rule_full_shards', 1, 0),
   QuorateShardTooLarge: gauge('quorate_shards_too_large', 1, 0),
@@ -95,15 +95,15 @@ const CASES: Readonly<Record<string, Case>> = {
     well: { 'quorate_cache_evicted_total{reason="memory"}': flat(9) },
   },
   QuorateMemoryNearlyFull: { ill: memory(801), well: memory(800) },
-  QuorateSlowAnswers: { ill: answers(985), well: answers(995) },
-  QuorateCommandsFail: { ill: failures(11), well: failures(9) },
-  QuorateHitRateFell: { ill: hitsFallTo(300), well: hitsFallTo(750) },
+  QuorateHighLatency: { ill: answers(985), well: answers(995) },
+  QuorateHighErrorRate: { ill: failures(11), well: failures(9) },
+  QuorateHitRateDropped: { ill: hitsFallTo(300), well: hitsFallTo(750) },
   QuorateDiskFilling: { ill: diskLoses(20), well: diskLoses(10) },
   QuorateDiskFull: { ill: disk(99), well: disk(100) },
   QuorateDiskNearlyFull: { ill: disk(199), well: disk(200) },
   QuorateLogStalled: gauge('quorate_log_write_stalled', 1, 0),
   QuorateLogSlow: { ill: writes(985), well: writes(995) },
-  QuorateLogDamaged: {
+  QuorateLogCorrupt: {
     ill: { quorate_log_corrupt_records_total: '0x20 1x400' },
     well: { quorate_log_corrupt_records_total: flat(3) },
   },
@@ -125,7 +125,7 @@ const CASES: Readonly<Record<string, Case>> = {
     labels: { shard: '5' },
   },
   QuorateReplicaBehind: gauge('quorate_replication_lag_seconds', 31, 30),
-  QuorateElections: {
+  QuorateFrequentElections: {
     ill: { quorate_raft_elections_total: '0+4x400' },
     well: { quorate_raft_elections_total: '0+2x400' },
   },
@@ -134,17 +134,17 @@ const CASES: Readonly<Record<string, Case>> = {
     well: { 'quorate_overloaded_total{reason="pending"}': flat(7) },
     labels: { reason: 'pending' },
   },
-  QuorateLoopSlow: {
+  QuorateEventLoopSlow: {
     ...gauge('quorate_event_loop_delay_seconds{quantile="0.99"}', 0.21, 0.2),
     labels: { quantile: '0.99' },
   },
-  QuorateClockOff: gauge('quorate_clock_offset_seconds', -0.26, 0.25),
-  QuorateCheckpointsFail: {
+  QuorateClockSkew: gauge('quorate_clock_offset_seconds', -0.26, 0.25),
+  QuorateCheckpointsFailing: {
     ill: { quorate_snapshots_failed_total: '0x130 1x3 2x400' },
     well: { quorate_snapshots_failed_total: '0x130 1x400' },
   },
   // The time of these tests begins at 0.
-  QuorateBackupOld: {
+  QuorateBackupTooOld: {
     ill: {
       quorate_backup_last_success_timestamp_seconds: flat(-101),
       quorate_backup_age_limit_seconds: flat(100),
@@ -164,7 +164,7 @@ const CASES: Readonly<Record<string, Case>> = {
       quorate_archive_lag_limit_seconds: flat(0),
     },
   },
-  QuorateCertificateExpires: {
+  QuorateCertificateExpiring: {
     ...gauge('quorate_tls_certificate_seconds_left{file="n.crt"}', 1_209_599, 1_209_600),
     labels: { file: 'n.crt' },
   },

@@ -1,7 +1,7 @@
 /** The HTTP pages of a live node: healthy, ready or what is missing, and figures that agree with a known workload. */
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
-import { metricsCatalogue } from '../../../scripts/docs/metrics-catalogue.js';
+import { metricsCatalog } from '../../../scripts/docs/metrics-catalog.js';
 import { connect } from '../../../src/sdk.js';
 import {
   createNodes,
@@ -16,7 +16,7 @@ const SETS = 30;
 const HITS = 20;
 const MISSES = 7;
 /** Read first: on a busy machine this blocks for so long that the node closes an idle HTTP connection unnoticed. */
-const KINDS = new Map(metricsCatalogue().map(({ name, kind }) => [name, kind]));
+const KINDS = new Map(metricsCatalog().map(({ name, kind }) => [name, kind]));
 
 let sandbox: Sandbox;
 let node: ServerNode;

@@ -76,8 +76,8 @@ test('starts, ends, settings, moves, checkpoints, full disks and alerts are list
   world.cluster.add();
   world.run(30_000);
   expect(await textsOf(world, 'alert', 'alert_over')).toEqual([
-    'QuorateCertificateExpires on node 3: a certificate expires within two weeks',
-    'QuorateCertificateExpires on node 3 is over',
+    'QuorateCertificateExpiring on node 3: a certificate expires within two weeks',
+    'QuorateCertificateExpiring on node 3 is over',
   ]);
   expect((await textsOf(world, 'node_joined', 'plan_begun', 'move', 'plan_state')).join('\n')).toMatch(
     /^node 4 joined.*plan \d \(rebalance\) began.*shard \d moved from node \d to node 4.*\(rebalance\) is done/s,

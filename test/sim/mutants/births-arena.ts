@@ -89,7 +89,7 @@ class Node {
     this.lifecycle = new Lifecycle({
       events: { record: () => undefined },
       firstState: EMPTY_META,
-      onFounded: () => undefined,
+      onCreated: () => undefined,
       host: host as unknown as Host,
       store,
       checkpoints: world.checkpoints(),

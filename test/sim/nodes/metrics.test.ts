@@ -4,7 +4,7 @@
  */
 import { expect, test } from 'vitest';
 
-import { metricsCatalogue } from '../../../scripts/docs/metrics-catalogue.js';
+import { metricsCatalog } from '../../../scripts/docs/metrics-catalog.js';
 import { CountingWorld, type Figures } from '../worlds/counting-world.js';
 
 /** Replicas of a shard, each of which writes an entry once. */
@@ -125,7 +125,7 @@ test('one move of a replica is counted once, and both ends agree on its bytes', 
 });
 
 test('every metric of a node is in the catalogue as what it is', () => {
-  const catalogue = new Map(metricsCatalogue(process.cwd()).map((metric) => [metric.name, metric]));
+  const catalogue = new Map(metricsCatalog(process.cwd()).map((metric) => [metric.name, metric]));
   const families = new CountingWorld(1, 13).families();
   expect(families.length).toBeGreaterThan(50);
   for (const { name, kind, help, cells, read } of families) {

@@ -12,7 +12,7 @@ import type {
 } from '../../../src/ports/index.js';
 import { KNOWN_VERSIONS, type NodeAddresses, type VersionRange } from '../../../src/base/index.js';
 import { AddressProblems } from '../../../src/node/cluster/addresses.js';
-import { UninitialisedNode, type OwnCluster } from '../../../src/node/start/bootstrap.js';
+import { UninitializedNode, type OwnCluster } from '../../../src/node/start/bootstrap.js';
 import {
   applyMetaCommand,
   decodeMetaState,
@@ -88,7 +88,7 @@ export interface Membership {
 /** A server: waiting at first, then a member that answers as src/node/administration/control-service.ts does. */
 export class TestServer {
   readonly self: Instance;
-  readonly waiting: UninitialisedNode;
+  readonly waiting: UninitializedNode;
   member: Membership | null = null;
   becoming: Membership | null = null;
   readonly refusals: string[] = [];
@@ -107,9 +107,9 @@ export class TestServer {
     this.self = { ...makeInstance(i, instanceId), versions };
     const address = this.self.addresses.grpc;
     this.problems = new AddressProblems(net.world.clock, quietLogger);
-    this.waiting = new UninitialisedNode({
+    this.waiting = new UninitializedNode({
       ownCluster,
-      refusalToFound: null,
+      refusalToBootstrap: null,
       firstUsers: null,
       self: this.self,
       join: join.map((other) => makeInstance(other).addresses.grpc),

@@ -69,7 +69,7 @@ export class FakedCoordinatorWorld {
     leaderOf: (group) => this.leaders.get(group) ?? 0,
     askShard: () => undefined,
     settingsOfShard: () => ({ key: '', commands: [] }),
-    copyMemory: { whyNoRoom: () => null, hasRoom: () => true },
+    copyMemory: { whyOutOfMemory: () => null, hasRoom: () => true },
     wallMs: () => 0,
     monoMs: () => 0,
     after: () => undefined,

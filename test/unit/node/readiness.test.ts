@@ -13,7 +13,7 @@ let unserved: number[];
 let lost: number[];
 let behind: number[];
 let isServerStarting: boolean;
-let facts: { isLoading: boolean; shutdown: { isUnderWay: boolean }; host: { logWriteMs: number } };
+let facts: { isLoading: boolean; shutdown: { isInProgress: boolean }; host: { logWriteMs: number } };
 let metrics: MetricsRegistry;
 let readiness: Readiness;
 
@@ -21,7 +21,7 @@ beforeEach(() => {
   nowMs = 0;
   leaderless = unserved = lost = behind = [];
   isServerStarting = false;
-  facts = { isLoading: false, shutdown: { isUnderWay: false }, host: { logWriteMs: 0 } };
+  facts = { isLoading: false, shutdown: { isInProgress: false }, host: { logWriteMs: 0 } };
   metrics = new MetricsRegistry();
   const served = {
     leaderless: () => leaderless,
@@ -75,7 +75,7 @@ it('a ready node stays ready without the meta group or a few shards, but not wit
   expect(readiness.missing()).toEqual(['no leader for the meta group, shard 1, shard 2, shard 3, shard 4']);
   leaderless = unserved = [];
   expect(readiness.missing()).toEqual([]);
-  facts.shutdown.isUnderWay = true;
+  facts.shutdown.isInProgress = true;
   expect(readiness.missing()).toEqual(['the node is stopping']);
 });
 

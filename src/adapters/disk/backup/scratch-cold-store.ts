@@ -75,13 +75,18 @@ export class ScratchColdStore implements ColdStore {
   }
 
   private fill(into: Uint8Array, offset: number): Uint8Array {
-    if (readSync(this.file ?? -1, into, 0, into.length, offset) < into.length) this.fail('the file is truncated');
+    if (readSync(this.file ?? -1, into, 0, into.length, offset) < into.length)
+      this.fail('the file is truncated');
     return into;
   }
 
   private fail(what: string): never {
-    throw new QuorateError('REFUSED', `can't use the temporary file for cold keys in ${this.folder}: ${what}`, {
-      next: "free up enough space there for one shard's cold keys; on the command line, TMPDIR selects the directory",
-    });
+    throw new QuorateError(
+      'REFUSED',
+      `can't use the temporary file for cold keys in ${this.folder}: ${what}`,
+      {
+        next: "free up enough space there for one shard's cold keys; on the command line, TMPDIR selects the directory",
+      },
+    );
   }
 }

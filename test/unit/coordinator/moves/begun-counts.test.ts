@@ -40,7 +40,7 @@ it('a plan and a move that the meta group refused at first are counted once', ()
     wallMs: () => 0,
     askShard: () => undefined,
     settingsOfShard: () => ({ key: '', commands: [] }),
-    copyMemory: { whyNoRoom: () => null, hasRoom: () => true },
+    copyMemory: { whyOutOfMemory: () => null, hasRoom: () => true },
     monoMs: () => 0,
     after: () => undefined,
     wake: () => undefined,

@@ -1,6 +1,6 @@
 /** Which members the coordinator forgets, and when. */
 import { expect, test } from 'vitest';
-import { Forgetting } from '../../../../src/coordinator/planning/absent-nodes.js';
+import { NodeForgetter } from '../../../../src/coordinator/planning/absent-nodes.js';
 import { applyMetaCommand, encodeRegister, type MetaState } from '../../../../src/meta/index.js';
 import { makeInstance, makeState } from '../../../support/loop/meta.js';
 import { quietLogger } from '../../../support/loop/world.js';
@@ -23,7 +23,7 @@ function leftOf(before: MetaState, awayMs: Readonly<Record<number, number>>): nu
     done(null, 0);
   };
   const absence = { absentForMs: (node: number) => awayMs[node] ?? 0 };
-  const forgetting = new Forgetting({ propose, logger: quietLogger }, absence);
+  const forgetting = new NodeForgetter({ propose, logger: quietLogger }, absence);
   for (let i = 0; i < 10; i++) forgetting.poll(state, i * 1_000);
   return state.nodes.map(({ id }) => id);
 }

@@ -93,7 +93,7 @@ class World {
       coordination: new Coordination({
         ...common,
         gateway: { askShard: () => undefined },
-        copyMemory: { whyNoRoom: () => null, hasRoom: () => true },
+        copyMemory: { whyOutOfMemory: () => null, hasRoom: () => true },
         events: { record: () => undefined },
         shardUsage: () => [],
         whyCopyDoesNotFit: () => null,

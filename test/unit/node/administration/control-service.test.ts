@@ -5,7 +5,7 @@ import {
   type ControlledNode,
 } from '../../../../src/node/administration/control-service.js';
 import type { ClusterNode } from '../../../../src/node/cluster-node.js';
-import type { UninitialisedNode } from '../../../../src/node/start/bootstrap.js';
+import type { UninitializedNode } from '../../../../src/node/start/bootstrap.js';
 import type { ControlMethod, ControlMethods } from '../../../../src/ports/index.js';
 import { makeInstance, makeState } from '../../../support/loop/meta.js';
 
@@ -17,7 +17,7 @@ function service(context: Partial<ControlledNode>): {
 } {
   const full: ControlledNode = {
     self: makeInstance(1),
-    uninitialisedNode: null,
+    uninitializedNode: null,
     clusterNode: null,
     status: () => STATUS,
     ...context,
@@ -69,7 +69,7 @@ test('while the node opens its directory it says that it is starting', () => {
 
 test('a server without a cluster answers hello, init and found, and refuses a join', () => {
   const calls: string[] = [];
-  const uninitialisedNode = {
+  const uninitializedNode = {
     onHello: () => {
       calls.push('hello');
       return { self: makeInstance(1), clusterId: '', waiting: [] };
@@ -82,8 +82,8 @@ test('a server without a cluster answers hello, init and found, and refuses a jo
       calls.push('found');
       reply(null, 'accepted');
     },
-  } as unknown as UninitialisedNode;
-  const { ask } = service({ uninitialisedNode });
+  } as unknown as UninitializedNode;
+  const { ask } = service({ uninitializedNode });
   expect(ask('hello', HELLO)).toMatchObject({ clusterId: '' });
   expect(ask('init', INIT)).toBe('founded');
   expect(ask('found', found('claim'))).toBe('accepted');

@@ -1,7 +1,7 @@
 /** Which control calls the port for clients accepts. */
 import { expect, test } from 'vitest';
 import { FIRST_CLUSTER_VERSION } from '../../../../src/base/index.js';
-import { atClientsPort, OF_NODES } from '../../../../src/node/administration/call-filters.js';
+import { atClientsPort, NODE_ONLY_CALLS } from '../../../../src/node/administration/call-filters.js';
 import type { ControlHandler, ControlMethod } from '../../../../src/ports/index.js';
 import { makeInstance } from '../../../support/loop/meta.js';
 
@@ -21,7 +21,7 @@ function call(method: ControlMethod, request: object): unknown {
 }
 
 test('E130 calls of nodes are refused, and other answers omit the state of the cluster', () => {
-  for (const method of OF_NODES) expect(call(method, {})).toMatchObject({ code: 'REFUSED' });
+  for (const method of NODE_ONLY_CALLS) expect(call(method, {})).toMatchObject({ code: 'REFUSED' });
   expect(call('config', {})).toEqual({ state: new Uint8Array(0) });
 });
 

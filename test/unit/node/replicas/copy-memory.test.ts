@@ -42,7 +42,7 @@ test('a shard that has not reported yet is no reason to abort a copy', () => {
   });
   const report = (group: number, charge: number): string | null => {
     uses.set(group, { charge, items: 1, budgetVersion: 1, budgetBytes: charge, budgetItems: 0 });
-    return memory.whyNoRoom();
+    return memory.whyOutOfMemory();
   };
   expect([report(2, 20 * MIB), report(2, 20 * MIB), report(1, 10 * MIB)]).toEqual([null, null, null]);
   expect(report(1, 70 * MIB)).toContain('for a second copy');

@@ -62,7 +62,7 @@ class LifecycleUnderTest {
     this.lifecycle = new Lifecycle({
       events: { record: () => undefined },
       firstState: EMPTY_META,
-      onFounded: () => undefined,
+      onCreated: () => undefined,
       host: host as unknown as Host,
       store: this.store,
       checkpoints: this.checkpoints,

@@ -1,6 +1,6 @@
 /** Which replica counts as odd, and when it may be fenced. */
 import { expect, it } from 'vitest';
-import { judgeReplicas } from '../../../../src/node/replicas/replica-checks.js';
+import { compareReplicas } from '../../../../src/node/replicas/replica-checks.js';
 
 /** One word for each voter, from replica 1, which leads: its hash, with `!` if it is rotten, or `-` for no answer. */
 function judge(answers: string, outgoing: number[] = []): [odd: number[], toFence: number | null] {
@@ -8,7 +8,7 @@ function judge(answers: string, outgoing: number[] = []): [odd: number[], toFenc
   const states = words.flatMap((word, i) =>
     word === '-' ? [] : [{ replica: i + 1, node: i + 1, hash: word.charAt(0), isRotten: word.endsWith('!') }],
   );
-  const { odd, toFence } = judgeReplicas(states, { voters: words.map((_, i) => i + 1), outgoing }, 1);
+  const { odd, toFence } = compareReplicas(states, { voters: words.map((_, i) => i + 1), outgoing }, 1);
   return [odd.map(({ replica }) => replica), toFence?.replica ?? null];
 }
 
@@ -41,5 +41,5 @@ it('nobody is fenced while the members change', () => {
 
 it('a learner has no say, and can be fenced', () => {
   const states = ['a', 'b', 'b'].map((hash, i) => ({ replica: i + 1, node: i + 1, hash, isRotten: false }));
-  expect(judgeReplicas(states, { voters: [1], outgoing: [] }, 1).toFence?.replica).toBe(2);
+  expect(compareReplicas(states, { voters: [1], outgoing: [] }, 1).toFence?.replica).toBe(2);
 });

@@ -28,7 +28,7 @@ export class FirstElections {
   constructor(private readonly deps: FirstElectionsDeps) {}
 
   /** Called when this node has just become a cluster member. */
-  onFounded(): void {
+  onCreated(): void {
     this.endMs = this.deps.clock.monoMs() + NEW_CLUSTER_MS;
     this.campaign();
   }
@@ -38,14 +38,14 @@ export class FirstElections {
   }
 
   /** Called when a replica of a new shard from a split has been created on this node. */
-  onShardFounded(group: GroupId, campaignsLeft = NEW_SHARD_CAMPAIGNS): void {
+  onShardCreated(group: GroupId, campaignsLeft = NEW_SHARD_CAMPAIGNS): void {
     const { host, view, timers } = this.deps;
     timers.after(NEW_SHARD_CAMPAIGN_MS, () => {
       const replica = host.replica(group);
       if (replica === null || view.preferredLeader(group) !== replica.id || replica.raft.term > 0) return;
       replica.raft.campaign();
       host.markDirty(replica);
-      if (campaignsLeft > 1) this.onShardFounded(group, campaignsLeft - 1);
+      if (campaignsLeft > 1) this.onShardCreated(group, campaignsLeft - 1);
     });
   }
 
@@ -61,21 +61,21 @@ export class FirstElections {
 
 /** Makes the meta group's first leader write the initial state to its log, where later leaders find it. */
 export class MetaBootstrap {
-  private isUnderWay = false;
+  private isInProgress = false;
 
   constructor(
     private readonly host: Host,
-    private readonly founding: MetaState,
+    private readonly initialState: MetaState,
   ) {}
 
   poll(): void {
     const replica = this.host.replica(META_GROUP);
-    if (replica === null || !replica.serves || this.isUnderWay) return;
+    if (replica === null || !replica.serves || this.isInProgress) return;
     if (!(replica.machine instanceof MetaMachine) || replica.machine.state.clusterId !== '') return;
-    this.isUnderWay = true;
-    const command = encodeBootstrap(this.founding);
+    this.isInProgress = true;
+    const command = encodeBootstrap(this.initialState);
     const again = (): void => {
-      this.isUnderWay = false;
+      this.isInProgress = false;
     };
     replica.submitWrite(command, 0, command.length, { onResult: again, onRefused: again }, 0);
   }

@@ -6,7 +6,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import ts from 'typescript';
 
-export interface CataloguedMetric {
+export interface CatalogedMetric {
   /** The full name, including the prefix. */
   readonly name: string;
   readonly kind: 'counter' | 'gauge' | 'histogram';
@@ -14,7 +14,7 @@ export interface CataloguedMetric {
   readonly help: string;
 }
 
-const KINDS: Readonly<Record<string, CataloguedMetric['kind']>> = {
+const KINDS: Readonly<Record<string, CatalogedMetric['kind']>> = {
   counter: 'counter',
   histogram: 'histogram',
   gauge: 'gauge',
@@ -25,9 +25,9 @@ const PREFIX = 'quorate_';
 const NAME = /^[a-z][a-z0-9_]*$/;
 
 /** What a call registers, directly or through a wrapper function that forwards its `name` and `help`. */
-type Registration = Pick<CataloguedMetric, 'kind' | 'labels'>;
+type Registration = Pick<CatalogedMetric, 'kind' | 'labels'>;
 
-export function metricsCatalogue(root = path.resolve(import.meta.dirname, '..', '..')): CataloguedMetric[] {
+export function metricsCatalog(root = path.resolve(import.meta.dirname, '..', '..')): CatalogedMetric[] {
   const folder = path.join(root, 'src');
   const files = readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.ts'));
   const sources = files
@@ -35,7 +35,7 @@ export function metricsCatalogue(root = path.resolve(import.meta.dirname, '..', 
     .filter((text) => /metrics|registry|_HELP/i.test(text))
     .map((text, i) => ts.createSourceFile(`${i}.ts`, text, ts.ScriptTarget.Latest, true));
   const texts = new Map(sources.flatMap(constantTexts));
-  const found = new Map<string, CataloguedMetric>();
+  const found = new Map<string, CatalogedMetric>();
   for (const source of sources) {
     for (const metric of registeredIn(source, texts)) {
       const before = found.get(metric.name);
@@ -46,9 +46,9 @@ export function metricsCatalogue(root = path.resolve(import.meta.dirname, '..', 
   return [...found.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-function registeredIn(source: ts.SourceFile, texts: ReadonlyMap<string, string>): CataloguedMetric[] {
+function registeredIn(source: ts.SourceFile, texts: ReadonlyMap<string, string>): CatalogedMetric[] {
   const passedOn = new Map<string, Registration>();
-  const metrics: CataloguedMetric[] = [];
+  const metrics: CatalogedMetric[] = [];
   const calls = descendants(source).filter(ts.isCallExpression);
   for (const call of calls) {
     const [name, help] = call.arguments;
