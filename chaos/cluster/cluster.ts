@@ -140,7 +140,7 @@ export class ChaosCluster {
       .filter((file) => existsSync(file))
       .flatMap(
         (file) =>
-          /^.*((apply|a read) threw; |the copy of a hand-over differs).*$/m.exec(
+          /^.*((apply|a read) threw; |a hand-over's copy differs).*$/m.exec(
             readFileSync(file, 'utf8'),
           )?.[0] ?? [],
       );

@@ -49,7 +49,7 @@ interface Link {
 export async function recordPeer(cluster: FuzzedCluster): Promise<InputSource> {
   const port = cluster.target.ports.peer;
   const last = must(cluster.nodes.at(-1), 'the last node');
-  const nodeId = Number(/"nodeId":(\d+),"event":"node is a member"/.exec(last.log())?.[1]);
+  const nodeId = Number(/"nodeId":(\d+),"event":"node is a cluster member"/.exec(last.log())?.[1]);
   await makeTraffic(cluster, last);
   const connections = cluster.recorder.take(...cluster.nodes.map(({ ports }) => ports.peer));
   const calls = await callsIn(connections.map((bytes) => bytes.subarray(PROOF_BYTES)));

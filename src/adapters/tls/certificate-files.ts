@@ -49,7 +49,7 @@ export function readCertificateFiles(from: CertificateFiles, nowMs: number): Rea
     const name = nameOf(from.cert, 'the certificate');
     if (privateKey !== null && !own.checkPrivateKey(privateKey)) {
       problems.push(
-        `${nameOf(from.key, "${nameOf(from.key, 'the key')} doesn't match ${name}; use the key that was created with the certificate")} is not the key of ${name}: give the two that were made together`,
+        `${nameOf(from.key, 'the key')} doesn't match ${name}; use the key that was created with the certificate`,
       );
     }
     checkTime(own, name, nowMs, problems);

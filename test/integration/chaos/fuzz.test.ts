@@ -78,7 +78,7 @@ it('finds memory and sockets that a node keeps', async () => {
 it('inputs for gRPC and for the port between nodes do no harm, and get past the handshake', async () => {
   await fuzzer.playRound(sources.grpc, 1);
   await fuzzer.playRound(sources.peer, 1);
-  expect(cluster.target.log()).toContain('malformed forward frame dropped');
+  expect(cluster.target.log()).toContain('dropped a malformed forward frame');
 });
 
 it('finds an effect on another connection', async () => {

@@ -60,7 +60,7 @@ it(
     expect(
       await figureOf(node, 'quorate_connections_rejected_total', 'reason="open_files"'),
     ).toBeGreaterThanOrEqual(OPEN_FILES_MAX);
-    expect(node.log()).toContain('client connections are refused: the limit of open files is reached');
+    expect(node.log()).toContain('rejecting client connections because the open file limit is reached');
     writer.close();
   },
 );

@@ -153,7 +153,7 @@ describe('the clock of a test cluster', () => {
     await expect.poll(() => cache.get('second'), { timeout: 60_000 }).toBeUndefined();
     expect(await sumOf(cluster, 'raft_elections_total')).toBe(elections);
     expect(log.filter(({ event }) => event.includes('clock'))).toEqual([]);
-    expect(log.map(({ event }) => event)).toContain('node is a member');
+    expect(log.map(({ event }) => event)).toContain('node is a cluster member');
   });
 
   it('moves for clients too, whose timers fire', async () => {

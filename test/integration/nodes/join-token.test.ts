@@ -35,7 +35,7 @@ it('a server joins once its file has a valid token, strangers stay out, and no k
     until(async () => (await page(second, 'readyz')).includes(words) && second.log().includes(words), words);
   await says("can't be read (ENOENT)");
   await sandbox.run('join-token', '--endpoint', first.grpc, '--ttl', '1ms', '--out', file);
-  await says('the join token of this server expired at');
+  await says("this server's join token expired at");
   expect((await sandbox.run('doctor', '--endpoint', second.grpc)).err).toContain('expired at');
   await sandbox.run('join-token', '--endpoint', first.grpc, '--out', file);
   await until(() => second.log().includes('this node has the cluster secret'), 'the secret is fetched');

@@ -26,5 +26,5 @@ it('E171 a server whose data directory is removed ends with 74, and says why', a
   await until(() => running.isEnded, 'it ends', END_MS);
   const { code } = await running.ended;
   expect(code).toBe(DISK);
-  expect(node.log()).toContain(`${folder} was removed, or exchanged for another one, while the node ran`);
+  expect(node.log()).toContain(`${folder} was removed or replaced while the node was running`);
 });

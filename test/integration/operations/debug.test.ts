@@ -82,13 +82,13 @@ it("Q3 an administrator's call has its client's id in the response, in the logs 
   expect(await ask({ node: nodeId, levels: ['request=debug'] }, `00-${id}-${'1'.repeat(16)}-00`)).toBe(id);
   await until(
     () =>
-      idsIn(first(), 'log levels are changed').includes(made ?? '') &&
+      idsIn(first(), 'log levels changed').includes(made ?? '') &&
       ['request', 'control call'].every((event) => idsIn(first(), event).includes(id)) &&
-      ['log levels are changed', 'control call'].every((event) => idsIn(other, event).includes(id)) &&
+      ['log levels changed', 'control call'].every((event) => idsIn(other, event).includes(id)) &&
       readFileSync(`${first().folder}/audit/admin.jsonl`, 'utf8').includes(`"correlationId":"${id}"`),
     'all lines have the id',
   );
-  expect(nodes.flatMap((node) => idsIn(node, 'log levels are changed'))).not.toContain('none');
+  expect(nodes.flatMap((node) => idsIn(node, 'log levels changed'))).not.toContain('none');
   await quorate('log level default');
 });
 

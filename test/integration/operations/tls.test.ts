@@ -165,13 +165,13 @@ it('E177 real clients use every port with TLS, and those without it are told', a
 
   const plain = await RespClient.connect(node.resp);
   expect(await plain.call('GET', 'a')).toMatchObject({
-    text: expect.stringContaining('this port speaks TLS only'),
+    text: expect.stringContaining('this port requires TLS'),
   });
   plain.close();
   const { code, err } = await sandbox.run('status', '--endpoint', node.grpc);
-  expect(`${code} ${err}`).toMatch(/^5 .*or speaks TLS only/);
+  expect(`${code} ${err}`).toMatch(/^5 .*or it requires TLS/);
   const http = await fetch(`http://127.0.0.1:${ports.http}/metrics`);
-  expect(`${http.status} ${await http.text()}`).toBe('400 this port speaks TLS only: use https://\n');
+  expect(`${http.status} ${await http.text()}`).toBe('400 this port requires TLS: use https://\n');
   expect((await fetch(`http://127.0.0.1:${ports.http}/readyz`)).status).toBe(200);
   const healthCheck =
     /CMD \["node", "-e", "(.+)"\]/.exec(readFileSync('Dockerfile', 'utf8'))?.[1] ?? 'missing';
@@ -193,7 +193,7 @@ it('E179 a cluster changes to TLS node by node, and to another CA, and no client
   const endpoints = [nodes[0]?.grpc ?? ''];
   await untilRefused({ endpoints }, /TLS/);
 
-  const loaded = (node: ServerNode): number => node.log().split('new certificates are in force').length;
+  const loaded = (node: ServerNode): number => node.log().split('loaded new certificates').length;
   // A node may find the changed files by itself, before the signal.
   const load = async (change: () => void): Promise<void> => {
     const before = nodes.map(loaded);
@@ -213,7 +213,7 @@ it('E179 a cluster changes to TLS node by node, and to another CA, and no client
   });
   counters.push(countWith(await client(nodes, newCa), 'new'));
   await load(() => copyFileSync(newCa, ca));
-  await untilRefused({ endpoints, tls: { ca: oldCa } }, /not from a CA that is trusted/);
+  await untilRefused({ endpoints, tls: { ca: oldCa } }, /isn't signed by a trusted CA/);
   await restartEach(nodes.slice(0, 1), counters, []);
   await finish(counters);
 });

@@ -107,7 +107,7 @@ it(
     const early = await upgrade('finish', '--yes');
     expect(early.code).toBe(3);
     expect(early.err).toMatch(
-      /not known to all nodes: node \d \(.*\) knows \d+, node \d \(.*\) knows \d+\. Upgrade them/,
+      /not all nodes support version \d+: node \d \(.*\) supports \d+, node \d \(.*\) supports \d+\. Upgrade those nodes/,
     );
     expect(early.err).not.toContain(first.grpc);
     await restartWith(first, PROGRAM);

@@ -404,8 +404,12 @@ test('H8 an encrypted backup shows no key, and needs its key for everything but 
 test('backups and restores need their rights', async () => {
   const { source } = await backedUp(5, 10, 1, 1);
   source.ask(['ACL', 'SETUSER', 'default', '-quorate|backup', '-quorate|restore']);
-  expect((await source.quorate('backup create backups')).err).toContain('lacks the right +quorate|backup');
-  expect((await source.quorate(`${RESTORE} --into a:`)).err).toContain('lacks the right +quorate|restore');
+  expect((await source.quorate('backup create backups')).err).toContain(
+    "doesn't have the +quorate|backup permission",
+  );
+  expect((await source.quorate(`${RESTORE} --into a:`)).err).toContain(
+    "doesn't have the +quorate|restore permission",
+  );
 });
 
 test('a cluster that an import or a follower has not filled yet refuses a backup', async () => {

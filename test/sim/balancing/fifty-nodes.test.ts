@@ -48,9 +48,7 @@ test.each(CASES.flatMap((each) => SEEDS.map((seed) => ({ ...each, seed }))))(
       expect(model.deviation()).toBeLessThan(0.2);
       // A node at the edge of the band may cross it by an error of measurement, but nothing moves back and forth.
       model.replaceCoordinator();
-      const later = model
-        .run(40)
-        .map((text) => /^moving the leadership of shard \d+/.exec(text)?.[0] ?? text);
+      const later = model.run(40).map((text) => /^moving the leader of shard \d+/.exec(text)?.[0] ?? text);
       expect(later.length).toBeLessThanOrEqual(NODES / 10);
       expect(new Set(later).size).toBe(later.length);
       expect(model.deviation()).toBeLessThan(0.2);

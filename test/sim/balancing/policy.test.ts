@@ -29,7 +29,7 @@ test('a node that leads all hot shards gives some away, one at a time, and the p
   const decisions = model.run(60);
   expect(decisions).toHaveLength(2);
   expect(decisions[0]).toMatch(
-    /^moving the leadership of shard \d \(\d+ ops\/s\) from node 1 to node \d: node 1 serves \d+ ops\/s \(300% of its share\), node \d serves 0 /,
+    /^moving the leader of shard \d \(\d+ ops\/s\) from node 1 to node \d: node 1 serves \d+ ops\/s \(300% of its share\), node \d serves 0 /,
   );
   expect(model.deviation()).toBeLessThan(0.01);
   expect(model.plannerChanges).toBe(0);

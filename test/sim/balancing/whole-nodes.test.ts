@@ -60,7 +60,7 @@ test('the leaderships of hot shards move apart, and stay there under a new coord
   world.cluster.transfer(coordinator, 0, (coordinator.nodeId % 3) + 1);
   world.read(keys, 30_000);
   expect(isSpread()).toBe(true);
-  const move = /^moving the leadership of shard \d \(\d+ ops\/s\) from node 1 to node \d: node 1 serves \d+/;
+  const move = /^moving the leader of shard \d \(\d+ ops\/s\) from node 1 to node \d: node 1 serves \d+/;
   expect(world.decisions()).toEqual([expect.stringMatching(move), expect.stringMatching(move)]);
   expect(world.plans).toEqual([]);
 });

@@ -92,12 +92,12 @@ const OF_LOG_LINES: Readonly<Record<string, Mark>> = {
   'replica created': 'replica_created',
   'replica removed': 'replica_removed',
   'suspect replica is being replaced': 'suspect_being_replaced',
-  'suspect replica gives way': 'suspect_gave_way',
+  'replacing a suspect replica': 'suspect_gave_way',
   'replica became suspect, and stops': 'fell_silent',
   'damaged log records': 'damaged_record',
-  'checkpoint is broken, falling back': 'checkpoint_fallback',
-  'plan begun': 'plan_begun',
-  'plan is over': 'plan_over',
+  'checkpoint is corrupt, falling back': 'checkpoint_fallback',
+  'plan started': 'plan_begun',
+  'plan finished': 'plan_over',
   'snapshot refused': 'snapshot_refused',
   'disk is low': 'disk_low',
   "this node's clock differs from most others: it gives up every leadership that another node can take":
@@ -129,7 +129,7 @@ export class Marks implements ClusterMarks {
 
   onLogLine(event: string, fields: Readonly<Record<string, unknown>>): void {
     // The coordinator would just try again, and hide the bug.
-    if (event === 'the copy of a hand-over differs from its source')
+    if (event === "a hand-over's copy differs from its source")
       this.violation ??= `S10: ${event}: ${JSON.stringify(fields)}`;
     const mark = OF_LOG_LINES[event];
     if (mark !== undefined) this.hit(mark);

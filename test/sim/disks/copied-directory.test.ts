@@ -56,7 +56,7 @@ test.each([
     copy.cluster.failure = null;
     copy.cluster.start(copy.machine);
     world.until('the copy ends', END_MS_MAX, () => (copy.cluster.failure === null ? 'it runs' : null));
-    expect(copy.cluster.failure).toContain('is a copy that was taken of it while it ran');
+    expect(copy.cluster.failure).toContain('was copied from it while it was running');
     world.run(1000);
   }
   expect(world.cluster.failure).toBe(null);

@@ -187,7 +187,7 @@ test('E58 a damaged newest checkpoint: the older one and the log serve, and the 
   scene.cluster.crash(hurt, 'kill');
   hurt.disk.corruptFile(files[0] as string);
   scene.recover(hurt);
-  expect(scene.said(hurt, 'checkpoint is broken, falling back')).toHaveLength(1);
+  expect(scene.said(hurt, 'checkpoint is corrupt, falling back')).toHaveLength(1);
   expect(scene.replica(hurt, 1).suspect).toBeNull();
   scene.write(60, healthy);
   scene.converge();

@@ -65,7 +65,7 @@ test('finding ttl_short, prefix_misses: a longer time to live halves the misses'
   world.run(2_000);
   const before = useCache(world, 'page:', 500, 60, 250);
   const finding = await world.find('ttl_short');
-  expect(finding.what).toMatch(/^page:\*: .*The keys live for 2s/);
+  expect(finding.what).toMatch(/^page:\*: .*The keys have a TTL of 2s/);
   expect((await world.find('prefix_misses')).what).toMatch(/^page:\*: .* 100 % of all misses/);
 
   expect(world.ask(['MEMORY', 'DOCTOR']).join()).toContain("quorate rules set 'page:*' --ttl 8s");

@@ -89,13 +89,13 @@ test('a node that holds the last quorum says so, and serves until the missing no
   const [first, second, third] = world.three;
   const refused = await typeAt(world, first, `node can-stop ${second.nodeId}`);
   expect(refused.code).toBe(1);
-  expect(refused.out).toContain(`it holds the last quorum while replicas on node ${third.nodeId}`);
+  expect(refused.out).toContain(`the node is needed for a quorum while replicas on node ${third.nodeId}`);
   expect(await typeAt(world, first, `node can-stop ${third.nodeId}`)).toMatchObject({ code: 0 });
   expect(await typeAt(world, first, 'node can-stop 9')).toMatchObject({ code: 2 });
 
   world.cluster.stop(second, () => undefined);
   world.run(15_000);
-  expect(second.log.tail().join('\n')).toContain('this node holds the last quorum');
+  expect(second.log.tail().join('\n')).toContain('this node is needed for a quorum');
   expect(askRedis(world, first, ['SET', 'key', 'before'])).toBe('OK');
   world.cluster.start(third);
   world.until('stopped', 8_000, () => (second.life === null ? null : 'it runs'));
@@ -107,7 +107,7 @@ test('a node that holds the last quorum stops within its timeout, and warns of t
   const [, second] = world.three;
   stop(world, second);
   expect(world.cluster.failure).toBeNull();
-  expect(second.log.tail().join('\n')).toContain('some groups have no quorum');
+  expect(second.log.tail().join('\n')).toContain('some groups will have no quorum');
 });
 
 test('the last two nodes stop together without waiting for each other', () => {

@@ -27,7 +27,7 @@ test('E144 members that are gone and hold nothing are forgotten; one that comes 
   const returned = cluster.moveDisk(first);
   cluster.start(returned);
   world.until('told', 30_000, () => (returned.life === null ? null : 'it runs'));
-  expect(cluster.failure).toMatch(/the cluster has forgotten node 4, which held nothing: start it again/);
+  expect(cluster.failure).toMatch(/the cluster has forgotten node 4, which held no data; restart it/);
   returned.nodeId = 0;
   cluster.start(returned);
   world.until('a member', 20_000, () => (ids().length === 5 ? null : ids().join()));

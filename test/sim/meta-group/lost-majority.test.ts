@@ -49,11 +49,11 @@ test('E124 a shard that lost its majority is recovered from the replica that is 
 
   for (const { node } of others) world.cluster.crash(world.machineOf(node), 'power');
   world.run(3_000);
-  expect(world.manage({ ...recover, replica: 77 })).toMatch(/shard 1 has no replica 77; those that answer/);
-  expect(world.manage({ ...recover, replica: others[0]?.replica ?? 0 })).toMatch(/does not answer/);
+  expect(world.manage({ ...recover, replica: 77 })).toMatch(/shard 1 has no replica 77; responding replicas/);
+  expect(world.manage({ ...recover, replica: others[0]?.replica ?? 0 })).toMatch(/isn't responding/);
   const looked = world.manage(recover, true) as ManageResponse;
   expect(looked.plan).toMatchObject({ id: 0, kind: 'recover' });
-  expect(looked.losses?.join('\n')).toMatch(/does not answer[^]*acknowledged behind entry \d+ of shard 1/);
+  expect(looked.losses?.join('\n')).toMatch(/isn't responding[^]*acknowledged after entry \d+ of shard 1/);
 
   const begun = world.manage(recover) as ManageResponse;
   expect(begun.plan).toMatchObject({ kind: 'recover', state: 'running' });
@@ -116,7 +116,7 @@ test('E124 a cluster of which one node is left is brought back, group 0 first, a
   expect(recoverMetaOf(world, last)).toMatch(/has a majority once node \d is started/);
   world.cluster.leaveOut(others[0] as Machine);
   const looked = recoverMetaOf(world, last, true) as MetaRecovery;
-  expect(looked.losses.join('\n')).toMatch(/behind entry \d+ of the meta group is gone/);
+  expect(looked.losses.join('\n')).toMatch(/after entry \d+ of the meta group are lost/);
   expect(recoverMetaOf(world, last)).toMatchObject({ isAlone: false, nodeId: last.nodeId });
   expect(recoverMetaOf(world, last)).toMatchObject({ isAlone: true });
 

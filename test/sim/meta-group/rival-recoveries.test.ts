@@ -46,7 +46,7 @@ test('E140 of two recoveries that could not know of each other one gives way, an
     const lost = (): string[] =>
       [one, two]
         .map(({ log }) => log.tail().join('\n'))
-        .filter((lines) => lines.includes('gives way to the other one'));
+        .filter((lines) => lines.includes('this node is discarding its version'));
     world.until('told', 20_000, () => (lost().length > 0 ? null : 'nobody gave way'));
     expect(lost()).toHaveLength(1);
     expect(lost()[0]).toMatch(/repair.afterMs was [78]00000 and is [78]00000/);

@@ -35,12 +35,12 @@ test('starts, ends, settings, moves, checkpoints, full disks and alerts are list
   const type = (words: string): Promise<unknown> =>
     world.type(`quorate ${words} --yes --endpoint ${firstUp(world).settings.grpc}`);
   await type('config set eviction.policy lfu');
-  expect(await textsOf(world, 'setting')).toEqual(['eviction.policy is lfu now, and was not set']);
+  expect(await textsOf(world, 'setting')).toEqual(['eviction.policy changed from not set to lfu']);
 
   for (const value of ['moving [writer 1]', 'moving [writer 2]', 'off']) world.set('readOnly', value);
   expect(await textsOf(world, 'read_only', 'writable')).toEqual([
-    'the cluster refuses the writes of clients: moving',
-    'the cluster takes writes again, after: moving',
+    'the cluster is read-only: moving',
+    'the cluster accepts writes again; the reason for read-only mode was: moving',
   ]);
 
   const leader = world.leaderOf(META_GROUP);
@@ -49,10 +49,10 @@ test('starts, ends, settings, moves, checkpoints, full disks and alerts are list
   world.cluster.start(leader);
   world.run(10_000);
   expect((await textsOf(world, 'node_stopping', 'node_down', 'node_started', 'node_back')).sort()).toEqual([
-    `node ${leader.nodeId} answers again`,
-    `node ${leader.nodeId} does not answer`,
-    `node ${leader.nodeId} was started again`,
-    `node ${leader.nodeId} was told to stop`,
+    `node ${leader.nodeId} is responding again`,
+    `node ${leader.nodeId} is shutting down`,
+    `node ${leader.nodeId} isn't responding`,
+    `node ${leader.nodeId} restarted`,
   ]);
 
   world.ask(['SET', 'a', '1'], ['SET', 'b', '1']);
@@ -139,6 +139,6 @@ test('a storm of refused logins is folded, and names no password', async () => {
   expect(refused).toBe(40);
   expect(events.reduce((sum, { count }) => sum + count, 0)).toBe(refused);
   expect(metaIndex(world) - index).toBeLessThan(10);
-  expect(events[0]?.text).toMatch(/^a login of user ann from \S+ \(resp\) was refused$/);
+  expect(events[0]?.text).toMatch(/^a login by user ann from \S+ \(resp\) was rejected$/);
   expect(JSON.stringify(events)).not.toContain('hunter2');
 });

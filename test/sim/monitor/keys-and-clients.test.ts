@@ -104,7 +104,7 @@ test('slow commands and clients of all nodes are listed; names only for those wh
   const slow = (await type(world, 'slowlog --json')).out;
   expect(slow).toContain('"set"');
   expect(JSON.stringify(seen) + slow).not.toContain('secret');
-  expect((await type(world, 'events')).err).toContain('lacks the right +quorate|events');
+  expect((await type(world, 'events')).err).toContain("doesn't have the +quorate|events permission");
 });
 
 const prefixesOf = (world: DoctorWorld) =>

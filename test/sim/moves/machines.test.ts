@@ -62,7 +62,7 @@ function until(world: PlainWorld, what: string, holds: (cluster: ClusterResponse
 }
 
 test('three replicas need three machines, however many processes there are', () => {
-  expect(init(start('aabb', 1), 3)).toContain('3 replicas need 3 machines, 2 are here');
+  expect(init(start('aabb', 1), 3)).toContain('3 replicas need 3 machines, but found only 2');
 });
 
 test('a dead process is replaced on its own machine, and a dead machine is not replaced on another one', () => {

@@ -109,7 +109,7 @@ test('a move whose target is gone for good fails for that', () => {
     plan,
   );
   expect(moves.map(({ phase, note }) => [phase, note])).toEqual([
-    ['aborted', `node ${other.nodeId} does not answer`],
+    ['aborted', `node ${other.nodeId} isn't responding`],
   ]);
   const risen = world.risenSince(before);
   expect(risen).toMatchObject({ migration_total: 1, 'migration_failures_total{target_lost}': 1 });

@@ -129,7 +129,7 @@ test('E76 a target whose disk is full ends the move with its own words for the r
   world.until('over', 600_000, () =>
     world.plan(id)?.state === 'aborted' ? null : JSON.stringify(world.plan(id)),
   );
-  expect(world.plan(id)?.moves[0]?.note).toMatch(/^node \d takes no data: /);
+  expect(world.plan(id)?.moves[0]?.note).toMatch(/^node \d rejected the data: /);
   expect(holdersOf(world.settle(() => true))).toEqual(before);
   world.run(2_000);
   expect([hasReplica(world, ends.to), filesOf(ends.to)]).toEqual([false, []]);

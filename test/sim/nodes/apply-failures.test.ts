@@ -98,7 +98,7 @@ test('a skip is rejected while a replica is unreachable, unless that replica is 
   sendPoisonedEntry(world);
   const halt = untilHalted(world, others);
   expect(skip(world, { ...halt, position: halt.position + 1 })()).toContain('no replica is halted at');
-  expect(skip(world, halt)()).toContain(`node ${down.nodeId} does not answer and may have applied`);
+  expect(skip(world, halt)()).toContain(`node ${down.nodeId} isn't responding and may have applied`);
   expect(skip(world, halt, down.nodeId)()).toBe('skipped');
   world.run(5_000);
   expectSkipped(world, must(others[0], 'a machine'));

@@ -81,7 +81,7 @@ test('a server joins only with a token of the cluster that has not expired, and 
   const added = cluster.add();
   for (const [token, problem] of [
     [null, 'neither the cluster secret nor a join token'],
-    [foundingToken('b', 2 ** 50), 'is not one of this cluster'],
+    [foundingToken('b', 2 ** 50), "isn't valid for this cluster"],
     [expired, 'expired at'],
   ] as const) {
     cluster.crash(added, 'kill');
@@ -161,7 +161,7 @@ test('nodes that replace the secret report which node they are waiting for', () 
   cluster.start(first);
   cluster.start(second);
   world.run(10_000);
-  expect(problemsOf(first)).toContain('not agreed yet: it waits for node 3,');
+  expect(problemsOf(first)).toContain("haven't agreed on the cluster secret yet: waiting for node 3,");
   cluster.start(third);
   settle();
 });

@@ -119,7 +119,7 @@ test('a replica that applies an entry otherwise is found by comparison alone', (
     );
   world.ask(['SET', 'other', 'right']);
   expectRebuilt(world, [follower]);
-  expect(follower.log.tail().join('\n')).toContain('differs from that of the other replicas');
+  expect(follower.log.tail().join('\n')).toContain('differs from the other replicas');
 });
 
 test('while a node is down the odd replica is only reported, and the shard goes on', () => {

@@ -19,7 +19,7 @@ function stop(world: PlainWorld, machines: readonly Machine[]): number {
   let running = machines.length;
   for (const machine of machines) {
     world.cluster.stop(machine, () => running--);
-    expect(world.cluster.status(machine)?.missing).toEqual(['the node is stopping']);
+    expect(world.cluster.status(machine)?.missing).toEqual(['the node is shutting down']);
   }
   return world.until('stopped', STOP_MS_MAX, () => (running === 0 ? null : `${running} nodes run`));
 }

@@ -227,7 +227,7 @@ test('a replica with another state is told, and from which index on', () => {
   const answer = world.verify(world.machine(1));
   expect(verdicts(world, answer)).toEqual(['equal', 'equal', 'differs']);
   expect(answer.differsFrom).toBe(from);
-  expect(verdictOn(world.machine(2), answer)?.detail).toContain('not the one most have');
+  expect(verdictOn(world.machine(2), answer)?.detail).toContain('differs from most other replicas');
 });
 
 test('a node that is down is unreachable, the others are verified all the same', () => {

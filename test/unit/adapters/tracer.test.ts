@@ -171,7 +171,7 @@ describe('OTLP', () => {
     writeFileSync(file, 'secret');
     expect(await exportTo(url, file)).toBe(`line 1 of ${file} is not NAME: VALUE`);
     receiver.status = 503;
-    expect(await exportTo(url)).toBe(`${url}/v1/traces answered with status 503`);
+    expect(await exportTo(url)).toBe(`${url}/v1/traces responded with status 503`);
     await receiver.close();
     expect(await exportTo('http://127.0.0.1:1')).toContain('ECONNREFUSED');
   });

@@ -67,7 +67,9 @@ function poll(state: MetaState, applied: readonly (MetaState | null)[]): MetaSta
 
 it('a commit that only a shard knows of is repeated, and cannot be aborted', () => {
   const stale = recovered(copying);
-  expect(applyMetaCommand(stale, encodePlanAction(1, 'abort')).refusal).toMatch(/may have handed over/);
+  expect(applyMetaCommand(stale, encodePlanAction(1, 'abort')).refusal).toMatch(
+    /may have already handed over/,
+  );
   const repeated = poll(stale, [null, committed]);
   expect(slotsOf(repeated)).toEqual(slotsOf(committed));
   expect(isOwnershipUnconfirmed(repeated)).toBe(true);

@@ -326,7 +326,7 @@ describe('shares during a hand-over', () => {
 
   it('refuse a copy that would take memory from keys that cannot be evicted', () => {
     expect(whyCopyDoesNotFit(new HandOver('split', [40 * MIB]))).toBe(
-      'node 1 needs about 20.0 MiB for a second copy of the keys that move, and has room for 12.7 MiB: ' +
+      'node 1 needs about 20.0 MiB for a second copy of the moving keys, but has capacity for only 12.7 MiB; ' +
         'raise memory.max, move fewer slots, or put the target on other nodes',
     );
   });

@@ -78,12 +78,7 @@ it('backups, restores and followers keep state in settings, of which only the ne
   ] as const)
     apply(machine, encodeSetting(name, value));
   const texts = machine.events.all.slice(1).map(({ text }) => text);
-  expect(texts).toEqual([
-    'a backup was finished',
-    'a restore began',
-    'the restore is over',
-    'a restore began',
-  ]);
+  expect(texts).toEqual(['a backup finished', 'a restore started', 'the restore ended', 'a restore started']);
 });
 
 it('a malformed batch adds nothing', () => {

@@ -51,7 +51,7 @@ it('E121 an older start, and a second one with the same number, are refused with
   for (const profile of [{ bootNumber: 6 }, { bootNumber: 7, nonce: 'y' }]) {
     const outcome = register(state, 2, profile);
     expect(outcome).toMatchObject({ state, code: 'OLD_DATA_DIRECTORY' });
-    expect(outcome.refusal).toMatch(/directory of node 2 is an old or a second copy/);
+    expect(outcome.refusal).toMatch(/directory is an old or duplicate copy of node 2's/);
   }
   expect(register(state, 2, { bootNumber: 8, nonce: 'y' }).refusal).toBeUndefined();
 });
@@ -80,12 +80,12 @@ it('E144 a node without replicas can be forgotten; the first node, one with a re
   const { state: after } = forget(4);
   expect(after.nodes.map(({ id }) => id)).toEqual([1, 2, 3]);
   expect([after.profiles, after.nextNodeId, after.mapVersion]).toEqual([[], 5, state.mapVersion + 1]);
-  expect(forget(4, 2)).toMatchObject({ state, refusal: 'node 4 was started again' });
+  expect(forget(4, 2)).toMatchObject({ state, refusal: 'node 4 has restarted' });
   expect(forget(3)).toMatchObject({
     state,
     refusal: expect.stringMatching(/has a replica of group/) as string,
   });
-  expect(forget(1)).toMatchObject({ state, refusal: 'node 1 has to be remembered' });
+  expect(forget(1)).toMatchObject({ state, refusal: 'node 1 must be remembered' });
   expect(forget(9).refusal).toMatch(/there is no node 9/);
   expect(register(after, 7, { bootNumber: 2, nonce: 'y' }).nodeId).toBe(5);
 });

@@ -187,7 +187,7 @@ describe('nodes that are drained', () => {
     }
     state = must(state, encodePlanAction(1, 'end'));
     expect(state.nodes[3]?.state).toBe('removed');
-    expect(refusalOf(state, encodeAdmit(4))).toMatch(/can't come back under its id/);
+    expect(refusalOf(state, encodeAdmit(4))).toMatch(/can't come back under the same id/);
   });
 });
 

@@ -67,7 +67,7 @@ test('E124 a recovery ends the shard’s other plans, and requesting it again ch
   const elsewhere = recover(state, other.node);
   expect([elsewhere.state, elsewhere.refusal]).toEqual([
     state,
-    `shard ${SHARD.id} is being recovered from node ${left.node} already: quorate plan abort 2 ends that`,
+    `shard ${SHARD.id} is already being recovered from node ${left.node}; to cancel that, run quorate plan abort 2`,
   ]);
   expect(recover(START, 99).refusal).toBe(`node 99 has no replica of shard ${SHARD.id}`);
   expect(begin(START, 'recover', { group: 0, add: [{ node: 1, replica: 0 }] }).refusal).toMatch(/one shard/);

@@ -48,7 +48,9 @@ describe('raising the cluster version', () => {
   it('may be repeated, and never lowers it', () => {
     const state = applyMetaCommand(cluster(BOTH, BOTH, BOTH), encodeRaise(2)).state;
     expect(applyMetaCommand(state, encodeRaise(2))).toEqual({ state, nodeId: 0 });
-    expect(applyMetaCommand(state, encodeRaise(1)).refusal).toMatch(/is at version 2, which never goes back/);
+    expect(applyMetaCommand(state, encodeRaise(1)).refusal).toMatch(
+      /is at version 2 and can't be downgraded/,
+    );
     expect(applyMetaCommand(state, encodeRaise(3)).refusal).toMatch(/node 1 .* knows 1 to 2/);
   });
 
@@ -114,7 +116,7 @@ it('the caller gets a refusal as a failed result with reason and message', () =>
   expect([r.u8(), r.u8(), r.string16(), r.u32(), r.remaining]).toEqual([
     7,
     31,
-    'the cluster is being founded',
+    'the cluster is still being created',
     0,
     0,
   ]);

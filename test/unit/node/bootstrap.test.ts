@@ -76,7 +76,7 @@ test('with too few servers, init names the missing ones and says what to do', ()
   world.run(900);
   expect(outcome).toEqual([]);
   world.until(() => outcome.length > 0, 'init is answered', 2000);
-  expect(outcome[0]).toMatch(/^UNAVAILABLE: 3 replicas need 3 nodes, 1 are here/);
+  expect(outcome[0]).toMatch(/^UNAVAILABLE: 3 replicas need 3 nodes, but found only 1/);
   expect(outcome[0]).toContain('127.0.0.1:7602, 127.0.0.1:7603');
   expect(outcome[0]).toContain('--allow-fewer');
   const again = server.init({ waitMs: 500 });
@@ -327,7 +327,7 @@ test('E125 builds without a common version found no cluster, and init names the 
   const outcome = at(all, 1).init();
   world.until(() => outcome.length > 0, 'init is answered');
   expect(outcome[0]).toMatch(
-    /^UNSUPPORTED_VERSION: .*no cluster version in common: .*:7601 knows 7, .*:7602 knows 8 to 9.*Start them with one build/,
+    /^UNSUPPORTED_VERSION: .*no cluster version in common: .*:7601 supports 7, .*:7602 supports 8 to 9.*Start them all with the same build/,
   );
   expect(clusters(all)).toEqual(['none']);
 });

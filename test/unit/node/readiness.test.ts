@@ -76,7 +76,7 @@ it('a ready node stays ready without the meta group or a few shards, but not wit
   leaderless = unserved = [];
   expect(readiness.missing()).toEqual([]);
   facts.shutdown.isInProgress = true;
-  expect(readiness.missing()).toEqual(['the node is stopping']);
+  expect(readiness.missing()).toEqual(['the node is shutting down']);
 });
 
 it('the metric names each shard that is not served', () => {
@@ -97,6 +97,6 @@ it('a node is dead when its log stands still, and not when it lacks a majority',
   expect(readiness.whyDead()).toBe('');
   leaderless = unserved = lost = [];
   facts.host.logWriteMs = 120_000;
-  expect(readiness.whyDead()).toBe('a write to the log has not ended for 120 s');
+  expect(readiness.whyDead()).toBe('a log write has been stalled for 120 s');
   expect(readiness.missing()).toEqual([readiness.whyDead()]);
 });

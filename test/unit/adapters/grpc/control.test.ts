@@ -621,11 +621,11 @@ describe('control over gRPC', () => {
       `127.0.0.1:${closingPort}`,
     ])
       failures.push((await call(address, 'status', {})).failure);
-    const isOther = 'what listens there is not the gRPC port of a Quorate node, or speaks TLS only';
+    const isOther = "this isn't a Quorate node's gRPC port, or it requires TLS";
     expect(failures).toEqual(
       [
-        "127.0.0.1:1 can't be reached: connection refused, no process listens there",
-        "no-such-host.invalid:7600 can't be reached: its name is not found",
+        "127.0.0.1:1 can't be reached: connection refused (nothing is listening there)",
+        "no-such-host.invalid:7600 can't be reached: host name not found",
         `127.0.0.1:${webPort} can't be reached: ${isOther}`,
         `127.0.0.1:${closingPort} can't be reached: ${isOther}`,
       ].map((message) => ({ code: 'UNAVAILABLE', message })),

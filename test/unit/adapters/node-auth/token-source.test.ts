@@ -17,9 +17,11 @@ test('the variable is read, and removed from the environment', () => {
 
 test('what is no token is named, and not shown', () => {
   expect(openTokenSource('', { QUORATE_JOIN_TOKEN: TEXT.slice(1) }, clock)?.()).toBe(
-    'QUORATE_JOIN_TOKEN holds no join token',
+    "QUORATE_JOIN_TOKEN doesn't contain a join token",
   );
-  expect(openTokenSource('package.json', {}, clock)?.()).toBe('the file package.json holds no join token');
+  expect(openTokenSource('package.json', {}, clock)?.()).toBe(
+    "the file package.json doesn't contain a join token",
+  );
   expect(openTokenSource('nowhere', {}, clock)?.()).toBe("the join token in nowhere can't be read (ENOENT)");
 });
 

@@ -110,7 +110,7 @@ describe('a chain of certificates', () => {
       { node: { extensions: [HOST, CLIENT_ONLY] } },
       /lacks the extended key usage serverAuth/,
     ],
-    ['only a common name', { node: { extensions: [] } }, /for a client's/],
+    ['only a common name', { node: { extensions: [] } }, /as a client certificate/],
     ['an expired intermediate', { middle: { days: -1 } }, /"CN=middle" in \S+n\.crt has expired/],
     ['an expired root', { root: { days: -1 } }, /"CN=root" in \S+ca\.crt has expired/],
     [

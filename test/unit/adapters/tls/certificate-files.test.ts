@@ -66,19 +66,19 @@ describe('files with certificates', () => {
     expect(problemsOf({ key: '/nowhere/n.key' })).toMatch(/key \/nowhere\/n\.key: there is no such file$/);
     const key = file('other.key', other.key);
     expect(problemsOf({ key })).toBe(
-      `${key} is not the key of the certificate: give the two that were made together`,
+      `${key} doesn't match the certificate; use the key that was created with the certificate`,
     );
     expect(problemsOf(old)).toMatch(
-      /^the certificate has expired on .+ \(10 days ago\): make a new one with `quorate cert`/,
+      /^the certificate expired on .+ \(10 days ago\); get a new one from `quorate cert`/,
     );
     const locked = file('locked.key', encrypted);
     expect(problemsOf({ key: locked })).toMatch(/locked\.key is encrypted, .+openssl pkey/);
-    expect(problemsOf({ key: file('no.key', node.cert) })).toMatch(/holds no private key in PEM$/);
+    expect(problemsOf({ key: file('no.key', node.cert) })).toMatch(/doesn't contain a PEM private key$/);
     expect(problemsOf({ ca: file('no.crt', 'hello') })).toMatch(/no\.crt holds no certificate in PEM/);
     for (const name of ['cert', 'key', 'ca'])
       expect(problemsOf({ [name]: file('empty', '') })).toMatch(/empty: the file is empty$/);
     const damaged = node.cert.replace(/\n.{20}/, '\nAAAAAAAAAAAAAAAAAAAA');
-    expect(problemsOf({ cert: damaged })).toBe('the certificate holds a damaged certificate');
+    expect(problemsOf({ cert: damaged })).toBe('the certificate contains a corrupt certificate');
   });
 
   it('E176 of a node are refused if other nodes would not accept them', async () => {
@@ -94,14 +94,14 @@ describe('files with certificates', () => {
     const stranger = await TestAuthority.create('another');
     const wrongCa = settings({}, file('stranger.crt', stranger.cert));
     expect(() => load(wrongCa)).toThrow(
-      /is not from the CA in .+stranger\.crt, so other nodes would refuse this one/,
+      /isn't signed by the CA in .+stranger\.crt, so other nodes would reject this node/,
     );
     const { cert, key } = await selfSigned();
     const tls = { ...files, cert: file('self.crt', cert), key: file('self.key', key) };
-    expect(() => load(settings({ tls }))).toThrow(/self\.crt is not from the CA in .+n-ca\.crt/);
+    expect(() => load(settings({ tls }))).toThrow(/self\.crt isn't signed by the CA in .+n-ca\.crt/);
     const elsewhere = settings({ advertiseHost: 'db2.example' });
     expect(() => load(elsewhere)).toThrow(
-      /is valid for .*DNS:db1\.example.*, and not for db2\.example, .+quorate cert node db2/,
+      /is valid for .*DNS:db1\.example.*, but not for db2\.example, .+quorate cert node db2/,
     );
     expect(() => load(settings({ advertiseHost: 'db1.example' }))).not.toThrow();
   });
@@ -118,8 +118,8 @@ describe('files with certificates', () => {
     const unusable: [Partial<CertificateFiles>, RegExp][] = [
       [{ ca: '' }, /^CA certificate .+ the file is empty$/],
       [{ cert: '' }, /^certificate .+ the file is empty$/],
-      [{ ca: stranger.cert }, /^the certificate \S+ is not from the CA in/],
-      [await authority.issue(['db2.example']), /and not for 127\.0\.0\.1/],
+      [{ ca: stranger.cert }, /^the certificate \S+ isn't signed by the CA in/],
+      [await authority.issue(['db2.example']), /but not for 127\.0\.0\.1/],
     ];
     for (const [files, problem] of unusable) {
       write({ ...node, ...files });

@@ -72,21 +72,19 @@ it('E177 a client is told why it can not connect', async () => {
   const trusting = { ca: authority.cert };
   const stranger = await TestAuthority.create('another');
   expect(await ask(`127.0.0.1:${port}`, trusting)).toBe('');
-  expect(await ask(`127.0.0.1:${port}`, null)).toMatch(/or speaks TLS only$/);
-  expect(await ask(`127.0.0.1:${port}`, { ca: stranger.cert })).toMatch(
-    /not from a CA that is trusted here$/,
-  );
+  expect(await ask(`127.0.0.1:${port}`, null)).toMatch(/or it requires TLS$/);
+  expect(await ask(`127.0.0.1:${port}`, { ca: stranger.cert })).toMatch(/isn't signed by a trusted CA$/);
   expect(await ask(`localhost:${port}`, trusting)).toMatch(
     /its certificate is for another host: .*localhost/,
   );
   const homemade = await serve({ ...(await selfSigned()), ca: '' });
-  expect(await ask(`127.0.0.1:${homemade}`, trusting)).toMatch(/not from a CA that is trusted here$/);
+  expect(await ask(`127.0.0.1:${homemade}`, trusting)).toMatch(/isn't signed by a trusted CA$/);
   const expired = await daysAgo(100, () => authority.issue(['127.0.0.1'], 90));
   const old = await serve(expired, 'none', () => Date.now() - 50 * 86_400_000);
   expect(await ask(`127.0.0.1:${old}`, trusting)).toMatch(/its certificate has expired$/);
   const closed = await serve(own, 'require');
   expect(await ask(`127.0.0.1:${closed}`, trusting)).toMatch(
-    /refuses this client, as it has no valid certificate$/,
+    /rejected this client for not having a valid certificate$/,
   );
   expect(await ask(`127.0.0.1:${closed}`, await authority.issue())).toBe('');
 });
@@ -94,7 +92,7 @@ it('E177 a client is told why it can not connect', async () => {
 it('E177 a client with TLS falls back to none only while the cluster changes to it', async () => {
   const port = await serve(null);
   const trusting = { ca: authority.cert };
-  expect(await ask(`127.0.0.1:${port}`, trusting)).toMatch(/it does not speak TLS$/);
+  expect(await ask(`127.0.0.1:${port}`, trusting)).toMatch(/it doesn't use TLS$/);
   expect(await ask(`127.0.0.1:${port}`, trusting, true)).toBe('');
 });
 

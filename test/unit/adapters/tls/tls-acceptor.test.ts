@@ -87,7 +87,7 @@ describe('a listener with TLS', () => {
     const address = await listen({ refusal: '-ERR use TLS\r\n' });
     expect(await askTls(address)).toBe('served');
     expect(await askPlain(address)).toBe('-ERR use TLS\r\n');
-    expect(warnings).toEqual(['it does not speak TLS']);
+    expect(warnings).toEqual(["it doesn't use TLS"]);
   });
 
   it('answers health checks without TLS from this machine, and nothing else on their connection', async () => {
@@ -136,15 +136,15 @@ describe('a listener with TLS', () => {
     const old = await daysAgo(100, () => authority.issue([], 90));
     expect(await askTls(address, await authority.issue())).toBe('served');
     expect(await askTls(address)).toBe('');
-    expect(warnings.splice(0)).toEqual(['it shows no certificate']);
+    expect(warnings.splice(0)).toEqual(["it didn't present a certificate"]);
     expect(await askTls(address, { ...(await stranger.issue()), ca: authority.cert })).toBe('');
     expect(await askTls(address, old)).toBe('');
   });
 
   it.each([
     ['has expired', () => daysAgo(100, () => authority.issue([], 90))],
-    ['is self-signed, and is not from a CA that is trusted here', () => selfSigned()],
-    ['is not from a CA that is trusted here', async () => (await TestAuthority.create('another')).issue()],
+    ["is self-signed and isn't signed by a trusted CA", () => selfSigned()],
+    ["isn't signed by a trusted CA", async () => (await TestAuthority.create('another')).issue()],
   ])('E177 logs that the certificate of a client %s', async (why, make) => {
     const address = await listen({ clientAuth: 'require' });
     expect(await askTls(address, { ...(await make()), ca: authority.cert })).toBe('');

@@ -138,7 +138,7 @@ describe('upgrade finish', () => {
     const failure: ControlFailure = {
       code: 'UNSUPPORTED_VERSION',
       message:
-        'version 2 is not known to all nodes: node 2 (h:7602) knows 1. Upgrade them, then finish again',
+        'not all nodes support version 2: node 2 (h:7602) supports 1. Upgrade those nodes, then finish the upgrade again',
     };
     const { code, err } = await run(['finish', '--yes'], [NEW, OLD], failure);
     expect(code).toBe(3);

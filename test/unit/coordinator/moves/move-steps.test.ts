@@ -169,7 +169,7 @@ describe('a move', () => {
     const isDown = facts(null, { isAlive: (node) => node !== 1 });
     expect(nextStep(move('cleaning'), isDown)).toMatchObject({
       to: 'done',
-      note: expect.stringMatching(/node 1 deletes its copy/) as string,
+      note: expect.stringMatching(/node 1 will delete its copy/) as string,
     });
   });
 
@@ -199,7 +199,7 @@ describe('a move', () => {
     const full = seen(withLearner, { learners: [catchingUp({ isReplicating: false, refusal })] });
     expect(nextStep(move('catching_up'), facts(full))).toMatchObject({
       to: 'aborting',
-      note: 'node 4 takes no data: no room for 9 bytes',
+      note: 'node 4 rejected the data: no room for 9 bytes',
     });
   });
 
@@ -218,7 +218,7 @@ describe('a move', () => {
     const isDown = facts(seen(VOTERS), { isAlive: (node) => node !== 2 });
     expect(nextStep(shrink, isDown)).toMatchObject({
       to: 'aborting',
-      note: 'too few of the replicas that would stay answer',
+      note: 'too few of the remaining replicas are responding',
     });
   });
 });

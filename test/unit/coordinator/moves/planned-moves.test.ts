@@ -53,7 +53,7 @@ it('a move whose target died before it began is aborted after a while, and its s
   pollUntil(35_000);
   expect(faked.moves(1)[waiting]).toMatchObject({
     phase: 'aborted',
-    note: `node ${target} does not answer`,
+    note: `node ${target} isn't responding`,
   });
   expect(faked.moves(1).some((move) => !isMoveOver(move))).toBe(true);
 });
@@ -106,7 +106,7 @@ it('a replica is removed without a successor only when the others have a live qu
   pollUntil(35_000);
   expect(faked.moves(1)[0]).toMatchObject({
     phase: 'aborted',
-    note: 'too few of the replicas that would stay answer',
+    note: 'too few of the remaining replicas are responding',
   });
   faked.dead.clear();
   faked.begin({ kind: 'replicas', moves: [{ group: 1, staysLearner: false, add: [], drop }] });
@@ -158,7 +158,7 @@ it('a node that refused the data of a shard gets no replicas for a while', () =>
   pollUntil(60_000);
   expect(faked.moves(1).find(({ group }) => group === refused.group)).toMatchObject({
     phase: 'aborted',
-    note: `node ${placement.node} takes no data: no room`,
+    note: `node ${placement.node} rejected the data: no room`,
   });
   expect(openMoves().map(({ group }) => group)).toContain(refused.group);
   expect(openMoves().flatMap(({ add }) => add.map(({ node }) => node))).not.toContain(placement.node);

@@ -35,7 +35,7 @@ test('a move by hand that would put two replicas on one host is refused', () => 
     ['zone=a', 'host=1'],
   );
   expect(refusal(state, 3)).toBe(
-    'nodes 4 and 1, which has a replica, are both zone=a, host=1: they would fail together',
+    'node 4 and node 1, which has a replica, are both in zone=a, host=1, so they could fail together',
   );
   expect(refusal(state, 1)).toBe('');
 });
@@ -47,7 +47,7 @@ test('a move by hand that would put two replicas into one zone is refused, and h
     ['zone=c', 'host=1'],
     ['zone=a', 'host=9'],
   );
-  expect(refusal(state, 3)).toMatch(/are both zone=a: they would fail together/);
+  expect(refusal(state, 3)).toMatch(/are both in zone=a, so they could fail together/);
   expect(refusal(state, 1)).toBe('');
   const other = labelled(
     ['zone=a', 'host=1'],

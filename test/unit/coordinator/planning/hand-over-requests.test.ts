@@ -118,7 +118,7 @@ describe('a split', () => {
     [{ group: 2, at: 8192 }, /first slot must be from 4097 to 8191/],
     [{ group: 1, parts: 1 }, /2 to 64 parts/],
     [{ group: 1, parts: 65 }, /2 to 64 parts/],
-    [{ group: 1, parts: 3, at: 5 }, /has two parts/],
+    [{ group: 1, parts: 3, at: 5 }, /must have two parts/],
     [{ group: 1, nodes: [1, 2] }, /name 3 different nodes/],
     [{ group: 1, nodes: [1, 2, 2] }, /name 3 different nodes/],
     [{ group: 1, nodes: [1, 2, 9] }, /there is no node 9/],
@@ -152,7 +152,7 @@ describe('merges and slot moves', () => {
     expect(decide(state, { action: 'merge', group: 2, source: 4 })).toMatch(
       /one contiguous range.*shard 1 or 3$/,
     );
-    expect(move(100, 200, 2)).toMatch(/one contiguous range.*ends at slot 4095 or begins at slot 8192$/);
+    expect(move(100, 200, 2)).toMatch(/one contiguous range.*ends at slot 4095 or starts at slot 8192$/);
     expect(move(4000, 8191, 3)).toMatch(/several shards/);
     expect(move(5, 6, 1)).toMatch(/already/);
     expect(move(16_384, 16_384, 4)).toMatch(/within 0-16383/);

@@ -31,12 +31,12 @@ describe('E124 a shard', () => {
     const text = ask(A, { [A]: report() });
     expect(text).toMatch(/goes on from replica \d+ on node \d+\n/);
     expect(text).toMatch(/entries up to 9, 6 known to be committed, 5 applied/);
-    expect(text.match(/does not answer/g)).toHaveLength(2);
-    expect(text).toMatch(/acknowledged behind entry 9 /);
+    expect(text.match(/isn't responding/g)).toHaveLength(2);
+    expect(text).toMatch(/acknowledged after entry 9 /);
   });
 
   it('warns of half-applied transactions, unless it is the only shard', () => {
-    expect(ask(A, { [A]: report() })).toMatch(/may be left half applied[^\n]*$/);
+    expect(ask(A, { [A]: report() })).toMatch(/may be left partly applied[^\n]*$/);
     expect(ask(A, { [A]: report({ preparedParts: 2 }) })).toMatch(/locks in this replica: 2\./);
     const alone = planToRecover(makeState(3, 1), 1, 1, (_, id) => (id === 1 ? report() : null));
     expect(JSON.stringify(alone)).toMatch(/^(?!.*transaction).*is gone/);
@@ -50,17 +50,17 @@ describe('E124 a shard', () => {
   it('has lost its majority when the others are suspect, or half of a joint configuration is gone', () => {
     const suspect = report({ suspect: 'a gap', commit: 20 });
     const text = ask(A, { [A]: report(), [B]: suspect, [C]: suspect });
-    expect(text).toMatch(/its disk lost something: a gap/);
-    expect(text).toMatch(/has more of it, up to entry 20/);
+    expect(text).toMatch(/its disk lost data: a gap/);
+    expect(text).toMatch(/has more entries, up to entry 20/);
     const joint = report({ version: 2, outgoing: [A, 98, 99] });
     expect(ask(A, { [A]: joint, [B]: report() })).toMatch(/goes on from/);
   });
 
   it('is refused for an unknown replica or shard', () => {
     expect(ask(77, { [B]: report() })).toMatch(
-      new RegExp(`no replica 77; those that answer: replica ${B} on`),
+      new RegExp(`no replica 77; responding replicas: replica ${B} on`),
     );
-    expect(ask(A, { [B]: report() })).toMatch(/does not answer; those that do: replica/);
+    expect(ask(A, { [B]: report() })).toMatch(/isn't responding; responding replicas: replica/);
     expect(ask(A, {}, 99)).toMatch(/there is no shard 99: there are 1 to/);
     expect(ask(1, {}, 0)).toMatch(/recover-meta/);
   });

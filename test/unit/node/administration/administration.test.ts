@@ -173,10 +173,10 @@ it('a drain begins although a node that is needed for it is down, and the answer
   const world = new World(makeState(4));
   world.down.add(4);
   const problems = [
-    '3 replicas of each shard are wanted, and only 2 nodes take replicas',
-    expect.stringMatching(/^node 3 leaves, and no other node can take its replicas of \d shards$/),
-    'node 3 leaves, and no other node can take its replica of the meta group',
-    'node 4 is down, and gets no replicas until it is back',
+    'each shard should have 3 replicas, but only 2 nodes accept replicas',
+    expect.stringMatching(/^node 3 is leaving, but no other node can take its replicas of \d shards$/),
+    'node 3 is leaving, but no other node can take its meta group replica',
+    "node 4 is down and can't get replicas until it is back",
   ];
   expect(world.ask({ action: 'drain', node: 3 }, true)).toMatchObject({ plan: { id: 0 }, problems });
   expect(world.ask({ action: 'drain', node: 3 })).toMatchObject({ plan: { id: 1 }, problems });

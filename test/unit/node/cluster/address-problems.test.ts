@@ -106,14 +106,14 @@ test('E153 a member calls its --join addresses until it hears all members', () =
   expect([world.asked, world.problems.list()]).toEqual([[], []]);
 });
 
-test('a member ends when a --join address leads to another cluster at the start, and not later', () => {
+test('a member ends when a --join address belongs to another cluster at the start, and not later', () => {
   const world = new Addresses();
   const { seeds, ends, poll, learnt } = seedsOf(world, ['b:7600']);
   poll(1000);
   world.answers.set('b:7600', { clusterId: 'cluster-b' });
   poll(2000);
   expect([ends, learnt]).toEqual([[], []]);
-  expect(world.problems.list()).toEqual(['--join b:7600 leads to another cluster, cluster-b']);
+  expect(world.problems.list()).toEqual(['--join b:7600 belongs to another cluster, cluster-b']);
   seeds.start();
   world.world.run(1000);
   expect(ends).toEqual([
@@ -127,11 +127,11 @@ test('E158 a node whose advertised address does not lead to it reports that unti
   const address = self.addresses.grpc;
   checkAdvertisedAddress({ self, client, timers: world.timers, problems, isStopped: () => false });
   world.run(100);
-  const told = 'and others are told that this node is there (--advertise-host)';
+  const told = 'but this node advertises that address (--advertise-host)';
   expect(problems.list()).toEqual([`${address}: refused, ${told}`]);
   answers.set(address, { self: makeInstance(2) });
   world.run(6000);
-  expect(problems.list()).toEqual([`another node answers at ${address}, ${told}`]);
+  expect(problems.list()).toEqual([`a different node responds at ${address}, ${told}`]);
   answers.set(address, { self });
   world.run(6000);
   expect(problems.list()).toEqual([]);

@@ -53,7 +53,7 @@ it('a question whose answer was lost can be asked again: it changed nothing', ()
 });
 
 it('a refusal of the leader is passed on as it is', () => {
-  const refusal: ControlFailure = { code: 'NOT_LEADER', message: 'the meta group did not take the command' };
+  const refusal: ControlFailure = { code: 'NOT_LEADER', message: 'the meta group rejected the command' };
   expect(ask(SET, refusal, null)).toEqual(refusal);
 });
 

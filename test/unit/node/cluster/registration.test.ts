@@ -111,7 +111,7 @@ test('E124 a node that a recovered meta group never heard of ends, and does not 
   view.update({ ...state, nodes, mapVersion: state.mapVersion + 2 ** 20 });
   start.poll();
   expect([asked, ends]).toEqual([[], [expect.objectContaining({ wasMember: false })]]);
-  expect(ends[0]?.refusal.message).toMatch(/lost what it knew of node 2: start it with an empty data/);
+  expect(ends[0]?.refusal.message).toMatch(/no longer has a record of node 2; start it with an empty data/);
 });
 
 test('E144 a node that the cluster has forgotten joins anew if it holds nothing, also when another node has its id', () => {

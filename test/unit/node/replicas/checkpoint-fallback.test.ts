@@ -119,7 +119,7 @@ class Disk {
     node.cluster.world.run(1_000);
     const told = world.lines
       .slice(from)
-      .filter(({ event }) => event === 'checkpoint is broken, falling back');
+      .filter(({ event }) => event === 'checkpoint is corrupt, falling back');
     const { suspect, appliedIndex, checkpoints } = replica;
     const hash = replica.machine.stateHash();
     node.host.stop();

@@ -157,7 +157,7 @@ describe('checkpoints by request', () => {
     node.host.queueCheckpoint((done) => (finish = done));
     const { replicas } = scene.ask(1000) as CheckpointResponse;
     expect(replicas.map(({ outcome }) => outcome)).toEqual(['written', 'unreachable', 'written']);
-    expect(replicas[1]?.detail).toContain('waits for its turn');
+    expect(replicas[1]?.detail).toContain('is queued or still being written');
     finish();
     scene.hosts.world.run(1000);
     expect(scene.outcomes()).toEqual(['1 current', '2 current', '3 current']);

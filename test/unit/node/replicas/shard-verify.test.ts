@@ -91,5 +91,5 @@ test('at most four audits run at once on a node, each for a bounded time', () =>
   expect(told[5]).toMatchObject({ isRotten: false, items: 0 });
   verifier.stop();
   ask(1);
-  expect(told[6]).toMatchObject({ code: 'UNAVAILABLE', message: 'the node is stopping' });
+  expect(told[6]).toMatchObject({ code: 'UNAVAILABLE', message: 'the node is shutting down' });
 });
