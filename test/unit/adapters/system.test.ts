@@ -112,7 +112,7 @@ it('a fatal end is logged with what to do next, and has the exit code of its rea
     new Error('ENOSPC'),
   );
   exit.mockRestore();
-  const next = expect.stringContaining('free disk space') as string;
+  const next = expect.stringContaining('free up disk space') as string;
   expect(error).toHaveBeenCalledWith(
     'fatal',
     expect.objectContaining({ message: 'no room', next, exitCode: 74 }),

@@ -282,7 +282,7 @@ describe('shares during a hand-over', () => {
     const withRatio = (ratio: number): string | null =>
       whyCopyDoesNotFit(Object.assign(split, { copy: { ...split.copy, ratio, evictedRatioMax: 0.1 } }));
     expect(withRatio(0.5)).toMatch(
-      /^node 1 would have to evict about 2\d\.\d MiB for the copy: raise memory.max/,
+      /^node 1 would have to evict about 2\d\.\d MiB for the copy; raise memory.max/,
     );
     expect(withRatio(0.09)).toBeNull();
   });

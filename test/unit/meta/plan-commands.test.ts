@@ -75,7 +75,7 @@ describe('plans', () => {
       ['cleaning', 'done', []],
     ];
     for (const [from, to, replicas] of steps) {
-      expect(refusalOf(state, advance(to, 'done'))).toMatch(/can't follow|not refused/);
+      expect(refusalOf(state, advance(to, 'done'))).toMatch(/can't go from|not refused/);
       state = must(state, advance(from, to, replicas));
     }
     expect(planOf(state).moves[0]).toMatchObject({ phase: 'done', sinceMs: 500, add: [{ replica: 5 }] });
@@ -87,7 +87,7 @@ describe('plans', () => {
 
   it('a group is changed by one plan at a time, and a second request is told which one', () => {
     const { state } = begin(START);
-    expect(begin(state).refusal).toBe(`shard ${SHARD} is being changed by plan 1 already`);
+    expect(begin(state).refusal).toBe(`shard ${SHARD} is already being changed by plan 1`);
     expect(begin(state).state).toBe(state);
   });
 
@@ -99,7 +99,7 @@ describe('plans', () => {
     expect(problem({ add: [{ node: 77, replica: 0 }] })).toBe('there is no node 77');
     const there = START.shards[0]?.replicas[1]?.node ?? 0;
     expect(problem({ add: [{ node: there, replica: 0 }] })).toBe(
-      `node ${there} has a replica of shard ${SHARD} already`,
+      `node ${there} already has a replica of shard ${SHARD}`,
     );
     expect(problem({ drop: [{ node: there, replica: 9 }] })).toMatch(/has no replica 9/);
     expect(problem({ add: [], drop: [] })).toMatch(/nothing to change/);
@@ -127,13 +127,13 @@ describe('plans', () => {
     step(2, 'catching_up', 'switching');
     state = must(state, encodePlanAction(1, 'abort'));
     expect(planOf(state).moves.map(({ phase }) => phase)).toEqual(['aborted', 'aborting', 'switching']);
-    expect(refusalOf(state, encodePlanAction(1, 'end'))).toMatch(/not over/);
+    expect(refusalOf(state, encodePlanAction(1, 'end'))).toMatch(/isn't finished/);
     step(1, 'aborting', 'aborted');
     step(2, 'switching', 'cleaning');
     step(2, 'cleaning', 'done');
     state = must(state, encodePlanAction(1, 'end'));
     expect(planOf(state).state).toBe('aborted');
-    expect(refusalOf(state, encodePlanAction(1, 'pause'))).toBe('plan 1 is over: aborted');
+    expect(refusalOf(state, encodePlanAction(1, 'pause'))).toBe('plan 1 is already aborted');
   });
 
   it('are kept after their end only if they are among the last ones', () => {
@@ -155,15 +155,15 @@ describe('nodes that are drained', () => {
     expect(state.nodes.map((node) => node.state)).toEqual(['up', 'draining', 'up', 'up']);
     expect(drain(state, 2)).toEqual({ state, nodeId: 0, planId });
     expect(begin(state, { moves: [{ ...moveOf(START), add: [{ node: 2, replica: 0 }] }] }).refusal).toBe(
-      'node 2 is draining: it gets no replicas',
+      "node 2 is draining, so it can't get replicas",
     );
   });
 
   it('are refused if too few would be left, and if they don’t exist', () => {
     const { state } = drain(START, 2);
-    expect(drain(state, 3).refusal).toMatch(/without node 3 there would be 2 nodes for 3 replicas/);
+    expect(drain(state, 3).refusal).toMatch(/without node 3, there would be 2 nodes for 3 replicas/);
     expect(drain(must(state, encodeSetting('replicas', '2')), 3).refusal).toBeUndefined();
-    expect(drain(START, 9).refusal).toBe('there is no node 9: there are 1, 2, 3, 4');
+    expect(drain(START, 9).refusal).toBe("there is no node 9; the cluster's nodes are 1, 2, 3, 4");
     expect(drain(makeState(1, 4, 1), 1).refusal).toMatch(/there would be 0 nodes/);
   });
 

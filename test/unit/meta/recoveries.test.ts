@@ -70,7 +70,7 @@ test('E124 a recovery ends the shard’s other plans, and requesting it again ch
     `shard ${SHARD.id} is already being recovered from node ${left.node}; to cancel that, run quorate plan abort 2`,
   ]);
   expect(recover(START, 99).refusal).toBe(`node 99 has no replica of shard ${SHARD.id}`);
-  expect(begin(START, 'recover', { group: 0, add: [{ node: 1, replica: 0 }] }).refusal).toMatch(/one shard/);
+  expect(begin(START, 'recover', { group: 0, add: [{ node: 1, replica: 0 }] }).refusal).toMatch(/exactly one existing shard/);
 });
 
 test('E124 once it is ordered, reports of old replicas are refused, and those of the successor accepted', () => {
@@ -136,5 +136,5 @@ test('E140 of two recoveries of the meta group one has the higher versions of ev
   });
   expect((versions[1] ?? 0) - (versions[0] ?? 0)).toBe(VERSION_GAP);
   const changed = applyMetaCommand(lower, encodeSetting('rebalance', 'manual')).state;
-  expect(differencesBetween(changed, higher)).toEqual(['rebalance was manual and is its default']);
+  expect(differencesBetween(changed, higher)).toEqual(['rebalance was manual and is now its default']);
 });

@@ -37,7 +37,7 @@ describe('raising the cluster version', () => {
     expect(upgradeTarget(state)).toBe(2);
     const refused = applyMetaCommand(state, encodeRaise(2));
     expect(refused.state).toBe(state);
-    expect(refused.refusal).toMatch(/node 2 \(127.0.0.1:7602\) knows 1, node 3 \(127.0.0.1:7603\) knows 1/);
+    expect(refused.refusal).toMatch(/node 2 \(127.0.0.1:7602\) supports 1, node 3 \(127.0.0.1:7603\) supports 1/);
     state = reports(reports(state, 2, BOTH).state, 3, BOTH).state;
     const raised = applyMetaCommand(state, encodeRaise(2));
     expect(raised.refusal).toBeUndefined();
@@ -51,12 +51,12 @@ describe('raising the cluster version', () => {
     expect(applyMetaCommand(state, encodeRaise(1)).refusal).toMatch(
       /is at version 2 and can't be downgraded/,
     );
-    expect(applyMetaCommand(state, encodeRaise(3)).refusal).toMatch(/node 1 .* knows 1 to 2/);
+    expect(applyMetaCommand(state, encodeRaise(3)).refusal).toMatch(/node 1 .* supports 1 to 2/);
   });
 
   it('ignores removed nodes, and counts nodes that no longer support the version', () => {
     const state = cluster(BOTH, OLD, { min: 3, max: 9 });
-    expect(applyMetaCommand(state, encodeRaise(2)).refusal).toMatch(/node 2.*node 3 .* knows 3 to 9/);
+    expect(applyMetaCommand(state, encodeRaise(2)).refusal).toMatch(/node 2.*node 3 .* supports 3 to 9/);
     const nodes = state.nodes.map((node) => (node.id === 1 ? node : { ...node, state: 'removed' as const }));
     expect(applyMetaCommand({ ...state, nodes }, encodeRaise(2)).state.clusterVersion).toBe(2);
     expect(upgradeTarget({ ...state, nodes })).toBe(2);
@@ -80,11 +80,11 @@ describe('a node’s report of its versions', () => {
     const joins = applyMetaCommand(state, makeRegistration('late', 9, OLD));
     expect(joins.state).toBe(state);
     expect(joins.refusal).toMatch(
-      /at version 2, and the new node at 127.0.0.1:7609 knows 1: start it with a build that/,
+      /at version 2, but the new node at 127.0.0.1:7609 supports 1; start it with a build that/,
     );
     const back = reports(state, 3, OLD);
     expect(back.state).toBe(state);
-    expect(back.refusal).toMatch(/node 3 \(127.0.0.1:7603\) knows 1: start it with a build that knows 2/);
+    expect(back.refusal).toMatch(/node 3 \(127.0.0.1:7603\) supports 1; start it with a build that supports 2/);
     expect(reports(cluster(OLD), 1, NEW).refusal).toMatch(/must be upgraded to 2 first/);
   });
 

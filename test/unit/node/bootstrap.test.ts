@@ -339,7 +339,7 @@ test('E125 a server of an older build that finds a cluster is refused, and ends'
   const late = new TestServer(net, 4, [2], undefined, { min: 7, max: 7 });
   world.until(() => late.refusals.length > 0, 'it is refused');
   expect(late.refusals[0]).toMatch(
-    /the cluster is at version 8, and the new node at .*:7604 knows 7: start it with a build/,
+    /the cluster is at version 8, but the new node at .*:7604 supports 7; start it with a build/,
   );
   expect([late.member, at(all, 2).member?.state.nodes.length]).toEqual([null, 3]);
 });

@@ -75,7 +75,7 @@ test('many changes of few groups keep the memory of changes short and cursors va
 test('malformed hints are refused', () => {
   const hints = new LeaderHints();
   expect(() => hints.merge(new ByteReader(new Uint8Array([9, 0, 0, 0, 0])))).toThrow('format version 9');
-  expect(() => hints.merge(new ByteReader(new Uint8Array([1, 255, 255, 255, 255])))).toThrow('do not fit');
+  expect(() => hints.merge(new ByteReader(new Uint8Array([1, 255, 255, 255, 255])))).toThrow('too few bytes');
   expect(() => hints.merge(new ByteReader(new Uint8Array([1, 0])))).toThrow();
   expect(hints.groupCount).toBe(0);
 });

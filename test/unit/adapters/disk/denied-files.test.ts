@@ -26,14 +26,14 @@ function callerWithout(denied: string, uid = OTHER) {
 test('E172 a file of another user is named, with its owner and the command that gives it back', () => {
   const lock = path.join(folder, 'log', 'LOCK');
   expect(describeDenied(folder, callerWithout(lock))).toBe(
-    `${lock} belongs to user ${ME}, but this process runs as user ${OTHER}: chown -R ${OTHER} ${folder}`,
+    `${lock} belongs to user ${ME}, but this process runs as user ${OTHER}; run: chown -R ${OTHER} ${folder}`,
   );
 });
 
 test('E172 a folder that has to be made in the folder of another user is named with both steps', () => {
   const data = path.join(folder, 'a', 'b');
   expect(describeDenied(data, callerWithout(folder))).toBe(
-    `${folder} belongs to user ${ME}, but this process runs as user ${OTHER}: mkdir -p ${data} && chown -R ${OTHER} ${data}`,
+    `${folder} belongs to user ${ME}, but this process runs as user ${OTHER}; run: mkdir -p ${data} && chown -R ${OTHER} ${data}`,
   );
 });
 

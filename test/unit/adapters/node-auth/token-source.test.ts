@@ -22,7 +22,7 @@ test('what is no token is named, and not shown', () => {
   expect(openTokenSource('package.json', {}, clock)?.()).toBe(
     "the file package.json doesn't contain a join token",
   );
-  expect(openTokenSource('nowhere', {}, clock)?.()).toBe("the join token in nowhere can't be read (ENOENT)");
+  expect(openTokenSource('nowhere', {}, clock)?.()).toBe("can't read the join token in nowhere (ENOENT)");
 });
 
 test.for(['joinTokenFile', 'join'] as const)(

@@ -111,8 +111,8 @@ describe('a chain of certificates', () => {
       /lacks the extended key usage serverAuth/,
     ],
     ['only a common name', { node: { extensions: [] } }, /as a client certificate/],
-    ['an expired intermediate', { middle: { days: -1 } }, /"CN=middle" in \S+n\.crt has expired/],
-    ['an expired root', { root: { days: -1 } }, /"CN=root" in \S+ca\.crt has expired/],
+    ['an expired intermediate', { middle: { days: -1 } }, /"CN=middle" in \S+n\.crt expired on/],
+    ['an expired root', { root: { days: -1 } }, /"CN=root" in \S+ca\.crt expired on/],
     [
       'an intermediate for servers only',
       { middle: { extensions: [CA, SERVER_ONLY] } },

@@ -62,8 +62,8 @@ describe('files with certificates', () => {
       cipher: 'aes-256-cbc',
       passphrase: 'secret',
     }) as string;
-    expect(problemsOf({ cert: '/nowhere/n.crt' })).toBe('certificate /nowhere/n.crt: there is no such file');
-    expect(problemsOf({ key: '/nowhere/n.key' })).toMatch(/key \/nowhere\/n\.key: there is no such file$/);
+    expect(problemsOf({ cert: '/nowhere/n.crt' })).toBe('certificate /nowhere/n.crt: file not found');
+    expect(problemsOf({ key: '/nowhere/n.key' })).toMatch(/key \/nowhere\/n\.key: file not found$/);
     const key = file('other.key', other.key);
     expect(problemsOf({ key })).toBe(
       `${key} doesn't match the certificate; use the key that was created with the certificate`,
@@ -74,7 +74,7 @@ describe('files with certificates', () => {
     const locked = file('locked.key', encrypted);
     expect(problemsOf({ key: locked })).toMatch(/locked\.key is encrypted, .+openssl pkey/);
     expect(problemsOf({ key: file('no.key', node.cert) })).toMatch(/doesn't contain a PEM private key$/);
-    expect(problemsOf({ ca: file('no.crt', 'hello') })).toMatch(/no\.crt holds no certificate in PEM/);
+    expect(problemsOf({ ca: file('no.crt', 'hello') })).toMatch(/no\.crt doesn't contain a PEM certificate/);
     for (const name of ['cert', 'key', 'ca'])
       expect(problemsOf({ [name]: file('empty', '') })).toMatch(/empty: the file is empty$/);
     const damaged = node.cert.replace(/\n.{20}/, '\nAAAAAAAAAAAAAAAAAAAA');
@@ -136,6 +136,6 @@ describe('files with certificates', () => {
     const certificates = certificatesOf(node);
     Object.assign(certificates.files, await selfSigned({ signingAlgorithm: SHORT_RSA }));
     expect(await certificates.reload()).toBe(false);
-    expect(certificates.problems.join()).toMatch(/^OpenSSL refuses the certificate .+key too small/);
+    expect(certificates.problems.join()).toMatch(/^OpenSSL rejected the certificate .+key too small/);
   });
 });

@@ -71,7 +71,7 @@ it('a move whose target is drained before it began is aborted as well', () => {
   pollUntil(35_000);
   expect(faked.moves(1)[waiting]).toMatchObject({
     phase: 'aborted',
-    note: `node ${target} is draining: it gets no replicas`,
+    note: `node ${target} is draining, so it can't get replicas`,
   });
 });
 

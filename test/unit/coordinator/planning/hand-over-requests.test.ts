@@ -119,8 +119,8 @@ describe('a split', () => {
     [{ group: 1, parts: 1 }, /2 to 64 parts/],
     [{ group: 1, parts: 65 }, /2 to 64 parts/],
     [{ group: 1, parts: 3, at: 5 }, /must have two parts/],
-    [{ group: 1, nodes: [1, 2] }, /name 3 different nodes/],
-    [{ group: 1, nodes: [1, 2, 2] }, /name 3 different nodes/],
+    [{ group: 1, nodes: [1, 2] }, /specify 3 different nodes/],
+    [{ group: 1, nodes: [1, 2, 2] }, /specify 3 different nodes/],
     [{ group: 1, nodes: [1, 2, 9] }, /there is no node 9/],
     [{ group: 1, nodes: [1, 2, 4] }, /^REFUSED node 4 is down/],
   ])('refuses %j', (request, message) => {

@@ -29,9 +29,9 @@ function ask(
 describe('E124 a shard', () => {
   it('continues from a replica that answers, and the losses are named', () => {
     const text = ask(A, { [A]: report() });
-    expect(text).toMatch(/goes on from replica \d+ on node \d+\n/);
+    expect(text).toMatch(/^recover shard \d+ from replica \d+ on node \d+\n/);
     expect(text).toMatch(/entries up to 9, 6 known to be committed, 5 applied/);
-    expect(text.match(/isn't responding/g)).toHaveLength(2);
+    expect(text.match(/not responding/g)).toHaveLength(2);
     expect(text).toMatch(/acknowledged after entry 9 /);
   });
 
@@ -39,7 +39,7 @@ describe('E124 a shard', () => {
     expect(ask(A, { [A]: report() })).toMatch(/may be left partly applied[^\n]*$/);
     expect(ask(A, { [A]: report({ preparedParts: 2 }) })).toMatch(/locks in this replica: 2\./);
     const alone = planToRecover(makeState(3, 1), 1, 1, (_, id) => (id === 1 ? report() : null));
-    expect(JSON.stringify(alone)).toMatch(/^(?!.*transaction).*is gone/);
+    expect(JSON.stringify(alone)).toMatch(/^(?!.*transaction).*are lost/);
   });
 
   it('does not while a quorum answers, or there is a leader', () => {
@@ -53,7 +53,7 @@ describe('E124 a shard', () => {
     expect(text).toMatch(/its disk lost data: a gap/);
     expect(text).toMatch(/has more entries, up to entry 20/);
     const joint = report({ version: 2, outgoing: [A, 98, 99] });
-    expect(ask(A, { [A]: joint, [B]: report() })).toMatch(/goes on from/);
+    expect(ask(A, { [A]: joint, [B]: report() })).toMatch(/^recover shard \d+ from/);
   });
 
   it('is refused for an unknown replica or shard', () => {
@@ -61,7 +61,7 @@ describe('E124 a shard', () => {
       new RegExp(`no replica 77; responding replicas: replica ${B} on`),
     );
     expect(ask(A, { [B]: report() })).toMatch(/isn't responding; responding replicas: replica/);
-    expect(ask(A, {}, 99)).toMatch(/there is no shard 99: there are 1 to/);
+    expect(ask(A, {}, 99)).toMatch(/there is no shard 99; the cluster's shards are 1 to/);
     expect(ask(1, {}, 0)).toMatch(/recover-meta/);
   });
 });

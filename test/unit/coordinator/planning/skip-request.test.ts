@@ -49,7 +49,7 @@ it.each([report({ applied: 7 }), halted({ position: 2 }), halted({ index: 8, pos
 );
 
 it.each([
-  ['does not answer', null],
+  ["isn't responding", null],
   ['has not tried', report()],
   ['has not tried', halted({ state: 'retrying' })],
   ['is suspect', report({ suspect: 'its log is damaged' })],
@@ -63,7 +63,7 @@ it('a majority of the voters can not be given up', () => {
 });
 
 it('a skip waits until the meta group knows all members', () => {
-  expect(decide([halted(), halted(), { ...halted(), version: version + 1 }])).toContain('are changing');
+  expect(decide([halted(), halted(), { ...halted(), version: version + 1 }])).toContain('membership is changing');
 });
 
 it('the meta group rejects a skip if a node has registered since the survey', () => {

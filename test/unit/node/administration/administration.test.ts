@@ -154,7 +154,7 @@ it('a removal replaces a drain, and when it is aborted no plan to empty the node
 it('a drain of a node that is being removed is refused', () => {
   const world = new World(makeState(4));
   world.ask({ action: 'remove', node: 3 });
-  expect(world.ask({ action: 'drain', node: 3 })).toMatch(/^node 3 is being removed by plan 1: /);
+  expect(world.ask({ action: 'drain', node: 3 })).toMatch(/^node 3 is being removed by plan 1; /);
   expect(world.ask({ action: 'remove', node: 3 })).toMatchObject({ plan: { id: 1 } });
   expect(world.plans).toEqual(['remove running']);
 });
@@ -164,7 +164,7 @@ it('a drain is refused while an earlier drain of the node is being aborted', () 
   world.ask({ action: 'drain', node: 3 });
   world.ask({ action: 'undrain', node: 3 });
   expect(world.ask({ action: 'drain', node: 3 })).toMatch(
-    /^plan 1 \(drain node 3\) is still being aborted: /,
+    /^plan 1 \(drain node 3\) is still being aborted; /,
   );
   expect(world.ask({ action: 'remove', node: 3 })).toMatchObject({ plan: { id: 2, state: 'running' } });
 });
@@ -190,7 +190,7 @@ it('a rebalance names the problems that it can’t solve', () => {
   world.down.add(2);
   expect(world.ask({ action: 'rebalance' })).toMatchObject({
     plan: null,
-    problems: [expect.stringMatching(/only 2 nodes take/), expect.stringMatching(/^node 2 is down/)],
+    problems: [expect.stringMatching(/only 2 nodes accept/), expect.stringMatching(/^node 2 is down/)],
   });
 });
 

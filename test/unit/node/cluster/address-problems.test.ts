@@ -117,7 +117,7 @@ test('a member ends when a --join address belongs to another cluster at the star
   seeds.start();
   world.world.run(1000);
   expect(ends).toEqual([
-    expect.stringContaining('/data belongs to cluster cluster-a, and b:7600 to cluster cluster-b'),
+    expect.stringContaining('/data belongs to cluster cluster-a, but b:7600 belongs to cluster cluster-b'),
   ]);
 });
 
