@@ -206,7 +206,9 @@ test('E58 E103 with both checkpoints damaged the replica is suspect, says so, an
   const suspected = (): boolean =>
     scene.cluster.status(hurt)?.replicas.some((r) => r.group === 1 && r.suspect !== null) === true;
   scene.until(suspected, 'its status names the suspect');
-  expect(scene.replica(hurt, 1).suspect).toBe('no checkpoint could be loaded, and the earlier log entries are gone');
+  expect(scene.replica(hurt, 1).suspect).toBe(
+    'no checkpoint could be loaded, and the earlier log entries are gone',
+  );
   expect(scene.replica(hurt, 2).suspect).toBeNull();
   scene.write(60, healthy);
   scene.converge();

@@ -87,7 +87,9 @@ test('a shard is moved by hand, and what can not be is refused by name', () => {
   const to = [1, 2, 3, 4].find((node) => shard?.replicas.every((replica) => replica.node !== node)) ?? 0;
   const move = { action: 'migrate', group: 1, from: from?.node ?? 0, to } as const;
   expect(world.manage({ ...move, to: move.from })).toMatch(/has a replica of shard 1 already/);
-  expect(world.manage({ ...move, group: 99 })).toMatch(/there is no shard 99; the cluster's shards are 1 to 4/);
+  expect(world.manage({ ...move, group: 99 })).toMatch(
+    /there is no shard 99; the cluster's shards are 1 to 4/,
+  );
   expect(world.manage({ ...move, to: 77 })).toMatch(/there is no node 77/);
   expect(world.manage(move)).toMatchObject({ plan: { kind: 'migrate', state: 'running' } });
   const after = world.settle(() => true);

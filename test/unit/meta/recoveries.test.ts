@@ -70,7 +70,9 @@ test('E124 a recovery ends the shard’s other plans, and requesting it again ch
     `shard ${SHARD.id} is already being recovered from node ${left.node}; to cancel that, run quorate plan abort 2`,
   ]);
   expect(recover(START, 99).refusal).toBe(`node 99 has no replica of shard ${SHARD.id}`);
-  expect(begin(START, 'recover', { group: 0, add: [{ node: 1, replica: 0 }] }).refusal).toMatch(/exactly one existing shard/);
+  expect(begin(START, 'recover', { group: 0, add: [{ node: 1, replica: 0 }] }).refusal).toMatch(
+    /exactly one existing shard/,
+  );
 });
 
 test('E124 once it is ordered, reports of old replicas are refused, and those of the successor accepted', () => {

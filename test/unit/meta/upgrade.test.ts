@@ -37,7 +37,9 @@ describe('raising the cluster version', () => {
     expect(upgradeTarget(state)).toBe(2);
     const refused = applyMetaCommand(state, encodeRaise(2));
     expect(refused.state).toBe(state);
-    expect(refused.refusal).toMatch(/node 2 \(127.0.0.1:7602\) supports 1, node 3 \(127.0.0.1:7603\) supports 1/);
+    expect(refused.refusal).toMatch(
+      /node 2 \(127.0.0.1:7602\) supports 1, node 3 \(127.0.0.1:7603\) supports 1/,
+    );
     state = reports(reports(state, 2, BOTH).state, 3, BOTH).state;
     const raised = applyMetaCommand(state, encodeRaise(2));
     expect(raised.refusal).toBeUndefined();
@@ -84,7 +86,9 @@ describe('a node’s report of its versions', () => {
     );
     const back = reports(state, 3, OLD);
     expect(back.state).toBe(state);
-    expect(back.refusal).toMatch(/node 3 \(127.0.0.1:7603\) supports 1; start it with a build that supports 2/);
+    expect(back.refusal).toMatch(
+      /node 3 \(127.0.0.1:7603\) supports 1; start it with a build that supports 2/,
+    );
     expect(reports(cluster(OLD), 1, NEW).refusal).toMatch(/must be upgraded to 2 first/);
   });
 

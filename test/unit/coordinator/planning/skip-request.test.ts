@@ -63,7 +63,9 @@ it('a majority of the voters can not be given up', () => {
 });
 
 it('a skip waits until the meta group knows all members', () => {
-  expect(decide([halted(), halted(), { ...halted(), version: version + 1 }])).toContain('membership is changing');
+  expect(decide([halted(), halted(), { ...halted(), version: version + 1 }])).toContain(
+    'membership is changing',
+  );
 });
 
 it('the meta group rejects a skip if a node has registered since the survey', () => {
