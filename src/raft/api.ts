@@ -1,4 +1,7 @@
-/** The interface of the consensus core: synchronous, total, deterministic. `createRaft` (raft.ts) creates one. */
+/**
+ * The interface of the Raft core. Every method is synchronous and deterministic, and is defined for every input. Create
+ * an instance with `createRaft` (raft.ts).
+ */
 import type { LogIndex, MonoMs, NodeId, ReadyNumber, ReplicaId, Term } from '../base/index.js';
 import type {
   ChangeResult,
@@ -23,100 +26,108 @@ export interface Raft {
   readonly leader: ReplicaId;
   readonly commit: LogIndex;
   readonly lastIndex: LogIndex;
-  /** A leader that committed an entry of its own term: it may serve reads. */
+  /** True on a leader that has committed an entry from its own term. Only then may it serve reads. */
   readonly leaderReady: boolean;
-  /** The leader refuses proposals because a transfer is nearly complete; ends by itself, see `transferLeader`. */
+  /** True while the leader rejects proposals because a leadership transfer is nearly complete. See `transferLeader`. */
   readonly isTransferring: boolean;
   /**
-   * Until this time, on the host's monotonic clock, no other replica can lead: a read at the present commit index
-   * needs no round. 0: no lease.
+   * When the leader lease expires, on the host's monotonic clock; 0 if there is no lease. Until then no other replica
+   * can become leader, so a read at the current commit index needs no read round.
    */
   readonly leaseUntilMs: MonoMs;
-  /** The term in which this replica would answer a read round now; 0 if it would not. */
+  /** The term in which this replica would acknowledge a read round right now, or 0 if it wouldn't acknowledge one. */
   readonly witnessTerm: Term;
-  /** Ticks since the last message of a leader, or the last vote given. */
+  /** Ticks since this replica last received a message from a leader or granted a vote. */
   readonly silentTicks: number;
-  /** The group is idle and its clock is stopped: no ticks are needed until it wakes. */
+  /** True if the group is idle and has stopped its logical clock. It needs no ticks until it wakes up. */
   readonly quiesced: boolean;
-  /** The configuration in force. */
+  /** The active configuration. */
   readonly configuration: Configuration;
 
-  /** One tick of the group's clock. `decide` false counts time but starts no election (the host has not polled its sockets since the tick fell due). */
+  /**
+   * Advances the logical clock by one tick. If `decide` is false, time passes but no election starts. The host passes
+   * false when it hasn't polled its sockets since the tick became due.
+   */
   tick(decide: boolean): void;
-  /** `taken` if the message was processed. Otherwise it had no effect. */
+  /** Processes a message from a peer and returns `taken`. Any other result means that the message was dropped. */
   step(message: Message): StepVerdict;
-  /** Appends one entry when leader. The bytes are kept, not copied. */
+  /** Appends one entry if this replica is the leader. The log keeps a reference to `data` and doesn't copy it. */
   propose(data: Uint8Array): ProposeResult;
-  /** Appends a configuration when leader; it takes effect when applied. One at a time, refused clearly otherwise. */
+  /**
+   * Appends a configuration entry if this replica is the leader. The change takes effect when the entry is applied.
+   * Only one change can be in progress at a time; a rejection includes the reason.
+   */
   proposeChange(change: MembershipChange): ChangeResult;
-  /** What a committed configuration entry puts in force; null when the configuration in force is as new. */
+  /** Decodes a committed configuration entry. Returns null if it isn't newer than the active configuration. */
   targetOf(entry: Entry): Configuration | null;
-  /** `targetOf` the entry to be applied next, once its record is durable; before `onApplied` of the entry. */
+  /**
+   * Activates the configuration that `targetOf` returned for the next entry to apply. Call this once the configuration
+   * record is durable, and before calling `onApplied` for the entry.
+   */
   applyConfiguration(configuration: Configuration): void;
   /**
-   * Asks for a linearizable read point; the outcome with this context comes in a Ready. Contexts are the caller's, never
-   * used twice. A replica that does not lead refuses, or asks its leader with `viaLeader`.
+   * Requests a read index for a linearizable read. The outcome arrives in a later Ready, tagged with `context`, which
+   * the caller must never reuse. A non-leader rejects the request, or forwards it to the leader if `viaLeader` is set.
    */
   readIndex(context: number, viaLeader?: boolean): ReadResult;
-  /** From now on, read rounds go to this node alone wherever its voter and this replica are a quorum. 0: to all voters. */
+  /**
+   * Sends future read rounds only to this node, as long as its voter and this replica form a quorum. Pass 0 to send
+   * them to all voters.
+   */
   setNearestNode(node: NodeId): void;
   /**
-   * Whether a read may use the present commit index without a round: the replica `witness` had `term` as its `witnessTerm`
-   * after the read arrived, and it and this leader are a quorum.
+   * Whether a read may use the current commit index without a read round. It may if `witness` reported this leader's
+   * term as its `witnessTerm` after the read arrived, and the two replicas form a quorum.
    */
   isConfirmedBy(witness: ReplicaId, term: Term): boolean;
-  /** Sets the host's monotonic time. Must be called before other inputs; only leases need it. */
+  /** Sets the host's monotonic time, which only leases use. Call this before any other input. */
   noteTime(nowMs: MonoMs): void;
   /** Changes the option `tailBytesMax`. */
   limitTail(bytesMax: number): void;
   /**
-   * Transfers leadership to a voter. Returns false when this replica isn't the leader, or the target is no voter or
-   * this replica itself. A transfer is given up after one election time-out.
+   * Starts a leadership transfer to a voter. Returns false if this replica isn't the leader, or if the target is this
+   * replica or isn't a voter. The transfer is aborted after one election timeout.
    */
   transferLeader(to: ReplicaId): boolean;
-  /**
-   * Cancels a transfer that takes too long. The leader goes on, unless the transferee has won an election meanwhile.
-   */
+  /** Aborts a leadership transfer. This replica stays leader unless the transferee has already won an election. */
   cancelTransfer(): void;
-  /**
-   * Gives up leadership without a transferee, so that the other replicas elect a leader. Does nothing on other
-   * replicas.
-   */
+  /** Steps down without choosing a transferee, so that the group elects a new leader. Does nothing on a non-leader. */
   stepDown(): void;
-  /** Campaigns at once: for tests, an operator's request, or the start of a sole voter. */
+  /** Starts an election immediately. Used by tests, on an operator's request, and when a sole voter starts. */
   campaign(): void;
 
   /**
-   * Must be called once after each tick while the host has no work for the group: leads to quiescence. `isGone` tells
-   * whether a replica's node is known to be down; the host wakes the group when that ends.
+   * Call this once after each tick while the host has no work for the group, so that the group eventually quiesces.
+   * `isGone` reports whether a replica's node is known to be down. The host wakes the group when that node comes back.
    */
   quiesce(isGone: (id: ReplicaId) => boolean): void;
   /**
-   * Ends quiescence, if any. `isLeaderLost`: the leader's node is down or was restarted, or its leadership has ended.
+   * Wakes the group if it is quiesced. Set `isLeaderLost` if the leader's node is down or has restarted, or if the
+   * leader has stepped down.
    */
   wake(isLeaderLost: boolean): void;
   /**
-   * The leader's process is known to have ended. A follower campaigns after `patienceTicks`, unless another one is
-   * faster, and votes for others at once. If the leader is alive after all, it only loses its leadership, and only if
-   * a majority was wrong in the same way.
+   * Reports that the leader's process has exited. A follower then grants votes immediately, and campaigns after
+   * `patienceTicks` unless another replica campaigns first. A false report is safe: at worst a live leader loses its
+   * leadership, and only if a majority received the same false report.
    */
   loseLeader(patienceTicks: number): void;
 
   hasReady(): boolean;
-  /** Returns what is to be done next. Only when `hasReady()`. */
+  /** Returns the next batch of work for the host. Call this only if `hasReady()` is true. */
   ready(): Ready;
-  /** Everything up to this Ready is durable. */
+  /** Reports that this Ready and all earlier Readys are durable. */
   onPersisted(number: ReadyNumber): void;
   onApplied(index: LogIndex): void;
-  /** Entries from the log, beginning at the request's `lo`; null when they were compacted away meanwhile. */
+  /** Delivers fetched log entries, starting at the request's `lo`. Pass null if they have since been compacted. */
   onFetched(fetchId: number, entries: readonly Entry[] | null): void;
-  /** The log store dropped everything up to `index` (at most applied). */
+  /** Reports that the log store has dropped all entries up to `index`, which must not exceed the applied index. */
   onCompacted(index: LogIndex): void;
-  /** A snapshot stream ended; `ok` means that the receiver has the whole file. */
+  /** Reports that a snapshot stream has finished. `ok` means that the receiver has the whole file. */
   onSnapshotSent(to: ReplicaId, index: LogIndex, ok: boolean): void;
-  /** The link to a replica went down: goes back to probing. */
+  /** Reports that the connection to a replica was lost. The leader goes back to probing that replica. */
   onUnreachable(to: ReplicaId): void;
-  /** Term of a log entry or of the truncation point; 0 when unknown. */
+  /** Returns the term of a log entry or of the truncation point, or 0 if the term is unknown. */
   termAt(index: LogIndex): Term;
   status(): RaftStatus;
 }

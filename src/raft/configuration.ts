@@ -1,11 +1,11 @@
 /**
- * Pure functions of a group's configuration: who is a member, what a quorum is, and which configuration follows a
- * change. Members are voters, outgoing voters and learners.
+ * Pure functions on a group's configuration: membership, quorums, and the configuration that results from a change. The
+ * members of a group are its voters, outgoing voters and learners.
  */
 import { assert, type NodeId, type ReplicaId } from '../base/index.js';
 import type { Configuration, Home, MembershipChange } from './types.js';
 
-/** The configuration of a new replica, until it gets the leader's log or snapshot. */
+/** A new replica's configuration until it receives the leader's log or snapshot. */
 export const NO_CONFIGURATION: Configuration = {
   version: 0,
   highestId: 0,
@@ -25,25 +25,25 @@ export function isMember(configuration: Configuration, id: ReplicaId): boolean {
   return isVoter(configuration, id) || configuration.learners.includes(id);
 }
 
-/** Whether `id` is the only voter, and so decides alone. */
+/** Whether `id` is the only voter, and therefore a quorum by itself. */
 export function isSoleVoter(configuration: Configuration, id: ReplicaId): boolean {
   const { voters, outgoing } = configuration;
   if (voters.length !== 1 || voters[0] !== id) return false;
   return outgoing.length === 0 || (outgoing.length === 1 && outgoing[0] === id);
 }
 
-/** All members, each once, in a fixed order. */
+/** Returns all members, sorted by id and without duplicates. */
 export function membersOf(configuration: Configuration): ReplicaId[] {
   const { voters, outgoing, learners } = configuration;
   return [...new Set([...voters, ...outgoing, ...learners])].sort((a, b) => a - b);
 }
 
-/** All members but `self`. */
+/** Returns all members except `self`. */
 export function peersOf(configuration: Configuration, self: ReplicaId): ReplicaId[] {
   return membersOf(configuration).filter((id) => id !== self);
 }
 
-/** The node of a member; 0 for others. */
+/** Returns the node that hosts a member, or 0 if `id` isn't a member. */
 export function homeOf(configuration: Configuration, id: ReplicaId): NodeId {
   for (const home of configuration.homes) if (home.replica === id) return home.node;
   return 0;
@@ -57,32 +57,31 @@ export function isQuorumOfTwo({ voters, outgoing }: Configuration, a: ReplicaId,
 export function checkConfiguration(configuration: Configuration): void {
   const { voters, outgoing, learners, learnersNext } = configuration;
   for (const ids of [voters, outgoing, learners, learnersNext]) {
-    assert(new Set(ids).size === ids.length, `configuration names a replica twice: ${ids.join(' ')}`);
-    for (const id of ids) assert(Number.isSafeInteger(id) && id > 0, `replica id ${id} in a configuration`);
+    assert(new Set(ids).size === ids.length, `configuration lists a replica twice: ${ids.join(' ')}`);
+    for (const id of ids) assert(Number.isSafeInteger(id) && id > 0, `invalid replica id ${id} in a configuration`);
   }
-  for (const id of learners) assert(!isVoter(configuration, id), `replica ${id} is learner and voter`);
-  for (const id of learnersNext) assert(outgoing.includes(id), `replica ${id} steps back from nothing`);
+  for (const id of learners) assert(!isVoter(configuration, id), `replica ${id} is both a learner and a voter`);
+  for (const id of learnersNext) assert(outgoing.includes(id), `next learner ${id} is not an outgoing voter`);
   for (const id of [...voters, ...outgoing, ...learners]) {
-    assert(id <= configuration.highestId, `replica ${id} above the highest id ${configuration.highestId}`);
+    assert(id <= configuration.highestId, `replica ${id} is above the highest id ${configuration.highestId}`);
   }
 }
 
-// Majorities, single and joint, as pure functions of a configuration (Raft thesis, section 4.3: a joint decision
-// needs a majority of the old voters and one of the new). Learners never count.
+// Quorum calculations for simple and joint configurations. In a joint configuration, a decision needs a majority of
+// both the old and the new voters (Raft thesis, section 4.3). Learners never count.
 //
-// Without voters nothing is committed and no replica is elected. Only `outgoing` may be empty, and then it is
-// ignored.
+// A configuration without voters can't commit entries or elect a leader. An empty `outgoing` list is ignored.
 
 export type VoteResult = 'won' | 'lost' | 'pending';
-/** The voter's number to compare: its match index, or the last read round that it answered. */
+/** Returns the value to compare for a voter: its match index, or the last read round that it acknowledged. */
 export type NumberOf = (id: ReplicaId) => number;
-/** A voter's answer; undefined while it has not answered. */
+/** Returns a voter's vote, or undefined if it hasn't responded yet. */
 export type VoteOf = (id: ReplicaId) => boolean | undefined;
 
-/** Reused: the core is synchronous, and a decision is made per acknowledgement. */
+/** Shared to avoid an allocation for every acknowledgment. This is safe because the core is synchronous. */
 const scratch: number[] = [];
 
-/** The greatest number that a majority of `ids` has reached. `ids` is not empty. */
+/** Returns the highest number that a majority of `ids` has reached. `ids` must not be empty. */
 function majorityNumber(ids: readonly ReplicaId[], numberOf: NumberOf): number {
   const count = ids.length;
   for (let i = 0; i < count; i++) {
@@ -98,7 +97,7 @@ function majorityNumber(ids: readonly ReplicaId[], numberOf: NumberOf): number {
   return scratch[(count - 1) >> 1] as number;
 }
 
-/** The greatest number that every needed majority has reached; 0 without voters. */
+/** Returns the highest number that a quorum has reached, or 0 if there are no voters. */
 export function quorumNumber(configuration: Configuration, numberOf: NumberOf): number {
   if (configuration.voters.length === 0) return 0;
   const incoming = majorityNumber(configuration.voters, numberOf);
@@ -119,7 +118,7 @@ function majorityVote(ids: readonly ReplicaId[], voteOf: VoteOf): VoteResult {
   return granted + open >= needed ? 'pending' : 'lost';
 }
 
-/** Whether an election is decided. Without voters it is lost. */
+/** Tallies the votes of an election. An election without voters is lost. */
 export function quorumVote(configuration: Configuration, voteOf: VoteOf): VoteResult {
   if (configuration.voters.length === 0) return 'lost';
   const incoming = majorityVote(configuration.voters, voteOf);
@@ -129,9 +128,8 @@ export function quorumVote(configuration: Configuration, voteOf: VoteOf): VoteRe
   return incoming === 'lost' || outgoing === 'lost' ? 'lost' : 'pending';
 }
 
-// Changes of membership as pure functions of configurations (Raft thesis, chapter 4). A change is refused with a
-// reason, or gives the next configuration: a joint one if more than one voter is added or removed, else the final
-// one.
+// Membership changes (Raft thesis, chapter 4). A change is either rejected with a reason or produces the next
+// configuration. That configuration is joint if the change adds or removes more than one voter.
 
 export type Planned =
   | { readonly ok: true; readonly configuration: Configuration }
@@ -170,7 +168,7 @@ export function planChange(current: Configuration, change: MembershipChange): Pl
     version: Math.max(current.version, supersedes.version) + 1,
     highestId,
     voters,
-    // A voter that becomes a learner stays a voter of the outgoing majority until the joint configuration is left.
+    // A demoted voter remains an outgoing voter until the group leaves the joint configuration.
     outgoing: needsJoint ? current.voters : NONE,
     learners: (needsJoint ? learners : learners.concat(demote)).sort(ascending),
     learnersNext: needsJoint ? [...demote].sort(ascending) : NONE,
@@ -180,7 +178,7 @@ export function planChange(current: Configuration, change: MembershipChange): Pl
   return { ok: true, configuration: withHomes(entered, current.homes.concat(addLearners)) };
 }
 
-/** The configuration that follows a joint one. */
+/** Returns the configuration that follows a joint configuration. */
 export function leaveJoint(joint: Configuration): Configuration {
   const left: Configuration = {
     ...joint,
@@ -197,31 +195,31 @@ function problemOf(
   current: Configuration,
   change: Required<Omit<MembershipChange, 'expectedVersion'>>,
 ): string | null {
-  if (isJoint(current)) return 'the group is joint: the change before is not finished';
+  if (isJoint(current)) return 'the group is in a joint configuration because the previous change has not finished';
   const { addLearners, promote, demote, remove, supersedes } = change;
   const fresh = addLearners.map(({ replica }) => replica);
   const named = [...fresh, ...promote, ...demote, ...remove];
-  if (named.length === 0 && supersedes === current) return 'the change names no replica';
+  if (named.length === 0 && supersedes === current) return 'the change lists no replicas';
   for (const id of named) {
-    if (!Number.isInteger(id) || id < 1 || id > REPLICA_ID_MAX) return `${id} is no replica id`;
+    if (!Number.isInteger(id) || id < 1 || id > REPLICA_ID_MAX) return `${id} is not a valid replica id`;
   }
-  if (new Set(named).size < named.length) return 'the change names a replica twice';
+  if (new Set(named).size < named.length) return 'the change lists a replica twice';
   for (const id of fresh) {
-    if (isMember(current, id)) return `replica ${id} is a member already`;
-    if (id <= current.highestId) return `replica id ${id} was used: a new one is above ${current.highestId}`;
+    if (isMember(current, id)) return `replica ${id} is already a member`;
+    if (id <= current.highestId) return `replica id ${id} was already used; choose an id above ${current.highestId}`;
   }
   for (const id of promote) {
-    if (isVoter(current, id)) return `replica ${id} is a voter already`;
-    if (!current.learners.includes(id)) return `replica ${id} is no learner: a new member joins as one`;
+    if (isVoter(current, id)) return `replica ${id} is already a voter`;
+    if (!current.learners.includes(id)) return `replica ${id} is not a learner; add it as a learner first`;
   }
-  for (const id of demote) if (!current.voters.includes(id)) return `replica ${id} is no voter`;
-  for (const id of remove) if (!isMember(current, id)) return `replica ${id} is no member`;
+  for (const id of demote) if (!current.voters.includes(id)) return `replica ${id} is not a voter`;
+  for (const id of remove) if (!isMember(current, id)) return `replica ${id} is not a member`;
   return null;
 }
 
 /**
- * A node may have only one voter: with two, losing the node could cost the majority. It can also store only one
- * replica of a group.
+ * Checks that no node ends up with two voters, because losing such a node could cost the group its majority. A node can
+ * also store only one replica per group.
  */
 function problemOfHomes(
   current: Configuration,
@@ -232,7 +230,7 @@ function problemOfHomes(
     const node = homeOf(current, id);
     const other = voters.find((voter) => voter !== id && homeOf(current, voter) === node);
     if (other !== undefined)
-      return `replica ${id} would vote beside replica ${other} on node ${node}: remove that one in the same change`;
+      return `replicas ${id} and ${other} would both be voters on node ${node}; remove replica ${other} in the same change`;
   }
   return null;
 }

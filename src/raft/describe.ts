@@ -2,7 +2,7 @@
 import { decodeUtf8 } from '../base/index.js';
 import { EntryKind, type Configuration, type Entry, type Message } from './types.js';
 
-/** Longer data is cut, so that each thing fits on a line. */
+/** Longer entry data is truncated so that a message fits on one line. */
 const DATA_SHOWN_MAX = 24;
 
 function describeEntry(entry: Entry): string {

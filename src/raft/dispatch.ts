@@ -1,6 +1,6 @@
 /**
- * Validates a message, and dispatches it: first by its term, then by a table of role and message type. A new message
- * type doesn't compile until every role handles it.
+ * Validates incoming messages and dispatches them, first by term and then through a table indexed by role and message
+ * type. Adding a message type is a compile error until every role handles it.
  */
 import { isImplausibleId, isImplausibleIndex, isImplausible } from '../base/index.js';
 import { isMember } from './configuration.js';
@@ -33,10 +33,10 @@ import type { Entry, Message, MessageType, Role, StepVerdict } from './types.js'
 type Handlers = { readonly [T in MessageType]: (state: RaftState, message: MessageOf<T>) => void };
 
 function ignore(): void {
-  // Late or not meant for this role.
+  // The message is stale or doesn't apply to this role.
 }
 
-/** Handlers of followers and candidates for messages of a leader. A candidate becomes a follower first. */
+/** Handlers for messages from a leader. A candidate that receives such a message first becomes a follower. */
 const LED: Pick<Handlers, 'append' | 'heartbeat' | 'read_round' | 'read_answer' | 'snapshot'> = {
   append: handleAppend,
   heartbeat: handleHeartbeat,
@@ -74,7 +74,7 @@ const TABLE: Readonly<Record<Role, Handlers>> = {
   precandidate: CAMPAIGNING,
   candidate: CAMPAIGNING,
   leader: {
-    // A message of another leader in this leader's own term was refused before, as impossible.
+    // These handlers never run here. Validation drops messages from a second leader in the same term.
     ...LED,
     vote: handleVote,
     vote_response: ignore,
@@ -107,25 +107,25 @@ export function stepMessage(state: RaftState, message: Message): StepVerdict {
     return 'taken';
   }
   state.follower(message.from)?.hear(message.configurationVersion);
-  // The table's row and the message's type agree; the compiler can't follow a lookup by a union.
+  // The cast is safe. The compiler can't tell that the handler matches the message's type.
   const handle = TABLE[state.role][message.type] as (state: RaftState, message: Message) => void;
   handle(state, message);
   return 'taken';
 }
 
-/** This is only a hint. The host finds out whether it is true. */
+/** The message is only a hint. The host verifies that the replica was really removed. */
 function handleRemoved(state: RaftState, message: MessageOf<'removed'>): void {
   const { configurationVersion } = message;
   if (configurationVersion <= state.configuration.version) return;
   state.outbox.removedFromVersion = Math.max(state.outbox.removedFromVersion, configurationVersion);
 }
 
-/** Raft paper, section 5.1: adopts a higher term. Returns whether the message is to be processed then. */
+/** Adopts a higher term (Raft paper, section 5.1). Returns whether the message should still be processed. */
 function admitHigherTerm(state: RaftState, message: Message): boolean {
   if (message.type === 'vote') {
-    // The thesis, section 4.2.3: a candidate must not disturb a group that hears its leader.
+    // A candidate must not disrupt a group that has a live leader (Raft thesis, section 4.2.3).
     if (!message.transfer && isSticky(state)) return false;
-    // The term of a prevote request, and of a granted response, is one that no replica has yet.
+    // Pre-vote requests and granted pre-vote responses carry a future term, which must not be adopted.
     if (message.pre) return true;
   } else if (message.type === 'vote_response' && message.pre && message.granted) {
     return true;
@@ -136,9 +136,9 @@ function admitHigherTerm(state: RaftState, message: Message): boolean {
 }
 
 /**
- * Tells an old leader, or a candidate that is behind, the present term. With PreVote nothing else would. A replica
- * whose term is ahead of its group's (because it was once ordered to campaign, for example) would ignore the leader
- * for ever, and the leader would ignore it.
+ * Sends the current term to a stale leader or candidate. With PreVote, this is the only way for it to learn the term.
+ * Without this response, a replica whose term is ahead of its group's (for example, after a failed leadership transfer)
+ * would ignore the leader forever, and the leader would ignore that replica.
  */
 function answerStale(state: RaftState, message: Message): void {
   if (state.options.suspect) return;
@@ -188,8 +188,8 @@ function answerStale(state: RaftState, message: Message): void {
   }
 }
 
-// Validation drops messages that no correct peer can have sent, before they have any effect. The codec has checked
-// their encoding; this checks their content.
+// Validation drops messages that a correct peer can't have sent, before they have any effect. The codec has already
+// checked the encoding, so only the content is checked here.
 
 function isFromLeader(message: Message): boolean {
   switch (message.type) {
@@ -213,21 +213,21 @@ function isFromLeader(message: Message): boolean {
 }
 
 /**
- * Why the sender's messages are dropped; null when they are accepted. If the sender isn't in the configuration in
- * force, its own configuration may be newer, and then its messages are accepted.
+ * Returns the reason for dropping this sender's messages, or null to accept them. A sender that isn't in the active
+ * configuration is accepted if its own configuration is newer.
  */
 function senderProblem(state: RaftState, message: Message): 'stranger' | 'removed_replica' | null {
   if (message.to !== state.id || message.from === state.id) return 'stranger';
   const { configuration } = state;
   if (isMember(configuration, message.from)) return null;
-  // The snapshot has the configuration of when it was taken. Its sender may have joined later, and is accepted as the
-  // leader.
+  // A snapshot carries the configuration from when it was taken. The sender may have joined since then, so accept it if
+  // it is the known leader.
   if (message.type === 'snapshot' && message.from === state.leader && message.term === state.term)
     return null;
-  // The sender has a newer configuration. So a new replica, which has none, accepts all replicas that have one: it
-  // may be a voter by now.
+  // The sender has a newer configuration. A new replica has no configuration yet, so it accepts every sender that has
+  // one. It must, because the group may already have made it a voter.
   if (message.configurationVersion > configuration.version) return null;
-  // Only former members were removed. An id above all ids known here may belong to a new member.
+  // Only a former member can have been removed. An id above `highestId` may belong to a new member.
   const wasMember = message.from <= configuration.highestId;
   const isBehind = message.configurationVersion < configuration.version;
   if (!wasMember || !isBehind) return 'stranger';
@@ -245,14 +245,14 @@ function tellRemoved(state: RaftState, message: Message): void {
   });
 }
 
-/** Why no correct peer can have sent the message; null when it can. */
+/** Returns the reason why a correct peer can't have sent the message, or null if the message is valid. */
 function contradictionIn(state: RaftState, message: Message): string | null {
   const { term } = message;
   if (!isCount(term) || !isCount(message.configurationVersion)) return 'numbers out of range';
   if (isFromLeader(message) && term === state.term) {
     if (state.role === 'leader') return `replica ${message.from} claims the term that this one leads`;
     if (state.leader !== 0 && state.leader !== message.from)
-      return `replica ${message.from} claims the term that replica ${state.leader} leads`;
+      return `replica ${message.from} claims to lead a term that replica ${state.leader} leads`;
   }
   switch (message.type) {
     case 'append':
@@ -260,21 +260,21 @@ function contradictionIn(state: RaftState, message: Message): string | null {
     case 'append_response':
       if (!isCount(message.index) || !isCount(message.hintIndex) || !isCount(message.hintTerm))
         return 'numbers out of range';
-      if (message.reject) return message.hintIndex > message.index ? 'a hint behind what it is about' : null;
+      if (message.reject) return message.hintIndex > message.index ? 'the hint is above the rejected index' : null;
       return term === state.term && state.role === 'leader' && message.index > state.log.lastIndex
-        ? `an acknowledgement of ${message.index}, the log ends at ${state.log.lastIndex}`
+        ? `index ${message.index} was acknowledged, but the log ends at ${state.log.lastIndex}`
         : null;
     case 'heartbeat':
       if (!isCount(message.commit)) return 'numbers out of range';
-      // A leader's commit index is at most what this replica has acknowledged. A suspect replica has forgotten some
-      // of that.
+      // The commit index in a heartbeat never exceeds what this replica has acknowledged. A suspect replica is exempt,
+      // because it may have lost acknowledged entries.
       return term >= state.term && message.commit > state.log.lastIndex && !state.options.suspect
-        ? `a commit of ${message.commit} that was acknowledged, the log ends at ${state.log.lastIndex}`
+        ? `the commit index is ${message.commit}, but the log ends at ${state.log.lastIndex}`
         : null;
     case 'vote':
       return isCount(message.lastIndex) && isCount(message.lastTerm) && message.lastTerm <= term
         ? null
-        : 'a candidate whose log is of a later term';
+        : 'the candidate has log entries from a later term than its own';
     case 'read_round':
     case 'read_round_response':
       return isCount(message.round) ? null : 'numbers out of range';
@@ -286,7 +286,7 @@ function contradictionIn(state: RaftState, message: Message): string | null {
       const { index, term: of, configuration } = message.snapshot;
       return isCount(index) && index > 0 && isCount(of) && of <= term && configuration.voters.length > 0
         ? null
-        : 'a snapshot of nothing';
+        : 'invalid snapshot metadata';
     }
     case 'vote_response':
       return isCount(message.commit) && isCount(message.commitTerm) ? null : 'numbers out of range';
@@ -298,7 +298,9 @@ function contradictionIn(state: RaftState, message: Message): string | null {
   }
 }
 
-/** Whether the message has an implausible number (base/ids.ts), which would be believed for ever. */
+/**
+ * Whether the message contains an implausibly high number (see base/ids.ts). Adopting such a number can't be undone.
+ */
 function hasImplausibleNumber(state: RaftState, message: Message): boolean {
   const { term, configuration, log } = state;
   if (isImplausible(term, message.term)) return true;
@@ -320,14 +322,14 @@ function impossibleEntries(
   commit: number,
 ): string | null {
   if (!isCount(prevIndex) || !isCount(prevTerm) || !isCount(commit)) return 'numbers out of range';
-  if (prevTerm > term) return `an append behind term ${prevTerm}`;
+  if (prevTerm > term) return `previous term ${prevTerm} is above the current term`;
   let index = prevIndex;
   let last = prevTerm;
   for (let i = 0; i < entries.length; i++) {
     const entry = entries[i] as Entry;
     index++;
-    if (entry.index !== index) return `entry ${entry.index} where ${index} was due`;
-    if (!(entry.term >= last && entry.term <= term)) return `entry ${index} of term ${entry.term}`;
+    if (entry.index !== index) return `got entry ${entry.index}, expected ${index}`;
+    if (!(entry.term >= last && entry.term <= term)) return `entry ${index} has invalid term ${entry.term}`;
     last = entry.term;
   }
   return Number.isSafeInteger(index) ? null : 'numbers out of range';

@@ -1,26 +1,26 @@
-/** Who leads: changes of role, campaigns and votes, and leader transfers. */
+/** Leader election: role transitions, campaigns, voting and leadership transfer. */
 import { assert, EMPTY_BYTES, type ReplicaId, type Term } from '../base/index.js';
 import { isVoter, quorumVote } from './configuration.js';
 import { wake } from './quiescence.js';
 import { Progress, type MessageOf, type RaftState } from './state.js';
 import { EntryKind, type FollowerStatus, type RaftStatus } from './types.js';
 
-// Changes of role. Every change of role, term or leader goes through here.
+// Role transitions. Every change of role, term or leader goes through these functions.
 //
-//              time-out              majority of prevotes             majority of votes
+//              timeout               majority of pre-votes            majority of votes
 //   follower -----------> precandidate ----------------> candidate -----------------> leader
 //       ^                      |                             |                           |
 //       +----------------------+-----------------------------+---------------------------+
-//           a leader of this term, a higher term, a lost election; a leader that hears no quorum
+//           message from this term's leader, higher term, lost election, or CheckQuorum failure
 
-/** `leader` 0: unknown. */
+/** Pass 0 as `leader` if the leader is unknown. */
 export function becomeFollower(state: RaftState, term: Term, leader: ReplicaId): void {
-  assert(term >= state.term, `term ${state.term} cannot fall to ${term}`);
+  assert(term >= state.term, `term cannot decrease from ${state.term} to ${term}`);
   const wasFollower = state.role === 'follower';
   if (term > state.term || leader !== state.leader) state.requests.abort(leader, state.outbox.reads);
   const isNews = term > state.term || (!wasFollower && state.role !== 'precandidate');
   if (term > state.term) {
-    assert(Number.isSafeInteger(term), `term ${term}`);
+    assert(Number.isSafeInteger(term), `invalid term ${term}`);
     state.term = term;
     state.vote = 0;
     state.campaignOrdered = false;
@@ -28,22 +28,22 @@ export function becomeFollower(state: RaftState, term: Term, leader: ReplicaId):
   const wasLeader = state.role === 'leader';
   state.role = 'follower';
   state.leader = leader;
-  if (leader === 0) state.quiescence.asleep = false; // there is no leader any more
+  if (leader === 0) state.quiescence.asleep = false; // a replica can't stay quiesced without a leader
   if (wasLeader) leaveLeadership(state);
   state.votes.clear();
-  // A higher term alone doesn't reset the timer. The paper resets it only for a leader or a vote, and a candidate
-  // that can't win must not delay another candidate that can.
+  // A higher term alone doesn't reset the election timer. As in the Raft paper, only a leader's message or a granted
+  // vote does. This keeps a candidate that can't win from delaying one that can.
   if (!wasFollower || leader !== 0) state.restartElectionTimer();
   if (isNews) state.tracing?.report({ name: 'BecomeFollower' });
 }
 
 /**
- * The leader's process is known to have ended: a follower campaigns after `patienceTicks`, unless another one is
- * faster, and votes for others at once. It only stops waiting for the leader, and keeps the promises that leases
- * depend on. Elections work as always.
+ * Handles a report that the leader's process has exited. A follower then grants votes immediately, and campaigns after
+ * `patienceTicks` unless another replica campaigns first. This only shortens the wait for the leader. Lease promises
+ * still hold, and the election itself is unchanged.
  */
 export function loseLeader(state: RaftState, patienceTicks: number): void {
-  assert(patienceTicks > 0, `patience of ${patienceTicks} ticks`);
+  assert(patienceTicks > 0, `patienceTicks must be positive, got ${patienceTicks}`);
   if (state.role !== 'follower' || state.leader === 0) return;
   becomeFollower(state, state.term, 0);
   state.electionElapsed = 0;
@@ -61,13 +61,13 @@ function becomePrecandidate(state: RaftState): void {
 
 function becomeCandidate(state: RaftState): void {
   assert(state.role !== 'leader', 'a leader does not campaign');
-  assert(Number.isSafeInteger(state.term + 1), `term ${state.term} is the last one`);
+  assert(Number.isSafeInteger(state.term + 1), `term ${state.term} cannot be incremented`);
   state.role = 'candidate';
   state.requests.abort(0, state.outbox.reads);
   state.leader = 0;
   state.term++;
   state.campaignOrdered = false;
-  // Counted only once it is durable (`handlePersisted`): a crash must not let this replica vote twice in the term.
+  // This vote counts only once it is durable (`handlePersisted`), so that a crash can't lead to two votes in one term.
   state.vote = state.id;
   state.votes.clear();
   state.restartElectionTimer();
@@ -76,7 +76,7 @@ function becomeCandidate(state: RaftState): void {
 
 function becomeLeader(state: RaftState): void {
   assert(state.role === 'candidate', `a ${state.role} cannot become leader`);
-  assert(state.leader === 0, `replica ${state.leader} leads term ${state.term} already`);
+  assert(state.leader === 0, `replica ${state.leader} already leads term ${state.term}`);
   const { log } = state;
   state.role = 'leader';
   state.leader = state.id;
@@ -86,7 +86,7 @@ function becomeLeader(state: RaftState): void {
   const next = log.lastIndex + 1;
   state.followers = state.peers.map((id) => new Progress(id, next, state.options));
   state.tracing?.report({ name: 'BecomeLeader' });
-  // Raft paper, section 8: earlier terms' entries commit with the first entry of this one.
+  // Append an empty entry. Committing it also commits the entries from earlier terms (Raft paper, section 8).
   state.termStart = next;
   state.changeIndex = log.lastIndex;
   log.append({ index: next, term: state.term, kind: EntryKind.empty, data: EMPTY_BYTES });
@@ -94,9 +94,9 @@ function becomeLeader(state: RaftState): void {
   state.replicationDue = true;
 }
 
-/** A message of this term's leader arrived. */
+/** Records that a message arrived from the current term's leader. */
 export function hearLeader(state: RaftState, leader: ReplicaId): void {
-  // There can't be two leaders in a term: such a message was dropped as impossible.
+  // A term has at most one leader, so validation has already dropped any message that would fail here.
   if (state.role === 'leader')
     assert(false, `replicas ${state.id} and ${leader} both lead term ${state.term}`);
   if (state.role !== 'follower' || state.leader === 0) {
@@ -117,28 +117,29 @@ function leaveLeadership(state: RaftState): void {
   state.lease?.void();
 }
 
-// Campaigns and votes: Raft paper, section 5.2 and 5.4.1; thesis, sections 4.2.3 (stickiness) and 9.6 (PreVote).
+// Campaigns and voting. See the Raft paper, sections 5.2 and 5.4.1, and the thesis, sections 4.2.3 (leader stickiness)
+// and 9.6 (PreVote).
 
 /**
- * Whether this replica may start an election. It must have applied all entries that it knows to be committed, since one
- * of them may change the configuration, and so the voters whose votes count.
+ * Whether this replica may start an election. It must first apply every entry that it knows to be committed, because
+ * one of those entries may change the set of voters.
  */
 export function canCampaign(state: RaftState): boolean {
   if (!state.isVoter || state.options.suspect || state.pendingSnapshot !== null) return false;
-  if (state.term === Number.MAX_SAFE_INTEGER) return false; // no term comes after it
+  if (state.term === Number.MAX_SAFE_INTEGER) return false; // the term can't be incremented
   return state.log.applied >= state.log.commit;
 }
 
 /**
- * Starts an election if this replica may. `transfer`: the leader has ordered the election, so there is no prevote, and
- * the other replicas vote although they have a live leader.
+ * Starts an election if this replica is eligible. `transfer` means that the leader requested the election. In that case
+ * there is no pre-vote, and the other replicas vote even though they have a live leader.
  */
 export function startElection(state: RaftState, transfer: boolean): void {
   if (state.role === 'leader' || !canCampaign(state)) return;
-  // A leader may have a lease that depends on this replica's promise. A leader that orders the campaign has given it
-  // up.
+  // The leader's lease may depend on this replica's promise. A leader that transfers leadership has already given up
+  // its lease.
   if (!transfer && state.lease?.isPromised === true) return;
-  // A sole voter asks no other replica, so it needs no prevote.
+  // A sole voter needs no other votes, so it skips the pre-vote.
   if (state.options.preVote && !transfer && !state.isSoleVoter) startPrevote(state);
   else startVote(state, transfer);
 }
@@ -146,7 +147,7 @@ export function startElection(state: RaftState, transfer: boolean): void {
 function startPrevote(state: RaftState): void {
   becomePrecandidate(state);
   requestVotes(state, true, false);
-  // A prevote promises nothing, so there is nothing to make durable first.
+  // A pre-vote isn't binding, so it doesn't have to be persisted first.
   recordVote(state, state.id, true);
 }
 
@@ -156,10 +157,10 @@ function startVote(state: RaftState, transfer: boolean): void {
 }
 
 /**
- * Vote requests are sent while the replica's own vote is still being written, so that an election takes one write
- * instead of two. But they are sent only after the log entries that they mention are on disk. Otherwise a crash could
- * destroy these entries, this replica could campaign in the same term with a shorter log, and a late vote for the longer
- * log would be counted for the shorter one.
+ * Vote requests are sent while the replica's own vote is still being persisted, so an election waits for one disk write
+ * instead of two. However, the log entries that the requests refer to must already be durable. Otherwise this replica
+ * could lose those entries in a crash, campaign in the same term with a shorter log, and count a delayed vote that was
+ * granted to the longer log.
  */
 function requestVotes(state: RaftState, pre: boolean, transfer: boolean): void {
   const { lastIndex, lastTerm, persisted } = state.log;
@@ -183,9 +184,9 @@ function requestVotes(state: RaftState, pre: boolean, transfer: boolean): void {
 }
 
 /**
- * Counts a vote, including the replica's own, and acts when the election is decided. A candidate leads only once its
- * own vote is durable, even if the others' votes suffice. Otherwise it could forget this term in a crash, win it
- * again with the same votes, and fill a second log with other entries of the same term.
+ * Records a vote, which may be the replica's own, and changes role once the election is decided. A candidate becomes
+ * leader only after its own vote is durable, even if it already has enough other votes. Otherwise it could forget the
+ * term in a crash, win the term again with the same votes, and write different entries with the same term.
  */
 export function recordVote(state: RaftState, id: ReplicaId, granted: boolean): void {
   if (!state.votes.has(id)) state.votes.set(id, granted);
@@ -196,7 +197,7 @@ export function recordVote(state: RaftState, id: ReplicaId, granted: boolean): v
   else becomeLeader(state);
 }
 
-/** Whether a (pre)vote request of a higher term is not even looked at, because the group has a live leader. */
+/** Leader stickiness: whether to ignore vote and pre-vote requests for a higher term because the leader is alive. */
 export function isSticky(state: RaftState): boolean {
   if (!state.options.checkQuorum) return false;
   if (state.role === 'leader' || state.lease?.isPromised === true) return true;
@@ -209,13 +210,13 @@ export function handleVote(state: RaftState, message: MessageOf<'vote'>): void {
   const isFree =
     state.vote === from ||
     (state.vote === 0 && state.leader === 0) ||
-    // A prevote asks about a later term, in which this replica has not voted.
+    // A pre-vote is for a future term, in which this replica hasn't voted yet.
     (pre && message.term > state.term);
-  // The promise to a leader with a lease binds this replica in every term, not only in that leader's.
+  // A lease promise applies to every term, not just the term of the leader that holds the lease.
   const isBound = !message.transfer && state.lease?.isPromised === true;
   const granted = isFree && !isBound && state.log.isUpToDate(message.lastIndex, message.lastTerm);
-  // A granted prevote has the term of the request, so that the candidate can tell it from an old one. All others have
-  // the voter's own term, so that a candidate that is behind learns of it.
+  // A granted pre-vote echoes the request's term, so that the candidate can distinguish it from a stale response. Every
+  // other response carries the voter's term, so that a candidate with an older term can catch up.
   const term = granted && pre ? message.term : state.term;
   const response = {
     type: 'vote_response',
@@ -237,13 +238,13 @@ export function handleVote(state: RaftState, message: MessageOf<'vote'>): void {
   state.outbox.messagesAfterPersist.push(response);
 }
 
-/** A vote response has the voter's commit index, which is true whether or not the vote is granted. */
+/** Adopts the commit index from a vote response. The index is valid whether or not the vote was granted. */
 export function learnCommit(state: RaftState, message: MessageOf<'vote_response'>): void {
   if (state.options.suspect || !state.log.matches(message.commit, message.commitTerm)) return;
   state.log.commitTo(message.commit);
 }
 
-/** Counts the answer to a vote request, if it belongs to the present campaign of this replica. */
+/** Counts a vote response if it belongs to this replica's current campaign. */
 export function handleVoteResponse(state: RaftState, message: MessageOf<'vote_response'>): void {
   if (message.pre !== (state.role === 'precandidate')) return;
   const expectedTerm = message.pre && message.granted ? state.term + 1 : state.term;
@@ -251,25 +252,25 @@ export function handleVoteResponse(state: RaftState, message: MessageOf<'vote_re
   recordVote(state, message.from, message.granted);
 }
 
-/** The leader transfers its leadership to this replica. */
+/** Handles TimeoutNow, with which the leader transfers leadership to this replica. */
 export function handleTimeoutNow(state: RaftState): void {
   state.campaignOrdered = true;
   maybeStartOrderedCampaign(state);
 }
 
-/** Called when something was applied: the order to campaign may have come before that. */
+/** Also called after entries are applied, because TimeoutNow may arrive before the replica is eligible to campaign. */
 export function maybeStartOrderedCampaign(state: RaftState): void {
   if (state.campaignOrdered) startElection(state, true);
 }
 
-// Leader transfer (Raft thesis, section 3.10). The leader accepts proposals until the transferee's log is nearly up
-// to date. From then on it refuses them, so that the transferee catches up, is told to campaign, and no entries are
-// appended after that. A transferee that never catches up causes no pause.
+// Leadership transfer (Raft thesis, section 3.10). The leader keeps accepting proposals until the transferee has nearly
+// caught up. It then rejects them, so that the transferee can finish catching up and no entries are appended after
+// TimeoutNow is sent. A transferee that never gets close therefore doesn't block writes.
 
-/** A transferee that lacks at most this many entries gets them in one message or two. */
+/** A transferee that is at most this many entries behind catches up in one or two messages. */
 const NEAR_ENTRIES = 16;
 
-/** Starts a transfer, or replaces the present one. */
+/** Starts a transfer, replacing any transfer in progress. */
 export function startTransfer(state: RaftState, to: ReplicaId): boolean {
   if (state.role !== 'leader' || to === state.id || !state.configuration.voters.includes(to)) return false;
   const target = state.follower(to);
@@ -284,10 +285,7 @@ export function startTransfer(state: RaftState, to: ReplicaId): boolean {
   return true;
 }
 
-/**
- * Orders the transferee to campaign once it has all entries. Repeated with each answer, since the message may get
- * lost.
- */
+/** Sends TimeoutNow once the transferee has all entries. It is resent after every response, in case it was lost. */
 export function maybeOrderCampaign(state: RaftState, follower: Progress): void {
   if (follower.id !== state.transferTarget) return;
   if (!state.isTransferring) state.isTransferring = isNear(state, follower);
@@ -303,20 +301,20 @@ function isNear(state: RaftState, follower: Progress): boolean {
   return follower.state === 'replicate' && state.log.lastIndex - follower.match <= NEAR_ENTRIES;
 }
 
-/** Ends a transfer that has taken too long. */
+/** Aborts a transfer after one election timeout. */
 export function tickTransfer(state: RaftState): void {
   if (state.transferTarget === 0) return;
   state.transferElapsed++;
   if (state.transferElapsed >= state.options.electionTicks) state.endTransfer();
 }
 
-/** This many missing entries are replicated in less time than a transfer takes anyway, and count as none. */
+/** A lag of up to this many entries counts as zero, because replicating them takes less time than the transfer. */
 const CLOSE_ENTRIES = 64;
 
 /**
- * The replicas that can take over: voters that follow, have answered recently and are not suspect. Empty on a replica
- * that doesn't lead. `startTransfer` accepts any voter; the caller chooses among these, for example by the number of
- * shards that their nodes lead.
+ * Returns the voters that can take over leadership: those that are replicating, were recently active and aren't
+ * suspect. The list is empty on a non-leader. `startTransfer` accepts any voter, so it is up to the caller to choose
+ * from this list, for example by how many shards each node leads.
  */
 export function transferCandidates({ followers, configuration }: RaftStatus): FollowerStatus[] {
   return followers.filter(
@@ -325,10 +323,7 @@ export function transferCandidates({ followers, configuration }: RaftStatus): Fo
   );
 }
 
-/**
- * Number of entries that the transferee lacks, during whose replication writes would have to wait; 0 if there are
- * only a few.
- */
+/** Returns how many entries the transferee must receive while writes wait, or 0 if it is only slightly behind. */
 export function transferLag({ match }: FollowerStatus, { lastIndex }: RaftStatus): number {
   return Math.max(0, lastIndex - match - CLOSE_ENTRIES);
 }

@@ -1,4 +1,4 @@
-/** The entry of the consensus core. api.ts has its methods, types.ts its data. */
+/** Public exports of the Raft core. See api.ts for the methods and types.ts for the data types. */
 export type * from './api.js';
 export type * from './trace-events.js';
 export * from './types.js';

@@ -1,19 +1,20 @@
 /**
- * The log of a replica as the core knows it: the terms of all entries, the recent entries in memory, and how far the
- * log is committed, applied and persisted.
+ * The core's view of a replica's log: the terms of all entries, the most recent entries (the in-memory "tail"), and the
+ * commit, applied and persisted indexes.
  *
  *   truncated <= applied <= applying <= commit <= last      persisted <= handed <= last
  *   applying <= persisted, except while a snapshot is being installed
  *
- * Uncommitted and unpersisted entries are always in the tail, because they may be sent, cut or counted at any moment.
+ * Uncommitted and unpersisted entries always stay in the tail, because they may be sent, truncated or counted at any
+ * time.
  */
 import { assert, type LogIndex, type ReadyNumber, type ReplicaId, type Term } from '../base/index.js';
 import type { Entry, RaftInitial, TermRun } from './types.js';
 
-/** Index, term, kind and length on the wire. Never 0, so that a stream of empty entries still fills a window. */
+/** Bytes for an entry's index, term, kind and length. Must be positive, so that empty entries also fill a window. */
 export const ENTRY_OVERHEAD_BYTES = 24;
 
-/** The size of an entry, as all byte limits of the core count it: append messages, windows, tail, pages. */
+/** Returns an entry's size as counted by every byte limit in the core (appends, windows, the tail and apply pages). */
 function entryBytes(entry: Entry): number {
   return entry.data.length + ENTRY_OVERHEAD_BYTES;
 }
@@ -25,7 +26,7 @@ export function totalBytes(entries: readonly Entry[]): number {
 }
 
 /**
- * Entries of more bytes than this, alone or in one message, take long to copy, send and write. They get special care
+ * An entry or message above this size is slow to copy, send and write, so it is handled specially
  * (docs/decisions/0054-large-values.md).
  */
 export const SMALL_ENTRIES_BYTES_MAX = 128 * 1024;
@@ -34,26 +35,29 @@ export function areLarge(entries: readonly Entry[]): boolean {
   return totalBytes(entries) > SMALL_ENTRIES_BYTES_MAX;
 }
 
-/** Large entries stay in the tail until they are applied, unless the committed ones there have more bytes than this. */
+/** Large entries stay in the tail until they are applied, unless the tail's committed entries exceed this size. */
 const UNAPPLIED_BYTES_MAX = 32 * 1024 * 1024;
-/** Entries that nobody needs stay up to this size: the replica may become leader, with a follower that is a little behind. */
+/**
+ * The tail keeps this many bytes of entries that are no longer needed, in case this replica becomes leader and a
+ * follower is slightly behind.
+ */
 export const SPARE_TAIL_BYTES_MAX = 16 * 1024;
 
 export class RaftLog {
   readonly tail: Tail;
   readonly ledger = new PersistLedger();
   private readonly runs: TermRuns;
-  /** Set by the leader's count of acknowledgements, by a leader's message, or by a snapshot. Never decreases. */
+  /** Advanced by a quorum of acknowledgments, a message from the leader, or a snapshot. Never decreases. */
   commit: LogIndex;
   /** Set by the host. Never decreases. */
   applied: LogIndex;
-  /** The last index that was handed out to be applied. */
+  /** The last index that was handed to the host to apply. */
   applying: LogIndex;
-  /** The present log is durable up to here. Decreases when a suffix is cut. */
+  /** The current log is durable up to this index. Decreases when a suffix is truncated. */
   persisted: LogIndex;
-  /** The last index that was handed out to be persisted. Decreases when a suffix is cut. */
+  /** The last index that was handed to the host to persist. Decreases when a suffix is truncated. */
   handed: LogIndex;
-  /** Bytes of the tail's entries above `commit`. */
+  /** The total size of the entries above `commit`, in bytes. */
   uncommittedBytes = 0;
 
   constructor(
@@ -69,12 +73,12 @@ export class RaftLog {
       initial.lastIndex,
     );
     this.tail = new Tail(initial.lastIndex + 1);
-    assert(commit <= initial.lastIndex, `commit ${commit} beyond the log's end ${initial.lastIndex}`);
+    assert(commit <= initial.lastIndex, `commit index ${commit} is beyond the last index ${initial.lastIndex}`);
     assert(
       applied >= initial.truncatedIndex,
-      `applied ${applied} below truncation ${initial.truncatedIndex}`,
+      `applied index ${applied} is below the truncated index ${initial.truncatedIndex}`,
     );
-    assert(applied <= commit, `applied ${applied} beyond commit ${commit}`);
+    assert(applied <= commit, `applied index ${applied} is beyond commit index ${commit}`);
     this.commit = commit;
     this.applied = applied;
     this.applying = applied;
@@ -98,12 +102,12 @@ export class RaftLog {
     return this.runs.termAt(index);
   }
 
-  /** Whether the log has an entry with this index and term, or is truncated there. */
+  /** Whether an entry or the truncation point has this index and term. */
   matches(index: LogIndex, term: Term): boolean {
     return index >= this.truncatedIndex && index <= this.lastIndex && this.runs.termAt(index) === term;
   }
 
-  /** Raft paper, section 5.4.1: whether a log that ends so holds at least all that this one may have committed. */
+  /** Whether a log with this last index and term is at least as up-to-date as this log (Raft paper, section 5.4.1). */
   isUpToDate(lastIndex: LogIndex, lastTerm: Term): boolean {
     return lastTerm > this.lastTerm || (lastTerm === this.lastTerm && lastIndex >= this.lastIndex);
   }
@@ -121,7 +125,7 @@ export class RaftLog {
 
   /** Removes `index` and all later entries, which must not be committed. */
   truncateFrom(index: LogIndex): void {
-    assert(index > this.commit, `entry ${index} is committed (commit ${this.commit}): it cannot be cut`);
+    assert(index > this.commit, `cannot truncate committed entry ${index} (commit index ${this.commit})`);
     for (let i = Math.max(index, this.tail.first); i < this.tail.next; i++) {
       this.uncommittedBytes -= entryBytes(this.tail.get(i));
     }
@@ -132,11 +136,11 @@ export class RaftLog {
     this.ledger.clamp(index - 1);
   }
 
-  /** Returns whether `commit` moved. */
+  /** Advances the commit index, and returns whether it changed. */
   commitTo(index: LogIndex): boolean {
     if (index <= this.commit) return false;
     if (index > this.lastIndex) {
-      assert(false, `commit ${index} beyond the log's end ${this.lastIndex}: acknowledged entries are lost`);
+      assert(false, `commit index ${index} is beyond the last index ${this.lastIndex}: acknowledged entries were lost`);
     }
     for (let i = Math.max(this.commit + 1, this.tail.first); i <= index; i++) {
       this.uncommittedBytes -= entryBytes(this.tail.get(i));
@@ -148,7 +152,7 @@ export class RaftLog {
 
   persistTo(index: LogIndex): void {
     if (index <= this.persisted) return;
-    if (index > this.handed) assert(false, `persisted ${index} was never handed out (handed ${this.handed})`);
+    if (index > this.handed) assert(false, `persisted index ${index} was never handed out (handed ${this.handed})`);
     this.persisted = index;
     this.evict();
   }
@@ -156,11 +160,11 @@ export class RaftLog {
   applyTo(index: LogIndex): void {
     if (index <= this.applied) return;
     if (index > this.applying)
-      assert(false, `applied ${index} was never handed out (applying ${this.applying})`);
+      assert(false, `applied index ${index} was never handed out (applying ${this.applying})`);
     this.applied = index;
   }
 
-  /** The next entries to persist. */
+  /** Returns the entries that still need to be persisted, and marks them as handed to the host. */
   takeUnhanded(): Entry[] {
     const entries = this.tail.slice(this.handed + 1, this.lastIndex, Infinity);
     this.handed = this.lastIndex;
@@ -180,11 +184,11 @@ export class RaftLog {
   }
 
   /**
-   * A snapshot replaces the log. The disk still has the old log until the host reports otherwise; that log agrees
-   * with the snapshot as far as it was committed.
+   * Replaces the log with a snapshot. The old log stays on disk until the host reports the snapshot as persisted. Only
+   * the committed part of the old log is known to agree with the snapshot.
    */
   restore(index: LogIndex, term: Term): void {
-    assert(index > this.commit, `snapshot at ${index} is not beyond commit ${this.commit}`);
+    assert(index > this.commit, `snapshot at ${index} is not beyond commit index ${this.commit}`);
     this.ledger.clamp(this.commit);
     this.persisted = Math.min(this.persisted, this.commit);
     this.runs.reset(index, term);
@@ -196,7 +200,7 @@ export class RaftLog {
     this.applying = index;
   }
 
-  /** Frees the memory of entries that were handed out to be applied. No follower needs those up to `replicated`. */
+  /** Evicts entries that were already handed out to be applied. All followers have the entries up to `replicated`. */
   release(replicated: LogIndex): void {
     const { tail } = this;
     const last = Math.min(replicated, this.applying, this.persisted);
@@ -221,7 +225,7 @@ export class RaftLog {
     }
   }
 
-  /** Whether the first entry of the tail is large, and would be read back from the disk at once to be applied. */
+  /** Whether the tail's first entry is large and not yet applied. Evicting it would force an immediate disk read. */
   private isFirstAwaited(): boolean {
     const { tail } = this;
     if (tail.first <= this.applying || entryBytes(tail.get(tail.first)) <= SMALL_ENTRIES_BYTES_MAX)
@@ -230,18 +234,18 @@ export class RaftLog {
   }
 }
 
-/** A power of two; small, because a node may hold a thousand idle groups. */
+/** Must be a power of two. Kept small because a node may host a thousand idle groups. */
 const SLOTS_MIN = 16;
 
 /**
- * The recent end of the log, in memory: entries [first, next) in a ring that is addressed by the index itself, so
- * that appending, evicting and looking up are O(1) and allocate only when the ring doubles.
+ * The most recent log entries, [first, next), in memory. They are stored in a ring buffer addressed by log index, so
+ * appends, evictions and lookups are O(1) and allocate only when the buffer doubles.
  */
 export class Tail {
   private slots = new Array<Entry | undefined>(SLOTS_MIN);
   /** The first index in memory; equal to `next` when empty. */
   first: LogIndex;
-  /** One above the last index in memory, which is always that of the log. */
+  /** The log's last index plus one. */
   next: LogIndex;
   bytes = 0;
 
@@ -278,7 +282,7 @@ export class Tail {
   }
 
   evictFirst(): void {
-    if (this.first === this.next) assert(false, `nothing to evict at ${this.first}`);
+    if (this.first === this.next) assert(false, `the tail is empty at ${this.first}`);
     this.drop(this.first);
     this.first++;
   }
@@ -291,7 +295,7 @@ export class Tail {
     this.bytes = 0;
   }
 
-  /** Entries from `low` to `high` (inclusive), at most `bytesMax` bytes of them, but at least one. */
+  /** Returns the entries from `low` to `high` inclusive, up to `bytesMax` bytes but always at least one entry. */
   slice(low: LogIndex, high: LogIndex, bytesMax: number): Entry[] {
     const entries: Entry[] = [];
     let bytes = 0;
@@ -318,24 +322,23 @@ export class Tail {
 }
 
 /**
- * The terms of a whole log in a few numbers: one run for each term with entries, after a base, which is the
- * truncation point.
+ * The terms of all log entries, run-length encoded. Each term that has entries after the base (the truncation point) is
+ * one run.
  *
- * Invariants: the first run begins right after the base, and runs follow each other without a gap. Terms increase
- * strictly from run to run, and are at least the base's. A log has as many runs as it had leaders since its
- * truncation point, so every operation is short. Most calls ask for the last entry or one just before it, which is in
- * the last run.
+ * Invariants: the first run starts right after the base, and there are no gaps between runs. Terms increase strictly
+ * from run to run and are never below the base term. There is one run per leader since the truncation point, so every
+ * operation is fast. Most lookups are near the end of the log and hit the last run.
  */
 export class TermRuns {
   private starts: LogIndex[] = [];
   private terms: Term[] = [];
-  /** Entries up to here are truncated. The term of this one is kept, because the next entry's check needs it. */
+  /** Entries up to this index have been compacted. Its term is kept for the next entry's consistency check. */
   baseIndex: LogIndex;
   baseTerm: Term;
   lastIndex: LogIndex;
 
   constructor(baseIndex: LogIndex, baseTerm: Term, runs: readonly TermRun[], lastIndex: LogIndex) {
-    assert(lastIndex >= baseIndex, `last index ${lastIndex} below truncation point ${baseIndex}`);
+    assert(lastIndex >= baseIndex, `last index ${lastIndex} is below the truncated index ${baseIndex}`);
     assert(
       runs.length > 0 === lastIndex > baseIndex,
       `${runs.length} term runs for (${baseIndex}, ${lastIndex}]`,
@@ -346,7 +349,7 @@ export class TermRuns {
     for (const run of runs) {
       const isNext = this.starts.length === 0 ? run.index === baseIndex + 1 : run.index > this.lastIndex;
       assert(isNext, `term run at ${run.index} does not follow ${this.lastIndex}`);
-      assert(run.index <= lastIndex, `term run at ${run.index} beyond the last index ${lastIndex}`);
+      assert(run.index <= lastIndex, `term run at ${run.index} is beyond the last index ${lastIndex}`);
       this.lastIndex = run.index - 1;
       this.append(run.index, run.term);
     }
@@ -357,7 +360,7 @@ export class TermRuns {
     return this.terms.length === 0 ? this.baseTerm : (this.terms[this.terms.length - 1] as Term);
   }
 
-  /** 0 outside of [baseIndex, lastIndex]. */
+  /** Returns 0 for an index outside [baseIndex, lastIndex]. */
   termAt(index: LogIndex): Term {
     if (index > this.lastIndex || index < this.baseIndex) return 0;
     if (index === this.baseIndex) return this.baseTerm;
@@ -369,7 +372,7 @@ export class TermRuns {
   append(index: LogIndex, term: Term): void {
     if (index !== this.lastIndex + 1) assert(false, `entry ${index} does not follow ${this.lastIndex}`);
     const lastTerm = this.lastTerm;
-    if (term < lastTerm) assert(false, `entry ${index} of term ${term} behind one of term ${lastTerm}`);
+    if (term < lastTerm) assert(false, `term decreases from ${lastTerm} to ${term} at entry ${index}`);
     this.lastIndex = index;
     if (this.terms.length > 0 && term === lastTerm) return;
     this.starts.push(index);
@@ -378,7 +381,7 @@ export class TermRuns {
 
   /** Removes `index` and all later entries. */
   truncateFrom(index: LogIndex): void {
-    assert(index > this.baseIndex, `cannot cut at ${index}: truncated to ${this.baseIndex}`);
+    assert(index > this.baseIndex, `cannot truncate at ${index}: compacted up to ${this.baseIndex}`);
     while (this.starts.length > 0 && (this.starts[this.starts.length - 1] as LogIndex) >= index) {
       this.starts.pop();
       this.terms.pop();
@@ -386,7 +389,7 @@ export class TermRuns {
     this.lastIndex = Math.min(this.lastIndex, index - 1);
   }
 
-  /** Moves the base up to `index`, which is in the log. */
+  /** Advances the base to `index`, which must be in the log. */
   compactTo(index: LogIndex): void {
     assert(index <= this.lastIndex, `cannot compact to ${index}: the log ends at ${this.lastIndex}`);
     if (index <= this.baseIndex) return;
@@ -404,7 +407,7 @@ export class TermRuns {
     }
   }
 
-  /** An empty log after a new base: a snapshot replaced the log. */
+  /** Empties the log and sets a new base. Used when a snapshot replaces the log. */
   reset(baseIndex: LogIndex, baseTerm: Term): void {
     this.starts.length = 0;
     this.terms.length = 0;
@@ -414,9 +417,9 @@ export class TermRuns {
   }
 
   /**
-   * Returns the greatest index up to `index` whose term is at most `term`. No entry between that and `index` can be
-   * in a log that has `term` at `index`, so a conflict is skipped one run at a time. The result is never below the
-   * base.
+   * Returns the highest index, at most `index`, whose term is at most `term`. The entries after the result can't be in
+   * a log that has `term` at `index`, so conflict resolution can skip a whole term at a time. The result is never below
+   * the base.
    */
   greatestUpTo(index: LogIndex, term: Term): LogIndex {
     let at = Math.min(index, this.lastIndex);
@@ -437,22 +440,24 @@ interface Line {
   vote: ReplicaId;
 }
 
-/** Far above what a healthy disk leaves open. A line takes a few dozen bytes. */
+/** Far more than a healthy disk leaves pending. Each record takes a few dozen bytes. */
 const LINES_MAX = 256;
 
 /**
- * The Readys that were handed out to be persisted and are not confirmed yet: one line for each, oldest first.
+ * Tracks the Readys that were handed out to be persisted but aren't durable yet, oldest first.
  *
- * `lastIndex` of a line means: once this Ready is durable, the disk agrees with *today's* log up to there. So cutting
- * the log lowers every open line (`clamp`). Comparing terms at confirmation would not be enough:
- *   1. Ready 1 hands out 5@2.   2. A new leader overwrites it: Ready 2 hands out 5@3.
- *   3. A third leader, which has 5@2, overwrites it again: Ready 3 hands out 5@2.
- *   4. Ready 1 is confirmed. The log's entry 5 has term 2, as in Ready 1, and yet a crash now, between the writes
- *      of Ready 2 and Ready 3, would bring back 5@3.
- * With the line lowered at step 2, Ready 1 confirms only 4, and 5@2 counts once Ready 3 is durable.
+ * A record's `lastIndex` means that once its Ready is durable, the disk matches the *current* log up to that index.
+ * Truncating the log therefore lowers `lastIndex` in every pending record (`clamp`). Comparing terms when a Ready
+ * becomes durable would not be enough, because of this ABA problem (5@2 is index 5, term 2):
+ *   1. Ready 1 hands out 5@2.
+ *   2. A new leader overwrites the entry, and Ready 2 hands out 5@3.
+ *   3. A third leader that has 5@2 overwrites it again, and Ready 3 hands out 5@2.
+ *   4. Ready 1 becomes durable. Entry 5 has term 2, just as in Ready 1, but a crash between the writes of Ready 2 and
+ *      Ready 3 would bring back 5@3.
+ * Because step 2 lowers the record, Ready 1 confirms only index 4, and 5@2 counts once Ready 3 is durable.
  *
- * The number of lines is bounded: while the disk hangs, a new Ready is merged into the last line, which is then
- * confirmed by the newer number.
+ * The number of records is bounded. While the disk is stalled, each new Ready is merged into the last record, which
+ * then takes the new Ready's number.
  */
 export class PersistLedger {
   private lines: Line[] = [];
@@ -473,12 +478,12 @@ export class PersistLedger {
     last.vote = vote;
   }
 
-  /** The log was cut after `index`, so no open line confirms more. */
+  /** The log was truncated after `index`, so no pending Ready can confirm a higher index. */
   clamp(index: LogIndex): void {
     for (const line of this.lines) if (line.lastIndex > index) line.lastIndex = index;
   }
 
-  /** Removes the lines up to `number`, and returns the newest of them, which covers the older ones. */
+  /** Removes the records up to Ready `number`, and returns the newest one, which supersedes the rest. */
   takeUpTo(number: ReadyNumber): Readonly<Line> | null {
     let count = 0;
     while (count < this.lines.length && (this.lines[count] as Line).number <= number) count++;

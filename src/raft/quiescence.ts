@@ -1,31 +1,33 @@
 /**
- * Quiescence: an idle group stops its clock (docs/decisions/0006-quiescence.md).
+ * Quiescence: an idle group stops ticking and sending heartbeats (docs/decisions/0006-quiescence.md).
  *
- *               idle for `quiesceTicks`            all agreed, or are gone
- *   awake ----------------------------> offering ------------------------> asleep     (leader)
- *     ^  anything happens                  |                                  |
+ *               idle for `quiesceTicks`        all followers agreed or are down
+ *   awake ----------------------------> offering ------------------------> quiesced   (leader)
+ *     ^  any activity                      |                                  |
  *     +------------------------------------+----------------------------------+
- *   awake -- offer that fits its log --> asleep -- a leader's message that is no offer --> awake     (follower)
+ *   awake -- offer matches its log --> quiesced -- any other message from the leader --> awake   (follower)
  *
- * While a replica is asleep, ticks do nothing. Invariants: a sleeping replica leads, or follows a known leader. A
- * leader sleeps only while every member has either agreed in this idle time, or is gone according to the host. An
- * agreement binds nobody: waking up is always allowed, and costs a few heartbeats.
+ * A quiesced replica ignores ticks. Invariants: a quiesced replica is either the leader or follows a known leader. A
+ * leader is quiesced only while every member has agreed during the current idle period or is reported down by the host.
+ * An agreement isn't binding. Waking up is always safe and only costs a few heartbeats.
  */
 import type { ReplicaId } from '../base/index.js';
 import type { MessageOf, Progress, RaftState } from './state.js';
 import { quorumVote } from './configuration.js';
 import type { Message } from './types.js';
 
-/** Whether the host knows that this follower can't answer; its return wakes the group. */
+/** Whether the host knows that this follower is down. The host wakes the group when the follower returns. */
 export type IsGone = (id: ReplicaId) => boolean;
 
 /**
- * A follower that hasn't answered for this many checks of CheckQuorum doesn't keep the group awake. It calls when it
- * is back.
+ * A follower that has been inactive for this many CheckQuorum intervals no longer keeps the group awake. It contacts
+ * the group when it comes back.
  */
 const SILENT_ROUNDS_MAX = 20;
 
-/** Called once a tick by a host that has no work for this group. A missing call restarts the idle time. */
+/**
+ * The host calls this on every tick in which it has no work for the group. Skipping a tick restarts the idle period.
+ */
 export function tryQuiesce(state: RaftState, isGone: IsGone): void {
   const { quiescence, options, log } = state;
   if (options.quiesceTicks === 0 || quiescence.asleep || !isStill(state)) return;
@@ -37,13 +39,13 @@ export function tryQuiesce(state: RaftState, isGone: IsGone): void {
   quiescence.lastIndex = log.lastIndex;
   quiescence.stillTicks++;
   if (quiescence.stillTicks < options.quiesceTicks) return;
-  // A read round that is due only for a lease would wake the followers that have just agreed.
+  // Cancel any read round that would only renew the lease, because it would wake the followers that just agreed.
   state.reads.cancelRetry();
   if (isAgreed(state, isGone)) fallAsleep(state);
   else quiescence.offering = true;
 }
 
-/** Whether nothing is in progress, here or on the way to any follower. */
+/** Whether the leader has no work in progress. */
 function isStill(state: RaftState): boolean {
   const { log } = state;
   const { lastIndex } = log;
@@ -63,11 +65,11 @@ function isStill(state: RaftState): boolean {
 function isAgreed(state: RaftState, isGone: IsGone): boolean {
   for (const follower of state.followers) {
     if (hasAgreed(state, follower)) continue;
-    // A suspect follower waits for its successor, and repeats that whenever it is asked.
+    // A suspect follower is waiting to be replaced, and reports that in response to every heartbeat.
     if (follower.suspect && !isGone(follower.id)) return false;
     if (follower.silentRounds < SILENT_ROUNDS_MAX && !isGone(follower.id)) return false;
   }
-  // A leader that can't reach a quorum must find that out, not sleep over it.
+  // A leader that can't reach a quorum must stay awake so that CheckQuorum detects it.
   const isHere = (id: ReplicaId): boolean => {
     if (id === state.id) return true;
     const follower = state.follower(id);
@@ -83,22 +85,22 @@ function hasAgreed(state: RaftState, follower: Progress): boolean {
 function fallAsleep(state: RaftState): void {
   state.quiescence.asleep = true;
   state.quiescence.offering = false;
-  // The lease isn't renewed any more, and the clock by which it is checked stops.
+  // A quiesced leader neither renews its lease nor updates the time that the lease is checked against.
   state.lease?.void();
-  // What was to be sent with this tick would wake the followers that have just agreed.
+  // Cancel this tick's messages, because they would wake the followers that just agreed.
   state.heartbeatDue = false;
   state.replicationDue = false;
   for (const follower of state.followers) if (follower.agreed) follower.recentlyActive = true;
 }
 
-/** Whether a heartbeat to this follower offers to quiesce. */
+/** Whether the next heartbeat to this follower should offer to quiesce. */
 export function isOffer(state: RaftState, follower: Progress): boolean {
   return state.quiescence.offering && follower.match === state.log.lastIndex;
 }
 
 /**
- * Handles an offer on a follower; returns whether it sleeps from now on. Its log equals the leader's if it ends in
- * the leader's term.
+ * Handles an offer to quiesce, and returns whether this follower is now quiesced. Checking the last index and term is
+ * enough to know that its log equals the leader's.
  */
 export function answerOffer(state: RaftState, message: MessageOf<'heartbeat'>): boolean {
   const { log, quiescence } = state;
@@ -113,7 +115,7 @@ export function answerOffer(state: RaftState, message: MessageOf<'heartbeat'>): 
   return quiescence.asleep;
 }
 
-/** `isLeaderLost`: the host knows that there is no leader any more, so there is no reason to wait for one. */
+/** `isLeaderLost` means that the host knows the leader is gone, so the replica doesn't have to wait for it. */
 export function wake(state: RaftState, isLeaderLost: boolean): void {
   const { quiescence } = state;
   if (!quiescence.asleep) return;
@@ -129,19 +131,19 @@ export function wake(state: RaftState, isLeaderLost: boolean): void {
       follower.recentlyActive = false;
     }
   } else if (isLeaderLost) {
-    // The leader was silent for a whole election time-out, so votes are free again. The rest of the random time-out
-    // keeps the campaigns apart.
+    // Act as if a full election timeout has passed, so that this replica grants votes again. The remaining random part
+    // of the timeout staggers the campaigns.
     state.electionElapsed = state.options.electionTicks;
   }
 }
 
-/** Handles a message to a sleeping replica: most wake it. */
+/** Wakes a quiesced replica if the message requires it. Most messages do. */
 export function wakeOnMessage(state: RaftState, message: Message): void {
   if (state.role === 'leader' ? isLateAgreement(state, message) : !isWakingFollower(state, message)) return;
   wake(state, false);
 }
 
-/** Late answers of followers that are asleep by now. */
+/** Whether this is a delayed response from a follower that has since quiesced. */
 function isLateAgreement(state: RaftState, message: Message): boolean {
   if (message.term !== state.term) return false;
   return (
@@ -150,8 +152,8 @@ function isLateAgreement(state: RaftState, message: Message): boolean {
 }
 
 /**
- * A sleeping follower ignores candidates, which its leader hears, too, and old leaders, which find out by themselves.
- * A message with a higher term that must be accepted wakes it in `becomeFollower`.
+ * A quiesced follower doesn't wake up for candidates, which also contact the leader, or for stale leaders, which step
+ * down on their own. If it has to adopt a higher term, `becomeFollower` wakes it.
  */
 function isWakingFollower(state: RaftState, message: Message): boolean {
   if (message.term < state.term) return false;

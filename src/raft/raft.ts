@@ -1,14 +1,14 @@
 /**
- * Implements `Raft`. Inputs go to the file of their subject. The output, a Ready, is built here, and the host reports
- * here when it has persisted and applied one.
+ * Implements `Raft`. This file delegates each input to one of the files below, builds the output (a Ready), and handles
+ * the host's reports that a Ready was persisted or applied.
  *
- *   types.ts, api.ts      the data and the interface
- *   state.ts, log.ts      a replica's state and its log
+ *   types.ts, api.ts      data types and the interface
+ *   state.ts, log.ts      a replica's state and log
  *   configuration.ts      members and quorums; reconfiguration.ts changes them
- *   dispatch.ts, tick.ts  what happens when a message arrives, and when time passes
- *   election.ts           roles, votes and leader transfers
+ *   dispatch.ts, tick.ts  handling of messages and ticks
+ *   election.ts           roles, voting and leadership transfer
  *   replication.ts        appends, commits and snapshots
- *   read-index.ts         linearizable reads, with their state in read-state.ts
+ *   read-index.ts         linearizable reads; their state is in read-state.ts
  *   quiescence.ts         idle groups
  */
 import {
@@ -195,7 +195,6 @@ class RaftReplica implements Raft {
     wake(this.state, isLeaderLost);
   }
 
-  /** The host knows that the leader's process has ended. */
   loseLeader(patienceTicks: number): void {
     loseLeader(this.state, patienceTicks);
   }
@@ -220,8 +219,8 @@ class RaftReplica implements Raft {
   }
 
   /**
-   * The answer to a fetch that is no longer open is dropped: the term, the next index or the log has changed
-   * meanwhile.
+   * The result is dropped if the fetch is no longer pending, which happens when the term, the follower's next index or
+   * the log has changed.
    */
   onFetched(fetchId: number, entries: readonly Entry[] | null): void {
     const { state } = this;
@@ -257,12 +256,14 @@ class RaftReplica implements Raft {
   }
 }
 
-// A Ready has everything that has come up since the last one, and the next number.
+// Building a Ready. Each Ready has the next sequence number and all the work that accumulated since the previous one.
 
-/** Shared by all Readys that have nothing of a kind. Never written to, since Readys are read-only. */
+/** The empty list that all Readys share. Readys are read-only, so it is never modified. */
 const NOTHING: readonly never[] = [];
 
-/** Cheap, because the host asks for each group and event. A changed commit index alone is not worth a Ready. */
+/**
+ * Must be cheap, because the host calls it for every group and event. A new commit index alone doesn't need a Ready.
+ */
 function hasReady(state: RaftState): boolean {
   return (
     state.replicationDue ||
@@ -278,8 +279,8 @@ function hasReady(state: RaftState): boolean {
 }
 
 function takeReady(state: RaftState): Ready {
-  assert(hasReady(state), 'ready() without anything to do');
-  // An offer to sleep must not be sent before a read round, which would wake the follower again.
+  assert(hasReady(state), 'ready() was called while hasReady() is false');
+  // Don't offer to quiesce just before a read round, because the round would wake the follower again.
   if (isRoundDue(state)) state.quiescence.offering = false;
   if (state.heartbeatDue) broadcastHeartbeat(state);
   if (isRoundDue(state)) startRound(state);
@@ -325,7 +326,7 @@ function takeReady(state: RaftState): Ready {
   };
 }
 
-/** The tail is long only while a follower is behind. */
+/** Shrinks the tail. It needs to be long only while a follower is lagging. */
 function releaseEntries({ log, followers }: RaftState): void {
   if (log.tail.bytes <= SPARE_TAIL_BYTES_MAX) return;
   let replicated = log.lastIndex;
@@ -333,12 +334,14 @@ function releaseEntries({ log, followers }: RaftState): void {
   log.release(replicated);
 }
 
-/** The outbox keeps an empty list, and fills it later, which the Ready must not see. */
+/** The outbox keeps using a list that is still empty, so the Ready must not hold a reference to that list. */
 function orNothing<T>(list: readonly T[]): readonly T[] {
   return list.length > 0 ? list : NOTHING;
 }
 
-/** Whether term or vote has changed: these must be durable. The commit index is written when something else is. */
+/**
+ * Whether the term or vote has changed, which requires a disk write. The commit index only piggybacks on other writes.
+ */
 function isVoteChanged(state: RaftState): boolean {
   return state.term !== state.handedHardState.term || state.vote !== state.handedHardState.vote;
 }
@@ -360,7 +363,7 @@ function takeRoleChange(state: RaftState): RoleChange | null {
   return state.handedRole;
 }
 
-/** Handles a Ready that became durable: the replica's own entries and its own vote now count. */
+/** Handles a Ready that became durable. The replica's own entries and vote now count toward a quorum. */
 function handlePersisted(state: RaftState, number: ReadyNumber): void {
   if (number > state.readyNumber)
     assert(false, `Ready ${number} was never handed out (last ${state.readyNumber})`);
@@ -368,24 +371,24 @@ function handlePersisted(state: RaftState, number: ReadyNumber): void {
   if (line === null) return;
   state.tracing?.persisted(number);
   state.log.persistTo(line.lastIndex);
-  // A vote of an older term, or for another candidate, doesn't count in this election.
+  // The persisted vote counts only if it is this replica's vote for itself in the current term.
   if (state.role === 'candidate' && line.term === state.term && line.vote === state.id) {
     recordVote(state, state.id, true);
   }
   if (state.role === 'leader') maybeCommit(state);
 }
 
-// Committed entries are handed out page by page. The next page follows when the last one is applied, so a slow state
-// machine holds at most one page. Entries that are no longer in the tail are fetched from the log store first.
+// Committed entries are handed out one page at a time, and only after the previous page has been applied. A slow state
+// machine therefore holds at most one page. Entries that have left the tail are first fetched from the log store.
 
-/** Whether a Ready taken now would have a page to apply, or a fetch for one. */
+/** Whether the next Ready would contain a page to apply, or a request to fetch one. */
 function isApplyDue(state: RaftState): boolean {
   const { log, applyFetch } = state;
   if (log.applying !== log.applied || log.applying >= log.applicable) return false;
   return applyFetch === null || applyFetch.entries !== null;
 }
 
-/** The next page; empty while it is being fetched. */
+/** Returns the next page of committed entries, or an empty list while the page is being fetched. */
 function takeCommitted(state: RaftState): readonly Entry[] {
   if (!isApplyDue(state)) return NOTHING;
   const { log } = state;
@@ -397,7 +400,7 @@ function takeCommitted(state: RaftState): readonly Entry[] {
   }
   const last = page[page.length - 1];
   if (last === undefined || page[0]?.index !== low) assert(false, `committed page does not begin at ${low}`);
-  if (last.index > log.applicable) assert(false, `entry ${last.index} handed out beyond ${log.applicable}`);
+  if (last.index > log.applicable) assert(false, `entry ${last.index} is beyond the last applicable index ${log.applicable}`);
   log.applying = last.index;
   return page;
 }
@@ -421,18 +424,18 @@ function requestPage(state: RaftState, lo: LogIndex): void {
   state.pushApplyFetch();
 }
 
-/** Handles the answer to the open fetch. */
+/** Handles the result of the pending fetch for committed entries. */
 function handleApplyEntries(state: RaftState, entries: readonly Entry[] | null): void {
   const fetch = state.applyFetch;
-  assert(fetch !== null, 'no fetch to apply is open');
+  assert(fetch !== null, 'no fetch of committed entries is pending');
   if (fetch.entries !== null) return;
-  assert(entries !== null, `committed entry ${fetch.lo} left the log before it was applied`);
+  assert(entries !== null, `committed entry ${fetch.lo} was compacted before it was applied`);
   const first = entries[0];
   const last = entries[entries.length - 1];
-  assert(first?.index === fetch.lo, `fetch of [${fetch.lo}, ${fetch.hi}) answered from ${first?.index ?? 0}`);
+  assert(first?.index === fetch.lo, `fetch of [${fetch.lo}, ${fetch.hi}) started at ${first?.index ?? 0}`);
   assert(
     last !== undefined && last.index < fetch.hi,
-    `fetch up to ${fetch.hi} answered up to ${last?.index ?? 0}`,
+    `fetch up to ${fetch.hi} returned entries up to ${last?.index ?? 0}`,
   );
   checkFetched(state, entries);
   fetch.entries = entries;

@@ -1,6 +1,7 @@
 /**
- * ReadIndex (Raft thesis, section 6.4): a read waits until a quorum confirms that its leader was still the leader
- * when the read arrived. A follower asks its leader, for which the request is one more read.
+ * ReadIndex (Raft thesis, section 6.4). A read waits until a quorum confirms that the leader was still the leader when
+ * the read arrived. One such exchange is called a read round. A follower requests a read index from its leader, which
+ * treats the request like any other read.
  */
 import type { LogIndex, ReplicaId, Term } from '../base/index.js';
 import { homeOf, isQuorumOfTwo, isVoter, quorumNumber } from './configuration.js';
@@ -11,10 +12,10 @@ import type { MessageOf, RaftState } from './state.js';
 import type { ReadResult } from './types.js';
 
 const ACCEPTED: ReadResult = { kind: 'accepted' };
-/** A voter that has left more rounds unanswered than this is not asked alone. */
+/** A voter that has missed more than this many rounds is no longer used as a round's only recipient. */
 const UNANSWERED_ROUNDS_MAX = 3;
 
-/** See `Raft.witnessTerm`. The conditions are those under which a round is answered. */
+/** See `Raft.witnessTerm`. The conditions match those for acknowledging a read round. */
 export function witnessTerm(state: RaftState): Term {
   return state.role === 'follower' && !state.options.suspect && state.isVoter ? state.term : 0;
 }
@@ -43,7 +44,7 @@ function askLeader(state: RaftState, context: number): ReadResult {
   if (leader === 0 || !state.isMember || state.options.suspect) return notLeader(state);
   if (requests.count >= state.options.pendingReadsMax)
     return { kind: 'dropped', reason: 'overloaded', leader };
-  // The request is repeated by ticks, and a quiesced replica gets none.
+  // Ticks drive the request's timeout, and a quiesced replica doesn't tick.
   wake(state, false);
   const { id: from, term, configuration } = state;
   state.outbox.messages.push({
@@ -92,15 +93,15 @@ export function handleReadAnswer(state: RaftState, message: MessageOf<'read_answ
 }
 
 /**
- * Before an entry of its own term is committed a leader has all committed entries, but doesn't know the commit index.
- * So reads wait.
+ * A new leader has all committed entries, but doesn't know the commit index until it commits an entry from its own
+ * term. Reads wait until then.
  */
 export function isRoundDue(state: RaftState): boolean {
   return state.reads.wantsRound && state.leaderReady;
 }
 
 export function startRound(state: RaftState): void {
-  // The round wakes the followers that agreed to quiesce.
+  // The round wakes any follower that had agreed to quiesce.
   for (const follower of state.followers) follower.agreed = false;
   const only = soleRecipient(state);
   const round = state.reads.open(state.log.commit);
@@ -116,11 +117,11 @@ export function startRound(state: RaftState): void {
       round,
     });
   }
-  // A sole voter confirms itself.
+  // A sole voter is a quorum by itself, so its round is confirmed immediately.
   confirmRounds(state);
 }
 
-/** The one voter that the next round is sent to; 0 if it goes to all. */
+/** Returns the only voter that the next round is sent to, or 0 to send it to all voters. */
 function soleRecipient({ id, configuration, followers, reads }: RaftState): ReplicaId {
   if (reads.nearestNode === 0 || reads.isRetryDue) return 0;
   for (const follower of followers) {
@@ -139,7 +140,9 @@ function confirmRounds(state: RaftState): void {
   lease?.confirm(quorumNumber(configuration, state.promisedOf));
 }
 
-/** Only called when the terms are equal: a lower one was refused as stale, and a higher one was adopted before. */
+/**
+ * The message's term equals this replica's here. Dispatch has already rejected a lower term or adopted a higher one.
+ */
 export function handleReadRound(state: RaftState, message: MessageOf<'read_round'>): void {
   hearLeader(state, message.from);
   if (state.options.suspect || !state.isMember) return;

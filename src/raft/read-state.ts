@@ -1,11 +1,11 @@
 /**
- * The state behind linearizable reads: the leader's rounds, a follower's requests to its leader, and leases.
- * read-index.ts has the protocol.
+ * State for linearizable reads: the leader's read rounds, a follower's requests to the leader, and leases. The protocol
+ * is in read-index.ts.
  */
 import { assert, type LogIndex, type MonoMs, type NodeId, type ReplicaId, type Term } from '../base/index.js';
 import type { LeaseOptions, RaftOptions, ReadOutcome } from './types.js';
 
-/** A read of another replica, which chose the context. */
+/** A read that another replica requested. That replica chose the context. */
 export interface RemoteRead {
   readonly from: ReplicaId;
   readonly context: number;
@@ -18,53 +18,53 @@ interface Round {
   remotes: RemoteRead[];
 }
 
-/** A confirmed read of another replica, which waits for the answer. */
+/** A confirmed remote read whose response hasn't been sent yet. */
 export interface RemoteAnswer {
   readonly read: RemoteRead;
   readonly index: LogIndex;
 }
 
-/** Shared by rounds without remote reads. Never written to. */
+/** Shared by all rounds that have no remote reads. Never modified. */
 const NO_REMOTES: RemoteRead[] = [];
 
 /**
- * Limit of rounds in flight that are opened for new reads; more reads join the next round. Enough for a round every
- * turn at a latency of 10 ms.
+ * New reads open a round only while fewer than this many are in flight. Otherwise they wait for the next round. This
+ * allows one round per turn at a latency of 10 ms.
  */
 const ROUNDS_FOR_READS_MAX = 16;
 /**
- * Limit of all rounds in flight. The difference is for retries, one per heartbeat, which is far longer than any
- * answer takes.
+ * The limit on all rounds in flight. The extra capacity is for retries. There is one retry per heartbeat interval,
+ * which is far longer than a response takes.
  */
 const ROUNDS_MAX = 64;
 
 /**
- * Reads that wait until their leader is confirmed (Raft thesis, section 6.4), grouped into rounds.
+ * Reads that are waiting for a quorum to confirm the leader (Raft thesis, section 6.4), batched into rounds.
  *
- * A round covers the reads that arrived before its messages were built, all at the commit index of that moment. A
- * peer that answers round r had the leader's term after r was built, and so after every earlier round was built.
- * Therefore one number per peer, the newest round that it answered, confirms all rounds up to it. A lost round needs
- * no repetition, because a later one confirms its reads too.
+ * A round covers the reads that arrived before its messages were built, and serves them at the commit index of that
+ * moment. A peer that acknowledges round r was in the leader's term after r was built, and therefore after every
+ * earlier round was built. It is thus enough to track the newest round that each peer acknowledged. A lost round
+ * doesn't have to be resent, because any later round confirms its reads too.
  *
- * A leader never uses a round number twice, and answers have the term, so an answer can't confirm a round of another
+ * A leader never reuses a round number, and responses carry the term, so a response can't confirm a round from another
  * term.
  *
- * Reads are this replica's own, or `remote`: requested by a follower (`IndexRequests`).
+ * A read is either local or `remote`, meaning that a follower requested it (see `IndexRequests`).
  */
 export class ReadRounds {
-  /** Contexts that no round covers yet. */
+  /** The contexts of reads that aren't in a round yet. */
   private pending: number[] = [];
   private pendingRemotes: RemoteRead[] = [];
   /** Oldest first. */
   private rounds: Round[] = [];
   private lastNumber = 0;
-  /** Filled by `confirmUpTo`; the sender of the answers empties it. */
+  /** Filled by `confirmUpTo`. The caller sends the responses and clears the list. */
   readonly answers: RemoteAnswer[] = [];
-  /** A heartbeat is due and reads are still waiting, so the messages of their round may be lost. */
+  /** Set when reads are still waiting at the next heartbeat, because their round's messages may have been lost. */
   private retryDue = false;
-  /** The number of waiting reads, in rounds or not. */
+  /** The number of waiting reads, whether or not they are in a round. */
   waiting = 0;
-  /** The node whose voter may be asked alone; 0: all voters are asked. */
+  /** The node whose voter may be a round's only recipient, or 0 to send rounds to all voters. */
   nearestNode: NodeId = 0;
 
   get lastRound(): number {
@@ -78,7 +78,7 @@ export class ReadRounds {
     );
   }
 
-  /** Whether the next round repeats earlier ones, or renews a lease. */
+  /** Whether the next round is a retry of earlier rounds or a lease renewal. */
   get isRetryDue(): boolean {
     return this.retryDue;
   }
@@ -93,18 +93,18 @@ export class ReadRounds {
     this.waiting++;
   }
 
-  /** No read is waiting, and no round is needed for anything else. */
+  /** Cancels a scheduled retry or lease renewal. No reads may be waiting. */
   cancelRetry(): void {
-    assert(this.waiting === 0, 'reads wait for a round');
+    assert(this.waiting === 0, 'cannot cancel a retry while reads are waiting');
     this.retryDue = false;
   }
 
-  /** `always`: a round is needed even if no read waits for one. */
+  /** Schedules another round if any round is unconfirmed. With `always`, schedules one regardless. */
   requestRetry(always: boolean): void {
     if (always || this.rounds.length > 0) this.retryDue = true;
   }
 
-  /** The members changed: open rounds are void, and a later one covers their reads. */
+  /** Discards the rounds in flight after a membership change. Their reads move to the next round. */
   restart(): void {
     if (this.rounds.length === 0) return;
     const rounds = this.rounds;
@@ -114,9 +114,9 @@ export class ReadRounds {
     this.retryDue = false;
   }
 
-  /** Opens a round over all pending reads, to be served at `index`; returns its number. */
+  /** Opens a round for all pending reads, to be served at `index`, and returns the round's number. */
   open(index: LogIndex): number {
-    assert(this.wantsRound, 'a read round that nobody waits for');
+    assert(this.wantsRound, 'opened a read round that is not needed');
     this.retryDue = false;
     if (this.rounds.length >= ROUNDS_MAX) this.mergeOldest();
     this.lastNumber++;
@@ -128,7 +128,7 @@ export class ReadRounds {
     return this.lastNumber;
   }
 
-  /** Rounds up to `number` are confirmed. */
+  /** Confirms all rounds up to `number`. */
   confirmUpTo(number: number, outcomes: ReadOutcome[]): void {
     let count = 0;
     for (; count < this.rounds.length; count++) {
@@ -143,8 +143,8 @@ export class ReadRounds {
   }
 
   /**
-   * Aborts all waiting reads, which can't be confirmed any more. Followers abort their own when they learn of a new
-   * leader.
+   * Aborts all waiting reads because they can no longer be confirmed. Followers abort their own reads when they learn
+   * of a new leader.
    */
   abort(leader: ReplicaId, outcomes: ReadOutcome[]): void {
     for (const round of this.rounds) {
@@ -158,7 +158,9 @@ export class ReadRounds {
     this.waiting = 0;
   }
 
-  /** The second oldest round takes over the oldest one's reads: it is later, but still began after they arrived. */
+  /**
+   * Moves the oldest round's reads to the next round. This is safe because that round also began after they arrived.
+   */
   private mergeOldest(): void {
     const oldest = this.rounds.shift();
     const next = this.rounds[0];
@@ -169,24 +171,24 @@ export class ReadRounds {
 }
 
 interface IndexRequest {
-  /** The caller's. */
+  /** The context that the caller passed to `readIndex`. */
   readonly context: number;
   readonly atTick: number;
 }
 
-/** The number of possible first ids, and of ids after each: together a safe integer. */
+/** The number of possible starting ids, and the number of ids after each. Their product is a safe integer. */
 const PLACES = 2 ** 30;
 const IDS_PER_PLACE = 2 ** 22;
 
 /**
- * Requests for a read index that a follower has sent to its leader (Raft thesis, section 6.4, last paragraph).
+ * A follower's pending requests to the leader for a read index (Raft thesis, section 6.4, last paragraph).
  *
- * Every attempt has an id of its own, and ids begin at a random number. So an answer to a request from before a
- * restart, or to one that was given up, is ignored. Requests are aborted when the leader or its term changes, and
- * after an election time-out.
+ * Every attempt has a unique id, and ids start at a random number. A response is therefore ignored if its request was
+ * aborted or was sent before a restart. Requests are aborted when the leader or term changes, and after an election
+ * timeout.
  */
 export class IndexRequests {
-  /** By id, oldest first. */
+  /** Keyed by request id, oldest first. */
   private readonly open = new Map<number, IndexRequest>();
   private lastId = 0;
 
@@ -196,14 +198,14 @@ export class IndexRequests {
     return this.open.size;
   }
 
-  /** Returns the id for the request. */
+  /** Adds a request and returns its id. */
   add(context: number, atTick: number): number {
     if (this.lastId === 0) this.lastId = this.options.random(PLACES) * IDS_PER_PLACE;
     this.open.set(++this.lastId, { context, atTick });
     return this.lastId;
   }
 
-  /** Returns the caller's context and removes the request; null for an unknown id. */
+  /** Removes a request and returns the caller's context, or null if the id is unknown. */
   take(id: number): number | null {
     const request = this.open.get(id);
     if (request === undefined) return null;
@@ -217,7 +219,7 @@ export class IndexRequests {
     this.open.clear();
   }
 
-  /** Aborts requests without an answer in time: a message was lost, or the leader has no quorum. */
+  /** Aborts requests that have timed out, either because a message was lost or because the leader has no quorum. */
   expire(tick: number, outcomes: ReadOutcome[]): void {
     for (const [id, { context, atTick }] of this.open) {
       if (tick - atTick < this.options.electionTicks) return;
@@ -232,41 +234,41 @@ interface OpenedRound {
   readonly atMs: MonoMs;
 }
 
-/** The newest rounds without an answer are kept, up to this many. */
+/** The maximum number of unconfirmed rounds to track. The oldest is dropped first. */
 const ROUNDS_KEPT_MAX = 64;
 
 /**
- * Leases: a leader with a lease answers reads without asking a quorum each time (docs/decisions/0007-reads.md).
+ * Leader leases, which let a leader serve reads without contacting a quorum (docs/decisions/0007-reads.md).
  *
- * A voter that answers a read round promises to elect no other replica for `promiseMs`, counted from when it handled
- * the round. A leader whose round was answered in this way by a quorum has a lease for `holdMs`, counted from when it
- * opened the round, which was earlier. `holdMs` is shorter by as much as two monotonic clocks may drift apart. Every
- * election needs a voter of that quorum, so no other replica leads before the lease has ended.
+ * A voter that acknowledges a read round promises not to elect another leader for `promiseMs`, measured from when it
+ * handled the round. Once a quorum has promised, the leader holds a lease for `holdMs`, measured from the earlier time
+ * at which it opened the round. `holdMs` is shorter than `promiseMs` by the maximum drift between two monotonic clocks.
+ * Every election needs a vote from that quorum, so no other replica can become leader before the lease expires.
  *
- * Both sides are here, since a replica may be either. The host sets the time (`noteTime`) before each input. An old
- * time only makes a lease shorter. A promise counts from a time at or after the message's arrival, so it is never too
- * short.
+ * This class implements both the voter's and the leader's side, since a replica can be either. The host sets the time
+ * (`noteTime`) before each input. A stale time can only shorten a lease. A promise is measured from the message's
+ * arrival or later, so it is never too short.
  *
- * A lease ends with the leadership, with a change of configuration, and for the rest of the term once `timeout_now`
- * was sent: the election that this starts ignores promises, and it may begin at any time.
+ * A leader loses its lease when it steps down or the configuration changes. After sending `timeout_now`, it can't hold
+ * a lease for the rest of the term, because the resulting election ignores promises and may start at any time.
  */
 export class Lease {
-  /** On a leader: until this time reads may be answered. 0: no lease. */
+  /** Leader only: reads may be served until this time. 0 means that there is no lease. */
   untilMs: MonoMs = 0;
   private nowMs: MonoMs;
   private promisedUntilMs: MonoMs = 0;
   /** Oldest first. */
   private opened: OpenedRound[] = [];
-  /** The term in which a transferee was told to campaign, so that there is no lease. */
+  /** The term in which this leader sent `timeout_now`. It can't hold a lease in that term. */
   private barredTerm: Term = 0;
 
-  /** `hasPast`: this replica was in a term before it started, so it may have promised. */
+  /** `hasPast` means that the replica has run before (its term is above 0), so an earlier promise may still apply. */
   constructor(
     private readonly options: LeaseOptions,
     hasPast: boolean,
   ) {
     const { promiseMs, holdMs, startedAtMs } = options;
-    assert(holdMs > 0 && holdMs < promiseMs, `a lease of ${holdMs} ms on a promise of ${promiseMs} ms`);
+    assert(holdMs > 0 && holdMs < promiseMs, `lease of ${holdMs} ms must be positive and shorter than the promise of ${promiseMs} ms`);
     this.nowMs = startedAtMs;
     if (hasPast) this.promise();
   }
@@ -275,7 +277,7 @@ export class Lease {
     if (nowMs > this.nowMs) this.nowMs = nowMs;
   }
 
-  /** This voter answers a round now, and so makes its promise. */
+  /** Starts a promise. Called when this voter acknowledges a read round. */
   promise(): void {
     this.promisedUntilMs = this.nowMs + this.options.promiseMs;
   }
@@ -284,14 +286,14 @@ export class Lease {
     return this.nowMs < this.promisedUntilMs;
   }
 
-  /** A leader sends a round. */
+  /** Records the time at which the leader sends a round. */
   open(number: number, term: Term): void {
     if (term === this.barredTerm) return;
     if (this.opened.length >= ROUNDS_KEPT_MAX) this.opened.shift();
     this.opened.push({ number, atMs: this.nowMs });
   }
 
-  /** A quorum promised in answer to this round, or to a later one. */
+  /** Extends the lease after a quorum has promised in response to this round or a later one. */
   confirm(number: number): void {
     let count = 0;
     while (count < this.opened.length && (this.opened[count] as OpenedRound).number <= number) count++;
@@ -301,7 +303,7 @@ export class Lease {
     this.untilMs = newest.atMs + this.options.holdMs;
   }
 
-  /** Ends the lease, and ignores answers to open rounds. */
+  /** Revokes the lease. Responses to rounds that are already in flight won't renew it. */
   void(): void {
     this.untilMs = 0;
     this.opened = [];

@@ -1,8 +1,8 @@
 /**
- * Changes members: the leader's proposal, and what every replica does when a configuration takes effect.
- * docs/decisions/0005-membership.md has the rules and the reasons for them.
+ * Membership changes: how the leader proposes a change, and what each replica does when the new configuration takes
+ * effect. See docs/decisions/0005-membership.md for the rules and their rationale.
  *
- *   proposeChange -> entry -> committed -> applyConfiguration -> (joint: the leader proposes to leave) -> ...
+ *   proposeChange -> entry -> committed -> applyConfiguration -> (if joint, the leader proposes leaving it) -> ...
  */
 import { assert } from '../base/index.js';
 import { isJoint, isMember, leaveJoint, planChange } from './configuration.js';
@@ -22,8 +22,8 @@ import {
 export function proposeChange(state: RaftState, change: MembershipChange): ChangeResult {
   const refusal = refusalOf(state, change);
   if (refusal !== null) return refusal;
-  // Wakes the group also for a refused change, because the reason for the refusal can only go away in a group that is
-  // awake.
+  // Wake the group even if the change is rejected below. The cause, such as a lagging learner, can only clear up while
+  // the group is awake.
   wake(state, false);
   const planned = planChange(state.configuration, change);
   if (!planned.ok) return refused('invalid', planned.problem);
@@ -47,7 +47,7 @@ function refusalOf(state: RaftState, change: MembershipChange): ChangeResult | n
     const { expectedVersion } = change;
     return refused(
       'version_mismatch',
-      `the configuration is version ${configuration.version}, the change expects ${expectedVersion}`,
+      `the change expects configuration version ${expectedVersion}, but the current version is ${configuration.version}`,
     );
   }
   if (log.uncommittedBytes > state.options.uncommittedBytesMax)
@@ -59,11 +59,11 @@ function refused(reason: ChangeRefusal, problem: string): ChangeResult {
   return { kind: 'refused', reason, problem };
 }
 
-/** Thesis, section 4.2.1: a voter that has to catch up first would hold back every commit. */
+/** Checks that a learner has caught up. A lagging voter could stall commits (Raft thesis, section 4.2.1). */
 function lagProblem(state: RaftState, id: number): string | null {
   const follower = state.follower(id);
   if (follower === null || follower.suspect || !follower.recentlyActive || follower.state !== 'replicate')
-    return `replica ${id} does not answer, or is still being sent the state`;
+    return `replica ${id} is not responding or is still catching up`;
   const lag = state.log.lastIndex - follower.match;
   return lag > state.options.promotionLagMax ? `replica ${id} is ${lag} entries behind` : null;
 }
@@ -80,26 +80,28 @@ function appendConfiguration(state: RaftState, configuration: Configuration): Ch
   return { kind: 'appended', index, term };
 }
 
-/** The configuration that takes effect with this entry; null if the one in force is as new (a replay after a start). */
+/**
+ * Decodes a configuration entry. Returns null if it isn't newer than the active one, as in a replay after a restart.
+ */
 export function targetOf(state: RaftState, entry: Entry): Configuration | null {
-  assert(entry.kind === EntryKind.configuration, `entry ${entry.index} is no configuration`);
+  assert(entry.kind === EntryKind.configuration, `entry ${entry.index} is not a configuration entry`);
   const target = state.options.configurations.decode(entry.data);
   return target.version > state.configuration.version ? target : null;
 }
 
-/** `target` is in the log, committed, and durable as a record; now it takes effect. */
+/** Activates `target`. Its entry must be committed, and its configuration record must be durable. */
 export function applyConfiguration(state: RaftState, target: Configuration): void {
   const { version } = state.configuration;
-  assert(target.version > version, `configuration ${target.version} after ${version}`);
+  assert(target.version > version, `configuration ${target.version} is not newer than ${version}`);
   const dropped = state.followers.filter(({ id }) => !isMember(target, id));
   state.setConfiguration(target);
   if (state.role === 'leader') lead(state, dropped);
-  // The votes were requested, and would be counted, under another configuration.
+  // Abandon any campaign, because its votes were requested under the old configuration.
   else if (state.role !== 'follower') becomeFollower(state, state.term, 0);
 }
 
 function lead(state: RaftState, dropped: readonly Progress[]): void {
-  // A member that leaves has the entry, and must learn that it is committed. This is the last message it gets.
+  // Send each removed member one last heartbeat, so that it learns that its removal is committed.
   for (const follower of dropped) sendHeartbeat(state, follower, false);
   const { followers, options, log } = state;
   state.followers = state.peers.map(
@@ -107,7 +109,7 @@ function lead(state: RaftState, dropped: readonly Progress[]): void {
   );
   state.replicationDue = true;
   if (!state.configuration.voters.includes(state.transferTarget)) state.endTransfer();
-  // Read rounds were confirmed by the old members: they have to be repeated with the new ones.
+  // Rounds in flight were sent to the old members, so repeat them with the new members.
   state.reads.restart();
   if (!state.isVoter) {
     stepDown(state);
@@ -118,8 +120,8 @@ function lead(state: RaftState, dropped: readonly Progress[]): void {
 }
 
 /**
- * Thesis, section 4.2.2: a leader that has removed itself steps down. The voter with the most entries may campaign at
- * once.
+ * A leader that has removed itself steps down (Raft thesis, section 4.2.2). It sends TimeoutNow to the voter with the
+ * longest log.
  */
 function stepDown(state: RaftState): void {
   let transferee: Progress | null = null;
@@ -141,10 +143,7 @@ function stepDown(state: RaftState): void {
   becomeFollower(state, state.term, 0);
 }
 
-/**
- * Called whenever something was applied, and with every tick: the leader of a group in a joint configuration leaves
- * it.
- */
+/** Proposes leaving a joint configuration as soon as the leader can. Called after every apply and on every tick. */
 export function maybeLeaveJoint(state: RaftState): void {
   const { configuration } = state;
   if (!isJoint(configuration) || !configuration.autoLeave) return;

@@ -1,7 +1,7 @@
 /**
- * Log replication (Raft paper, section 5.3), in the order of an entry's life: the leader appends and sends it,
- * followers append and acknowledge it, and the leader commits it. A follower that needs compacted entries gets a
- * snapshot.
+ * Log replication (Raft paper, section 5.3). The file follows an entry's life cycle: the leader appends and sends it,
+ * the followers append and acknowledge it, and the leader commits it. A follower that needs compacted entries is sent a
+ * snapshot instead.
  */
 import { assert, type LogIndex, type ReplicaId } from '../base/index.js';
 import { quorumNumber } from './configuration.js';
@@ -11,13 +11,13 @@ import { answerOffer, isOffer, wake } from './quiescence.js';
 import type { MessageOf, Progress, RaftState } from './state.js';
 import { EntryKind, type Entry, type ProposeResult } from './types.js';
 
-/** Appends a client's entry to the leader's log. A refused proposal changes nothing. */
+/** Appends a client's entry to the leader's log. A rejected proposal has no effect. */
 export function proposeEntry(state: RaftState, data: Uint8Array): ProposeResult {
   if (state.role !== 'leader') return { kind: 'dropped', reason: 'not_leader', leader: state.leader };
   if (state.isTransferring) return { kind: 'dropped', reason: 'transferring', leader: state.leader };
   const { log } = state;
   const bytes = log.uncommittedBytes + data.length + ENTRY_OVERHEAD_BYTES;
-  // A single entry larger than the limit is accepted when nothing else waits; otherwise it never would be.
+  // Accept an entry above the limit if nothing else is uncommitted. Otherwise it could never be proposed.
   if (bytes > state.options.uncommittedBytesMax && log.uncommittedBytes > 0) {
     return { kind: 'dropped', reason: 'overloaded', leader: state.leader };
   }
@@ -29,13 +29,14 @@ export function proposeEntry(state: RaftState, data: Uint8Array): ProposeResult 
   return { kind: 'appended', index, term: state.term };
 }
 
-// Sending. Entries come from the tail, or are fetched from the log store, and are sent within a window or as probes.
+// Sending entries. They come from the tail or are fetched from the log store, and are sent either as a probe or within
+// the follower's flow control window.
 //
-// Appends are built when a Ready is taken, not when something is proposed or acknowledged. So all proposals of a turn,
-// and its new commit index, are sent in as few messages as possible.
+// Append messages are built when the host takes a Ready, not on each proposal or acknowledgment. This batches a turn's
+// proposals and its new commit index into as few messages as possible.
 
 const NO_ENTRIES: readonly Entry[] = [];
-/** The window for fetched entries, in appends: while the follower writes one, the next is already in flight. */
+/** The catch-up window is split into this many appends, so that the next is in flight while the follower writes one. */
 const FETCHES_IN_FLIGHT = 4;
 
 /** Sends every follower the appends that are due. */
@@ -62,13 +63,13 @@ function isSendDue(state: RaftState, follower: Progress): boolean {
   }
 }
 
-/** Whether the next entries can be sent, or fetched. */
+/** Whether the follower's next entries can be sent or fetched now. */
 function isNextReady(state: RaftState, follower: Progress): boolean {
   if (follower.fetchId !== 0) return false;
   return state.log.tail.has(follower.next) || follower.inflights.bytes < state.options.catchUpBytesMax;
 }
 
-/** Heartbeats are built with the Ready, too, so it has at most one per follower, however many ticks have passed. */
+/** Heartbeats are also built with the Ready, so a Ready has at most one per follower however many ticks have passed. */
 export function broadcastHeartbeat(state: RaftState): void {
   state.heartbeatDue = false;
   for (const follower of state.followers) sendHeartbeat(state, follower, isOffer(state, follower));
@@ -81,7 +82,7 @@ export function sendHeartbeat(state: RaftState, follower: Progress, quiesce: boo
     to: follower.id,
     term: state.term,
     configurationVersion: state.configuration.version,
-    // Never beyond what is known to match: the rest of the follower's log may be another leader's.
+    // Cap the commit index at the match index, because the follower's later entries may come from another leader.
     commit: Math.min(follower.match, state.log.commit),
     quiesce,
   });
@@ -94,8 +95,8 @@ function sendProbe(state: RaftState, follower: Progress): void {
     requestSnapshot(state, follower);
     return;
   }
-  // A probe has entries only if they are in the tail. They are not worth a fetch, since it only has to find where the
-  // logs agree. Nor does it have large ones: it is repeated with every heartbeat, long before they would have arrived.
+  // A probe only has to find where the logs match, so it carries entries only if they are already in the tail. It never
+  // carries large entries, because it is resent after every heartbeat, long before they could arrive.
   const entries = log.tail.has(follower.next) ? nextEntries(state, follower) : NO_ENTRIES;
   sendAppend(state, follower, areLarge(entries) ? NO_ENTRIES : entries);
   follower.paused = true;
@@ -103,7 +104,7 @@ function sendProbe(state: RaftState, follower: Progress): void {
 
 function sendWindow(state: RaftState, follower: Progress): void {
   const { log } = state;
-  // Also with a full window: the next entries are compacted anyway, and so is the place to probe.
+  // Check this even if the window is full, because both the next entries and the index to probe are compacted.
   if (needsSnapshot(state, follower)) {
     requestSnapshot(state, follower);
     return;
@@ -126,7 +127,7 @@ function nextEntries(state: RaftState, follower: Progress): readonly Entry[] {
   return state.log.tail.slice(follower.next, state.log.lastIndex, state.options.appendBytesMax);
 }
 
-/** In `replicate` only: sends the entries, and continues as if they had arrived. */
+/** Sends entries and optimistically advances `next`. Used only in the `replicate` state. */
 function sendEntries(state: RaftState, follower: Progress, entries: readonly Entry[]): void {
   const last = entries[entries.length - 1];
   if (last === undefined) assert(false, `no entries to send to replica ${follower.id}`);
@@ -138,7 +139,7 @@ function sendEntries(state: RaftState, follower: Progress, entries: readonly Ent
 function sendAppend(state: RaftState, follower: Progress, entries: readonly Entry[]): void {
   const { log } = state;
   const prevIndex = follower.next - 1;
-  if (prevIndex < log.truncatedIndex) assert(false, `term of truncated entry ${prevIndex} is unknown`);
+  if (prevIndex < log.truncatedIndex) assert(false, `the term of compacted entry ${prevIndex} is unknown`);
   state.outbox.messages.push({
     type: 'append',
     from: state.id,
@@ -158,7 +159,7 @@ function commitFor(state: RaftState, index: LogIndex): LogIndex {
   return Math.min(state.log.commit, index);
 }
 
-/** Whether the commit index is worth an append of its own. */
+/** Whether to send an empty append just to deliver a new commit index. */
 function isCommitNews(state: RaftState, follower: Progress): boolean {
   return state.options.eagerCommitNews && commitFor(state, follower.next - 1) > follower.commitSent;
 }
@@ -189,7 +190,7 @@ function pushFetch(state: RaftState, follower: Progress): void {
   });
 }
 
-/** Repeats a fetch without an answer, with the same id, so that the first answer counts. */
+/** Retries a fetch that has timed out. The retry reuses the id, so whichever result arrives first is used. */
 function maybeRepeatFetch(state: RaftState, follower: Progress): void {
   if (follower.fetchId === 0) return;
   if (state.ticks - follower.fetchAtTick < state.options.electionTicks) return;
@@ -197,8 +198,8 @@ function maybeRepeatFetch(state: RaftState, follower: Progress): void {
 }
 
 /**
- * Handles the answer to the follower's open fetch. The follower's `next` can only have changed by going back to
- * probing.
+ * Handles the result of a pending fetch for a follower. Since the fetch began, the follower's `next` can only have
+ * changed by a return to probing.
  */
 export function handleFollowerEntries(
   state: RaftState,
@@ -213,20 +214,20 @@ export function handleFollowerEntries(
     return;
   }
   const first = entries[0];
-  // An acknowledgement may have come first, of entries that were sent before probing restarted.
+  // `next` may have advanced because the follower acknowledged entries that were sent before probing restarted.
   if (first === undefined || first.index !== follower.next || follower.inflights.full) return;
   checkFetched(state, entries);
   sendEntries(state, follower, entries);
 }
 
-/** Asserts that the fetched entries have the terms that the core knows. */
+/** Asserts that the fetched entries are consecutive and have the expected terms. */
 export function checkFetched(state: RaftState, entries: readonly Entry[]): void {
   let index = entries[0]?.index ?? 0;
   for (const entry of entries) {
-    if (entry.index !== index) assert(false, `fetched entry ${entry.index} where ${index} was expected`);
+    if (entry.index !== index) assert(false, `fetched entry ${entry.index}, expected ${index}`);
     const term = state.log.termAt(index);
     if (entry.term !== term)
-      assert(false, `fetched entry ${index} of term ${entry.term}, the log has ${term}`);
+      assert(false, `fetched entry ${index} has term ${entry.term}, expected ${term}`);
     index++;
   }
 }
@@ -242,8 +243,8 @@ export function handleAppend(state: RaftState, message: MessageOf<'append'>): vo
     rejectAppend(state, message);
     return;
   }
-  // Up to the commit index the logs agree by Raft's leader completeness. The entries in the message are checked all
-  // the same.
+  // The Leader Completeness property guarantees that the logs match up to the commit index. The message's entries are
+  // checked anyway.
   const lastIndex = prevIndex + entries.length;
   for (let i = 0; i < entries.length; i++) {
     const entry = entries[i] as Entry;
@@ -258,21 +259,21 @@ export function handleAppend(state: RaftState, message: MessageOf<'append'>): vo
   acknowledgeAppend(state, message.from, agreed);
 }
 
-/** Replaces the log from `entries[start]` on. */
+/** Appends the entries from `entries[start]` onward, first truncating any conflicting suffix. */
 function takeEntries(state: RaftState, entries: readonly Entry[], start: number): void {
   const { log } = state;
   for (let i = start; i < entries.length; i++) {
     const entry = entries[i] as Entry;
     if (i === start && entry.index <= log.lastIndex) {
       const { commit } = log;
-      assert(entry.index > commit, `append conflicts at ${entry.index} with commit ${commit}`);
+      assert(entry.index > commit, `append conflicts with committed entry ${entry.index} (commit index ${commit})`);
       log.truncateFrom(entry.index);
     }
     log.append(entry);
   }
 }
 
-/** The message is sent after the Ready with the entries up to `index` is durable. */
+/** Queues an acknowledgment, which is sent only after the entries up to `index` are durable. */
 function acknowledgeAppend(state: RaftState, to: ReplicaId, index: LogIndex): void {
   state.outbox.messagesAfterPersist.push({
     type: 'append_response',
@@ -289,7 +290,7 @@ function acknowledgeAppend(state: RaftState, to: ReplicaId, index: LogIndex): vo
 
 function rejectAppend(state: RaftState, message: MessageOf<'append'>): void {
   const { log } = state;
-  // The last index where the logs could agree: the term there is not above the leader's.
+  // The hint is the last index at which the logs could match, meaning that its term isn't above `prevTerm`.
   const hintIndex = log.greatestUpTo(message.prevIndex, message.prevTerm);
   state.outbox.messages.push({
     type: 'append_response',
@@ -324,7 +325,7 @@ export function handleHeartbeat(state: RaftState, message: MessageOf<'heartbeat'
   });
 }
 
-// The leader's handling of responses, and the commit index (Raft paper, sections 5.3 and 5.4.2).
+// How the leader handles responses and advances the commit index (Raft paper, sections 5.3 and 5.4.2).
 
 export function handleAppendResponse(state: RaftState, message: MessageOf<'append_response'>): void {
   const follower = state.follower(message.from);
@@ -338,7 +339,8 @@ export function handleAppendResponse(state: RaftState, message: MessageOf<'appen
   const isProbed = follower.state === 'probe' && index >= follower.next - 1;
   const moved = follower.acknowledge(index);
   if (follower.state !== 'replicate') {
-    // This answers the probe, or an earlier message, or a snapshot after which the log can continue.
+    // Start replicating if this acknowledges the probe, or an earlier append or snapshot that the log can continue
+    // from.
     const isServed = moved && follower.match >= state.log.truncatedIndex;
     if (isProbed || isServed) follower.becomeReplicate();
   }
@@ -347,18 +349,18 @@ export function handleAppendResponse(state: RaftState, message: MessageOf<'appen
   maybeOrderCampaign(state, follower);
 }
 
-/** Raft paper, section 5.3 (end): the hint skips a whole term's conflict at a time. */
+/** Handles a rejected append. The hint skips a whole conflicting term at a time (Raft paper, end of section 5.3). */
 function handleReject(state: RaftState, follower: Progress, message: MessageOf<'append_response'>): void {
   switch (follower.state) {
     case 'snapshot':
       return;
     case 'replicate':
-      // An old message, since entries up to `match` were accepted.
+      // The rejection is stale, because the follower has since accepted the entries up to `match`.
       if (message.index <= follower.match) return;
       follower.becomeProbe();
       break;
     case 'probe':
-      // An old message, which doesn't answer the present probe.
+      // The rejection is stale, because it isn't for the current probe.
       if (message.index !== follower.next - 1) return;
       if (state.ticks < follower.installUntilTick) return;
       backtrack(state, follower, message);
@@ -368,14 +370,14 @@ function handleReject(state: RaftState, follower: Progress, message: MessageOf<'
 }
 
 function backtrack(state: RaftState, follower: Progress, message: MessageOf<'append_response'>): void {
-  // The follower's log up to the hint has terms up to the hint's; so the logs can agree at most where this one has
-  // such a term too.
+  // Up to the hint, the follower's terms are at most `hintTerm`. The logs can therefore match only where the leader's
+  // term is also at most `hintTerm`.
   const agreed = state.log.greatestUpTo(message.hintIndex, message.hintTerm);
-  // At least one step back, so that probing ends whatever the hint says.
+  // Go back at least one entry, so that probing terminates regardless of the hint.
   follower.becomeProbe(Math.min(message.index, agreed + 1));
 }
 
-/** The follower is alive. Sends again what it has not answered, since messages may have been lost. */
+/** The follower is alive. Resumes sending if it has unacknowledged entries, since appends may have been lost. */
 export function handleHeartbeatResponse(state: RaftState, message: MessageOf<'heartbeat_response'>): void {
   const follower = state.follower(message.from);
   if (follower === null) return;
@@ -392,20 +394,21 @@ export function handleHeartbeatResponse(state: RaftState, message: MessageOf<'he
   maybeOrderCampaign(state, follower);
 }
 
-/** The follower's disk has lost data. It never acknowledges again, and waits for its replacement. */
+/** The follower has lost data on disk. It will never acknowledge entries again and is waiting to be replaced. */
 export function handleSuspect(state: RaftState, message: MessageOf<'suspect'>): void {
   const follower = state.follower(message.from);
   if (follower !== null) follower.suspect = true;
 }
 
-/** A connection went down, so messages in flight are probably lost. */
+/** The connection was lost, so the messages in flight were probably lost too. */
 export function handleUnreachable(follower: Progress): void {
   if (follower.state === 'replicate') follower.becomeProbe();
 }
 
 /**
- * Commits the entries that are durable on a quorum. The leader itself counts once its own write is done. Only entries
- * of the leader's own term are committed by counting, and earlier ones with them (the paper's figure 8 shows why).
+ * Commits the entries that are durable on a quorum. The leader counts itself only after its own write completes. Only
+ * entries from the current term are committed by counting replicas; earlier entries are committed indirectly (Raft
+ * paper, figure 8).
  */
 export function maybeCommit(state: RaftState): boolean {
   const { log } = state;
@@ -417,40 +420,40 @@ export function maybeCommit(state: RaftState): boolean {
   return true;
 }
 
-// Snapshots: the leader's side, for a follower that needs compacted entries, and the follower's installation.
+// Snapshots: sending one to a follower that needs compacted entries, and installing it on the follower.
 
-/** The stream to `follower` ended. */
+/** Handles the end of a snapshot stream to `follower`. */
 export function handleSnapshotSent(state: RaftState, follower: Progress, index: LogIndex, ok: boolean): void {
   if (follower.state !== 'snapshot') return;
-  assert(index <= state.log.commit, `snapshot at ${index} beyond commit ${state.log.commit}`);
+  assert(index <= state.log.commit, `snapshot at ${index} is beyond commit index ${state.log.commit}`);
   follower.becomeProbe(ok ? index + 1 : follower.match + 1);
-  // The leader waits for the acknowledgement of the installation, or for the answer to a heartbeat.
+  // Wait until the follower acknowledges the snapshot or responds to a heartbeat.
   follower.paused = true;
-  // The installation may take longer than a heartbeat: a rejected probe before that would ask for another snapshot.
+  // Installing may take longer than a heartbeat. A probe rejected during that time must not trigger another snapshot.
   follower.installUntilTick = ok ? state.ticks + state.options.electionTicks : 0;
 }
 
-/** The snapshot is on disk and verified. It replaces log and state, unless they contain it already. */
+/** Installs a snapshot that is on disk and verified. It replaces the log and state unless they already include it. */
 export function handleSnapshot(state: RaftState, message: MessageOf<'snapshot'>): void {
   hearLeader(state, message.from);
   if (state.options.suspect) return;
   const { log } = state;
   const { index, term, configuration } = message.snapshot;
   if (log.matches(index, term)) {
-    // The log has all of the snapshot, and perhaps acknowledged entries after it, which must stay.
+    // The log already covers the snapshot. Keep the log, because it may have acknowledged entries after `index`.
     log.commitTo(index);
   } else if (index > log.commit) {
     log.restore(index, term);
     state.applyFetch = null;
     state.pendingSnapshot = message.snapshot;
-    // The sender may have taken it before configuration changes that this replica has applied already.
+    // The snapshot may predate configuration changes that this replica has already applied.
     if (configuration.version > state.configuration.version) {
       state.setConfiguration(configuration);
     }
   } else {
     assert(
       index < log.truncatedIndex,
-      `snapshot at ${index} of term ${term} conflicts with what is committed`,
+      `snapshot at ${index} with term ${term} conflicts with committed entries`,
     );
   }
   acknowledgeAppend(state, message.from, log.commit);

@@ -1,8 +1,8 @@
 /**
- * The state of one replica. The files beside this one change it.
+ * The state of one replica. The other files in this directory operate on it.
  *
- * Invariants: term and vote only move forward (`vote` is set at most once in a term); `followers` is empty unless
- * leader; `leader` is this replica exactly when it leads; there is at most one leader in a term.
+ * Invariants: the term never decreases, and `vote` is set at most once per term. `followers` is empty except on a
+ * leader. `leader` equals `id` if and only if this replica is the leader. Each term has at most one leader.
  */
 import { assert, type LogIndex, type ReadyNumber, type ReplicaId, type Term } from '../base/index.js';
 import { checkConfiguration, isMember, isSoleVoter, isVoter, peersOf } from './configuration.js';
@@ -29,7 +29,7 @@ import type {
 /** The member of the message union with this type. */
 export type MessageOf<T extends MessageType> = Extract<Message, { readonly type: T }>;
 
-/** A fetch of committed entries that are no longer in the tail and have to be applied. */
+/** A fetch of committed entries that must be applied but are no longer in the tail. */
 export interface ApplyFetch {
   readonly id: number;
   readonly lo: LogIndex;
@@ -40,11 +40,13 @@ export interface ApplyFetch {
 }
 
 export interface QuiescenceState {
-  /** This replica has stopped the group's clock. */
+  /** This replica is quiesced and ignores ticks. */
   asleep: boolean;
-  /** Leader: the heartbeats of this tick offer to quiesce. */
+  /** Leader only: this tick's heartbeats offer to quiesce. */
   offering: boolean;
-  /** Leader: the number of idle ticks in a row, the latest of them, and the last index of the log at that time. */
+  /**
+   * Leader only: the number of consecutive idle ticks, the most recent idle tick, and the last log index at that tick.
+   */
   stillTicks: number;
   lastTick: number;
   lastIndex: LogIndex;
@@ -55,11 +57,11 @@ export class RaftState {
   readonly log: RaftLog;
   readonly outbox = new Outbox();
   readonly reads = new ReadRounds();
-  /** On other replicas than the leader: open requests to the leader for a read index. */
+  /** Non-leaders only: pending requests to the leader for a read index. */
   readonly requests: IndexRequests;
   /** Null if leases are disabled. */
   readonly lease: Lease | null;
-  /** Changed by quiescence.ts. A change of leader ends quiescence. */
+  /** Managed by quiescence.ts. Losing the leader also wakes the replica. */
   readonly quiescence: QuiescenceState = {
     asleep: false,
     offering: false,
@@ -72,7 +74,7 @@ export class RaftState {
 
   role: Role = 'follower';
   term: Term;
-  /** The candidate that got this replica's vote in `term`; 0 if none. */
+  /** The candidate that this replica voted for in `term`, or 0. */
   vote: ReplicaId;
   leader: ReplicaId = 0;
 
@@ -84,41 +86,41 @@ export class RaftState {
   isSoleVoter = false;
 
   ticks = 0;
-  /** Ticks since the last message of the leader or the last vote; on a leader, since the last CheckQuorum. */
+  /** Ticks since the leader's last message or the last granted vote. On a leader, ticks since the last CheckQuorum. */
   electionElapsed = 0;
-  /** Drawn at random at every change of role. */
+  /** Randomized again on every role change. */
   electionTimeout = 0;
   heartbeatElapsed = 0;
 
-  /** Votes received in the present election or pre-election. */
+  /** The votes received in the current election or pre-vote. */
   readonly votes = new Map<ReplicaId, boolean>();
-  /** One per peer while leader. */
+  /** Leader only: the progress of each peer. */
   followers: Progress[] = [];
-  /** Index of the empty entry that opened this leadership. */
+  /** The index of the empty entry that this leader appended when it was elected. */
   termStart: LogIndex = 0;
   /**
-   * The newest entry of this leader's log that may be a configuration. Until it is applied no other change is
-   * proposed. After an election any entry may be one.
+   * The index of the leader's newest entry that may be a configuration change. No other change is proposed until that
+   * entry is applied. A new leader conservatively assumes that its last entry may be one.
    */
   changeIndex: LogIndex = 0;
   /** An append may be due for some follower. */
   replicationDue = false;
   heartbeatDue = false;
-  /** The transferee; 0 if there is no transfer. */
+  /** The target of the leadership transfer in progress, or 0. */
   transferTarget: ReplicaId = 0;
   transferElapsed = 0;
-  /** The transferee is nearly up to date: no proposals are accepted any more. */
+  /** The transferee has nearly caught up, so proposals are rejected. */
   isTransferring = false;
 
-  /** The leader told this replica to campaign, which it does once it has applied all committed entries. */
+  /** This replica received TimeoutNow, and will campaign once it has applied all committed entries. */
   campaignOrdered = false;
 
-  /** A snapshot that was accepted, but not yet handed out to be installed. */
+  /** A snapshot that was accepted but hasn't been handed to the host to install yet. */
   pendingSnapshot: SnapshotMeta | null = null;
   applyFetch: ApplyFetch | null = null;
   lastFetchId = 0;
 
-  /** The number of the last Ready, and the values that it had. */
+  /** The last Ready's number, and the hard state and role that the host was last given. */
   readyNumber: ReadyNumber = 0;
   handedHardState: HardState;
   handedRole: RoleChange;
@@ -129,12 +131,12 @@ export class RaftState {
   ) {
     checkOptions(options);
     const { hardState } = initial;
-    assert(Number.isSafeInteger(hardState.term), `term ${hardState.term}`);
-    assert(Number.isSafeInteger(initial.lastIndex), `last index ${initial.lastIndex}`);
+    assert(Number.isSafeInteger(hardState.term), `invalid term ${hardState.term}`);
+    assert(Number.isSafeInteger(initial.lastIndex), `invalid last index ${initial.lastIndex}`);
     this.id = options.id;
     this.term = hardState.term;
     this.vote = hardState.vote;
-    // The commit index is not written with each commit, so a checkpoint may be ahead of it.
+    // The commit index isn't persisted on every commit, so a checkpoint may be ahead of it.
     let commit = Math.max(
       hardState.commit,
       initial.truncatedIndex,
@@ -143,18 +145,18 @@ export class RaftState {
     );
     let applied = initial.appliedIndex;
     if (options.suspect) {
-      // A suspect replica may have lost entries that it knew to be committed, or even applied. Entries in its log may
-      // have been replaced since, or depend on a state that is lost. So it applies nothing more.
+      // A suspect replica may have lost committed or even applied entries. Its remaining entries may have been
+      // overwritten since, or may depend on lost state. It therefore stops applying entries.
       applied = Math.min(applied, initial.lastIndex);
       commit = applied;
     }
     this.log = new RaftLog(initial, commit, applied, options.tailBytesMax);
     if (options.suspect && this.log.lastTerm > this.term) {
-      // It doesn't know its votes either, so it never votes again.
+      // The hard state was lost too. This is safe because a suspect replica never votes again.
       this.term = this.log.lastTerm;
       this.vote = 0;
     }
-    assert(this.log.lastTerm <= this.term, `log of term ${this.log.lastTerm} under hard state ${this.term}`);
+    assert(this.log.lastTerm <= this.term, `log term ${this.log.lastTerm} is above the current term ${this.term}`);
     this.requests = new IndexRequests(options);
     const leaseOptions = options.lease ?? null;
     this.lease = leaseOptions === null ? null : new Lease(leaseOptions, hardState.term > 0);
@@ -175,10 +177,10 @@ export class RaftState {
     this.peers = peersOf(configuration, this.id);
     this.isVoter = isVoter(configuration, this.id);
     this.isSoleVoter = isSoleVoter(configuration, this.id);
-    // A lease depends on the configuration's voters.
+    // The lease was granted by the old configuration's voters.
     this.lease?.void();
-    // A new replica may apply configurations from before it joined, which don't mean that it was removed. A removal is
-    // reported again after a restart, which may have come between the removal and its confirmation.
+    // A new replica may replay configurations from before it joined, and those don't mean that it was removed. A real
+    // removal is reported again after a restart, in case the restart happened before the host confirmed it.
     if (!this.isMember && this.id <= configuration.highestId)
       this.outbox.removedFromVersion = configuration.version;
   }
@@ -201,7 +203,7 @@ export class RaftState {
     return null;
   }
 
-  /** Asks the host for the entries of `applyFetch`. */
+  /** Requests the entries for `applyFetch` from the host. */
   pushApplyFetch(): void {
     const fetch = this.applyFetch;
     if (fetch === null) return;
@@ -214,11 +216,11 @@ export class RaftState {
     this.electionElapsed = 0;
     const { electionTicks, random } = this.options;
     const draw = random(electionTicks);
-    assert(Number.isInteger(draw) && draw >= 0 && draw < electionTicks, `random drew ${draw}`);
+    assert(Number.isInteger(draw) && draw >= 0 && draw < electionTicks, `random() returned ${draw}, which is out of range`);
     this.electionTimeout = electionTicks + draw;
   }
 
-  // The functions that `quorumNumber` and `quorumVote` call for each member. Created once, because they run for every acknowledgement.
+  // Callbacks for `quorumNumber` and `quorumVote`. They are allocated once because they run on every acknowledgment.
 
   readonly matchOf = (id: ReplicaId): number =>
     id === this.id ? this.log.persisted : (this.follower(id)?.match ?? 0);
@@ -237,10 +239,10 @@ export class RaftState {
 
 function checkOptions(options: RaftOptions): void {
   const { id, electionTicks, heartbeatTicks } = options;
-  assert(Number.isSafeInteger(id) && id > 0, `replica id ${id}`);
-  assert(Number.isInteger(heartbeatTicks) && heartbeatTicks >= 1, `heartbeatTicks ${heartbeatTicks}`);
-  assert(Number.isInteger(electionTicks), `electionTicks ${electionTicks}`);
-  assert(electionTicks > heartbeatTicks, `electionTicks ${electionTicks} not above ${heartbeatTicks}`);
+  assert(Number.isSafeInteger(id) && id > 0, `invalid replica id ${id}`);
+  assert(Number.isInteger(heartbeatTicks) && heartbeatTicks >= 1, `invalid heartbeatTicks ${heartbeatTicks}`);
+  assert(Number.isInteger(electionTicks), `invalid electionTicks ${electionTicks}`);
+  assert(electionTicks > heartbeatTicks, `electionTicks ${electionTicks} must exceed heartbeatTicks ${heartbeatTicks}`);
   const limits = [
     options.inflightMessagesMax,
     options.inflightBytesMax,
@@ -250,16 +252,16 @@ function checkOptions(options: RaftOptions): void {
     options.committedBytesMax,
     options.pendingReadsMax,
   ];
-  assert(options.checkQuorum || (options.lease ?? null) === null, 'leases without checkQuorum');
+  assert(options.checkQuorum || (options.lease ?? null) === null, 'leases require checkQuorum');
   assert(
     Number.isInteger(options.quiesceTicks) && options.quiesceTicks >= 0,
-    `quiesceTicks ${options.quiesceTicks}`,
+    `invalid quiesceTicks ${options.quiesceTicks}`,
   );
-  for (const limit of limits) assert(limit >= 1, `a limit of ${limit} lets nothing through`);
-  assert(options.tailBytesMax >= 0, `tailBytesMax ${options.tailBytesMax}`);
+  for (const limit of limits) assert(limit >= 1, `limits must be at least 1, got ${limit}`);
+  assert(options.tailBytesMax >= 0, `invalid tailBytesMax ${options.tailBytesMax}`);
 }
 
-/** A copy of a replica's state and of its followers' progress, for administrators, metrics and tests. */
+/** Returns a copy of the replica's state and its followers' progress, for administrators, metrics and tests. */
 export function statusOf(state: RaftState): RaftStatus {
   const { log } = state;
   return {
@@ -291,7 +293,7 @@ export function statusOf(state: RaftState): RaftStatus {
   };
 }
 
-/** Collects the content of the next Ready. */
+/** Accumulates the contents of the next Ready. */
 export class Outbox {
   messages: Message[] = [];
   messagesAfterPersist: Message[] = [];
@@ -314,50 +316,50 @@ export class Outbox {
 }
 
 /**
- * The state that a leader keeps for one peer (follower or learner) during its leadership.
+ * The leader's view of one peer (follower or learner).
  *
  *            accepted                      rejected, unreachable
  *   probe ------------> replicate        replicate ------------> probe
  *     |  needs compacted entries            |  needs compacted entries
  *     +------------> snapshot <-------------+
- *   snapshot -- sent, failed --> probe      snapshot -- acknowledged up to the log --> replicate
+ *   snapshot -- sent or failed --> probe    snapshot -- peer caught up to the log's start --> replicate
  *
- * Invariant: match < next. In `probe` one message is in flight at a time (`paused` until it or a heartbeat is
- * answered). In `replicate` the window limits the messages in flight. In `snapshot` only heartbeats and read rounds
- * are sent.
+ * Invariant: match < next. In `probe`, only one append is in flight, and the peer is `paused` until it responds to that
+ * append or to a heartbeat. In `replicate`, a flow control window limits the appends in flight. In `snapshot`, only
+ * heartbeats and read rounds are sent.
  */
 export class Progress {
   state: FollowerStatus['state'] = 'probe';
-  /** Up to here the peer's log is durable and equals the leader's. Never decreases. */
+  /** The peer's log is durable and matches the leader's up to this index. Never decreases. */
   match: LogIndex = 0;
-  /** First entry of the next append. */
+  /** The index of the next entry to send. */
   next: LogIndex;
   /** In `probe`: a probe is in flight. */
   paused = false;
-  /** In `replicate`: an append is due even without new entries. The answer shows whether appends were lost. */
+  /** In `replicate`: send an append even if there are no new entries. The response shows whether appends were lost. */
   nudged = false;
-  /** The commit index that the peer learns from what was sent, if nothing is lost. */
+  /** The commit index that the peer will have if all sent messages arrive. */
   commitSent: LogIndex = 0;
-  /** The peer has sent a message of this term since the last CheckQuorum. */
+  /** The peer has sent a message in this term since the last CheckQuorum. */
   recentlyActive = false;
-  /** The number of CheckQuorums in a row that found the peer inactive. */
+  /** The number of consecutive CheckQuorum intervals in which the peer was inactive. */
   silentRounds = 0;
-  /** Agreed to quiesce, in its last answer to a heartbeat. */
+  /** The peer agreed to quiesce in its last heartbeat response. */
   agreed = false;
-  /** The peer reported that it is suspect, so it never counts for a quorum. */
+  /** The peer reported that it is suspect, so it never counts toward a quorum. */
   suspect = false;
   /** The configuration version in the peer's last message. Never decreases. */
   configurationVersion = 0;
-  /** The newest read round that the peer answered. */
+  /** The newest read round that the peer acknowledged. */
   roundAnswered = 0;
-  /** The newest read round that the peer answered with a promise. */
+  /** The newest read round that the peer acknowledged with a lease promise. */
   roundPromised = 0;
-  /** The open fetch of entries that are no longer in the tail; 0 if none. */
+  /** The id of the pending fetch for entries that have left the tail, or 0. */
   fetchId = 0;
   fetchAtTick = 0;
   /**
-   * The peer has a snapshot, but hasn't acknowledged it. Until this tick a rejected probe doesn't mean that it needs
-   * another one.
+   * The peer has received a snapshot but hasn't acknowledged it. Until this tick, a rejected probe doesn't trigger
+   * another snapshot.
    */
   installUntilTick = 0;
   readonly inflights: Inflights;
@@ -371,7 +373,7 @@ export class Progress {
     this.inflights = new Inflights(options.inflightMessagesMax, options.inflightBytesMax);
   }
 
-  /** The peer sent a message of this term. */
+  /** Records the configuration version from a message that the peer sent in this term. */
   hear(configurationVersion: number): void {
     if (configurationVersion > this.configurationVersion) this.configurationVersion = configurationVersion;
   }
@@ -397,7 +399,7 @@ export class Progress {
     this.forgetSent();
   }
 
-  /** Returns whether `match` moved. */
+  /** Records an acknowledgment, and returns whether `match` advanced. */
   acknowledge(index: LogIndex): boolean {
     if (this.state === 'replicate') this.inflights.freeTo(index);
     if (index <= this.match) return false;
@@ -417,8 +419,8 @@ export class Progress {
 const SLOTS_MIN = 8;
 
 /**
- * Append messages in flight to one follower: a ring of (last index, bytes), limited in messages and in bytes. At most
- * one message exceeds the limit of bytes, so that a single large entry can always be sent.
+ * The flow control window for one follower: a ring buffer with the last index and size of each append in flight. Both
+ * messages and bytes are limited. One message may exceed the byte limit, so that a large entry can always be sent.
  */
 export class Inflights {
   private lastIndexes: number[] = new Array<number>(SLOTS_MIN).fill(0);
@@ -436,9 +438,9 @@ export class Inflights {
     return this.count >= this.messagesMax || this.bytes >= this.bytesMax;
   }
 
-  /** A message that ends at `lastIndex` was sent. */
+  /** Records a sent append whose last entry is `lastIndex`. */
   add(lastIndex: LogIndex, bytes: number): void {
-    if (this.full) assert(false, `append to ${lastIndex} into a full window of ${this.count} messages`);
+    if (this.full) assert(false, `cannot send up to ${lastIndex}: the window is full with ${this.count} messages`);
     if (this.count === this.lastIndexes.length) this.grow();
     const at = (this.head + this.count) % this.lastIndexes.length;
     this.lastIndexes[at] = lastIndex;
@@ -447,7 +449,7 @@ export class Inflights {
     this.bytes += bytes;
   }
 
-  /** The follower has received all entries up to `index`. */
+  /** Frees the appends that the follower has acknowledged, up to `index`. */
   freeTo(index: LogIndex): void {
     while (this.count > 0 && (this.lastIndexes[this.head] as number) <= index) {
       this.bytes -= this.sizes[this.head] as number;

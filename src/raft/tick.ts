@@ -1,4 +1,4 @@
-/** Handles ticks. With `decide` false, time is only counted, and decisions wait for the next tick. */
+/** Handles ticks of the logical clock. If `decide` is false, time advances but timeouts wait for the next tick. */
 import { becomeFollower, canCampaign, startElection, tickTransfer } from './election.js';
 import { quorumVote } from './configuration.js';
 import { maybeLeaveJoint } from './reconfiguration.js';
@@ -15,7 +15,7 @@ export function handleTick(state: RaftState, decide: boolean): void {
   state.requests.expire(state.ticks, state.outbox.reads);
 }
 
-/** Repeats a fetch without an answer, with the same id, so that the first answer counts. */
+/** Retries a fetch that has timed out. The retry reuses the id, so whichever result arrives first is used. */
 function tickApplyFetch(state: RaftState): void {
   const fetch = state.applyFetch;
   if (fetch === null || fetch.entries !== null) return;
@@ -28,25 +28,25 @@ function tickOther(state: RaftState): void {
     return;
   }
   if (state.isSoleVoter) {
-    // Campaigns at once, since no other replica could lead, and only once, since its vote waits for nothing but its
-    // own disk.
+    // No other replica can become leader, so campaign immediately. One campaign is enough, because it only waits for
+    // the local disk.
     if (state.role === 'follower') startElection(state, false);
     return;
   }
-  // The replica's own vote is still being written. A vote in another term would have to wait for it, and delay the
-  // others' votes.
+  // The replica's own vote is still being persisted. A vote in a new term would queue behind that write and delay this
+  // replica's votes for other candidates.
   if (state.role === 'candidate' && !state.votes.has(state.id)) return;
   if (state.electionElapsed >= state.electionTimeout && canCampaign(state)) startElection(state, false);
 }
 
 /**
- * Reports a suspect replica that gets no messages. The group may have quiesced, and would not wake for a replica that
- * never campaigns.
+ * Announces that this replica is suspect when it isn't receiving messages. The group may be quiesced, and nothing else
+ * would wake it, because a suspect replica never campaigns.
  */
 function callForSuccessor(state: RaftState): void {
   state.restartElectionTimer();
   const { id: from, configuration } = state;
-  // Without a term: the message must not depose a leader.
+  // Use term 0 so that the message can't depose the leader.
   for (const to of state.peers) {
     state.outbox.messages.push({
       type: 'suspect',
@@ -72,12 +72,12 @@ function tickLeader(state: RaftState, decide: boolean): void {
   if (state.heartbeatElapsed < state.options.heartbeatTicks) return;
   state.heartbeatElapsed = 0;
   state.heartbeatDue = true;
-  // Each heartbeat comes with a read round, which renews the lease. After an offer to quiesce a round would wake the
-  // followers that have just agreed.
+  // With leases, each heartbeat is accompanied by a read round that renews the lease. Skip it after an offer to
+  // quiesce, because it would wake the followers that just agreed.
   state.reads.requestRetry(state.lease !== null && !state.quiescence.offering);
 }
 
-/** CheckQuorum (Raft thesis, section 6.2): whether a quorum has sent messages since the last check. */
+/** CheckQuorum (Raft thesis, section 6.2): whether a quorum has been active since the last check. */
 function hearsQuorum(state: RaftState): boolean {
   const result = quorumVote(state.configuration, state.activeOf);
   for (const follower of state.followers) {

@@ -1,6 +1,6 @@
 /**
- * The events with which a replica of the core is compared with a model of Raft. Names and fields are those of the
- * model (docs/internals/testing.md, "A trace for a model check"). Plain data; tracer.ts reports them.
+ * Trace events for checking the core against a formal model of Raft. Names and fields match the model (see
+ * docs/internals/testing.md). This file has only the data types; tracer.ts emits the events.
  */
 import type { LogIndex, ReplicaId, Term } from '../base/index.js';
 
@@ -18,13 +18,13 @@ export interface TracedMessage {
   readonly term: Term;
   readonly from: ReplicaId;
   readonly to: ReplicaId;
-  /** The number of entries; in a snapshot message its index. */
+  /** The number of entries. For a snapshot message, the snapshot's index. */
   readonly entries: number;
-  /** The term at `index`; in a rejection the term at the hint. */
+  /** The term at `index`. For a rejection, the term at the hint. */
   readonly logTerm: Term;
   /**
-   * In an append the previous entry's index, in a vote request the last one's, in a response the one that was
-   * acknowledged or rejected; 0 for a snapshot.
+   * The previous entry's index for an append, the last index for a vote request, the acknowledged or rejected index for
+   * a response, and 0 for a snapshot.
    */
   readonly index: LogIndex;
   readonly commit: LogIndex;
@@ -32,7 +32,7 @@ export interface TracedMessage {
   readonly rejectHint: LogIndex;
 }
 
-/** A change of one member in a configuration entry. */
+/** A change to one member in a configuration entry. */
 export interface TracedChange {
   readonly id: ReplicaId;
   readonly action: 'AddNewServer' | 'RemoveServer' | 'AddLearner';
@@ -52,7 +52,7 @@ export type TraceDetail =
   | { readonly name: 'ChangeConf'; readonly changes: readonly TracedChange[] }
   | { readonly name: 'ApplyConfChange'; readonly newVoters: readonly ReplicaId[] }
   | { readonly name: 'Receive'; readonly message: TracedMessage }
-  /** `match` and `next` of the receiver; null except for MsgApp. */
+  /** `progress` has the receiver's `match` and `next` for MsgApp, and is null for other messages. */
   | {
       readonly name: 'Send';
       readonly message: TracedMessage;
@@ -60,8 +60,8 @@ export type TraceDetail =
     };
 
 /**
- * The event and the replica's state: after a change, but before it handles a received message or applies a
- * configuration.
+ * An event together with the replica's state. The state is captured after a state change, but before a received message
+ * is handled or a configuration is applied.
  */
 export type TraceEvent = TraceDetail & {
   readonly id: ReplicaId;

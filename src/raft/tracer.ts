@@ -1,19 +1,19 @@
 /**
- * Reports what a replica does, event by event, so that a run can be checked against a model of Raft (docs/internals/testing.md).
- * Production passes no tracer: every caller tests for null first, and no event is built.
+ * Emits an event for each step of a replica, so that a run can be checked against a model of Raft
+ * (docs/internals/testing.md). Production has no tracer. Every caller checks for null first, so no events are built.
  *
- * In the model a replica sends messages to itself, which the core does not do: a candidate's own vote, and a leader's
- * acknowledgement of its own entries. This file reports them as sent with the Ready that has to be persisted for them,
- * and as received when that Ready is durable. PreVote and read rounds are not in the model, and are not reported;
- * neither are messages that the core drops unread. Other messages are reported as sent when a Ready takes them. The
- * caller therefore takes Readys after every input, so that events are reported in the order in which they happened.
+ * In the model, a replica sends itself two kinds of message that the core doesn't: a candidate's own vote, and a
+ * leader's acknowledgment of its own entries. They are reported as sent with the Ready that persists them, and as
+ * received when that Ready is durable. PreVote and read rounds aren't in the model, so they aren't reported, and
+ * neither are messages that the core drops without processing. All other messages are reported as sent when they go
+ * into a Ready. The caller must therefore take Readys after every input to keep the events in order.
  */
 import type { LogIndex, ReadyNumber, ReplicaId, Term } from '../base/index.js';
 import { membersOf } from './configuration.js';
 import type { RaftTracer, TraceDetail, TracedChange, TracedMessage } from './trace-events.js';
 import type { Configuration, Message, Role } from './types.js';
 
-/** The state of the replica that is reported with each event. */
+/** The part of a replica's state that is reported with each event. */
 export interface TracedReplica {
   readonly id: ReplicaId;
   readonly term: Term;
@@ -31,7 +31,7 @@ interface SelfMessage {
 
 /** Reports the events of one replica to a tracer. */
 export class Tracing {
-  /** Messages of the replica to itself whose Ready is not durable yet; oldest first. */
+  /** The replica's messages to itself whose Ready isn't durable yet, oldest first. */
   private toSelf: SelfMessage[] = [];
   /** The last term in which the replica's vote for itself was reported. */
   private votedTerm: Term = 0;
@@ -62,8 +62,8 @@ export class Tracing {
   }
 
   /**
-   * The leader appended this configuration. A member that is removed through a joint configuration is reported twice:
-   * when the group enters the joint configuration, and when it leaves it.
+   * Reports that the leader appended this configuration. A member that is removed through a joint configuration is
+   * reported twice: when the group enters the joint configuration, and when the group leaves it.
    */
   changed({ voters, learners, learnersNext }: Configuration): void {
     const now = this.state.configuration;
@@ -80,7 +80,7 @@ export class Tracing {
     this.report({ name: 'ChangeConf', changes });
   }
 
-  /** A Ready was taken. `entries`: whether it has entries to persist. */
+  /** Reports that a Ready was taken. `entries` is true if it has entries to persist. */
   ready(
     number: ReadyNumber,
     messages: readonly Message[],
@@ -100,7 +100,7 @@ export class Tracing {
     this.report({ name: 'Ready' });
   }
 
-  /** Every Ready up to this one is durable. Called before the core acts on that. */
+  /** Reports that all Readys up to `number` are durable. Called before the core updates its own state. */
   persisted(number: ReadyNumber): void {
     for (;;) {
       const first = this.toSelf[0];
@@ -128,7 +128,7 @@ export class Tracing {
 
 const NO_BODY = { entries: 0, logTerm: 0, index: 0, commit: 0, reject: false, rejectHint: 0 } as const;
 
-/** Null for messages that the model doesn't have. */
+/** Converts a message to the model's format. Returns null for message types that aren't in the model. */
 function traceMessage(message: Message): TracedMessage | null {
   const { from, to, term } = message;
   const head = { ...NO_BODY, from, to, term };
@@ -136,7 +136,7 @@ function traceMessage(message: Message): TracedMessage | null {
     case 'append': {
       const { prevIndex: index, prevTerm: logTerm } = message;
       const entries = message.entries.length;
-      // Limited to the message's own entries, because no receiver commits more by it.
+      // Cap the commit index at the message's last entry, because the receiver does the same.
       const commit = Math.min(message.commit, index + entries);
       return { ...head, type: 'MsgApp', index, logTerm, entries, commit };
     }

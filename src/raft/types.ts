@@ -1,6 +1,6 @@
 /**
- * The vocabulary of the consensus core: entries, messages, configurations, and the Ready that the core hands out.
- * Plain data; nothing here decides anything. Peers are replica ids, never node ids.
+ * The Raft core's data types: entries, messages, configurations, and the Ready that the core hands to its host. Peers
+ * are always identified by replica id, never by node id.
  */
 import type { LogIndex, MonoMs, NodeId, ReadyNumber, ReplicaId, Term } from '../base/index.js';
 import type { RaftTracer } from './trace-events.js';
@@ -16,46 +16,46 @@ export interface Entry {
   readonly data: Uint8Array;
 }
 
-/** State that must be durable besides the entries. `vote` 0: no vote in this term. */
+/** The state that must be persisted in addition to the log. A `vote` of 0 means no vote in this term. */
 export interface HardState {
   readonly term: Term;
   readonly vote: ReplicaId;
   readonly commit: LogIndex;
 }
 
-/** The node of a member. The core only stores it with the configuration. */
+/** Maps a member to the node that hosts it. The core only stores this mapping with the configuration. */
 export interface Home {
   readonly replica: ReplicaId;
   readonly node: NodeId;
 }
 
 /**
- * Members of a group. `outgoing` is empty unless the group is in a joint configuration (Raft thesis, section 4.3).
- * Takes effect when applied. `version` grows with every change.
+ * A group's membership. `outgoing` is empty unless the group is in a joint configuration (Raft thesis, section 4.3). A
+ * configuration takes effect when its entry is applied. `version` increases with every change.
  */
 export interface Configuration {
   readonly version: number;
-  /** The highest replica id that the group ever had. New members get higher ones. */
+  /** The highest replica id that the group has ever used. New members get higher ids. */
   readonly highestId: ReplicaId;
   readonly voters: readonly ReplicaId[];
   readonly outgoing: readonly ReplicaId[];
   readonly learners: readonly ReplicaId[];
-  /** Voters of `outgoing` that become learners when the joint configuration is left. */
+  /** The `outgoing` voters that become learners when the group leaves the joint configuration. */
   readonly learnersNext: readonly ReplicaId[];
   readonly autoLeave: boolean;
-  /** One for each member, by replica id. */
+  /** One per member, sorted by replica id. */
   readonly homes: readonly Home[];
 }
 
-/** A configuration as the bytes of its log entry. */
+/** Converts between a configuration and the data of its log entry. */
 export interface ConfigurationCodec {
   readonly encode: (configuration: Configuration) => Uint8Array;
   readonly decode: (data: Uint8Array) => Configuration;
 }
 
-/** A change of the listed replicas; the others stay as they are. Each replica may be listed once. */
+/** A membership change. Each replica may be listed at most once, and unlisted replicas are unaffected. */
 export interface MembershipChange {
-  /** The configuration version for which the change was planned. With any other version the change is refused. */
+  /** The configuration version that the change was planned for. The change is rejected if the version differs. */
   readonly expectedVersion: number;
   /** New replicas, which join as learners. */
   readonly addLearners?: readonly Home[];
@@ -66,8 +66,8 @@ export interface MembershipChange {
   /** Members to be removed. */
   readonly remove?: readonly ReplicaId[];
   /**
-   * A configuration that other nodes believe to be the group's, although the group never had it. The new configuration
-   * gets a higher version than that, and at least its highest id. With this field the lists may be empty.
+   * A configuration that other nodes have on record for this group, although the group never had it. The new
+   * configuration gets a higher version and at least the same `highestId`. If this is set, the lists may be empty.
    */
   readonly supersedes?: Pick<Configuration, 'version' | 'highestId'>;
 }
@@ -76,21 +76,21 @@ export type ChangeRefusal =
   | 'not_leader'
   | 'transferring'
   | 'overloaded'
-  /** No entry of the leader's own term is committed yet. */
+  /** The leader hasn't committed an entry in its own term yet. */
   | 'not_ready'
   /** An earlier change is not complete. */
   | 'change_in_progress'
   | 'version_mismatch'
-  /** A learner to be promoted doesn't answer, or is too far behind. */
+  /** A learner to be promoted isn't responding or is too far behind. */
   | 'learner_behind'
   | 'invalid';
 
 export type ChangeResult =
   | { readonly kind: 'appended'; readonly index: LogIndex; readonly term: Term }
-  /** Nothing was appended. `problem` is the reason as text for an administrator. */
+  /** Nothing was appended. `problem` explains why, in text for an administrator. */
   | { readonly kind: 'refused'; readonly reason: ChangeRefusal; readonly problem: string };
 
-/** Consecutive log entries of one term, from `index` to the beginning of the next run. */
+/** Consecutive log entries with the same term, from `index` to the start of the next run. */
 export interface TermRun {
   readonly index: LogIndex;
   readonly term: Term;
@@ -105,14 +105,14 @@ export interface SnapshotMeta {
 interface Envelope {
   readonly from: ReplicaId;
   readonly to: ReplicaId;
-  /** The sender's term. In a prevote request: the term in which it would campaign. */
+  /** The sender's term. In a pre-vote request, the term in which the sender would campaign. */
   readonly term: Term;
   /** The version of the sender's configuration; 0 if it has none. */
   readonly configurationVersion: number;
 }
 
 export type Message =
-  /** Append request. `entries` come right after `prevIndex`. */
+  /** AppendEntries request. `entries` start right after `prevIndex`. */
   | (Envelope & {
       readonly type: 'append';
       readonly prevIndex: LogIndex;
@@ -121,8 +121,8 @@ export type Message =
       readonly entries: readonly Entry[];
     })
   /**
-   * If accepted, `index` is the last one known to match. If rejected, `index` is the request's `prevIndex`, and the
-   * hint is where to continue.
+   * On success, `index` is the last index known to match. On rejection, `index` is the request's `prevIndex`, and the
+   * hint indicates where the leader should retry.
    */
   | (Envelope & {
       readonly type: 'append_response';
@@ -139,21 +139,21 @@ export type Message =
     })
   | (Envelope & {
       readonly type: 'heartbeat_response';
-      /** The sender agreed to quiesce, and its clock has stopped. */
+      /** The sender agreed to quiesce and has stopped ticking. */
       readonly quiesced: boolean;
     })
   | (Envelope & {
       readonly type: 'vote';
       readonly lastIndex: LogIndex;
       readonly lastTerm: Term;
-      /** A prevote request only asks whether the voter would vote, and doesn't change the voter's state. */
+      /** Marks a pre-vote request, which only asks whether the vote would be granted and changes no state. */
       readonly pre: boolean;
-      /** The leader asked for this campaign, so voters don't refuse because they hear from a leader. */
+      /** The campaign is part of a leadership transfer, so voters must not ignore it for having a live leader. */
       readonly transfer: boolean;
     })
   /**
-   * `commit` and its term are the voter's. The candidate may have that entry without knowing that it is committed,
-   * and it may be the configuration with which votes must be counted.
+   * `commit` and `commitTerm` identify the voter's last committed entry. The candidate may have that entry without
+   * knowing that it is committed, and the entry may contain the configuration under which votes must be counted.
    */
   | (Envelope & {
       readonly type: 'vote_response';
@@ -162,52 +162,53 @@ export type Message =
       readonly commit: LogIndex;
       readonly commitTerm: Term;
     })
-  /** A round that confirms the leader for ReadIndex. Only a member whose term is exactly `term` answers. */
+  /** Confirms leadership for ReadIndex. Only a member whose term equals `term` acknowledges the round. */
   | (Envelope & { readonly type: 'read_round'; readonly round: number })
-  /** `promised`: the sender votes for no other replica while a lease may rely on its answer (read-state.ts). */
+  /**
+   * `promised` means that the sender won't vote for another replica while a lease may depend on this response (see
+   * read-state.ts).
+   */
   | (Envelope & {
       readonly type: 'read_round_response';
       readonly round: number;
       readonly promised: boolean;
     })
-  /** A follower asks its leader for a read index. The answer is sent after a round has confirmed it. */
+  /** A follower's request for a read index. The leader responds once a read round has confirmed the index. */
   | (Envelope & { readonly type: 'read_request'; readonly context: number })
-  /** `ok` false: refused, because too many reads are waiting. `index` is 0. */
+  /** If `ok` is false, the request was rejected because too many reads are waiting, and `index` is 0. */
   | (Envelope & {
       readonly type: 'read_answer';
       readonly context: number;
       readonly index: LogIndex;
       readonly ok: boolean;
     })
-  /** From the leader to the transferee: campaign now. */
+  /** Sent by the leader to make the transferee campaign immediately. */
   | (Envelope & { readonly type: 'timeout_now' })
   /** The receiving host passes this to the core once the whole snapshot is on disk and verified. */
   | (Envelope & { readonly type: 'snapshot'; readonly snapshot: SnapshotMeta })
-  /**
-   * Tells a replica that it was removed from the group, by the configuration version in the envelope. Its term is 0.
-   */
+  /** Notifies a replica that it isn't a member as of the envelope's configuration version. The term is 0. */
   | (Envelope & { readonly type: 'removed' })
-  /** The only answer of a suspect replica to its leader, which then has it replaced. */
+  /** A suspect replica's only response to its leader, which then has the replica replaced. */
   | (Envelope & { readonly type: 'suspect' });
 
 export type MessageType = Message['type'];
 
 /**
- * Older entries that the core needs from the log store. The host answers with `onFetched`, in any order, late or
- * never.
+ * A request for older entries from the log store. The host responds by calling `onFetched`. Responses may be reordered,
+ * delayed or lost.
  */
 export interface FetchRequest {
   readonly id: number;
-  /** First index, included. */
+  /** The first index, inclusive. */
   readonly lo: LogIndex;
-  /** End, excluded. */
+  /** The end index, exclusive. */
   readonly hi: LogIndex;
   readonly bytesMax: number;
-  /** 'apply' for committed entries, else the follower to which they will be sent. */
+  /** 'apply' if the entries are needed for the state machine; otherwise the follower that they will be sent to. */
   readonly purpose: 'apply' | ReplicaId;
 }
 
-/** A read that may be served once `index` is applied, or one that can't be confirmed any more and must be repeated. */
+/** A confirmed read can be served once `index` is applied. An aborted read can't be confirmed and must be retried. */
 export type ReadOutcome =
   | { readonly kind: 'confirmed'; readonly context: number; readonly index: LogIndex }
   | { readonly kind: 'aborted'; readonly context: number; readonly leader: ReplicaId };
@@ -215,30 +216,34 @@ export type ReadOutcome =
 export type Role = 'follower' | 'precandidate' | 'candidate' | 'leader';
 
 /**
- * Work that the core hands to the host, in this order: send `messages`; persist `hardState`, `snapshot` and `entries`
- * in one atomic batch (entries replace everything from the first one's index on); once that is durable call
- * `onPersisted(number)`, and only then send `messagesAfterPersist`. Several Readys may wait for the disk, in order.
- * `committed` never has entries that are not persisted locally.
+ * A batch of work for the host, which must do the following in order:
+ *
+ * 1. Send `messages`.
+ * 2. Persist `hardState`, `snapshot` and `entries` in one atomic batch. The entries overwrite the log from the first
+ *    entry's index onward.
+ * 3. Once the batch is durable, call `onPersisted(number)`.
+ * 4. Send `messagesAfterPersist`.
+ *
+ * Several Readys can be waiting for the disk, and they must complete in order. `committed` only contains entries that
+ * are already persisted locally.
  */
 export interface Ready {
   readonly number: ReadyNumber;
-  /**
-   * Whether there is anything to persist. If not, `onPersisted` may be called at once, after that of earlier Readys.
-   */
+  /** If false, there is nothing to persist, and `onPersisted` may be called as soon as earlier Readys are durable. */
   readonly mustPersist: boolean;
   readonly hardState: HardState | null;
   readonly entries: readonly Entry[];
-  /** A snapshot to install, which is on disk. It replaces the log and the applied state. */
+  /** A snapshot to install. Its file is already on disk. It replaces the log and the applied state. */
   readonly snapshot: SnapshotMeta | null;
   readonly messages: readonly Message[];
   readonly messagesAfterPersist: readonly Message[];
-  /** Entries to apply in order, without gaps. Then the host calls `onApplied(last index)`. */
+  /** Consecutive entries to apply in order. The host then calls `onApplied` with the last index. */
   readonly committed: readonly Entry[];
   readonly reads: readonly ReadOutcome[];
   readonly fetches: readonly FetchRequest[];
   /** Followers that need a snapshot. The host streams one, then calls `onSnapshotSent`. */
   readonly snapshotsWanted: readonly ReplicaId[];
-  /** Above 0: the group has removed this replica with this configuration version. */
+  /** The version of the configuration that removed this replica from the group, or 0. */
   readonly removedFromVersion: number;
   /** Set when role, term or leader changed since the last Ready. */
   readonly roleChange: RoleChange | null;
@@ -252,9 +257,13 @@ export interface RoleChange {
 }
 
 /**
- * 'stranger': the message isn't for this replica, or its sender isn't known. 'removed_replica': the sender was
- * removed from the group. 'malformed': the content is impossible. 'leap': it has a term, version, index or id that no
- * correct peer can have reached by now.
+ * The result of `Raft.step`.
+ *
+ * - 'taken': the message was processed.
+ * - 'stranger': the message is addressed to another replica, or the sender is unknown.
+ * - 'removed_replica': the sender was removed from the group.
+ * - 'malformed': a correct peer can't have sent this content.
+ * - 'leap': a term, version, index or id is higher than a correct peer could have reached by now.
  */
 export type StepVerdict = 'taken' | 'stranger' | 'removed_replica' | 'malformed' | 'leap';
 
@@ -274,60 +283,63 @@ export type ReadResult =
 
 export interface RaftOptions {
   readonly id: ReplicaId;
-  /** Base election time-out in ticks. The actual one is drawn from [electionTicks, 2 * electionTicks). */
+  /** The base election timeout in ticks. The actual timeout is random in [electionTicks, 2 * electionTicks). */
   readonly electionTicks: number;
   readonly heartbeatTicks: number;
-  /** Append messages in flight to one follower. */
+  /** The maximum number of append messages in flight to one follower. */
   readonly inflightMessagesMax: number;
-  /** Bytes of entries in flight to one follower. */
+  /** The maximum bytes of entries in flight to one follower. */
   readonly inflightBytesMax: number;
   /**
-   * The same limit for a follower so far behind that its entries have to be fetched. It is lower, because all groups
-   * of the follower's node wait for the write of these entries.
+   * Replaces `inflightBytesMax` for a follower so far behind that its entries must be fetched from the log store. It is
+   * lower because every group on the follower's node has to wait while these entries are written.
    */
   readonly catchUpBytesMax: number;
-  /** Bytes of entries in one append message. One entry is always allowed, whatever its size. */
+  /** The maximum bytes of entries in one append message. A single entry may exceed it. */
   readonly appendBytesMax: number;
-  /** Bytes of the leader's uncommitted entries. Above this `propose` returns 'overloaded'. */
+  /** The maximum bytes of uncommitted entries on the leader. Above this limit, `propose` returns 'overloaded'. */
   readonly uncommittedBytesMax: number;
-  /** Bytes of recent entries kept in memory for followers that are behind; older ones are fetched. */
+  /** The maximum bytes of recent entries to keep in memory for lagging followers. Older entries are fetched. */
   readonly tailBytesMax: number;
-  /** Bytes of committed entries handed out in one Ready. */
+  /** The maximum bytes of committed entries in one Ready. */
   readonly committedBytesMax: number;
-  /** Reads that wait for the first commit or for a round. Above this `readIndex` returns 'overloaded'. */
+  /**
+   * The maximum number of reads waiting for the leader's first commit or for a read round. Above this limit,
+   * `readIndex` returns 'overloaded'.
+   */
   readonly pendingReadsMax: number;
   /**
-   * Whether the leader sends a new commit index at once, in an empty append if necessary. If not, it is sent with the
-   * next entries or heartbeat: fewer messages per write, but followers apply up to a heartbeat later.
+   * If true, the leader sends a new commit index immediately, in an empty append if necessary. If false, the index goes
+   * out with the next entries or heartbeat. That saves messages, but followers apply up to one heartbeat later.
    */
   readonly eagerCommitNews: boolean;
   readonly preVote: boolean;
   readonly checkQuorum: boolean;
-  /** After this many idle ticks a leader offers its group to quiesce. 0: never, and offers are refused. */
+  /** The leader offers to quiesce after this many idle ticks. With 0, the replica neither makes nor accepts offers. */
   readonly quiesceTicks: number;
-  /** This replica may have lost entries that it acknowledged, so it never votes, campaigns or acknowledges. */
+  /** Set if this replica may have lost acknowledged entries. It then never votes, campaigns or acknowledges entries. */
   readonly suspect: boolean;
-  /** Leases for reads (read-state.ts), which need `checkQuorum`. Absent or null: every read needs a round. */
+  /** Enables leader leases (see read-state.ts), which require `checkQuorum`. Without them, every read needs a round. */
   readonly lease?: LeaseOptions | null;
   /** A learner can become a voter if it is at most this many entries behind. */
   readonly promotionLagMax: number;
   /** Returns a uniform random integer in [0, limit). */
   readonly random: (limit: number) => number;
   readonly configurations: ConfigurationCodec;
-  /** Gets all events; null in production. */
+  /** Receives every trace event. Null in production. */
   readonly tracer?: RaftTracer | null;
 }
 
-/** Times on the host's monotonic clock. */
+/** All times use the host's monotonic clock. */
 export interface LeaseOptions {
-  /** After a leader's round this replica votes for no other one for this long. */
+  /** How long this replica refuses to vote for another candidate after acknowledging a leader's read round. */
   readonly promiseMs: number;
   /**
-   * After it opened a round a leader may use the lease for this long. Shorter than `promiseMs`, by as much as clocks
-   * may drift apart.
+   * How long a leader may use its lease after opening a read round. Must be shorter than `promiseMs` by the maximum
+   * clock drift.
    */
   readonly holdMs: number;
-  /** The present time. A replica that ran before may have given a promise just before it stopped. */
+  /** The current time. A restarted replica must assume that it made a promise just before it stopped. */
   readonly startedAtMs: MonoMs;
 }
 
@@ -335,9 +347,9 @@ export interface LeaseOptions {
 export interface RaftInitial {
   readonly hardState: HardState;
   readonly configuration: Configuration;
-  /** The index of the entry with `configuration`, which is committed; 0 for the first configuration. */
+  /** The index of the committed entry that contains `configuration`, or 0 for the initial configuration. */
   readonly configurationIndex: LogIndex;
-  /** Entries up to here are only in the snapshot. 0 for a new group. */
+  /** Entries up to this index exist only in the snapshot. 0 for a new group. */
   readonly truncatedIndex: LogIndex;
   readonly truncatedTerm: Term;
   /** At least `truncatedIndex`. */
@@ -354,9 +366,9 @@ export interface FollowerStatus {
   readonly match: LogIndex;
   readonly next: LogIndex;
   readonly recentlyActive: boolean;
-  /** The follower reported that its disk lost data, and waits for its replacement. */
+  /** The follower reported that it lost data on disk, and is waiting to be replaced. */
   readonly suspect: boolean;
-  /** The configuration version in its last message. */
+  /** The configuration version in the follower's last message. */
   readonly configurationVersion: number;
   readonly inflightMessages: number;
   readonly inflightBytes: number;
