@@ -1,17 +1,18 @@
 /**
- * Lets a follower apply small entries several at a time, which takes much less CPU time than one by one: the code and the table
- * stay in the CPU cache (docs/decisions/0101-fewer-rounds.md). An entry waits at most until the next tick.
+ * Lets a follower apply small entries in batches. This uses much less CPU than applying them one by one, because the
+ * code and the hash table stay in the CPU cache (docs/decisions/0101-fewer-rounds.md). An entry is delayed until the
+ * next tick at most.
  */
 import type { LogIndex } from '../base/index.js';
 import { totalBytes, type Message, type Raft } from '../raft/index.js';
 
-/** A batch is due at this size. */
+/** A batch is applied once it reaches this size. */
 const BATCH_BYTES = 32 * 1024;
-/** What an append counts besides its entries. */
+/** The size that each append message adds to the batch, on top of its entries. */
 const APPEND_BYTES = 1024;
 
 export class ApplyBatching {
-  /** Entries up to here must not wait. */
+  /** Entries up to this index must be applied without delay. */
   dueIndex: LogIndex;
   private bytes = 0;
 
@@ -19,14 +20,17 @@ export class ApplyBatching {
     this.dueIndex = raft.commit;
   }
 
-  /** After the core has stepped the message. Anything but the traffic of clients ends the batch: an election, for example. */
+  /**
+   * Called after the core has processed a message. Any message that isn't caused by client traffic, such as a vote
+   * request, flushes the batch.
+   */
   onMessage(message: Message): void {
     if (message.type === 'append') this.bytes += APPEND_BYTES + totalBytes(message.entries);
     else if (message.type !== 'read_round') this.release();
     if (this.bytes >= BATCH_BYTES) this.release();
   }
 
-  /** Makes all committed entries due. */
+  /** Flushes the batch by marking all committed entries as due. */
   release(): void {
     this.dueIndex = this.raft.commit;
     this.bytes = 0;

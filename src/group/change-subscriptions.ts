@@ -1,9 +1,9 @@
 /**
- * The readers of a replica's change feed in this process. They read events from a position on, and are called
- * when there are more.
+ * Manages the in-process readers of a replica's change feed. A reader reads events starting at a position, and is
+ * notified when more are available.
  *
- * Invariants: a reader is called at most once for each answer that left it waiting, in the host's turn but
- * never while an entry is being applied; no reader sees a state that a snapshot is about to replace.
+ * Invariants: a reader is notified at most once for each reply that left it waiting. Notifications happen during the
+ * host's turn, but never while an entry is being applied. No reader sees a state that a snapshot is about to replace.
  */
 import type { ByteWriter, Counter, LogIndex, Term } from '../base/index.js';
 import type { ChangeFeed, FeedAnswer, FeedPosition, Item } from '../kv/index.js';
@@ -13,12 +13,12 @@ import type { Machine } from './machine.js';
 export type FeedReply =
   | FeedAnswer
   /**
-   * A snapshot is being installed, an entry is partly applied, or the replica has stopped. The reader may try again later, or at another
-   * replica.
+   * A snapshot is being installed, an entry is partly applied, or the replica has stopped. The reader can retry later
+   * or use another replica.
    */
   | { readonly kind: 'unavailable' };
 
-/** A state, and its position in the feed. `state` is frozen, and must be released by the reader. */
+/** A point-in-time copy of the state, and its position in the feed. The reader must release `state`. */
 export interface FeedState {
   readonly position: FeedPosition;
   readonly state: SnapshotSource;
@@ -26,24 +26,21 @@ export interface FeedState {
 
 export interface FeedReader {
   /**
-   * Appends the events behind `from` to `out` (`FeedEvents` reads them): at least one, and further ones up to
-   * `bytesMax`. After any answer but `changes`, `too_old` and `other_history` the reader waits, and is called
-   * when the answer would be another.
+   * Appends the events after `from` to `out`, up to `bytesMax` but at least one. Use `FeedEvents` to decode them.
+   * Unless the reply is `changes`, `too_old` or `other_history`, the reader then waits and is notified when the reply
+   * would be different.
    */
   read(from: FeedPosition, bytesMax: number, out: ByteWriter): FeedReply;
   /**
-   * Reads the item that an event left, unless a later event replaced it. `into` is a view, valid until the
-   * next call.
+   * Reads the item that an event wrote. Returns false if a later event has replaced it. `into` is a view that is valid
+   * until the next call.
    */
   itemOf(hash: number, version: number, into: Item): boolean;
-  /**
-   * The position of the newest event, for readers that want only what comes after it; null when the feed is
-   * unavailable.
-   */
+  /** The position of the newest event, for readers that only want future events. Null if the feed is unavailable. */
   readonly newest: FeedPosition | null;
-  /** The position before the last `count` events, or before all that are kept; null when the feed is unavailable. */
+  /** Returns the position before the last `count` retained events, or null if the feed is unavailable. */
   recent(count: number): FeedPosition | null;
-  /** The present state, for readers that have none, or a position that is too old; null when it is unavailable. */
+  /** Returns the current state, for a reader that is new or too far behind. Returns null if the feed is unavailable. */
   takeState(): FeedState | null;
   close(): void;
 }
@@ -54,15 +51,15 @@ export interface FeedReplica {
   readonly servesAnyReads: boolean;
 }
 
-/** Readers of one replica. A server with more clients than this should read once for all of them. */
+/** The maximum number of readers per replica. A server with more clients should share one reader among them. */
 const READERS_MAX = 64;
 
 class Reader implements FeedReader {
-  /** The reader waits for an event with a later version; Infinity: it doesn't. */
+  /** The reader is waiting for an event after this version. Infinity if it isn't. */
   pastVersion = Infinity;
-  /** The reader waits until this entry is applied; Infinity: it doesn't. */
+  /** The reader is waiting for this entry to be applied. Infinity if it isn't. */
   fromIndex: LogIndex = Infinity;
-  /** The reader is to be called when its last answer would be another. */
+  /** Whether the reader must be notified when its last reply becomes outdated. */
   waits = false;
 
   constructor(
@@ -97,7 +94,7 @@ class Reader implements FeedReader {
 
 export class ChangeSubscriptions {
   private readonly readers = new Set<Reader>();
-  /** The lowest version and index that any reader waits for: in most turns no reader has to be looked at. */
+  /** The lowest version and index that any reader is waiting for. They let most turns skip checking the readers. */
   private leastVersion = Infinity;
   private leastIndex: LogIndex = Infinity;
   /** A reader found the feed unavailable because an entry was partly applied. */
@@ -108,7 +105,10 @@ export class ChangeSubscriptions {
     private readonly resyncs: (reason: 'too_old' | 'other_history') => Counter,
   ) {}
 
-  /** The number of changes that the feed keeps, and whether these are all that its keys ever had. Null if the group has no feed. */
+  /**
+   * The number of changes that the feed retains, and whether they are the complete history of its keys. Null if the
+   * group has no feed.
+   */
   get kept(): { readonly count: number; readonly isAll: boolean } | null {
     const { feed } = this;
     if (feed === undefined) return null;
@@ -120,8 +120,8 @@ export class ChangeSubscriptions {
   }
 
   /**
-   * Opens a reader of the group's changes. Returns null if the group has no feed (the meta group), or too many
-   * readers. `onMore` must be quick: the host's turn waits for it.
+   * Opens a reader for the group's changes. Returns null if there are too many readers or the group has no feed (the
+   * meta group has none). `onMore` must return quickly, because it runs inside the host's turn.
    */
   open(onMore: () => void): FeedReader | null {
     if (this.feed === undefined || this.readers.size >= READERS_MAX) return null;
@@ -130,19 +130,19 @@ export class ChangeSubscriptions {
     return reader;
   }
 
-  // ---- for the replica -----------------------------------------------------------------------------------------
+  // ---- called by the replica -----------------------------------------------------------------------------------
 
-  /** The state was loaded from a checkpoint or a snapshot, and stands at this entry. */
+  /** Restarts the feed at this entry, after the state was loaded from a checkpoint or a snapshot. */
   place(index: LogIndex, term: Term): void {
     this.feed?.restartAt(index, term);
   }
 
-  /** An entry was applied that changes nothing in the state machine. */
+  /** Advances the feed past an entry that doesn't change the state machine. */
   pass(index: LogIndex, term: Term): void {
     this.feed?.advance(index, term);
   }
 
-  /** Some entries were applied in this turn. */
+  /** Notifies waiting readers after entries were applied in this turn. */
   afterSlice(): void {
     const { feed } = this;
     if (this.hasRefusedForPause) return this.onAvailability();
@@ -150,7 +150,7 @@ export class ChangeSubscriptions {
     this.call((reader) => feed.version > reader.pastVersion || feed.index >= reader.fromIndex);
   }
 
-  /** The feed has become available, or unavailable. */
+  /** Notifies all waiting readers that the feed has become available or unavailable. */
   onAvailability(): void {
     this.hasRefusedForPause = false;
     this.call(() => true);
@@ -159,7 +159,7 @@ export class ChangeSubscriptions {
   private call(isDue: (reader: Reader) => boolean): void {
     this.leastVersion = Infinity;
     this.leastIndex = Infinity;
-    // A copy, because `onMore` may open and close readers.
+    // Iterate over a copy, because `onMore` may open and close readers.
     for (const reader of [...this.readers]) {
       if (!reader.waits) continue;
       if (isDue(reader)) {
@@ -176,7 +176,7 @@ export class ChangeSubscriptions {
     this.leastIndex = Math.min(this.leastIndex, reader.fromIndex);
   }
 
-  // ---- for readers ---------------------------------------------------------------------------------------------
+  // ---- called by readers ---------------------------------------------------------------------------------------
 
   read(reader: Reader, from: FeedPosition, bytesMax: number, out: ByteWriter): FeedReply {
     const feed = this.readable;

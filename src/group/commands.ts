@@ -1,27 +1,28 @@
-/** How commands are passed to a replica: the flags that go with a command, and the sink that gets its outcome. */
+/** Defines how commands are passed to a replica: a command's flags, and the sink that receives its outcome. */
 import { ByteWriter, ERROR_REASONS, type Consistency, type ErrorReason, type NodeId } from '../base/index.js';
 import { putFailed, Tag } from '../kv/index.js';
 
 // ---- command flags ----------------------------------------------------------------------------------------------
 //
-// Everything that goes with a command besides its bytes, as one integer: a command then needs no object on its way from
-// the front end through the gateway and the forwarder to the replica.
+// A command's metadata is packed into one integer, so that no object has to be allocated as the command travels from
+// the listener through the gateway and the forwarder to the replica.
 //
-//   bits 0 to 2   the `Consistency` that was asked for; of no meaning for writes
+//   bits 0 to 2   the requested `Consistency`; ignored for writes
 //   bits 3 to 6   `CommandFlag`
-//   from bit 7    of stale reads: how old the answer may be, in milliseconds
+//   from bit 7    for stale reads, the maximum staleness in milliseconds
 //
-// The front end says what was asked for. The gateway adds what the order of the connection's commands requires.
+// The listener sets what the client requested. The gateway adds the flags that keep a connection's commands in order.
 //
-// The age may take the integer past 32 bits. So a flag is added by `withFlag`; `|` would cut the age off.
+// The staleness can make the integer larger than 32 bits. Always add a flag with `withFlag`, because `|` would truncate
+// the value.
 
 export const CommandFlag = {
   write: 0x08,
   /** A read that goes through the log, because its connection has writes pending on the shard. */
   readInLog: 0x10,
-  /** The connection has reads pending on the shard: a command of the log must not be applied before their answers. */
+  /** The connection has reads pending on the shard, and this command must not be applied until they are answered. */
   afterReads: 0x20,
-  /** A write whose connection has nothing else pending on the shard: it may go before writes that wait. */
+  /** A write whose connection has nothing else pending on the shard, so it may overtake waiting writes. */
   alone: 0x40,
 } as const;
 export type CommandFlag = (typeof CommandFlag)[keyof typeof CommandFlag];
@@ -29,7 +30,7 @@ export type CommandFlag = (typeof CommandFlag)[keyof typeof CommandFlag];
 const CONSISTENCY_MASK = 0x07;
 const STALENESS_UNIT = 0x80;
 
-/** The flags of a read. `maxStalenessMs` counts for `Consistency.stale` alone. */
+/** Builds the flags for a read. `maxStalenessMs` applies only to `Consistency.stale`. */
 export function readFlags(consistency: Consistency, maxStalenessMs = 0): number {
   return consistency + maxStalenessMs * STALENESS_UNIT;
 }
@@ -38,7 +39,7 @@ export function consistencyOf(flags: number): Consistency {
   return (flags & CONSISTENCY_MASK) as Consistency;
 }
 
-/** How old the answer to a stale read may be. */
+/** Returns the maximum staleness of a stale read. */
 export function maxStalenessMsOf(flags: number): number {
   return Math.floor(flags / STALENESS_UNIT);
 }
@@ -56,38 +57,38 @@ export function isInLog(flags: number): boolean {
   return (flags & (CommandFlag.write | CommandFlag.readInLog)) !== 0;
 }
 
-/** Where a read gets its read index from, given its consistency (reads.ts). */
+/** Where a read gets its read index. This depends on the read's consistency level (see reads.ts). */
 export const ReadIndexSource = {
-  /** This replica leads the group, and asks a quorum whether it still does. */
+  /** This replica is the leader, and confirms its leadership with a quorum. */
   quorum: 0,
-  /** This replica leads the group, and its lease says that no other one can. */
+  /** This replica is the leader, and its lease guarantees that there is no other leader. */
   lease: 1,
-  /** This replica asks the group's leader. */
+  /** This replica requests the index from the leader. */
   leader: 2,
-  /** As `leader`, for a read with a bound on its staleness: if it fails, the error is `TOO_STALE`. */
+  /** Like `leader`, but for a bounded-staleness read, which fails with `TOO_STALE`. */
   leaderForStale: 3,
-  /** An index that this replica learned from the leader, recently enough for the bound, and has applied. */
+  /** An index that this replica learned from the leader recently enough for the staleness bound, and has applied. */
   learned: 4,
-  /** As `learned`, but this replica has not applied it yet. */
+  /** Like `learned`, but this replica hasn't applied the index yet. */
   learnedNotApplied: 5,
-  /** Whatever this replica has applied, for a stale read of any age. */
+  /** This replica's applied index, for a read that allows any staleness. */
   applied: 6,
 } as const;
 export type ReadIndexSource = (typeof ReadIndexSource)[keyof typeof ReadIndexSource];
 
 // ---- command sink -----------------------------------------------------------------------------------------------
 //
-// Where the outcome of a command goes: to the gateway's table of pending commands, or to the replies for
+// A sink receives a command's outcome. It is either the gateway's table of pending commands or the reply buffer for
 // another node.
 
 /**
- * For every submitted command exactly one of the two methods is called, but never before the call that
- * submitted it has returned. The bytes are views, valid during the call.
+ * Exactly one of the two methods is called for each submitted command, and never before the submitting call has
+ * returned. The byte arrays are views that are valid only during the call.
  */
 export interface CommandSink {
-  /** The command ran: `bytes[start, end)` is its result, or an error that says that the outcome is unknown. */
+  /** `bytes[start, end)` is the command's result, or an error that reports an unknown outcome. */
   onResult(token: number, bytes: Uint8Array, start: number, end: number): void;
-  /** The command certainly did not run. `command[start, end)` are its bytes, so that it can be submitted again. */
+  /** The command definitely didn't run. `command[start, end)` contains the command, so that it can be resubmitted. */
   onRefused(
     token: number,
     reason: ErrorReason,
@@ -96,11 +97,11 @@ export interface CommandSink {
     start: number,
     end: number,
   ): void;
-  /** The result STALE_MAP comes as a refusal, with the command's bytes. */
+  /** If set, a STALE_MAP result is delivered to `onRefused`, so that the sink can reroute the command. */
   readonly reroutes?: true;
 }
 
-/** Whether this result, which begins at `start`, goes to `onRefused` of the sink. */
+/** Whether the result at `start` must be delivered to the sink's `onRefused` instead of `onResult`. */
 export function isRefusalFor(sink: CommandSink, result: Uint8Array, start: number): boolean {
   return (
     result[start] === Tag.failed &&
@@ -109,10 +110,13 @@ export function isRefusalFor(sink: CommandSink, result: Uint8Array, start: numbe
   );
 }
 
-/** The sink for commands whose outcome nobody waits for. */
+/** A sink that discards the outcome. */
 export const NO_ANSWER: CommandSink = { onResult: () => undefined, onRefused: () => undefined };
 
-/** Answers the command that made the state machine throw. Nothing retries `INTERNAL`, so it hits no other replica. */
+/**
+ * Fails the command that made the state machine throw. `INTERNAL` is never retried, so the command can't hit the same
+ * bug on another replica.
+ */
 export function answerInternalError(sink: CommandSink, token: number): void {
   const result = new ByteWriter(64);
   putFailed(result, 'INTERNAL', 'the command hit a bug in the server', 0);

@@ -1,14 +1,14 @@
 /**
- * Applies committed entries to the state machine of a replica, and sends the results to the clients. Between
- * entries it answers reads whose read index is applied. An entry with large values takes effect at once, and the machine
- * copies them in pieces, over as many turns as that takes, before the next entry is applied.
+ * Applies committed entries to a replica's state machine and sends the results to clients. Between entries, it serves
+ * the reads whose read index has been applied. An entry with large values takes effect immediately, but the state
+ * machine copies the values in pieces, over as many turns as needed, before the next entry is applied.
  *
- * An entry with long requests pauses, so that heartbeats and other shards continue. It counts as applied only at its end,
- * and nothing reads the state until then. A long read pauses too, and no entry is applied meanwhile.
+ * An entry with long-running requests pauses regularly, so that heartbeats and other shards aren't blocked. It counts
+ * as applied only when it finishes, and nothing reads the state until then. A long-running read also pauses, and no
+ * entry is applied until it finishes.
  *
- * Invariants: entries are applied in index order without gaps; the reply to a write leaves only after the
- * write was applied here; a batch is applied only after the reads that were sent earlier on the same
- * connections were answered.
+ * Invariants: entries are applied in index order without gaps. The reply to a write is sent only after this replica has
+ * applied the write. A write batch is applied only after all earlier reads on the same connections are answered.
  */
 import { assert, type LogIndex, type MonoMs, type NodeId, type ReplicaId } from '../base/index.js';
 import type { EntryResults } from '../ports/index.js';
@@ -32,22 +32,22 @@ export interface EntryApplierDeps {
   readonly feed: ChangeSubscriptions;
 }
 
-/** Slices of long requests in one turn, whatever the clock says. */
+/** The maximum number of slices of long-running requests per turn, even if the turn has time left. */
 const SLICES_PER_TURN_MAX = 8;
 
 export class EntryApplier implements EntryResults {
   private queue: Entry[] = [];
-  /** The next entry of `queue` to be applied. */
+  /** The position in `queue` of the next entry to apply. */
   private head = 0;
   /** The entry that is being applied, or is paused. */
   private entry: Entry | null = null;
-  /** Its batch; null when another replica proposed it. */
+  /** The write batch for `entry`, or null if another replica proposed the entry. */
   private batch: WriteBatch | null = null;
-  /** The time that it has taken, without its pauses. */
+  /** The time spent applying `entry`, excluding pauses. */
   private entryMs = 0;
-  /** To be called when the paused entry is finished. */
+  /** Callbacks to run when the paused entry finishes. */
   private waiting: (() => void)[] = [];
-  /** The newest batch of reads that waited for the last long entry; 0 once those have had their turn. */
+  /** The id of the newest read batch that had to wait for the last long-running entry. Reset to 0 once it has run. */
   private overdueReads = 0;
   private stopped = false;
   private readonly wake = (): void => {
@@ -61,7 +61,7 @@ export class EntryApplier implements EntryResults {
     public appliedIndex: LogIndex,
   ) {}
 
-  /** Whether an entry waits, or the last one is not finished. */
+  /** Whether an entry is queued or still being applied. */
   get hasEntries(): boolean {
     return this.head < this.queue.length || this.replica.machine.isApplying === true;
   }
@@ -75,7 +75,7 @@ export class EntryApplier implements EntryResults {
     if (entries.length > 0) this.host.stages?.onCommitted(this.replica);
   }
 
-  /** A snapshot up to this index has replaced the state. */
+  /** Resets the applier after a snapshot at this index has replaced the state. */
   reset(index: LogIndex): void {
     this.queue = [];
     this.head = 0;
@@ -101,9 +101,9 @@ export class EntryApplier implements EntryResults {
   }
 
   /**
-   * Applies entries and answers reads until `untilMonoMs`, at least one of each. Returns true when the next
-   * turn should continue. Throws `MachineFailure` if the state machine throws: the entry was not applied then,
-   * and no later one must be.
+   * Applies entries and serves reads until `untilMonoMs`, but always at least one of each. Returns true if there is
+   * more work for the next turn. Throws `MachineFailure` if the state machine throws. In that case the entry wasn't
+   * applied, and no later entry may be applied.
    */
   run(untilMonoMs: MonoMs): boolean {
     const { replica } = this;
@@ -115,8 +115,8 @@ export class EntryApplier implements EntryResults {
     let stepCount = 0;
     let hasYielded = false;
     /**
-     * The next entry changes the configuration, and its record is not durable yet. The replica is woken when it
-     * is durable. The same holds while the disk of the shard's cold tier is behind.
+     * Applying waits for the disk if the cold tier's writes are backed up, or if the next entry is a configuration
+     * change whose record isn't durable yet. In both cases the replica is woken once it can continue.
      */
     let waitsForDisk =
       this.hasEntries &&
@@ -157,8 +157,8 @@ export class EntryApplier implements EntryResults {
       if (machine.isApplying !== true) checkpoints.maybeStart();
       feed.afterSlice();
     }
-    // At least one batch of reads, also when applying took all of the time: many writes would else keep reads
-    // waiting for ever. After a long read it is the entries' turn.
+    // Run at least one read batch even if applying used up the time, so that writes can't starve reads. After a
+    // long-running read, give entries their turn.
     const wasReadPaused = reads.isPaused;
     while (reads.run(untilMonoMs) && !wasReadPaused && clock.monoMs() < untilMonoMs) {
       /* each call runs one batch */
@@ -170,15 +170,15 @@ export class EntryApplier implements EntryResults {
     return canApplyMore || reads.canRun;
   }
 
-  /** Reads that waited for a long entry run before the next entry, since that one may keep them waiting again. */
+  /** Reads that waited for a long-running entry run before the next entry, which could otherwise delay them again. */
   private mustYieldToReads(): boolean {
     if (this.overdueReads !== 0 && !this.deps.reads.canRunUpTo(this.overdueReads)) this.overdueReads = 0;
     return this.overdueReads !== 0;
   }
 
   /**
-   * Answers the reads that the entry must not overtake. Returns false when some are left: the time is over, or
-   * they wait for their read index, which wakes the replica.
+   * Serves the reads that the entry must not overtake. Returns false if some remain, either because time ran out or
+   * because they are waiting for a read index. The read index wakes the replica when it arrives.
    */
   private answerReadsBefore(entry: Entry, readBarrier: number, untilMonoMs: MonoMs): boolean {
     const { reads } = this.deps;
@@ -194,7 +194,7 @@ export class EntryApplier implements EntryResults {
     const { replica, host } = this;
     const { index, term, data } = entry;
     if (index !== this.appliedIndex + 1)
-      assert(false, `group ${replica.group}: entry ${index} after ${this.appliedIndex}`);
+      assert(false, `group ${replica.group}: entry ${index} does not follow applied index ${this.appliedIndex}`);
     this.entry = entry;
     this.batch = batch;
     this.entryMs = 0;
@@ -226,7 +226,7 @@ export class EntryApplier implements EntryResults {
     }
   }
 
-  /** The state machine threw in the running entry, or in the last one. Answers the commands that still wait. */
+  /** Handles an exception from the state machine in the current or previous entry, and fails the pending commands. */
   private failure(cause: unknown): MachineFailure {
     if (this.host.isExiting === true) throw cause;
     const { replica, batch } = this;
@@ -234,7 +234,7 @@ export class EntryApplier implements EntryResults {
     const term = this.entry?.term ?? replica.raft.termAt(index);
     const position = replica.machine.runningPosition ?? -1;
     if (batch !== null) this.deps.proposals.fail(position);
-    // A read in the log runs only where its client waits, so a replay gets past it.
+    // A read in the log runs only on the replica where its client is waiting, so replaying the entry won't fail again.
     const isRead = batch !== null && position >= 0 && isReadAt(batch, position);
     return new MachineFailure(cause, isRead ? null : { index, term, position });
   }
@@ -262,38 +262,37 @@ export class EntryApplier implements EntryResults {
     this.callWaiting();
   }
 
-  /** The result of the n-th command of the entry that is being applied. */
+  /** Delivers the result of the command at `position` in the entry that is being applied. */
   onResult(position: number, bytes: Uint8Array, start: number, end: number): void {
     this.deps.proposals.answer(position, bytes, start, end);
   }
 }
 
-/** Bounds `otherHomes`. It rarely holds more than the leader that created this replica. */
+/** The size limit for `otherHomes`, which usually contains only the leader that created this replica. */
 const OTHER_HOMES_MAX = 16;
 
 /**
- * The members of a group as one replica knows them: on which node each lives, and how a committed
- * configuration takes effect.
+ * A replica's view of its group's membership. Maps members to nodes and activates committed configurations.
  *
- * A configuration is in force only after its record is durable (docs/decisions/0005-membership.md). Until
- * then no later entry is applied; that costs one fsync for each change of the members.
+ * A configuration takes effect only after its record is durable (docs/decisions/0005-membership.md). No later entry is
+ * applied until then, so each membership change costs one fsync.
  */
 export class Membership {
   private savingIndex: LogIndex = 0;
   private savedIndex: LogIndex = 0;
-  /** The configuration before the one in force: messages from and to its members may still be on their way. */
+  /** The previous configuration. Messages to and from its members may still be in flight. */
   private previous: Configuration | null = null;
-  /** Nodes of replicas that are in neither configuration, learned from their messages. */
+  /** The nodes of replicas that are in neither configuration, learned from their messages. */
   private readonly otherHomes = new Map<ReplicaId, NodeId>();
 
   constructor(
     private readonly replica: ReplicaContext,
     private readonly host: HostServices,
-    /** Another configuration is in force. */
+    /** Called when a new configuration takes effect. */
     private readonly onChange: () => void,
   ) {}
 
-  /** The node on which a replica of the group lives; 0 when it is not known. */
+  /** Returns the node that hosts a replica, or 0 if it is unknown. */
   homeOf(id: ReplicaId): NodeId {
     const home = homeOf(this.replica.configuration, id);
     if (home !== 0) return home;
@@ -301,15 +300,15 @@ export class Membership {
     return previousHome !== 0 ? previousHome : (this.otherHomes.get(id) ?? 0);
   }
 
-  /** A message came from a replica whose home was not known. */
+  /** Remembers the node of a previously unknown replica that sent a message. */
   noteHome(id: ReplicaId, node: NodeId): void {
     if (this.otherHomes.size >= OTHER_HOMES_MAX && !this.otherHomes.has(id)) this.otherHomes.clear();
     this.otherHomes.set(id, node);
   }
 
   /**
-   * Whether a committed configuration may be applied. If not, its record is being written, and the replica is
-   * woken after that.
+   * Whether a committed configuration's record is durable, so that the entry can be applied. If it isn't, this starts
+   * writing the record and wakes the replica when the write completes.
    */
   isDurable(entry: Entry): boolean {
     if (entry.index === this.savedIndex) return true;

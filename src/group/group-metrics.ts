@@ -1,11 +1,11 @@
-/** The metrics of consensus, reads and snapshots, which all replicas of a node share. */
+/** Metrics for consensus, reads and snapshots, shared by all replicas on a node. */
 import { OVERLOADED_HELP, type Counter, type Histogram, type MetricsRegistry } from '../base/index.js';
 import { SNAPSHOTS_FAILED_HELP } from '../storage/index.js';
 import { ReadIndexSource } from './commands.js';
 
 /**
- * The label of each source. A stale read for which the leader was asked is as fresh as a `follower` read, and
- * counts as one.
+ * The metric label for each source. A stale read that had to query the leader is as fresh as a `follower` read, so it
+ * is counted as one.
  */
 const KINDS: Readonly<Record<ReadIndexSource, string>> = {
   [ReadIndexSource.quorum]: 'quorum',
@@ -20,14 +20,14 @@ const KINDS: Readonly<Record<ReadIndexSource, string>> = {
 export interface GroupMetrics {
   readonly proposals: Counter;
   readonly proposalsFailed: (reason: string) => Counter;
-  /** Commands that a leader refused because applying is too far behind, or because too many reads wait for a quorum. */
+  /** Commands that a leader rejected because applying is too far behind or too many reads are waiting for a quorum. */
   readonly overloaded: (reason: 'log' | 'reads') => Counter;
   readonly proposeLatency: Histogram;
   readonly readIndex: Counter;
   readonly witnessedReads: Counter;
   readonly readsInLog: Counter;
   readonly reads: (source: ReadIndexSource) => Counter;
-  /** Counts batches of reads whose lease ended before they were answered. */
+  /** Read batches whose lease expired before they were answered. */
   readonly leasesLost: Counter;
   readonly readIndexLatency: Histogram;
   readonly elections: (reason: string) => Counter;
@@ -52,81 +52,81 @@ export function createGroupMetrics(registry: MetricsRegistry): GroupMetrics {
     reads: (source) =>
       (reads[source] ??= registry.counter(
         'raft_reads_total',
-        'Reads that got their index here: by a quorum, under a lease, from the leader (follower), or a known one (stale)',
+        'Reads by the source of their read index: a quorum, a lease, the leader (follower) or a cached index (stale)',
         { kind: KINDS[source] },
       )),
     leasesLost: registry.counter(
       'raft_leases_lost_total',
-      'Batches of reads whose lease ended between reading and answering: a quorum was asked instead',
+      'Read batches that fell back to a quorum read because the lease expired before the reply was sent',
     ),
     proposals: registry.counter('raft_proposals_total', 'Entries proposed by this node as leader'),
     proposalsFailed: (reason) =>
-      registry.counter('raft_proposals_failed_total', 'Entries refused before the append', { reason }),
+      registry.counter('raft_proposals_failed_total', 'Proposals rejected before they were appended to the log', { reason }),
     overloaded: (reason) => registry.counter('overloaded_total', OVERLOADED_HELP, { reason }),
     proposeLatency: registry.histogram(
       'raft_propose_latency_seconds',
-      'From the proposal of an entry to its application on the leader',
+      'Time from proposing an entry to applying it on the leader',
     ),
     readIndex: registry.counter('raft_read_index_total', 'Reads confirmed by a ReadIndex round'),
     witnessedReads: registry.counter(
       'raft_witnessed_reads_total',
-      'Forwarded reads that needed no ReadIndex round, because a follower forwarded them',
+      'Forwarded reads that skipped the ReadIndex round because the forwarding follower confirmed the leader',
     ),
     readsInLog: registry.counter(
       'raft_reads_in_log_total',
-      'Reads answered from their place in the log, behind writes of their connection',
+      'Reads that went through the log to stay ordered after writes on the same connection',
     ),
     readIndexLatency: registry.histogram(
       'raft_read_index_latency_seconds',
-      'From asking for a read index to its confirmation',
+      'Time from requesting a read index until it is confirmed',
     ),
     elections: (reason) =>
       registry.counter('raft_elections_total', 'Elections started or won by this node', { reason }),
     leaderTenure: registry.histogram(
       'shard_leader_tenure_seconds',
-      'How long leaderships of this node lasted that are over',
+      'How long this node was leader of a shard, recorded when the leadership ends',
       {},
       [0.1, 1, 10, 60, 600, 3600, 86_400],
     ),
-    leaderChanges: registry.counter('shard_leader_changes_total', 'Changes of leader seen by this node'),
-    expired: registry.counter('cache_expired_total', 'Items dropped because their time was over'),
+    leaderChanges: registry.counter('shard_leader_changes_total', 'Leader changes seen by this node'),
+    expired: registry.counter('cache_expired_total', 'Keys removed because they expired'),
     evictedByRules: registry.counter(
       'rule_evicted_total',
-      'Items dropped because their prefix was above its limit',
+      'Keys evicted because their prefix exceeded its limit',
     ),
     redelivered: registry.counter(
       'pops_redelivered_total',
-      "Pops that were undone because their client's node went silent",
+      "Popped elements put back for redelivery because the client's node stopped responding",
     ),
     lockWaits: registry.counter(
       'lock_conflicts_total',
-      'Commands that met a lock of a transaction across shards',
+      'Commands that hit a key locked by a cross-shard transaction',
     ),
     lockTimeouts: registry.counter(
       'lock_timeouts_total',
-      'Commands that failed because a key stayed locked for too long',
+      'Commands that timed out waiting for a locked key',
     ),
     evicted: (reason) =>
       registry.counter(
         'cache_evicted_total',
-        'Items dropped to make room, counted by the leader: for bytes (memory) or for their number (items)',
+        'Keys evicted to stay within the byte limit (memory) or the key limit (items), counted by the leader',
         { reason },
       ),
     feedResyncs: (reason) =>
       registry.counter(
         'feed_resyncs_total',
-        'Readers of a change feed here that had to take a state: what they had not read was gone, or is not of its history',
+        'Change feed readers that needed a full resync because their position was too old or from another history',
         { reason },
       ),
     snapshotStreamBytes: (direction) =>
-      registry.counter('snapshot_stream_bytes_total', 'Bytes of checkpoints streamed', { direction }),
+      registry.counter('snapshot_stream_bytes_total', 'Snapshot bytes sent to or received from other nodes', { direction }),
     migrationBytes: registry.counter(
       'migration_bytes_total',
-      'Bytes of checkpoints sent to newcomers of moves, counted by the senders',
+      'Snapshot bytes sent to new replicas during replica moves, counted by the sender',
     ),
     snapshotsResumed: registry.counter(
       'snapshots_resumed_total',
-      'Transfers of checkpoints that went on where an earlier one had broken off, counted at both ends',
+      'Snapshot transfers that resumed after an interruption, counted by both sender and receiver',
     ),
     snapshotsFailed: (reason) =>
       registry.counter('snapshots_failed_total', SNAPSHOTS_FAILED_HELP, { reason }),

@@ -1,4 +1,4 @@
-/** What a replica and its parts need of the node that they run on. */
+/** The services that a replica and its components need from the node that hosts them. */
 import type { Fatal, GroupId, MonoMs, NodeId, ReplicaId, WallMs } from '../base/index.js';
 import type { Clock, ReplicaObserver } from '../ports/index.js';
 import type { Message } from '../raft/index.js';
@@ -14,61 +14,65 @@ export interface HostServices {
   readonly store: LogStore;
   readonly checkpoints: CheckpointStore;
   readonly metrics: GroupMetrics;
-  /** The limits that all snapshot streams of the node share. */
+  /** The rate limits shared by all snapshot streams on the node. */
   readonly snapshotTraffic: SnapshotTraffic;
   readonly largeRequestSlot: LargeRequestSlot;
   readonly observer: ReplicaObserver | null;
-  /** Null on a node without tracing. */
+  /** Null if tracing is disabled. */
   readonly stages: CommandStages | null;
   readonly fatal: Fatal;
-  /** The process is about to exit. A state machine throws after `fatal` if its cold tier can't be read; that is no bug. */
+  /**
+   * True if the process is about to exit. A state machine that can't read its cold tier calls `fatal` and then throws,
+   * and that exception must not be treated as a bug.
+   */
   readonly isExiting?: boolean;
-  /** This node's wall clock, or the median of the peers' clocks when this one is ahead of it. */
+  /** Returns this node's wall clock, or the median of its peers' clocks if the local clock is ahead of the median. */
   trustedWallMs(): WallMs;
-  /** Gives the wall clock that most nodes go by, from this node's own one (`ClockOffsets` in host/). */
+  /** Converts this node's wall clock to the time that most nodes agree on (see `ClockOffsets` in host/). */
   readonly clockOffsets: { clusterWallMs(ownWallMs: WallMs, monoMs: MonoMs): WallMs };
-  /** Adds a message to the frame that leaves for the node of its receiver in this turn. */
+  /** Adds a message to the frame that is sent to the recipient's node in this turn. */
   send(group: GroupId, message: Message): void;
-  /** Calls `run` once everything that the open write batch holds now is durable. */
+  /** Calls `run` once everything that is currently in the open write batch is durable. */
   whenDurable(run: () => void): void;
-  /** The node on which a replica lives; 0 when that is not known. */
+  /** Returns the node that hosts a replica, or 0 if it is unknown. */
   nodeOf(group: GroupId, replica: ReplicaId): NodeId;
-  /** Whether nothing is heard of a node. When it is heard again, the groups that quiesced without it are woken. */
+  /** Whether a node has stopped responding. When it returns, the groups that quiesced without it are woken. */
   isNodeDown(node: NodeId): boolean;
-  /** The node that answers read rounds first; 0 while they are to go to all voters. */
+  /** The node that acknowledges read rounds fastest, or 0 if rounds should go to all voters. */
   readonly nearestNode: NodeId;
-  /** Whether some node of the cluster is being restarted. Work that can wait is put off meanwhile. */
+  /** Whether any node in the cluster is restarting. Non-urgent work is postponed during a restart. */
   readonly isNodeRestarting: boolean;
-  /** Whether other checkpoints wait for the one that is being written. */
+  /** Whether other checkpoints are queued behind the one that is being written. */
   readonly hasWaitingCheckpoints: boolean;
   /**
-   * Calls `start` when a checkpoint may be written: a node writes one at a time. `start` must call `done` at
-   * the end.
+   * Queues a checkpoint, because a node writes only one at a time. `start` is called when it is this checkpoint's turn,
+   * and must call `done` when it finishes.
    */
   queueCheckpoint(start: (done: () => void) => void): void;
-  /** Sends a frame on the bulk channel; false when the link is full or down. */
+  /** Sends a frame on the bulk channel. Returns false if the link is full or down. */
   sendBulk(node: NodeId, frame: Uint8Array): boolean;
-  /** A number for a snapshot transfer, unique since the start of this process. */
+  /** Returns a snapshot transfer id that is unique within this process. */
   nextTransferId(): number;
 }
 
 const LARGE_BYTES = 8 * 1024 * 1024;
 
 /**
- * Bounds the memory of a node's paused requests. Every shard may have one, and each may allocate up to its budget. So only
- * one at a time may continue once it has allocated much, and the others wait for it to finish.
+ * Limits the memory used by a node's paused requests. Each shard can have one paused request, which may allocate up to
+ * its budget. Among the requests that have already allocated a lot, only one may continue, and the rest wait for it to
+ * finish.
  */
 export class LargeRequestSlot {
   private holder: Machine | null = null;
 
-  /** Whether the paused request of this state machine may continue now. */
+  /** Whether this state machine's paused request may continue now. */
   mayContinue(machine: Machine): boolean {
     if (!isLarge(machine)) return true;
     if (this.holder === null || !isLarge(this.holder)) this.holder = machine;
     return this.holder === machine;
   }
 
-  /** The replica of this state machine has stopped. */
+  /** Frees the slot if this state machine holds it, for example because its replica has stopped. */
   release(machine: Machine): void {
     if (this.holder === machine) this.holder = null;
   }

@@ -1,4 +1,4 @@
-/** Level 4: one replica of a group. replica.ts drives it; the other files each hold one of its concerns. */
+/** Level 4: one replica of a Raft group. replica.ts drives the replica, and each other file covers one concern. */
 export type { CheckpointLimits, CheckpointOutcome } from './snapshots/replica-checkpoints.js';
 export {
   ChangeSubscriptions,

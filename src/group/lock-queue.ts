@@ -1,13 +1,16 @@
 /**
- * Holds the commands that meet the locks of transactions across shards, before they reach the log or the reads
- * (docs/decisions/0116-transactions-across-shards.md). Only a leader uses it, and only while its shard has locks or is about to.
+ * Queues commands that conflict with the locks of cross-shard transactions, before they reach the log or the read queue
+ * (docs/decisions/0116-transactions-across-shards.md). Only a leader uses this queue, and only while its shard has
+ * locks or is about to have some.
  *
- * A *lane* stands for a connection. Invariants:
- * - The commands of a lane leave in their order. One that may meet a lock only when it runs, as a script may, is answered before the
- *   next one leaves.
- * - A `prepare` counts as a lock from the moment it leaves, and the reads before it are answered before it is applied.
- * - A `prepare` doesn't overtake a command that waits for the same key, unless that command waits for a stuck transaction.
- * - A `prepare` that has waited for a stuck transaction of its own driver goes back. Otherwise a dead driver's would take the lock in turn.
+ * A *lane* represents a connection. A transaction's *driver* is the node that coordinates it. Invariants:
+ * - A lane's commands leave the queue in order. If a command's conflicts are only known when it runs, as with a script,
+ *   it is answered before the next command leaves.
+ * - A `prepare` counts as a lock as soon as it leaves the queue. Earlier reads are answered before it is applied.
+ * - A `prepare` doesn't overtake a command that is waiting for the same key, unless that command is blocked by a stuck
+ *   transaction.
+ * - A `prepare` that waited for a stuck transaction from the same driver is returned to the driver to be resent.
+ *   Otherwise a dead driver's queued transactions would take the lock one after another.
  */
 import { copyBytes, type ErrorReason, type MonoMs, type NodeId } from '../base/index.js';
 import {
@@ -29,11 +32,14 @@ import { CommandFlag, withFlag, type CommandSink } from './commands.js';
 import type { HostServices } from './host-services.js';
 import type { ReplicaContext } from './replica-context.js';
 
-/** Longer than it takes to resolve the locks of a dead driver, and shorter than a request's default deadline. */
+/** Longer than it takes to resolve a dead driver's locks, and shorter than a request's default deadline. */
 export const LOCK_WAIT_MS_MAX = 4000;
-/** A transaction that has had its locks for this long may have them for much longer. */
+/** A transaction that has held its locks this long is considered stuck, and may hold them much longer. */
 const STUCK_AFTER_MS = 500;
-/** A lane with this many commands behind a script waits for all locks to go, so that they can leave together. */
+/**
+ * Once this many commands are queued behind a script, the lane waits until all locks are released, so that the commands
+ * can leave together.
+ */
 const BACKLOG_MAX = 8;
 const RECENT_KEYS_MAX = 64;
 
@@ -41,18 +47,18 @@ const NO_LANE = 0;
 const NO_LOCKS: LockSet = { locks: [], isWholeShard: false, isRead: true };
 const WHOLE_SHARD: LockSet = { locks: [], isWholeShard: true, isRead: false };
 const LOCKED = Uint8Array.of(Tag.error, KvError.locked);
-/** The int 0: see `beginPrepare`. */
+/** The integer reply 0, which makes the driver resend the `prepare`. See `beginPrepare`. */
 const SEND_AGAIN = Uint8Array.of(Tag.int, 0, 0, 0, 0, 0, 0, 0, 0);
 
 const footprint = new Footprint();
 
-/** Passes a command on to the log or the reads, as its flags say. */
+/** Passes a command to the log or to the read queue, depending on its flags. */
 export type PassCommand = (command: Uint8Array, sink: CommandSink, token: number, flags: number) => void;
 
-/** A command that waits, or whose result the queue has to see. */
+/** A command that is waiting for a lock, or whose result the queue must inspect. */
 class QueuedCommand implements CommandSink {
   readonly reroutes?: true;
-  /** It is a `prepare` that has waited for a stuck transaction of its own driver, which may be dead. */
+  /** Set on a `prepare` that waited for a stuck transaction from the same driver, because that driver may be dead. */
   isSuspect = false;
 
   constructor(
@@ -83,7 +89,7 @@ class QueuedCommand implements CommandSink {
     return !this.isPrepare || this.has(PartFlag.waits);
   }
 
-  /** What a `prepare` in flight may be about to lock. */
+  /** The locks that an in-flight `prepare` may be about to take. */
   get claim(): LockSet {
     return this.isUncertain ? { ...WHOLE_SHARD, isRead: this.needs.isRead } : this.needs;
   }
@@ -107,22 +113,22 @@ class QueuedCommand implements CommandSink {
 }
 
 export class LockQueue {
-  /** How many commands have met a locked key since `takeConflicts`, and the beginnings of the last of these keys. */
+  /** The number of lock conflicts since the last `takeConflicts`, and the most recent conflicting keys, truncated. */
   private conflictCount = 0;
   private readonly recentKeys: Uint8Array[] = [];
 
   private waiting: QueuedCommand[] = [];
-  /** Those that are not to wait. They are answered in the next turn. */
+  /** Blocked commands that aren't allowed to wait. They are answered in the next turn. */
   private rejected: QueuedCommand[] = [];
   private readonly inFlight = new Set<QueuedCommand>();
-  /** The number of waiting commands, for each lane that is held up. */
+  /** The number of waiting commands in each blocked lane. */
   private readonly backlogs = new Map<number, number>();
   private readonly claimed = new LockTable();
   private readonly wanted = new LockTable();
   private readonly stuck = new LockTable();
-  /** `releaseCount` when the waiting commands were checked last; null if they have to be checked again. */
+  /** The value of `releaseCount` when the waiting commands were last checked. Null forces another check. */
   private checkedAt: number | null = null;
-  /** Until this entry is applied, earlier leaders may have locked keys that the state doesn't show. */
+  /** Until this entry is applied, entries from earlier leaders may lock keys that the state doesn't show as locked. */
   private settledIndex = 0;
 
   constructor(
@@ -131,7 +137,7 @@ export class LockQueue {
     private readonly pass: PassCommand,
   ) {}
 
-  /** Whether the leader has to give this command to `take`. */
+  /** Whether the leader must pass this command to `take`. */
   isNeededFor(op: number): boolean {
     if (op === Op.prepare) return true;
     const { transactions } = this.replica.machine;
@@ -155,13 +161,13 @@ export class LockQueue {
     return this.replica.appliedIndex >= this.settledIndex || !this.transactions.isUsed;
   }
 
-  /** A leadership begins. */
+  /** Called when this replica becomes leader. */
   restart(): void {
     this.settledIndex = this.replica.raft.lastIndex;
     this.checkedAt = null;
   }
 
-  /** Returns false if the command is none of the queue's business, and the caller is to submit it. */
+  /** Takes over a command. Returns false if the queue doesn't need to handle it, and the caller must submit it. */
   take(
     bytes: Uint8Array,
     start: number,
@@ -174,7 +180,7 @@ export class LockQueue {
     const { replica } = this;
     const op = bytes[start] as number;
     if (replica.raft.role !== 'leader' || replica.machine.transactions === undefined) return false;
-    // A transaction's requests must never wait behind others because their lanes have the same number.
+    // A transaction's requests get no lane, so that they never wait behind commands with the same lane number.
     const lane = isOfTransaction(op) ? NO_LANE : givenLane;
     const needs = footprint.read(replica.machine as KeyHasher, bytes, start, end);
     const isUncertain = needs.isUncertain && (op === Op.prepare || this.mayHaveLocks);
@@ -205,7 +211,7 @@ export class LockQueue {
     return this.transactions.locks.blocks(needs) || this.claimed.blocks(needs);
   }
 
-  /** Sends the command, or keeps it. Returns false if it has met a lock itself. */
+  /** Sends the command or queues it. Returns false if the command itself conflicts with a lock. */
   private admit(queued: QueuedCommand): boolean {
     const { backlogs } = this;
     const { lane, needs } = queued;
@@ -244,11 +250,12 @@ export class LockQueue {
     this.inFlight.add(queued);
     if (isPrepare) this.claimed.add(queued.claim);
     else if (lane !== NO_LANE) this.backlogs.set(lane, 0);
-    // Through the log, so that it stays behind the earlier reads although it has another sink. It overtakes no write that waits for memory.
+    // Send it through the log, which keeps it after earlier reads even though its sink is different. It also can't
+    // overtake writes that are waiting for memory.
     this.pass(command, queued, token, withFlag(CommandFlag.readInLog, CommandFlag.afterReads));
   }
 
-  /** Returns true if the command has met a lock on a key that it didn't name, and waits again. */
+  /** Returns true if the command was requeued because it hit a lock on a key that it didn't declare. */
   onAnswered(queued: QueuedCommand, hasMetLock: boolean): boolean {
     if (!this.inFlight.delete(queued)) return false;
     if (queued.isPrepare) this.claimed.remove(queued.claim);
@@ -283,14 +290,14 @@ export class LockQueue {
     if (recentKeys.push(name) > RECENT_KEYS_MAX) recentKeys.shift();
   }
 
-  /** Null if there were none since the last call. */
+  /** Returns and resets the conflict statistics, or returns null if there were no conflicts since the last call. */
   takeConflicts(): { readonly count: number; readonly keys: readonly Uint8Array[] } | null {
     const { conflictCount: count } = this;
     this.conflictCount = 0;
     return count === 0 ? null : { count, keys: this.recentKeys.splice(0) };
   }
 
-  /** After entries were applied: sends the commands that needn't wait any more. */
+  /** Called after entries are applied. Sends the commands that are no longer blocked. */
   poll(): void {
     if (this.rejected.length > 0)
       for (const queued of this.rejected.splice(0)) answer(queued, queued.isSuspect ? SEND_AGAIN : LOCKED);
@@ -298,7 +305,7 @@ export class LockQueue {
     if (this.isSettled && this.checkedAt !== this.transactions.releaseCount) this.check(-Infinity);
   }
 
-  /** Once a tick: ends the waits that have lasted too long. */
+  /** Called on every tick. Detects stuck transactions and times out commands that have waited too long. */
   tick(nowMs: MonoMs): void {
     this.stuck.clear();
     if (this.waiting.length === 0) return;
@@ -329,12 +336,14 @@ export class LockQueue {
       if (isOverdue && this.isLocked(queued.needs, queued.isUncertain)) overdue.push(queued);
       else this.admit(queued);
     }
-    // Last, since an answer may make its connection submit the next command.
+    // Do this last, because a reply may cause its connection to submit the next command.
     this.host.metrics.lockTimeouts.inc(overdue.length);
     for (const queued of overdue) answer(queued, LOCKED);
   }
 
-  /** The leadership has ended. The commands in flight get their results from the log. */
+  /**
+   * Rejects the queued commands when this replica loses leadership. In-flight commands get their results from the log.
+   */
   refuse(reason: ErrorReason): void {
     const refused = [...this.rejected, ...this.waiting];
     this.rejected = [];

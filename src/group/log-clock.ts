@@ -1,29 +1,29 @@
 /**
- * The clock of a group's leader, with which it stamps entries. Items expire by these stamps, so the clock
- * never goes back.
+ * The clock that a group's leader uses to timestamp entries. Items expire according to these timestamps, so the clock
+ * never goes backward.
  *
- * A leadership begins with the last stamp of the log or the wall clock, whichever is later. From there the
- * clock follows the monotonic clock, so that a backward jump of the wall clock has no effect. While it is
- * ahead of the wall clock it runs at 90 % of its speed. It follows a forward step of the wall clock only if
- * the median of the peers' clocks agrees (`trustedWallMs`).
+ * A new leader starts from the log's last timestamp or the wall clock, whichever is later. From then on the log clock
+ * follows the monotonic clock, so a backward jump of the wall clock has no effect. While the log clock is ahead of the
+ * wall clock, it runs at 90% speed. It follows a forward jump of the wall clock only if the median of the peers' clocks
+ * agrees (`trustedWallMs`).
  */
 import type { MonoMs, WallMs } from '../base/index.js';
 import type { Clock } from '../ports/index.js';
 import type { HostServices } from './host-services.js';
 
-/** The speed while the clock is ahead of the wall clock. */
+/** The clock's relative speed while it is ahead of the wall clock. */
 const SLOWED_RATE = 0.9;
-/** A smaller difference comes from scheduling, and is no step of the wall clock. */
+/** Smaller differences are caused by scheduling jitter and don't count as a wall clock jump. */
 const STEP_MS = 50;
-/** The clocks of nodes may differ by this much even if their time service works. */
+/** The clock skew that nodes can have even when time synchronization is working. */
 const CLOCKS_APART_MS_MAX = 500;
 
 /**
- * By how many milliseconds the time of a group's log is ahead of the wall clock that most nodes go by; 0 when
- * the difference is no more than clocks may differ.
+ * Returns how many milliseconds a group's log time is ahead of the wall clock time that most nodes agree on, or 0 if
+ * the difference is within normal clock skew.
  *
- * `trustedWallMs` is never ahead of that wall clock. So the peers' clocks are compared only if the log's time
- * is ahead of it.
+ * `trustedWallMs` is never ahead of that cluster-wide time, so the peers' clocks only need to be consulted if the log
+ * time is ahead of `trustedWallMs`.
  */
 export function aheadOfMostClocks(
   logTimeMs: number,
@@ -48,16 +48,16 @@ export class LogClock {
   private currentMs = 0;
   private lastMonoMs: MonoMs = 0;
 
-  /** A leadership begins. `lastStampMs` is the stamp of the last applied entry. */
+  /** Called when this replica becomes leader. `lastStampMs` is the timestamp of the last applied entry. */
   restart(lastStampMs: number, wallMs: WallMs, monoMs: MonoMs): void {
     this.currentMs = Math.max(lastStampMs, wallMs);
     this.lastMonoMs = monoMs;
   }
 
   /**
-   * The present time in milliseconds. `trustedWallMs` is the wall clock, or the median of the peers' clocks
-   * when it is ahead of that. `appliedStampMs` is the stamp of the last applied entry: entries of earlier
-   * leaders may be applied after this leadership began.
+   * Returns the current log time in milliseconds. `trustedWallMs` is the wall clock, capped at the median of the peers'
+   * clocks. `appliedStampMs` is the timestamp of the last applied entry. It is needed because entries from earlier
+   * leaders may be applied after this replica became leader.
    */
   now(monoMs: MonoMs, trustedWallMs: WallMs, appliedStampMs = 0): number {
     if (appliedStampMs > this.currentMs) this.currentMs = appliedStampMs;

@@ -1,27 +1,26 @@
 /**
- * Two checks of a leader's messages that show a replica that entries were lost although they had been
- * acknowledged. If one of them fails, the replica can't be trusted any more, and is replaced
- * (docs/decisions/0034-without-fsync.md).
+ * Two checks that use the leader's messages to detect that acknowledged entries were lost. A replica that fails either
+ * check can no longer be trusted and is replaced (docs/decisions/0034-without-fsync.md).
  */
 import type { ReplicaId, Term } from '../base/index.js';
 import type { Message, Raft, StepVerdict } from '../raft/index.js';
 
 type Heartbeat = Extract<Message, { readonly type: 'heartbeat' }>;
 
-/** One such heartbeat may be the mistake of a damaged peer; a leader that repeats it is right. */
+/** A single such heartbeat could come from a faulty peer, so the leader must repeat it this many times. */
 const HEARTBEATS_MIN = 10;
 
 /**
- * This replica's log lost its end: it acknowledged entries that its disk did not keep. A leader never tells a
- * follower a commit index beyond what that follower acknowledged, so a heartbeat that does is malformed
- * (raft/dispatch.ts), unless the follower's log has become shorter.
+ * Detects that this replica lost the end of its log, because its disk didn't keep entries that it acknowledged. A
+ * leader never sends a follower a commit index above what the follower acknowledged. A heartbeat with such an index is
+ * therefore either malformed (raft/dispatch.ts) or proof that the follower's log has shrunk.
  */
 export class LostTailCheck {
   private leader: ReplicaId = 0;
   private term: Term = 0;
   private heartbeats = 0;
 
-  /** True once the leader has said often enough that the log should be longer. */
+  /** Returns true once enough consecutive heartbeats have shown that the log should be longer. */
   onHeartbeat({ from, term, commit }: Heartbeat, verdict: StepVerdict, lastIndex: number): boolean {
     if (verdict !== 'malformed' || !(commit > lastIndex)) {
       this.heartbeats = 0;
@@ -35,19 +34,18 @@ export class LostTailCheck {
 }
 
 /**
- * The group lost an entry that this replica knows to be committed. Raft rules that out as long as
- * acknowledged entries are durable. Without fsync a power loss may take the entry from most replicas, and the
- * group then continues with a shorter log. A replica that still has the entry holds a state that the others
- * never reach.
+ * Detects that the group lost an entry that this replica knows to be committed. Raft rules this out as long as
+ * acknowledged entries are durable. Without fsync, however, a power loss can remove the entry from a majority, and the
+ * group then continues with a shorter log. A replica that still has the entry has diverged from the others.
  *
- * A leader that has the entry never asks about a place before it: it begins at the end of its own log, and
- * goes back no further than to where the two logs agree.
+ * A leader that has the entry never probes an index before it. It starts at the end of its own log and backs up only to
+ * where the two logs match.
  */
 export class LostCommitCheck {
-  /** The leaders of all terms up to this one have the committed entries. */
+  /** The leaders of all terms up to this one are known to have the committed entries. */
   private confirmedTerm: Term = 0;
 
-  /** Returns true when the message shows that its leader lacks a committed entry. */
+  /** Returns true if the message shows that its leader is missing a committed entry. */
   contradicts(message: Message, raft: Pick<Raft, 'commit' | 'lastIndex' | 'term' | 'termAt'>): boolean {
     const { term } = message;
     if (term <= this.confirmedTerm || term < raft.term) return false;
@@ -59,7 +57,7 @@ export class LostCommitCheck {
   }
 }
 
-/** Whether the sender's log has this replica's entry at `index`; null when the message doesn't show it. */
+/** Whether the sender's log contains this replica's entry at `index`. Returns null if the message is inconclusive. */
 function hasEntry(
   message: Extract<Message, { readonly type: 'append' | 'snapshot' }>,
   index: number,

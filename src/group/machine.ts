@@ -1,6 +1,6 @@
 /**
- * The state machine of a replica. Besides `apply` a replica uses it for reads, expired items, state hashes
- * and memory.
+ * The interface of a replica's state machine. In addition to `apply`, the replica uses it for reads, expiration, state
+ * hashes and memory management.
  */
 import type { ByteWriter, LinkedKeys, LogIndex, Ownership, Term } from '../base/index.js';
 import type {
@@ -27,23 +27,23 @@ export interface MachineFigures {
   readonly items: number;
   /** Bytes of keys and values in memory. */
   readonly bytes: number;
-  /** The part of `items` that is on disk, and the bytes of their keys and values. */
+  /** How many of the `items` are on disk, and the total size of their keys and values. */
   readonly coldItems: number;
   readonly coldBytes: number;
   readonly sessions: number;
-  /** Writes that clients repeated in their session, since the process started. */
+  /** The number of duplicate writes that sessions have detected since the process started. */
   readonly sessionDuplicates: number;
 }
 
-/** Where apply threw (docs/decisions/0073-apply-failures.md). */
+/** The place in the log where applying threw an exception (docs/decisions/0073-apply-failures.md). */
 export interface Halt {
   readonly index: LogIndex;
   readonly term: Term;
-  /** The position of the failing request in the entry; -1 if the failure was outside of any request. */
+  /** The failing request's position in the entry, or -1 if the failure happened outside any request. */
   readonly position: number;
 }
 
-/** The state machine threw `cause`, so its state can't be trusted. `halt` is null if a read threw. */
+/** The state machine threw `cause`, so its state can't be trusted. `halt` is null if the exception came from a read. */
 export class MachineFailure extends Error {
   override readonly name = 'MachineFailure';
 
@@ -51,119 +51,118 @@ export class MachineFailure extends Error {
     cause: unknown,
     readonly halt: Halt | null,
   ) {
-    super('the state machine threw', { cause });
+    super('the state machine threw an exception', { cause });
   }
 }
 
 export interface Machine extends StateMachine {
-  /** The position in its entry of the request that is being applied; -1 outside of any request. */
+  /** The current request's position in the entry that is being applied, or -1 outside any request. */
   readonly runningPosition?: number;
   /**
-   * Runs one read. 'needs_time': the answer depends on time that the log has not reached, and nothing was
-   * written to `out`. 'paused': the read is long, and `continueRead` does its next part.
+   * Runs one read. Returns 'needs_time', without writing to `out`, if the result depends on a time that the log hasn't
+   * reached yet. Returns 'paused' if the read is long-running; call `continueRead` to run its next slice.
    */
   read(bytes: Uint8Array, start: number, end: number, nowMs: number, out: ByteWriter): ReadStatus;
-  /** Runs one read as of `stampMs`, the stamp of the entry that is about to be applied. It never needs time. */
+  /** Runs one read as of `stampMs`, the timestamp of the entry about to be applied. Never returns 'needs_time'. */
   readAt(bytes: Uint8Array, start: number, end: number, stampMs: number, out: ByteWriter): ReadStatus;
   /** See `Kv.prefetchReads`. Has no effect on results. */
   prefetchReads?(bytes: Uint8Array, ends: readonly number[], first: number): number;
   /** See `Kv.wasReadShort`. */
   readonly wasReadShort?: boolean;
   continueRead?(): ReadStatus;
-  /** Drops the paused read, if there is one. */
+  /** Cancels the paused read, if there is one. */
   cancelRead?(): void;
-  /** What a paused request or read has allocated, in bytes; 0 if there is none. */
+  /** The bytes allocated by a paused request or read, or 0 if nothing is paused. */
   readonly requestMemoryBytes?: number;
-  /** When the next item expires, in milliseconds of log time; Infinity when none does. */
+  /** Returns the log time in milliseconds at which the next item expires, or Infinity if no item has a TTL. */
   nextDueMs(): number;
-  /** For metrics. Absent if the machine keeps no items. */
+  /** Returns statistics for metrics. Absent if the state machine stores no items. */
   figures?(): MachineFigures;
-  /** Figures of each database that has items, for INFO. Absent if the machine keeps no items. */
+  /** Returns statistics for each non-empty database, for INFO. Absent if the state machine stores no items. */
   databaseFigures?(): readonly DatabaseFigures[];
-  /** The hash of the state after this entry; null when it was not recorded, or is recorded no more. */
+  /** Returns the state hash after this entry, or null if that hash was never recorded or has been discarded. */
   hashAt?(index: LogIndex): string | null;
-  /** The recorded hashes up to this index, oldest first: u64 index | u64 hash each. */
+  /** Returns the recorded hashes up to this index, oldest first, each encoded as u64 index | u64 hash. */
   hashesUpTo?(index: LogIndex): Uint8Array;
-  /** Hashes the present state again, item by item. Absent if there is nothing to hash. */
+  /** Recomputes the hash of the current state, item by item. Absent if there is nothing to hash. */
   rehash?(): StateRehash;
-  /** Frees memory, in a step of at most `itemsMax` items, while the replica is idle. Has no effect on results. */
+  /** Frees memory while the replica is idle, processing at most `itemsMax` items per call. Doesn't affect results. */
   maintain?(itemsMax: number): boolean;
-  /** The replica was removed. The machine frees its memory in steps, and is not used any more. */
+  /** Called when the replica is removed. The state machine frees its memory incrementally and can't be used again. */
   close?(): void;
-  /** Whether `maintain` has more to do, so that the group should not quiesce yet. */
+  /** Whether `maintain` has more work, in which case the group shouldn't quiesce yet. */
   readonly isCompacting?: boolean;
-  /** Writes a command that removes up to `countMax` items that have expired at `nowMs`. Returns how many it names. */
+  /** Writes a command that removes up to `countMax` items that have expired by `nowMs`. Returns the number of items. */
   encodeReap(nowMs: number, countMax: number, out: ByteWriter): number;
   /**
-   * By how many milliseconds the log's time is ahead of the wall clock. Set by the replica; absent if no item
-   * has a time of day.
+   * How many milliseconds the log time is ahead of the wall clock. Set by the replica. Absent if the state machine has
+   * no items with absolute expiration times.
    */
   aheadOfWallMs?: number;
-  /** The cluster version that the group's log has reached. Absent for the meta group, whose state has it. */
+  /** The cluster version that the group's log has reached. Absent for the meta group, which keeps it in its state. */
   readonly clusterVersion?: number;
   /** The change feed. Absent for the meta group. */
   readonly feed?: ChangeFeed;
   /**
-   * Reads the item that an event of the feed left, unless a later event replaced it. `into` is a view, valid
-   * until the next call.
+   * Reads the item that a feed event wrote. Returns false if a later event has replaced it. `into` is a view that is
+   * valid until the next call.
    */
   itemOf?(hash: number, version: number, into: Item): boolean;
-  /** Visits the items of one page. `cursor` is 0 at first, then what the last call returned, which is 0 at the end. */
+  /** Visits one page of items. Start with `cursor` 0, then pass the previous result until it is 0 again. */
   sweep?(cursor: number, into: Item, visit: () => void): number;
-  /** Tells the sampler how keys are used, until a snapshot is loaded. */
+  /** Reports key accesses to the sampler. Loading a snapshot detaches the sampler. */
   setSampler?(sampler: KeySampler | null): void;
   /** Pops that may have to be redelivered, by session. Absent for the meta group. */
   readonly unsettledPops?: ReadonlyMap<number, SessionPops>;
-  /** The shard's share of the transactions across shards, and the hash of its keys. Absent for the meta group. */
+  /** The shard's part of each cross-shard transaction, and its key hash function. Absent for the meta group. */
   readonly transactions?: ShardTransactions;
   hash?(bytes: Uint8Array, start: number, end: number): number;
-  /** Absent if the machine keeps no items that could be evicted. */
+  /** Absent if the state machine has no evictable items. */
   readonly memory?: MachineMemory;
 }
 
-/** What a leader needs to know to keep a shard within its budget (writes/write-admission.ts). */
+/** The information that a leader needs to keep a shard within its memory budget (writes/write-admission.ts). */
 export interface MachineMemory extends ValueLengths {
   readonly readOnly: ReadOnlyMode;
   readonly ownership: Ownership;
-  /** The record of keys that were used together across slots, including expired entries. */
+  /** The keys from different slots that have been used together, including expired records. */
   readonly links: readonly LinkedKeys[];
-  /** Removes and returns the links that reads have shown, for an `addLinks` command; null if there are none. */
+  /** Removes and returns the links that reads have discovered, for an `addLinks` command. Null if there are none. */
   takeReadLinks(): readonly LinkedKeys[] | null;
   /** Whether the leader has to propose `dropStrays`. */
   readonly isDroppingStrays: boolean;
-  /** Whether a placement has its slot in this shard. */
+  /** Whether any placement's slot is in this shard. */
   readonly hasPlacedKeys: boolean;
-  /** The part of `charge` that is placed keys which are never evicted. */
+  /** The part of `charge` that comes from placed keys that are never evicted. */
   readonly queueBytes: number;
-  /** The sum of the items' charges. */
+  /** The total size that the items count against the budget. */
   readonly charge: number;
-  /** Items in memory, … */
+  /** The number of items in memory. */
   readonly itemCount: number;
-  /** … and the bytes of their keys and values. */
+  /** The total size of the in-memory keys and values. */
   readonly bytes: number;
-  /** All memory that is used for them. */
+  /** All memory used for the items, including overhead. */
   readonly memoryBytes: number;
-  /**
-   * The part of `memoryBytes` for items that were overwritten or removed, but are kept while a checkpoint is
-   * being written.
-   */
+  /** The part of `memoryBytes` used by overwritten or removed items that a checkpoint in progress still needs. */
   readonly pinnedBytes: number;
   readonly budget: Budget;
-  /** The rules by key prefix, with their usage. */
+  /** The key prefix rules and their current usage. */
   readonly rules: ShardRules;
-  /** Writes the next command that a rule needs, if it can. Returns false when the next call should wait for a tick. */
+  /** Writes the next command that a rule needs, if possible. Returns false if the next call should wait for a tick. */
   encodeRuleCommand(rule: Rule, out: ByteWriter): boolean;
-  /** Chooses the items to evict; null when none may be evicted, and writes are refused when memory is full. */
+  /**
+   * Chooses the items to evict. Null if eviction is disabled, in which case writes are rejected when memory is full.
+   */
   readonly evictor: Evictor | null;
-  /** Writes the command that frees the memory of items which the evictor has chosen. */
+  /** Writes the command that evicts the items that the evictor chose. */
   encodeEviction(items: readonly ItemRef[], out: ByteWriter): void;
-  /** Whether the keys of the last `growthOf` can go straight to disk, so that the command may run while memory is full. */
+  /** Whether the command last passed to `growthOf` can write straight to disk, and so may run when memory is full. */
   mayWriteToDisk(): boolean;
-  /** Whether that command only replaces a value in memory with one that is no larger. */
+  /** Whether the command last passed to `growthOf` only replaces an in-memory value with one that is no larger. */
   addsNothing(): boolean;
   /** Null unless the shard may have items on disk. */
   readonly coldTier: ColdTier | null;
-  /** Whether the key of database 0 is on disk. */
+  /** Whether this key in database 0 is on disk. */
   isCold(key: Uint8Array): boolean;
   setEviction(policy: EvictionPolicy, seed: number): void;
 }

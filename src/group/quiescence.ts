@@ -1,38 +1,37 @@
 /**
- * One replica's share in quiescence (docs/decisions/0006-quiescence.md). It decides whether the replica has
- * no work left, so that its core may quiesce the group, and wakes a quiesced leader when items have
- * expired.
+ * The per-replica part of quiescence (docs/decisions/0006-quiescence.md). It determines when the replica is idle, so
+ * that the Raft core can quiesce the group, and it wakes a quiesced leader when items expire.
  *
- * `HostQuiescence` (host/quiescence.ts) has the node's share: it stops the ticks of quiesced replicas,
- * watches other nodes on their behalf, and wakes them when a node goes down or comes back.
+ * The per-node part is `HostQuiescence` (host/quiescence.ts). It stops ticking quiesced replicas, monitors other nodes
+ * on their behalf, and wakes them when a node goes down or comes back.
  */
 import type { ReplicaId } from '../base/index.js';
 import type { HostServices } from './host-services.js';
 import type { ReplicaContext } from './replica-context.js';
 
-/** A leader stays awake for an item that expires within this time. */
+/** A leader stays awake if an item will expire within this time. */
 const DUE_SOON_MS = 1000;
 
 /**
- * A leader stays awake while its table is being tidied up, but no longer than this: a minute. The rest is
- * done with the next writes.
+ * A leader stays awake while its table is being compacted, but for at most this many ticks (one minute). Compaction
+ * then continues with the next writes.
  */
 const TIDY_TICKS_MAX = 1200;
 
 export class ReplicaQuiescence {
-  /** Whether the host gives the replica ticks. */
+  /** Whether the host is ticking this replica. */
   ticking = false;
-  /** For how many ticks in a row the table has been tidied up. */
+  /** The number of consecutive ticks during which the table was being compacted. */
   private tidyTicks = 0;
 
   constructor(
     private readonly replica: ReplicaContext,
     private readonly host: HostServices,
-    /** Whether the replica has commands, entries or checkpoints under way. */
+    /** Whether the replica has commands, entries or checkpoints in progress. */
     private readonly hasWork: () => boolean,
   ) {}
 
-  /** Once a tick, on the leader. Returns true when the group has quiesced. */
+  /** Called on every tick of a leader. Returns true if the group is now quiesced. */
   tick(): boolean {
     const { machine, raft } = this.replica;
     this.tidyTicks = machine.isCompacting === true ? this.tidyTicks + 1 : 0;
@@ -40,7 +39,7 @@ export class ReplicaQuiescence {
     return raft.quiesced;
   }
 
-  /** Wakes a quiesced leader when items have expired; true when it did. */
+  /** Wakes a quiesced leader if items have expired, and returns whether it did. */
   wakeToReap(): boolean {
     const { replica } = this;
     const isDue =
@@ -49,7 +48,7 @@ export class ReplicaQuiescence {
     return isDue;
   }
 
-  /** `isLeaderLost`: the group's leader is known to be gone, so the replica campaigns without waiting for it. */
+  /** `isLeaderLost` means that the leader is known to be gone, so the replica campaigns without waiting for it. */
   wake(isLeaderLost: boolean): void {
     this.replica.raft.wake(isLeaderLost);
     this.replica.markDirty();

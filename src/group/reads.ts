@@ -1,6 +1,6 @@
 /**
- * The reads of a replica (docs/decisions/0007-reads.md). `ReadQueue` batches them, `ReadIndex` gets an index for
- * each batch, and `ReadExecutor` runs a batch once its index is applied.
+ * A replica's read path (docs/decisions/0007-reads.md). `ReadQueue` batches reads, `ReadIndex` obtains a read index for
+ * each batch, and `ReadExecutor` runs a batch once its index has been applied.
  */
 import {
   ANY_STALENESS_MS,
@@ -32,15 +32,15 @@ import type { ReplicaContext } from './replica-context.js';
 
 // ---- read queue -------------------------------------------------------------------------------------------------
 //
-// The reads of one replica that are not answered yet, in batches. Reads of one turn that get their read index
-// from the same source share a batch.
+// A replica's pending reads, in batches. Reads share a batch if they arrive in the same turn and get their read index
+// from the same source. A batch goes through these states:
 //
-//   open       collects the reads of this turn
-//   requested  waits for its read index
-//   confirmed  has its read index, and runs once the replica has applied the log up to it
+//   open       collecting the reads of the current turn
+//   requested  waiting for its read index
+//   confirmed  has its read index, and runs once the replica has applied the log up to that index
 //
-// A read may see an item that has expired by the clock, but not yet by the time of the log. The leader then
-// proposes a time entry, which has no commands and only advances the log's time, and the read waits for it.
+// A read may find an item that has expired by the clock, but not yet by log time. The leader then proposes a "time
+// entry", which has no commands and only advances the log time, and the read waits for that entry.
 
 const SOURCES: readonly ReadIndexSource[] = [
   ReadIndexSource.quorum,
@@ -52,7 +52,7 @@ const SOURCES: readonly ReadIndexSource[] = [
   ReadIndexSource.applied,
 ];
 
-/** Whether the index came from a leader on another node: the entries up to it may arrive late, or never. */
+/** Whether the index came from a leader on another node. If so, the entries up to it may arrive late or never. */
 function isFromRemoteLeader(source: ReadIndexSource): boolean {
   return (
     source === ReadIndexSource.leader ||
@@ -61,7 +61,7 @@ function isFromRemoteLeader(source: ReadIndexSource): boolean {
   );
 }
 
-/** V8 allocates a buffer of this size on its heap, which is far cheaper than a larger one. */
+/** V8 allocates buffers up to this size on its own heap, which is far cheaper than allocating larger ones. */
 const BATCH_BYTES_MIN = 64;
 const BATCH_BYTES_RESERVED_MAX = 32 * 1024;
 
@@ -73,21 +73,21 @@ export class ReadBatch {
   /** The read index, once the batch is confirmed. */
   index: LogIndex = 0;
   requestedAtMs: MonoMs = -Infinity;
-  /** With a lease: the term in which the leader holds it. */
+  /** For lease reads, the term in which the leader holds the lease. */
   term: Term = 0;
-  /** With a learned index: the state that the reads see is not older than this. */
+  /** For reads at a learned index, the time as of which the state is known to be up to date. */
   asOfMs: MonoMs = -Infinity;
-  /** Every read came with a witness that makes a round unnecessary (`Raft.isConfirmedBy`). */
+  /** Whether every read in the batch has a witness, which makes a read round unnecessary (`Raft.isConfirmedBy`). */
   isWitnessed = false;
-  /** The reads of this batch wait for a time entry. Later reads of their connections wait behind them. */
+  /** Whether these reads are waiting for a time entry. Later reads on the same connections queue behind them. */
   isTimeRead = false;
-  /** For time reads: the log time that they wait for. */
+  /** For time reads, the log time that they are waiting for. */
   awaitedMs = 0;
-  /** How many of its reads are answered. A batch with large results runs over several turns. */
+  /** The number of reads answered so far. A batch with large results takes several turns. */
   answered = 0;
-  /** Its next read is long, and has paused. The batch stays the first to run. */
+  /** Whether the next read is long-running and has paused. The batch then stays at the head of the queue. */
   isPaused = false;
-  /** If not 0, the reads run as of this stamp, right before the entry that has it (`ReadExecutor.runBefore`). */
+  /** If nonzero, the reads run as of this timestamp, just before the entry that has it (`ReadExecutor.runBefore`). */
   stampMs = 0;
 
   constructor(
@@ -111,7 +111,7 @@ export class ReadBatch {
     this.tokens.push(token);
   }
 
-  /** Whether an unanswered read of this sink is in the batch. */
+  /** Whether the batch has an unanswered read for this sink. */
   hasSink(sink: CommandSink): boolean {
     return this.sinks.indexOf(sink, this.answered) >= 0;
   }
@@ -120,7 +120,9 @@ export class ReadBatch {
     return position === 0 ? 0 : (this.ends[position - 1] as number);
   }
 
-  /** The read at this position threw. It gets an error, and the reads after it may go to another replica. */
+  /**
+   * Handles an exception in the read at `position`. That read fails, and the rest can be retried on another replica.
+   */
   fail(position: number, cause: unknown): MachineFailure {
     this.answered = position + 1;
     answerInternalError(this.sinks[position] as CommandSink, this.tokens[position] as number);
@@ -145,14 +147,14 @@ export class ReadBatch {
 keepShape(new ReadBatch(0));
 
 export class ReadQueue {
-  /** By source. */
+  /** Indexed by `ReadIndexSource`. */
   private readonly open: (ReadBatch | null)[] = SOURCES.map(() => null);
   private lastId = 0;
   private lastBatchBytes = 0;
   private readonly requested = new Map<number, ReadBatch>();
-  /** By read index, and by id where that is the same. */
+  /** Sorted by read index, then by id. */
   private confirmed: ReadBatch[] = [];
-  /** Reads in open batches. */
+  /** The number of reads in open batches. */
   openReadCount = 0;
 
   get hasAny(): boolean {
@@ -160,8 +162,8 @@ export class ReadQueue {
   }
 
   /**
-   * The newest batch. A write that must not overtake the reads before it waits until all batches up to this
-   * id are answered.
+   * The id of the newest batch. A write that must not overtake earlier reads waits until all batches up to this id are
+   * answered.
    */
   get barrier(): number {
     return this.lastId;
@@ -182,12 +184,12 @@ export class ReadQueue {
     this.openReadCount++;
   }
 
-  /** An id that was never used before. */
+  /** Returns a new, unique id. */
   nextId(): number {
     return ++this.lastId;
   }
 
-  /** The next batch that needs a read index; null when there is none. */
+  /** Removes and returns the next batch that needs a read index, or null if there is none. */
   takeOpen(): ReadBatch | null {
     if (this.openReadCount === 0) return null;
     for (const source of SOURCES) {
@@ -216,7 +218,7 @@ export class ReadQueue {
     return batch;
   }
 
-  /** `batch.index` is set: the batch may run once that is applied. */
+  /** Adds a batch whose `index` is set. The batch can run once that index is applied. */
   addConfirmed(batch: ReadBatch): void {
     let at = this.confirmed.length;
     while (at > 0 && isBefore(batch, this.confirmed[at - 1] as ReadBatch)) at--;
@@ -224,25 +226,25 @@ export class ReadQueue {
     else this.confirmed.splice(at, 0, batch);
   }
 
-  /** The batch could not be run to its end in this turn. It is the first to continue. */
+  /** Puts a batch that couldn't finish in this turn back at the head of the queue. */
   putBack(batch: ReadBatch): void {
     this.confirmed.unshift(batch);
   }
 
-  /** Whether earlier reads of the same sinks still wait for a quorum. */
+  /** Whether earlier reads for the same sinks are still waiting for a quorum. */
   isAheadOfRequested(batch: ReadBatch): boolean {
     if (this.requested.size === 0) return false;
     for (const other of this.requested.values()) if (mustFollow(batch, other)) return true;
     return false;
   }
 
-  /** Whether running the batch now would overtake earlier reads of the same sinks. */
+  /** Whether running the batch now would overtake earlier reads for the same sinks. */
   wouldOvertake(batch: ReadBatch): boolean {
     for (const other of this.confirmed) if (mustFollow(batch, other)) return true;
     return this.isAheadOfRequested(batch);
   }
 
-  /** Whether a read of this sink waits for its time entry to be applied. */
+  /** Whether a read for this sink is waiting for its time entry to be applied. */
   hasTimeReadOf(sink: CommandSink): boolean {
     for (const batch of this.confirmed) if (batch.isTimeRead && batch.hasSink(sink)) return true;
     return false;
@@ -253,13 +255,13 @@ export class ReadQueue {
     return this.confirmed[0]?.isPaused === true;
   }
 
-  /** Whether the index of the next batch is applied, and its id is at most `barrier`. */
+  /** Whether the next batch's index has been applied and its id is at most `barrier`. */
   isRunnable(applied: LogIndex, barrier = Infinity): boolean {
     const first = this.confirmed[0];
     return first !== undefined && first.index <= applied && first.id <= barrier;
   }
 
-  /** The next batch whose index is applied, or null. */
+  /** Removes and returns the next batch if its index has been applied. Otherwise returns null. */
   takeRunnable(applied: LogIndex): ReadBatch | null {
     const first = this.confirmed[0];
     if (first === undefined || first.index > applied) return null;
@@ -268,8 +270,8 @@ export class ReadQueue {
   }
 
   /**
-   * Takes out a batch that has waited since before `requestedBeforeMs` for entries up to an index of a remote
-   * leader. Returns null when there is none.
+   * Removes and returns a batch that was requested before `requestedBeforeMs` and is still waiting for entries from a
+   * remote leader. Returns null if there is none.
    */
   takeStuck(requestedBeforeMs: MonoMs, applied: LogIndex): ReadBatch | null {
     const at = this.confirmed.findIndex(
@@ -280,9 +282,9 @@ export class ReadQueue {
   }
 
   /**
-   * Takes out a batch of time reads that the entry at `index` must not overtake: its id is at most `barrier`.
-   * The time entry for which it waits is this entry or a later one, so the two would wait for each other. The
-   * caller answers the reads as of the time stamp of the entry at `index`. Returns null when there is none.
+   * Removes and returns a batch of time reads that would deadlock with the entry at `index`, or null if there is none.
+   * That happens if the entry must wait for the batch (its id is at most `barrier`) while the batch is waiting for this
+   * entry or a later one. The caller serves the reads as of the entry's timestamp.
    */
   takeTimeReadUpTo(barrier: number, index: LogIndex): ReadBatch | null {
     const at = this.confirmed.findIndex((batch) => batch.id <= barrier && batch.index >= index);
@@ -298,7 +300,7 @@ export class ReadQueue {
     return false;
   }
 
-  /** Refuses all reads that have no read index yet. */
+  /** Rejects all reads that don't have a read index yet. */
   refuseUnconfirmed(reason: ErrorReason, leaderNode: NodeId): void {
     const batches = [...this.requested.values()];
     this.requested.clear();
@@ -306,7 +308,7 @@ export class ReadQueue {
     for (const batch of batches) batch.refuse(reason, leaderNode);
   }
 
-  /** Refuses the reads in open batches that only a leader may answer. */
+  /** Rejects the reads in open batches that only a leader can serve. */
   refuseOpenForLeader(reason: ErrorReason, leaderNode: NodeId): void {
     this.takeOpenFrom(ReadIndexSource.quorum)?.refuse(reason, leaderNode);
     this.takeOpenFrom(ReadIndexSource.lease)?.refuse(reason, leaderNode);
@@ -319,7 +321,7 @@ export class ReadQueue {
   }
 }
 
-/** Whether `other` is an earlier batch that a quorum has to confirm, or has confirmed, and the two share a sink. */
+/** Whether `other` is an earlier quorum batch, confirmed or not, that shares a sink with `batch`. */
 function mustFollow(batch: ReadBatch, other: ReadBatch): boolean {
   if (other.id >= batch.id || other.source !== ReadIndexSource.quorum || other.isTimeRead) return false;
   return [...new Set(other.sinks)].some((sink) => batch.hasSink(sink));
@@ -330,28 +332,28 @@ function isBefore(a: ReadBatch, b: ReadBatch): boolean {
   return a.index < b.index || (a.index === b.index && a.id < b.id);
 }
 
-/** How long a read waits for the entries up to its index; well within the usual time-out of a request. */
+/** How long a read waits for the entries up to its read index. This is well below the usual request timeout. */
 export const APPLY_WAIT_MS_MAX = 1000;
 
 /**
- * Gets a read index for each batch of reads: the log index up to which the replica must have applied before
- * it may answer them (docs/decisions/0007-reads.md). `ReadIndexSource` lists where an index can come from.
+ * Obtains a read index for each batch of reads. The replica must apply the log up to that index before it serves the
+ * batch (docs/decisions/0007-reads.md). `ReadIndexSource` lists the possible sources of an index.
  *
- * Reads with a bound on their staleness use an index that the replica learned before. The age of that index
- * is measured with this node's monotonic clock alone, so no other node's clock has to be trusted. Once the
- * newest index is older than half of the bound, the replica asks the leader for another one, and answers
- * without waiting for it. A read that takes any age needs no index, and so no leader.
+ * Bounded-staleness reads use an index that the replica learned earlier. Its age is measured only on this node's
+ * monotonic clock, so no other node's clock has to be trusted. Once the newest index is older than half the bound, the
+ * replica requests a new one from the leader in the background. A read that allows any staleness needs no index, so it
+ * works without a leader.
  *
- * The entries up to an index of a remote leader may not arrive: the link is slow, or a snapshot takes their
- * place. Reads that wait for them are refused after `APPLY_WAIT_MS_MAX`.
+ * The entries up to a remote leader's index may not arrive in time, because the link is slow or a snapshot replaces
+ * them. Reads that are waiting for those entries are rejected after `APPLY_WAIT_MS_MAX`.
  *
- * A lease is checked again after the state was read (`isLeaseValid`): the process may have been stopped in
- * between. What happens after that check does no harm, since the answer was true at the time of the check.
+ * The lease is checked again after the state has been read (`isLeaseValid`), because the process may have been paused
+ * in between. A pause after that check is harmless, since the result was correct at the time of the check.
  */
 export class ReadIndex {
   private readonly learned = new FollowerReadIndex();
   private needsRefresh = false;
-  /** Context of the request under way that no read waits for; 0: none. */
+  /** The context of the background request for a new index, or 0 if none is in flight. */
   private refreshId = 0;
   private refreshedAtMs: MonoMs = 0;
 
@@ -362,7 +364,7 @@ export class ReadIndex {
     private readonly usesLeases: boolean,
   ) {}
 
-  /** `flags`: of commands.ts. */
+  /** Chooses the read index source for a command's flags (see commands.ts). */
   sourceOf(flags: number): ReadIndexSource {
     switch (consistencyOf(flags)) {
       case Consistency.quorum:
@@ -432,22 +434,25 @@ export class ReadIndex {
     }
   }
 
-  /** The wall clock by which the items that the batch reads are judged: now, or when their state was up to date. */
+  /**
+   * Returns the wall clock time for this batch's expiration checks. It is the current time or, for a learned index, the
+   * time at which the state was up to date.
+   */
   wallMsOf(batch: ReadBatch): WallMs {
     const { host } = this;
     const ageMs = isLearned(batch) ? host.clock.monoMs() - batch.asOfMs : 0;
     return Math.floor(host.trustedWallMs() - ageMs);
   }
 
-  /** Whether the lease under which the batch was confirmed still holds. */
+  /** Whether the lease that confirmed this batch is still valid. */
   isLeaseValid(batch: ReadBatch, nowMs: MonoMs): boolean {
     const { raft } = this.replica;
     return batch.term === raft.term && nowMs < raft.leaseUntilMs;
   }
 
   /**
-   * Whether a confirmed batch has to ask a quorum again to stay behind earlier reads. Only leases cause that: a batch
-   * that loses its lease gets a new index, after later batches got theirs.
+   * Whether a confirmed batch must go through a quorum again to avoid overtaking earlier reads. This happens only with
+   * leases, when an earlier batch loses its lease and gets a new index after later batches got theirs.
    */
   isOutOfOrder(batch: ReadBatch): boolean {
     if (!this.usesLeases || batch.isPaused || batch.isTimeRead || batch.stampMs !== 0) return false;
@@ -455,7 +460,7 @@ export class ReadIndex {
     return isAtLeader && this.reads.wouldOvertake(batch);
   }
 
-  /** The batch has lost its lease or is out of order: a quorum is asked for what is left of it. */
+  /** Requests a quorum read index for the rest of a batch that has lost its lease or is out of order. */
   requestFromQuorum(batch: ReadBatch): void {
     batch.source = ReadIndexSource.quorum;
     batch.isWitnessed = false;
@@ -483,7 +488,7 @@ export class ReadIndex {
     metrics.readIndexLatency.observe((clock.monoMs() - batch.requestedAtMs) / 1000);
   }
 
-  /** Once a tick: refuses the reads that have waited too long for the entries up to a remote leader's index. */
+  /** Called on every tick. Rejects the reads that have waited too long for entries from a remote leader. */
   expire(): void {
     const requestedBeforeMs = this.host.clock.monoMs() - APPLY_WAIT_MS_MAX;
     for (;;) {
@@ -512,12 +517,12 @@ export class ReadIndex {
   }
 }
 
-/** Whether the batch uses an index that the replica learned before. */
+/** Whether the batch uses an index that the replica learned earlier. */
 function isLearned({ source }: ReadBatch): boolean {
   return source === ReadIndexSource.learned || source === ReadIndexSource.learnedNotApplied;
 }
 
-/** The error for a batch that got no index. */
+/** Returns the error for a batch that couldn't get a read index. */
 function refusalOf({ source }: ReadBatch): ErrorReason {
   const isStale = source === ReadIndexSource.leaderForStale || source === ReadIndexSource.learnedNotApplied;
   return isStale ? 'TOO_STALE' : 'NOT_LEADER';
@@ -525,24 +530,24 @@ function refusalOf({ source }: ReadBatch): ErrorReason {
 
 export interface IndexAt {
   readonly index: LogIndex;
-  /** When the leader was asked. */
+  /** When the index was requested from the leader. */
   readonly asOfMs: MonoMs;
 }
 
 const NEVER: IndexAt = { index: 0, asOfMs: -Infinity };
 
 /**
- * The commit indexes that a replica learned from its leader, each with the time at which it asked
- * (docs/decisions/0007-reads.md). Such an index covers every write that was acknowledged before the question,
- * so a state that has applied the index is at least as new as the question.
+ * The commit indexes that a replica has learned from its leader, each with the time of the request
+ * (docs/decisions/0007-reads.md). Such an index covers every write that was acknowledged before the request, so a state
+ * that has applied it is up to date as of that time.
  *
- * The newest index may not be applied yet, and never will be if the entries up to it don't arrive. So the
- * newest index that is applied is kept too. A third index, between the two, waits to be applied: without it,
- * the applied index would never advance while newer indexes keep coming.
+ * The newest index may not be applied yet, and never will be if its entries don't arrive. The newest applied index is
+ * therefore tracked as well. A third index between the two is the next one due to be applied. Without it, a steady
+ * stream of newer indexes could keep the applied index from ever advancing.
  */
 export class FollowerReadIndex {
   private newestApplied: IndexAt = NEVER;
-  /** The next to become `newestApplied`; the same object when none waits. */
+  /** The next index to become `newestApplied`. The two are the same object if no index is pending. */
   private next: IndexAt = NEVER;
   private newest: IndexAt = NEVER;
 
@@ -553,7 +558,7 @@ export class FollowerReadIndex {
     if (this.next === applied) this.next = this.newest;
   }
 
-  /** The newest index that is applied. */
+  /** Returns the newest learned index that has been applied. */
   applied(appliedIndex: LogIndex): IndexAt {
     if (this.newest.index <= appliedIndex) {
       this.newestApplied = this.newest;
@@ -571,15 +576,17 @@ export class FollowerReadIndex {
   }
 }
 
-/** Slices of a long read in one turn, whatever the clock says. */
+/** The maximum number of slices of a long-running read per turn, even if the turn has time left. */
 const SLICES_PER_TURN_MAX = 8;
 const SHORT_READS_PER_CLOCK = 16;
-/** A long read is not started once its batch has waited this long, so that a pile of them can't block the shard. */
+/**
+ * A long-running read is rejected if its batch has already waited this long, so that a backlog can't block the shard.
+ */
 const LONG_READ_WAIT_MS_MAX = 3000;
-/** A larger result buffer is replaced after its batch, or every replica would keep the largest that it ever needed. */
+/** A larger result buffer is released after its batch. Otherwise each replica would keep its largest buffer forever. */
 const OUT_BYTES_KEPT_MAX = 1024 * 1024;
 
-/** Where reads that depend on time wait for the next entry: the replica's `WriteQueue`. */
+/** The queue in which time reads wait for the next entry. Implemented by the replica's `WriteQueue`. */
 export interface TimeReadQueue {
   addTimeReads(batch: ReadBatch): void;
   hasTimeReadOf(sink: CommandSink): boolean;
@@ -588,23 +595,22 @@ export interface TimeReadQueue {
 }
 
 /**
- * Runs the reads of a replica whose read index is applied, against the state as it is now.
+ * Runs reads against the replica's current state once their read index has been applied.
  *
- * A read may depend on time that the log has not reached: an item has expired by the clock, but no entry with
- * a later stamp is applied. Only the leader may let the time of the log advance, by a time entry. So such a
- * read (a "time read") waits at the leader until that entry is applied, and a replica that does not lead
- * refuses it, which sends it to the leader.
+ * A read may depend on a time that the log hasn't reached, because an item has expired by the clock but no entry with a
+ * later timestamp has been applied. Only the leader can advance the log time, by proposing a time entry. Such a "time
+ * read" therefore waits on the leader until that entry is applied. Other replicas reject it, which redirects it to the
+ * leader.
  *
- * The same goes for a read that meets a lock: only the leader can hold it (lock-queue.ts).
+ * A read that hits a lock is redirected too, because only the leader can queue it (lock-queue.ts).
  *
- * A long read pauses, and continues in later turns. The state doesn't change meanwhile (entry-applier.ts).
+ * A long-running read pauses and continues in later turns. The state doesn't change in the meantime (entry-applier.ts).
  *
- * Invariants: reads of a connection are answered in their order, so later ones wait behind a time read and
- * behind reads that still ask a quorum; under a lease the clock is checked again after each read, before its
- * answer leaves.
+ * Invariants: a connection's reads are answered in order, so later reads queue behind a time read and behind reads that
+ * are waiting for a quorum. For lease reads, the clock is checked again after each read and before its reply is sent.
  */
 export class ReadExecutor {
-  /** Results are written here, one after the other. */
+  /** The buffer for each read's result, reused from one read to the next. */
   private readonly out = new ByteWriter(1024);
 
   constructor(
@@ -615,7 +621,7 @@ export class ReadExecutor {
     private readonly writes: TimeReadQueue,
   ) {}
 
-  /** Whether there is a batch whose read index is applied. */
+  /** Whether any batch's read index has been applied. */
   get canRun(): boolean {
     return this.reads.isRunnable(this.replica.appliedIndex);
   }
@@ -625,7 +631,7 @@ export class ReadExecutor {
     return this.reads.barrier;
   }
 
-  /** Whether the next batch can run, and is not newer than `barrier`. */
+  /** Whether the next batch can run and isn't newer than `barrier`. */
   canRunUpTo(barrier: number): boolean {
     return this.reads.isRunnable(this.replica.appliedIndex, barrier);
   }
@@ -634,7 +640,7 @@ export class ReadExecutor {
     return this.reads.isPaused;
   }
 
-  /** Runs the next batch. Returns false when no batch can run, or it has to continue in the next turn. */
+  /** Runs the next batch. Returns false if no batch can run, or if the batch has to continue in the next turn. */
   run(untilMonoMs: MonoMs): boolean {
     const { replica, host, out, readIndex } = this;
     const batch = this.reads.takeRunnable(replica.appliedIndex);
@@ -647,7 +653,8 @@ export class ReadExecutor {
     }
     const leads = replica.raft.role === 'leader';
     let nowMs = leads && !isLearned(batch) ? replica.logTimeMs() : readIndex.wallMsOf(batch);
-    // Going by the present time, a read of many keys would start over for as long as some of them expire.
+    // Use the time that the reads waited for. With the current time, a multi-key read could be retried indefinitely
+    // while its keys keep expiring.
     if (leads && batch.isTimeRead) nowMs = batch.awaitedMs;
     const { machine } = replica;
     if (!leads) machine.aheadOfWallMs = aheadOfMostClocks(machine.timestampMs(), nowMs, host);
@@ -679,10 +686,11 @@ export class ReadExecutor {
         timeReads?.refuse('UNAVAILABLE', 0);
         throw batch.fail(i, error);
       }
-      // A single read may take milliseconds (a large value, a page of a scan). But the clock costs a tenth of a short one.
+      // One read can take milliseconds (a large value or a scan page), so check the clock after it. Short reads check
+      // less often, because reading the clock would add 10% to their cost.
       const isTimed = usesLease || status !== 'done' || machine.wasReadShort !== true;
       if (isTimed || batch.answered % SHORT_READS_PER_CLOCK === 0) clockMs = host.clock.monoMs();
-      // After a long read, entries get their turn.
+      // After a long-running read, give entries their turn.
       isTimeOver = clockMs >= untilMonoMs || wasPaused || status === 'paused';
       batch.isPaused = status === 'paused';
       if (batch.isPaused && !wasPaused && clockMs - batch.requestedAtMs > LONG_READ_WAIT_MS_MAX) {
@@ -723,7 +731,9 @@ export class ReadExecutor {
     return false;
   }
 
-  /** Starts or continues a read. A read of any age can't wait for a leader, and goes by this node's clock. */
+  /**
+   * Starts or continues a read. A read that allows any staleness can't wait for a leader, so it uses the local clock.
+   */
   private read(batch: ReadBatch, start: number, end: number, nowMs: number, untilMonoMs: MonoMs): ReadStatus {
     const { machine } = this.replica;
     const { clock, largeRequestSlot } = this.host;
@@ -757,9 +767,9 @@ export class ReadExecutor {
   }
 
   /**
-   * Makes a batch of time reads that `entry` must not overtake run next, as of the entry's stamp. The time entry for
-   * which they wait comes later in the log, so `entry` would wait for them for ever. Returns false when there is
-   * no such batch.
+   * Resolves a deadlock between `entry` and a batch of time reads that it must not overtake. Their time entry comes
+   * later in the log, so `entry` would wait for them forever. This schedules the batch to run next, as of `entry`'s
+   * timestamp. Returns false if there is no such batch.
    */
   runBefore(entry: Entry, barrier: number): boolean {
     const batch = this.writes.takeTimeReadUpTo(barrier) ?? this.reads.takeTimeReadUpTo(barrier, entry.index);

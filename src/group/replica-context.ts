@@ -1,6 +1,6 @@
 /**
- * What the parts of a replica see of it. The class `Replica` makes the parts and joins them; a part that took
- * the class itself would depend on all the others.
+ * The view of a replica that its components get. `Replica` creates the components and wires them together. If a
+ * component depended on that class directly, it would depend on all the other components too.
  */
 import type { GroupId, LogIndex, NodeId, ReplicaId, WallMs } from '../base/index.js';
 import type { Configuration, Raft } from '../raft/index.js';
@@ -13,25 +13,28 @@ export interface ReplicaContext {
   readonly machine: Machine;
   /** The index of the last entry that the state machine applied. */
   readonly appliedIndex: LogIndex;
-  /** The configuration in force. */
+  /** The active configuration. */
   readonly configuration: Configuration;
-  /** The node whose replica leads the group; 0 when none is known. */
+  /** The node that hosts the group's leader, or 0 if the leader is unknown. */
   readonly leaderNode: NodeId;
-  /** The replica leads, and has committed an entry of its own term. */
+  /** Whether this replica is the leader and has committed an entry in its own term. */
   readonly serves: boolean;
-  /** Why the replica may have lost entries that it acknowledged; null while it can be trusted. */
+  /** The reason why the replica may have lost acknowledged entries, or null if it can be trusted. */
   readonly suspect: string | null;
-  /** Set if apply threw. The replica then takes part in Raft, but its machine is empty and gets no entries. */
+  /**
+   * Set if applying threw an exception. The replica still participates in Raft, but its state machine is empty and
+   * receives no entries.
+   */
   readonly halt: Halt | null;
   /** A snapshot is replacing the state. */
   readonly isInstalling: boolean;
-  /** The leader's log clock: entries are stamped with it, and items expire by it. */
+  /** Returns the leader's log time, which is used to timestamp entries and to expire items. */
   logTimeMs(): WallMs;
   /**
-   * Calls `run` as soon as no entry is partly applied, which usually is now. It is also called when the replica stops, or a
-   * snapshot has replaced the state, so `run` must check for those.
+   * Calls `run` as soon as no entry is partly applied, which is usually immediately. `run` is also called if the
+   * replica stops or a snapshot replaces the state, so it must check for both.
    */
   betweenEntries(run: () => void): void;
-  /** Has the host visit the replica in its next turn. */
+  /** Schedules the replica for processing in the host's next turn. */
   markDirty(): void;
 }

@@ -1,12 +1,12 @@
 /**
- * One replica of a group: drives the consensus core and the state machine, and answers the clients' commands.
+ * One replica of a Raft group. It drives the Raft core and the state machine, and replies to client commands.
  *
- *   commands of clients -> batch -> propose ┐                    ┌-> messages to peers, entries to the log
- *   messages of peers   -> step ────────────┴-> core -> Ready ───┼-> committed entries -> apply -> replies
- *   ticks ──────────────────────────────────────┘                └-> read indexes -> read -> replies
+ *   client commands -> batch -> propose ┐                    ┌-> messages to peers, entries to the log
+ *   peer messages   -> step ────────────┴-> core -> Ready ───┼-> committed entries -> apply -> replies
+ *   ticks ──────────────────────────────────┘                └-> read indexes -> read -> replies
  *
- * The host calls the methods under "one turn" in the order in which they stand here. The replica starts no
- * timer of its own.
+ * The host calls the methods in the "one turn" section in the order in which they appear. The replica has no timers of
+ * its own.
  */
 import {
   assert,
@@ -56,26 +56,23 @@ import { WriteAdmission } from './writes/write-admission.js';
 import { Proposals, WriteQueue } from './writes/write-queue.js';
 import { LockQueue } from './lock-queue.js';
 
-/**
- * How many items of the table are moved in a tick in which the replica has nothing else to do: about a tenth
- * of a millisecond.
- */
+/** The number of items that table compaction moves in an idle tick. This takes about 0.1 ms. */
 const MAINTAIN_ITEMS_MAX = 200;
 /**
- * How long a shard counts as out of memory after it refused a write: longer than two scrapes of the metrics
- * are apart.
+ * How long a shard is reported as out of memory after it rejects a write. This is longer than the interval between two
+ * metrics scrapes.
  */
 const OUT_OF_MEMORY_MS = 60_000;
 
-/** The host of a replica: what the replica's parts need of it, and what it is told of the replica. */
+/** A replica's host: the services that the replica's components need, plus callbacks for the replica's events. */
 export interface ReplicaHost extends HostServices {
   /** The replica has work for the next turn. */
   markDirty(replica: Replica): void;
-  /** As `markDirty`, for work that can't be done while a log write is in flight. */
+  /** Like `markDirty`, but for work that has to wait while a log write is in flight. */
   onWriteSubmitted(replica: Replica): void;
   /**
-   * The replica persisted a Ready: its records, if `mustPersist`, are in the open write batch. Once they are
-   * durable the host calls `onPersisted(number)` and sends the messages.
+   * The replica has processed a Ready and, if `mustPersist` is set, added its records to the open write batch. Once
+   * they are durable, the host calls `onPersisted(number)` and sends the messages.
    */
   afterPersist(
     replica: Replica,
@@ -84,15 +81,18 @@ export interface ReplicaHost extends HostServices {
     messages: readonly Message[],
   ): void;
   onRoleChange(replica: Replica, change: RoleChange): void;
-  /** Another configuration is in force at this replica. */
+  /** A new configuration has taken effect on this replica. */
   onConfiguration(replica: Replica): void;
-  /** From this version of the configuration on the replica is not a member any more. */
+  /** The replica is no longer a member as of this configuration version. */
   onRemoved(replica: Replica, version: number): void;
-  /** The replica can't be trusted any more, and has stopped. If it led its group, that is over too. */
+  /** The replica can no longer be trusted and has stopped. If it was the leader, it no longer is. */
   onMarkedSuspect(replica: Replica): void;
-  /** The state machine threw, and the replica has stopped. It must be reloaded. `halt` is null if a read threw. */
+  /**
+   * The state machine threw an exception, so the replica has stopped and must be reloaded. `halt` is null if the
+   * exception came from a read.
+   */
   onMachineFailed(replica: Replica, halt: Halt | null): void;
-  /** The replica leads, and one of its followers is suspect and needs to be replaced. */
+  /** The replica is the leader, and one of its followers is suspect and must be replaced. */
   onSuspectFollower(replica: Replica): void;
 }
 
@@ -108,9 +108,9 @@ export interface ReplicaOptions {
   readonly checkpointLimits: CheckpointLimits;
   readonly host: ReplicaHost;
   readonly logger: Logger;
-  /** The core uses leases: it is told the time, and reads may be answered under them. */
+  /** Whether leader leases are enabled. If so, the replica passes the time to the core and can serve lease reads. */
   readonly usesLeases?: boolean;
-  /** The node writes without fsync: a power loss may take committed entries from most replicas of the group. */
+  /** Set if the node runs without fsync, so that a power loss could remove committed entries from a majority. */
   readonly mayLoseCommitted?: boolean;
 }
 
@@ -121,7 +121,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   readonly machine: Machine;
   suspect: string | null;
   halt: Halt | null;
-  /** The state machine threw, so it may do so again when it is closed. */
+  /** Set if the state machine threw an exception, in which case closing it may throw too. */
   hasFailed = false;
   readonly membership: Membership;
   readonly quiescence: ReplicaQuiescence;
@@ -145,15 +145,21 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   private readonly redelivery: Redelivery;
   private readonly lostTailCheck = new LostTailCheck();
   private readonly lostCommitCheck: LostCommitCheck | null;
-  /** Set when the host will visit this replica in its next turn. */
+  /** Set while the replica is scheduled for the host's next turn. */
   isDirty = false;
-  /** Holds the data of small entries from the leader. Groups don't share one: an idle group would keep many slabs alive. */
+  /**
+   * Stores the data of small entries from the leader. It is per replica, because with a shared allocator an idle group
+   * would keep many slabs alive.
+   */
   readonly receivedEntries = new Slab();
-  /** Set while a snapshot replaces the state. The core is not asked for a Ready meanwhile. */
+  /** Set while a snapshot is replacing the state. No Ready is taken from the core during that time. */
   isInstalling = false;
   snapshotsInstalled = 0;
   private stopped = false;
-  /** Not written yet: a commit index that moved alone is not worth an fsync, and is written with the next records. */
+  /**
+   * Hard state that hasn't been written yet. A new commit index alone isn't worth an fsync, so it is written with the
+   * next records.
+   */
   private unsavedHardState: HardState | null = null;
   private wasLeader = false;
   private leadsSinceMs: MonoMs = 0;
@@ -214,7 +220,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     return this.applier.appliedIndex;
   }
 
-  /** The hash of the state at `appliedIndex`; '' if the next entry is partly applied and the hash was not recorded. */
+  /** The state hash at `appliedIndex`, or '' if the next entry is partly applied and the hash wasn't recorded. */
   get stateHash(): string {
     const { machine } = this;
     return machine.isPaused === true ? (machine.hashAt?.(this.appliedIndex) ?? '') : machine.stateHash();
@@ -237,16 +243,16 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   }
 
   /**
-   * Whether the replica leads, so that commands may be submitted. They may have to wait for its first entry
+   * Whether the replica is the leader and accepts commands. They may have to wait until its first entry is committed
    * (writes/write-queue.ts).
    */
   get accepts(): boolean {
-    // `wasLeader`: the log clock, with which commands are stamped, was set for this leadership.
+    // `wasLeader` confirms that the log clock, which timestamps commands, has been initialized for this term.
     const leads = this.wasLeader && this.raft.role === 'leader';
     return leads && !this.isInstalling && !this.refusesClients && this.writes.acceptsMore;
   }
 
-  /** Whether reads that any replica may answer may be submitted. */
+  /** Whether the replica accepts reads that don't require the leader. */
   get servesAnyReads(): boolean {
     return this.suspect === null && !this.isInstalling && !this.refusesClients;
   }
@@ -256,32 +262,32 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     return this.stopped ? 0 : this.raft.witnessTerm;
   }
 
-  /** Whether the replica leads, and refused a write within the last minute because memory is full. */
+  /** Whether the replica is the leader and has rejected a write in the last minute because memory is full. */
   get isOutOfMemory(): boolean {
     return this.serves && this.host.clock.monoMs() - this.admission.refusedAtMs < OUT_OF_MEMORY_MS;
   }
 
-  /** When a write last found no memory in this shard's budget. */
+  /** The last time that a write didn't fit in this shard's memory budget. */
   get lackedMemoryAtMs(): MonoMs {
     return this.admission.lackedAtMs;
   }
 
-  /** Until then, a write that finds no memory waits for a larger budget. */
+  /** Until `untilMs`, a write that doesn't fit waits for the budget to grow. */
   expectBudgetUntil(untilMs: MonoMs): void {
     this.admission.expectsBudgetUntilMs = untilMs;
   }
 
-  /** Whether the next turn has commands to propose or to refuse. */
+  /** Whether there are commands to propose or reject in the next turn. */
   get hasClientWork(): boolean {
     return this.refusesClients ? this.writes.hasAny : this.writes.isDue;
   }
 
-  /** Whether there are reads for which no read index was requested yet. */
+  /** Whether there are reads whose read index hasn't been requested yet. */
   get hasOpenReads(): boolean {
     return this.reads.openReadCount > 0;
   }
 
-  /** Whether anything is under way for which the group must not quiesce. */
+  /** Whether any work is in progress that should keep the group from quiescing. */
   private get hasWork(): boolean {
     return (
       this.hasClientWork ||
@@ -314,12 +320,12 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     return nowMs;
   }
 
-  // ---- commands of clients, submitted between turns ------------------------------------------------------------
+  // ---- client commands, submitted between turns ----------------------------------------------------------------
 
   /**
-   * Submits a command that goes through the log: a write, or a read that must see the writes that its
-   * connection sent before it. Of `flags` (commands.ts) `afterReads` and `alone` count. Commands with the same `lane` keep their
-   * order if one has to wait for a lock; 0 is no lane.
+   * Submits a command that goes through the log: a write, or a read that must see its connection's earlier writes. Only
+   * `afterReads` and `alone` in `flags` (commands.ts) are used. Commands with the same `lane` stay in order if one of
+   * them has to wait for a lock. Pass 0 for no lane.
    */
   submitWrite(
     command: Uint8Array,
@@ -352,8 +358,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   }
 
   /**
-   * Submits a read that does not go through the log. Of `flags` (commands.ts) the consistency counts. `isWitnessed`: the result
-   * of `Raft.isConfirmedBy` for a forwarded read.
+   * Submits a read that bypasses the log. Only the consistency level in `flags` (commands.ts) is used. For a forwarded
+   * read, `isWitnessed` is the result of `Raft.isConfirmedBy`.
    */
   submitRead(
     command: Uint8Array,
@@ -387,16 +393,16 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.markDirty();
   }
 
-  /** While paused, writes wait instead of being proposed, including the leader's own. */
+  /** While writes are paused, they are queued instead of proposed. This includes the leader's internal writes. */
   pauseWrites(isPaused: boolean): void {
     this.writes.isPaused = isPaused;
     if (this.hasClientWork) this.markDirty();
   }
 
-  /** Changes the members of the group, if this replica leads it: see `Raft.proposeChange`. */
+  /** Proposes a membership change if this replica is the leader. See `Raft.proposeChange`. */
   changeMembers(change: MembershipChange): ChangeResult {
     if (this.stopped || this.isInstalling)
-      return { kind: 'refused', reason: 'not_leader', problem: 'the replica does not run' };
+      return { kind: 'refused', reason: 'not_leader', problem: 'the replica is not running' };
     const result = this.raft.proposeChange(change);
     this.markDirty();
     return result;
@@ -410,7 +416,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       return 'taken';
     }
     if (this.lostCommitCheck?.contradicts(message, this.raft) === true) {
-      this.markSuspect('its group went on without entries that it knows to be committed');
+      this.markSuspect('the group lost entries that this replica knows to be committed');
       return 'taken';
     }
     if (this.usesLeases) this.raft.noteTime(this.host.clock.monoMs());
@@ -418,13 +424,13 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.applyBatching.onMessage(message);
     this.markDirty();
     if (message.type === 'heartbeat' && this.lostTailCheck.onHeartbeat(message, verdict, this.raft.lastIndex))
-      this.markSuspect('its leader counts on entries that it acknowledged, and its log ends before them');
+      this.markSuspect('the log is missing entries that this replica acknowledged to its leader');
     if (message.type === 'suspect' && verdict === 'taken') this.host.onSuspectFollower(this);
     return verdict;
   }
 
   /**
-   * Counts a tick; `decide` as for `Raft.tick`. Returns false when the group has quiesced, and the replica
+   * Processes one tick. See `Raft.tick` for `decide`. Returns false if the group is quiesced, in which case the replica
    * needs no ticks until it is woken.
    */
   tick(decide: boolean): boolean {
@@ -450,10 +456,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     return !this.raft.quiesced;
   }
 
-  /**
-   * Proposes the commands that were submitted; returns how many bytes that were. Called while no log write is
-   * in flight.
-   */
+  /** Proposes the submitted commands and returns their size in bytes. Called only while no log write is in flight. */
   propose(): number {
     if (!this.hasClientWork) return 0;
     if (this.refusesClients) {
@@ -476,8 +479,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   }
 
   /**
-   * Does what the core has decided: messages leave, records go into the open write batch, committed entries
-   * wait to be applied.
+   * Processes the core's output: sends messages, adds records to the open write batch, and queues committed entries to
+   * be applied.
    */
   processReady(): void {
     while (this.hasReady) this.handleReady(this.raft.ready());
@@ -487,14 +490,14 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     return this.applier.isNextLarge;
   }
 
-  /** Everything up to this Ready is durable. */
+  /** Reports that this Ready and all earlier Readys are durable. */
   onPersisted(number: ReadyNumber): void {
     if (this.stopped) return;
     this.raft.onPersisted(number);
     this.markDirty();
   }
 
-  /** Applies committed entries and answers reads until `untilMonoMs`; true when the next turn should continue. */
+  /** Applies committed entries and serves reads until `untilMonoMs`. Returns true if work remains for the next turn. */
   applyCommitted(untilMonoMs: MonoMs): boolean {
     if (this.stopped || this.mayDelayApply) return false;
     try {
@@ -509,7 +512,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     }
   }
 
-  /** Whether this is a follower whose next entries nobody waits for. */
+  /** Whether this is a follower and nothing is waiting for its next entries to be applied. */
   private get mayDelayApply(): boolean {
     return (
       this.raft.role === 'follower' &&
@@ -526,14 +529,14 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     const { host, group, id } = this;
     const unknown = unknownVersionIn(cause);
     if (unknown !== null) {
-      // This build does not know what the entry means. The node ends, and applies no later entry.
+      // This build doesn't understand the entry, so the node exits without applying any later entry.
       this.stopped = true;
       host.fatal('refused', `group ${group}, entry ${this.appliedIndex + 1}: ${unknown.message}`, unknown);
       return;
     }
     if (group === META_GROUP) throw cause;
     const error = isError(cause) ? (cause.stack ?? cause.message) : String(cause);
-    const what = halt === null ? 'a read threw; reloading the replica' : 'apply threw; the replica halts';
+    const what = halt === null ? 'a read threw an exception; reloading the replica' : 'applying an entry threw an exception; halting the replica';
     this.logger.error(what, { group, replica: id, ...halt, error });
     host.observer?.onMachineFailure?.(host.nodeId, group, id, error);
     this.hasFailed = true;
@@ -573,23 +576,23 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     host.afterPersist(this, ready.number, ready.mustPersist, ready.messagesAfterPersist);
   }
 
-  /** What a Ready brings besides messages and records. */
+  /** Handles the parts of a Ready other than messages and records. */
   private takeCommitted(ready: Ready): void {
     this.applier.add(ready.committed);
     for (const outcome of ready.reads) this.readIndex.onOutcome(outcome);
     if (ready.removedFromVersion > 0) this.host.onRemoved(this, ready.removedFromVersion);
   }
 
-  /** The core needs old entries, for a follower that is behind. */
+  /** Reads old entries from the log store for the core, for example for a lagging follower. */
   private fetchEntries(fetchId: number, lo: LogIndex, hi: LogIndex, bytesMax: number): void {
     this.host.store.fetch(this.group, lo, hi, bytesMax, (error, entries) => {
       if (this.stopped) return;
       if (error !== null && 'code' in error && error.code === 'DAMAGED_ENTRY') {
-        this.markSuspect(`a record of its log is damaged: ${error.message}`);
+        this.markSuspect(`a log record is corrupt: ${error.message}`);
         return;
       }
       if (error !== null) {
-        this.host.fatal('disk', `reading the log of group ${this.group} failed`, error);
+        this.host.fatal('disk', `failed to read the log of group ${this.group}`, error);
         return;
       }
       this.raft.onFetched(fetchId, entries);
@@ -635,7 +638,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.checkpoints.streams.clear();
   }
 
-  /** Refuses the commands that are not in the log and that only a leader may take. */
+  /** Rejects the leader-only commands that haven't been appended to the log. */
   private refuseUnproposed(reason: ErrorReason): void {
     this.writes.refuse(reason);
     this.reads.refuseOpenForLeader(reason, this.leaderNode);
@@ -650,15 +653,15 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   }
 
   /**
-   * The core has taken the snapshot: its file replaces the state, and then the log. The rest of the Ready
-   * comes after that.
+   * Installs a snapshot that the core has accepted. The snapshot replaces first the state and then the log. The rest of
+   * the Ready is processed afterward.
    */
   private installSnapshot(ready: Ready): void {
     const { host } = this;
     const { snapshot } = ready;
     assert(snapshot !== null, 'snapshot expected');
     this.isInstalling = true;
-    // The old state goes now and the new one comes in pieces, so no read can be answered.
+    // No reads can be served, because the old state is discarded now and the new state is loaded incrementally.
     this.reads.refuseUnconfirmed('NOT_LEADER', this.leaderNode);
     this.reads.refuseConfirmed('NOT_LEADER', this.leaderNode);
     this.machine.cancelRead?.();
@@ -666,7 +669,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.checkpoints.loadReceived(snapshot, (pointer) => {
       if (this.stopped) return;
       const { index, term } = snapshot;
-      // The configuration in force may be newer than the snapshot's, and never goes back.
+      // Keep the active configuration. It may be newer than the snapshot's and must never be rolled back.
       host.store.installSnapshot(this.group, { ...snapshot, configuration: this.configuration }, pointer);
       this.applier.reset(index);
       this.halt = null;
@@ -675,8 +678,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       this.snapshotsInstalled++;
       this.logger.info('snapshot installed', { group: this.group, index });
       host.observer?.onSnapshot(host.nodeId, this.group, this.id, index, term, this.machine.stateHash());
-      // Messages tell the snapshot's configuration, on which no peer may rely before it is durable. So all of
-      // them wait.
+      // Messages reveal the snapshot's configuration version, and no peer may rely on that until it is durable. All
+      // messages therefore wait for the write.
       this.persist({ ...ready, messagesAfterPersist: [...ready.messages, ...ready.messagesAfterPersist] });
       host.whenDurable(() => {
         if (this.stopped) return;
@@ -689,35 +692,35 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     });
   }
 
-  // ---- the end -------------------------------------------------------------------------------------------------
+  // ---- stopping ------------------------------------------------------------------------------------------------
 
   /**
-   * The replica may have lost entries that it acknowledged. It stops, until its group replaces it; the node's
-   * other replicas continue.
+   * Marks the replica as suspect because it may have lost acknowledged entries. It stops until the group replaces it.
+   * The node's other replicas keep running.
    */
   markSuspect(reason: string): void {
     this.suspect = reason;
     this.host.store.saveSuspect(this.group, reason);
-    this.logger.error('replica became suspect, and stops', { group: this.group, replica: this.id, reason });
+    this.logger.error('replica is suspect and has stopped', { group: this.group, replica: this.id, reason });
     this.stop();
     this.host.onMarkedSuspect(this);
   }
 
   /**
-   * Answers the leader of a suspect replica in place of the core, which is not asked any more: the leader is
-   * to replace the replica.
+   * Responds to the leader on behalf of a suspect replica, whose core no longer runs, so that the leader replaces the
+   * replica.
    */
   private reportSuspect({ from: to, term }: Message): void {
     const configurationVersion = this.configuration.version;
     this.host.send(this.group, { type: 'suspect', from: this.id, to, term, configurationVersion });
   }
 
-  /** The node stops, or the replica is removed. All commands are answered. */
+  /** Stops the replica when the node shuts down or the replica is removed. Every pending command gets a reply. */
   stop(): void {
     this.refuseUnproposed('UNAVAILABLE');
     this.reads.refuseUnconfirmed('UNAVAILABLE', 0);
     this.reads.refuseConfirmed('UNAVAILABLE', 0);
-    this.proposals.answerAll('the node is stopping');
+    this.proposals.answerAll('the node is shutting down');
     this.checkpoints.stop();
     this.stopped = true;
     this.applier.stop();

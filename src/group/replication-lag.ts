@@ -1,16 +1,15 @@
 /**
- * Measures by how many seconds followers are behind. The leader records at each tick where its log ends. A
- * follower whose log matches up to index m is behind by the age of the first tick at which the log was longer
- * than m.
+ * Measures replication lag in seconds. The leader records its last log index on every tick. If a follower's match index
+ * is m, its lag is the time since the first tick at which the last index was above m.
  *
- * Of recent ticks all are kept, of older ones every tenth. So a lag of a minute is measured too, to within
- * half a second.
+ * Every recent tick is kept, but only every tenth older tick. A lag of up to a minute can therefore be measured to
+ * within half a second.
  */
 import type { LogIndex, MonoMs } from '../base/index.js';
 
-/** How many recent ticks are kept, and how many older ones. A longer lag is reported as the span of them all. */
+/** The number of recent ticks to keep, and also the number of older ticks. Longer lags are capped at their span. */
 const TICKS_KEPT = 128;
-/** Of older ticks, one in this many is kept. */
+/** The sampling interval for older ticks. */
 const OLDER_TICKS_STEP = 10;
 
 export class ReplicationLag {
@@ -18,7 +17,7 @@ export class ReplicationLag {
   private readonly older = new LogEnds();
   private ticks = 0;
 
-  /** Once a tick, on the leader. */
+  /** Called on every tick of a leader. */
   note(lastIndex: LogIndex, nowMs: MonoMs): void {
     this.recent.add(lastIndex, nowMs);
     if (this.ticks++ % OLDER_TICKS_STEP === 0) this.older.add(lastIndex, nowMs);
@@ -30,14 +29,14 @@ export class ReplicationLag {
     this.ticks = 0;
   }
 
-  /** Returns by how many seconds a follower is behind; 0 when it has all entries of the last tick. */
+  /** Returns a follower's lag in seconds, or 0 if it has all entries as of the last tick. */
   of(match: LogIndex, nowMs: MonoMs): number {
     const sinceMs = Math.min(this.recent.firstBeyond(match), this.older.firstBeyond(match));
     return Math.max(0, nowMs - sinceMs) / 1000;
   }
 }
 
-/** The ends of the log at some ticks, the oldest first. */
+/** Samples of the last log index over time, oldest first. */
 class LogEnds {
   private readonly ends: LogIndex[] = [];
   private readonly timesMs: MonoMs[] = [];
@@ -55,7 +54,7 @@ class LogEnds {
     this.timesMs.length = 0;
   }
 
-  /** The first time at which the log was longer than `match`; Infinity when it never was. */
+  /** Returns the earliest sample time at which the last index was above `match`, or Infinity if there is none. */
   firstBeyond(match: LogIndex): MonoMs {
     const at = this.ends.findIndex((end) => end > match);
     return at < 0 ? Infinity : (this.timesMs[at] as number);

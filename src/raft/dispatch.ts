@@ -250,7 +250,7 @@ function contradictionIn(state: RaftState, message: Message): string | null {
   const { term } = message;
   if (!isCount(term) || !isCount(message.configurationVersion)) return 'numbers out of range';
   if (isFromLeader(message) && term === state.term) {
-    if (state.role === 'leader') return `replica ${message.from} claims the term that this one leads`;
+    if (state.role === 'leader') return `replica ${message.from} claims to lead a term that this replica leads`;
     if (state.leader !== 0 && state.leader !== message.from)
       return `replica ${message.from} claims to lead a term that replica ${state.leader} leads`;
   }

@@ -51,7 +51,7 @@ export function loseLeader(state: RaftState, patienceTicks: number): void {
 }
 
 function becomePrecandidate(state: RaftState): void {
-  assert(state.role !== 'leader', 'a leader does not campaign');
+  assert(state.role !== 'leader', 'a leader cannot campaign');
   state.role = 'precandidate';
   state.requests.abort(0, state.outbox.reads);
   state.leader = 0;
@@ -60,8 +60,8 @@ function becomePrecandidate(state: RaftState): void {
 }
 
 function becomeCandidate(state: RaftState): void {
-  assert(state.role !== 'leader', 'a leader does not campaign');
-  assert(Number.isSafeInteger(state.term + 1), `term ${state.term} cannot be incremented`);
+  assert(state.role !== 'leader', 'a leader cannot campaign');
+  assert(Number.isSafeInteger(state.term + 1), `term ${state.term} is the last one`);
   state.role = 'candidate';
   state.requests.abort(0, state.outbox.reads);
   state.leader = 0;

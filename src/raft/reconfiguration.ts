@@ -36,13 +36,13 @@ export function proposeChange(state: RaftState, change: MembershipChange): Chang
 
 function refusalOf(state: RaftState, change: MembershipChange): ChangeResult | null {
   const { configuration, log } = state;
-  if (state.role !== 'leader') return refused('not_leader', `replica ${state.id} does not lead`);
+  if (state.role !== 'leader') return refused('not_leader', `replica ${state.id} is not the leader`);
   if (state.transferTarget !== 0)
-    return refused('transferring', `leadership is being handed to replica ${state.transferTarget}`);
+    return refused('transferring', `leadership is being transferred to replica ${state.transferTarget}`);
   if (!state.leaderReady)
-    return refused('not_ready', 'the leader has not committed an entry of its term yet');
+    return refused('not_ready', 'the leader has not yet committed an entry in its term');
   if (isJoint(configuration) || log.applied < state.changeIndex)
-    return refused('change_in_progress', `configuration ${configuration.version} is being changed already`);
+    return refused('change_in_progress', `configuration ${configuration.version} is already being changed`);
   if (change.expectedVersion !== configuration.version) {
     const { expectedVersion } = change;
     return refused(
@@ -51,7 +51,7 @@ function refusalOf(state: RaftState, change: MembershipChange): ChangeResult | n
     );
   }
   if (log.uncommittedBytes > state.options.uncommittedBytesMax)
-    return refused('overloaded', `${log.uncommittedBytes} bytes wait to be committed`);
+    return refused('overloaded', `${log.uncommittedBytes} bytes are waiting to be committed`);
   return null;
 }
 

@@ -1,10 +1,10 @@
 /**
- * The checkpoints of one replica: writes, loads and deletes them, and truncates the log behind them.
- * snapshot-sender.ts decides which followers get a checkpoint as a snapshot.
+ * Writes, loads and deletes a replica's checkpoints, and truncates the log that they cover. snapshot-sender.ts sends
+ * checkpoints to followers as Raft snapshots.
  *
- * A checkpoint is written when enough was applied since the last one (`CheckpointDue`), when it is
- * requested, and when the last one is old. The newest two are kept. The log is truncated to the older one,
- * but not past a snapshot that is being streamed or whose receiver is still catching up.
+ * A checkpoint is written when enough has been applied since the previous one (`CheckpointDue`), on request, and when
+ * the previous one is old. The two newest checkpoints are kept. The log is truncated up to the older of the two, but
+ * never past a snapshot that is being streamed or whose receiver is still catching up.
  */
 import {
   assert,
@@ -24,13 +24,15 @@ import { SnapshotStreams, type CheckpointSource } from './snapshot-sender.js';
 export interface CheckpointLimits {
   readonly bytes: number;
   readonly entries: number;
-  /** How much of the log is kept for slow receivers of snapshots and for backups, besides the entries behind the older checkpoint. */
+  /**
+   * How much extra log to retain for slow snapshot receivers and for backups, in addition to the entries after the
+   * older checkpoint.
+   */
   readonly logBytesMax: number;
 }
 
 /**
- * How many received snapshots are kept until the core decides. It installs at most one, the last that it was
- * told of.
+ * The number of received snapshots to keep until the core accepts one. It installs only the last one that it accepted.
  */
 const RECEIVED_MAX = 4;
 
@@ -42,17 +44,17 @@ export class ReplicaCheckpoints implements CheckpointSource {
   private readonly logBytesMax: number;
   private readonly due = new CheckpointDue();
   private readonly requests = new CheckpointRequests();
-  /** When the newest checkpoint was begun, or the replica started. */
+  /** When the newest checkpoint was started, or when the replica started if it hasn't written one since. */
   private newestAtMs: MonoMs;
   /** Log bytes between the older checkpoint and the newest. */
   private bytesBetween = 0;
   private writing = false;
-  /** Nothing waits for the checkpoint that is being written, and the log is still short. */
+  /** Whether the checkpoint in progress is routine: nothing is waiting for it, and the log is still short. */
   private isRoutine = false;
   private stopped = false;
-  /** A backup has yet to read the entries after this index. */
+  /** A backup still has to read the entries after this index. */
   private keptAfter = Infinity;
-  /** Complete files of received snapshots, for `loadReceived`. */
+  /** Fully received snapshot files, for `loadReceived`. */
   private received: { readonly meta: CheckpointMeta; readonly pointer: CheckpointPointer }[] = [];
   written = 0;
 
@@ -69,8 +71,8 @@ export class ReplicaCheckpoints implements CheckpointSource {
   }
 
   /**
-   * The checkpoints that recovery found, newest first; `bytes` is the size of the newest. The log behind it
-   * is not applied yet.
+   * Restores the checkpoints that recovery found, newest first. `bytes` is the size of the newest checkpoint. The log
+   * entries after it haven't been applied yet.
    */
   restore(pointers: readonly CheckpointPointer[], bytes: number): void {
     this.pointers = [...pointers];
@@ -80,7 +82,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
     if (newest !== undefined)
       this.bytesBetween =
         store.logBytes(this.replica.group) - store.logBytes(this.replica.group, newest.index);
-    // Removes files that earlier processes left.
+    // Remove files left over from earlier runs.
     this.prune();
   }
 
@@ -98,12 +100,12 @@ export class ReplicaCheckpoints implements CheckpointSource {
     if (this.due.hasNews && nowMs - this.newestAtMs >= ageMs) this.start(true);
   }
 
-  /** How much a checkpoint would shorten the next restart, divided by its own cost. */
+  /** How much time a checkpoint would save on the next restart, divided by the time needed to write it. */
   get gain(): number {
     return this.due.gain(this.stateBytes);
   }
 
-  /** About how long the node takes to write a checkpoint. */
+  /** The estimated time to write a checkpoint. */
   get costMs(): number {
     return writeMs(this.stateBytes);
   }
@@ -114,7 +116,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
   }
 
   /**
-   * Requests a checkpoint with everything that is applied now. `answer` is called once, perhaps before
+   * Requests a checkpoint that includes everything applied so far. `answer` is called exactly once, possibly before
    * `request` returns.
    */
   request(answer: (outcome: CheckpointOutcome) => void): void {
@@ -133,8 +135,8 @@ export class ReplicaCheckpoints implements CheckpointSource {
   }
 
   /**
-   * Writes a checkpoint of the applied state, unless one is being written. A suspect or halted replica writes
-   * none: the next start would trust it. A routine checkpoint is written slowly, until there is another reason for it.
+   * Writes a checkpoint of the applied state, unless one is already in progress. A suspect or halted replica never
+   * writes one, because the next startup would trust it. A routine checkpoint is throttled until something needs it.
    */
   start(isRoutine = false): void {
     this.isRoutine = isRoutine && (this.isRoutine || !this.writing);
@@ -151,7 +153,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
 
   private onWritten(pointer: CheckpointPointer, bytes: number): void {
     this.requests.onCheckpoint(pointer, bytes);
-    // Requests that came while this one was being written.
+    // Serve the requests that arrived while this checkpoint was being written.
     if (this.requests.any) this.start();
   }
 
@@ -171,7 +173,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
       stateHash: replica.machine.stateHash(),
     };
     if (meta.term === 0) {
-      // A snapshot has replaced the log and is about to be installed: that is the newer checkpoint.
+      // A snapshot has replaced the log and is about to be installed. It will become the newest checkpoint.
       this.onNothingToWrite();
       finished();
       return;
@@ -182,10 +184,10 @@ export class ReplicaCheckpoints implements CheckpointSource {
       finished();
       if (this.stopped) return;
       if (error !== null || pointer === null) {
-        this.host.fatal('disk', `writing a checkpoint of group ${replica.group} failed`, error);
+        this.host.fatal('disk', `failed to write a checkpoint for group ${replica.group}`, error);
         return;
       }
-      // A snapshot that was installed meanwhile is newer. This file is then pruned.
+      // A newer snapshot may have been installed in the meantime. In that case this file is pruned later.
       if (!this.wouldBeNewest(pointer.index)) return;
       this.bytesBetween = this.due.end(bytes);
       this.written++;
@@ -200,10 +202,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
     this.host.checkpoints.write(meta, replica.machine.snapshot(), written, () => this.pace);
   }
 
-  /**
-   * While another node restarts, this one does its work too. Writing pauses then, unless the checkpoint is
-   * needed now.
-   */
+  /** While another node restarts, this node carries part of its load, so only urgent checkpoints continue. */
   private get pace(): CheckpointPace {
     const { host } = this;
     if (host.hasWaitingCheckpoints || this.stopped || this.requests.any || this.streams.isWantedByVoter)
@@ -212,21 +211,21 @@ export class ReplicaCheckpoints implements CheckpointSource {
     return this.isRoutine ? 'throttled' : 'full';
   }
 
-  /** The newest checkpoint contains all applied entries, or the replica is installing a snapshot. */
+  /** Called if the newest checkpoint already covers all applied entries, or if a snapshot is being installed. */
   private onNothingToWrite(): void {
     const newest = this.pointers[0];
     if (newest !== undefined) this.requests.onCheckpoint(newest, this.due.checkpointBytes);
-    this.requests.refuseAll('the replica is installing a snapshot: try again');
+    this.requests.refuseAll('the replica is installing a snapshot; try again later');
   }
 
-  /** Whether a checkpoint at this index would be the newest, or replace one that can't be read. */
+  /** Whether a checkpoint at this index would be the newest, or would replace an unreadable one. */
   private wouldBeNewest(index: LogIndex): boolean {
     const newest = this.pointers[0];
     if (newest === undefined) return index > 0;
     return index > newest.index || (index === newest.index && this.streams.isBad(newest));
   }
 
-  /** Truncates the log to the older checkpoint, unless a snapshot stream or a backup needs more of it. */
+  /** Truncates the log up to the older checkpoint, unless a snapshot stream or a backup still needs those entries. */
   truncate(): void {
     const older = this.pointers[1];
     if (older === undefined || this.stopped) return;
@@ -242,7 +241,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
     replica.raft.onCompacted(index);
   }
 
-  /** Keeps the entries after this index for a backup, as long as they fit into `logBytesMax`. Infinity ends that. */
+  /** Retains the entries after this index for a backup, up to `logBytesMax`. Pass Infinity to release them. */
   keepLogAfter(index: LogIndex): void {
     const isReleased = index > this.keptAfter;
     this.keptAfter = index;
@@ -251,14 +250,14 @@ export class ReplicaCheckpoints implements CheckpointSource {
     this.replica.markDirty();
   }
 
-  /** Removes all other files, once the new pointers are durable: after a crash before that, the old ones are needed. */
+  /** Deletes all other checkpoint files once the new pointers are durable. Until then, recovery needs the old files. */
   private prune(): void {
     const { pointers } = this;
     const { group } = this.replica;
     this.host.whenDurable(() => {
       if (this.stopped) return;
       this.host.checkpoints.prune(group, pointers, (error) => {
-        if (error !== null) this.logger.warn('pruning checkpoints failed', { group, error: String(error) });
+        if (error !== null) this.logger.warn('failed to delete old checkpoints', { group, error: String(error) });
       });
     });
   }
@@ -271,17 +270,16 @@ export class ReplicaCheckpoints implements CheckpointSource {
     return this.due.isFarBehind;
   }
 
-  /** Whether no checkpoint is being written or streamed: the group may quiesce. */
+  /** Whether no checkpoint is being written or streamed, so that the group may quiesce. */
   get isQuiet(): boolean {
     return !this.streams.isBusy && !this.writing;
   }
 
   // ---- receiving -----------------------------------------------------------------------------------------------
 
-  /** A snapshot was received: its file is on disk and verified. The core decides whether to install it. */
+  /** Registers a received snapshot whose file is on disk and verified. The core decides whether to install it. */
   onReceived(meta: CheckpointMeta, pointer: CheckpointPointer): void {
-    // Several files are kept, because the core may refuse the snapshot of a former leader and install another one
-    // with a lower index.
+    // Keep several files, because the core may reject a former leader's snapshot and install one with a lower index.
     this.received = [...this.received.slice(1 - RECEIVED_MAX), { meta, pointer }];
   }
 
@@ -301,18 +299,18 @@ export class ReplicaCheckpoints implements CheckpointSource {
       if (this.stopped) return;
       const unknown = unknownVersionIn(error);
       if (unknown !== null) {
-        this.host.fatal('refused', `a snapshot of group ${this.replica.group}: ${unknown.message}`, unknown);
+        this.host.fatal('refused', `cannot load a snapshot for group ${this.replica.group}: ${unknown.message}`, unknown);
         return;
       }
       if (error !== null || meta === null) {
-        // The file was verified a moment ago, so the disk can't be trusted. Nothing was installed: the next
-        // start begins anew.
-        this.host.fatal('disk', `loading a received snapshot of group ${this.replica.group} failed`, error);
+        // The file was verified moments ago, so the disk can't be trusted. Nothing was installed, and the next startup
+        // recovers from the old state.
+        this.host.fatal('disk', `failed to load a received snapshot for group ${this.replica.group}`, error);
         return;
       }
       assert(
         this.replica.machine.stateHash() === received.meta.stateHash,
-        `group ${this.replica.group}: snapshot ${snapshot.index} gives another state than its sender's`,
+        `group ${this.replica.group}: the state hash of snapshot ${snapshot.index} differs from the sender's`,
       );
       this.pointers = [received.pointer];
       this.due.clear(bytes);
@@ -332,28 +330,28 @@ export class ReplicaCheckpoints implements CheckpointSource {
   }
 }
 
-/** How long a restart may take to apply the log again, on the same machine. */
+/** The target for how long replaying the log may take when this machine restarts. */
 const REPLAY_MS_MAX = 1000;
 
-/** The cost of writing a checkpoint, roughly: a fixed part for the file and its fsyncs, and its bytes. */
+/** A rough cost model for writing a checkpoint: a fixed cost for the file and its fsyncs, plus a cost per byte. */
 const WRITE_MS = 15;
 const WRITE_BYTES_PER_MS = 20_000;
 /**
- * The speed of a replay with small commands, which are the slowest. If applying took longer, something else
+ * The replay speed for small commands, which are the slowest per byte. If applying was slower than this, something else
  * delayed it.
  */
 const REPLAY_BYTES_PER_MS = 10_000;
 
 /**
- * A byte of the log costs a follower that catches up as much as this many bytes of a checkpoint: it also
- * writes it to its own log.
+ * For a follower that is catching up, one log byte costs as much as this many checkpoint bytes, because the follower
+ * also has to write it to its own log.
  */
 const LOG_BYTE_COST = 4;
-/** A follower catches up with less than this in no time. */
+/** A follower catches up on less than this almost instantly. */
 const FAR_BYTES_MIN = 4 * 1024 * 1024;
 const GOLDEN_RATIO = 1.618034;
 
-/** About how many milliseconds a node takes to write a checkpoint of a state of this size. */
+/** Estimates how many milliseconds it takes to write a checkpoint of this size. */
 function writeMs(stateBytes: number): number {
   return WRITE_MS + stateBytes / WRITE_BYTES_PER_MS;
 }
@@ -364,29 +362,31 @@ export interface DueLimits {
 }
 
 /**
- * Lowers the limit of entries by up to a quarter, in steps of 100, and differently for each replica. Under an even load all replicas
- * of all shards would otherwise write their checkpoints at the same moment.
+ * Lowers the entry limit by up to 25%, in steps of 100, by a different amount for each replica. Otherwise, under an
+ * even load, all replicas of all shards would write their checkpoints at the same time.
  */
 export function staggered(entries: number, group: GroupId, replica: ReplicaId): number {
-  // The fractional parts of multiples of an irrational number are spread evenly.
+  // The fractional parts of the multiples of an irrational number are evenly distributed.
   const share = (group * GOLDEN_RATIO + replica * Math.SQRT2) % 1;
   return entries - 100 * Math.floor((share * entries) / 400);
 }
 
 /**
- * Counts what was applied since the last checkpoint, and says when that is enough for another one: the log
- * has more bytes than the limit and than the last checkpoint, or more entries than their limit, or applying
- * it again at a restart would take too long.
+ * Tracks what was applied since the last checkpoint and decides when the next one is due. A checkpoint is due if any of
+ * these is true:
+ * - The log is larger than both the byte limit and the last checkpoint.
+ * - The log has more entries than the entry limit.
+ * - Replaying the log after a restart would take too long.
  *
- * Only what this process applied is counted. Entries of earlier processes count when they are applied again.
+ * Only entries applied by this process are counted. Entries from earlier runs are counted when they are replayed.
  */
 export class CheckpointDue {
   /** Log bytes since the newest checkpoint. */
   bytes = 0;
   private entries = 0;
-  /** How long applying took, replies to clients included. */
+  /** The time spent applying entries, including replying to clients. */
   private workMs = 0;
-  /** Size of the newest checkpoint's file; 0 while there is none. */
+  /** The size of the newest checkpoint file, or 0 if there is none. */
   checkpointBytes = 0;
   private begun = { bytes: 0, entries: 0, workMs: 0 };
 
@@ -409,30 +409,30 @@ export class CheckpointDue {
   }
 
   /**
-   * A checkpoint has all cold items, and a restart has to load them. So a shard with much on disk waits until its log is as
-   * large as these, or takes as long to apply.
+   * A checkpoint includes all cold items, and a restart has to load them. A shard with a lot of cold data therefore
+   * waits until its log is as large as that data, or takes as long to apply.
    */
   isWorth(coldBytes: number): boolean {
     return this.bytes >= coldBytes || this.workMs >= coldBytes / WRITE_BYTES_PER_MS;
   }
 
-  /** The time that a restart would take to replay the log, divided by the time that writing a checkpoint takes. */
+  /** Returns the time needed to replay the log, divided by the time needed to write a checkpoint. */
   gain(stateBytes: number): number {
     return Math.min(this.workMs, this.bytes / REPLAY_BYTES_PER_MS) / writeMs(stateBytes);
   }
 
-  /** Whether a follower without a state gets one sooner from a new checkpoint than from the newest one and the log. */
+  /** Whether a new follower would catch up faster from a fresh checkpoint than from the latest one plus the log. */
   get isFarBehind(): boolean {
     return this.bytes > FAR_BYTES_MIN && this.bytes * LOG_BYTE_COST > this.checkpointBytes;
   }
 
-  /** A checkpoint of the present state is being written. */
+  /** Called when a checkpoint of the current state is started. */
   begin(): void {
     const { bytes, entries, workMs } = this;
     this.begun = { bytes, entries, workMs };
   }
 
-  /** The checkpoint is written. Returns the log bytes between it and the one before. */
+  /** Called when the checkpoint is complete. Returns the log bytes between it and the previous checkpoint. */
   end(checkpointBytes: number): number {
     const { begun } = this;
     this.bytes -= begun.bytes;
@@ -442,7 +442,7 @@ export class CheckpointDue {
     return begun.bytes;
   }
 
-  /** A snapshot has replaced the state. */
+  /** Resets the counters after a snapshot has replaced the state. */
   clear(checkpointBytes: number): void {
     this.bytes = 0;
     this.entries = 0;
@@ -452,7 +452,7 @@ export class CheckpointDue {
 }
 
 export type CheckpointOutcome =
-  /** `isNew`: the checkpoint was written for this request. */
+  /** `isNew` is true if the checkpoint was written for this request. */
   | {
       readonly kind: 'done';
       readonly isNew: boolean;
@@ -468,9 +468,9 @@ type Answer = (outcome: CheckpointOutcome) => void;
 const WAITING_MAX = 64;
 
 /**
- * Requests for a checkpoint, each waiting for one that holds everything that was applied when the request
- * came. Every request is answered once, whatever happens to the replica. Past `WAITING_MAX` requests are
- * refused.
+ * Pending checkpoint requests. Each waits for a checkpoint that covers everything that was applied when the request
+ * arrived. Every request is answered exactly once, whatever happens to the replica. Requests beyond `WAITING_MAX` are
+ * rejected.
  */
 class CheckpointRequests {
   private waiting: { readonly index: LogIndex; readonly answer: Answer }[] = [];
@@ -481,7 +481,7 @@ class CheckpointRequests {
 
   add(index: LogIndex, answer: Answer): void {
     if (this.waiting.length < WAITING_MAX) this.waiting.push({ index, answer });
-    else answer({ kind: 'refused', reason: `${WAITING_MAX} requests wait for a checkpoint already` });
+    else answer({ kind: 'refused', reason: `${WAITING_MAX} requests are already waiting for a checkpoint` });
   }
 
   /** A checkpoint was written or received. */

@@ -1,10 +1,10 @@
 /**
- * Receives one checkpoint file (snapshot-sender.ts is the other side). Chunks are written in order, one after
- * the other, at the node's rate. Each is acknowledged once it is written, so no more than the sender's window
- * waits in memory. When all CRCs are verified the core is told of the snapshot.
+ * Receives one checkpoint file from snapshot-sender.ts. Chunks are written sequentially, subject to the node's rate
+ * limit. Each chunk is acknowledged only after it is written, so at most one send window is buffered in memory. Once
+ * all CRCs are verified, the snapshot is passed to the Raft core.
  *
- * The file of a broken transfer stays on disk. When the same file is offered again, it continues behind the
- * last whole frame.
+ * The partial file from an interrupted transfer stays on disk. If the same file is offered again, the transfer resumes
+ * after the last complete frame.
  */
 import { ByteWriter, copyBytes, type MonoMs, type NodeId } from '../../base/index.js';
 import { encodeBulkFrame, type BulkFrame } from '../../codec/index.js';
@@ -14,14 +14,17 @@ import type { CheckpointReceiver } from '../../storage/index.js';
 import type { CheckpointMeta, CheckpointPointer } from '../../storage/index.js';
 import type { HostServices } from '../host-services.js';
 
-/** The transfer is suspended when the sender sends nothing for this long. */
+/** The transfer is suspended if nothing arrives from the sender for this long. */
 const SILENCE_MS = 15_000;
 
 export type SnapshotOffer = Extract<BulkFrame, { kind: 'offer' }>;
 
-/** Tells the core that this replica has everything up to the snapshot, from the received file or otherwise. */
+/**
+ * Builds the message that informs the core that this replica has everything up to the snapshot, whether or not it came
+ * from the received file.
+ */
 export function snapshotMessage({ from, to, term, snapshot }: SnapshotOffer): Message {
-  // The sender's configuration is at least as new as that of its checkpoint.
+  // The sender's configuration is at least as new as the one in its checkpoint.
   const configurationVersion = snapshot.configuration.version;
   return { type: 'snapshot', from, to, term, configurationVersion, snapshot };
 }
@@ -35,7 +38,7 @@ export interface SnapshotTarget {
 export class SnapshotReceiver {
   private file: CheckpointReceiver | null = null;
   private readonly queue: { readonly offset: number; readonly bytes: Uint8Array }[] = [];
-  /** Memory of written chunks, for the next ones: at most as many as the sender's window holds. */
+  /** Buffers of written chunks, kept for reuse. The send window limits how many there are. */
   private readonly spare: Uint8Array[] = [];
   /** The offset of the next chunk to arrive. */
   private queuedTo = 0;
@@ -63,7 +66,7 @@ export class SnapshotReceiver {
     return this.nextOffset;
   }
 
-  /** The file is complete and is being verified. That ends without the sender. */
+  /** Whether the file is complete and being verified. Verification doesn't depend on the sender. */
   get isVerifying(): boolean {
     return this.verifying;
   }
@@ -77,25 +80,25 @@ export class SnapshotReceiver {
         return;
       }
       if (error !== null || file === null) {
-        this.refuse(`no file: ${String(error)}`);
+        this.refuse(`cannot create the snapshot file: ${String(error)}`);
         return;
       }
       this.file = file;
       this.nextOffset = this.queuedTo = file.position;
       if (file.position > 0) {
         this.host.metrics.snapshotsResumed.inc();
-        this.logger.info('snapshot goes on', { group, from: this.node, index, offset: file.position, bytes });
+        this.logger.info('resuming snapshot transfer', { group, from: this.node, index, offset: file.position, bytes });
       }
       this.send({ kind: 'resume', transfer, offset: file.position });
     });
   }
 
-  /** The bytes are a view and are copied. The sender sends empty chunks while it pauses. */
+  /** Handles a chunk. `bytes` is a view, so it is copied. A paused sender sends empty chunks as keepalives. */
   onChunk(offset: number, bytes: Uint8Array): void {
     if (this.ended || this.file === null || this.verifying) return;
     this.lastHeardMs = this.host.clock.monoMs();
     if (offset !== this.queuedTo || offset + bytes.length > this.offer.bytes) {
-      this.refuse(`chunk at ${offset}, expected ${this.queuedTo}`);
+      this.refuse(`got a chunk at offset ${offset}, expected ${this.queuedTo}`);
       return;
     }
     if (bytes.length === 0) return;
@@ -106,8 +109,8 @@ export class SnapshotReceiver {
   }
 
   /**
-   * The sender gave up, the link went down, or another transfer replaces this one. The file is kept for the
-   * next attempt.
+   * Suspends the transfer because the sender aborted it, the link went down, or another transfer replaces it. The file
+   * is kept for the next attempt.
    */
   suspend(): void {
     if (this.ended || this.verifying) return;
@@ -116,17 +119,17 @@ export class SnapshotReceiver {
     this.finished();
   }
 
-  /** The replica was removed. */
+  /** Aborts the transfer and deletes the file because the replica was removed. */
   discard(): void {
     this.file?.discard();
     if (this.ended) return;
-    this.ended = true; // also while the file is being verified: no replica can install it
+    this.ended = true; // even during verification, since no replica is left to install the file
     this.finished();
   }
 
   /**
-   * Acknowledges again, so that the sender knows of this receiver while writing is slow; suspends when the
-   * sender is gone.
+   * Repeats the last acknowledgment as a keepalive in case writing is slow. Suspends the transfer if the sender has
+   * timed out.
    */
   tick(nowMonoMs: MonoMs): void {
     if (nowMonoMs - this.lastHeardMs > SILENCE_MS && !this.verifying && this.file !== null) this.suspend();
@@ -151,7 +154,7 @@ export class SnapshotReceiver {
       this.writing = false;
       if (this.ended) return;
       if (error !== null) {
-        this.host.fatal('disk', `writing a received snapshot of group ${this.offer.group} failed`, error);
+        this.host.fatal('disk', `failed to write a received snapshot for group ${this.offer.group}`, error);
         return;
       }
       this.queue.shift();
@@ -180,7 +183,7 @@ export class SnapshotReceiver {
     this.file?.finish((error, pointer, meta) => {
       if (this.ended) return;
       if (error !== null || pointer === null || meta === null) {
-        this.refuse(`the file is not whole: ${String(error)}`);
+        this.refuse(`the snapshot file failed verification: ${String(error)}`);
         return;
       }
       this.end(true, '');
@@ -190,7 +193,7 @@ export class SnapshotReceiver {
 
   private refuse(reason: string): void {
     if (this.ended) return;
-    this.logger.warn('snapshot refused', { group: this.offer.group, from: this.node, reason });
+    this.logger.warn('snapshot rejected', { group: this.offer.group, from: this.node, reason });
     this.file?.suspend();
     this.end(false, reason);
   }

@@ -1,6 +1,6 @@
 /**
- * The leader's side of snapshots. `SnapshotStreams` decides which follower gets one and from which file, and a
- * `SnapshotSender` makes one attempt to send it.
+ * The leader's side of snapshot transfers. `SnapshotStreams` decides which file to send to which follower, and each
+ * `SnapshotSender` is one attempt to send it.
  */
 import { ByteWriter, type LogIndex, type MonoMs, type NodeId, type ReplicaId } from '../../base/index.js';
 import { BUSY_REASONS, encodeBulkFrame, type BulkFrame } from '../../codec/index.js';
@@ -9,43 +9,43 @@ import type { CheckpointPointer, CheckpointStream } from '../../storage/index.js
 import type { HostServices } from '../host-services.js';
 import type { ReplicaContext } from '../replica-context.js';
 
-/** How long the log is kept for a follower to catch up behind its snapshot. */
+/** How long the log is retained for a follower that is catching up after its snapshot. */
 const CATCH_UP_MS = 60_000;
-/** How long the file and the log are kept for a stream that was cut off. */
+/** How long the file and the log are retained so that an interrupted stream can resume. */
 const RESUME_MS = 60_000;
 const DOUBLINGS_MAX = 3;
-/** After this many failed attempts in a row, which take some minutes, the status reports the receiver's refusal. */
+/** After this many consecutive failures, which take a few minutes, the status shows the receiver's rejection reason. */
 const ATTEMPTS_MAX = 30;
-/** A follower that lacks no more entries than this has caught up. */
+/** A follower that is at most this many entries behind has caught up. */
 const CAUGHT_UP_ENTRIES = 64;
 const PAUSE_MS_MIN = 200;
 const PAUSE_MS_MAX = 5_000;
 
-/** A follower that needs a snapshot, or is catching up behind one. */
+/** A follower that needs a snapshot or is catching up after one. */
 interface Follower {
   readonly id: ReplicaId;
-  /** The core asked for a snapshot, and its stream has not begun. */
+  /** The core requested a snapshot, but the stream hasn't started yet. */
   wanted: boolean;
   sender: SnapshotSender | null;
-  /** The open file of a stream that was cut off. The next attempt continues with it. */
+  /** The open file of an interrupted stream. The next attempt resumes with it. */
   kept: {
     readonly pointer: CheckpointPointer;
     readonly stream: CheckpointStream;
     readonly untilMs: MonoMs;
   } | null;
-  /** When the follower got its snapshot; null before. */
+  /** When the follower received its snapshot, or null if it hasn't yet. */
   sentAtMs: MonoMs | null;
   /** The index of that snapshot. */
   sentIndex: LogIndex;
-  /** The newest checkpoint at the time when a newer one was requested for this follower; null: none was requested. */
+  /** If a fresh checkpoint was requested for this follower, the index of the newest checkpoint at that time. */
   outdated: LogIndex | null;
-  /** Failed attempts in a row. */
+  /** The number of consecutive failed attempts. */
   failures: number;
-  /** Why the receiver refused the last attempt; empty when it was busy, or the attempt ended in another way. */
+  /** Why the receiver rejected the last attempt. Empty if it was only busy or didn't reject the attempt. */
   refusal: string;
-  /** Whole transfers that were useless, because the log behind them was gone. */
+  /** The number of transfers that were wasted because the log entries after the snapshot were no longer available. */
   restarts: number;
-  /** No attempt begins before this time. */
+  /** The earliest time for the next attempt. */
   notBeforeMs: MonoMs;
 }
 
@@ -57,41 +57,41 @@ export interface StreamStatus {
   readonly totalBytes: number;
   readonly resumedFrom: number;
   readonly restarts: number;
-  /** Why the receiver has refused all attempts for minutes; else empty. */
+  /** The receiver's reason if it has been rejecting every attempt for minutes. Otherwise empty. */
   readonly refusal: string;
 }
 
-/** What the streams need of the replica's checkpoints. */
+/** The part of the replica's checkpoint manager that the streams use. */
 export interface CheckpointSource {
   /** Newest first. */
   readonly pointers: readonly CheckpointPointer[];
-  /** A checkpoint is being written, or waits for its turn. */
+  /** A checkpoint is being written or is queued. */
   readonly isWriting: boolean;
-  /** Receivers of the newest checkpoint would have much log to catch up with: writing another one first is cheaper. */
+  /** So much log follows the newest checkpoint that it is cheaper to write a new one before sending. */
   readonly isFarBehind: boolean;
-  /** Writes a checkpoint if anything was applied since the newest. */
+  /** Writes a checkpoint if anything was applied since the newest one. */
   start(): void;
   /** Truncates the log, as far as `holdsLog` allows. */
   truncate(): void;
 }
 
 /**
- * Sends snapshots to followers that need entries which the leader's log no longer has: which follower gets
- * one, from which file, and how much of the log is kept meanwhile. The core requests a snapshot (`streamTo`)
- * and is told the result (`onSnapshotSent`).
+ * Sends snapshots to followers that need entries that are no longer in the leader's log. This class chooses the file
+ * for each follower and decides how much log to retain in the meantime. The core requests a snapshot through `streamTo`
+ * and gets the result through `onSnapshotSent`.
  *
- *   wanted --file there, pause over--> streaming --sent--> catching up --caught up--> forgotten
- *     ^                                 |                       |
- *     |     cut off: file stays open ---+                       |
- *     +---- the core asks again --------+-- its log is gone ----+    counts as a restart
+ *   wanted --file ready, backoff over--> streaming --sent--> catching up --caught up--> forgotten
+ *     ^                                    |                     |
+ *     |     interrupted (file stays open) -+                     |
+ *     +---- the core requests it again ----+-- log truncated ----+    counts as a restart
  *
- * A restart costs a whole transfer, so there must not be many. Each of the first three restarts doubles the log
- * that is kept for the follower and the time that it has to catch up. Every further restart is reported as an
- * error in the log and the metrics, and the attempts come further apart.
+ * Restarts must be rare, because each one wastes a whole transfer. Each of the first three restarts doubles both the
+ * log retained for the follower and the time it gets to catch up. Further restarts are logged as errors and counted in
+ * the metrics, and the backoff between attempts grows.
  */
 export class SnapshotStreams {
   private readonly followers = new Map<ReplicaId, Follower>();
-  /** Files that could not be read, or that a receiver found damaged. They are not sent again. */
+  /** Files that couldn't be read or that a receiver found corrupt. They are never sent again. */
   private readonly bad = new Set<string>();
   private stopped = false;
 
@@ -103,21 +103,21 @@ export class SnapshotStreams {
     private readonly logBytesMax: number,
   ) {}
 
-  // ---- events of the core, the checkpoints and the host -----------------------------------------------------------
+  // ---- events from the core, the checkpoints and the host ------------------------------------------------------
 
-  /** The core has found that a follower needs a snapshot. */
+  /** Called when the core determines that a follower needs a snapshot. */
   streamTo(id: ReplicaId): void {
     const follower = this.followerOf(id);
     const isLogGone = follower.sentIndex < this.replica.raft.status().firstIndex - 1;
     if (follower.sentAtMs !== null && isLogGone)
-      this.countRestart(follower, 'the log behind its snapshot is gone');
+      this.countRestart(follower, 'the log after the snapshot was already truncated');
     follower.sentAtMs = null;
     this.stopSender(follower);
     follower.wanted = true;
     this.maybeBegin(follower);
   }
 
-  /** There is a new checkpoint. It may have replaced a bad one of the same name. */
+  /** Called when a new checkpoint exists. It may have replaced a bad file with the same name. */
   onCheckpoint(pointer: CheckpointPointer): void {
     this.bad.delete(pointer.file);
     for (const follower of this.followers.values()) this.maybeBegin(follower);
@@ -128,23 +128,23 @@ export class SnapshotStreams {
   }
 
   /**
-   * Whether a snapshot is being sent, so that the group must not quiesce. Followers that wait for one or catch
-   * up don't count: one that is up does not let the group quiesce before it has all entries, and one that is
-   * down may never come back.
+   * Whether a snapshot is being sent, in which case the group must not quiesce. Followers that are waiting or catching
+   * up don't count. A live follower keeps the group awake anyway until it has all entries, and a follower that is down
+   * may never return.
    */
   get isBusy(): boolean {
     for (const { sender } of this.followers.values()) if (sender !== null) return true;
     return false;
   }
 
-  /** Whether a voter waits for a snapshot: the group may depend on it. */
+  /** Whether a voter is waiting for a snapshot. The group's availability may depend on that voter. */
   get isWantedByVoter(): boolean {
     const { learners } = this.replica.configuration;
     for (const { id, wanted } of this.followers.values()) if (wanted && !learners.includes(id)) return true;
     return false;
   }
 
-  /** The group quiesces. There will be no ticks that would close kept files in time. */
+  /** Closes the retained files when the group quiesces, because there will be no ticks to close them later. */
   onQuiesced(): void {
     this.forgetServed();
     for (const follower of this.followers.values()) this.dropKept(follower);
@@ -175,9 +175,9 @@ export class SnapshotStreams {
   }
 
   /**
-   * Whether the entries up to `index`, which have `logBytes`, must be kept for a follower. A stream that
-   * needs more of the log than its limit is ended here. So is the wait for a follower that does not catch up
-   * in time: it will need another snapshot.
+   * Whether a follower still needs the entries up to `index`, whose size is `logBytes`. This also aborts any stream
+   * that needs more log than its limit allows, and stops waiting for any follower that hasn't caught up in time. Such a
+   * follower will need another snapshot.
    */
   holdsLog(index: LogIndex, logBytes: number): boolean {
     let holds = false;
@@ -203,7 +203,7 @@ export class SnapshotStreams {
     });
   }
 
-  /** This replica has lost its leadership. The new leader sends the snapshots. */
+  /** Drops all streams when this replica loses leadership. The new leader sends its own snapshots. */
   clear(): void {
     for (const follower of [...this.followers.values()]) this.forget(follower);
   }
@@ -213,7 +213,7 @@ export class SnapshotStreams {
     this.clear();
   }
 
-  // ---- one follower -----------------------------------------------------------------------------------------------
+  // ---- per-follower state --------------------------------------------------------------------------------------
 
   private followerOf(id: ReplicaId): Follower {
     let follower = this.followers.get(id);
@@ -236,14 +236,14 @@ export class SnapshotStreams {
     return follower;
   }
 
-  /** Forgets the followers that need nothing from here any more. */
+  /** Stops tracking the followers that no longer need a snapshot or retained log. */
   private forgetServed(): void {
     if (this.followers.size === 0) return;
     const { followers, commit } = this.replica.raft.status();
     for (const follower of [...this.followers.values()]) {
       const progress = followers.find((f) => f.id === follower.id);
-      // Also after a stream that was cut off: the core may have found out since that the log has what the
-      // follower needs.
+      // This also covers an interrupted stream, if the core has since found that the follower can catch up from the
+      // log.
       const isServed = follower.sender === null && progress?.state === 'replicate';
       const isCaughtUp =
         (follower.sentAtMs !== null || isServed) && commit - (progress?.match ?? 0) <= CAUGHT_UP_ENTRIES;
@@ -271,9 +271,9 @@ export class SnapshotStreams {
   }
 
   /**
-   * Whether the follower waits for a newer checkpoint, because the newest one is far behind. A newer one is
-   * requested once for each transfer, and the follower waits only while it is being written: in a busy group
-   * every checkpoint is soon behind again.
+   * Whether the follower should wait for a fresh checkpoint because the newest one is far behind. Only one is requested
+   * per transfer, and the follower waits only while it is being written, because in a busy group every checkpoint soon
+   * falls behind again.
    */
   private needsNewer(follower: Follower): boolean {
     const newest = this.source.pointers[0]?.index ?? 0;
@@ -289,12 +289,15 @@ export class SnapshotStreams {
     return follower.kept?.pointer ?? this.source.pointers.find((p) => !this.isBad(p)) ?? null;
   }
 
-  /** The follower has one of the node's slots. The file is chosen only now, so that waiting for a slot keeps no log. */
+  /**
+   * Starts the stream once the follower has one of the node's stream slots. The file is chosen only now, so that no log
+   * has to be retained while waiting for a slot.
+   */
   private begin(follower: Follower): void {
     const { kept } = follower;
     const pointer = this.pointerFor(follower);
-    // While the group is quiesced, no tick would notice a silent receiver, and the slot would be lost. The core
-    // asks again when it wakes.
+    // A quiesced group has no ticks to time out an unresponsive receiver, so the slot would leak. The core requests the
+    // snapshot again when it wakes up.
     if (pointer === null || this.replica.raft.quiesced) {
       this.host.snapshotTraffic.slots.release(follower);
       return;
@@ -309,7 +312,7 @@ export class SnapshotStreams {
     sender.start(kept?.stream ?? null);
   }
 
-  /** `untilMs`: how long the file is kept if this attempt made no progress. */
+  /** `untilMs` is how long to keep the file open if this attempt made no progress. */
   private onEnded(follower: Follower, sender: SnapshotSender, outcome: SendOutcome, untilMs: MonoMs): void {
     follower.sender = null;
     this.host.snapshotTraffic.slots.release(follower);
@@ -336,18 +339,18 @@ export class SnapshotStreams {
       follower.sentAtMs = nowMs;
       follower.sentIndex = pointer.index;
     } else if (outcome === 'bad_file') this.onBadFile(pointer);
-    else if (outcome === 'log_bound') this.countRestart(follower, 'the log grew past its bound');
+    else if (outcome === 'log_bound') this.countRestart(follower, 'the retained log exceeded its size limit');
     follower.notBeforeMs =
       nowMs + pauseMs(Math.max(follower.failures - 1, follower.restarts - DOUBLINGS_MAX));
     this.replica.raft.onSnapshotSent(follower.id, pointer.index, outcome === 'sent');
-    if (outcome !== 'log_bound') this.source.truncate(); // with `log_bound`, `truncate` is the caller
+    if (outcome !== 'log_bound') this.source.truncate(); // for `log_bound`, the caller is `truncate` itself
     this.replica.markDirty();
   }
 
   private onBadFile(pointer: CheckpointPointer): void {
     this.bad.add(pointer.file);
     this.host.metrics.snapshotsFailed('send').inc();
-    this.logger.error('checkpoint can not be sent, another one is written', {
+    this.logger.error('cannot send the checkpoint; writing a new one', {
       group: this.replica.group,
       file: pointer.file,
     });
@@ -367,13 +370,13 @@ export class SnapshotStreams {
     };
     if (follower.restarts > DOUBLINGS_MAX)
       this.logger.error(
-        'a follower can not be caught up: raise log.bytesMax or snapshot.bytesPerSecondMax',
+        'a follower cannot catch up; increase log.bytesMax or snapshot.bytesPerSecondMax',
         fields,
       );
-    else this.logger.warn('snapshot starts anew', fields);
+    else this.logger.warn('restarting snapshot transfer', fields);
   }
 
-  // ---- the log that is kept ---------------------------------------------------------------------------------------
+  // ---- log retention -------------------------------------------------------------------------------------------
 
   private needsLog(follower: Follower, index: LogIndex): boolean {
     const { sender, kept } = follower;
@@ -388,7 +391,7 @@ export class SnapshotStreams {
     return true;
   }
 
-  /** Whether a follower that needs the log has reached its limit. If so, its stream and its file are given up. */
+  /** Whether a follower has exceeded its log retention limit. If so, its stream is aborted and its file is closed. */
   private isPastLimit(follower: Follower, logBytes: number): boolean {
     const factor = limitFactor(follower.restarts);
     const { sentAtMs, sender } = follower;
@@ -405,7 +408,7 @@ export class SnapshotStreams {
   }
 }
 
-/** By how much the limits of a follower are raised after restarts. */
+/** Returns the factor by which a follower's limits are raised after this many restarts. */
 function limitFactor(restarts: number): number {
   return 2 ** Math.min(restarts, DOUBLINGS_MAX);
 }
@@ -414,33 +417,33 @@ function isBusy(reason: string): boolean {
   return Object.values<string>(BUSY_REASONS).includes(reason);
 }
 
-/** How long to wait before the next attempt: not at all before the first, then 200 ms, doubled up to 5 s. */
+/** Returns the backoff before the next attempt: none at first, then 200 ms, doubling up to 5 s. */
 function pauseMs(count: number): number {
   return count <= 0 ? 0 : Math.min(PAUSE_MS_MAX, PAUSE_MS_MIN * 2 ** Math.min(10, count - 1));
 }
 
 const CHUNK_BYTES = 128 * 1024;
-/** Bytes that were sent and not acknowledged: bounds the memory of both sides. */
+/** The maximum bytes sent but not yet acknowledged. This limits memory use on both sides. */
 const WINDOW_BYTES = 1024 * 1024;
-/** The stream ends when the receiver sends nothing for this long. The core then asks for another one. */
+/** The stream fails if the receiver sends nothing for this long. The core then requests another snapshot. */
 const SILENCE_MS = 5000;
 const NOTHING = new Uint8Array(0);
 
 export type SendOutcome =
-  /** The receiver has the whole file, verified. */
+  /** The receiver has the whole file and has verified it. */
   | 'sent'
-  /** The link broke, or the receiver sent nothing for too long. Another attempt may continue. */
+  /** The link failed or the receiver timed out. Another attempt can resume the transfer. */
   | 'cut_off'
-  /** The receiver does not accept it, or not now. */
+  /** The receiver rejected the snapshot, possibly only temporarily. */
   | 'refused'
-  /** The file can't be read here, or it is damaged. It is not sent again. */
+  /** The file is unreadable or corrupt. It won't be sent again. */
   | 'bad_file'
-  /** The log behind the checkpoint grew past its limit. */
+  /** The log retained for this transfer exceeded its limit. */
   | 'log_bound';
 
 /**
- * Whether a stream pauses because a node is being restarted. Learners, which get a replica of a move, can
- * wait. Until the node is back, the others do its work.
+ * Whether a stream should pause because a node is restarting and the remaining nodes are carrying its load. Only
+ * streams to learners pause, since they belong to replica moves, which can wait.
  */
 function yieldsToRestart(host: HostServices, replica: ReplicaContext, to: ReplicaId): boolean {
   return host.isNodeRestarting && isLearner(replica, to);
@@ -453,17 +456,17 @@ function isLearner({ configuration }: ReplicaContext, id: ReplicaId): boolean {
 /**
  * One attempt to stream a checkpoint file to one follower.
  *
- *   offer -> resume at an offset -> chunks, and an ack for each -> done: the file is verified and on disk
+ *   offer -> resume at an offset -> chunks, each acknowledged -> done (the file is verified and on disk)
  *
- * The bytes under way are bounded by a window, and all streams share the node's rate limit. The open file
- * can't be deleted. An attempt ends exactly once, with `finished(outcome)`. If it was cut off, `takeStream`
- * moves the open file out, and the next attempt continues with it.
+ * A window limits the bytes in flight, and all streams share the node's rate limit. The file isn't deleted while it is
+ * open. Each attempt calls `finished(outcome)` exactly once. After an interruption, `takeStream` hands the open file to
+ * the next attempt.
  */
 class SnapshotSender {
   readonly transfer: number;
-  /** The offset from which the receiver asked for chunks: above 0 when it had a part of the file. */
+  /** The offset at which the receiver asked to start. It is above 0 if the receiver already had part of the file. */
   resumedFrom = 0;
-  /** Why the receiver refused the file. */
+  /** Why the receiver rejected the file. */
   reason = '';
   private stream: CheckpointStream | null = null;
   private sentTo = 0;
@@ -472,9 +475,9 @@ class SnapshotSender {
   private accepted = false;
   private reading = false;
   private waitsForRate = false;
-  /** A chunk that was read and not sent yet, because the link is full. */
+  /** A chunk that has been read but not sent, because the link is full. */
   private unsent: { offset: number; bytes: Uint8Array } | null = null;
-  /** Memory for one chunk after the other: the link copies it. */
+  /** The buffer for all chunks. It can be reused because the link copies each chunk. */
   private readonly chunk = new Uint8Array(CHUNK_BYTES);
   private ended = false;
   private lastHeardMs: MonoMs;
@@ -508,14 +511,14 @@ class SnapshotSender {
     return this.stream?.bytes ?? 0;
   }
 
-  /** `stream`: the open file that an earlier attempt left, if any. */
+  /** `stream` is the open file from an earlier attempt, if any. */
   start(stream: CheckpointStream | null): void {
     this.stream = stream;
     if (stream !== null) this.offer();
     else this.open();
   }
 
-  /** Moves the open file out, once this attempt is over. */
+  /** Transfers ownership of the open file to the caller after this attempt has finished. */
   takeStream(): CheckpointStream | null {
     const stream = this.stream;
     this.stream = null;
@@ -556,7 +559,7 @@ class SnapshotSender {
     if (!sent) this.end('cut_off');
   }
 
-  /** A frame of the receiver. */
+  /** Handles a frame from the receiver. */
   onFrame(frame: BulkFrame): void {
     if (this.ended || this.stream === null) return;
     this.lastHeardMs = this.host.clock.monoMs();
@@ -587,7 +590,7 @@ class SnapshotSender {
     }
   }
 
-  /** Sends what window, link and rate allow. */
+  /** Sends as much as the window, the link and the rate limit allow. */
   pump(): void {
     const { stream, host } = this;
     if (this.ended || !this.accepted || stream === null) return;
@@ -636,7 +639,7 @@ class SnapshotSender {
       this.end('cut_off');
       return;
     }
-    // While the stream pauses, empty chunks and their acks show each side that the other one is there.
+    // While the stream is paused, empty chunks and their acknowledgments serve as keepalives in both directions.
     if ((this.waitsForRate || this.yields) && this.accepted && this.unsent === null)
       this.send({ kind: 'chunk', transfer: this.transfer, offset: this.sentTo, bytes: NOTHING });
     this.pump();
@@ -646,7 +649,7 @@ class SnapshotSender {
     this.end(outcome);
   }
 
-  /** Ends without calling `finished`: another stream replaces this one, or the node stops. */
+  /** Aborts the attempt without calling `finished`, because another stream replaces it or the node is shutting down. */
   stop(): void {
     if (this.ended) return;
     this.close();
@@ -659,10 +662,7 @@ class SnapshotSender {
     this.finished(outcome);
   }
 
-  /**
-   * Whether the receiver got the whole file in this attempt and found it damaged. Sending it again would end
-   * in the same way.
-   */
+  /** Whether the receiver got the whole file in this attempt and found it corrupt. Resending it wouldn't help. */
   private isFileBad(): boolean {
     return this.accepted && this.resumedFrom === 0 && this.ackedTo === this.totalBytes;
   }
@@ -670,7 +670,7 @@ class SnapshotSender {
   private close(isSent = false): void {
     this.ended = true;
     if (!isSent && this.offered)
-      this.send({ kind: 'done', transfer: this.transfer, ok: false, reason: 'the sender gave up' });
+      this.send({ kind: 'done', transfer: this.transfer, ok: false, reason: 'the sender aborted the transfer' });
   }
 
   private send(frame: BulkFrame): boolean {

@@ -1,40 +1,39 @@
 /**
- * The limits that all snapshot streams of a node share, so that clients don't feel them: bytes per second
- * sent, bytes per second received, and the number of snapshots sent at once. Streams that had to wait are
- * served first.
+ * Node-wide limits on snapshot streams, which keep them from slowing down clients: bytes sent per second, bytes
+ * received per second, and the number of concurrent outgoing snapshots. Streams that had to wait are served first.
  *
- * Invariants: in any period no more than `bytesPerSecond` times its length passes in a direction, plus one
- * burst and one chunk; a waiting stream is woken by `tick` alone.
+ * Invariants: in any period, the traffic in each direction is at most `bytesPerSecond` times the period's length, plus
+ * one burst and one chunk. Only `tick` wakes a waiting stream.
  */
 import { assert, type MonoMs } from '../../base/index.js';
 
 /**
- * Bytes that may pass at once after a pause, in seconds of the rate. Clients would feel more; streams could
- * not use up the rate with less.
+ * The burst size, in seconds at the configured rate. A larger burst would slow down clients, and with a smaller one
+ * streams couldn't reach the full rate.
  */
 const BURST_SECONDS = 0.1;
-/** Snapshots sent at once: each holds an open file and a chunk in memory. */
+/** The maximum number of concurrent outgoing snapshots. Each holds an open file and one chunk in memory. */
 const SENDERS_MAX = 8;
 
-/** A token bucket of bytes. It may be overdrawn by one chunk, so that a chunk larger than the burst passes too. */
+/** A token bucket for bytes. It can be overdrawn by one chunk, so that a chunk larger than the burst can still pass. */
 export class ByteRate {
   private tokens: number;
   private filledAtMs: MonoMs | null = null;
-  /** Callbacks of waiting streams, in their order; bounded by the number of streams. */
+  /** The callbacks of waiting streams, in FIFO order. There is at most one per stream. */
   private waiting = new Set<() => void>();
   private serving = false;
 
   constructor(private bytesPerSecond: number) {
-    assert(bytesPerSecond > 0, `a rate of ${bytesPerSecond} lets nothing through`);
+    assert(bytesPerSecond > 0, `the rate must be positive, got ${bytesPerSecond}`);
     this.tokens = this.burst;
   }
 
   changeRate(bytesPerSecond: number): void {
-    assert(bytesPerSecond > 0, `a rate of ${bytesPerSecond} lets nothing through`);
+    assert(bytesPerSecond > 0, `the rate must be positive, got ${bytesPerSecond}`);
     this.bytesPerSecond = bytesPerSecond;
   }
 
-  /** Whether this many bytes may pass now. False also while other streams wait, which come first. */
+  /** Takes tokens for this many bytes. Returns false if the bucket is empty or other streams are already waiting. */
   take(bytes: number, nowMs: MonoMs): boolean {
     if (this.waiting.size > 0 && !this.serving) return false;
     this.fill(nowMs);
@@ -43,7 +42,7 @@ export class ByteRate {
     return true;
   }
 
-  /** After a `take` that returned false: `run` is called once, when it is worth trying again. */
+  /** Call this after `take` returns false. `run` is called once, when it is worth trying again. */
   wait(run: () => void): void {
     this.waiting.add(run);
   }
@@ -55,7 +54,7 @@ export class ByteRate {
     const due = this.waiting;
     this.waiting = new Set();
     this.serving = true;
-    for (const run of due) run(); // a stream that gets nothing calls `wait` again, which keeps the order
+    for (const run of due) run(); // a stream that gets no tokens calls `wait` again, which preserves the order
     this.serving = false;
   }
 
@@ -70,7 +69,7 @@ export class ByteRate {
   }
 }
 
-/** Bounds the number of streams that run at once; the others wait for their turn. */
+/** A semaphore that limits the number of concurrent streams. */
 export class StreamSlots {
   private readonly holders = new Set<object>();
   private readonly waiting = new Map<object, () => void>();
@@ -82,8 +81,8 @@ export class StreamSlots {
   }
 
   /**
-   * Calls `start` now or when a slot is free, but not after `release`. Has no effect for a holder that has a
-   * slot or waits for one.
+   * Calls `start` as soon as a slot is free, unless `release` is called first. Does nothing if the holder already has a
+   * slot or is waiting for one.
    */
   acquire(holder: object, start: () => void): void {
     if (this.holders.has(holder) || this.waiting.has(holder)) return;
@@ -114,19 +113,19 @@ export class SnapshotTraffic {
   readonly slots = new StreamSlots(SENDERS_MAX);
   private limitInForce: number;
 
-  /** `nodeLimit`: bytes per second in each direction, from this node's settings. */
+  /** `nodeLimit` is this node's configured limit, in bytes per second in each direction. */
   constructor(private readonly nodeLimit: number) {
     this.limitInForce = nodeLimit;
     this.out = new ByteRate(nodeLimit);
     this.in = new ByteRate(nodeLimit);
   }
 
-  /** The limit in force, for each direction. */
+  /** The effective limit in each direction. */
   get bytesPerSecond(): number {
     return this.limitInForce;
   }
 
-  /** Sets the cluster's limit; 0: none. The lower one of it and the node's own limit is in force. */
+  /** Sets the cluster-wide limit, or removes it if 0. The lower of this and the node's own limit applies. */
   limit(bytesPerSecond: number): void {
     this.limitInForce = bytesPerSecond === 0 ? this.nodeLimit : Math.min(this.nodeLimit, bytesPerSecond);
     this.out.changeRate(this.limitInForce);

@@ -1,13 +1,13 @@
 /**
- * Follows the commands of sampled requests through the replicas of a node, and records a span for each stage.
+ * Tracks the commands of sampled requests through a node's replicas, and records a tracing span for each stage.
  *
- *   in the log:  batch --+-- commit ------------------ apply
- *                        +-- fsync (of this node)
- *                        +-- replicate (one for each follower, until its acknowledgement)
- *   a read:      read index -- read
+ *   through the log:  batch --+-- commit ------------------ apply
+ *                             +-- fsync (on this node)
+ *                             +-- replicate (one per follower, until it acknowledges)
+ *   a read:           read index -- read
  *
- * It only watches: a command keeps its sink and its token, so it takes the same way as without a trace. A node without
- * tracing has no such object.
+ * This class only observes. A command keeps its sink and token, so it takes the same path as an untraced command. No
+ * instance exists if tracing is disabled.
  */
 import type { LogIndex, MonoMs, NodeId, Term } from '../../base/index.js';
 import type { Clock, Span } from '../../ports/index.js';
@@ -16,7 +16,7 @@ import type { CommandSink } from '../commands.js';
 import type { ReplicaContext } from '../replica-context.js';
 import type { WriteBatch } from './write-batch.js';
 
-/** How long followers that are slower than the majority are waited for, once the command has its answer. */
+/** How long to wait for acknowledgments from slow followers after the command has been answered. */
 const LATE_ACK_MS_MAX = 2_000;
 
 export interface FollowedCommand {
@@ -39,9 +39,9 @@ interface Proposal {
 export class CommandStages {
   private readonly unproposed = new Set<FollowedCommand>();
   private readonly proposed = new Map<ReplicaContext, Map<FollowedCommand, Proposal>>();
-  /** The proposed commands that have their answers, with the times of these, the oldest first. */
+  /** The proposed commands that have been answered, with the time of each reply, oldest first. */
   private readonly answered = new Map<FollowedCommand, MonoMs>();
-  /** When the entry or the reads began to run whose results are being handed out. */
+  /** When the entry or read batch that is currently producing results started running. */
   private runningSinceMs: MonoMs = 0;
 
   constructor(
@@ -49,7 +49,9 @@ export class CommandStages {
     private readonly whenDurable: (run: () => void) => void,
   ) {}
 
-  /** The command is being submitted to the replica. The caller must call `end` with the result. */
+  /**
+   * Starts tracking a command that is being submitted to the replica. The caller must pass the return value to `end`.
+   */
   follow(
     replica: ReplicaContext,
     sink: CommandSink,
@@ -62,12 +64,12 @@ export class CommandStages {
     return command;
   }
 
-  /** `hasRun`: the replica is handing out the command's result. Otherwise it has failed, or its caller has given up. */
+  /** `hasRun` is true if the replica is delivering the command's result, and false if it failed or was abandoned. */
   end(command: FollowedCommand, hasRun: boolean): void {
     const { replica, span, isInLog, submittedMs } = command;
     const nowMs = this.clock.monoMs();
     const proposal = this.proposed.get(replica)?.get(command);
-    // The stage in which a command got stuck is what its trace is read for.
+    // Record the unfinished stage too, because the point of a trace is to show where a command got stuck.
     if (this.unproposed.delete(command)) span.record('batch', submittedMs, nowMs);
     if (proposal?.isCommitted === false) this.endCommit(command, proposal);
     const waitedUntilMs = hasRun ? Math.max(submittedMs, this.runningSinceMs) : nowMs;
@@ -98,7 +100,7 @@ export class CommandStages {
     }
   }
 
-  /** The replica has taken a message from that node. */
+  /** Called when the replica has accepted a message from node `from`. */
   onMessage(replica: ReplicaContext, from: NodeId, message: Message): void {
     if (this.proposed.size === 0 || message.type !== 'append_response' || message.reject) return;
     for (const [command, { index, term, proposedMs, acknowledged }] of this.proposed.get(replica) ?? []) {
@@ -116,7 +118,7 @@ export class CommandStages {
     }
   }
 
-  /** A replica begins to apply an entry, or to run a batch of reads. */
+  /** Called when a replica starts applying an entry or running a batch of reads. */
   onRunning(): void {
     this.runningSinceMs = this.clock.monoMs();
   }

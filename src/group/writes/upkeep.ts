@@ -1,27 +1,27 @@
 /**
- * The commands that a leader proposes by itself: to remove expired items, enforce prefix rules, promote cold
- * items, and redeliver pops.
+ * Maintenance commands that a leader proposes on its own: removing expired items, enforcing prefix rules, promoting
+ * cold items, and redelivering pops.
  */
 import { ByteReader, ByteWriter, type Counter, type LogIndex, type MonoMs } from '../../base/index.js';
 import { encodePromote, encodeRedeliver, needsCommand, Tag, type Rule } from '../../kv/index.js';
 import { NO_ANSWER, type CommandSink } from '../commands.js';
 import type { ReplicaContext } from '../replica-context.js';
 
-/** Items that one command names: bounds the work of one entry. */
+/** The maximum number of items per command, which limits the work in one entry. */
 const REAP_COUNT_MAX = 256;
-/** After a command with fewer items the next one waits for a tick. */
+/** If a command had fewer items than this, the next one waits for a tick. */
 const REAP_AGAIN_COUNT = 16;
 
 /**
- * Removes expired items. The leader names them in a replicated `reap` command, so that all replicas drop the
- * same ones. One command is in flight at a time.
+ * Removes expired items. The leader lists them in a replicated `reap` command, so that all replicas remove the same
+ * items. Only one command is in flight at a time.
  *
- * The reaper looks for expired items at each tick, and again as soon as a command is applied that named many:
- * with one command a tick, a large shard would keep its expired items for many seconds.
+ * The reaper checks for expired items on every tick, and again right after a command with many items is applied. With
+ * only one command per tick, a large shard would keep expired items for many seconds.
  */
 export class ExpiryReaper implements CommandSink {
   private inFlight = false;
-  /** How many items the command in flight names. */
+  /** The number of items in the in-flight command. */
   private namedCount = 0;
   private readonly out = new ByteWriter(1024);
   private readonly result = new ByteReader(new Uint8Array(0));
@@ -29,7 +29,7 @@ export class ExpiryReaper implements CommandSink {
   constructor(
     private readonly replica: ReplicaContext,
     private readonly expired: Counter,
-    /** Submits a command to the replica; its result comes back to `onResult`. */
+    /** Submits a command to the replica. The result is delivered to `onResult`. */
     private readonly submit: (command: ByteWriter) => void,
   ) {}
 
@@ -37,7 +37,7 @@ export class ExpiryReaper implements CommandSink {
     return this.inFlight;
   }
 
-  /** A leadership begins. A command of an earlier one may never get a result. */
+  /** Called when this replica becomes leader. A command from an earlier term may never get a result. */
   restart(): void {
     this.inFlight = false;
   }
@@ -53,7 +53,7 @@ export class ExpiryReaper implements CommandSink {
     this.submit(out);
   }
 
-  /** The result is the number of items that were dropped, or an error. */
+  /** The result is the number of items removed, or an error. */
   onResult(_token: number, bytes: Uint8Array, start: number, end: number): void {
     this.inFlight = false;
     this.result.reset(bytes, start, end);
@@ -67,14 +67,14 @@ export class ExpiryReaper implements CommandSink {
 }
 
 /**
- * Proposes the commands that rules by key prefix need: steps of the scan of existing keys, and evictions for prefixes above
- * their limits (docs/decisions/0047-rules-by-prefix.md). One command is in flight at a time, and the rules take turns.
- * It also drives the promotion of cold items.
+ * Proposes the commands that key prefix rules need: incremental scans of existing keys, and evictions for prefixes that
+ * exceed their limits (docs/decisions/0047-rules-by-prefix.md). Only one command is in flight at a time, and the rules
+ * are served round-robin. This class also promotes cold items.
  */
 export class RuleUpkeep implements CommandSink {
   private inFlight = false;
   private turn = 0;
-  /** Rules whose last search for items to evict found little. Each tick releases the one that has waited longest. */
+  /** Rules whose last search found few items to evict. Each tick unpauses the rule that has waited longest. */
   private readonly paused: Rule[] = [];
   private readonly out = new ByteWriter(64);
   private mayPromote = true;
@@ -82,7 +82,7 @@ export class RuleUpkeep implements CommandSink {
   constructor(
     private readonly replica: ReplicaContext,
     private readonly evicted: Counter,
-    /** Submits a command to the replica; its result goes to the sink. */
+    /** Submits a command to the replica. The result is delivered to the sink. */
     private readonly submit: (command: ByteWriter, sink: CommandSink) => void,
   ) {}
 
@@ -90,7 +90,7 @@ export class RuleUpkeep implements CommandSink {
     return this.inFlight || this.replica.machine.memory?.rules.list.some(needsCommand) === true;
   }
 
-  /** A leadership begins. A command of an earlier one may never get a result. */
+  /** Called when this replica becomes leader. A command from an earlier term may never get a result. */
   restart(): void {
     this.inFlight = false;
   }
@@ -107,7 +107,7 @@ export class RuleUpkeep implements CommandSink {
     const { memory } = replica.machine;
     this.promote();
     if (memory === undefined || memory.rules.isEmpty || this.inFlight || !replica.serves) return;
-    // The writes of a paused entry may still be rolled back, and their versions used again.
+    // A paused entry's writes may still be rolled back, and their versions reused.
     if (replica.machine.isPaused === true) return;
     const { list } = memory.rules;
     for (let left = list.length; left > 0; left--) {
@@ -123,8 +123,9 @@ export class RuleUpkeep implements CommandSink {
   }
 
   /**
-   * Proposes moving cold items that are in use back into memory (docs/decisions/0059-cold-tier.md), at most once a tick so
-   * that reads cost the log little. Reads don't wait for it, and a lost command is not retried: the next use asks again.
+   * Proposes moving recently used cold items back into memory (docs/decisions/0059-cold-tier.md). This happens at most
+   * once per tick, so that reads add little to the log. Reads don't wait for the promotion. A lost command isn't
+   * retried, because the next access requests the promotion again.
    */
   private promote(): void {
     const tier = this.replica.machine.memory?.coldTier ?? null;
@@ -135,7 +136,7 @@ export class RuleUpkeep implements CommandSink {
     this.submit(command, NO_ANSWER);
   }
 
-  /** The result of an eviction is the number of items that were dropped. */
+  /** The result of an eviction is the number of items removed. */
   onResult(_token: number, bytes: Uint8Array, start: number, end: number): void {
     this.inFlight = false;
     const result = new ByteReader(bytes, start, end);
@@ -147,21 +148,24 @@ export class RuleUpkeep implements CommandSink {
   }
 }
 
-/** A node with unsettled pops reports several times within this time, so one that doesn't is dead or cut off. */
+/** A node with unsettled pops reports several times in this period. A node that doesn't is down or partitioned. */
 export const REDELIVER_AFTER_MS = 10_000;
 
 /**
- * Proposes undoing the unsettled pops of sessions that have gone silent (docs/decisions/0106-kept-replies.md). The silence is
- * measured by this leader's own clock, so after an outage every node has the whole time to settle its pops.
+ * Proposes undoing the unsettled pops of sessions that have stopped reporting (docs/decisions/0106-kept-replies.md).
+ * Each leader measures the timeout on its own clock, so after an outage every node gets the full period to settle its
+ * pops.
  */
 export class Redelivery implements CommandSink {
-  /** For each session with unsettled pops: its `heardAt`, and since when this leader has seen that. */
+  /**
+   * For each session with unsettled pops, its `heardAt` index and the time at which this leader first saw that index.
+   */
   private readonly silences = new Map<number, { heardAt: LogIndex; sinceMs: MonoMs }>();
 
   constructor(
     private readonly replica: ReplicaContext,
     private readonly redelivered: Counter,
-    /** Submits a command to the replica; its result comes back to `onResult`. */
+    /** Submits a command to the replica. The result is delivered to `onResult`. */
     private readonly submit: (command: ByteWriter) => void,
   ) {}
 
@@ -169,7 +173,7 @@ export class Redelivery implements CommandSink {
     return (this.replica.machine.unsettledPops?.size ?? 0) > 0;
   }
 
-  /** A leadership begins. */
+  /** Called when this replica becomes leader. */
   restart(): void {
     this.silences.clear();
   }
@@ -187,7 +191,7 @@ export class Redelivery implements CommandSink {
         encodeRedeliver(command, session, heardAt);
         this.submit(command);
       }
-      // A command that is refused is proposed again after the same time.
+      // Restart the timeout, so that a rejected command is proposed again after another full period.
       silences.set(session, { heardAt, sinceMs: nowMs });
     }
   }
@@ -199,6 +203,6 @@ export class Redelivery implements CommandSink {
   }
 
   onRefused(): void {
-    // See `tick`.
+    // `tick` retries the command.
   }
 }

@@ -1,26 +1,29 @@
 /**
- * Decides at the leader, before the append, whether there is memory for a write under the shard's budget
- * (docs/decisions/0011-budgets.md).
+ * Admission control for writes. Before appending a write, the leader checks whether it fits in the shard's memory
+ * budget (docs/decisions/0011-budgets.md).
  *
- *   there is enough        the write is proposed
- *   evictions free enough  the write is proposed, behind one `evict` command in the same entry
- *   there may be soon      the write waits, for `ADMISSION_WAIT_MS` at most
- *   a cold tier has room   the write is proposed, and its keys go straight to disk
- *   it adds nothing        the write is proposed: it replaces a value that is at least as large
- *   else                   the write is refused with `OUT_OF_MEMORY`, or `TOO_LARGE` if it can never fit
+ *   it fits                  the write is proposed
+ *   evictions free enough    the write is proposed, after an `evict` command in the same entry
+ *   it may fit soon          the write waits for up to `ADMISSION_WAIT_MS`
+ *   the cold tier has space  the write is proposed, and its keys go straight to disk
+ *   it needs no extra space  the write is proposed, because it replaces a value that is at least as large
+ *   otherwise                the write is rejected with `OUT_OF_MEMORY`, or `TOO_LARGE` if it can never fit
  *
- * A write waits for one of these:
- * - Evictions have not freed enough yet: one entry evicts at most `EVICT_COUNT_MAX` items.
- * - Entries of an earlier leader are not applied yet, so the size of the shard is not known.
- * - An entry is paused. Its writes count twice and may be rolled back, so nothing is evicted or refused because of them.
- * - A checkpoint is being written, and keeps overwritten items in memory.
- * - The shard may be about to get a larger budget: it has placed keys, or a hand-over has borrowed memory. That wait is
- *   `BUDGET_WAIT_MS`, once for each budget.
+ * A write waits in these cases:
+ * - Evictions haven't freed enough memory yet, because one entry evicts at most `EVICT_COUNT_MAX` items.
+ * - Entries from an earlier leader haven't been applied yet, so the shard's size is unknown.
+ * - An entry is paused. Its writes are counted twice and may be rolled back, so they must not cause evictions or
+ *   rejections.
+ * - A checkpoint is being written and is keeping overwritten items in memory.
+ * - The shard's budget may be about to grow, because the shard has placed keys or a hand-over has borrowed memory. This
+ *   wait lasts up to `BUDGET_WAIT_MS` and happens once per budget version.
  *
- * Invariants: commands of a connection keep their order, so a write that waits holds up the commands behind
- * it; commands that need no memory are never refused here; such a command is `urgent` if it is the only one of
- * its connection, and overtakes the waiting commands; as far as this leader knows, applied items and writes in
- * flight stay within the budget, except as `MemoryReservations.mayOverwrite` allows.
+ * Invariants:
+ * - A connection's commands stay in order, so a waiting write blocks the commands after it.
+ * - A command that needs no memory is never rejected here. If it is its connection's only pending command, it is
+ *   `urgent` and overtakes the waiting commands.
+ * - As far as this leader knows, applied items plus in-flight writes stay within the budget, except as
+ *   `MemoryReservations.mayOverwrite` allows.
  */
 import {
   ByteReader,
@@ -54,30 +57,30 @@ import {
 
 /** How long a command waits for memory. */
 export const ADMISSION_WAIT_MS = 1000;
-/** A larger share takes two rounds between the nodes and the coordinator: others shrink first. */
+/** Growing a budget takes two rounds between the nodes and the coordinator, because other shards must shrink first. */
 const BUDGET_WAIT_MS = 3000;
-/** Enough for several values of the largest default size. */
+/** Enough for several values of the default maximum size. */
 const WAITING_BYTES_MAX = 32 * 1024 * 1024;
 const WAITING_COUNT_MAX = 4096;
-/** Items that one `evict` command names: bounds the work of one entry. */
+/** The maximum number of items per `evict` command, which limits the work in one entry. */
 export const EVICT_COUNT_MAX = 512;
 /**
- * A shard without a budget is checked only above this size. Below it, the writes in flight can't make the shard
- * exceed `SHARD_BYTES_MAX`, the limit of every shard.
+ * A shard without a budget is checked only above this size. Below it, in-flight writes can't push the shard over
+ * `SHARD_BYTES_MAX`, the hard limit for every shard.
  */
 const UNCHECKED_BYTES_MAX = 3 * 1024 ** 3;
-/** Entries with an `evict` command alone that one turn may propose. */
+/** The maximum number of eviction-only entries proposed per turn. */
 const BARE_EVICTIONS_MAX = 4;
 
 interface WaitingBatch {
   batch: WriteBatch;
   readonly sinceMs: MonoMs;
-  /** The first command that still waits: its number, and where it is in the batch's data. */
+  /** The position of the first command that is still waiting, and its offset in the batch's data. */
   next: number;
   offset: number;
 }
 
-/** What writes add to the shard at most. */
+/** An upper bound on how much a set of writes adds to the shard. */
 interface Growth {
   bytes: number;
   items: number;
@@ -86,7 +89,7 @@ interface Growth {
 interface BatchGrowth extends Growth {
   /** See `MemoryReservation.moves`. */
   moves: number;
-  /** Whether a command exceeds the budget alone. Its growth is not counted. */
+  /** Whether any command exceeds the whole budget by itself. Such a command's growth isn't counted. */
   hasTooLarge: boolean;
 }
 
@@ -96,24 +99,24 @@ export class WriteAdmission implements CommandSink {
   private waitingCount = 0;
   private readonly reservations: MemoryReservations;
   /**
-   * Entries of earlier leaders may change the shard's size up to this index; nothing is admitted before they
+   * Entries from earlier leaders, up to this index, may still change the shard's size. No write is admitted until they
    * are applied.
    */
   private settledIndex: LogIndex = 0;
   private due = false;
-  /** The last attempt to admit writes failed because of a checkpoint that is being written. */
+  /** The last admission attempt was blocked by a checkpoint in progress. */
   private waitsForCheckpoint = false;
-  /** The last attempt to admit writes failed while an entry was paused. */
+  /** The last admission attempt failed while an entry was paused. */
   private waitsForEntry = false;
-  /** The last eviction was for the number of items, not for bytes. */
+  /** The last eviction was caused by the item limit rather than the byte limit. */
   private evictsForCount = false;
-  /** When a write was last refused because memory is full. */
+  /** When a write was last rejected because memory was full. */
   refusedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
-  /** When a write last found no memory, whether it then waited for a larger budget or not. */
+  /** When a write last didn't fit, whether or not it then waited for a larger budget. */
   lackedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
   /** See `Replica.expectBudgetUntil`. */
   expectsBudgetUntilMs: MonoMs = Number.NEGATIVE_INFINITY;
-  /** The version of the budget that did not grow while a write waited. */
+  /** The last budget version that failed to grow while a write waited for it. */
   private finalBudgetVersion = 0;
   /** The items that the next `evict` command will remove. */
   private readonly victims: ItemRef[] = [];
@@ -136,8 +139,8 @@ export class WriteAdmission implements CommandSink {
   }
 
   /**
-   * Whether this command needs no memory, and so may overtake commands that wait for some. Returns false for a
-   * shard without a budget, because no command waits there.
+   * Whether this command needs no memory and may therefore overtake commands that are waiting for memory. Always false
+   * for a shard without a budget, because commands don't wait there.
    */
   needsNoMemory(command: Uint8Array, start: number, end: number): boolean {
     const { memory } = this;
@@ -145,7 +148,7 @@ export class WriteAdmission implements CommandSink {
     return !growthOf(command, start, end);
   }
 
-  /** Whether writes wait, or the shard exceeds its budget and may evict items. */
+  /** Whether writes are waiting, or the shard is over budget and can evict items. */
   get isBusy(): boolean {
     const { memory, reservations } = this;
     if (this.waiting.length > 0 || reservations.evictionsInFlight > 0) return true;
@@ -153,7 +156,7 @@ export class WriteAdmission implements CommandSink {
     return reservations.excessBytes(0) + reservations.excessItems(0) > 0;
   }
 
-  /** A leadership begins. */
+  /** Called when this replica becomes leader. */
   restart(): void {
     this.reservations.restart();
     this.due = false;
@@ -164,11 +167,11 @@ export class WriteAdmission implements CommandSink {
     const first = this.waiting[0];
     const isLate = first !== undefined && this.host.clock.monoMs() - first.sinceMs >= ADMISSION_WAIT_MS;
     const mustEvict = first === undefined && this.reservations.evictionsInFlight === 0 && this.isBusy;
-    // The end of a checkpoint is not reported here.
+    // Nothing notifies this class when a checkpoint finishes, so retry on every tick.
     if (isLate || mustEvict || this.waitsForCheckpoint) this.wake();
   }
 
-  /** Takes the new batches, and returns those that may be proposed now. `stampMs` is the time of the log clock. */
+  /** Queues the new batches and returns the batches that can be proposed now. `stampMs` is the current log time. */
   admit(batches: WriteBatch[], stampMs: number): WriteBatch[] {
     this.due = this.waitsForCheckpoint = this.waitsForEntry = false;
     const { memory } = this;
@@ -182,7 +185,7 @@ export class WriteAdmission implements CommandSink {
     for (;;) {
       const first = this.waiting[0];
       const ready = first === undefined ? this.bareEviction(stampMs) : this.admitFrom(first, stampMs);
-      if (ready === null && this.waiting[0] !== first) continue; // all of its commands were refused
+      if (ready === null && this.waiting[0] !== first) continue; // all of its commands were rejected
       if (ready === null) break;
       admitted.push(ready);
       if (ready.sinks[0] === this && ready.count === 1 && ++bareEvictions >= BARE_EVICTIONS_MAX) break;
@@ -192,7 +195,7 @@ export class WriteAdmission implements CommandSink {
     return admitted;
   }
 
-  /** Moves the urgent commands of a waiting batch to `admitted`. Returns false when no command is left in the batch. */
+  /** Moves a waiting batch's urgent commands to `admitted`. Returns false if the batch is then empty. */
   private takeUrgent(item: WaitingBatch, stampMs: number, admitted: WriteBatch[]): boolean {
     if (!item.batch.urgent) return true;
     const { batch, next, offset } = item;
@@ -217,7 +220,7 @@ export class WriteAdmission implements CommandSink {
     return false;
   }
 
-  /** The batch was applied, or was not appended after all. */
+  /** Releases a batch's reservation after the batch was applied or failed to be appended. */
   release({ reservation }: WriteBatch): void {
     if (this.reservations.release(reservation) && this.waiting.length > 0) this.wake();
   }
@@ -226,7 +229,7 @@ export class WriteAdmission implements CommandSink {
     if ((index === this.settledIndex || this.waitsForEntry) && this.waiting.length > 0) this.wake();
   }
 
-  /** Moves out all commands that wait: the leadership ends, or the replica stops. */
+  /** Removes and returns all waiting commands, because the replica lost leadership or is stopping. */
   takeWaiting(): WriteBatch[] {
     const left = this.waiting.map((item) => pickBatch(item.batch, item.next, item.offset));
     this.waiting = [];
@@ -245,7 +248,7 @@ export class WriteAdmission implements CommandSink {
   }
 
   onRefused(): void {
-    // The batch was not appended, so `release` was called for it.
+    // The batch wasn't appended, so `release` has already been called for it.
   }
 
   // ---- waiting writes ------------------------------------------------------------------------------------------
@@ -265,14 +268,14 @@ export class WriteAdmission implements CommandSink {
     return this.replica.appliedIndex >= this.settledIndex;
   }
 
-  /** Evictions of a leadership that has ended may still be applied here, but only a leader can propose more. */
+  /** A former leader may still apply its evictions, but only the current leader can propose more. */
   private wake(): void {
     if (this.replica.raft.role !== 'leader') return;
     this.due = true;
     this.replica.markDirty();
   }
 
-  /** Takes as many commands from the first waiting batch as may be proposed now; null when there is none. */
+  /** Takes as many commands from the first waiting batch as can be proposed now. Returns null if there are none. */
   private admitFrom(item: WaitingBatch, stampMs: number): WriteBatch | null {
     const { batch } = item;
     const { reservations } = this;
@@ -283,7 +286,7 @@ export class WriteAdmission implements CommandSink {
     const first = item.next;
     const firstOffset = item.offset;
     let refused: number[] | null = null;
-    // Usually all commands fit together, and needn't be judged one by one.
+    // Fast path: usually all commands fit together and don't have to be checked individually.
     if (!left.hasTooLarge && this.fitsNow(left)) {
       reservations.add(reservation, left.bytes, left.items);
       reservations.addMoves(reservation, left.moves);
@@ -299,7 +302,7 @@ export class WriteAdmission implements CommandSink {
         : 'admitted';
       if (verdict === 'waits') break;
       const isExempt = verdict === 'OUT_OF_MEMORY' && this.mayPassWhileFull();
-      // A script that frees memory must run while there is none.
+      // A script (whose growth is only an estimate) may free memory, so it must be able to run when memory is full.
       if (verdict === 'admitted' || isExempt || growth.isEstimate) {
         reservations.add(reservation, growth.bytes, growth.items);
         reservations.noteCommand(reservation, batch.data, start, end);
@@ -319,7 +322,7 @@ export class WriteAdmission implements CommandSink {
       this.waiting.shift();
       this.waitingBytes -= ENTRY_HEADER_BYTES;
     }
-    // A batch without commands is a time entry, and is proposed all the same.
+    // A batch without commands is a time entry, which must still be proposed.
     if (count === 0 && this.victims.length === 0 && batch.count > 0) return null;
     const taken =
       refused === null && first === 0 && isDone
@@ -334,7 +337,7 @@ export class WriteAdmission implements CommandSink {
     return fits && this.isSettled && !reservations.isPinnedExcess(bytes);
   }
 
-  /** Judges the command for which `growthOf` was called last: that call has filled the shared object `growth`. */
+  /** Decides whether to admit the command last passed to `growthOf`, whose result is in the shared `growth` object. */
   private judge({ sinceMs }: WaitingBatch): 'admitted' | 'waits' | ErrorReason {
     const { reservations, isSettled } = this;
     const { budget, evictor } = this.memory as MachineMemory;
@@ -347,7 +350,8 @@ export class WriteAdmission implements CommandSink {
     const isWaitOver = nowMs - sinceMs >= ADMISSION_WAIT_MS || isQueueFull;
     this.waitsForEntry = !fits && this.replica.machine.isPaused === true;
     if (this.waitsForEntry) return isWaitOver ? 'OVERLOADED' : 'waits';
-    // A script runs even without memory. If it waited for an evictor that finds nothing, a full queue would drain very slowly.
+    // A script runs even when memory is full. Making it wait for an evictor that finds nothing would drain a full queue
+    // very slowly.
     const isEvictionOver = evictor === null || (growth.isEstimate && reservations.evictionsInFlight === 0);
     if (!isWaitOver && !(isSettled && !fits && isEvictionOver)) return 'waits';
     if (!fits) this.lackedAtMs = nowMs;
@@ -357,7 +361,7 @@ export class WriteAdmission implements CommandSink {
     return 'OUT_OF_MEMORY';
   }
 
-  /** A hand-over borrows memory from all shards, so a write that exceeds the whole budget now may fit afterward. */
+  /** A hand-over borrows memory from all shards, so a write that exceeds the whole budget now may fit later. */
   private get isBudgetTemporary(): boolean {
     return this.host.clock.monoMs() < this.expectsBudgetUntilMs;
   }
@@ -369,8 +373,8 @@ export class WriteAdmission implements CommandSink {
   }
 
   /**
-   * Such a write still reserves its whole size. So if a delete in flight removes the value that it was to replace, no other
-   * write gets that memory.
+   * Whether a write may run although memory is full. It still reserves its full size, so that if an in-flight delete
+   * removes the value that it would have replaced, no other write gets that memory.
    */
   private mayPassWhileFull(): boolean {
     const memory = this.memory as MachineMemory;
@@ -387,14 +391,14 @@ export class WriteAdmission implements CommandSink {
 
   // ---- evictions -----------------------------------------------------------------------------------------------
 
-  /** An entry with nothing but an `evict` command, for a shard that exceeds its budget while no write waits. */
+  /** Builds an eviction-only entry for a shard that is over budget while no writes are waiting. */
   private bareEviction(stampMs: number): WriteBatch | null {
     const reservation = this.reservations.create();
     this.reserveVictims({ bytes: 0, items: 0 }, reservation);
     return this.victims.length === 0 ? null : this.complete(EMPTY_BATCH, reservation, stampMs);
   }
 
-  /** Chooses the items to be evicted so that there is memory for `wanted`. */
+  /** Chooses enough items to evict for `wanted` to fit. */
   private reserveVictims(wanted: Growth, reservation: MemoryReservation): void {
     const { reservations, victims } = this;
     victims.length = 0;
@@ -410,7 +414,7 @@ export class WriteAdmission implements CommandSink {
     this.evictsForCount = bytes === 0;
   }
 
-  /** The batch as it is proposed: with its `evict` command, if it has one. */
+  /** Returns the final batch to propose, including its `evict` command if there is one. */
   private complete(batch: WriteBatch, reservation: MemoryReservation, stampMs: number): WriteBatch {
     if (this.victims.length === 0) return withReservation(batch, stampMs, reservation);
     this.out.reset();
@@ -430,20 +434,20 @@ const EMPTY_BATCH: WriteBatch = {
   reservation: null,
 };
 
-/** As `growthOf`, but no more than the rules of the command's key allow. */
+/** Like `growthOf`, but caps the growth at what the prefix rules for the command's key allow. */
 function growthIn(memory: MachineMemory, bytes: Uint8Array, start: number, end: number): boolean {
   if (!growthOf(bytes, start, end, memory)) return false;
   if (memory.rules.hasLimits) limitGrowth(memory.rules);
   return true;
 }
 
-/** Whether the command for which `growthOf` was called last exceeds the budget alone. */
+/** Whether the command last passed to `growthOf` exceeds the whole budget by itself. */
 function isTooLarge(budget: Budget): boolean {
   const { itemsMax } = budget;
   return growth.bytes > shardBytesMax(budget) || (itemsMax > 0 && growth.items > itemsMax);
 }
 
-/** What the waiting commands of the batch add together. */
+/** Returns the total growth of the batch's waiting commands. */
 function growthLeft({ batch, next, offset }: WaitingBatch, memory: MachineMemory): BatchGrowth {
   const sum = { bytes: 0, items: 0, moves: 0, hasTooLarge: false };
   for (let i = next, from = offset; i < batch.count; i++) {
@@ -460,21 +464,21 @@ function growthLeft({ batch, next, offset }: WaitingBatch, memory: MachineMemory
   return sum;
 }
 
-/** The limit for the items of one shard, whatever its budget: a table has only as many segments as these need. */
+/** The hard limit on a shard's data, regardless of its budget. A table has only enough segments for this much. */
 export const SHARD_BYTES_MAX = 3.5 * 1024 ** 3;
 /**
- * A checkpoint that is being written keeps overwritten items in memory. They may exceed the budget by this
- * share of it and this many bytes; then writes wait for the checkpoint. (That is half of what `memory.max` x
- * 1.15 leaves, and a node writes one checkpoint at a time.)
+ * A checkpoint in progress keeps overwritten items in memory. They may exceed the budget by this fraction plus this
+ * many bytes, and beyond that writes wait for the checkpoint. This uses half of the headroom in `memory.max` x 1.15,
+ * and a node writes only one checkpoint at a time.
  */
 const PINNED_SHARE = 1 / 16;
 const PINNED_BYTES_FREE = 4 * 1024 * 1024;
-/** The share of the budget by which overwrites may exceed it when the values that they replace may be gone. */
+/** The fraction by which overwrites may exceed the budget if the values that they replace might be gone. */
 const OVERWRITE_SHARE = 1 / 16;
 
 /**
- * Computes how many bytes and items a shard will have once everything that its leader proposed is applied. The
- * leader compares that with the shard's budget before it appends a write.
+ * Projects how many bytes and items a shard will have once all of its leader's proposals are applied. The leader
+ * compares the projection with the shard's budget before it appends a write.
  */
 class MemoryReservations {
   private leadership = 0;
@@ -487,7 +491,7 @@ class MemoryReservations {
 
   constructor(private readonly machine: Machine) {}
 
-  /** A leadership begins: nothing that it proposed is in flight. */
+  /** Called when this replica becomes leader, at which point it has no proposals in flight. */
   restart(): void {
     this.leadership++;
     this.bytes = this.items = this.freedBytes = this.freedItems = 0;
@@ -505,7 +509,7 @@ class MemoryReservations {
     this.items += items;
   }
 
-  /** The batch has the command `bytes[start, end)`. */
+  /** Records that the batch contains the command `bytes[start, end)`. */
   noteCommand(reservation: MemoryReservation, bytes: Uint8Array, start: number, end: number): void {
     if (mayMoveValues(bytes, start, end)) this.addMoves(reservation, 1);
   }
@@ -523,7 +527,7 @@ class MemoryReservations {
     if (items > 0) this.evictionsInFlight++;
   }
 
-  /** The batch was applied, or was not appended after all. Returns false when that changes nothing. */
+  /** Releases a reservation after its batch was applied or dropped. Returns false if there was nothing to release. */
   release(reservation: MemoryReservation | null): boolean {
     if (reservation === null || reservation.leadership !== this.leadership) return false;
     this.bytes -= reservation.bytes;
@@ -535,12 +539,12 @@ class MemoryReservations {
     return true;
   }
 
-  /** By how many bytes the shard would exceed its budget with `more` of them; 0 when it would not. */
+  /** Returns how far over budget the shard would be with `more` additional bytes, or 0 if they fit. */
   excessBytes(more: number): number {
     return Math.max(0, this.bytesWith(more) - shardBytesMax(this.memory.budget));
   }
 
-  /** As `excessBytes`, for the number of items. */
+  /** Like `excessBytes`, but for the number of items. */
   excessItems(more: number): number {
     const { itemCount, budget } = this.memory;
     if (budget.itemsMax === 0) return 0;
@@ -548,8 +552,8 @@ class MemoryReservations {
   }
 
   /**
-   * Whether `more` bytes would be too much together with what a checkpoint keeps in memory. Evicting would
-   * free none of that.
+   * Whether `more` bytes would exceed the limit when added to the memory that a checkpoint has pinned. Eviction can't
+   * free pinned memory.
    */
   isPinnedExcess(more: number): boolean {
     const { pinnedBytes, budget } = this.memory;
@@ -560,8 +564,8 @@ class MemoryReservations {
   }
 
   /**
-   * Whether a write may pass that adds nothing to the applied state. A rename, a script or an eviction in flight may take away
-   * the value that it replaces and leave the memory in use. The write then adds its whole size, so that case has a limit.
+   * Whether to admit an overwrite that doesn't grow the applied state. An in-flight rename, script or eviction may
+   * remove the old value without freeing its memory. The write would then add its full size, so that case is limited.
    */
   mayOverwrite(bytes: number): boolean {
     if (this.moves === 0 && this.evictionsInFlight === 0) return true;
@@ -581,7 +585,7 @@ class MemoryReservations {
   }
 }
 
-/** The limit for the bytes of a shard's items. */
+/** Returns the effective byte limit for a shard's items. */
 function shardBytesMax({ bytesMax }: Budget): number {
   return bytesMax === 0 ? SHARD_BYTES_MAX : Math.min(bytesMax, SHARD_BYTES_MAX);
 }

@@ -1,7 +1,7 @@
 /**
- * Collects commands of all connections into one log entry. Their bytes are appended to one writer, which is
- * the only copy since the socket; parallel arrays say where the result of each command goes. A batch ends at
- * `ENTRY_BYTES_MAX` or `ENTRY_COMMANDS_MAX`, unless a single command is larger.
+ * Batches commands from all connections into one log entry. Their bytes are appended to one buffer, which is the only
+ * copy made after the socket read. Parallel arrays record where each command's result goes. A batch is limited to
+ * `ENTRY_BYTES_MAX` and `ENTRY_COMMANDS_MAX`, although a single command may be larger.
  */
 import {
   appendCommand,
@@ -19,48 +19,52 @@ import {
 import { isWriteOp, putError, versionErrorOf } from '../../kv/index.js';
 import type { CommandSink } from '../commands.js';
 
-/** The memory that one batch in the log will need, and free. */
+/** The memory that a proposed batch will use and free when it is applied. */
 export interface MemoryReservation {
-  /** The leadership that proposed the batch: reservations of earlier ones don't count any more. */
+  /**
+   * Identifies the period of leadership in which the batch was proposed. Reservations from earlier ones are ignored.
+   */
   readonly leadership: number;
-  /** What the batch's writes add at most. */
+  /** An upper bound on what the batch's writes add. */
   bytes: number;
   items: number;
-  /** What its `evict` command frees. */
+  /** The memory that the batch's `evict` command frees. */
   freedBytes: number;
   freedItems: number;
-  /** Its commands that may take a value from its key without freeing that memory. */
+  /** The number of commands that may remove a value from its key without freeing the value's memory. */
   moves: number;
 }
 
 /**
- * An entry is applied, and copied to disk and peers, in one go. With this size that blocks the event loop for
- * a few milliseconds.
+ * An entry is applied, and copied to the disk and to peers, without yielding. At this size, that blocks the event loop
+ * for a few milliseconds.
  */
 export const ENTRY_BYTES_MAX = 256 * 1024;
 export const ENTRY_COMMANDS_MAX = 256;
 /**
- * A batch of this size, which is one large command, is not copied out of its writer: that would block the
- * event loop too long.
+ * A batch this large consists of one command. It isn't copied out of its buffer, because the copy would block the event
+ * loop for too long.
  */
 const NOT_COPIED_BYTES_MIN = 1024 * 1024;
 
-/** A closed batch: the bytes of the entry, and the sink and token of each command. */
+/** A closed batch: the entry's data, and each command's sink and token. */
 export interface WriteBatch {
   readonly data: Uint8Array;
   readonly count: number;
   readonly sinks: readonly CommandSink[];
   readonly tokens: readonly number[];
   /**
-   * The batch may be applied only after the reads in batches up to this id (`ReadQueue.barrier`): they were
-   * sent earlier on the same connections.
+   * The batch must not be applied until the read batches up to this id (`ReadQueue.barrier`) are answered, because
+   * those reads were sent earlier on the same connections.
    */
   readonly readBarrier: number;
-  /** How many of the commands are reads, which are in the log because their connection has writes before them. */
+  /**
+   * How many of the commands are reads. They go through the log because their connection has earlier writes pending.
+   */
   readonly reads: number;
-  /** Positions of the commands that may pass all waiting ones, ascending; null when there is none. */
+  /** The positions of the commands that may overtake waiting commands, in ascending order. Null if there are none. */
   readonly urgent: readonly number[] | null;
-  /** Null where the shard has no budget. */
+  /** Null if the shard has no budget. */
   readonly reservation: MemoryReservation | null;
 }
 
@@ -107,7 +111,7 @@ export class WriteBatchBuilder {
     this.count++;
   }
 
-  /** Stamps the collected commands and moves them out; the builder is empty again. */
+  /** Timestamps the collected commands and returns them as a batch, leaving the builder empty. */
   close(timestampMs: number): WriteBatch {
     finishEntry(this.writer, timestampMs, this.count);
     const isLarge = this.writer.length >= NOT_COPIED_BYTES_MIN;
@@ -136,9 +140,8 @@ export class WriteBatchBuilder {
 }
 
 /**
- * A new batch with the commands at the positions from `first` (at the offset `at` in the data) up to but
- * without `last`, except those in `skipped` (ascending positions). It keeps the stamp; no command of it is
- * urgent.
+ * Returns a new batch with the commands at positions [first, last), except those in `skipped` (in ascending order).
+ * `at` is the data offset of `first`. The new batch keeps the timestamp and has no urgent commands.
  */
 export function pickBatch(
   batch: WriteBatch,
@@ -181,7 +184,7 @@ export function pickBatch(
 }
 
 /**
- * The batch with a reservation and another stamp. The stamp is written into the same bytes, so the old batch
+ * Returns the batch with a reservation and a new timestamp. The timestamp is written in place, so the original batch
  * must not be used again.
  */
 export function withReservation(
@@ -193,7 +196,7 @@ export function withReservation(
   return { ...batch, reservation };
 }
 
-/** As `withReservation`, with one more command at the beginning. */
+/** Like `withReservation`, but also prepends a command. */
 export function withLeadingCommand(
   batch: WriteBatch,
   command: ByteWriter,
@@ -228,7 +231,7 @@ export function isReadAt(batch: WriteBatch, position: number): boolean {
   return !isWriteOp(batch.data[startOf(batch, position)] as number);
 }
 
-/** Refuses one command, which has had no effect. */
+/** Rejects one command that has had no effect. */
 export function refuseAt(batch: WriteBatch, position: number, reason: ErrorReason): void {
   const { data, sinks, tokens } = batch;
   const start = startOf(batch, position);
@@ -236,7 +239,7 @@ export function refuseAt(batch: WriteBatch, position: number, reason: ErrorReaso
   (sinks[position] as CommandSink).onRefused(tokens[position] as number, reason, 0, data, start, end);
 }
 
-/** Answers the commands that are newer than the cluster version with an error, and returns the batch without them. */
+/** Fails the commands that require a newer cluster version, and returns the batch without them. */
 export function withoutNewerCommands(batch: WriteBatch, clusterVersion: number): WriteBatch {
   let rejected: number[] | null = null;
   let end = ENTRY_HEADER_BYTES;
@@ -257,7 +260,7 @@ export function withoutNewerCommands(batch: WriteBatch, clusterVersion: number):
   };
 }
 
-/** Refuses all commands of a batch that was not appended. */
+/** Rejects all commands in a batch that wasn't appended. */
 export function refuseBatch(batch: WriteBatch, reason: ErrorReason, leaderNode: NodeId): void {
   let at = ENTRY_HEADER_BYTES;
   for (let i = 0; i < batch.count; i++) {

@@ -1,6 +1,6 @@
 /**
- * The writes of a replica on their way through the log. `WriteQueue` holds them until they are proposed, and
- * `Proposals` from then until they are applied.
+ * Tracks a replica's writes as they move through the log. `WriteQueue` holds them until they are proposed, and
+ * `Proposals` holds them from then until they are applied.
  */
 import {
   APPENDED_ENTRY_BYTES_MAX,
@@ -26,45 +26,43 @@ import {
   type WriteBatch,
 } from './write-batch.js';
 
-/** Commit may run this many entries ahead of apply before new writes are refused (as in etcd). */
+/** New writes are rejected if the commit index is more than this far ahead of the applied index, as in etcd. */
 const APPLY_BACKLOG_MAX = 5000;
-/** They are also refused when long requests have delayed apply by this much. */
+/** New writes are also rejected if long-running requests have delayed applying by this much. */
 const APPLY_LAG_MS_MAX = 3000;
 /**
- * Batches that a leader may hold back: 4 MiB or 4,096 commands, and more bytes only when single commands are
- * larger than a batch.
+ * The maximum number of batches that a leader holds back. That is 4 MiB or 4,096 commands, or more bytes if individual
+ * commands exceed the batch size.
  */
 export const HELD_BATCHES_MAX = 16;
 /**
- * More than the time-out of a transfer at the default settings, and half of the time for which the gateway
- * waits for a former leader.
+ * Longer than the default timeout for a leadership transfer, and half as long as the gateway waits for a former leader.
  */
 export const HOLD_MS_MAX = 500;
 
-/** Further batches wait for the next log write, so that several large values are not copied in one turn. */
+/** Batches beyond this size wait for the next log write, so that one turn doesn't copy several large values. */
 const PROPOSED_BYTES_MAX = 2 * 1024 * 1024;
 
 /**
- * Commands that were submitted to a replica and are not in the log yet: writes, collected into batches, and
- * reads that wait for a time entry (group/reads.ts). None of them was appended, so a refusal is
- * definite.
+ * Commands that were submitted to a replica but aren't in the log yet: batched writes, and reads that are waiting for a
+ * time entry (group/reads.ts). None of them has been appended, so a rejected command definitely had no effect.
  *
- * A leader holds commands back while it transfers its leadership, and until its first entry is committed. If
- * it refused them, the clients would look for a leader that no node can name yet. When the transfer fails or
- * the first entry is committed, the commands are proposed. When the leadership is lost, they are refused,
- * with the name of the new leader if it is known. A hold that lasts longer than `HOLD_MS_MAX`, or has filled
- * more than `HELD_BATCHES_MAX` batches, is given up: until it ends, all commands are refused.
+ * A leader holds commands back during a leadership transfer, and until its first entry is committed. Rejecting them
+ * would send clients looking for a leader that no node knows yet. The commands are proposed if the transfer fails or
+ * once the first entry is committed. If leadership is lost, they are rejected, with a hint about the new leader if it
+ * is known. A hold that exceeds `HOLD_MS_MAX` or `HELD_BATCHES_MAX` is abandoned, and all commands are rejected until
+ * the leader can propose again.
  */
 export class WriteQueue {
   private readonly open = new WriteBatchBuilder();
-  /** Batches that are full and wait for the next turn. */
+  /** Full batches that are waiting for the next turn. */
   private sealed: WriteBatch[] = [];
   private timeReads: ReadBatch[] = [];
-  /** The first tick during the present hold; null while there is no hold. */
+  /** The time of the first tick in the current hold, or null if commands aren't being held. */
   private heldSinceMs: MonoMs | null = null;
-  /** The present hold has passed one of its limits. */
+  /** The current hold has exceeded one of its limits. */
   private isHoldGivenUp = false;
-  /** A cut is being taken, and nothing is proposed (docs/decisions/0117-cuts.md). Its owner limits the time. */
+  /** Nothing is proposed while a cut is being taken (docs/decisions/0117-cuts.md). The caller limits the duration. */
   isPaused = false;
 
   constructor(
@@ -75,18 +73,18 @@ export class WriteQueue {
     private readonly admission: WriteAdmission,
   ) {}
 
-  /** Whether any command waits here, held back or not. */
+  /** Whether any command is queued, including commands that are being held. */
   get hasAny(): boolean {
     return this.open.count > 0 || this.sealed.length > 0 || this.timeReads.length > 0 || this.admission.isDue;
   }
 
-  /** Whether the next turn has commands to propose or to refuse. */
+  /** Whether there are commands to propose or reject in the next turn. */
   get isDue(): boolean {
     if (this.isPaused) return false;
     return this.hasAny && (!this.isHeld || this.isHoldGivenUp || this.sealed.length > HELD_BATCHES_MAX);
   }
 
-  /** Whether further commands may be submitted to a leader. */
+  /** Whether the leader accepts more commands. */
   get acceptsMore(): boolean {
     return !this.isHeld || !this.isHoldGivenUp;
   }
@@ -114,13 +112,13 @@ export class WriteQueue {
     this.timeReads.push(batch);
   }
 
-  /** Whether a time read of this sink waits here. */
+  /** Whether a time read for this sink is queued. */
   hasTimeReadOf(sink: CommandSink): boolean {
     for (const batch of this.timeReads) if (batch.hasSink(sink)) return true;
     return false;
   }
 
-  /** Whether a time read of a batch up to this id (`ReadQueue.barrier`) waits here. */
+  /** Whether a time read from a batch up to this id (`ReadQueue.barrier`) is queued. */
   hasTimeReadUpTo(barrier: number): boolean {
     return this.timeReads.some((batch) => batch.id <= barrier);
   }
@@ -130,20 +128,20 @@ export class WriteQueue {
     return at < 0 ? null : (this.timeReads.splice(at, 1)[0] as ReadBatch);
   }
 
-  /** A leadership begins, or a hold has ended. */
+  /** Called when this replica becomes leader and when a hold ends. */
   resetHold(): void {
     this.heldSinceMs = null;
     this.isHoldGivenUp = false;
   }
 
-  /** Once a tick. */
+  /** Called on every tick. */
   tick(nowMs: MonoMs): void {
     if (!this.isHeld) this.resetHold();
     else if (this.heldSinceMs === null) this.heldSinceMs = nowMs;
     else if (nowMs - this.heldSinceMs > HOLD_MS_MAX) this.isHoldGivenUp = true;
   }
 
-  /** Proposes the collected commands; returns how many bytes that were. */
+  /** Proposes the queued commands and returns their size in bytes. */
   propose(): number {
     if (this.isHeld) {
       this.isHoldGivenUp = true;
@@ -159,14 +157,14 @@ export class WriteQueue {
       bytes += batch.data.length;
       lastIndex = this.proposeBatch(batch);
     }
-    // All writes may be waiting for memory. The reads get an entry without commands then.
+    // If all writes are waiting for memory, propose an empty entry for the time reads.
     if (lastIndex === 0 && this.timeReads.length > 0)
       lastIndex = this.proposeBatch(this.open.close(this.replica.logTimeMs()));
     this.confirmTimeReads(lastIndex);
     return bytes;
   }
 
-  /** Refuses all commands that wait here. */
+  /** Rejects all queued commands. */
   refuse(reason: ErrorReason): void {
     if (this.open.count > 0) this.seal();
     const batches = [...this.admission.takeWaiting(), ...this.sealed];
@@ -177,7 +175,10 @@ export class WriteQueue {
     for (const reads of waiting) reads.refuse(reason, this.replica.leaderNode);
   }
 
-  /** The batches for this turn. Time reads need them all, since only the last one is stamped later than the reads. */
+  /**
+   * Takes the batches to propose in this turn. Time reads need all of them to be proposed, because only the last batch
+   * has a timestamp later than the reads.
+   */
   private takeSealed(): WriteBatch[] {
     const { sealed } = this;
     let count = 0;
@@ -200,14 +201,14 @@ export class WriteQueue {
     );
   }
 
-  /** Returns the index of the appended entry; 0 when the batch was refused. */
+  /** Returns the index of the appended entry, or 0 if the batch was rejected. */
   private proposeBatch(admitted: WriteBatch): LogIndex {
     const { host, replica } = this;
-    // The version never decreases, so the one in force at the new entry is at least the applied one.
+    // The cluster version never decreases, so the version at the new entry is at least the applied version.
     const version = replica.serves ? replica.machine.clusterVersion : undefined;
     const batch = version === undefined ? admitted : withoutNewerCommands(admitted, version);
-    // An entry that no link can carry would never commit, and would block every later write. A command this large is
-    // alone in its batch.
+    // An entry that is too large to replicate would never commit and would block all later writes. A command this large
+    // is always alone in its batch.
     if (batch.data.length > APPENDED_ENTRY_BYTES_MAX) {
       this.admission.release(batch);
       refuseBatch(batch, 'TOO_LARGE', replica.leaderNode);
@@ -231,7 +232,7 @@ export class WriteQueue {
     return 0;
   }
 
-  /** Time reads run once the last entry of this turn is applied, because its time stamp is later than the reads. */
+  /** Schedules the time reads to run after this turn's last entry, whose timestamp is later than the reads. */
   private confirmTimeReads(index: LogIndex): void {
     const waiting = this.timeReads;
     this.timeReads = [];
@@ -248,20 +249,20 @@ interface Proposal {
   readonly term: Term;
   readonly batch: WriteBatch;
   readonly proposedAtMs: number;
-  /** How many of its commands have their results. A paused entry has answered some. */
+  /** How many of the batch's commands have been answered. A paused entry may have answered only some. */
   answered: number;
 }
 
 /**
- * The batches that this replica proposed and that are not applied yet, in the order of their proposal.
+ * The batches that this replica has proposed but not yet applied, in proposal order.
  *
- * Each batch is bound to the index and the term of its entry. When the replica loses its leadership the batches
- * stay, and the log decides: either the entry is committed after all and its clients get their results, or it
- * can never be committed and they are refused, so that their commands can be sent to the new leader. The
- * gateway's deadline bounds how long a client waits for that.
+ * Each batch is tied to its entry's index and term. If the replica loses leadership, the batches stay here until the
+ * log settles their outcome. Either the entry is committed after all and the clients get their results, or it can never
+ * be committed and the commands are rejected, so that they can be retried on the new leader. The gateway's deadline
+ * limits how long a client waits.
  */
 export class Proposals {
-  /** Places before `head` are empty, so that a batch is garbage while it is still young. */
+  /** Slots before `head` are cleared, so that batches are garbage collected while still in the young generation. */
   private queue: (Proposal | undefined)[] = [];
   private head = 0;
   private readonly scratch = new ByteWriter(128);
@@ -271,15 +272,15 @@ export class Proposals {
   }
 
   add(index: LogIndex, term: Term, batch: WriteBatch, proposedAtMs: number): void {
-    // An earlier proposal at this index stays: another replica may have its entry, and may yet commit it.
+    // Keep any earlier proposal at this index, because another replica may have that entry and could still commit it.
     this.queue.push({ index, term, batch, proposedAtMs, answered: 0 });
   }
 
-  /** The batch of the entry that is about to be applied; null when another replica proposed it. */
+  /** Returns the batch for the entry that is about to be applied, or null if another replica proposed the entry. */
   peek(index: LogIndex, term: Term): WriteBatch | null {
     for (let first = this.queue[this.head]; first !== undefined; first = this.queue[this.head]) {
       if (first.index === index && first.term === term) return first.batch;
-      // Terms never decrease along the log, so a committed entry also rules out all later ones of earlier terms.
+      // Terms never decrease along the log, so a committed entry also rules out later proposals from earlier terms.
       if (first.index > index && first.term >= term) break;
       this.drop();
       refuseBatch(first.batch, 'NOT_LEADER', 0);
@@ -287,12 +288,12 @@ export class Proposals {
     return null;
   }
 
-  /** When the oldest batch was proposed; Infinity if there is none. */
+  /** When the oldest batch was proposed, or Infinity if there are no batches. */
   get oldestProposedAtMs(): number {
     return this.queue[this.head]?.proposedAtMs ?? Infinity;
   }
 
-  /** Sends the result of the next command of the batch that `peek` returned. */
+  /** Delivers the result of the next command in the batch that `peek` returned. */
   answer(position: number, bytes: Uint8Array, start: number, end: number): void {
     const first = this.queue[this.head];
     if (first === undefined || position >= first.batch.count) return;
@@ -303,7 +304,7 @@ export class Proposals {
     else sink.onResult(tokens[position] as number, bytes, start, end);
   }
 
-  /** Applying the command at this position threw, in the batch that `peek` returned. -1: it was no command. */
+  /** Fails the batch that `peek` returned after an exception in the command at `position` (-1 if outside a command). */
   fail(position: number): void {
     const first = this.queue[this.head] as Proposal;
     const { sinks, tokens } = first.batch;
@@ -323,7 +324,7 @@ export class Proposals {
     return first.proposedAtMs;
   }
 
-  /** A snapshot replaced the entries up to this index: the outcome of the batches up to it is unknown. */
+  /** Reports an unknown outcome for the batches up to this index, whose entries were replaced by a snapshot. */
   answerUpTo(index: LogIndex): void {
     const proposals = this.queue.slice(this.head) as Proposal[];
     this.queue = proposals.filter((proposal) => proposal.index > index);
@@ -332,7 +333,7 @@ export class Proposals {
       if (proposal.index <= index) this.answerUnknown(proposal, 'a snapshot replaced the entry');
   }
 
-  /** The replica stops, and will not learn the outcomes. */
+  /** Reports an unknown outcome for all batches, because the replica is stopping. */
   answerAll(message: string): void {
     for (let i = this.head; i < this.queue.length; i++) {
       this.answerUnknown(this.queue[i] as Proposal, message);
