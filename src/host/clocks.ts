@@ -1,74 +1,76 @@
 /**
- * Detects wrong wall clocks (docs/decisions/0038-wrong-clocks.md). `ClockOffsets` compares the clocks of all nodes,
- * and `ClockWatch` keeps this node from leading while its own is wrong.
+ * Detects wall clock skew (docs/decisions/0038-wrong-clocks.md). `ClockOffsets` compares the clocks of all nodes, and
+ * `ClockWatch` keeps this node from being a leader while its own clock is wrong.
  */
 import type { MetricsRegistry, MonoMs, NodeId, WallMs } from '../base/index.js';
 import type { Clock, Logger } from '../ports/index.js';
 import type { Raft } from '../raft/index.js';
 
-/** A clock that is further from the median than this is wrong. */
+/** A clock that differs from the median by more than this is considered wrong. */
 export const CLOCK_OFFSET_MAX_MS = 500;
-/** The clock of a node that sends nothing for this long does not count any more. */
+/** A node's clock is ignored once the node has sent nothing for this long. */
 const SILENT_MS = 10_000;
 
 interface PeerClock {
   /** The peer's wall clock minus this node's monotonic clock. */
   readonly wallMinusMonoMs: number;
   readonly heardAtMs: MonoMs;
-  /** The peer's process has ended since. */
+  /** Whether the peer's process has exited since then. */
   readonly isEnded: boolean;
 }
 
 /**
- * Compares this node's wall clock with those of its peers, which send theirs in each Raft frame. (They look a
- * little behind, by the delay of the frames.) The median of all clocks shows which nodes are wrong, and what
- * time a leader may stamp its entries with.
+ * Compares this node's wall clock with its peers' clocks, which they send in every Raft frame. Network delay makes
+ * their clocks appear slightly behind. The median of all clocks shows which nodes are wrong, and which time a leader
+ * may use to timestamp entries.
  *
- * A peer's clock is kept relative to this node's monotonic clock. So when this node's wall clock jumps, the
- * difference shows at once and not only with the peers' next frames; a leader would stamp its entries with
- * the jump until then, and a log's time never goes back. It also stays good while a peer is silent: clocks
- * drift apart by no more than some seconds a day.
+ * Each peer's clock is stored relative to this node's monotonic clock. A jump of the local wall clock is therefore
+ * detected immediately, without waiting for the next frames. Otherwise a leader would timestamp entries with the wrong
+ * time until then, and log time can never go back. The stored value also stays valid while a peer is silent, because
+ * clocks drift apart by at most a few seconds per day.
  *
- * But all clocks may jump together, when the time of a virtual machine's host or of a time server is set. Then
- * the clocks that were last heard before the jump are out of date. So if all peers that were heard after it agree
- * with this node, only they count.
+ * However, all clocks can jump together, for example when the time is set on a VM host or a time server. Readings from
+ * before the jump are then outdated. If all peers that have reported since the jump agree with this node, only those
+ * peers are counted.
  */
 export class ClockOffsets {
   private readonly peers = new Map<NodeId, PeerClock>();
-  /** When this node's wall clock jumped last. */
+  /** When this node's wall clock last jumped. */
   private jumpedAtMs: MonoMs = Number.NEGATIVE_INFINITY;
 
   constructor(private readonly clock: Pick<Clock, 'skippedMs'> = {}) {}
 
-  /** `theirWallMs` is without skipped time, since the frame may have been under way while time was skipped. */
+  /**
+   * Records a peer's clock. `theirWallMs` excludes skipped time, which may have changed while the frame was in flight.
+   */
   note(node: NodeId, theirWallMs: WallMs, monoMs: MonoMs): void {
     this.peers.set(node, { wallMinusMonoMs: theirWallMs - monoMs, heardAtMs: monoMs, isEnded: false });
   }
 
-  /** This node's wall clock has jumped. */
+  /** Records that this node's wall clock has jumped. */
   onJump(monoMs: MonoMs): void {
     this.jumpedAtMs = monoMs;
   }
 
-  /** The node's process has ended. Its clock does not count any more. */
+  /** Stops counting a node's clock because its process has exited. */
   onProcessEnded(node: NodeId): void {
     const peer = this.peers.get(node);
     if (peer !== undefined) this.peers.set(node, { ...peer, isEnded: true });
   }
 
   /**
-   * The median of all clocks, this node's included, relative to this node's; null with fewer than three
-   * clocks. It decides which nodes may lead.
+   * Returns the offset of the median clock from this node's clock, or null if fewer than three clocks (including this
+   * node's) are known. This median decides which nodes may be leaders.
    */
   medianMs(ownWallMs: WallMs, monoMs: MonoMs): number | null {
     return medianOf(this.offsets(ownWallMs, monoMs));
   }
 
   /**
-   * The median for telling the time. With only two clocks, that of the node which became silent last is the
-   * third: however wrong it is by now, the median of three lies between the other two. It must not decide
-   * which nodes may lead: if it were the median itself, both others could count as wrong, and no node could
-   * campaign.
+   * Like `medianMs`, but for determining the time. If only two clocks are live, the node that went silent most recently
+   * provides the third. However wrong that clock is by now, the median of three lies between the other two. This median
+   * must not decide which nodes may be leaders. If the silent node were the median, both live nodes could be considered
+   * wrong, and neither could campaign.
    */
   timeMedianMs(ownWallMs: WallMs, monoMs: MonoMs): number | null {
     const all = this.offsets(ownWallMs, monoMs);
@@ -82,14 +84,14 @@ export class ClockOffsets {
     return medianOf(all);
   }
 
-  /** This node's wall clock, or the median if this node's is ahead of it by more than `CLOCK_OFFSET_MAX_MS`. */
+  /** Returns this node's wall clock, or the median if this node is more than `CLOCK_OFFSET_MAX_MS` ahead of it. */
   trustedWallMs(ownWallMs: WallMs, monoMs: MonoMs): WallMs {
-    if (!this.isAnyFarBehind(ownWallMs, monoMs)) return ownWallMs; // this is asked for each batch
+    if (!this.isAnyFarBehind(ownWallMs, monoMs)) return ownWallMs; // fast path, since this runs for every batch
     const median = this.timeMedianMs(ownWallMs, monoMs);
     return median !== null && median < -CLOCK_OFFSET_MAX_MS ? Math.floor(ownWallMs + median) : ownWallMs;
   }
 
-  /** This node's wall clock, or the median if this node's is wrong in either direction. */
+  /** Returns this node's wall clock, or the median if this node's clock is wrong in either direction. */
   clusterWallMs(ownWallMs: WallMs, monoMs: MonoMs): WallMs {
     const median = this.timeMedianMs(ownWallMs, monoMs) ?? 0;
     return Math.abs(median) > CLOCK_OFFSET_MAX_MS ? Math.floor(ownWallMs + median) : ownWallMs;
@@ -128,7 +130,7 @@ export class ClockOffsets {
     return peer.wallMinusMonoMs + monoMs + (this.clock.skippedMs ?? 0) - ownWallMs;
   }
 
-  /** How far the clocks that count are ahead of this node's clock. The first element is this node's own, 0. */
+  /** Returns how far each counted clock is ahead of this node's clock. The first element, 0, is for this node. */
   private offsets(ownWallMs: WallMs, monoMs: MonoMs): number[] {
     const all = [0];
     const heardSinceJump = [0];
@@ -148,8 +150,8 @@ function isSilent({ heardAtMs, isEnded }: PeerClock, monoMs: MonoMs): boolean {
 }
 
 /**
- * Of an even number of clocks the two in the middle may be an hour apart, and no clock shows a time between them. So
- * this is the one that is nearer to this node's clock, or this node's clock if it is between them.
+ * With an even number of clocks, the middle two may be an hour apart, and their average would be a time that no clock
+ * shows. This function picks whichever is closer to this node's clock, or this node's clock if it lies between them.
  */
 function medianOf(all: number[]): number | null {
   if (all.length < 3) return null;
@@ -162,8 +164,7 @@ function medianOf(all: number[]): number | null {
 export const PATIENCE_MS = 2000;
 const STEP_JUDGED_AFTER_MS = 1000;
 /**
- * How many election time-outs (without their random part) a wrong clock waits before it campaigns. Other
- * nodes do so within two.
+ * How many base election timeouts a node with a wrong clock waits before campaigning. Other nodes campaign within two.
  */
 const CAMPAIGN_TIMEOUTS = 3;
 
@@ -176,28 +177,28 @@ export interface ClockWatchDeps {
 }
 
 /**
- * Watches this node's own wall clock. It is wrong when it is more than `CLOCK_OFFSET_MAX_MS` away from the
- * median of the peers' clocks (`ClockOffsets`). Steps are found by comparing it with the monotonic clock.
+ * Monitors this node's own wall clock, which is wrong if it differs from the cluster's median (`ClockOffsets`) by more
+ * than `CLOCK_OFFSET_MAX_MS`. Clock steps (jumps) are detected by comparing it with the monotonic clock.
  *
- *   wrong                     other nodes campaign first, and this one accepts no leadership
- *   wrong for `PATIENCE_MS`   this node transfers its leaderships to nodes whose clocks are right
- *   a step                    is logged and counted, with its effect on the time of the shards led here
+ *   wrong                     other nodes campaign first, and this node rejects leadership transfers
+ *   wrong for `PATIENCE_MS`   this node transfers leadership to nodes whose clocks are correct
+ *   a step                    is logged and counted, along with its effect on the shards that this node leads
  *
- * A wrong clock never leaves a group without a leader: all replicas of a group may have wrong clocks, or the
- * others may be down. So a node with a wrong clock campaigns too, when no other node has done so for a while.
+ * A wrong clock must never leave a group without a leader, and all of a group's replicas may have wrong clocks, or the
+ * others may be down. A node with a wrong clock therefore still campaigns if no other node has done so for a while.
  *
- * The patience is needed because peers' clocks are read from frames: a frame that waited in a queue looks
- * like a clock that is behind. A step is judged after one second. By then new frames show whether the peers'
- * clocks stepped too.
+ * The grace period is needed because peers' clocks are read from frames, and a frame that was delayed in a queue looks
+ * like a slow clock. A step is evaluated after one second, when new frames have shown whether the peers' clocks stepped
+ * too.
  */
 export class ClockWatch {
-  /** Since when the clock has been wrong; null while it is right. */
+  /** When the clock became wrong, or null while it is correct. */
   private wrongSinceMs: MonoMs | null = null;
-  /** The clock has been wrong for so long that late frames can't be the reason. */
+  /** Set once the clock has been wrong for too long to be explained by delayed frames. */
   mustNotLead = false;
   /** The wall clock minus the monotonic clock at the last tick. Only steps and drift change it. */
   private wallMinusMonoMs: number | null = null;
-  /** The sum of the steps that were not judged yet. */
+  /** The sum of the steps that haven't been evaluated yet. */
   private step = { ms: 0, sinceMs: 0 };
 
   constructor(private readonly deps: ClockWatchDeps) {}
@@ -207,7 +208,7 @@ export class ClockWatch {
     return this.wrongSinceMs !== null;
   }
 
-  /** Whether a replica may start an election when its time-out is over. */
+  /** Whether a replica may start an election when its election timeout expires. */
   mayCampaign({ silentTicks }: Raft): boolean {
     return !this.isWrong || silentTicks >= CAMPAIGN_TIMEOUTS * this.deps.electionTicks;
   }
@@ -218,7 +219,7 @@ export class ClockWatch {
     const monoMs = clock.monoMs();
     this.noteStep(wallMs, monoMs);
     if (!offsets.isWrong(wallMs, monoMs)) {
-      if (this.mustNotLead) this.deps.logger.warn('the clock agrees with the others again');
+      if (this.mustNotLead) this.deps.logger.warn("this node's clock agrees with the other nodes again");
       this.wrongSinceMs = null;
       this.mustNotLead = false;
       return;
@@ -228,7 +229,7 @@ export class ClockWatch {
     this.mustNotLead = true;
     const aheadMs = Math.round(-(offsets.medianMs(wallMs, monoMs) ?? 0));
     this.deps.logger.error(
-      "this node's clock differs from most others: it gives up every leadership that another node can take",
+      "this node's clock differs from most other nodes; transferring leadership away where possible",
       { aheadMs },
     );
   }
@@ -253,7 +254,7 @@ export class ClockWatch {
     const { logger, metrics, offsets } = this.deps;
     const [direction, outcome, words] = judgeStep(stepMs, offsets.timeMedianMs(wallMs, monoMs));
     logger.warn(`the wall clock stepped ${direction}: ${words}`, { stepMs });
-    const help = 'Steps of this wall clock past 500 ms, and whether the time of shards led here followed';
+    const help = 'Wall clock jumps of more than 500 ms, and whether the shards led by this node followed the jump';
     metrics.counter('clock_steps_total', help, { direction, followed: outcome }).inc();
   }
 }
@@ -262,8 +263,8 @@ function judgeStep(
   stepMs: number,
   medianMs: number | null,
 ): [direction: 'forward' | 'back', followed: 'yes' | 'no', words: string] {
-  if (stepMs < 0) return ['back', 'no', 'the time of shards goes on from where it was, more slowly'];
-  if (medianMs === null) return ['forward', 'yes', 'followed, as fewer than three clocks are known'];
-  if (Math.abs(medianMs) <= CLOCK_OFFSET_MAX_MS) return ['forward', 'yes', 'followed, as most clocks agree'];
-  return ['forward', 'no', 'not followed, as most clocks disagree'];
+  if (stepMs < 0) return ['back', 'no', 'shard time keeps advancing, but more slowly'];
+  if (medianMs === null) return ['forward', 'yes', 'shard time follows, because fewer than three clocks are known'];
+  if (Math.abs(medianMs) <= CLOCK_OFFSET_MAX_MS) return ['forward', 'yes', 'shard time follows, because most clocks agree'];
+  return ['forward', 'no', 'shard time does not follow, because most clocks disagree'];
 }

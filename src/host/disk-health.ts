@@ -1,11 +1,11 @@
-/** Keeps nodes from leading while their disk is stalled or almost full. */
+/** Keeps a node from being a leader while its disk is stalled or almost full. */
 import type { MetricsRegistry, MonoMs, NodeId, ReplicaId } from '../base/index.js';
 import type { Replica } from '../group/index.js';
 import type { Clock, Logger } from '../ports/index.js';
 import type { RaftStatus } from '../raft/index.js';
 import type { LeaderTransfers } from './leader-transfers.js';
 
-/** Attempts to transfer a leadership before the leader steps down without a transferee. */
+/** The number of leadership transfers to attempt before the leader steps down without a transferee. */
 const TRANSFERS_MAX = 3;
 
 export interface DiskStallDeps {
@@ -17,26 +17,26 @@ export interface DiskStallDeps {
 }
 
 /**
- * Detects a log write that does not end, and gives the node's leaderships up then. Such a leader still sends
- * heartbeats, so the others would keep it, although its shards acknowledge no write.
+ * Detects a stalled log write and moves leadership off this node. A leader with a stalled disk still sends heartbeats,
+ * so its followers would keep following it even though its shards can't acknowledge writes.
  *
- * When a write has been in flight for `limitTicks`
- *   - a leader transfers its leadership to a replica that has the whole log. If none takes it, and the others
- *     are a quorum without this replica, it steps down and they elect a leader;
- *   - no replica of the node campaigns or accepts a leadership: it could not make its own vote durable.
+ * Once a write has been in flight for `limitTicks`:
+ * - Each leader transfers leadership to a replica that has the whole log. If that fails and the other replicas form a
+ *   quorum on their own, it steps down so that they elect a new leader.
+ * - No replica on this node campaigns or accepts a leadership transfer, because it couldn't persist its own vote.
  *
- * The time is counted in ticks. While the event loop is blocked there are none, and the end of the write may
- * be waiting in its queue.
+ * Time is measured in ticks because there are none while the event loop is blocked. In that case the write may already
+ * have completed, with its callback still queued.
  */
 export class DiskStall {
-  /** Ticks since the write in flight began; null when there is none. */
+  /** Ticks since the current write began, or null if no write is in flight. */
   private ticks: number | null = null;
   private sinceMs: MonoMs = 0;
   private isLogged = false;
 
   constructor(private readonly deps: DiskStallDeps) {
     const { metrics } = deps;
-    metrics.gaugeValue('log_write_stalled', '1 while a log write takes longer than raft.diskStallMs', () =>
+    metrics.gaugeValue('log_write_stalled', '1 while a log write is taking longer than raft.diskStallMs', () =>
       this.isStalled ? 1 : 0,
     );
   }
@@ -45,7 +45,7 @@ export class DiskStall {
     return this.ticks !== null && this.ticks >= this.deps.limitTicks;
   }
 
-  /** For how many ticks the write in flight has lasted. Ticks don't pass while the whole process stands still. */
+  /** How many ticks the current write has taken. Ticks don't advance while the whole process is paused. */
   get writeTicks(): number {
     return this.ticks ?? 0;
   }
@@ -59,7 +59,7 @@ export class DiskStall {
     this.ticks = null;
     if (!this.isLogged) return;
     this.isLogged = false;
-    this.deps.logger.warn('the log write has ended', { stoodMs: this.deps.nowMs() - this.sinceMs });
+    this.deps.logger.warn('the stalled log write has completed', { stoodMs: this.deps.nowMs() - this.sinceMs });
   }
 
   tick(): void {
@@ -67,14 +67,14 @@ export class DiskStall {
     this.ticks++;
     if (!this.isStalled || this.isLogged) return;
     this.isLogged = true;
-    this.deps.logger.error('a log write does not end: leaderships are given up', {
+    this.deps.logger.error('a log write is stalled; giving up leadership of all groups', {
       stoodMs: this.deps.nowMs() - this.sinceMs,
     });
   }
 
   /**
-   * Takes one step towards another leader of this group. The transferee must have the whole log, which shows
-   * that its disk works.
+   * Takes the next step toward moving this group's leadership elsewhere. The transferee must have the whole log, which
+   * proves that its disk works.
    */
   giveUpLeadership(replica: Replica): void {
     const { raft } = replica;
@@ -98,27 +98,27 @@ function othersHaveQuorum(status: RaftStatus): boolean {
 }
 
 /**
- * For this long after there was too little space, the node still counts as short of it. Checkpoints free
- * some, and the log fills it again: leaderships would else move to and fro.
+ * A node is still considered low on disk space for this long after it recovers. Checkpoints free some space and the log
+ * fills it again, so without this delay leadership would flap.
  */
 const RECOVERY_MS = 30_000;
 
 /**
- * Knows which nodes are short of disk space. Such a node refuses writes, and so must not lead. Each node
- * tells the others in every Raft frame.
+ * Tracks which nodes are low on disk space. Such a node rejects writes, so it must not be a leader. Every node reports
+ * its status in each Raft frame.
  */
 export class PeerDiskStatus {
   private shortAtMs: MonoMs = -Infinity;
-  /** Peers that are short of disk space. */
+  /** Peers that are low on disk space. */
   private readonly shortPeers = new Set<NodeId>();
 
   constructor(
     private readonly clock: Clock,
-    /** Whether this node accepts writes now. */
+    /** Whether this node currently has enough disk space to accept writes. */
     private readonly hasRoom: () => boolean,
   ) {}
 
-  /** Whether this node is short of disk space, or was a moment ago. */
+  /** Whether this node is low on disk space, or recently was. */
   isShort(): boolean {
     const nowMs = this.clock.monoMs();
     if (!this.hasRoom()) this.shortAtMs = nowMs;

@@ -1,4 +1,4 @@
-/** The metrics of the host: what it drops, and values that are read from the replicas when the metrics are scraped. */
+/** The host's metrics: counters for dropped messages, and gauges that are read from the replicas on each scrape. */
 import { FENCED_HELP, type Counter, type GroupId, type MetricsRegistry } from '../base/index.js';
 import type { MachineFigures, Replica } from '../group/index.js';
 import type { ChangeFeed } from '../kv/index.js';
@@ -8,7 +8,7 @@ import type { ClockOffsets } from './clocks.js';
 
 export interface HostMetrics {
   readonly dropped: (reason: string) => Counter;
-  /** Counts messages from or for a replica that was removed from its group. */
+  /** Counts messages to or from a replica that was removed from its group. */
   readonly fencedReplicas: Counter;
   readonly quiesces: Counter;
 }
@@ -31,17 +31,17 @@ export function createHostMetrics(deps: HostMetricsDeps): HostMetrics {
       })),
     );
   };
-  registry.gaugeValue('raft_quiesced_groups', 'Groups whose clock stands still on this node', () => {
+  registry.gaugeValue('raft_quiesced_groups', 'Quiesced Raft groups on this node', () => {
     let count = 0;
     for (const replica of replicas.values()) if (replica.raft.quiesced) count++;
     return count;
   });
-  registry.gaugeValue('raft_led_groups', 'Groups that this node leads and serves', () => {
+  registry.gaugeValue('raft_led_groups', 'Raft groups for which this node is the leader and is serving requests', () => {
     let count = 0;
     for (const replica of replicas.values()) if (replica.serves) count++;
     return count;
   });
-  perShard('raft_term', 'Current term of the replica', (r) => r.raft.term);
+  perShard('raft_term', "The replica's current Raft term", (r) => r.raft.term);
   perShard('raft_commit_index', 'Last committed index', (r) => r.raft.commit);
   perShard('raft_applied_index', 'Last applied index', (r) => r.appliedIndex);
   const perFollower = (
@@ -63,23 +63,23 @@ export function createHostMetrics(deps: HostMetricsDeps): HostMetrics {
   };
   perFollower(
     'raft_replication_lag_entries',
-    'Entries a follower is behind, on the leader',
+    'Number of entries that a follower is behind, reported by the leader',
     (_r, last, match) => Math.max(0, last - match),
   );
-  perFollower('replication_lag_seconds', 'Time a follower is behind, on the leader', (r, _last, match) =>
+  perFollower('replication_lag_seconds', 'How far a follower is behind in time, reported by the leader', (r, _last, match) =>
     r.replicationLag.of(match, clock.monoMs()),
   );
   registry.gaugeValue(
     'suspect_replicas',
-    'Replicas of this node that may have lost what they acknowledged: silent until they are replaced',
+    'Replicas on this node that may have lost acknowledged data and are inactive until they are replaced',
     () => [...replicas.values()].filter((replica) => replica.suspect !== null).length,
   );
   registry.gaugeValue(
     'shards_out_of_memory',
-    'Shards led by this node that refused writes within the last minute because memory is full',
+    'Shards led by this node that rejected writes in the last minute because memory is full',
     () => [...replicas.values()].filter((replica) => replica.isOutOfMemory).length,
   );
-  perShard('log_bytes', "Bytes of the group's log entries", (r) => store.logBytes(r.group));
+  perShard('log_bytes', "Size of the group's log entries in bytes", (r) => store.logBytes(r.group));
   const shards = (name: string, help: string, value: (figures: MachineFigures) => number): void => {
     registry.gauge(name, help, () =>
       [...replicas.values()].flatMap((r) => {
@@ -90,18 +90,18 @@ export function createHostMetrics(deps: HostMetricsDeps): HostMetrics {
   };
   shards(
     'cache_items',
-    'Items of the shard on this node, expired ones not yet dropped included',
+    'Keys in the shard on this node, including expired keys that have not been removed yet',
     (f) => f.items,
   );
-  shards('cache_bytes', 'Bytes of keys and values of the shard on this node, in memory', (f) => f.bytes);
+  shards('cache_bytes', "Size of the shard's in-memory keys and values on this node", (f) => f.bytes);
   shards(
     'cold_items',
-    'Items of the shard that are on disk, in the cold tier of this node',
+    "Keys in the shard that are on disk in this node's cold tier",
     (f) => f.coldItems,
   );
   shards(
     'cold_bytes',
-    'Bytes of keys and values of the shard in the cold tier of this node',
+    "Size of the shard's keys and values in this node's cold tier",
     (f) => f.coldBytes,
   );
   const feeds = (name: string, help: string, value: (feed: ChangeFeed) => number): void => {
@@ -111,20 +111,20 @@ export function createHostMetrics(deps: HostMetricsDeps): HostMetrics {
       ),
     );
   };
-  feeds('feed_window_bytes', "Memory of the shard's change feed on this node", (f) => f.memoryBytes);
-  feeds('feed_window_events', 'Events of the change feed that are kept on this node', (f) => f.eventCount);
+  feeds('feed_window_bytes', "Memory used by the shard's change feed on this node", (f) => f.memoryBytes);
+  feeds('feed_window_events', 'Change feed events retained on this node', (f) => f.eventCount);
   feeds(
     'feed_oldest_index',
-    'Log index from which on the change feed can be read on this node',
+    'Oldest log index from which the change feed can be read on this node',
     (f) => f.oldest.index,
   );
-  registry.gaugeValue('feed_subscribers', 'Readers of change feeds on this node', () => {
+  registry.gaugeValue('feed_subscribers', 'Change feed readers on this node', () => {
     let count = 0;
     for (const replica of replicas.values()) count += replica.feed.readerCount;
     return count;
   });
   const duplicatesTold = new WeakMap<object, number>();
-  registry.gauge('sessions', 'Sessions that the shard keeps on this node', () =>
+  registry.gauge('sessions', 'Client sessions that the shard is tracking on this node', () =>
     [...replicas.values()].flatMap(({ group, machine }) => {
       const figures = machine.figures?.();
       if (figures === undefined) return [];
@@ -136,15 +136,15 @@ export function createHostMetrics(deps: HostMetricsDeps): HostMetrics {
   // Registered after the gauge, because reading the gauge updates this counter.
   const duplicates = registry.counter(
     'session_duplicates_total',
-    'Writes that came again in their session and were not applied again, on this node',
+    'Retried writes that this node recognized as duplicates in their session and did not apply again',
   );
-  registry.gauge('clock_offset_seconds', 'How far a peer’s wall clock is ahead of this one', () =>
+  registry.gauge('clock_offset_seconds', "How far a peer's wall clock is ahead of this node's", () =>
     clockOffsets
       .rows(clock.wallMs(), clock.monoMs())
       .map(({ node, offsetMs }) => ({ labels: { peer: String(node) }, value: offsetMs / 1000 })),
   );
   return {
-    quiesces: registry.counter('raft_quiesces_total', 'Times that a replica here stopped its clock'),
+    quiesces: registry.counter('raft_quiesces_total', 'Times that a replica on this node quiesced'),
     fencedReplicas: registry.counter('fenced_total', FENCED_HELP, { kind: 'removed_replica' }),
     dropped: (reason) =>
       registry.counter('raft_messages_dropped_total', 'Raft messages dropped by this node', { reason }),

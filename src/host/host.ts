@@ -1,6 +1,6 @@
 /**
- * All replicas of a node: joins the parts that they share, tells the parts what the network reports, and
- * gives the replicas what they need of the node (`ReplicaHost`). The work itself is done in turns:
+ * Hosts all of a node's replicas. It wires up the components that they share, passes network events to those
+ * components, and provides the node's services to each replica (`ReplicaHost`). The actual work is done in turns; see
  * turn-loop.ts.
  */
 import {
@@ -50,15 +50,15 @@ export interface HostOptions {
   readonly nodeId: NodeId;
   readonly bootNumber: number;
   readonly tickMs: number;
-  /** When a log write takes longer than this, the node gives its leaderships up. */
+  /** The node gives up leadership of its groups if a log write takes longer than this. */
   readonly diskStallMs: number;
-  /** Limits the snapshots sent, and those received. */
+  /** The rate limit for snapshots, applied separately to sending and receiving. */
   readonly snapshotBytesPerSecond: number;
-  /** Whether the disk can take a file of this size without using its reserve. */
+  /** Whether a file of this size fits on the disk without using the reserved space. */
   readonly hasRoomFor: (bytes: number) => boolean;
-  /** Ticks between two heartbeats to a node. */
+  /** The number of ticks between heartbeats to a node. */
   readonly heartbeatTicks: number;
-  /** The election time-out of the groups, without its random part. Nodes are judged by it too (host/quiescence.ts). */
+  /** The groups' base election timeout. It is also used to detect failed nodes (host/quiescence.ts). */
   readonly electionTicks: number;
   readonly clock: Clock;
   readonly timers: Timers;
@@ -70,21 +70,21 @@ export interface HostOptions {
   readonly observer: ReplicaObserver | null;
   readonly tracer?: Tracer | undefined;
   readonly fatal: Fatal;
-  /** The node on which a replica lives by the shard map; 0 when it is not known. */
+  /** Returns the node that hosts a replica according to the shard map, or 0 if it is unknown. */
   readonly nodeOf: (group: GroupId, replica: ReplicaId) => NodeId;
   readonly mapVersion: () => number;
-  /** Whether a node said that it is stopping. It then accepts no leadership. */
+  /** Whether a node has announced that it is shutting down, in which case it doesn't accept leadership. */
   readonly isStopping: (node: NodeId) => boolean;
-  /** Whether a node transfers all its leaderships to others: it is being drained, or most nodes can't reach it. */
+  /** Whether a node is shedding leadership, because it is being drained or most nodes can't reach it. */
   readonly evictsLeaders: (node: NodeId) => boolean;
   readonly onRoleChange: (replica: Replica, change: RoleChange) => void;
-  /** A message came for a replica that is not here. It is to be created, or was removed. */
+  /** Called for a message to a replica that isn't on this node, because it has yet to be created or was removed. */
   readonly onUnknownReplica: (group: GroupId, message: Message, from: NodeId) => void;
   readonly onConfiguration: (replica: Replica) => void;
   readonly onRemoved: (replica: Replica, version: number) => void;
   readonly onSuspectFollower: (replica: Replica) => void;
   readonly onMachineFailed: (replica: Replica, halt: Halt | null) => void;
-  /** Another node has a newer shard map. */
+  /** Called when another node has a newer shard map. */
   readonly onMapVersion: (from: NodeId, version: number) => void;
 }
 
@@ -191,13 +191,13 @@ export class Host implements ReplicaHost {
     this.turns.start();
   }
 
-  /** Answers all commands that wait, and takes no further ones. Does not close the store. */
+  /** Replies to all pending commands and stops accepting new ones. Doesn't close the store. */
   stop(): void {
     this.turns.stop();
     for (const replica of this.replicas.values()) replica.stop();
   }
 
-  /** The process is about to end: no further turn runs, and no command is answered. */
+  /** Stops immediately because the process is about to exit. No more turns run, and no commands are answered. */
   halt(): void {
     this.turns.stop();
   }
@@ -206,7 +206,7 @@ export class Host implements ReplicaHost {
     return this.turns.isStopped;
   }
 
-  /** Has a turn run soon. */
+  /** Schedules a turn. */
   wake(): void {
     this.turns.schedule();
   }
@@ -214,12 +214,12 @@ export class Host implements ReplicaHost {
   // ---- replicas ------------------------------------------------------------------------------------------------
 
   addReplica(replica: Replica): void {
-    assert(!this.replicas.has(replica.group), `group ${replica.group} twice on a node`);
+    assert(!this.replicas.has(replica.group), `group ${replica.group} already has a replica on this node`);
     this.replicas.set(replica.group, replica);
     this.markDirty(replica);
   }
 
-  /** Stops the replica. Its records and files are left to the caller. */
+  /** Stops and removes the replica. The caller is responsible for its records and files. */
   removeReplica(group: GroupId): void {
     const replica = this.replicas.get(group);
     if (replica === undefined) return;
@@ -228,7 +228,7 @@ export class Host implements ReplicaHost {
       replica.machine.close?.();
     } catch (error) {
       if (!replica.hasFailed) throw error;
-      this.options.logger.warn('a failed replica could not free its memory', { group, error: String(error) });
+      this.options.logger.warn('could not free the memory of a failed replica', { group, error: String(error) });
     }
     this.replicas.delete(group);
     this.quiescence.endedLeaderships.onRole(group, false, this.clock.monoMs());
@@ -244,7 +244,7 @@ export class Host implements ReplicaHost {
     return this.replicas.values();
   }
 
-  /** The snapshot that a group's replica here is receiving; null when there is none. */
+  /** Returns the status of the snapshot that this node is receiving for a group, or null if there is none. */
   receiving(group: GroupId): ReceiveStatus | null {
     return this.snapshotTransfers.receiving(group);
   }
@@ -254,7 +254,7 @@ export class Host implements ReplicaHost {
   onRaftFrame(from: NodeId, frame: Uint8Array): void {
     if (this.turns.isStopped) return;
     this.inbox.onFrame(from, frame);
-    // The heartbeat of a node that is known to be up needs no turn.
+    // A plain heartbeat from a node that is already known to be up doesn't need a turn.
     if (this.inbox.needsTurn || this.quiescence.liveness.hasNews) this.turns.scheduleAfterFrame();
   }
 
@@ -293,7 +293,7 @@ export class Host implements ReplicaHost {
     }
   }
 
-  /** The node's process is known to have ended. Its groups need not wait until its silence shows that. */
+  /** Called when a node's process is known to have exited, so that its groups don't have to wait for a timeout. */
   onNodeEnded(node: NodeId): void {
     if (this.turns.isStopped) return;
     this.quiescence.liveness.onProcessEnded(node);
@@ -302,23 +302,25 @@ export class Host implements ReplicaHost {
     if (this.quiescence.liveness.hasNews) this.wake();
   }
 
-  // ---- which nodes may lead ------------------------------------------------------------------------------------
+  // ---- leadership eligibility ----------------------------------------------------------------------------------
 
-  /** Whether this node refuses client writes (docs/internals/spec.md, S6), or did a moment ago. */
+  /**
+   * Whether this node is rejecting client writes for lack of disk space, or recently was (docs/internals/spec.md, S6).
+   */
   get isShortOfDisk(): boolean {
     return this.diskStatus.isShort();
   }
 
-  /** Why this node accepts no leadership now; null when it does. */
+  /** The reason why this node can't accept leadership right now, or null if it can. */
   private get refusalToLead(): string | null {
-    if (this.diskStall.isStalled) return 'disk_stalled'; // it could not even vote for itself
+    if (this.diskStall.isStalled) return 'disk_stalled'; // it couldn't even persist its own vote
     if (this.clockWatch.isWrong) return 'clock_off';
-    return this.isShortOfDisk ? 'disk_low' : null; // it would refuse all writes
+    return this.isShortOfDisk ? 'disk_low' : null; // it would reject all writes
   }
 
   /**
-   * Whether another node accepts leaderships: it has been up for `upForMs`, is not stopping, has the right
-   * time, and takes writes.
+   * Whether another node can accept leadership. It must have been up for `upForMs`, not be shutting down, have a
+   * correct clock, and have enough disk space.
    */
   mayLead(node: NodeId, upForMs = 0): boolean {
     return (
@@ -344,7 +346,7 @@ export class Host implements ReplicaHost {
     if (node !== 0 && node !== this.nodeId) this.sendTo(node, group, message);
   }
 
-  /** As `send`, for a receiver whose node may not be known here. */
+  /** Like `send`, but with an explicit node, for a recipient whose node may not be in the configuration. */
   sendTo(node: NodeId, group: GroupId, message: Message): void {
     this.nearestPeer.onSent(group, message);
     this.outbox.add(node, group, message);
@@ -369,7 +371,10 @@ export class Host implements ReplicaHost {
     this.wake();
   }
 
-  /** Calls `run` when the present or next turn ends. Frames that it sends share their writes with the turn's Raft frames. */
+  /**
+   * Calls `run` at the end of the current or next turn. Frames that it sends share socket writes with the turn's Raft
+   * frames.
+   */
   atTurnEnd(run: () => void): void {
     this.turns.atTurnEnd(run);
   }
@@ -382,11 +387,11 @@ export class Host implements ReplicaHost {
     return ++this.lastTransferId;
   }
 
-  // ---- ReplicaHost: what is known of nodes ---------------------------------------------------------------------
+  // ---- ReplicaHost: information about nodes --------------------------------------------------------------------
 
   /**
-   * The node of a replica: by the group's configuration, or by the shard map while the replica here has no
-   * configuration.
+   * Returns the node that hosts a replica. Uses the group's configuration, and falls back to the shard map if the local
+   * replica has no configuration yet.
    */
   nodeOf(group: GroupId, id: ReplicaId): NodeId {
     return this.replicas.get(group)?.membership.homeOf(id) || this.options.nodeOf(group, id);
@@ -404,7 +409,7 @@ export class Host implements ReplicaHost {
     return this.quiescence.liveness.isDown(node);
   }
 
-  /** For how long the log write in flight has lasted; 0 without one. */
+  /** How long the current log write has been in flight, or 0 if there is none. */
   get logWriteMs(): number {
     return this.diskStall.writeTicks * this.options.tickMs;
   }
@@ -417,7 +422,7 @@ export class Host implements ReplicaHost {
     return this.checkpointQueue.hasWaiting;
   }
 
-  // ---- ReplicaHost: events of replicas -------------------------------------------------------------------------
+  // ---- ReplicaHost: replica events -----------------------------------------------------------------------------
 
   onRoleChange(replica: Replica, change: RoleChange): void {
     this.quiescence.endedLeaderships.onRole(replica.group, change.role === 'leader', this.clock.monoMs());
@@ -457,19 +462,21 @@ export class Host implements ReplicaHost {
 }
 
 /**
- * Lets one replica of a node write a checkpoint at a time: checkpoints take disk and processor time that
- * clients need too.
+ * Allows only one of a node's replicas to write a checkpoint at a time, because checkpoints compete with clients for
+ * disk and CPU.
  */
 export class CheckpointQueue {
   private isRunning = false;
   private readonly waiting: ((done: () => void) => void)[] = [];
 
-  /** Whether other checkpoints wait for the one that is being written. */
+  /** Whether other checkpoints are queued behind the one that is being written. */
   get hasWaiting(): boolean {
     return this.waiting.length > 0;
   }
 
-  /** Calls `start` when it is its turn; it must call `done` at the end. */
+  /**
+   * Queues a checkpoint. `start` is called when it is this checkpoint's turn, and must call `done` when it finishes.
+   */
   add(start: (done: () => void) => void): void {
     this.waiting.push(start);
     this.next();
@@ -487,38 +494,37 @@ export class CheckpointQueue {
   }
 }
 
-/** How long to wait for a process that has ended. If it takes longer, it may never come back. */
+/** How long to wait for an exited process to restart. After that, it may never come back. */
 const AWAY_MS_MAX = 10_000;
-/** How long a node that is back has to load its replicas and catch up. */
+/** The time allowed for a restarted node to load its replicas and catch up. */
 const CATCH_UP_MS = 3_000;
-/** In each period of this length, at most `RESTART_MS_MAX` counts as a restart. */
+/** At most `RESTART_MS_MAX` of each period of this length counts as restart time. */
 const PERIOD_MS = 60_000;
 const RESTART_MS_MAX = 30_000;
 
 /**
- * Knows whether some node of the cluster is being restarted. The other nodes do its work meanwhile, and then
- * help it to catch up. So they put off work that can wait: snapshots for replicas that move
- * (group/snapshots/snapshot-sender.ts), and checkpoints that are not needed yet
- * (group/snapshots/replica-checkpoints.ts).
+ * Tracks whether any node in the cluster is restarting. The other nodes carry its load in the meantime and then help it
+ * catch up, so they postpone work that can wait: snapshots for replica moves (group/snapshots/snapshot-sender.ts) and
+ * non-urgent checkpoints (group/snapshots/replica-checkpoints.ts).
  *
- * Invariant: no more than half of the time counts as a restart, however often nodes restart. That is enough
- * for a restart of all nodes, one after the other.
+ * Invariant: at most half of the time counts as restart time, however often nodes restart. That is enough for a rolling
+ * restart.
  */
 export class RestartWatch {
-  /** The beginning of the present period. */
+  /** The start of the current period. */
   private periodBeganAtMs: MonoMs = Number.NEGATIVE_INFINITY;
-  /** How much of the period may still count as a restart, as of `sinceMs`. */
+  /** How much restart time is left in the period, as of `sinceMs`. */
   private leftMs = 0;
-  /** The present or last restart. */
+  /** The start and end of the current or most recent restart. */
   private sinceMs: MonoMs = 0;
   private untilMs: MonoMs = 0;
 
-  /** A node's process is known to have ended. */
+  /** Called when a node's process is known to have exited. */
   onProcessEnded(nowMs: MonoMs): void {
     this.expect(AWAY_MS_MAX, nowMs);
   }
 
-  /** A node that was restarted has sent its first frame. */
+  /** Called when a restarted node sends its first frame. */
   onBack(nowMs: MonoMs): void {
     this.expect(CATCH_UP_MS, nowMs);
   }

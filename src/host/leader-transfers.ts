@@ -1,32 +1,35 @@
 /**
- * Transfers the leadership of a group to another replica. Whatever wants a leadership elsewhere (a node that stops, a move, a
- * clock that is wrong, an administrator) asks here, so there is one rule for the transferee, one back-off and one metric.
+ * Transfers a group's leadership to another replica. All transfers go through this file, whether they are for a
+ * shutdown, a replica move, a wrong clock or an administrator's request. That way there is one rule for choosing the
+ * transferee, one backoff policy and one metric.
  *
- * The transferee is a voter that replicates, answered lately and trusts its own log, on a node that accepts
- * leaderships. If there are several, the rule prefers, in this order:
- *   1. a voter whose node keeps leaderships: a node that is being drained would soon transfer it again
- *   2. a voter that has not failed to take the leadership in this term
- *   3. the voter that placement prefers as leader
- *   4. the voter that lacks the fewest entries
- *   5. the voter whose node got the fewest leaderships from this node
+ * The transferee must be a voter that is replicating, was recently active, isn't suspect, and is on a node that accepts
+ * leadership. If several voters qualify, these criteria apply in order:
+ *   1. Its node isn't shedding leadership. A node that is being drained would soon transfer it again.
+ *   2. It has had the fewest failed transfers in this term.
+ *   3. It is the leader that placement prefers.
+ *   4. It is missing the fewest entries.
+ *   5. Its node has received the fewest transfers from this node.
  *
- * Each attempt may stop the group's writes for a moment. So a replica that did not take the leadership is asked again only
- * after a wait, which doubles with each attempt. It does not double where the leader ends anyway, or a person waits.
+ * Each attempt can briefly block the group's writes. After a failed attempt, the same replica is therefore retried with
+ * exponential backoff. The delay doesn't grow if the leader is shutting down or an administrator is waiting.
  */
 import type { Counter, GroupId, MetricsRegistry, MonoMs, NodeId, ReplicaId, Term } from '../base/index.js';
 import type { Replica } from '../group/index.js';
 import type { Clock, Timers } from '../ports/index.js';
 import { transferCandidates, transferLag, type FollowerStatus, type RaftStatus } from '../raft/index.js';
 
-/** The wait after a first failed attempt; longer than an attempt takes. */
+/** The delay after the first failed attempt. It is longer than an attempt takes. */
 const RETRY_MS_MIN = 1_000;
 const RETRY_MS_MAX = 60_000;
-/** How often it is checked whether a transfer has ended. */
+/** How often to check whether a transfer has finished. */
 const POLL_MS = 5;
-/** A transfer ends by itself after an election time-out. If it lasts longer, its replica has stopped. */
+/**
+ * The core aborts a transfer after one election timeout. A transfer lasts this long only if its replica has stopped.
+ */
 const TRANSFER_MS_MAX = 8_000;
 
-const GIVEN_UP_HELP = 'Attempts of this node to transfer a leadership, or to give it up, by reason';
+const GIVEN_UP_HELP = 'Attempts by this node to transfer leadership or step down, by reason';
 
 const REASONS = [
   'balance',
@@ -41,30 +44,30 @@ const REASONS = [
   'shutdown',
 ] as const;
 
-/** Why a leadership goes elsewhere: a label of the metric. */
+/** The reason for a leadership transfer, used as a metric label. */
 export type TransferReason = (typeof REASONS)[number];
 
 export interface LeaderTransferRequest {
   readonly reason: TransferReason;
-  /** Only this replica may get the leadership. */
+  /** If set, only this replica may become the leader. */
   readonly to?: ReplicaId;
-  /** These replicas must not get the leadership: they are about to leave the group. */
+  /** Replicas that must not become the leader because they are about to leave the group. */
   readonly except?: readonly ReplicaId[];
   /** The replica that placement prefers as the leader. */
   readonly preferred?: ReplicaId;
   /**
-   * How far the transferee may be behind. `none`: it holds the whole log, durably. `close`: it gets the rest in less time than a
-   * transfer takes. Default: any.
+   * How far behind the transferee may be. With `none`, it must have persisted the whole log. With `close`, it must be
+   * able to catch up in less time than a transfer takes. By default there is no limit.
    */
   readonly lag?: 'none' | 'close';
   /** The transferee's node must have been up for this long. */
   readonly upForMs?: number;
-  /** Whether to exclude nodes that would transfer the leadership again. */
+  /** Whether to exclude nodes that are shedding leadership. */
   readonly mustKeep?: boolean;
 }
 
 export interface TransferOutcome {
-  /** Whether the group has another leader now. */
+  /** Whether the group now has a different leader. */
   readonly isDone: boolean;
   readonly tookMs: number;
   /** Whether writes had to wait, and for how long. */
@@ -76,14 +79,14 @@ export interface LeaderTransfersOptions {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly metrics: MetricsRegistry;
-  /** Whether a node transfers all its leaderships to others: it is being drained, or most nodes can't reach it. */
+  /** Whether a node is shedding leadership, because it is being drained or most nodes can't reach it. */
   readonly evictsLeaders: (node: NodeId) => boolean;
 }
 
 /** The part of `Host` that this file uses. */
 interface TransferHost {
   nodeOf(group: GroupId, replica: ReplicaId): NodeId;
-  /** Whether a node accepts leaderships, and has been up for this long. */
+  /** Whether a node accepts leadership and has been up for this long. */
   mayLead(node: NodeId, upForMs?: number): boolean;
   markDirty(replica: Replica): void;
 }
@@ -93,7 +96,7 @@ interface Attempts {
   readonly lastAtMs: MonoMs;
 }
 
-/** Replicas that were asked to lead a group during one leadership of this node, and did not take over. */
+/** The replicas that failed to take over a group during one of this node's terms as leader. */
 interface FailedTransferees {
   readonly term: Term;
   readonly attempts: Map<ReplicaId, Attempts>;
@@ -101,7 +104,7 @@ interface FailedTransferees {
 
 export class LeaderTransfers {
   private readonly failed = new Map<GroupId, FailedTransferees>();
-  /** Leaderships that each node was asked to take. */
+  /** The number of transfers attempted to each node. */
   private readonly given = new Map<NodeId, number>();
   private readonly counters: ReadonlyMap<TransferReason, Counter>;
 
@@ -114,7 +117,7 @@ export class LeaderTransfers {
     this.counters = new Map(REASONS.map((reason) => [reason, counter(reason)]));
   }
 
-  /** Begins a transfer. Returns the transferee; 0 when no replica can take the leadership now, or a transfer is under way. */
+  /** Starts a transfer and returns the transferee. Returns 0 if no replica qualifies or a transfer is in progress. */
   begin(replica: Replica, request: LeaderTransferRequest): ReplicaId {
     const { raft, group } = replica;
     if (raft.role !== 'leader') return 0;
@@ -122,7 +125,7 @@ export class LeaderTransfers {
     if (status.transferTarget !== 0) return 0;
     const to = this.choose(group, status, request);
     if (to === 0 || !raft.transferLeader(to)) return 0;
-    // Success ends the term, and this record with it.
+    // Count the attempt as failed up front. If it succeeds, the term changes and this record is discarded.
     const { attempts } = this.failedIn(group, status.term);
     attempts.set(to, { count: (attempts.get(to)?.count ?? 0) + 1, lastAtMs: this.options.clock.monoMs() });
     const node = this.host.nodeOf(group, to);
@@ -133,7 +136,7 @@ export class LeaderTransfers {
   }
 
   /**
-   * Watches a transfer that has begun, and undoes it when writes have waited for `pauseMsMax`: the old leader then goes on.
+   * Monitors a transfer in progress. If writes are blocked for `pauseMsMax`, aborts it so that the old leader resumes.
    */
   watch(replica: Replica, pauseMsMax: number, done: (outcome: TransferOutcome) => void): void {
     const { host } = this;
@@ -157,12 +160,12 @@ export class LeaderTransfers {
     poll();
   }
 
-  /** Whether a voter on another node could lead the group, perhaps once it has caught up. */
+  /** Whether a voter on another node could lead the group, possibly after catching up. */
   hasOtherLeader({ id, group, configuration: { voters } }: Replica): boolean {
     return voters.some((voter) => voter !== id && this.host.mayLead(this.host.nodeOf(group, voter)));
   }
 
-  /** How many attempts to transfer this leadership have failed. */
+  /** Returns the number of failed transfer attempts in the current term. */
   attemptsOf({ group, raft }: Replica): number {
     const { attempts } = this.failedIn(group, raft.term);
     return [...attempts.values()].reduce((sum, { count }) => sum + count, 0);
@@ -173,14 +176,14 @@ export class LeaderTransfers {
     return this.options.evictsLeaders(node);
   }
 
-  /** Gives a leadership up without a transferee: the others elect a leader. */
+  /** Steps down without a transferee, so that the other replicas elect a leader. */
   stepDown(replica: Replica, reason: TransferReason): void {
     replica.raft.stepDown();
     this.counters.get(reason)?.inc();
     this.host.markDirty(replica);
   }
 
-  /** The group's replica was removed from this node. */
+  /** Called when the group's replica is removed from this node. */
   forget(group: GroupId): void {
     this.failed.delete(group);
   }
@@ -241,12 +244,12 @@ function compareRanks(a: readonly number[], b: readonly number[]): number {
   return differing < 0 ? 0 : (a[differing] as number) - (b[differing] as number);
 }
 
-/** A group that has had no leader for this long is not paused by the transfer any more: it is down. */
+/** A group that has had no leader for this long is considered down rather than paused by the transfer. */
 const LEADERLESS_MS_MAX = 3000;
 
 /**
- * Measures for how long a leader transfer keeps the writes of its group waiting, and ends the transfer when that takes too long.
- * Writes wait from the moment at which the old leader takes no more of them until the group has another leader.
+ * Measures how long a leadership transfer blocks the group's writes, and reports when that exceeds the limit. Writes
+ * are blocked from when the old leader stops accepting them until the group has a new leader.
  */
 class TransferPause {
   private pausedAtMs: MonoMs | null = null;
@@ -266,7 +269,10 @@ class TransferPause {
     return this.pausedAtMs === null ? 0 : this.clock.monoMs() - this.pausedAtMs;
   }
 
-  /** Whether the transfer has ended, or should end because writes have waited for `pauseMsMax`. Call it every few milliseconds. */
+  /**
+   * Whether the transfer has finished, or should be aborted because writes have been blocked for `pauseMsMax`. Call
+   * this every few milliseconds.
+   */
   isOver(): boolean {
     const { raft, leaderNode } = this.replica;
     const isLeaderless = raft.role !== 'leader' && leaderNode === 0;

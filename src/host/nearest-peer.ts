@@ -1,19 +1,22 @@
 /**
- * Finds the node that answers read rounds first, so that a busy leader can ask that node alone
+ * Finds the node that acknowledges read rounds fastest, so that a busy leader can send rounds only to that node
  * (docs/decisions/0101-fewer-rounds.md).
  *
- * Each tick starts a race: the next round goes to all voters, and the first node to answer it is the nearest until the tick
- * ends. So a node that slows down or dies is dropped within a tick.
+ * Each tick starts a race. The next round goes to all voters, and the first node to respond is used for the rest of the
+ * tick. A node that slows down or fails is therefore dropped within one tick.
  */
 import type { GroupId, NodeId } from '../base/index.js';
 import type { Message } from '../raft/index.js';
 
-/** With fewer `read_round` messages in a tick there is little to save, and asking all voters has the lower tail latency. */
+/**
+ * Below this many `read_round` messages per tick, there is little to save, and using all voters gives lower tail
+ * latency.
+ */
 export const BUSY_ROUND_MESSAGES = 32;
 const NO_GROUP = -1;
 
 export class NearestPeer {
-  /** 0 while rounds go to all voters. */
+  /** The nearest node, or 0 while rounds go to all voters. */
   node: NodeId = 0;
   private sentInTick = 0;
   private wasBusy = false;

@@ -1,18 +1,17 @@
 /**
- * A node's share in quiescence (docs/decisions/0006-quiescence.md). A quiesced group sends no heartbeats
- * and gets no ticks, so its replicas can't notice that a node went down. The host watches the other nodes on
- * behalf of all quiesced groups, and wakes those that are concerned when a node goes down, comes back, or
- * stops leading them.
+ * The per-node part of quiescence (docs/decisions/0006-quiescence.md). A quiesced group sends no heartbeats and gets no
+ * ticks, so its replicas can't detect a node failure. The host monitors the other nodes on behalf of all quiesced
+ * groups, and wakes the affected groups when a node goes down, comes back, or stops leading them.
  *
- * `ReplicaQuiescence` (group/quiescence.ts) has the replica's share: it decides whether the replica has no
- * work left, so that its group may quiesce.
+ * The per-replica part is `ReplicaQuiescence` (group/quiescence.ts), which determines when a replica is idle enough for
+ * its group to quiesce.
  */
 import type { Counter, GroupId, MonoMs, NodeId } from '../base/index.js';
 import type { LeadershipEndings, RaftFrameHeader } from '../codec/index.js';
 import type { Replica } from '../group/index.js';
 import { homeOf, quorumVote, type Message } from '../raft/index.js';
 
-/** A tick that comes more than this many ticks after the last one is late: the event loop was blocked. */
+/** A gap of more than this many tick intervals between two ticks means that the event loop was blocked. */
 const LATE_TICKS = 3;
 
 export interface HostQuiescenceDeps {
@@ -22,7 +21,7 @@ export interface HostQuiescenceDeps {
   readonly electionTicks: number;
   readonly replicas: ReadonlyMap<GroupId, Replica>;
   readonly mapVersion: () => number;
-  /** Sends a node an empty frame, unless it gets another one in this turn. */
+  /** Sends a node an empty frame, unless another frame is going to it in this turn. */
   readonly touch: (node: NodeId) => void;
   readonly quiesces: Counter;
 }
@@ -43,14 +42,14 @@ export class HostQuiescence {
   // ---- nodes ---------------------------------------------------------------------------------------------------
 
   /**
-   * Whether the message is an outdated offer to quiesce: its leader may have stepped down, and that news can
-   * overtake the offer.
+   * Whether the message is an outdated offer to quiesce. The sender may have stepped down since, and that notification
+   * can overtake the offer.
    */
   isOldOffer(from: NodeId, header: RaftFrameHeader, message: Message): boolean {
     return message.type === 'heartbeat' && message.quiesce && !this.liveness.isCurrent(from, header);
   }
 
-  /** Wakes the groups that the news of other nodes concerns. */
+  /** Processes pending node events and wakes the groups that they affect. */
   takeNews(): void {
     for (const news of this.liveness.takeNews()) {
       switch (news.kind) {
@@ -81,17 +80,17 @@ export class HostQuiescence {
       return;
     }
     for (const replica of replicas.values()) wake(replica);
-    // A quiesced leader would not notice that it has lost its quorum. Once awake it does, and steps down.
+    // A quiesced leader wouldn't notice that it has lost its quorum. Wake it so that it steps down.
     this.wakeLeaders((replica) => !this.hasMajority(replica));
   }
 
-  /** Whether a majority of the group's voters is on nodes that are up, as far as this node knows. */
+  /** Whether a majority of the group's voters are on nodes that this node considers up. */
   private hasMajority({ configuration }: Replica): boolean {
     const lives = (node: NodeId): boolean => node === this.deps.nodeId || !this.liveness.isDown(node);
     return quorumVote(configuration, (id) => lives(homeOf(configuration, id))) === 'won';
   }
 
-  /** Groups that are awake need not wait until their leader has been silent for long enough. */
+  /** Notifies followers that their leader is gone, so that they don't have to wait for the election timeout. */
   private loseLeaders(node: NodeId): void {
     for (const replica of this.deps.replicas.values()) {
       if (replica.raft.role === 'follower' && replica.leaderNode === node)
@@ -109,8 +108,8 @@ export class HostQuiescence {
   // ---- time ----------------------------------------------------------------------------------------------------
 
   /**
-   * Judges the other nodes, gives ticks to the groups that are awake, and sends heartbeats to nodes. `visit`
-   * as for `TickScheduler.tick`.
+   * Checks the other nodes' liveness, ticks the groups that are awake, and sends node-level heartbeats. See
+   * `TickScheduler.tick` for `visit`.
    */
   tick(tickCount: number, nowMs: MonoMs, visit: (replica: Replica) => boolean): void {
     const { deps } = this;
@@ -122,73 +121,73 @@ export class HostQuiescence {
   }
 }
 
-/** Delay before the first voter campaigns. By then the others know that the leader's process ended, and will vote. */
+/**
+ * The delay before the first voter campaigns. By then the other voters know that the leader has exited, and will vote.
+ */
 const FIRST_CAMPAIGN_DELAY_TICKS = 2;
 /**
- * Time between the campaigns of two voters, so that they don't split the votes. On a busy machine one node may
- * learn of the ended process 100 ms after another.
+ * The interval between two voters' campaigns, which avoids split votes. On a busy machine, one node may learn of the
+ * exit 100 ms later than another.
  */
 const CAMPAIGN_INTERVAL_TICKS = 4;
 
 /**
- * How long a follower waits before it campaigns after its leader's process has ended. The voters campaign one
- * after the other. Their order differs between groups, so that each remaining node gets its share of the
- * leaderships.
+ * Returns how long a follower waits to campaign after its leader's process has exited. The voters campaign one at a
+ * time, in an order that varies by group, so that leadership is spread across the remaining nodes.
  */
 function patienceTicks({ id, group, raft, configuration }: Replica): number {
   const others = configuration.voters.filter((voter) => voter !== raft.leader);
-  // There are none if the only voter led a group with learners. No other replica can lead such a group.
+  // `others` is empty if the leader was the only voter. No other replica can lead such a group.
   const place = others.length === 0 ? 0 : (Math.max(0, others.indexOf(id)) + group) % others.length;
   return FIRST_CAMPAIGN_DELAY_TICKS + CAMPAIGN_INTERVAL_TICKS * place;
 }
 
 /**
- * What may wake quiesced groups. `leaderships_ended`: the node no longer leads `groups`, or, if null, any of the
- * groups that it led.
+ * A node event that may wake quiesced groups. `leaderships_ended` means that the node no longer leads `groups`. If
+ * `groups` is null, this applies to every group that it led.
  */
 export type NodeNews =
   | { readonly kind: 'leaderships_ended'; readonly node: NodeId; readonly groups: readonly GroupId[] | null }
-  /** The node's process is known to have ended. */
+  /** The node's process is known to have exited. */
   | { readonly kind: 'process_ended'; readonly node: NodeId }
-  /** The node is up again, or was restarted. Groups that are led here may have quiesced without it. */
+  /** The node is reachable again or has restarted. Groups led by this node may have quiesced without it. */
   | { readonly kind: 'back'; readonly node: NodeId }
-  /** This node itself was blocked for so long that others believe it to be down. Its leaders must send something. */
+  /** This node was blocked for so long that other nodes consider it down. Its leaders must send heartbeats. */
   | { readonly kind: 'stalled' };
 
 /**
- * A process that ended has lost its links. A process that is blocked has not. So while the link is up a node
- * may be silent this many times longer. No client waits for quiesced groups, and waking them all because of a
- * busy node would make it busier.
+ * A process that has exited loses its connections, but one that is merely blocked doesn't. While its link is up, a node
+ * may therefore be silent for this many times longer. No client is waiting for a quiesced group, and waking all groups
+ * because a node is busy would only make it busier.
  */
 const LINK_UP_PATIENCE = 4;
 
 /**
- * Frames that a process sent before it ended arrive within this time. If a node sends frames with a lower
- * boot number for longer, it has lost the higher one: its disk did not keep it, and the clock that replaced
- * it was ahead.
+ * Frames that a process sent before exiting arrive within this time. If a node keeps sending a lower boot number for
+ * longer, it has lost the higher one. That happens if its disk didn't keep the number and the clock-based fallback was
+ * ahead.
  */
 const LATE_FRAMES_MS_MAX = 5_000;
 
 interface Peer {
   bootNumber: number;
-  /** How many leaderships have ended in the node's present process. */
+  /** How many times the node's current process has lost leadership of a group. */
   endings: number;
-  /** When the first frame of that process came. */
+  /** When the first frame from that process arrived. */
   heardSinceMs: MonoMs;
   heardAtMs: MonoMs;
-  /** The link went down, and no frame has come since. */
+  /** The link went down, and no frame has arrived since. */
   linkDown: boolean;
   down: boolean;
 }
 
 /**
- * Knows which nodes are up, from the Raft frames that they send (docs/decisions/0006-quiescence.md). So each
- * node is watched once, and not for each group. Collects news for the host's next turn, and decides nothing
- * about groups.
+ * Tracks which nodes are up, based on the Raft frames that they send (docs/decisions/0006-quiescence.md). Each node is
+ * thus monitored once instead of once per group. This class only collects events for the host's next turn, and makes no
+ * decisions about groups.
  *
- * Invariants: as long as a process runs the number of its ended leaderships only grows; a node goes down in
- * `judge` or `onProcessEnded`, and comes up in `hear`; late frames of an earlier process of the node have no
- * effect.
+ * Invariants: a process's count of ended leaderships never decreases. A node is marked down only in `judge` or
+ * `onProcessEnded`, and up only in `hear`. Delayed frames from a node's earlier process have no effect.
  */
 export class NodeLiveness {
   private readonly peers = new Map<NodeId, Peer>();
@@ -197,16 +196,16 @@ export class NodeLiveness {
   private isPutOff = false;
 
   constructor(
-    /** A node whose link is down is down itself when it has been silent for this long. */
+    /** A node whose link is down is marked down after this long without a frame. */
     private readonly silenceMs: number,
     /**
-     * When `judge` is called later than this after the last time, the judgement is put off once: the sockets
-     * are to be read first.
+     * If the gap between two `judge` calls is longer than this, the check is skipped once so that the sockets can be
+     * read first.
      */
     private readonly lateMs: number,
   ) {}
 
-  /** A frame came. Returns whether it is the first one of a node that was restarted. */
+  /** Records a received frame. Returns true if it is the first frame from a restarted node. */
   hear(from: NodeId, header: RaftFrameHeader, nowMs: MonoMs): boolean {
     const { bootNumber } = header;
     const endings = header.endings?.number ?? 0;
@@ -249,7 +248,7 @@ export class NodeLiveness {
     if (peer !== undefined) peer.linkDown = true;
   }
 
-  /** The node's process is known to have ended. Its last frames have been read, since its links went down first. */
+  /** Marks a node down because its process has exited. Its links closed first, so all its frames have been read. */
   onProcessEnded(node: NodeId): void {
     const peer = this.peers.get(node);
     if (peer === undefined || peer.down) return;
@@ -257,7 +256,7 @@ export class NodeLiveness {
     this.news.push({ kind: 'process_ended', node });
   }
 
-  /** Once a tick, after the sockets were read: nodes that have been silent for too long are down. */
+  /** Marks nodes down if they have been silent for too long. Called on every tick, after the sockets have been read. */
   judge(nowMs: MonoMs): void {
     const sinceMs = this.judgedAtMs === null ? 0 : nowMs - this.judgedAtMs;
     this.judgedAtMs = nowMs;
@@ -285,20 +284,20 @@ export class NodeLiveness {
     return this.news.length > 0;
   }
 
-  /** Whether the node is down, or was never heard. */
+  /** Whether the node is down or has never sent a frame. */
   isDown(node: NodeId): boolean {
     return this.peers.get(node)?.down ?? true;
   }
 
-  /** Whether the node is up, and its process has been for at least `forMs`. */
+  /** Whether the node is up and its process has been running for at least `forMs`. */
   isUpFor(node: NodeId, forMs: number, nowMs: MonoMs): boolean {
     const peer = this.peers.get(node);
     return peer !== undefined && !peer.down && nowMs - peer.heardSinceMs >= forMs;
   }
 
   /**
-   * Whether a frame with this header is from the node's present process, and not older than its last ended
-   * leadership.
+   * Whether a frame with this header is from the node's current process, and was sent after the node last lost
+   * leadership of a group.
    */
   isCurrent(from: NodeId, header: RaftFrameHeader): boolean {
     const peer = this.peers.get(from);
@@ -309,19 +308,19 @@ export class NodeLiveness {
 
 const NOTHING: readonly NodeNews[] = [];
 
-/** Each quiesced replica is looked at once in this time. */
+/** Each quiesced replica is checked once per this interval. */
 const LOOK_MS = 1000;
 /** Each quiesced replica with expired items is woken within this time. */
 const WAKE_MS = 60_000;
 
 /**
- * Gives ticks to the replicas whose group is awake. A replica leaves the list when its group quiesces, and comes
- * back in the turn in which it was woken. So quiesced groups cost nothing, however many there are, except for
- * one thing: within a second each of them is looked at once, and woken if it leads and has expired items.
+ * Ticks the replicas whose groups are awake. A replica leaves the list when its group quiesces, and rejoins it in the
+ * turn in which it wakes up. Quiesced groups therefore cost almost nothing, however many there are. Each is only
+ * checked once per second, and woken if it is the leader and has expired items.
  *
- * Looking at a replica costs next to nothing, but waking it costs messages and disk writes. If many shards had
- * expired items at all times, none would stay quiesced. So only one replica is woken at a tick, or as many as
- * needed for each to be woken within a minute.
+ * Checking a replica is cheap, but waking it costs messages and disk writes. If many shards always had expired items,
+ * none would stay quiesced. Each tick therefore wakes only one replica, or as many as it takes to reach all of them
+ * within a minute.
  */
 export class TickScheduler {
   private readonly ticking: Replica[] = [];
@@ -345,7 +344,7 @@ export class TickScheduler {
     this.ticking.push(replica);
   }
 
-  /** `visit` gives a replica its tick, and returns whether it needs further ones. */
+  /** `visit` ticks a replica and returns whether the replica needs more ticks. */
   tick(visit: (replica: Replica) => boolean): void {
     let kept = 0;
     for (let i = 0; i < this.ticking.length; i++) {
@@ -376,20 +375,20 @@ export class TickScheduler {
 }
 
 const TELL_MS = 2000;
-/** If more leaderships end in that time, a node that missed some wakes all groups that followed this node. */
+/** If more leaderships than this end within `TELL_MS`, a node that missed some wakes every group that this node led. */
 const GROUPS_MAX = 64;
 
 /**
- * The leaderships that have ended on this node. The headers of its frames tell the other nodes, so that they
- * wake the groups. The endings are numbered, so that a node notices when it has missed some. The groups are
- * listed for `TELL_MS`.
+ * Tracks the groups in which this node has lost leadership. Frame headers announce them to the other nodes, which then
+ * wake those groups. The events are numbered so that a node can tell when it has missed some. Each group is listed for
+ * `TELL_MS`.
  */
 export class EndedLeaderships {
-  /** Groups led here. */
+  /** The groups that this node leads. */
   private readonly led = new Set<GroupId>();
-  /** How many leaderships have ended since the process started. */
+  /** How many times this node has lost leadership of a group since the process started. */
   private number = 0;
-  /** The groups of the leaderships that ended last. */
+  /** The groups in which this node most recently lost leadership. */
   private groups: GroupId[] = [];
   private lastAtMs: MonoMs = 0;
 
@@ -404,7 +403,7 @@ export class EndedLeaderships {
     this.lastAtMs = nowMs;
   }
 
-  /** For the header of a frame; null while no leadership has ended. */
+  /** Returns the information for a frame header, or null if this node has never lost leadership. */
   forHeader(nowMs: MonoMs): LeadershipEndings | null {
     if (this.number === 0) return null;
     if (this.groups.length > 0 && nowMs - this.lastAtMs > TELL_MS) this.groups = [];
@@ -415,13 +414,13 @@ export class EndedLeaderships {
 const REFRESH_MS = 1000;
 
 /**
- * The nodes to which this node sends heartbeats: those that have a replica of the same groups. The list is
- * made from the replicas' configurations when the replicas or the shard map have changed, and once a second,
- * since changes of configurations are not reported here.
+ * The nodes that this node sends heartbeats to, which are those that share a group with it. The list is rebuilt from
+ * the replicas' configurations when the set of replicas or the shard map changes. It is also rebuilt once per second,
+ * because this class isn't notified of configuration changes.
  */
 class HeartbeatPeers {
   private nodes: NodeId[] = [];
-  /** What the list was made from, and when. */
+  /** The inputs that the list was built from, and when it was built. */
   private replicaCount = -1;
   private mapVersion = -1;
   private madeAtMs: MonoMs = 0;

@@ -1,4 +1,4 @@
-/** Raft messages between the replicas of this node and other nodes: incoming, outgoing, and dropped. */
+/** Handles Raft messages between this node's replicas and other nodes: the inbox, the outbox, and dropped messages. */
 import {
   BoundedQueue,
   META_GROUP,
@@ -23,9 +23,9 @@ import type { HostMetrics } from './host-metrics.js';
 import type { NearestPeer } from './nearest-peer.js';
 import type { HostQuiescence } from './quiescence.js';
 
-/** Further messages are dropped, as a network may do at any time. */
+/** Messages beyond this limit are dropped. That is safe, because Raft tolerates message loss. */
 const MESSAGES_MAX = 65_536;
-/** A log write of this size takes no further large append. */
+/** Once the next log write reaches this size, no more large appends are added to it. */
 const LOG_WRITE_BYTES_MAX = 2 * 1024 * 1024;
 
 interface InboundMessage {
@@ -46,26 +46,26 @@ export interface MessageInboxDeps {
   /** Called for each frame, before its messages. */
   readonly onHeader: (from: NodeId, header: RaftFrameHeader) => void;
   readonly mapVersion: () => number;
-  /** Why this node accepts no leadership now; null when it does. */
+  /** Returns the reason why this node can't accept leadership right now, or null if it can. */
   readonly refusalToLead: () => string | null;
   readonly onUnknownReplica: (group: GroupId, message: Message, from: NodeId) => void;
 }
 
 /**
- * Raft messages of other nodes, from the arrival of their frame to the next turn, which steps them through
- * their replicas. Messages that no replica here may take are dropped and counted.
+ * Buffers Raft messages from other nodes until the next turn, which delivers them to their replicas. Messages that no
+ * local replica can accept are dropped and counted.
  *
- * Large appends wait here while the next log write is full, and later appends of their groups wait behind them. So a
- * write holds little more than one large value, and all other messages go on.
+ * Large appends are held while the next log write is full, along with later appends for the same groups. A log write
+ * therefore contains little more than one large value, and other messages aren't delayed.
  */
 export class MessageInbox implements RaftFrameVisitor {
   private readonly messages = new BoundedQueue<InboundMessage>(MESSAGES_MAX);
-  /** Appends that wait for the next log write, and their groups. */
+  /** Appends that are being held for the next log write, and their groups. */
   private readonly held = new BoundedQueue<InboundMessage>(MESSAGES_MAX);
   private readonly heldGroups = new Set<GroupId>();
-  /** Size of the next log write, with the appends that were delivered in this turn. */
+  /** The size of the next log write, including the appends delivered in this turn. */
   private writeBytes = 0;
-  /** Whether `messages` has any other than appends. */
+  /** Whether `messages` contains anything other than appends. */
   private hasOtherThanAppends = false;
   /** The sender and the header of the frame that is being read. */
   private from: NodeId = 0;
@@ -73,7 +73,10 @@ export class MessageInbox implements RaftFrameVisitor {
 
   constructor(private readonly deps: MessageInboxDeps) {}
 
-  /** Appends need no turn while a log write is in flight: they have to wait for its end, which starts one. */
+  /**
+   * Appends don't need a turn while a log write is in flight. They must wait for it anyway, and its completion starts a
+   * turn.
+   */
   get needsTurn(): boolean {
     return (
       this.hasOtherThanAppends ||
@@ -106,14 +109,14 @@ export class MessageInbox implements RaftFrameVisitor {
   }
 
   onMessage(group: GroupId, message: Message): void {
-    const header = must(this.header, 'header before messages');
-    if (message.type === 'snapshot') throw new MalformedFrame('a snapshot without its file');
+    const header = must(this.header, 'frame header before its messages');
+    if (message.type === 'snapshot') throw new MalformedFrame('snapshot message without a snapshot file');
     if (message.type !== 'append') this.hasOtherThanAppends = true;
     if (!this.messages.push({ from: this.from, header, group, message }))
       this.deps.droppedMessages.count('inbox_full');
   }
 
-  /** Steps the messages through their replicas. Messages that arrive meanwhile wait for the next turn. */
+  /** Delivers the queued messages to their replicas. Messages that arrive during delivery wait for the next turn. */
   deliver(): void {
     const arrived = this.messages.length;
     this.hasOtherThanAppends = false;
@@ -155,12 +158,13 @@ export class MessageInbox implements RaftFrameVisitor {
     const { store, droppedMessages, onUnknownReplica } = this.deps;
     const wasRemoved = message.to <= store.tombstoneOf(group);
     droppedMessages.note(from, wasRemoved ? 'removed_replica' : 'unknown_replica', group, message);
-    // A new replica must know the skipped requests before it replays the log. The sender's map is being fetched.
+    // A new replica must know which requests to skip before it replays the log, so wait until the sender's newer shard
+    // map has been fetched.
     if (group !== META_GROUP && header.mapVersion > this.deps.mapVersion()) return;
     onUnknownReplica(group, message, from);
   }
 
-  /** Why the replica must not see this message; null when it may. */
+  /** Returns the reason for withholding this message from the replica, or null to deliver it. */
   private refusalOf(
     { membership, halt }: Replica,
     from: NodeId,
@@ -178,8 +182,8 @@ export class MessageInbox implements RaftFrameVisitor {
 }
 
 /**
- * A frame that grows past this leaves before the end of the turn. With one more append it is still a single piece
- * on the link, so its heartbeats never wait behind large frames.
+ * A frame that exceeds this size is sent before the turn ends. Even with one more append, it still travels as a single
+ * piece on the link, so its heartbeats never wait behind large frames.
  */
 const FRAME_BYTES_MAX = 120 * 1024;
 
@@ -187,9 +191,9 @@ const FRAME_BYTES_MAX = 120 * 1024;
 interface PeerFrame {
   readonly writer: RaftFrameWriter;
   isOpen: boolean;
-  /** Large frames that were queued for the peer, ever. */
+  /** The total number of large frames ever queued for the peer. */
   largeCount: number;
-  /** For groups that may still have a large frame in the queue: `largeCount` after their last one. */
+  /** For each group that may still have a large frame queued, the value of `largeCount` after its last one. */
   readonly lastLarge: Map<GroupId, number>;
 }
 
@@ -200,14 +204,15 @@ export interface OutboxDeps {
 }
 
 /**
- * Collects the Raft messages of a turn, so that those of all groups for one node leave in one frame.
+ * Coalesces a turn's Raft messages, so that all groups' messages to one node are sent in one frame.
  *
- * An append with large entries has a frame of its own, which the others pass (`PeerNetwork.sendLarge`). Later appends
- * of its group queue behind it: the follower would reject them if they came first, and get everything once more.
+ * An append with large entries gets its own frame, which other frames can overtake (`PeerNetwork.sendLarge`). Later
+ * appends for the same group queue behind it. If they arrived first, the follower would reject them and everything
+ * would be resent.
  */
 export class Outbox {
   private readonly frames = new Map<NodeId, PeerFrame>();
-  /** Peers whose frame was begun in this turn. */
+  /** The peers for which a frame was started in this turn. */
   private pending: NodeId[] = [];
   private readonly largeWriter = new RaftFrameWriter();
 
@@ -224,7 +229,7 @@ export class Outbox {
     if (frame.writer.bytes > FRAME_BYTES_MAX) this.finish(to, frame);
   }
 
-  /** Sends the node an empty frame, unless there are messages for it in this turn: the heartbeat between two nodes. */
+  /** Sends a node-level heartbeat, which is an empty frame, unless the node gets messages in this turn anyway. */
   touch(to: NodeId): void {
     this.begin(to, this.frameOf(to));
   }
@@ -269,7 +274,7 @@ export class Outbox {
 
   private sendLarge(to: NodeId, frame: PeerFrame, group: GroupId, message: Message): void {
     const { header, peers, onDropped } = this.deps;
-    this.finish(to, frame); // it may have the append before this one
+    this.finish(to, frame); // the open frame may contain the preceding append
     const writer = this.largeWriter;
     writer.begin(header());
     const body = writer.addWithoutBody(group, message);
@@ -280,7 +285,7 @@ export class Outbox {
 
 const LOGGED_AGAIN_MS = 60_000;
 
-/** Reasons that any peer gives when it is a little behind: logged at level debug. */
+/** Reasons that are normal when a peer is slightly out of date. They are logged at debug level. */
 const ORDINARY: ReadonlySet<string> = new Set([
   'unknown_replica',
   'stranger',
@@ -290,11 +295,11 @@ const ORDINARY: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * Counts messages that were dropped, and logs them: for each peer and reason the first one in a minute, so
- * that a peer that sends wrong messages is noticed and can't fill the log.
+ * Counts and logs dropped messages. Only one message per minute is logged for each peer and reason, so that a
+ * misbehaving peer is noticed but can't flood the log.
  */
 export class DroppedMessages {
-  /** By peer and reason, of which there are few. */
+  /** Keyed by peer and reason. The number of combinations is small. */
   private readonly loggedAtMs = new Map<string, MonoMs>();
 
   constructor(
@@ -316,7 +321,7 @@ export class DroppedMessages {
       this.logger[level]('raft message dropped', { from, reason, group, message: describeMessage(message) });
   }
 
-  /** A frame that can't be read. */
+  /** Records a frame that couldn't be decoded. */
   noteFrame(from: NodeId, problem: string): void {
     this.count('malformed');
     if (this.isDue(from, 'frame')) this.logger.warn('malformed frame dropped', { from, problem });

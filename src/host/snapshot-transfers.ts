@@ -1,6 +1,6 @@
 /**
- * Snapshots on their way between this node and others. Decides about snapshots that are offered, and gives
- * the frames of the bulk channel to the sender or receiver that they belong to.
+ * Manages snapshot transfers between this node and others. It accepts or rejects snapshot offers, and routes the bulk
+ * channel's frames to the right sender or receiver.
  */
 import { ByteWriter, type GroupId, type LogIndex, type MonoMs, type NodeId } from '../base/index.js';
 import { BUSY_REASONS, decodeBulkFrame, encodeBulkFrame } from '../codec/index.js';
@@ -13,10 +13,10 @@ import {
 } from '../group/index.js';
 import type { Logger } from '../ports/index.js';
 
-/** Snapshots that are received at once: bounds memory and disk traffic. */
+/** The maximum number of concurrent incoming snapshots, which limits memory use and disk traffic. */
 const RECEIVERS_MAX = 16;
 
-/** The state of a snapshot that a replica here is receiving. */
+/** The progress of a snapshot that a local replica is receiving. */
 export interface ReceiveStatus {
   readonly from: NodeId;
   readonly index: LogIndex;
@@ -25,16 +25,16 @@ export interface ReceiveStatus {
 }
 
 export class SnapshotTransfers {
-  /** One for each group: a second snapshot replaces the first. */
+  /** At most one per group. A second snapshot replaces the first. */
   private readonly receivers = new Map<GroupId, SnapshotReceiver>();
   private readonly w = new ByteWriter(128);
-  /** Logged once: the sender repeats its offer. */
+  /** A conflicting offer is logged only once, because the sender keeps repeating it. */
   private isContradictionLogged = false;
 
   constructor(
     private readonly host: HostServices,
     private readonly replicas: ReadonlyMap<GroupId, Replica>,
-    /** Whether the disk can take a file of this size without using its reserve. */
+    /** Whether a file of this size fits on the disk without using the reserved space. */
     private readonly hasRoomFor: (bytes: number) => boolean,
     private readonly logger: Logger,
   ) {}
@@ -74,7 +74,7 @@ export class SnapshotTransfers {
     this.host.checkpoints.dropOldPartials();
   }
 
-  /** The snapshot that a group's replica here is receiving; null when none. */
+  /** Returns the status of the snapshot that this node is receiving for a group, or null if there is none. */
   receiving(group: GroupId): ReceiveStatus | null {
     const receiver = this.receivers.get(group);
     if (receiver === undefined) return null;
@@ -98,21 +98,21 @@ export class SnapshotTransfers {
   private onOffer(from: NodeId, offer: SnapshotOffer): void {
     const replica = this.replicas.get(offer.group);
     if (replica === undefined || replica.id !== offer.to) {
-      this.refuse(from, offer.transfer, `no replica ${offer.to} of group ${offer.group} here`);
+      this.refuse(from, offer.transfer, `replica ${offer.to} of group ${offer.group} is not on this node`);
       return;
     }
     const { appliedIndex } = replica;
     const { term } = replica.raft;
     if (offer.term < term || offer.snapshot.index <= appliedIndex) {
-      this.refuse(from, offer.transfer, `not needed: at index ${appliedIndex}, term ${term}`);
-      // A leader whose log begins behind the follower's end can't find out what the follower has, and would
-      // repeat the offer for ever. The answer to this message tells it.
+      this.refuse(from, offer.transfer, `not needed: the replica is already at index ${appliedIndex}, term ${term}`);
+      // If the leader's log starts after the follower's ends, the leader can't probe the follower and would repeat the
+      // offer forever. The core's response to this message gives the leader the follower's position.
       if (offer.term >= term && this.agreesWithLog(offer, replica)) replica.step(snapshotMessage(offer));
       return;
     }
     if (!this.hasRoomFor(offer.bytes)) {
-      // The file would fill the disk and end the node, again after each restart.
-      this.refuse(from, offer.transfer, `no room for ${offer.bytes} bytes above the disk's reserve`);
+      // The file would fill the disk and crash the node, and would do so again after every restart.
+      this.refuse(from, offer.transfer, `not enough disk space for ${offer.bytes} bytes plus the reserve`);
       return;
     }
     const earlier = this.receivers.get(offer.group);
@@ -133,15 +133,15 @@ export class SnapshotTransfers {
   }
 
   /**
-   * The core would stop on a snapshot that contradicts its committed log. Without a verified file an offer is
-   * not worth that.
+   * Whether the offer is consistent with the local log. The core fails an assertion on a snapshot that conflicts with
+   * committed entries, and an offer without a verified file shouldn't be able to cause that.
    */
   private agreesWithLog({ group, from, snapshot }: SnapshotOffer, replica: Replica): boolean {
     const { index, term } = snapshot;
     const known = replica.raft.termAt(index);
     if (known === 0 || known === term) return true;
     if (!this.isContradictionLogged)
-      this.logger.error('a snapshot was offered that contradicts the log', {
+      this.logger.error('an offered snapshot conflicts with the local log', {
         group,
         from,
         index,
@@ -153,7 +153,7 @@ export class SnapshotTransfers {
   }
 
   private refuse(to: NodeId, transfer: number, reason: string): void {
-    this.logger.debug('snapshot refused', { to, transfer, reason });
+    this.logger.debug('snapshot rejected', { to, transfer, reason });
     this.host.sendBulk(to, encodeBulkFrame(this.w, { kind: 'done', transfer, ok: false, reason }));
   }
 }

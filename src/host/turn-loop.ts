@@ -1,19 +1,22 @@
 /**
- * The loop of a node. In each turn all replicas that have work take the same steps together:
+ * A node's main loop. One iteration is called a turn. In each turn, all replicas that have work (the "dirty" replicas)
+ * go through the same steps together:
  *
- *   1. Raft messages of peers are stepped through their replicas, then ticks are counted.
- *   2. Submitted commands become log entries, and reads request their read index.
- *   3. Each replica's core says what is to be done: its `Ready`.
- *   4. Frames leave, one for each peer.
- *   5. One log write for all groups begins, if none is in flight.
- *   6. Committed entries are applied, and replies leave.
- *   7. Forwarded commands and their replies join the frames of step 4, so that each peer gets one write.
+ *   1. Raft messages from peers are delivered to their replicas, and then ticks are processed.
+ *   2. Submitted commands are proposed as log entries, and reads request a read index.
+ *   3. Each replica's `Ready` is taken from its Raft core and processed.
+ *   4. One frame is sent to each peer.
+ *   5. One log write for all groups is started, unless one is already in flight.
+ *   6. Committed entries are applied, and replies are sent.
+ *   7. Forwarded commands and their replies join the frames from step 4, so that each peer needs one socket write.
  *
- * So frames leave while the log is written, and one fsync serves all groups.
+ * Frames are thus sent in parallel with the log write, and one fsync covers all groups.
  *
- * Invariants: turns don't nest; one log write is in flight at most; a turn proposes at most
- * `PROPOSED_BYTES_MAX` of commands and applies entries for `APPLY_MS_MAX`, and the rest waits for the next
- * turn; only dirty replicas are visited, and only replicas whose group has not quiesced get ticks.
+ * Invariants:
+ * - Turns don't nest, and at most one log write is in flight.
+ * - A turn proposes at most `PROPOSED_BYTES_MAX` of commands and applies entries for at most `APPLY_MS_MAX`. The rest
+ *   waits for the next turn.
+ * - Only dirty replicas are visited, and quiesced replicas aren't ticked.
  */
 import { assert, type Fatal, type ReadyNumber } from '../base/index.js';
 import type { Replica, SnapshotTraffic } from '../group/index.js';
@@ -31,7 +34,7 @@ import type { SnapshotTransfers } from './snapshot-transfers.js';
 const PROPOSED_BYTES_MAX = 1024 * 1024;
 const APPLY_MS_MAX = 8;
 const SHORT_TURN_MS = 0.5;
-/** Snapshot transfers look at the time once in this many ticks. */
+/** Snapshot transfers check their timeouts once per this many ticks. */
 const TICKS_PER_TRANSFER_TICK = 16;
 
 export interface TurnLoopDeps {
@@ -55,7 +58,7 @@ export interface TurnLoopDeps {
 export class TurnLoop {
   /** Replicas with work for the next turn. */
   private dirty: Replica[] = [];
-  /** Replicas whose commands wait for the log write in flight, or for a turn that has not proposed too much yet. */
+  /** Replicas whose commands are waiting, because a log write is in flight or the turn reached its proposal limit. */
   private blocked: Replica[] = [];
   private turnEndCallbacks: (() => void)[] = [];
   private isScheduled = false;
@@ -84,7 +87,7 @@ export class TurnLoop {
     for (const run of this.turnEndCallbacks.splice(0)) this.deps.timers.soon(run);
   }
 
-  /** Calls `run` at the end of the turn that is running, or else of the next one. */
+  /** Calls `run` at the end of the current turn, or of the next turn if none is running. */
   atTurnEnd(run: () => void): void {
     if (this.stopped) return this.deps.timers.soon(run);
     this.turnEndCallbacks.push(run);
@@ -97,7 +100,7 @@ export class TurnLoop {
     this.scheduleIfIdle();
   }
 
-  /** Commands are proposed only between log writes, and the end of a write starts a turn. */
+  /** Commands are proposed only between log writes. If a write is in flight, its completion starts the next turn. */
   onWriteSubmitted(replica: Replica): void {
     this.addDirty(replica);
     if (!this.deps.store.writing) this.scheduleIfIdle();
@@ -114,7 +117,7 @@ export class TurnLoop {
     if (!this.isRunning) this.schedule();
   }
 
-  /** Schedules the next turn. It runs after the input that already waits in the sockets was read. */
+  /** Schedules the next turn. It runs after any input that is already waiting in the sockets has been read. */
   schedule(): void {
     if (this.isScheduled || this.stopped) return;
     this.isScheduled = true;
@@ -122,8 +125,9 @@ export class TurnLoop {
   }
 
   /**
-   * As `schedule`, for a frame from a peer. While turns are short, the turn runs right after the frame's read, which saves a pass
-   * through the event loop. After a longer one, all sockets are read first: that makes larger batches, and none starves.
+   * Like `schedule`, but for a frame from a peer. While turns are short, the turn runs right after the frame is read,
+   * which saves one event loop iteration. After a longer turn, all sockets are read first, which produces larger
+   * batches and keeps any socket from starving.
    */
   scheduleAfterFrame(): void {
     const { timers } = this.deps;
@@ -140,7 +144,7 @@ export class TurnLoop {
 
   private run(): void {
     if (this.stopped) return;
-    assert(!this.isRunning, 'turns do not nest');
+    assert(!this.isRunning, 'turns must not nest');
     this.isRunning = true;
     const startMs = this.deps.clock.monoMs();
     this.stepMessages();
@@ -171,8 +175,8 @@ export class TurnLoop {
   }
 
   /**
-   * Several ticks that were due while the event loop was blocked count as one. Elections are decided here,
-   * after the sockets were read.
+   * Processes a due tick. Ticks that were missed while the event loop was blocked count as one. Election timeouts fire
+   * here, after the sockets have been read.
    */
   private countTick(): void {
     if (!this.isTickDue) return;
@@ -205,7 +209,7 @@ export class TurnLoop {
     let bytes = 0;
     const { writing } = this.deps.store;
     for (const replica of this.dirty) {
-      // While a write is in flight, commands are collected: they share the next one.
+      // While a write is in flight, commands accumulate so that they can share the next write.
       if (!writing && bytes < PROPOSED_BYTES_MAX) bytes += replica.propose();
       else if (replica.hasClientWork) this.blocked.push(replica);
       replica.requestReadIndexes();
@@ -217,8 +221,8 @@ export class TurnLoop {
   /** Returns the replicas that were visited. */
   private processReady(): readonly Replica[] {
     const { dirty } = this;
-    // The list may grow meanwhile: a Ready of a group with one member, for instance, can be followed by
-    // another one at once.
+    // The list may grow during the loop. For example, in a single-member group one Ready can immediately produce
+    // another.
     for (let i = 0; i < dirty.length; i++) {
       const replica = dirty[i] as Replica;
       replica.isDirty = false;
@@ -247,11 +251,11 @@ export class TurnLoop {
     const { persistQueue, diskStall, fatal } = this.deps;
     if (this.stopped) return;
     if (error !== null) {
-      this.stopped = true; // nothing may be written any more until the process has ended
-      fatal('disk', 'writing the log failed: nothing of it was acknowledged', error);
+      this.stopped = true; // nothing more may be written before the process exits
+      fatal('disk', 'failed to write the log; none of the affected writes were acknowledged', error);
       return;
     }
-    // Acknowledgements wait for nothing else, so the next turn begins at once, and no other one has to be scheduled.
+    // Acknowledgments were only waiting for this write, so run the next turn immediately instead of scheduling one.
     const { isRunning } = this;
     this.isRunning = true;
     diskStall.onWriteDone();
@@ -263,8 +267,8 @@ export class TurnLoop {
   };
 
   /**
-   * Replicas whose commands waited longest are the first to propose. A group that always has more commands
-   * than a turn takes would else keep all others waiting for ever.
+   * Lets the replicas that have waited longest propose first. Otherwise a group that always has more commands than fit
+   * in a turn would starve the other groups.
    */
   private putBlockedFirst(): void {
     const { blocked, dirty } = this;
@@ -283,12 +287,12 @@ export class TurnLoop {
     const untilMs = clock.monoMs() + APPLY_MS_MAX;
     let hasAppliedLarge = false;
     for (const replica of visited) {
-      // Each replica applies at least one entry, however late it is; but only one of them a large entry.
+      // Each replica applies at least one entry even if time has run out, but only one of them may apply a large entry.
       const isLarge = replica.isNextEntryLarge;
       const mustWait = isLarge && hasAppliedLarge && clock.monoMs() >= untilMs;
       hasAppliedLarge ||= isLarge;
       const hasMore = mustWait || replica.applyCommitted(untilMs) || replica.hasReady;
-      // A new role may have released commands that were held back when this turn proposed.
+      // A role change may have released commands that were still held during this turn's proposal step.
       const hasCommands = replica.hasOpenReads || (replica.hasClientWork && !store.writing);
       if (hasMore || hasCommands) this.markDirty(replica);
     }
@@ -329,12 +333,12 @@ class PendingBatch {
 }
 
 /**
- * Readys, messages and callbacks that wait until the log is durable. Those in `open` belong to the write
- * batch that is still being filled, those in `inFlight` to the one that is being written. Only one write is
- * in flight, so a later Ready can't overtake an earlier one.
+ * Readys, messages and callbacks that are waiting for the log to be durable. `open` belongs to the write batch that is
+ * being filled, and `inFlight` to the batch that is being written. Only one write is in flight at a time, so a later
+ * Ready can't overtake an earlier one.
  *
- * A Ready without records has to wait only for earlier Readys of its replica: if one of them is in flight it
- * waits with that, else not at all.
+ * A Ready without records only has to wait for its replica's earlier Readys. If there are none, it completes
+ * immediately.
  */
 export class PersistQueue {
   private open = new PendingBatch();
@@ -355,7 +359,7 @@ export class PersistQueue {
     }
   }
 
-  /** Calls `run` once everything that the open batch holds now is durable. */
+  /** Calls `run` once everything that is currently in the open batch is durable. */
   whenDurable(run: () => void): void {
     this.open.callbacks.push(run);
   }
@@ -366,14 +370,14 @@ export class PersistQueue {
   }
 
   onWriteStarted(): void {
-    assert(this.inFlight === null, 'one write at a time');
+    assert(this.inFlight === null, 'a log write is already in flight');
     this.inFlight = this.open;
     this.open = new PendingBatch();
   }
 
   onWriteDone(): void {
     const done = this.inFlight;
-    assert(done !== null, 'a write was in flight');
+    assert(done !== null, 'no log write is in flight');
     this.inFlight = null;
     for (const [replica, number] of done.readys) replica.onPersisted(number);
     for (let i = 0; i < done.messages.length; i++) {

@@ -1,125 +1,124 @@
 /**
- * The interface of storage: the Raft logs of all groups with group commit, and checkpoint files.
- * Callbacks come from the event loop, never from inside the call. Any write error is final: the caller ends the
- * process.
+ * The storage interface: the Raft logs of all groups, with group commit, and checkpoint files. Callbacks are always
+ * invoked from the event loop, never synchronously. Every write error is fatal, and the caller must exit the process.
  */
 import type { GroupId, LogIndex, ReplicaId, Term } from '../base/index.js';
 import type { Done, SnapshotLoader, SnapshotSource } from '../ports/index.js';
 import type { Configuration, Entry, HardState, RaftInitial, SnapshotMeta } from '../raft/index.js';
 import type { DiskFailures } from './disk-failures.js';
 
-/** A checkpoint file of a group. */
+/** Identifies one of a group's checkpoint files. */
 export interface CheckpointPointer {
   readonly index: LogIndex;
   readonly term: Term;
-  /** File name inside the group's checkpoint folder. */
+  /** The file name within the group's checkpoint directory. */
   readonly file: string;
 }
 
-/** A group as recovery found it. */
+/** A group's state after recovery. */
 export interface RecoveredGroup extends Omit<RaftInitial, 'appliedIndex'> {
   readonly group: GroupId;
   readonly replica: ReplicaId;
   /** Newest first; at most two. */
   readonly checkpoints: readonly CheckpointPointer[];
-  /** Why this replica may have lost entries that it acknowledged; null when its log is complete. */
+  /** The reason why this replica may have lost acknowledged entries, or null if its log is complete. */
   readonly suspect: string | null;
-  /** Bytes of all log entries. */
+  /** The total size of the log entries in bytes. */
   readonly logBytes: number;
 }
 
-/** The replica that replaces a local one after its group lost its majority (docs/decisions/0018-lost-majority.md). */
+/** The replica that replaces a local replica after its group lost quorum (docs/decisions/0018-lost-majority.md). */
 export interface Successor {
   readonly replica: ReplicaId;
   readonly configuration: Configuration;
-  /** Term of `entries`. */
+  /** The term of `entries`. */
   readonly term: Term;
-  /** Appended to the present log. The last one is that of the configuration. */
+  /** Entries to append to the existing log. The last one is the configuration entry. */
   readonly entries: readonly Pick<Entry, 'kind' | 'data'>[];
 }
 
 export interface RecoveredNode {
   readonly groups: readonly RecoveredGroup[];
-  /** By group, the highest replica id that was removed from this node. Ids up to it are never used again here. */
+  /** For each group, the highest replica id removed from this node. The node never reuses ids up to that one. */
   readonly tombstones: ReadonlyMap<GroupId, ReplicaId>;
   /** Values stored with `putNodeValue`. */
   readonly values: ReadonlyMap<string, Uint8Array>;
 }
 
 /**
- * The logs of all groups of a node. Changes are collected in an open batch, which `flush` writes. While that write is
- * in flight, changes go to the next batch (group commit). `flush` must not be called while a write is in flight.
+ * The logs of all of a node's groups. Changes accumulate in an open batch, which `flush` writes. While that write is in
+ * flight, new changes go into the next batch (group commit). Don't call `flush` while a write is in flight.
  */
 export interface LogStore {
   readonly recovered: RecoveredNode;
-  /** Creates a replica's records: id, first configuration, empty log. */
+  /** Creates a replica's records: its id, its initial configuration and an empty log. */
   createGroup(group: GroupId, replica: ReplicaId, configuration: Configuration): void;
-  /**
-   * Deletes the local replica of a group. A tombstone refuses its id for ever.
-   */
+  /** Deletes a group's local replica. A tombstone prevents its id from ever being used again. */
   removeGroup(group: GroupId): void;
   /**
-   * Replaces the local replica by a new one that keeps its log and state, all of it committed. Returns what a recovery would find; null, and nothing changed, when the replica's state is
-   * incomplete.
+   * Replaces the local replica with a new one that inherits its log and state, and treats all entries as committed.
+   * Returns what recovery would find. If the replica's state is incomplete, changes nothing and returns null.
    */
   succeed(group: GroupId, successor: Successor): RecoveredGroup | null;
   /**
-   * For a replica that is reloaded while the node runs: saves its hard state, and returns what a recovery would find
+   * Prepares to reload a replica while the node is running. Saves its hard state, and returns what recovery would find
    * once the open batch is durable.
    */
   reopen(group: GroupId, hardState: HardState, configuration: Configuration): RecoveredGroup;
-  /** The highest replica id of the group that was removed here; 0: none. */
+  /** Returns the group's highest replica id that was removed from this node, or 0. */
   tombstoneOf(group: GroupId): ReplicaId;
-  /** Whether batches of the log were ever lost. Then replicas may have been here of which nothing is left. */
+  /** Whether log batches have ever been lost. If so, the node may once have had replicas that left no trace. */
   readonly hasLostBatches: boolean;
-  /** Called when the data folder is given to a new node, none of whose replicas can have been here. */
+  /** Called when the data directory is assigned to a new node, which can't have had any replicas here. */
   forgetLostReplicas(): void;
-  /** Whether this replica may have been here, and was lost with a part of the log. */
+  /** Whether this replica may have existed on this node and been lost along with part of the log. */
   mayHaveLost(group: GroupId, replica: ReplicaId): boolean;
-  /** Called when the replica was refused for that reason: from now on only higher ids of the group are accepted. */
+  /**
+   * Records that a replica was rejected because of `mayHaveLost`. Only higher ids are accepted for the group afterward.
+   */
   refuseLostReplica(group: GroupId, replica: ReplicaId): void;
   /**
-   * Appends entries. They replace everything from the first one's index on. Their data must not change afterwards.
+   * Appends entries, overwriting the log from the first entry's index onward. Their data must not be modified later.
    */
   append(group: GroupId, entries: readonly Entry[]): void;
   saveHardState(group: GroupId, hardState: HardState): void;
-  /** Marks a running replica as suspect; it stays so after a restart. */
+  /** Marks a running replica as suspect. The mark survives restarts. */
   saveSuspect(group: GroupId, reason: string): void;
-  /** The replica can be trusted again. */
+  /** Removes a replica's suspect mark. */
   clearSuspect(group: GroupId): void;
   saveConfiguration(group: GroupId, index: LogIndex, configuration: Configuration): void;
-  /** Replaces the log by a snapshot, whose checkpoint file must be in place. */
+  /** Replaces the log with a snapshot, whose checkpoint file must already be in place. */
   installSnapshot(group: GroupId, snapshot: SnapshotMeta, checkpoint: CheckpointPointer): void;
-  /** Records a new checkpoint. The one that was the newest is kept as the second. */
+  /** Records a new checkpoint. The previous newest checkpoint is kept as the second one. */
   saveCheckpoint(group: GroupId, checkpoint: CheckpointPointer): void;
-  /** Removes the record of a checkpoint that was found damaged. */
+  /** Removes the record of a checkpoint that was found to be corrupt. */
   dropCheckpoint(group: GroupId, file: string): void;
-  /** Moves the truncation point. The disk space is freed later, a generation at a time. */
+  /** Advances the truncation point. Disk space is freed later, one generation at a time. */
   truncatePrefix(group: GroupId, index: LogIndex, term: Term): void;
-  /** Stores a small value of the node (identity, shard map, hints, fences). */
+  /** Stores a small node-level value, such as the node's identity, the shard map, hints or fences. */
   putNodeValue(name: string, value: Uint8Array): void;
-  /** History of the disk's failures. A new one is recorded in the same batch as the loss that shows it. */
+  /** The history of disk failures. Each is recorded in the same batch as the data loss that revealed it. */
   readonly diskFailures: DiskFailures;
-  /** An operator has dealt with the disk's failures so far. */
+  /** Records that an operator has dealt with all disk failures so far. */
   acknowledgeDiskFailures(): void;
   /** Whether the open batch holds anything that `flush` should write. */
   readonly dirty: boolean;
-  /** Bytes of the records in the open batch. */
+  /** The size of the records in the open batch. */
   readonly openBytes: number;
   readonly writing: boolean;
   /**
-   * Writes and fsyncs the open batch, then advances the watermark. With `log.sync` off it fsyncs only batches that
-   * hold more than clients' writes.
+   * Writes and fsyncs the open batch, then advances the watermark. With `log.sync` off, a batch that contains only
+   * client writes isn't fsynced.
    */
   flush(done: Done): void;
   /**
-   * Calls back once the watermark on disk covers everything that was flushed: from then on the next start would
-   * notice if any of it were missing.
+   * Calls back once the on-disk watermark covers everything that has been flushed. From then on, recovery would detect
+   * the loss of any of that data.
    */
   syncWatermark(done: Done): void;
   /**
-   * Reads entries of [lo, hi): at least one, and about `bytesMax` bytes at most. `done` gets null when they were
-   * truncated.
+   * Reads entries in [lo, hi), up to about `bytesMax` bytes but at least one entry. `done` receives null if the entries
+   * were truncated.
    */
   fetch(
     group: GroupId,
@@ -128,7 +127,10 @@ export interface LogStore {
     bytesMax: number,
     done: (error: Error | null, entries: Entry[] | null) => void,
   ): void;
-  /** Bytes of a group's entries after its truncation point, or after `after` if that is later. An estimate within a run. */
+  /**
+   * Returns the size of a group's entries after its truncation point, or after `after` if that is later. The size of a
+   * partial run is estimated.
+   */
   logBytes(group: GroupId, after?: LogIndex): number;
   close(done: Done): void;
 }
@@ -141,7 +143,7 @@ export interface CheckpointMeta {
   readonly stateHash: string;
 }
 
-/** A checkpoint file that is open for streaming, and isn't deleted before `release`. */
+/** A checkpoint file that is open for streaming. It isn't deleted until `release` is called. */
 export interface CheckpointStream {
   readonly bytes: number;
   /** CRC-32 of the whole file. */
@@ -153,12 +155,11 @@ export interface CheckpointStream {
 }
 
 /**
- * Identifies the file of a transfer, so that another transfer of the same file can be resumed. `crc` is that of the
- * whole file.
+ * Identifies the file in a transfer, so that a later transfer of the same file can resume. `crc` covers the whole file.
  */
 export interface TransferIdentity {
   readonly group: GroupId;
-  /** The sender's replica. */
+  /** The sending replica. */
   readonly from: ReplicaId;
   readonly index: LogIndex;
   readonly term: Term;
@@ -168,7 +169,7 @@ export interface TransferIdentity {
 
 /** A checkpoint file that arrives in chunks, in order. */
 export interface CheckpointReceiver {
-  /** Offset of the next chunk: 0, or the end of what an earlier transfer of the same file left. */
+  /** The offset of the next chunk. It starts at 0, or where an earlier transfer of the same file left off. */
   readonly position: number;
   /** Writes the next chunk, which must begin at `position`. Copies the bytes. */
   write(offset: number, bytes: Uint8Array, done: Done): void;
@@ -176,9 +177,9 @@ export interface CheckpointReceiver {
   finish(
     done: (error: Error | null, pointer: CheckpointPointer | null, meta: CheckpointMeta | null) => void,
   ): void;
-  /** The transfer was interrupted: the file is kept for a while, in case it is resumed. */
+  /** Keeps the file of an interrupted transfer for a while, so that the transfer can resume. */
   suspend(): void;
-  /** The transfer is of no use any more: the file is deleted. */
+  /** Aborts the transfer and deletes the file. */
   discard(): void;
 }
 
@@ -187,9 +188,9 @@ export type CheckpointPace = 'paused' | 'throttled' | 'full';
 
 export interface CheckpointStore {
   /**
-   * Writes a state in steps while other work runs: temporary file, fsync, rename, fsync of the folder. `pace` (default:
-   * `full`) is asked before each step. It is ignored while clients overwrite so much of the source that waiting would cost
-   * them more.
+   * Writes a checkpoint incrementally, interleaved with other work. It writes a temporary file, fsyncs it, renames it,
+   * and fsyncs the directory. `pace` (default: `full`) is called before each step. It is ignored while clients are
+   * overwriting so much of the source that slowing down would hurt them more.
    */
   write(
     meta: CheckpointMeta,
@@ -198,9 +199,9 @@ export interface CheckpointStore {
     pace?: () => CheckpointPace,
   ): void;
   /**
-   * Checks all CRCs and passes the state to the loader, in steps. After any error the loader was dropped. `bytes` is
-   * the size of the file. `gentle` is for a node that serves clients meanwhile (checkpoint-receiver.ts); default:
-   * `full`.
+   * Verifies all CRCs and feeds the state to the loader incrementally. On any error, the loader is dropped. `bytes` is
+   * the file's size. `pace` defaults to `full`. Use `gentle` if the node is serving clients (see
+   * checkpoint-receiver.ts).
    */
   load(
     group: GroupId,
@@ -215,24 +216,24 @@ export interface CheckpointStore {
     done: (error: Error | null, stream: CheckpointStream | null) => void,
   ): void;
   /**
-   * Begins to receive a file, or resumes an earlier transfer of the same one. What is left of other transfers of the
-   * group is deleted.
+   * Starts receiving a file, or resumes an earlier transfer of the same file. Partial files from the group's other
+   * transfers are deleted.
    */
   receive(
     transfer: TransferIdentity,
     done: (error: Error | null, receiver: CheckpointReceiver | null) => void,
   ): void;
   /**
-   * Deletes the group's files that are neither in `keep` nor being streamed, and leftovers of crashes. A partly
-   * received file that is newer than all of `keep` stays for a while, since its transfer may be resumed. If `keep` is
-   * empty it is deleted, too.
+   * Deletes the group's files that are neither in `keep` nor being streamed, including files left by crashes. A
+   * partially received file that is newer than everything in `keep` is kept for a while, because its transfer may
+   * resume. If `keep` is empty, that file is deleted too.
    */
   prune(group: GroupId, keep: readonly CheckpointPointer[], done: Done): void;
   /**
-   * Deletes all files of a group whose replica was removed, as soon as none of them is being written or received. The
-   * group must have no new replica here until `done`.
+   * Deletes all files of a group whose replica was removed, as soon as none of them is being written or received. Don't
+   * create a new replica for the group on this node until `done` is called.
    */
   removeAll(group: GroupId, done: Done): void;
-  /** Deletes partly received files that are old. */
+  /** Deletes old, partially received files. */
   dropOldPartials(): void;
 }

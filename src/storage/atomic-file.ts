@@ -1,12 +1,12 @@
 /**
- * Writes a small file so that it exists completely or not at all: temporary name, fsync, rename, fsync of the folder.
- * Also has the helper `runSteps` for such chains of callbacks.
+ * Writes a small file atomically: write a temporary file, fsync it, rename it, and fsync the directory. This file also
+ * has `runSteps`, a helper for such callback chains.
  */
 import type { Done, Files, OpenFile } from '../ports/index.js';
 
 export type Step = (next: Done) => void;
 
-/** Runs the steps one after another, until the first error. */
+/** Runs the steps in sequence, stopping at the first error. */
 export function runSteps(steps: readonly Step[], done: Done): void {
   let at = 0;
   const next: Done = (error) => {
@@ -18,7 +18,7 @@ export function runSteps(steps: readonly Step[], done: Done): void {
   next(null);
 }
 
-/** Closes the file, then passes on the first of the two errors. */
+/** Closes the file, then reports `error` or, if there is none, any error from closing. */
 export function closeAfter(file: OpenFile, error: Error | null, done: Done): void {
   file.close((closeError) => done(error ?? closeError));
 }

@@ -1,12 +1,13 @@
 /**
- * The `ColdStore` of a node: synchronous records over a disk whose writes take time. A record stays in memory until the disk
- * has it. One batch is written at a time, for all shards together.
+ * A node's `ColdStore`. It provides a synchronous record API on top of a disk with asynchronous writes, by keeping each
+ * record in memory until it is on disk. One batch is written at a time, and it covers all shards.
  *
  *   key:    u64 space | u64 id
- *   value:  the record | u32 CRC-32 of the record, with a seed from the key
+ *   value:  the record | u32 CRC-32 of the record, seeded from the key
  *
- * LevelDB doesn't verify its own checksums when it reads, so each record has one. Any failure ends the node: a shard that
- * can't read an item can't apply its log. The next start fills the store again from checkpoints and logs.
+ * Each record has its own CRC because LevelDB doesn't verify its checksums on reads. Any failure is fatal to the node,
+ * because a shard that can't read an item can't apply its log. The next startup rebuilds the store from checkpoints and
+ * logs.
  */
 import { readU32, type Counter, type Fatal, type MetricsRegistry } from '../base/index.js';
 import type {
@@ -21,15 +22,17 @@ import type {
 } from '../ports/index.js';
 import { StorageError, toError } from './errors.js';
 
-/** Writers pause while more than this waits for the disk. */
+/** Writers pause while more than this many bytes are waiting to be written. */
 const BACKLOG_BYTES_MAX = 4 * 1024 * 1024;
-/** What a waiting record takes besides its bytes. So the limit also bounds the number of records in a batch. */
+/**
+ * The overhead counted for each buffered record, so that the byte limit also limits the number of records per batch.
+ */
 const RECORD_OVERHEAD_BYTES = 256;
-/** Records are collected for this long, unless writers wait. */
+/** Records are batched for this long, unless writers are paused. */
 const COLLECT_MS = 10;
 const KEY_BYTES = 16;
 const CRC_BYTES = 4;
-/** Keys and short records are cut from buffers of this size: a buffer for each would cost more than its write. */
+/** Keys and short records are carved from buffers of this size. Allocating each one would cost more than writing it. */
 const SLAB_BYTES = 64 * 1024;
 
 export interface ColdStoreDeps {
@@ -40,12 +43,12 @@ export interface ColdStoreDeps {
   readonly fatal: Fatal;
 }
 
-/** Records by id, with their CRCs; null for one that is deleted. */
+/** Records by id, including their CRCs. Null marks a deletion. */
 type Records = Map<number, Uint8Array | null>;
 
 interface Space {
   readonly number: number;
-  /** Records for the next batch, and those of the batch that is being written. */
+  /** The records for the next batch, and the records in the batch that is being written. */
   waiting: Records | null;
   writing: Records | null;
   isOnDisk: boolean;
@@ -53,7 +56,7 @@ interface Space {
 
 export class BufferedColdStore implements ColdStore {
   private spaceCount = 0;
-  /** The spaces that have waiting records. */
+  /** The spaces that have buffered records. */
   private changed: Space[] = [];
   /** Dropped spaces that still have records on the disk. */
   private readonly dropped: Space[] = [];
@@ -76,15 +79,15 @@ export class BufferedColdStore implements ColdStore {
     const { metrics } = deps;
     this.reads = metrics.counter(
       'cold_disk_reads_total',
-      'Records that the cold tier read from its disk, for commands, checkpoints and evictions',
+      'Records read from disk by the cold tier for commands, checkpoints and evictions',
     );
     this.writtenBytes = metrics.counter(
       'cold_disk_written_bytes_total',
-      'Bytes of the records that the cold tier wrote to its disk',
+      'Bytes of records written to disk by the cold tier',
     );
     this.pauses = metrics.counter(
       'cold_disk_pauses_total',
-      "Times that a shard paused because the cold tier's disk was behind",
+      "Times that a shard paused because the cold tier's disk writes fell behind",
     );
   }
 
@@ -107,7 +110,7 @@ export class BufferedColdStore implements ColdStore {
     return true;
   }
 
-  /** Records that wait are not written any more. */
+  /** Closes the store. Buffered records are discarded. */
   close(done: Done): void {
     this.isOver = true;
     this.cancelTimer?.();
@@ -139,7 +142,7 @@ export class BufferedColdStore implements ColdStore {
     const length = stored.length - CRC_BYTES;
     if (length >= 0 && crc32(stored.subarray(0, length), seedOf(space, id)) === readU32(stored, length))
       return stored;
-    return this.failRead(damaged('a record has a wrong CRC'));
+    return this.failRead(damaged('a record failed its CRC check'));
   }
 
   private withCrc(space: Space, id: number, bytes: Uint8Array): Uint8Array {
@@ -177,7 +180,7 @@ export class BufferedColdStore implements ColdStore {
     if (this.isWriting || this.isOver) return;
     this.cancelTimer?.();
     this.cancelTimer = null;
-    // Only between two batches: one that is being written could put records back behind the deletion.
+    // Clear only between batches, because a batch in flight could write records back after the deletion.
     this.clearNext();
     const spaces = this.changed;
     if (spaces.length === 0) return;
@@ -231,7 +234,7 @@ export class BufferedColdStore implements ColdStore {
     return this.slab.subarray(this.slabUsed, (this.slabUsed += length));
   }
 
-  /** Valid until the next call. */
+  /** Returns the key in a shared buffer that is valid until the next call. */
   private keyOf(space: number, id: number): Uint8Array {
     const { keyView } = this;
     keyView.setUint32(0, space / 2 ** 32);
@@ -249,12 +252,12 @@ export class BufferedColdStore implements ColdStore {
   private fail(doing: string, error: Error): void {
     if (this.isOver) return;
     this.isOver = true;
-    const message = `${doing} the cold tier failed; no key is lost, and the next start builds the tier again`;
+    const message = `${doing} the cold tier failed; no keys are lost, and the tier is rebuilt at the next startup`;
     this.deps.fatal('disk', message, error);
   }
 }
 
-/** A record that is found under another key has a wrong CRC. */
+/** Derives the CRC seed from the key, so that a record found under the wrong key fails its CRC check. */
 function seedOf({ number }: Space, id: number): number {
   return (Math.imul(number, 0x9e3779b1) ^ Math.imul(id / 2 ** 32, 0x85ebca77) ^ id) >>> 0;
 }

@@ -1,10 +1,11 @@
 /**
- * Watches the free space of the data folder's disk, so that a node refuses writes before the disk is full. It also
- * keeps a ballast: a file of zeros that is deleted when the disk is full all the same, so that there is space for
- * truncation and a restart.
+ * Monitors free space on the data directory's disk, so that the node rejects writes before the disk is full. It also
+ * maintains a ballast file, which is filled with zeros. If the disk fills up anyway, the ballast is deleted to free
+ * enough space for log truncation and a restart.
  *
- * The state is `low` when less is free than the reserve: max(reserveRatio of the disk, reserveBytes). The ballast is
- * created only where twice its size is free above the reserve, so that creating it never makes the disk low.
+ * The state is `low` when free space is below the reserve, which is max(reserveRatio of the disk, reserveBytes). The
+ * ballast is created only if free space exceeds the reserve by twice the ballast's size, so creating it never makes the
+ * state `low`.
  */
 import { assert, type MetricsRegistry } from '../base/index.js';
 import type { CancelTimer, Done, Files, Logger, OpenFile, Timers } from '../ports/index.js';
@@ -33,17 +34,17 @@ export class DiskGuard {
   private cancelTimer: CancelTimer | null = null;
   private checking = false;
   private stopped = false;
-  /** Set by `giveUpBallast`: the ballast isn't created again before the next start. */
+  /** Set by `giveUpBallast`. The ballast isn't recreated until the next startup. */
   private gaveUp = false;
 
   constructor(
     private readonly deps: DiskGuardDeps,
     private readonly onChange: (state: DiskState) => void,
   ) {
-    deps.metrics.gaugeValue('disk_free_bytes', "Free bytes on the data folder's disk.", () => this.freeBytes);
+    deps.metrics.gaugeValue('disk_free_bytes', "Free space on the data directory's disk.", () => this.freeBytes);
     deps.metrics.gaugeValue(
       'disk_reserve_bytes',
-      'Free bytes of that disk below which this node refuses writes of clients',
+      'Free disk space below which this node rejects client writes',
       () => this.reserve(),
     );
   }
@@ -57,7 +58,7 @@ export class DiskGuard {
       if (error) return done(error);
       this.maybeMakeBallast(() => {
         if (!this.stopped) this.poll();
-        done(null); // a ballast that could not be made is logged; the node runs without
+        done(null); // if the ballast couldn't be created, the node runs without it
       });
     });
   }
@@ -67,7 +68,7 @@ export class DiskGuard {
     this.deps.files.space(this.deps.folder, (error, freeBytes, totalBytes) => {
       if (this.stopped) return done(null);
       if (error) {
-        this.deps.logger.warn('free disk space is unknown', { error: error.message });
+        this.deps.logger.warn('could not determine free disk space', { error: error.message });
         return done(error);
       }
       this.freeBytes = freeBytes;
@@ -77,12 +78,12 @@ export class DiskGuard {
     });
   }
 
-  /** Whether this many bytes can be written without touching the reserve. True while the free space is unknown. */
+  /** Whether this many bytes can be written without using the reserve. Returns true while free space is unknown. */
   hasSpaceFor(bytes: number): boolean {
     return this.totalBytes === 0 || this.freeBytes - bytes >= this.reserve();
   }
 
-  /** Deletes the ballast, to make space for what has to be written to recover from a full disk. */
+  /** Deletes the ballast, which frees space for the writes needed to recover from a full disk. */
   giveUpBallast(done: Done): void {
     this.gaveUp = true;
     const { files, folder } = this.deps;
@@ -103,7 +104,7 @@ export class DiskGuard {
 
   private poll(): void {
     this.cancelTimer = this.deps.timers.after(POLL_MS, () => {
-      assert(!this.checking, 'two checks of the disk at once');
+      assert(!this.checking, 'a disk check is already in progress');
       this.checking = true;
       this.check(() => {
         this.checking = false;
@@ -116,8 +117,8 @@ export class DiskGuard {
     if (state === this.state) return;
     this.state = state;
     const facts = { state, freeBytes: this.freeBytes, reserveBytes: this.reserve() };
-    if (state === 'low') this.deps.logger.error('disk is low', facts);
-    else this.deps.logger.info('disk has room again', facts);
+    if (state === 'low') this.deps.logger.error('disk space is low', facts);
+    else this.deps.logger.info('disk space is no longer low', facts);
     this.onChange(state);
   }
 
@@ -137,14 +138,14 @@ export class DiskGuard {
         if (!hasRoom) return closeAfter(file, null, () => files.remove(this.ballastPath(), () => done()));
         this.fill(file, bytes, (error) => {
           if (!error) return done();
-          logger.warn('no ballast file', { error: error.message });
+          logger.warn('could not create the ballast file', { error: error.message });
           files.remove(this.ballastPath(), () => done());
         });
       });
     });
   }
 
-  /** Writes zeros instead of extending the file, because a file with holes takes no space. */
+  /** Writes zeros instead of just extending the file, because a sparse file reserves no space. */
   private fill(file: OpenFile, from: number, done: Done): void {
     const zeros = new Uint8Array(Math.min(BALLAST_CHUNK_BYTES, this.deps.ballastBytes));
     const next = (position: number): void => {

@@ -1,21 +1,21 @@
-/** Errors of storage. The composition root decides by `code`; the message is for operators. */
+/** Storage errors. Callers branch on `code`, and the message is for operators. */
 import { isError } from '../base/index.js';
 export type StorageErrorCode =
-  /** The folder was written by a newer version of the program. */
+  /** The data directory was written by a newer version of Quorate. */
   | 'NEWER_FORMAT'
-  /** The folder has an older format, which this build doesn't read. */
+  /** The data directory has an older format that this build can't read. */
   | 'OLD_FORMAT'
-  /** The folder's FORMAT file is not one of Quorate. */
+  /** The data directory's FORMAT file isn't a Quorate format file. */
   | 'UNKNOWN_FORMAT'
-  /** According to the watermark there were batches, but the log is empty: it was removed or replaced. */
+  /** The watermark shows that batches were written, but the log is empty, so it must have been removed or replaced. */
   | 'LOG_MISSING'
-  /** The data folder was removed or replaced while the node ran. */
+  /** The data directory was removed or replaced while the node was running. */
   | 'FOLDER_GONE'
-  /** A record of the node itself (identity, fences) is damaged, so that the node can't start. */
+  /** A node-level record (identity or fences) is corrupt, so the node can't start. */
   | 'DAMAGED_NODE_RECORD'
-  /** A log entry is not the same as when it was written. */
+  /** A log entry is corrupt. */
   | 'DAMAGED_ENTRY'
-  /** A record of the cold tier is missing, or not the same as when it was written. */
+  /** A cold tier record is missing or corrupt. */
   | 'DAMAGED_COLD_RECORD'
   /** The file of a recorded checkpoint doesn't exist. */
   | 'MISSING_CHECKPOINT'
@@ -25,11 +25,11 @@ export type StorageErrorCode =
   | 'TRUNCATED_CHECKPOINT'
   /** The checkpoint file, or the state in it, has a format that this build doesn't know. */
   | 'UNKNOWN_CHECKPOINT_VERSION'
-  /** The checkpoint file is valid, but of another group, index or term than expected. */
+  /** The checkpoint file is valid, but has an unexpected group, index or term. */
   | 'FOREIGN_CHECKPOINT'
-  /** A checkpoint file fails any other of its checks. */
+  /** The checkpoint file failed some other check. */
   | 'DAMAGED_CHECKPOINT'
-  /** A chunk of a checkpoint transfer doesn't continue the last one, or the file isn't the announced one. */
+  /** A chunk of a checkpoint transfer is out of order, or the file doesn't match what was announced. */
   | 'BAD_TRANSFER'
   | 'ABORTED'
   | 'CLOSED';
@@ -46,7 +46,7 @@ export class StorageError extends Error {
   }
 }
 
-/** For `catch`: turns what was thrown into an `Error`. */
+/** Converts a caught value into an `Error`. */
 export function toError(thrown: unknown): Error {
   return isError(thrown) ? thrown : new Error(String(thrown));
 }

@@ -1,26 +1,26 @@
 /**
- * Notices when the data folder is removed or replaced while the node runs. Open files of a removed folder still
- * accept writes and fsyncs, but their data is gone at the next start. So the node would acknowledge writes that no
- * folder holds.
+ * Detects that the data directory was removed or replaced while the node is running. Open files in a removed directory
+ * still accept writes and fsyncs, but their data is gone after a restart. Without this check, the node would
+ * acknowledge writes that aren't stored anywhere.
  *
- * At each start it writes a file with a unique mark next to the log's files, and checks twice a second whether the
- * file is still there. Only a missing file or another mark counts. Other errors, such as too many open files, prove
- * nothing.
+ * At startup, the guard writes a file with a unique marker next to the log's files, and then checks it twice per
+ * second. Only a missing file or a different marker triggers the guard. Other errors, such as too many open files, are
+ * inconclusive.
  */
 import { decodeUtf8, encodeUtf8 } from '../base/index.js';
 import type { CancelTimer, Done, Files, Timers } from '../ports/index.js';
 import { closeAfter, runSteps } from './atomic-file.js';
 
 const POLL_MS = 500;
-/** The path is now a file, or on a server that doesn't know it any more. */
+/** Errors that mean that the path is now a file, or that the file server no longer knows it. */
 const GONE: ReadonlySet<unknown> = new Set(['ENOTDIR', 'ESTALE']);
 
 export interface FolderGuardDeps {
-  /** Where the log's files are. */
+  /** The directory that contains the log's files. */
   readonly folder: string;
   readonly files: Files;
   readonly timers: Timers;
-  /** Unique to this start. */
+  /** A value that is unique to this startup. */
   readonly mark: string;
 }
 
@@ -33,7 +33,7 @@ export class FolderGuard {
     private readonly onGone: () => void,
   ) {}
 
-  /** Writes the mark, and then begins to check it. After an error nothing is checked. */
+  /** Writes the marker and starts checking it. If the write fails, no checks are run. */
   start(done: Done): void {
     const { files, folder, mark } = this.deps;
     files.makeFolder(folder, (folderError) => {
@@ -63,7 +63,7 @@ export class FolderGuard {
     if (!this.stopped) this.cancelTimer = this.deps.timers.after(POLL_MS, () => this.look());
   }
 
-  /** Checks now, for a caller that found a file missing. */
+  /** Checks immediately. Used when a caller finds that a file is missing. */
   isGone(done: (isGone: boolean) => void): void {
     this.deps.files.readAll(this.path, (error, bytes) => {
       const found = bytes === null ? null : decodeUtf8(bytes);

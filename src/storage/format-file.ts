@@ -1,14 +1,14 @@
 /**
- * The FORMAT file of a data folder. It is read before anything else is opened, so that a build never touches a folder
- * that it doesn't know. It is created under another name and renamed, so that it exists completely or not at all.
+ * The data directory's FORMAT file. It is read before anything else is opened, so that a build never touches a
+ * directory whose format it doesn't know. The file is written atomically with a rename.
  *
  *   quorate format 8
  *   cluster version 7
  *
- * The first line is the layout of the folder. In every format it is the first line, so that every build can recognise
- * others. The second line is the lowest cluster version with which everything in the folder can be read
- * (docs/decisions/0015-cluster-version.md). It is written after the cluster's version was raised, so after a crash it
- * may be too low: then the log itself stops an older build.
+ * The first line identifies the directory layout. It is the same in every format except for the number, so any build
+ * can recognize other formats. The second line is the lowest cluster version that can read everything in the directory
+ * (docs/decisions/0015-cluster-version.md). It is updated after the cluster version is raised, so it may be too low
+ * after a crash. In that case the log itself stops an older build.
  */
 import {
   decodeUtf8,
@@ -29,7 +29,9 @@ export function formatPath(folder: string): string {
   return `${folder}/FORMAT`;
 }
 
-/** `present` is false for a folder without a FORMAT file: it is new, or its creation was interrupted. */
+/**
+ * `present` is false if there is no FORMAT file, because the directory is new or its initialization was interrupted.
+ */
 export function checkFormat(
   files: Files,
   folder: string,
@@ -49,7 +51,7 @@ function refusalOf(text: string, folder: string, known: VersionRange): Error | n
   if (!format) return unknownFormat(folder);
   const found = Number(format[1]);
   if (found > FORMAT_NUMBER) {
-    const what = `${folder} has format ${found}, this program knows format ${FORMAT_NUMBER}: use a newer version`;
+    const what = `${folder} has format ${found}, but this build supports only format ${FORMAT_NUMBER}; use a newer version`;
     return new StorageError('NEWER_FORMAT', what);
   }
   if (found < FORMAT_NUMBER) {
@@ -64,11 +66,11 @@ function refusalOf(text: string, folder: string, known: VersionRange): Error | n
   const clusterVersion = Number(version[1]);
   return knowsVersion(known, clusterVersion)
     ? null
-    : new UnknownVersionError(`the data folder ${folder}`, clusterVersion, known);
+    : new UnknownVersionError(`the data directory ${folder}`, clusterVersion, known);
 }
 
 function unknownFormat(folder: string): Error {
-  const what = `${formatPath(folder)} is not a format file of quorate: is this a data folder?`;
+  const what = `${formatPath(folder)} is not a Quorate format file; check the path of the data directory`;
   return new StorageError('UNKNOWN_FORMAT', what);
 }
 

@@ -1,6 +1,5 @@
 /**
- * Level 3: the Raft logs of all groups, and checkpoint files. docs/internals/formats.md describes the
- * bytes.
+ * Level 3: the Raft logs of all groups, and checkpoint files. See docs/internals/formats.md for the on-disk formats.
  */
 export type * from './api.js';
 export { openCheckpoints, SNAPSHOTS_FAILED_HELP } from './checkpoints/checkpoints.js';

@@ -1,6 +1,6 @@
 /**
- * The file with the cluster secret (docs/internals/formats.md). Only its owner may read it. It stands apart from the log, so that it
- * survives a damaged log, and so that an operator can remove it.
+ * The file that holds the cluster secret (docs/internals/formats.md). Only its owner can read it. It is separate from
+ * the log, so that it survives log corruption and an operator can delete it.
  */
 import { fromHex, decodeUtf8, toHex, encodeUtf8, equalBytes } from '../base/index.js';
 import { SECRET_STAGES, type ClusterSecret, type Crc32, type Done, type Files } from '../ports/index.js';
@@ -15,7 +15,7 @@ export interface SecretFileDeps {
   readonly crc32: Crc32;
 }
 
-/** `done` gets no secret when the file is missing or damaged. */
+/** `done` receives a null secret if the file is missing or corrupt. */
 export function readSecretFile(
   { files, crc32 }: SecretFileDeps,
   folder: string,

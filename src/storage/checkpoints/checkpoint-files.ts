@@ -1,6 +1,7 @@
 /**
- * Names of checkpoint files, and which of them must not be deleted now: those that are being streamed (counted) or
- * written or received, those that have no record yet, and partly received ones whose transfer may be resumed.
+ * Names checkpoint files and tracks which of them must not be deleted yet. These are files that are being streamed
+ * (reference counted), written or received, files that aren't recorded in the log yet, and partially received files
+ * whose transfer may resume.
  */
 import { assert, type GroupId, type LogIndex, type MonoMs, type Term } from '../../base/index.js';
 import type { CheckpointPointer, TransferIdentity } from '../api.js';
@@ -11,7 +12,7 @@ export function checkpointName(index: LogIndex, term: Term): string {
   return `${index}-${term}.ckpt`;
 }
 
-/** The log index in a checkpoint's file name; null for any other name. */
+/** Returns the log index in a checkpoint's file name, or null for any other name. */
 function indexOfName(name: string): LogIndex | null {
   const match = NAME.exec(name);
   return match ? Number(match[1]) : null;
@@ -30,7 +31,7 @@ export class CheckpointsInUse {
     return `${this.root}/g${group}`;
   }
 
-  /** Returns a temporary name for a writer. It never looks like that of a checkpoint. */
+  /** Returns a temporary file name for a writer. It can't be mistaken for a checkpoint's name. */
   beginTemporary(group: GroupId): string {
     const name = `tmp-${++this.temporaryCount}`;
     this.temporary.add(`${group}/${name}`);
@@ -41,17 +42,17 @@ export class CheckpointsInUse {
     this.temporary.delete(`${group}/${name}`);
   }
 
-  /** The file may get its final name from now on. It must not be deleted before a newer one has its record. */
+  /** Protects a file that is about to get its final name, until a checkpoint at least as new has been recorded. */
   beginFile(group: GroupId, file: string): void {
     this.unrecorded.add(`${group}/${file}`);
   }
 
-  /** Whether a file of the group is being written or received. */
+  /** Whether any of the group's files is being written or received. */
   isBusy(group: GroupId): boolean {
     return this.partials.isInUse(group) || [...this.temporary].some((path) => path.startsWith(`${group}/`));
   }
 
-  /** The group was removed: no records of its files will be saved, and no transfers resumed. */
+  /** Called when the group is removed. None of its files will be recorded, and none of its transfers will resume. */
   forget(group: GroupId): void {
     this.partials.forget(group);
     for (const path of this.unrecorded) if (path.startsWith(`${group}/`)) this.unrecorded.delete(path);
@@ -65,12 +66,12 @@ export class CheckpointsInUse {
   release(group: GroupId, file: string): void {
     const path = `${group}/${file}`;
     const count = this.streams.get(path) ?? 0;
-    assert(count > 0, `checkpoint ${path} released more often than opened`);
+    assert(count > 0, `checkpoint ${path} was released more often than it was opened`);
     if (count === 1) this.streams.delete(path);
     else this.streams.set(path, count - 1);
   }
 
-  /** The files in a group's folder that may be deleted when `keep` are all checkpoints with records. */
+  /** Returns the files in a group's directory that can be deleted, given that `keep` lists all recorded checkpoints. */
   deletable(
     group: GroupId,
     names: readonly string[],
@@ -83,7 +84,7 @@ export class CheckpointsInUse {
     this.forgetUpTo(group, newest);
     return names.filter((name) => {
       const path = `${group}/${name}`;
-      // A replica without a checkpoint may just be getting its first one.
+      // A replica without a recorded checkpoint may be just about to record its first one.
       if (kept.has(name) || (keep.length === 0 && indexOfName(name) !== null)) return false;
       if (this.temporary.has(path) || this.streams.has(path)) return false;
       if (this.partials.keeps(group, name, reach, nowMs)) return false;
@@ -91,7 +92,7 @@ export class CheckpointsInUse {
     });
   }
 
-  /** Files that are not newer than all checkpoints with records need no protection. */
+  /** Stops protecting unrecorded files that aren't newer than the newest recorded checkpoint. */
   private forgetUpTo(group: GroupId, newest: LogIndex): void {
     for (const path of this.unrecorded) {
       const [owner, name = ''] = path.split('/');
@@ -100,9 +101,9 @@ export class CheckpointsInUse {
   }
 }
 
-// Keeps track of partly received files: `part-FROM-INDEX-TERM-BYTES-CRC`. The name identifies the file that is being
-// received (the sender's replica, log index and term, size and CRC). There is at most one for each group, and
-// `COUNT_MAX` on a node without a running transfer, each kept for `AGE_MS`. The caller deletes the files.
+// Tracks partially received files, which are named `part-FROM-INDEX-TERM-BYTES-CRC` after the sending replica and the
+// checkpoint's log index, term, size and CRC. Each group has at most one. A node keeps up to `COUNT_MAX` idle partial
+// files, each for `AGE_MS`. The caller is responsible for deleting the files.
 
 const COUNT_MAX = 16;
 const AGE_MS = 15 * 60_000;
@@ -113,7 +114,7 @@ export function partialName(transfer: TransferIdentity): string {
   return `part-${from}-${index}-${term}-${bytes}-${crc.toString(16).padStart(8, '0')}`;
 }
 
-/** The log index in a partial file's name; null for any other name. */
+/** Returns the log index in a partial file's name, or null for any other name. */
 function indexOfPartial(name: string): LogIndex | null {
   const match = PARTIAL_NAME.exec(name);
   return match === null ? null : Number(match[1]);
@@ -122,7 +123,7 @@ function indexOfPartial(name: string): LogIndex | null {
 interface Partial {
   readonly name: string;
   inUse: boolean;
-  /** Time at which its transfer was interrupted. */
+  /** When the file's transfer was interrupted. */
   sinceMs: MonoMs;
 }
 
@@ -139,8 +140,8 @@ class PartialFiles {
   }
 
   /**
-   * A transfer of the group begins or is resumed. Returns the partial file of another transfer, which must be
-   * deleted.
+   * Called when a transfer for the group starts or resumes. Returns any partial file from a different transfer, which
+   * the caller must delete.
    */
   use(group: GroupId, name: string): PartialFile | null {
     const old = this.byGroup.get(group);
@@ -148,7 +149,10 @@ class PartialFiles {
     return old !== undefined && old.name !== name ? { group, name: old.name } : null;
   }
 
-  /** The transfer was interrupted. Returns the oldest partial file if there are too many; it must be deleted. */
+  /**
+   * Called when a transfer is interrupted. If there are too many partial files, returns the oldest for the caller to
+   * delete.
+   */
   keep(group: GroupId, nowMs: MonoMs): PartialFile | null {
     const partial = this.byGroup.get(group);
     if (partial === undefined) return null;
@@ -166,7 +170,7 @@ class PartialFiles {
     this.byGroup.delete(group);
   }
 
-  /** Removes and returns the files that are too old; they must be deleted. */
+  /** Removes and returns the files that are too old. The caller must delete them. */
   takeOld(nowMs: MonoMs): PartialFile[] {
     const old = [...this.byGroup].filter(([, p]) => !p.inUse && nowMs - p.sinceMs > AGE_MS);
     for (const [group] of old) this.byGroup.delete(group);
@@ -174,8 +178,8 @@ class PartialFiles {
   }
 
   /**
-   * Whether to keep a partial file that was found in a group's folder, when `newest` is the index of the newest
-   * checkpoint. A file from before the last start is treated as if its transfer had been interrupted now.
+   * Whether to keep a partial file found in a group's directory. `newest` is the index of the newest checkpoint. A file
+   * from before the last restart is treated as if its transfer had just been interrupted.
    */
   keeps(group: GroupId, name: string, newest: LogIndex, nowMs: MonoMs): boolean {
     const index = indexOfPartial(name);

@@ -1,6 +1,6 @@
 /**
- * Reads checkpoint files: all of one to verify or load it, the valid beginning of a partly received one, and the raw
- * bytes of one that is sent to another replica.
+ * Reads checkpoint files in three ways: in full to verify or load them, up to the end of the valid prefix of a
+ * partially received file, and as raw bytes to send to another replica.
  */
 import { assert, InvariantError, UnknownSnapshotFormat, UnknownVersionError } from '../../base/index.js';
 import {
@@ -22,9 +22,9 @@ import type { Compressor, Crc32, Files, OpenFile, Timers } from '../../ports/ind
 import type { CheckpointMeta, CheckpointStream } from '../api.js';
 import { StorageError, toError } from '../errors.js';
 
-// Reads a checkpoint file from beginning to end, and checks all of it: header, the packed bytes of each frame before
-// they are decompressed and the plain bytes after that, counts, the CRC of the whole file, and that nothing follows.
-// Other work runs after each frame. Memory is bounded by one frame.
+// Dependencies of a scan, which reads a checkpoint file from start to end and verifies all of it: the header, each
+// frame before and after decompression, the counts, the CRC of the whole file, and that no bytes follow the footer. The
+// scan yields after each frame and holds only one frame in memory.
 
 export interface ScanDeps {
   readonly crc32: Crc32;
@@ -42,7 +42,7 @@ export interface CheckpointInfo {
 
 type Scanned = (error: Error | null, facts: CheckpointInfo | null) => void;
 
-/** `onChunk` gets the plain chunks in order; if it throws, the scan ends. The file stays open. */
+/** Passes the decompressed chunks to `onChunk` in order. The scan fails if `onChunk` throws. The file is left open. */
 export function scanCheckpoint(
   file: OpenFile,
   deps: ScanDeps,
@@ -51,7 +51,7 @@ export function scanCheckpoint(
 ): void {
   file.size((error, bytes) => {
     if (error) done(error, null);
-    else if (bytes === 0) done(new StorageError('EMPTY_CHECKPOINT', 'checkpoint file: no bytes'), null);
+    else if (bytes === 0) done(new StorageError('EMPTY_CHECKPOINT', 'checkpoint file: the file is empty'), null);
     else new CheckpointScan(file, bytes, deps, onChunk, done).begin();
   });
 }
@@ -82,7 +82,7 @@ class CheckpointScan {
   private header(): void {
     this.read(SECTION_HEAD_BYTES, (head) => {
       const length = readSectionHead(head);
-      if (length > HEADER_SECTION_BYTES_MAX) throw damaged(`header of ${length} bytes`);
+      if (length > HEADER_SECTION_BYTES_MAX) throw damaged(`header is too large (${length} bytes)`);
       this.read(length, (body) => {
         this.meta = decodeCheckpointHeader(body, this.deps.crc32);
         this.nextSection();
@@ -94,24 +94,24 @@ class CheckpointScan {
     this.read(SECTION_HEAD_BYTES, (head) => {
       const before = this.crc;
       const length = readSectionHead(head);
-      if (length > FRAME_SECTION_BYTES) throw damaged(`section of ${length} bytes`);
+      if (length > FRAME_SECTION_BYTES) throw damaged(`section is too large (${length} bytes)`);
       this.read(length, (body) => {
         const section = decodeFrameOrFooter(body);
         if (isFooter(section)) this.end(section, before, body);
-        else this.frame(section, body.slice()); // still needed when the next bytes are read
+        else this.frame(section, body.slice()); // copy it, because the next read reuses the buffer
       });
     });
   }
 
   private frame(section: FrameSection, body: Uint8Array): void {
     const { crc32, compressor } = this.deps;
-    if (section.number !== this.frames) throw damaged(`frame ${section.number} where ${this.frames} belongs`);
+    if (section.number !== this.frames) throw damaged(`found frame ${section.number}, expected ${this.frames}`);
     this.read(section.packedBytes, (packed) => {
       if (!isFrameWhole(body, packed, section.crc, crc32))
-        throw damaged(`frame ${section.number}: wrong CRC`);
+        throw damaged(`frame ${section.number}: CRC mismatch`);
       const plain = compressor.decompress(packed, section.plainBytes);
       if (plain.length !== section.plainBytes || crc32(plain) !== section.plainCrc) {
-        throw damaged(`frame ${section.number}: wrong plain bytes`);
+        throw damaged(`frame ${section.number}: decompressed data does not match its size or CRC`);
       }
       this.frames++;
       this.plainBytes += plain.length;
@@ -121,16 +121,16 @@ class CheckpointScan {
   }
 
   private end(footer: CheckpointFooter, crcBeforeBody: number, body: Uint8Array): void {
-    if (this.position !== this.fileBytes) throw damaged('bytes behind the footer');
+    if (this.position !== this.fileBytes) throw damaged('unexpected bytes after the footer');
     if (footer.frames !== this.frames || footer.plainBytes !== this.plainBytes) {
-      throw damaged(`footer counts ${footer.frames} frames, there are ${this.frames}`);
+      throw damaged(`the footer lists ${footer.frames} frames, but the file has ${this.frames}`);
     }
     const crc = this.deps.crc32(body.subarray(0, body.length - 4), crcBeforeBody);
-    if (crc !== footer.crc) throw damaged('wrong CRC of the file');
+    if (crc !== footer.crc) throw damaged('file CRC mismatch');
     const { meta, fileBytes, plainBytes } = this;
     if (!meta) throw damaged('no header');
     const facts = { meta, bytes: fileBytes, crc: this.crc, plainBytes };
-    this.deps.timers.soon(() => this.done(null, facts)); // outside `guard`: errors of the caller must not be caught
+    this.deps.timers.soon(() => this.done(null, facts)); // outside `guard`, which must not catch the caller's errors
   }
 
   /** Reads exactly `length` bytes; `use` may throw. */
@@ -147,7 +147,7 @@ class CheckpointScan {
     });
   }
 
-  /** Turns an exception of `run` into an error of the scan. A broken invariant is passed on. */
+  /** Converts an exception from `run` into a scan error. An `InvariantError` is rethrown. */
   private guard(run: () => void): void {
     let failure: StorageError;
     try {
@@ -160,17 +160,17 @@ class CheckpointScan {
     else this.done(failure, null);
   }
 
-  /** The caller may close the file in `onDone`, so reading ahead must have stopped. */
+  /** The caller may close the file in `onDone`, so read-ahead must stop first. */
   private done(error: Error | null, facts: CheckpointInfo | null): void {
     this.ahead.stop(() => this.onDone(error, facts));
   }
 
-  /** Decides whether the file was cut off. If it ends with a footer it wasn't, and a length in the middle is wrong. */
+  /** Determines whether the file is really truncated. If it ends with a footer, a length field is corrupt instead. */
   private checkEnd(failure: StorageError): void {
     const at = Math.max(0, this.fileBytes - FOOTER_SECTION_BYTES);
     this.file.read(at, new Uint8Array(FOOTER_SECTION_BYTES), (error, bytes) => {
       if (error) this.done(error, null);
-      else this.done(endsWithFooter(bytes) ? damaged('a length leads behind its end') : failure, null);
+      else this.done(endsWithFooter(bytes) ? damaged('a length field points past the end of the file') : failure, null);
     });
   }
 }
@@ -190,11 +190,11 @@ function damaged(what: string): StorageError {
 }
 
 function truncated(endsAt: number, neededTo: number): StorageError {
-  const what = `checkpoint file: ends at ${endsAt}, in the middle of what goes to ${neededTo}`;
+  const what = `checkpoint file: truncated at byte ${endsAt}, expected at least ${neededTo} bytes`;
   return new StorageError('TRUNCATED_CHECKPOINT', what);
 }
 
-/** Turns an exception of a check or of the loader into a `StorageError`. */
+/** Converts an exception from a check or from the loader into a `StorageError`. */
 export function asDamaged(thrown: unknown): StorageError {
   if (thrown instanceof StorageError) return thrown;
   const isUnknown = [UnknownCheckpointVersion, UnknownSnapshotFormat, UnknownVersionError].some(
@@ -205,25 +205,25 @@ export function asDamaged(thrown: unknown): StorageError {
 }
 
 const AHEAD_BYTES = 1024 * 1024;
-/** Space in front of what is read, for the end of the buffer before, when a part is in both. */
+/** Space reserved at the front of each buffer for the previous buffer's remainder, when a read spans both. */
 const MARGIN_BYTES = 256 * 1024;
 const NOTHING = new Uint8Array(0);
 
 type Use = (error: Error | null, bytes: Uint8Array) => void;
 
 /**
- * Reads a file from beginning to end in parts of any length, and always has the next megabyte read in advance. So
- * decoding and reading run at the same time. There are two buffers: one is being decoded while the other is filled.
- * Memory is bounded by two megabytes, or by the part that is asked for.
+ * Reads a file sequentially in parts of any length, and always prefetches the next megabyte so that decoding and
+ * reading overlap. It uses double buffering: one buffer is decoded while the other is filled. Memory use is limited to
+ * two megabytes or the size of the requested part.
  */
 export class ReadAhead {
-  /** Offset up to which the file was read. */
+  /** The offset up to which the file has been read. */
   private askedTo = 0;
-  /** Bytes that are read and not taken: `bytes` from `at` on, followed by `next`. */
+  /** The bytes that have been read but not consumed: `bytes` from `at` onward, followed by `next`. */
   private bytes: Uint8Array = NOTHING;
   private at = 0;
   private next: Uint8Array = NOTHING;
-  /** The buffers of `next` and of `bytes`. */
+  /** The buffers behind `next` and `bytes`. */
   private nextBuffer: Uint8Array = NOTHING;
   private buffer: Uint8Array = NOTHING;
   private isReading = false;
@@ -238,17 +238,17 @@ export class ReadAhead {
   ) {}
 
   /**
-   * Passes the next `length` bytes to `use`, perhaps from inside the call. There are fewer only if the file got
-   * shorter. They are valid until the next call.
+   * Passes the next `length` bytes to `use`, possibly synchronously. There are fewer bytes only if the file has shrunk.
+   * The bytes are valid until the next call.
    */
   take(length: number, use: Use): void {
-    assert(this.use === null, 'two takes at once');
+    assert(this.use === null, 'take() was called while another take is pending');
     this.wanted = length;
     this.use = use;
     this.serve();
   }
 
-  /** Stops reading. Calls `done` when no read is in progress, and the file may be closed. */
+  /** Stops reading, and calls `done` once no read is in progress and the file can be closed. */
   stop(done: () => void): void {
     this.use = null;
     this.askedTo = this.fileBytes;
@@ -272,7 +272,7 @@ export class ReadAhead {
     else use(this.failure, taken);
   }
 
-  /** Makes `next` the present buffer, with the rest of the old one in front. */
+  /** Makes `next` the current buffer, prepending the rest of the old buffer. */
   private switchBuffers(): void {
     const rest = this.bytes.subarray(this.at);
     const length = rest.length + this.next.length;
@@ -290,7 +290,7 @@ export class ReadAhead {
     this.next = NOTHING;
   }
 
-  /** Reads at least this many bytes, unless the file ends before. */
+  /** Reads at least this many bytes, or up to the end of the file. */
   private read(bytesMin: number): void {
     const length = Math.min(this.fileBytes - this.askedTo, Math.max(AHEAD_BYTES, bytesMin));
     if (length === 0) return;
@@ -312,9 +312,9 @@ export class ReadAhead {
   }
 }
 
-// Finds the valid beginning of a partly received checkpoint file: header and frames, each checked by its CRC, up to
-// the first that is incomplete or damaged. A transfer is resumed there. The footer never counts, so that there is
-// always something left to receive. Frames are not decompressed; this is checked when the file is complete.
+// The valid prefix of a partially received checkpoint file, which is where a transfer resumes. It consists of the
+// header and the frames that pass their CRC checks, up to the first incomplete or corrupt frame. The footer is never
+// included, so there is always something left to receive. Frames aren't decompressed until the file is complete.
 
 export interface WholePrefix {
   readonly bytes: number;
@@ -322,7 +322,7 @@ export interface WholePrefix {
   readonly crc: number;
 }
 
-/** The file stays open. Damage isn't an error, it only ends the prefix. */
+/** Finds the valid prefix and leaves the file open. Corruption isn't an error; it just ends the prefix. */
 export function scanPrefix(
   file: OpenFile,
   deps: ScanDeps,
@@ -372,7 +372,7 @@ class PrefixScan {
     });
   }
 
-  /** The last section is valid. Other work runs before the next one. */
+  /** Extends the prefix by the section that was just verified, and yields before the next section. */
   private advance(): void {
     this.whole = { bytes: this.position, crc: this.crc };
     this.deps.timers.soon(() => this.nextSection());
@@ -403,15 +403,15 @@ class PrefixScan {
   }
 }
 
-// A checkpoint file that is sent to another replica. Opening it reads only its header and footer, which have the
-// metadata and the CRC of the whole file. The receiver checks every byte.
+// Dependencies for streaming a checkpoint file to another replica. Opening a stream reads only the header and footer,
+// which contain the metadata and the file's CRC. The receiver verifies every byte.
 
 interface StreamDeps {
   readonly files: Files;
   readonly crc32: Crc32;
 }
 
-/** `onRelease` is called once: when the stream is released, or couldn't be opened. */
+/** `onRelease` is called exactly once, when the stream is released or fails to open. */
 export function openCheckpointStream(
   deps: StreamDeps,
   path: string,
@@ -428,7 +428,7 @@ export function openCheckpointStream(
       file.close(() => done(error, null));
     };
     readEnds(file, deps.crc32, (error, ends) => {
-      if (error || !ends) fail(error ?? damaged('no ends'));
+      if (error || !ends) fail(error ?? damaged('missing header or footer'));
       else done(null, new FileStream(file, ends, onRelease));
     });
   });
@@ -447,7 +447,7 @@ function readEnds(
 ): void {
   file.size((sizeError, bytes) => {
     if (sizeError) return done(sizeError, null);
-    if (bytes < FOOTER_SECTION_BYTES) return done(damaged(`no more than ${bytes} bytes`), null);
+    if (bytes < FOOTER_SECTION_BYTES) return done(damaged(`the file has only ${bytes} bytes`), null);
     file.read(0, new Uint8Array(Math.min(bytes, HEADER_SECTION_BYTES_MAX)), (headError, head) => {
       if (headError) return done(headError, null);
       file.read(bytes - FOOTER_SECTION_BYTES, new Uint8Array(FOOTER_SECTION_BYTES), (footError, foot) => {
@@ -469,11 +469,11 @@ function headerOf(head: Uint8Array, crc32: Crc32): CheckpointMeta {
   return decodeCheckpointHeader(head.subarray(SECTION_HEAD_BYTES, SECTION_HEAD_BYTES + length), crc32);
 }
 
-/** The CRC in the footer covers everything but its own four bytes. Continued over these it is the CRC of the file. */
+/** The footer's CRC covers everything except its own four bytes. Extending it over those gives the whole file's CRC. */
 function fileCrcOf(foot: Uint8Array, crc32: Crc32): number {
   readSectionHead(foot);
   const footer = decodeFrameOrFooter(foot.subarray(SECTION_HEAD_BYTES));
-  if (!isFooter(footer)) throw damaged('no footer at its end');
+  if (!isFooter(footer)) throw damaged('the file does not end with a footer');
   return crc32(foot.subarray(foot.length - 4), footer.crc);
 }
 
@@ -511,9 +511,12 @@ class FileStream implements CheckpointStream {
     this.maybeClose();
   }
 
-  /** The file must stay open until all reads have ended, or they might read another file with the same descriptor. */
+  /**
+   * The file must stay open until all reads complete. Otherwise they could read another file that reuses the
+   * descriptor.
+   */
   private maybeClose(): void {
     if (!this.released || this.reads > 0) return;
-    this.file.close(() => undefined); // nothing was written through it
+    this.file.close(() => undefined); // the file is read-only, so errors don't matter
   }
 }

@@ -1,10 +1,10 @@
 /**
  * Receives a checkpoint file from another node. Chunks are appended to a temporary file whose name identifies the
- * transfer. At the end the file must have the announced CRC and pass all checks of a load before it gets its final
- * name. A chunk that doesn't continue the last one is refused, and changes nothing.
+ * transfer. The complete file gets its final name only if it has the announced CRC and passes the same checks as a
+ * load. An out-of-order chunk is rejected and has no effect.
  *
- * When a transfer is interrupted the file is kept, and the next transfer of the same file is resumed after its valid
- * prefix. A complete file that fails its checks is deleted.
+ * If a transfer is interrupted, the file is kept, and the next transfer of the same file resumes after its valid
+ * prefix. A complete file that fails verification is deleted.
  */
 import { assert } from '../../base/index.js';
 import type { Clock, Done, Files, OpenFile, Timers } from '../../ports/index.js';
@@ -20,16 +20,16 @@ export interface ReceiverDeps extends ScanDeps {
   readonly folder: string;
   readonly temporary: string;
   readonly transfer: TransferIdentity;
-  /** Called once at the end, when the file isn't used any more. */
+  /** Called exactly once, when the file is no longer in use. */
   readonly onEnd: (end: ReceiverEnd) => void;
 }
 
 export type ReceiverEnd =
   /** The file has its final name. */
   | { readonly kind: 'published' }
-  /** The transfer was interrupted: the file keeps its temporary name. */
+  /** The transfer was interrupted, and the file keeps its temporary name. */
   | { readonly kind: 'suspended' }
-  /** The file was of no use, and was deleted. */
+  /** The transfer failed, and the file was deleted. */
   | { readonly kind: 'failed'; readonly error: Error };
 
 export class FileReceiver implements CheckpointReceiver {
@@ -54,7 +54,7 @@ export class FileReceiver implements CheckpointReceiver {
   }
 
   write(offset: number, bytes: Uint8Array, done: Done): void {
-    assert(!this.busy, 'checkpoint chunk while one is being written');
+    assert(!this.busy, 'got a checkpoint chunk while another is being written');
     const refusal = this.refusalOf(offset, bytes.length);
     if (refusal) {
       this.deps.timers.soon(() => done(refusal));
@@ -98,7 +98,7 @@ export class FileReceiver implements CheckpointReceiver {
     });
   }
 
-  /** Copies to a reused buffer: only one chunk is written at a time. */
+  /** Copies into a reused buffer, which is safe because only one chunk is written at a time. */
   private copy(bytes: Uint8Array): Uint8Array {
     if (bytes.length > this.copied.length) this.copied = new Uint8Array(bytes.length);
     this.copied.set(bytes);
@@ -106,9 +106,9 @@ export class FileReceiver implements CheckpointReceiver {
   }
 
   suspend(): void {
-    if (this.state !== 'open' || this.suspended) return; // complete and being verified, which goes on
+    if (this.state !== 'open' || this.suspended) return; // a complete file continues to be verified
     this.suspended = true;
-    if (!this.busy) this.close(null); // else after the write in progress
+    if (!this.busy) this.close(null); // otherwise close after the current write
   }
 
   discard(): void {
@@ -119,16 +119,16 @@ export class FileReceiver implements CheckpointReceiver {
   private refusalOf(offset: number, length: number): StorageError | null {
     const refuse = (what: string): StorageError => new StorageError('BAD_TRANSFER', what);
     if (this.state !== 'open' || this.suspended) return aborted();
-    if (offset !== this.position) return refuse(`chunk at ${offset}, expected one at ${this.position}`);
+    if (offset !== this.position) return refuse(`got a chunk at offset ${offset}, expected ${this.position}`);
     const { bytes } = this.deps.transfer;
-    if (offset + length > bytes) return refuse(`chunk to ${offset + length}, announced were ${bytes} bytes`);
+    if (offset + length > bytes) return refuse(`chunk ends at ${offset + length}, beyond the announced ${bytes} bytes`);
     return null;
   }
 
   private verify(done: (error: Error | null, facts: CheckpointInfo | null) => void): void {
     const { bytes, crc, group, index, term } = this.deps.transfer;
     if (this.position !== bytes || this.crc !== crc) {
-      const what = `received ${this.position} of ${bytes} bytes, CRC ${this.crc} of ${crc}`;
+      const what = `received ${this.position} of ${bytes} bytes with CRC ${this.crc}, expected CRC ${crc}`;
       this.deps.timers.soon(() => done(new StorageError('BAD_TRANSFER', what), null));
       return;
     }
@@ -144,8 +144,8 @@ export class FileReceiver implements CheckpointReceiver {
           const { meta } = facts;
           if (meta.group === group && meta.index === index && meta.term === term) return done(null, facts);
           const what =
-            `checkpoint of group ${meta.group} at ${meta.index}/${meta.term}, ` +
-            `announced was group ${group} at ${index}/${term}`;
+            `received a checkpoint for group ${meta.group} at ${meta.index}/${meta.term}, ` +
+            `but expected group ${group} at ${index}/${term}`;
           done(new StorageError('BAD_TRANSFER', what), null);
         },
       );
@@ -169,18 +169,18 @@ export class FileReceiver implements CheckpointReceiver {
 }
 
 function aborted(): StorageError {
-  return new StorageError('ABORTED', 'the checkpoint transfer was broken off');
+  return new StorageError('ABORTED', 'the checkpoint transfer was aborted');
 }
 
-/** Pause for each millisecond of a slice. */
+/** How long to pause for each millisecond of work. */
 const PAUSE_MS = 3;
 
 /**
- * Timers for long work on a node that serves clients at the same time: they add pauses between the slices of the
- * work, so that it takes at most a quarter of the event loop. On two cores every client would notice a shard that is
- * verified and loaded at full speed.
+ * Returns timers that throttle long-running work on a node that is serving clients. They pause between slices of the
+ * work so that it uses at most a quarter of the event loop. On a two-core machine, verifying and loading a shard at
+ * full speed would slow down every client.
  *
- * Each call of `soon` ends one slice, and begins the next after a pause.
+ * Each call to `soon` ends one slice and starts the next after a pause.
  */
 export function throttledTimers(clock: Clock, timers: Timers): Timers {
   let sinceMs = clock.monoMs();

@@ -1,7 +1,7 @@
 /**
- * Writes a checkpoint file in slices: takes a chunk from the source and compresses it, then lets other work run
- * before the next one. The file has a temporary name until every byte is durable, and becomes a checkpoint by a
- * rename and an fsync of the folder. A crash before that leaves a temporary file, never a partial checkpoint.
+ * Writes a checkpoint file in slices. Each slice takes a chunk from the source and compresses it, then yields to other
+ * work. The file has a temporary name until all of it is durable, and is then published with a rename and a directory
+ * fsync. A crash before that leaves a temporary file, never a partial checkpoint.
  */
 import { ByteWriter, EMPTY_BYTES, InvariantError } from '../../base/index.js';
 import { encodeCheckpointFooter, encodeCheckpointHeader, encodeFrameSection } from '../../codec/index.js';
@@ -59,7 +59,7 @@ export function writeCheckpoint(
   });
 }
 
-/** Renames a durable temporary file to its final name, durably. */
+/** Renames a durable temporary file to its final name, and makes the rename durable. */
 export function publish(files: Files, paths: CheckpointPaths, done: Done): void {
   const { folder, temporary, file } = paths;
   runSteps(
@@ -72,23 +72,23 @@ export function publish(files: Files, paths: CheckpointPaths, done: Done): void 
 }
 
 /**
- * Nothing else runs during a slice, so it ends after this time. The source's garbage share adds to it: the faster the source is
- * overwritten, the more memory the checkpoint pins, and the sooner it has to end.
+ * A slice blocks the event loop, so it is limited to this time plus an amount that depends on the source's garbage
+ * share. The faster the source is overwritten, the more memory the checkpoint pins, and the sooner it has to finish.
  */
 const SLICE_MS = 1;
 const SLICE_MS_PER_GARBAGE = 40;
 const SLICE_MS_MAX = 5;
 const SLICE_FRAMES_MAX = 16;
 /**
- * A million items of 150 bytes take less than two seconds. A writer that is behind this rate takes several frames in
- * a slice, one that is ahead waits.
+ * The target rate, at which a million 150-byte items take less than two seconds. A writer that is behind processes
+ * several frames per slice, and a writer that is ahead waits.
  */
 const BYTES_PER_SECOND = 96 * 1024 * 1024;
-/** About a tenth of a core. */
+/** Uses about a tenth of a CPU core. */
 const THROTTLED_BYTES_PER_SECOND = 24 * 1024 * 1024;
 /**
- * With a larger garbage share the checkpoint no longer waits for other work: from a sixteenth on, writes may have to
- * wait for it (group/writes/write-admission.ts).
+ * Above this garbage share, the checkpoint is no longer throttled or paused, because at 1/16 writes may have to wait
+ * for it (group/writes/write-admission.ts).
  */
 const GARBAGE_SHARE_URGENT = 1 / 20;
 /** How often a waiting writer checks whether its pace has changed. */
@@ -97,8 +97,8 @@ const WAIT_MS = 50;
 const PIECE_BYTES = 2 * 1024 * 1024;
 
 /**
- * Compresses frames while earlier ones are being written. A slice has at least one frame, and more when slices come
- * so rarely, because the event loop is busy, that the rate wouldn't be reached.
+ * Compresses frames while earlier frames are being written. A slice has at least one frame. It has more if the event
+ * loop is so busy that one frame per slice wouldn't reach the target rate.
  */
 class BodyWriter {
   position = 0;
@@ -106,16 +106,18 @@ class BodyWriter {
   private frames = 0;
   private plainBytes = 0;
   private bytesPerSecond = BYTES_PER_SECOND;
-  /** When the rate allows the next chunk. */
+  /** The earliest time at which the rate limit allows the next chunk. */
   private dueMs = 0;
-  /** Frames that are not passed to the file yet. */
+  /** Frames that haven't been passed to the file yet. */
   private ready: Uint8Array | null = null;
-  /** The buffer for the next slice, and that of the last one, which may still be being written. */
+  /** The buffers for the next slice and the previous slice, which may still be being written. */
   private buffers: [ByteWriter, ByteWriter];
-  /** The chunks of a slice that is compressed in the background, and the buffer that holds them. */
+  /** The chunks of a slice that is being compressed in the background, and the buffer that holds them. */
   private chunks: Uint8Array[] = [];
   private readonly chunkBuffer = new ByteWriter(1024);
-  /** A chunk with a large item takes several slices: it is read in one, packed in the next, and written in pieces. */
+  /**
+   * A chunk with a large item takes several slices: one to read it, one to compress it, and more to write it in pieces.
+   */
   private largePlain: Uint8Array | null = null;
   private largePacked: Uint8Array = EMPTY_BYTES;
   private isWriting = false;
@@ -138,7 +140,7 @@ class BodyWriter {
     this.next();
   }
 
-  /** Does what is possible now: writes what is ready, begins another slice, or ends. */
+  /** Takes the next step: writes any ready frames, starts another slice, or finishes the file. */
   private next(): void {
     if (this.isWriting) return this.makeMore();
     const bytes = this.ready;
@@ -187,8 +189,8 @@ class BodyWriter {
   }
 
   /**
-   * Calls `run` when the rate allows it. A faster writer would take processor time from clients, here and on other
-   * nodes of the machine.
+   * Calls `run` when the rate limit allows. Writing faster would take CPU time from clients, both on this node and on
+   * other nodes on the same machine.
    */
   private whenDue(run: () => void): void {
     const { clock, timers } = this.deps;
@@ -197,13 +199,13 @@ class BodyWriter {
     const isUrgent = (this.source.garbageShare ?? 0) > GARBAGE_SHARE_URGENT;
     const pace = isUrgent ? 'full' : this.deps.pace();
     if (pace === 'paused') {
-      this.dueMs += WAIT_MS; // the time spent waiting isn't made up for
+      this.dueMs += WAIT_MS; // don't make up for the paused time later
       timers.after(WAIT_MS, () => this.whenDue(run));
       return;
     }
     const nowMs = clock.monoMs();
     const bytesPerSecond = pace === 'throttled' ? THROTTLED_BYTES_PER_SECOND : BYTES_PER_SECOND;
-    // After a large value, the wait at the slower rate can be seconds long.
+    // Cancel the wait when speeding up. After a large value, the wait at the slower rate can last for seconds.
     if (bytesPerSecond > this.bytesPerSecond) this.dueMs = Math.min(this.dueMs, nowMs);
     this.bytesPerSecond = bytesPerSecond;
     const aheadMs = this.dueMs - nowMs;
@@ -235,7 +237,7 @@ class BodyWriter {
       if (compressor.compressInBackground === undefined)
         this.addFrame(out, plain, compressor.compress(plain));
       else {
-        // The source reuses the chunk's memory.
+        // Copy the chunk, because the source reuses its memory.
         const at = this.chunkBuffer.length;
         this.chunkBuffer.bytes(plain);
         this.chunks.push(this.chunkBuffer.view().subarray(at));
@@ -247,7 +249,7 @@ class BodyWriter {
     return out.length === 0 ? null : out.view();
   }
 
-  /** Returns the section that comes before the frame. */
+  /** Compresses a large chunk, and returns the section that precedes its frame. */
   private packLarge(plain: Uint8Array): Uint8Array {
     this.largePlain = null;
     this.largePacked = this.deps.compressor.compress(plain);
@@ -265,7 +267,7 @@ class BodyWriter {
     out.bytes(packed);
   }
 
-  /** Counts a frame, and returns the section that comes before it. */
+  /** Counts a frame, and returns the section that precedes it. */
   private sectionOf(plain: Uint8Array, packed: Uint8Array): Uint8Array {
     return encodeFrameSection(this.frames++, packed, plain, this.deps.crc32);
   }
@@ -283,14 +285,14 @@ class BodyWriter {
   }
 }
 
-/** Bytes that the last fsync, or one of a log, may have to wait for: tens of milliseconds on a slow disk. */
+/** The most data that the final fsync, or a log fsync, may have to wait for. A slow disk needs tens of milliseconds. */
 const UNSYNCED_BYTES_MAX = 8 * 1024 * 1024;
 
 /**
- * Wraps a long file so that it is fsynced as it grows, instead of once at the end. Otherwise the disk would write
- * everything at once, and the fsyncs of the logs on the same disk would have to wait (on ext4 they share a journal).
+ * Wraps a large file so that it is fsynced as it grows instead of once at the end. Otherwise the disk would write
+ * everything at once and delay the log's fsyncs on the same disk (on ext4, they share a journal).
  *
- * Returns the same file, some of whose writes end only when all bytes before them are durable.
+ * Some writes to the returned file complete only once all earlier bytes are durable.
  */
 export function fsyncIncrementally(file: OpenFile): OpenFile {
   let unsyncedBytes = 0;

@@ -1,6 +1,6 @@
 /**
- * The checkpoint files of all groups: FOLDER/checkpoints/gGROUP/INDEX-TERM.ckpt (docs/internals/formats.md). A file with such a
- * name is always complete, durable and verified, whether it was written here or received.
+ * Manages the checkpoint files of all groups, DATA_DIR/checkpoints/gGROUP/INDEX-TERM.ckpt (docs/internals/formats.md).
+ * A file with such a name is always complete, durable and verified, whether it was written locally or received.
  */
 import {
   assert,
@@ -44,13 +44,13 @@ import { writeCheckpoint } from './checkpoint-writer.js';
 import { StorageError } from '../errors.js';
 import { closeAfter, runSteps } from '../atomic-file.js';
 
-/** Size of one frame before compression: takes about a millisecond to compress. */
+/** The size of one frame before compression. Compressing it takes about a millisecond. */
 const CHUNK_BYTES = 256 * 1024;
 export const SNAPSHOTS_FAILED_HELP = 'Checkpoints that could not be written, loaded, sent or received.';
 const SIZE_BUCKETS: readonly number[] = [1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10];
 
 export interface CheckpointDeps {
-  /** The data folder; files go to `${folder}/checkpoints`. */
+  /** The data directory. Files are stored in `${folder}/checkpoints`. */
   readonly folder: string;
   readonly files: Files;
   readonly crc32: Crc32;
@@ -73,14 +73,14 @@ class FileCheckpoints implements CheckpointStore {
   private readonly inUse: CheckpointsInUse;
   private readonly created: Counter;
   private readonly loaded: Counter;
-  /** Counts partly received files that were deleted. */
+  /** Counts the partially received files that were deleted. */
   private readonly partialsRemoved: Counter;
   private readonly writeSeconds: Histogram;
   private readonly loadSeconds: Histogram;
   private readonly sizes: Histogram;
-  /** Transfers that wait until an earlier one of the same group has closed its file. */
+  /** Transfers that are waiting for an earlier transfer for the same group to close its file. */
   private readonly nextTransfers = new Map<GroupId, { transfer: TransferIdentity; done: Received }>();
-  /** Removals that wait until no file of the group is being written or received. */
+  /** Removals that are waiting until none of the group's files is being written or received. */
   private readonly removals = new Map<GroupId, () => void>();
 
   constructor(private readonly deps: CheckpointDeps) {
@@ -108,7 +108,7 @@ class FileCheckpoints implements CheckpointStore {
     const sinceMs = this.deps.clock.monoMs();
     const deps = { ...this.deps, chunkBytes: this.deps.chunkBytes ?? CHUNK_BYTES, pace };
     const end = (error: Error | null, bytes: number): void => {
-      // A frozen state must not pin garbage any longer.
+      // Release the frozen state so that it stops pinning garbage.
       source.release();
       this.inUse.endTemporary(group, temporary);
       if (error) {
@@ -157,7 +157,7 @@ class FileCheckpoints implements CheckpointStore {
     pointer: CheckpointPointer,
     done: (error: Error | null, stream: CheckpointStream | null) => void,
   ): void {
-    // Marked as in use from here on, so that it isn't deleted between opening and the first read.
+    // Mark the file as in use now, so that it isn't deleted between opening and the first read.
     this.inUse.acquire(group, pointer.file);
     const release = (): void => this.inUse.release(group, pointer.file);
     openCheckpointStream(this.deps, this.pathOf(group, pointer), release, (error, stream) => {
@@ -175,7 +175,7 @@ class FileCheckpoints implements CheckpointStore {
     const replaced = this.nextTransfers.get(group);
     this.nextTransfers.set(group, { transfer, done });
     if (replaced !== undefined) {
-      const error = new StorageError('ABORTED', 'another transfer of the group replaced it');
+      const error = new StorageError('ABORTED', 'replaced by another transfer for the same group');
       timers.soon(() => replaced.done(error, null));
     }
   }
@@ -194,10 +194,10 @@ class FileCheckpoints implements CheckpointStore {
     };
     const begin = (): void => {
       deps.files.open(`${folder}/${temporary}`, 'update', (error, file) => {
-        if (error || !file) return fail(error ?? new StorageError('BAD_TRANSFER', 'nothing opened'));
+        if (error || !file) return fail(error ?? new StorageError('BAD_TRANSFER', 'the file could not be opened'));
         scanPrefix(file, deps, (scanError, prefix) => {
           if (scanError) return closeAfter(file, scanError, () => fail(scanError));
-          // A valid prefix that is longer than the announced file can't be its beginning.
+          // A valid prefix that is at least as long as the announced file can't belong to that file.
           const usable = prefix.bytes < transfer.bytes ? prefix : { bytes: 0, crc: 0 };
           done(null, new FileReceiver({ ...deps, folder, temporary, transfer, onEnd }, file, usable));
         });
@@ -232,11 +232,11 @@ class FileCheckpoints implements CheckpointStore {
     }
   }
 
-  /** Deletes a partly received file. After an error the next `prune` finds it again. */
+  /** Deletes a partially received file. If that fails, the next `prune` tries again. */
   private removePartial({ group, name }: PartialFile, done: () => void): void {
     this.deps.files.remove(`${this.inUse.folder(group)}/${name}`, (error) => {
       if (error)
-        this.deps.logger.warn('removing a broken transfer failed', { group, name, error: error.message });
+        this.deps.logger.warn('failed to delete a partially received checkpoint', { group, name, error: error.message });
       else this.partialsRemoved.inc();
       done();
     });
@@ -252,14 +252,14 @@ class FileCheckpoints implements CheckpointStore {
   }
 
   removeAll(group: GroupId, done: Done): void {
-    assert(!this.removals.has(group), `the checkpoints of group ${group} are being removed already`);
+    assert(!this.removals.has(group), `the checkpoints of group ${group} are already being removed`);
     this.removals.set(group, () => {
       this.inUse.forget(group);
       const folder = this.inUse.folder(group);
       const { files } = this.deps;
       files.list(folder, (error, names) => {
         if (error) return done(error);
-        // The id of a retired shard is never used again, so its empty folder would stay forever.
+        // Remove the directory too. A retired shard's id is never reused, so it would otherwise stay forever.
         runSteps(
           [(next) => this.remove(folder, names, next), (next) => files.removeFolder(folder, next)],
           done,
@@ -304,7 +304,7 @@ class FileCheckpoints implements CheckpointStore {
     });
   }
 
-  /** The entries of the folders must be durable, too. */
+  /** Creates the group's directory and makes its directory entry durable. */
   private prepareFolder(group: GroupId, done: Done): void {
     const { files, folder } = this.deps;
     runSteps(
@@ -328,7 +328,7 @@ class FileCheckpoints implements CheckpointStore {
   }
 }
 
-/** Finishes the loader. A `RangeError` means that the state is damaged; other exceptions are bugs, and passed on. */
+/** Finishes the loader. A `RangeError` means that the state is corrupt. Other exceptions are bugs and are rethrown. */
 function finishLoad(loader: SnapshotLoader): StorageError | null {
   try {
     loader.finish();
@@ -341,16 +341,16 @@ function finishLoad(loader: SnapshotLoader): StorageError | null {
 
 function asMissing(error: Error | null, { file }: CheckpointPointer): Error {
   if (error !== null && !('code' in error && error.code === 'ENOENT')) return error;
-  return new StorageError('MISSING_CHECKPOINT', `checkpoint file ${file} is not there`);
+  return new StorageError('MISSING_CHECKPOINT', `checkpoint file ${file} is missing`);
 }
 
-/** A file with the right name and another checkpoint's content (from a copied folder) is as bad as a damaged one. */
+/** Detects a file with the right name but another checkpoint's content, for example from a copied directory. */
 function mismatch(group: GroupId, pointer: CheckpointPointer, meta: CheckpointMeta): StorageError | null {
   const { index, term } = pointer;
   if (meta.group === group && meta.index === index && meta.term === term) return null;
   return new StorageError(
     'FOREIGN_CHECKPOINT',
-    `checkpoint of group ${meta.group} at ${meta.index}/${meta.term} where group ${group} at ${index}/${term} belongs`,
+    `found a checkpoint for group ${meta.group} at ${meta.index}/${meta.term}, expected group ${group} at ${index}/${term}`,
   );
 }
 

@@ -1,13 +1,14 @@
 /**
- * Moves the log from memory to its stores, which frees the journal, and frees the space of old generations
- * (docs/decisions/0098-journal-and-generations.md). A drain takes these steps, and the process may crash after each:
+ * Drains move the log from memory to its LevelDB stores, which frees journal space, and delete old generations
+ * (docs/decisions/0098-journal-and-generations.md). A drain has these steps, and it is safe to crash after any of them:
  *
- *   1 the entries are written to the current generation, and synced
- *   2 the state, which names them, is written and synced
- *   3 the journal's segment may be used again
- *   4 the generations that this state doesn't name are removed
+ *   1. Write the entries to the current generation, and sync it.
+ *   2. Write the state that refers to those entries, and sync it.
+ *   3. Release the journal segment for reuse.
+ *   4. Delete the generations that the new state doesn't refer to.
  *
- * Invariants: a drain has all changes up to the end of one batch, and none of the next. Drains run in order. An error is final.
+ * Invariants: a drain includes all changes up to the end of one batch and none from the next. Drains run in order. Any
+ * error is fatal.
  */
 import type { BatchNumber, Counter, LogIndex, MetricsRegistry } from '../../base/index.js';
 import type { EntryPack } from '../../codec/index.js';
@@ -35,17 +36,17 @@ export interface DrainsDeps {
 export class Drains {
   /** The first error. */
   failure: Error | null = null;
-  /** The drain that is running, and those behind it. */
+  /** The running drain, followed by the queued drains. */
   private readonly queue: (() => void)[] = [];
   private removalsInFlight = 0;
-  /** From the first read of a relocation until a drain has taken its runs. */
+  /** Tracks a relocation from its first read until a drain takes its runs. */
   private relocation: 'none' | 'reading' | 'read' = 'none';
   private cancelRelocationTimer: CancelTimer | null = null;
   private onStopped: (() => void) | null = null;
   private isStopped = false;
   private readonly relocatedBytes: Counter;
 
-  /** `onIdle` is called when the last drain has ended, and when `isWanted` becomes true. */
+  /** `onIdle` is called when the last drain finishes, and when `isWanted` becomes true. */
   constructor(
     private readonly deps: DrainsDeps,
     private readonly onIdle: () => void,
@@ -53,12 +54,12 @@ export class Drains {
     const { metrics, generations } = deps;
     metrics.gaugeValue(
       'log_generations',
-      "Generations of the log's entries on disk.",
+      'Number of log entry generations on disk.',
       () => generations.count,
     );
     this.relocatedBytes = metrics.counter(
       'log_relocated_bytes_total',
-      'Bytes of log entries that were written again to free an old generation.',
+      'Bytes of log entries that were rewritten to free an old generation.',
     );
   }
 
@@ -66,12 +67,12 @@ export class Drains {
     return this.queue.length > 0;
   }
 
-  /** Whether relocated runs wait for a drain. */
+  /** Whether relocated runs are waiting for a drain. */
   get isWanted(): boolean {
     return this.relocation === 'read';
   }
 
-  /** Takes all changes so far, which must end with `batch`. `done` is called once they are durable. */
+  /** Drains all changes so far, which must end with `batch`. `done` is called once they are durable. */
   start(batch: BatchNumber, done: Done): void {
     const { journal, state, generations, runs } = this.deps;
     const placed = runs.placeAll();
@@ -100,7 +101,7 @@ export class Drains {
     if (this.queue.length === 1) this.queue[0]?.();
   }
 
-  /** Calls back once nothing is in flight. Starts no more relocations. */
+  /** Stops starting relocations, and calls back once nothing is in flight. */
   stop(done: () => void): void {
     this.isStopped = true;
     this.onStopped = done;
@@ -111,9 +112,9 @@ export class Drains {
     this.removalsInFlight++;
     this.deps.generations.remove(generation, (error) => {
       this.removalsInFlight--;
-      // The next start tries again.
+      // Removal is retried at the next startup.
       if (error)
-        this.deps.logger.warn('removing an old generation of the log failed', { error: String(error) });
+        this.deps.logger.warn('failed to delete an old log generation', { error: String(error) });
       if (this.isStopped) this.proceed();
     });
   }
@@ -135,7 +136,7 @@ export class Drains {
 
   // ---- relocation ------------------------------------------------------------------------------------------------
 
-  /** Reads about a segment of runs back into memory. The drain after that continues with the next ones. */
+  /** Reads about one segment's worth of runs back into memory. Relocation continues after the next drain. */
   private relocateIfSparse(): void {
     const { generations, journal, timers } = this.deps;
     const sparse = generations.findSparse();
@@ -152,15 +153,15 @@ export class Drains {
     runSteps(steps, (error) => {
       this.relocation = 'read';
       if (error instanceof StorageError) {
-        // The replica becomes suspect when it needs the entry, or at the next start.
+        // The replica becomes suspect when it needs the entry, or at the next startup.
         sparse.isDamaged = true;
-        this.deps.logger.error('damaged log records', { error: error.message });
+        this.deps.logger.error('corrupt log records', { error: error.message });
       } else this.failure ??= error;
       this.proceed();
     });
   }
 
-  /** `packs` have the run's entries before `from`. The run may be trimmed or dropped between two reads. */
+  /** `packs` contains the run's entries before `from`. The run may be trimmed or dropped between reads. */
   private relocate(run: Run, packs: EntryPack[], from: LogIndex, done: Done): void {
     const { generations, runs } = this.deps;
     if (run.count === 0 || this.isStopped) return done(null);

@@ -1,7 +1,7 @@
 /**
- * The stores with the log's entries (docs/decisions/0098-journal-and-generations.md). Only the current generation is written,
- * under ascending keys. The others are opened when they are read, and deleted whole. Damage is an error, and is never returned
- * as an entry.
+ * Generations are the LevelDB stores that hold the log's entries (docs/decisions/0098-journal-and-generations.md). Only
+ * the current generation is written to, with ascending keys. Older generations are opened on demand for reading, and
+ * each is deleted as a whole. Corrupt data is always reported as an error and never returned as an entry.
  */
 import { assert, must, type GroupId, type LogIndex, type MonoMs } from '../../base/index.js';
 import { packKey, runOfPackKey, StoredPack } from '../../codec/index.js';
@@ -26,10 +26,12 @@ const FOLDER_NAME = /^entries-(\d+)$/;
 /** Checksumming and copying this much takes about half a millisecond. */
 const WRITTEN_BYTES_PER_TURN = 512 * 1024;
 const VERIFIED_PAGE_BYTES = 4 * 1024 * 1024;
-/** A closed generation's store stays open for more reads for this long, unless too many are open. */
+/** A closed generation's store stays open for this long after a read, unless too many stores are open. */
 const IDLE_MS = 2_000;
 const OPEN_STORES_MAX = 16;
-/** Under load most runs are truncated soon after their generation was closed, so relocating them would be wasted. */
+/**
+ * Under load, most runs are truncated soon after their generation is closed, so relocating them earlier is wasted work.
+ */
 export const RELOCATION_DELAY_MS = 60_000;
 
 export interface GenerationsDeps {
@@ -46,12 +48,12 @@ export class Generation {
   /** The runs that are still in some group's log, and their size. */
   readonly runs = new Set<Run>();
   liveBytes = 0;
-  /** What was placed in it while it was the current one. */
+  /** The bytes and runs that were added while this was the current generation. */
   placedBytes = 0;
   placedRuns = 0;
-  /** An entry could not be read, so its runs stay where they are. */
+  /** An entry couldn't be read, so this generation's runs aren't relocated. */
   isDamaged = false;
-  /** It has, or once had, a run. */
+  /** Whether this generation has ever had a run. */
   wasHeld = false;
 
   constructor(
@@ -62,7 +64,10 @@ export class Generation {
 
 export class Generations {
   private readonly all = new Map<number, Generation>();
-  /** Null until the first drain with entries. A generation of an earlier start may have packs that no run names. */
+  /**
+   * Null until the first drain with entries. A generation from before the restart isn't reused, because it may contain
+   * packs that no run refers to.
+   */
   private current: Generation | null = null;
   private lastClosed: { readonly generation: Generation; readonly atMs: MonoMs } | null = null;
   private lastNumber = 0;
@@ -101,7 +106,7 @@ export class Generations {
 
   // ---- writing ---------------------------------------------------------------------------------------------------
 
-  /** Numbers the runs of a drain in the current generation. If that is full, a new one begins. */
+  /** Assigns a drain's runs to the current generation and numbers them. Starts a new generation if it is full. */
   place(runs: readonly Run[]): void {
     if (runs.length === 0) return;
     if (this.current !== null && this.current.placedBytes >= this.deps.logSizes.generationBytes) {
@@ -124,7 +129,7 @@ export class Generations {
     if (first === undefined) return done(null);
     const { crc32, timers, files, logFolder } = this.deps;
     const { store: lazy } = this.generationOf(first.generation);
-    // Runs may be trimmed meanwhile, but the state of this drain names all that they have now.
+    // Capture the packs now. The runs may be trimmed during the write, but this drain's state refers to all of them.
     const packs = runs.flatMap(({ packs, number, group }) =>
       must(packs, 'packs of a placed run').map((pack) => pack.records(number, group, crc32)),
     );
@@ -152,14 +157,14 @@ export class Generations {
 
   // ---- freeing space ---------------------------------------------------------------------------------------------
 
-  /** The closed generations without runs. They may be removed once the present state is durable. */
+  /** Returns the closed generations that have no runs. They can be deleted once the current state is durable. */
   findUnused(): Generation[] {
     return [...this.all.values()].filter((each) => each !== this.current && each.runs.size === 0);
   }
 
   /**
-   * Removes the generations that the stored state doesn't name. Otherwise each start that fails on a full disk would leave one
-   * more. Errors are ignored, since the next start tries again.
+   * Deletes the generations that the stored state doesn't refer to. Otherwise every startup that fails on a full disk
+   * would leave another one behind. Errors are ignored, because the next startup tries again.
    */
   removeOrphans(done: Done): void {
     const orphans = [...this.all.values()].filter((each) => !each.wasHeld);
@@ -176,8 +181,8 @@ export class Generations {
   }
 
   /**
-   * The generation whose runs should be relocated: the emptiest, if the closed ones are less than half full on average.
-   * `later` if that depends on the one that was closed last.
+   * Returns the generation whose runs should be relocated. That is the emptiest one, if the closed generations are less
+   * than half full on average. Returns `later` if the answer depends on the most recently closed generation.
    */
   findSparse(): Generation | 'later' | null {
     const { lastClosed } = this;
@@ -194,8 +199,8 @@ export class Generations {
   // ---- reading ---------------------------------------------------------------------------------------------------
 
   /**
-   * Reads a run's entries from `lo` on and below `hi`, from memory or from its generation: at least one, and about `bytesMax`
-   * at most. Damage is a `StorageError`.
+   * Reads a run's entries in [lo, hi) from memory or from its generation, up to about `bytesMax` bytes but at least one
+   * entry. Corruption is reported as a `StorageError`.
    */
   read(
     run: Run,
@@ -206,8 +211,8 @@ export class Generations {
   ): void {
     const { group, term, number, packs } = run;
     const end = Math.min(hi, run.endIndex);
-    assert(run.firstIndex <= lo && lo < end, `group ${group}: read [${lo}, ${hi}) outside of its run`);
-    // A read would open the store again.
+    assert(run.firstIndex <= lo && lo < end, `group ${group}: read of [${lo}, ${hi}) is outside its run`);
+    // Fail here, because a read would reopen the store.
     if (this.isClosed) return this.deps.timers.soon(() => done(new Error('the log is closed'), null));
     const found = new FoundEntries(lo, end, bytesMax);
     if (packs !== null) {
@@ -234,18 +239,18 @@ export class Generations {
           scanned(error);
         },
       );
-    // Entries before a damaged pack are returned. The next read then fails.
+    // Return the entries before a corrupt pack. The next read then fails.
     this.generationOf(run.generation).store.use(scan, (error) => {
       if (error && !isCorruption(error)) return done(error, null);
       if (found.entries.length > 0) return done(null, found.entries);
-      const what = `group ${group}: log entry ${lo} is missing or damaged`;
+      const what = `group ${group}: log entry ${lo} is missing or corrupt`;
       done(new StorageError('DAMAGED_ENTRY', what, { cause: error }), null);
     });
   }
 
   /**
-   * Checks each group's entries from `firstIndexOf` on. `done` gets the runs with a missing or damaged entry, and the index of the
-   * first.
+   * Verifies each group's entries from `firstIndexOf` onward. `done` receives each run that has a missing or corrupt
+   * entry, with the index of the first such entry.
    */
   verify(
     firstIndexOf: (group: GroupId) => LogIndex,
@@ -264,11 +269,11 @@ export class Generations {
     runSteps(steps, (error) => done(error, damaged));
   }
 
-  /** Advances each run's index in `unverified` past its intact packs, and deletes the run at its end. */
+  /** Advances each run's index in `unverified` past its intact packs, and removes the run once it is fully verified. */
   private verifyRuns(store: OrderedStore, runs: Run[], unverified: Map<Run, LogIndex>, done: Done): void {
     runs.sort((a, b) => a.number - b.number);
     const byNumber = new Map(runs.map((run) => [run.number, run]));
-    // Each page begins at the first entry that is still to be verified, and ends before the next run that isn't wanted.
+    // Each page starts at the first unverified entry, and ends before the next run that doesn't need verification.
     const verifyFrom = (position: number): void => {
       while (position < runs.length && !unverified.has(runs[position] as Run)) position++;
       const first = runs[position];
@@ -294,7 +299,7 @@ export class Generations {
     verifyFrom(0);
   }
 
-  /** Waits for reads in flight. */
+  /** Closes all stores after the reads in flight have completed. */
   close(done: Done): void {
     this.isClosed = true;
     runSteps(
@@ -307,7 +312,9 @@ export class Generations {
     );
   }
 
-  /** A generation whose folder is missing is opened as an empty store, so its entries are found missing. */
+  /**
+   * If a generation's directory is missing, it is opened as an empty store, and its entries are reported as missing.
+   */
   private generationOf(number: number): Generation {
     let generation = this.all.get(number);
     if (generation === undefined) {
@@ -325,7 +332,7 @@ function isCorruption(error: Error): boolean {
   return code === 'CORRUPT' || code === 'LOG_UNUSABLE';
 }
 
-/** Collects the consecutive entries that a read wants. */
+/** Collects the consecutive entries that a read requested. */
 class FoundEntries {
   readonly entries: Entry[] = [];
 
@@ -349,7 +356,7 @@ class FoundEntries {
   }
 }
 
-/** Reads about `bytesMax` of packs, each with all its pieces. */
+/** Reads about `bytesMax` bytes of packs, including all pieces of each pack. */
 function scanPacks(
   store: OrderedStore,
   gte: Uint8Array,
@@ -374,10 +381,12 @@ function scanPacks(
   });
 }
 
-/** A store that is open only while it is used. An open one takes files, and the memory of its last writes. */
+/**
+ * A store that is open only while in use. An open store holds file descriptors and the memory for its latest writes.
+ */
 class LazyStore {
   private store: OrderedStore | null = null;
-  /** It is being opened or closed. */
+  /** Whether the store is being opened or closed. */
   private isChanging = false;
   private isKeptOpen = false;
   private users = 0;
@@ -396,7 +405,7 @@ class LazyStore {
     this.proceed();
   }
 
-  /** Runs `work` with the open store. `done` gets its error, or that of opening the store. */
+  /** Runs `work` with the open store. `done` receives any error from `work` or from opening the store. */
   use(work: (store: OrderedStore, done: Done) => void, done: Done): void {
     this.waiting.push((openError) => {
       if (openError) return done(openError);
@@ -445,7 +454,7 @@ class LazyStore {
     });
   }
 
-  /** All writes were synced, so an error loses nothing. If it lasts, the next opening fails. */
+  /** All writes were synced, so an error here loses no data. If the problem persists, the next open fails. */
   private closeNow(): void {
     this.isChanging = true;
     (this.store as OrderedStore).close(() => {

@@ -1,4 +1,4 @@
-/** What the log store keeps in memory about one group: the range of its log, its checkpoints, and where its entries are. */
+/** The log store's in-memory state for one group: the range of its log, its checkpoints, and where its entries are. */
 import type { GroupId, LogIndex, ReplicaId, Term } from '../../base/index.js';
 import type { Entry, HardState, TermRun } from '../../raft/index.js';
 import type { CheckpointPointer } from '../api.js';
@@ -6,18 +6,18 @@ import type { RunTable } from './run-table.js';
 import type { Run } from './run.js';
 
 /**
- * Invariant: `runs` cover the entries after `truncatedIndex` up to `lastIndex`, in order. During recovery they may have gaps,
- * until it cuts the log before the first one.
+ * Invariant: `runs` covers the entries in (truncatedIndex, lastIndex], in order. There may be gaps during recovery,
+ * until it truncates the log at the first gap.
  */
 export class GroupLog implements HardState {
   replica: ReplicaId = 0;
   truncatedIndex: LogIndex = 0;
   truncatedTerm: Term = 0;
-  /** The hard state that was saved last since the start; zeros before that. */
+  /** The hard state that was last saved, or zeros if none has been saved since startup. */
   term: Term = 0;
   vote: ReplicaId = 0;
   commit: LogIndex = 0;
-  /** The records of the two newest checkpoints, in no order. */
+  /** The two newest checkpoints, in no particular order. */
   readonly checkpoints: (CheckpointPointer | null)[] = [null, null];
   readonly runs: Run[] = [];
 
@@ -31,7 +31,7 @@ export class GroupLog implements HardState {
     return runs.length === 0 ? this.truncatedIndex : (runs[runs.length - 1] as Run).endIndex - 1;
   }
 
-  /** Adds an entry, which replaces all from its index on. */
+  /** Appends an entry, first dropping any entries at or after its index. */
   append(entry: Entry): void {
     const { runs, table } = this;
     if (entry.index <= this.lastIndex) this.dropFrom(entry.index);
@@ -41,7 +41,7 @@ export class GroupLog implements HardState {
     table.append(run, entry);
   }
 
-  /** Drops the entries from `index` on. */
+  /** Drops the entries from `index` onward. */
   dropFrom(index: LogIndex): void {
     const { runs, table } = this;
     for (let run = runs.at(-1); run !== undefined && run.endIndex > index; run = runs.at(-1)) {
@@ -61,12 +61,12 @@ export class GroupLog implements HardState {
     this.truncatedTerm = term;
   }
 
-  /** The run with this entry, which must be in the log. */
+  /** Returns the run that contains this entry, which must be in the log. */
   runOf(index: LogIndex): Run {
     return this.runs[this.positionOf(index)] as Run;
   }
 
-  /** Bytes of the entries after `index`. Within a run all entries count as equally large. */
+  /** Returns the size of the entries after `index`, assuming that all entries in a run are the same size. */
   bytesAfter(index: LogIndex): number {
     let bytes = 0;
     for (const run of this.runs) bytes += run.bytesBetween(index + 1, run.endIndex);
@@ -85,7 +85,10 @@ export class GroupLog implements HardState {
     return a.index > b.index ? a : b;
   }
 
-  /** Newest first. Without a checkpoint that ends before the log begins: entries after it are missing. */
+  /**
+   * Returns the checkpoints, newest first. A checkpoint from before the start of the log is omitted, because the
+   * entries after it are missing.
+   */
   usableCheckpoints(): CheckpointPointer[] {
     return this.checkpoints
       .filter((pointer) => pointer !== null)
@@ -93,7 +96,7 @@ export class GroupLog implements HardState {
       .sort((a, b) => b.index - a.index);
   }
 
-  /** The slot for a new checkpoint: that of the same index, an empty one, or that of the older one. */
+  /** Chooses the slot for a new checkpoint: the slot with the same index, else an empty slot, else the older slot. */
   slotFor(checkpoint: CheckpointPointer): number {
     const [a, b] = this.checkpoints;
     if (a?.index === checkpoint.index) return 0;

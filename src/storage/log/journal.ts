@@ -1,10 +1,12 @@
 /**
- * The write-ahead journal: a preallocated file that is written as a ring (docs/decisions/0098-journal-and-generations.md).
+ * The write-ahead journal, a preallocated file that is used as a ring buffer
+ * (docs/decisions/0098-journal-and-generations.md).
  *
  * Invariants:
- * - The file never changes its size, so a sync writes no metadata.
- * - A write covers whole sectors, and only those whose batches a drain has made durable elsewhere.
- * - Positions count bytes since the journal was opened, so they only grow. It is opened empty: recovery ends with a drain.
+ * - The file's size never changes, so a sync doesn't have to write metadata.
+ * - A write covers whole sectors, and only overwrites batches that a drain has already made durable elsewhere.
+ * - Positions count the bytes since the journal was opened, so they only increase. The journal starts out empty,
+ *   because recovery ends with a drain.
  */
 import { assert, must, type BatchNumber } from '../../base/index.js';
 import {
@@ -24,7 +26,7 @@ const SEGMENTS = 4;
 const PAGE_BYTES = 4096;
 
 export interface JournalDeps {
-  /** The folder of the log. */
+  /** The log directory. */
   readonly logFolder: string;
   readonly files: Files;
   readonly crc32: Crc32;
@@ -33,10 +35,10 @@ export interface JournalDeps {
   readonly sync: boolean;
 }
 
-/** What a start finds. `header` is null if the file is missing or damaged. */
+/** The journal's contents at startup. `header` is null if the file is missing or corrupt. */
 export interface JournalFound {
   readonly header: JournalHeader | null;
-  /** The undamaged batches after the last drain, ascending. */
+  /** The intact batches after the last drain, in ascending order. */
   readonly batches: readonly JournalBatch[];
 }
 
@@ -52,17 +54,17 @@ export function readJournal(
 }
 
 export class Journal {
-  /** How much of the ring makes a drain due. It is also the largest batch. */
+  /** A drain is due once this much of the ring has been written. This is also the maximum batch size. */
   readonly segmentBytes: number;
   /** The end of the last batch. */
   position = 0;
-  /** What is before this position may be overwritten. */
+  /** Data before this position may be overwritten. */
   private drainedPosition = 0;
   private readonly ringBytes: number;
   private readonly header: JournalHeader;
   private file: OpenFile | null = null;
 
-  /** `found` is the header of the existing file. Without one, `open` creates a new file. */
+  /** `found` is the existing file's header. If it is null, `open` creates a new file. */
   constructor(
     private readonly deps: JournalDeps,
     private readonly found: JournalHeader | null,
@@ -86,7 +88,7 @@ export class Journal {
         done(error);
       });
     };
-    // If the process that created the file was killed, its name may not be durable yet.
+    // If the process that created the file was killed, the directory entry may not be durable yet.
     if (this.found) return files.syncFolder(logFolder, open);
     const write = writeByPage.bind(null, encodeJournalFile(this.header, crc32));
     writeAtomically(files, logFolder, FILE_NAME, write, open, 'private');
@@ -97,7 +99,10 @@ export class Journal {
     return !batch.isTooLarge && this.startOf(bytes) + bytes - this.drainedPosition <= this.ringBytes;
   }
 
-  /** The batch is durable at `done` if `log.sync` is on, or `mustSync` is set. Then so are all earlier ones. */
+  /**
+   * Writes a batch. If `log.sync` is on or `mustSync` is set, it and all earlier batches are durable when `done` is
+   * called.
+   */
   write(
     batch: JournalBatchWriter,
     number: BatchNumber,
@@ -126,7 +131,7 @@ export class Journal {
     else this.file.close(done);
   }
 
-  /** A batch that would cross the end of the ring starts the next lap. */
+  /** Returns where a batch of this size starts. A batch that would cross the end of the ring wraps to the beginning. */
   private startOf(bytes: number): number {
     const left = this.ringBytes - (this.position % this.ringBytes);
     return bytes <= left ? this.position : this.position + left;
@@ -134,8 +139,9 @@ export class Journal {
 }
 
 /**
- * Linux caches a file in folios as large as the write that created them, up to 2 MiB. Each later write to a large folio costs more
- * CPU time, and counts as a write of the whole folio in the statistics of the process.
+ * Writes the file one page at a time. Linux caches a file in folios as large as the write that created them, up to 2
+ * MiB. Every later write to a large folio costs more CPU time, and the process's I/O statistics count it as a write of
+ * the whole folio.
  */
 function writeByPage(bytes: Uint8Array, file: OpenFile, done: Done): void {
   let left = Math.ceil(bytes.length / PAGE_BYTES);

@@ -1,6 +1,7 @@
 /**
- * The logs of all groups of a node (docs/decisions/0098-journal-and-generations.md). Every change takes effect in memory at once,
- * and is added to the open batch. `flush` makes that durable, together with the changes of all other groups (log-writer.ts).
+ * Stores the logs of all of a node's groups (docs/decisions/0098-journal-and-generations.md). Every change takes effect
+ * in memory immediately and is added to the open batch. `flush` makes that batch durable for all groups at once
+ * (log-writer.ts).
  */
 import {
   assert,
@@ -32,13 +33,13 @@ import type { Recovery } from './recovery.js';
 import type { Watermark } from './watermark.js';
 
 export interface NodeLogStoreDeps extends LogWriterDeps {
-  /** The machine's boot id; '' when it is unknown or not needed. */
+  /** The machine's boot id, or '' if it is unknown or not needed. */
   readonly bootId: string;
   /** Calls `stopWriting`, and closes the files and stores. */
   readonly close: (done: Done) => void;
 }
 
-/** Records without which a replica can't be recovered, besides entries and checkpoints. */
+/** The records needed to recover a replica, other than its entries and checkpoints. */
 const DESCRIBING_KINDS = [
   RecordKind.replica,
   RecordKind.hardState,
@@ -73,14 +74,14 @@ export class NodeLogStore implements LogStore {
     this.records = this.writer.records;
     this.damagedRecords = deps.metrics.counter(
       'log_corrupt_records_total',
-      'Records of the log that were read back damaged.',
+      'Log records that were corrupt when they were read back.',
     );
     this.damagedRecords.inc(recovery.damagedRecords);
   }
 
   // --- Opening and closing ----------------------------------------------------------------------------------------
 
-  /** Writes the first batch: the conclusions of recovery become durable before anything acts on them. */
+  /** Writes the first batch, so that the results of recovery are durable before anything acts on them. */
   start(done: Done): void {
     const { newSuspects, hasNewLoss } = this.recovery;
     for (const { group, reason } of newSuspects) {
@@ -94,13 +95,13 @@ export class NodeLogStore implements LogStore {
       this.putNodeValue(VALUE_UNSYNCED, encodeUnsynced(sync ? '' : bootId));
     if (hasNewLoss) {
       this.putNodeValue(VALUE_LOST, this.lost.encode());
-      // Recovery may have lowered commit indexes, and the next one won't see why.
+      // Recovery may have lowered commit indexes. Persist them, because the next recovery won't see the cause.
       for (const { group, hardState } of this.recovered.groups) this.saveHardState(group, hardState);
     }
     this.writer.flushRecovered(done);
   }
 
-  /** Called when the store is ready: from now on fsynced batches advance the watermark. */
+  /** Called once the store is ready. From then on, fsynced batches advance the watermark. */
   attachWatermark(watermark: Watermark): void {
     this.writer.watermark = watermark;
   }
@@ -119,13 +120,13 @@ export class NodeLogStore implements LogStore {
     const tombstone = this.tombstoneOf(group);
     assert(
       replica > tombstone,
-      `group ${group}: replica ${replica} was removed (tombstone ${tombstone}) and never comes back`,
+      `group ${group}: replica ${replica} was removed (tombstone ${tombstone}) and cannot be recreated`,
     );
     const old = this.logs.get(group);
     if (old) {
       assert(
         replica > old.replica,
-        `group ${group}: replica ${replica} can't take the place of replica ${old.replica}`,
+        `group ${group}: replica ${replica} cannot replace replica ${old.replica}`,
       );
       this.erase(old);
     }
@@ -163,7 +164,7 @@ export class NodeLogStore implements LogStore {
 
   removeGroup(group: GroupId): void {
     const log = this.logOf(group);
-    // A replica whose id was damaged has id 0.
+    // A replica whose id record was corrupt has id 0.
     const replica = Math.max(log.replica, this.tombstoneOf(group));
     this.tombstones.set(group, replica);
     this.records.tombstone(group, replica);
@@ -181,7 +182,7 @@ export class NodeLogStore implements LogStore {
     log.replica = replica;
     this.records.replica(group, replica);
     this.writer.put();
-    // Writes every record that describes the group: those of a suspect replica may be damaged.
+    // Rewrite every record that describes the group, because a suspect replica's records may be corrupt.
     this.records.truncation(group, truncatedIndex, truncatedTerm);
     this.writer.put();
     this.writer.delete(group, RecordKind.suspect);
@@ -218,7 +219,7 @@ export class NodeLogStore implements LogStore {
       replica,
       hardState,
       configuration,
-      // Only a lower bound for the commit index, and the hard state is current.
+      // This is only used as a lower bound for the commit index, and the hard state is up to date.
       configurationIndex: 0,
       truncatedIndex,
       truncatedTerm,
@@ -245,7 +246,7 @@ export class NodeLogStore implements LogStore {
       if (entry.index !== index || entry.term < term) {
         assert(
           false,
-          `group ${group}: entry ${entry.index}/${entry.term} where ${index}/${term} or later belongs`,
+          `group ${group}: got entry ${entry.index}/${entry.term}, expected index ${index} and term ${term} or later`,
         );
       }
       term = entry.term;
@@ -288,7 +289,7 @@ export class NodeLogStore implements LogStore {
     );
     assert(
       index >= log.truncatedIndex,
-      `group ${group}: snapshot ${index} behind the truncation point ${log.truncatedIndex}`,
+      `group ${group}: snapshot ${index} is before the truncation point ${log.truncatedIndex}`,
     );
     this.writer.clear(log);
     log.truncate(index, term);
@@ -306,7 +307,7 @@ export class NodeLogStore implements LogStore {
     const newest = log.newestCheckpoint();
     assert(
       newest === null || checkpoint.index >= newest.index,
-      `group ${group}: checkpoint ${checkpoint.index} after ${newest?.index}`,
+      `group ${group}: checkpoint ${checkpoint.index} is older than ${newest?.index}`,
     );
     this.putCheckpoint(log, log.slotFor(checkpoint), checkpoint);
   }
@@ -322,11 +323,11 @@ export class NodeLogStore implements LogStore {
   truncatePrefix(group: GroupId, index: LogIndex, term: Term): void {
     const log = this.logOf(group);
     if (index <= log.truncatedIndex) return;
-    assert(index <= log.lastIndex, `group ${group}: truncation at ${index} behind the end ${log.lastIndex}`);
+    assert(index <= log.lastIndex, `group ${group}: truncation at ${index} is beyond the last index ${log.lastIndex}`);
     const newest = log.newestCheckpoint();
     assert(
       newest !== null && newest.index >= index,
-      `group ${group}: truncation at ${index} without a checkpoint that reaches so far`,
+      `group ${group}: truncation at ${index} is not covered by a checkpoint`,
     );
     log.truncate(index, term);
     this.records.truncation(group, index, term);
@@ -343,7 +344,7 @@ export class NodeLogStore implements LogStore {
     this.putNodeValue(VALUE_DISK, this.diskFailures.encode());
   }
 
-  /** With `log.sync` off the cause may be a loss of power, which says nothing about the disk. */
+  /** Does nothing if `log.sync` is off, because the cause may then be a power loss rather than a faulty disk. */
   private recordDiskFailure(): void {
     if (this.deps.sync && this.diskFailures.record(this.deps.clock.wallMs()))
       this.putNodeValue(VALUE_DISK, this.diskFailures.encode());
@@ -381,12 +382,12 @@ export class NodeLogStore implements LogStore {
     done: (error: Error | null, entries: Entry[] | null) => void,
   ): void {
     const log = this.logOf(group);
-    assert(lo < hi, `group ${group}: fetch [${lo}, ${hi})`);
+    assert(lo < hi, `group ${group}: empty fetch range [${lo}, ${hi})`);
     if (lo <= log.truncatedIndex) {
       this.deps.timers.soon(() => done(null, null));
       return;
     }
-    assert(lo <= log.lastIndex, `group ${group}: fetch of ${lo} after the end ${log.lastIndex}`);
+    assert(lo <= log.lastIndex, `group ${group}: fetch at ${lo} is beyond the last index ${log.lastIndex}`);
     this.deps.generations.read(log.runOf(lo), lo, hi, bytesMax, (error, entries) => {
       // The log was truncated or replaced by a snapshot during the scan, or the group has a new replica.
       if (this.logs.get(group) !== log || lo <= log.truncatedIndex) return done(null, null);
@@ -399,7 +400,7 @@ export class NodeLogStore implements LogStore {
     return this.logs.get(group)?.bytesAfter(after) ?? 0;
   }
 
-  // --- Parts ------------------------------------------------------------------------------------------------------
+  // --- Helpers ----------------------------------------------------------------------------------------------------
 
   private putCheckpoint(log: GroupLog, slot: number, checkpoint: CheckpointPointer): void {
     log.checkpoints[slot] = checkpoint;
@@ -413,7 +414,7 @@ export class NodeLogStore implements LogStore {
     this.writer.delete(log.group, RecordKind.checkpoint, slot);
   }
 
-  /** Deletes everything of a replica but its tombstone. */
+  /** Deletes all of a replica's data except its tombstone. */
   private erase(log: GroupLog): void {
     const { writer } = this;
     writer.clear(log);

@@ -1,13 +1,13 @@
 /**
- * Group commit: collects the changes of all groups in a batch, and makes one batch after the other durable.
+ * Group commit: collects the changes from all groups into batches, and makes the batches durable one at a time.
  *
  *   change ─► open batch ─ flush ─► one synced write to the journal ─► done ─► watermark
- *      └────► runs and state in memory ─ enough has collected ─► drain (drains.ts)
+ *      └────► runs and state in memory ─ enough has accumulated ─► drain (drains.ts)
  *
  * Invariants:
- * - Only one batch is in flight, so a later one never overtakes an earlier one. Changes go to the next batch meanwhile.
- * - Every batch has a number, one more than the last.
- * - Any error is final: every later flush fails with it, and the caller ends the process.
+ * - Only one batch is in flight, so batches are never reordered. Meanwhile, changes go into the next batch.
+ * - Batches are numbered consecutively.
+ * - Any error is fatal. Every later flush fails with the same error, and the caller exits the process.
  */
 import {
   assert,
@@ -27,12 +27,13 @@ import type { GroupLog } from './group-log.js';
 import { encodeUnsynced, VALUE_UNSYNCED } from './power-loss.js';
 import type { Watermark } from './watermark.js';
 
-/** A node with little traffic drains this long after a change, which frees its memory and the space of truncated logs. */
+/** A lightly loaded node drains this long after a change, to free memory and the disk space of truncated logs. */
 const DRAIN_DELAY_MS = 10_000;
 
 /**
- * A drain is also due when the batches, without their padding, reach this share of a segment. The process keeps several times a
- * drain's size in memory: each thread that writes to LevelDB has its own malloc arena, which doesn't shrink.
+ * A drain is also due when the batches, excluding padding, reach this fraction of a segment. The process retains
+ * several times a drain's size in memory, because each thread that writes to LevelDB has its own malloc arena, which
+ * never shrinks.
  */
 const DRAIN_DATA_SHARE = 1 / 2;
 
@@ -51,18 +52,18 @@ export class LogWriter {
   /** To add a record, encode it here and call `put`. */
   readonly records: RecordWriter;
   /**
-   * The open batch holds more than clients' writes, and must be fsynced even with `log.sync` off
-   * (docs/decisions/0034-without-fsync.md).
+   * Set if the open batch contains anything other than client writes, so that it must be fsynced even with `log.sync`
+   * off (docs/decisions/0034-without-fsync.md).
    */
   mustSync = false;
   writing = false;
-  /** Null only while the store is being opened: the first batch is durable before the watermark exists. */
+  /** Null only while the store is opening, because the first batch is made durable before the watermark is opened. */
   watermark: Watermark | null = null;
   private failure: Error | null = null;
 
   private open: JournalBatchWriter;
   private openEntries = 0;
-  /** The batch in flight, or the one before. */
+  /** The batch in flight, or the most recently written batch. */
   private spare: JournalBatchWriter;
   private lastNumber: BatchNumber;
   private durableNumber: BatchNumber = 0;
@@ -71,7 +72,7 @@ export class LogWriter {
   private onFlushed: Done | null = null;
 
   private readonly drains: Drains;
-  /** Logs whose hard state has changed since the last drain. It changes too often to encode a record each time. */
+  /** Logs whose hard state has changed since the last drain. It changes too often to encode a record every time. */
   private readonly changedHardStates = new Set<GroupLog>();
   /** The journal's position when the last drain began. */
   private drainPosition = 0;
@@ -82,7 +83,7 @@ export class LogWriter {
 
   private closed = false;
   private closing: Done | null = null;
-  /** With `log.sync` off: the last batch, which says that all writes are safe, was written. */
+  /** With `log.sync` off, whether the final batch has been written. That batch records that all writes are durable. */
   private isAllSafe = false;
 
   private readonly fsyncSeconds: Histogram;
@@ -90,7 +91,7 @@ export class LogWriter {
   private readonly batchBytes: Histogram;
   private readonly bypasses: Counter;
 
-  /** `lastNumber` is at least that of any batch that was ever written. */
+  /** `lastNumber` must be at least the number of every batch ever written. */
   constructor(
     private readonly deps: LogWriterDeps,
     lastNumber: BatchNumber,
@@ -101,18 +102,18 @@ export class LogWriter {
     this.spare = new JournalBatchWriter(journal.segmentBytes);
     this.lastNumber = lastNumber;
     this.drains = new Drains(deps, () => this.drainIfDue());
-    metrics.gaugeValue('log_sync_disabled', '1 when the log is not fsynced: power loss takes writes.', () =>
+    metrics.gaugeValue('log_sync_disabled', '1 if the log is not fsynced, so a power loss can lose writes.', () =>
       deps.sync ? 0 : 1,
     );
     this.fsyncSeconds = metrics.histogram(
       'log_fsync_seconds',
-      'Time to write and fsync one batch of the log.',
+      'Time to write and fsync one log batch.',
     );
-    this.batchEntries = metrics.histogram('log_batch_entries', 'Log entries in a batch.', {}, COUNT_BUCKETS);
-    this.batchBytes = metrics.histogram('log_batch_bytes', 'Bytes in a batch of the log.', {}, BYTES_BUCKETS);
+    this.batchEntries = metrics.histogram('log_batch_entries', 'Entries per log batch.', {}, COUNT_BUCKETS);
+    this.batchBytes = metrics.histogram('log_batch_bytes', 'Bytes per log batch.', {}, BYTES_BUCKETS);
     this.bypasses = metrics.counter(
       'log_journal_bypasses_total',
-      'Batches that went straight to LevelDB, because they were large or the journal was full.',
+      'Log batches written directly to LevelDB because they were too large or the journal was full.',
     );
   }
 
@@ -135,7 +136,7 @@ export class LogWriter {
   }
 
   saveHardState(log: GroupLog, state: HardState): void {
-    // A vote that is lost would be given twice; the commit index may be behind.
+    // A lost vote could be cast twice, so it must be fsynced. The commit index is allowed to lag.
     if (state.term !== log.term || state.vote !== log.vote) this.mustSync = true;
     log.term = state.term;
     log.vote = state.vote;
@@ -144,12 +145,12 @@ export class LogWriter {
     this.changedHardStates.add(log);
   }
 
-  /** The replica is gone: a drain must not write its hard state any more. */
+  /** Called when a replica is removed, so that drains no longer write its hard state. */
   forget(log: GroupLog): void {
     this.changedHardStates.delete(log);
   }
 
-  /** Adds the record that was encoded last. */
+  /** Adds the most recently encoded record to the batch. */
   put(): void {
     const { key, value } = this.records;
     this.open.put(key, value);
@@ -174,7 +175,7 @@ export class LogWriter {
       this.watermark?.failure ??
       (this.closed ? new StorageError('CLOSED', 'the log is closed') : null);
     if (failure === null && this.open.bytes > 0) return this.writeBatch(done);
-    // A write counts as in flight until `done` was called, so that no other can begin before.
+    // A write counts as in flight until `done` is called, so that no other write can start before then.
     this.writing = true;
     this.deps.timers.soon(() => {
       this.writing = false;
@@ -183,7 +184,10 @@ export class LogWriter {
     });
   }
 
-  /** Writes the first batch after a start. It is a drain, since the journal's old batches must not be overwritten before. */
+  /**
+   * Writes the first batch after startup. It is written as a drain, because the journal's old batches can't be
+   * overwritten until they are drained.
+   */
   flushRecovered(done: Done): void {
     this.endBatch(done);
     this.isInFlightSynced = true;
@@ -203,7 +207,7 @@ export class LogWriter {
     this.drainIfDue();
   }
 
-  /** Puts the open batch in flight, and begins the next one. */
+  /** Closes the open batch, marks it as in flight, and starts the next batch. */
   private endBatch(done: Done): JournalBatchWriter {
     const batch = this.open;
     this.open = this.spare;
@@ -233,7 +237,7 @@ export class LogWriter {
       if (this.isInFlightSynced) this.durableNumber = this.lastNumber;
     }
     done(error);
-    // The callback may have begun another write.
+    // The callback may have started another write.
     if (this.closing && !this.writing) this.closeNow(this.closing);
   };
 
@@ -244,7 +248,7 @@ export class LogWriter {
     this.drainIfDue();
   };
 
-  /** A drain can begin only between two batches. If the open one has changes, the next flush tries again. */
+  /** A drain can start only between batches. If the open batch has changes, the next flush tries again. */
   private drainIfDue(): void {
     const { drains } = this;
     const { position, segmentBytes } = this.deps.journal;
@@ -272,9 +276,9 @@ export class LogWriter {
 
   // ---- closing ---------------------------------------------------------------------------------------------------
 
-  /** Calls back once nothing is in flight, and the watermark is up to date. The caller closes the files and stores. */
+  /** Calls back once nothing is in flight and the watermark is up to date. The caller closes the files and stores. */
   stop(done: Done): void {
-    assert(!this.closed, 'the log is closed already');
+    assert(!this.closed, 'the log is already closed');
     this.closed = true;
     if (this.writing) this.closing = done;
     else this.closeNow(done);
@@ -285,7 +289,7 @@ export class LogWriter {
     const { watermark } = this;
     const isHealthy = watermark !== null && (this.failure ?? this.drains.failure) === null;
     if (!this.deps.sync && !this.isAllSafe && isHealthy) {
-      // One fsync at the end makes all earlier writes safe, too.
+      // One final fsync also makes all earlier writes durable.
       this.isAllSafe = true;
       this.records.nodeValue(VALUE_UNSYNCED, encodeUnsynced(''));
       this.put();

@@ -1,40 +1,41 @@
 /**
- * Remembers that whole replicas may have been lost with a part of the log. When batches are missing, a group without
- * records proves nothing: a replica of it may have been here that voted and acknowledged entries. If it were created
- * again with the same id, it could do so twice. So after such a loss the first attempt to create a replica of each
- * group is refused. Its leader then chooses a new id, which was certainly never used here.
+ * Records that entire replicas may have been lost along with part of the log. If batches are missing, the absence of a
+ * group's records proves nothing, because this node may have had a replica that voted and acknowledged entries.
+ * Recreating it with the same id could let it vote twice. After such a loss, the first attempt to create a replica of
+ * each group is therefore rejected. The group's leader then chooses a new id that this node has certainly never used.
  *
- * Stored as a value of the node: u8 1 | (u32 group, u32 highest replica id refused)… Group 2^32 - 1 stands for all
- * groups that are not listed.
+ * Stored as a node value, in which group 2^32 - 1 stands for all unlisted groups:
+ *
+ *   u8 1 | (u32 group, u32 highest rejected replica id)…
  */
 import { ByteReader, ByteWriter, type GroupId, type ReplicaId } from '../../base/index.js';
 
 export const VALUE_LOST = 'lost';
 const VERSION = 1;
-/** Instead of a group: no replica of an unlisted group was ever here. */
+/** A placeholder group id, which records that this node never had a replica of any unlisted group. */
 const ALL_OTHERS: GroupId = 0xffffffff;
 
 export class LostReplicas {
   private constructor(private readonly refused: Map<GroupId, ReplicaId> | null) {}
 
-  /** `value` is the stored one; undefined when the log never lost anything. */
+  /** Decodes the stored value, which is undefined if the log has never lost data. */
   static from(value: Uint8Array | undefined): LostReplicas {
     if (value === undefined) return new LostReplicas(null);
     const r = new ByteReader(value);
     const version = r.u8();
     if (version !== VERSION)
-      throw new RangeError(`lost replicas of version ${version}, this program reads ${VERSION}`);
+      throw new RangeError(`the lost replica record has version ${version}, but this build reads version ${VERSION}`);
     const refused = new Map<GroupId, ReplicaId>();
     while (r.remaining > 0) refused.set(r.u32(), r.u32());
     return new LostReplicas(refused);
   }
 
-  /** After a new loss, earlier refusals count no more: any replica may have been created since, and lost. */
+  /** A new loss invalidates earlier rejections, because any replica may have been created and lost since then. */
   static afterNewLoss(): LostReplicas {
     return new LostReplicas(new Map());
   }
 
-  /** Whether the log ever lost batches. */
+  /** Whether the log has ever lost batches. */
   get isPossible(): boolean {
     return this.refused !== null;
   }
@@ -44,14 +45,17 @@ export class LostReplicas {
     return replica <= (this.refused.get(group) ?? this.refused.get(ALL_OTHERS) ?? Infinity);
   }
 
-  /** The data folder is given to a new node, which had no replicas yet. Returns false when nothing was lost. */
+  /**
+   * Called when the data directory is assigned to a new node, which has had no replicas. Returns false if nothing was
+   * lost.
+   */
   clear(): boolean {
     this.refused?.clear();
     this.refused?.set(ALL_OTHERS, 0);
     return this.refused !== null;
   }
 
-  /** Returns false when the replica was refused before. */
+  /** Records a rejection. Returns false if the replica was already rejected. */
   refuse(group: GroupId, replica: ReplicaId): boolean {
     if (this.refused === null || replica <= (this.refused.get(group) ?? 0)) return false;
     this.refused.set(group, replica);

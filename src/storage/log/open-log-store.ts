@@ -1,13 +1,15 @@
 /**
- * Opens a node's log. The process may crash after any of these steps:
+ * Opens a node's log. It is safe to crash after any of these steps:
  *
- *   1 FORMAT is read: another format is refused before anything is touched
- *   2 the state's store is opened (its lock keeps a second process out)
- *   3 FORMAT is written if there is none
- *   4 state, watermark and journal are read, the journal is replayed, and the entries after the checkpoints are verified (recovery.ts)
- *   5 the first batch is written, as a drain: what the journal had, suspect replicas, and cuts. It is durable before anything
- *     acts on it. After a crash the suspects are found again, by these records or by the same damage
- *   6 the journal and watermark files are created if necessary. Not earlier, since that would hide that they were missing
+ *   1. Read FORMAT, and reject an unsupported format before touching anything.
+ *   2. Open the state store. Its lock keeps other processes out.
+ *   3. Write FORMAT if it doesn't exist.
+ *   4. Read the state, watermark and journal, replay the journal, and verify the entries after the checkpoints
+ *      (recovery.ts).
+ *   5. Write the first batch as a drain. It contains the journal's contents, the suspect marks and any log truncations,
+ *      and is durable before anything acts on it. After a crash, the suspect replicas are found again, either from
+ *      these records or from the same corruption.
+ *   6. Create the journal and watermark files if necessary. Creating them earlier would hide that they were missing.
  */
 import { KNOWN_VERSIONS, type MetricsRegistry, type VersionRange } from '../../base/index.js';
 import type {
@@ -34,7 +36,7 @@ import { StateStore, type StateFound } from './state-store.js';
 import { readWatermark, Watermark, type WatermarkFound } from './watermark.js';
 
 export interface LogStoreDeps {
-  /** The data folder, with FORMAT, WATERMARK and `log/`. */
+  /** The data directory, which contains FORMAT, WATERMARK and `log/`. */
   readonly folder: string;
   readonly openStore: OpenOrderedStore;
   readonly logSizes: LogSizes;
@@ -45,9 +47,11 @@ export interface LogStoreDeps {
   readonly timers: Timers;
   readonly logger: Logger;
   readonly metrics: MetricsRegistry;
-  /** False is unsafe: clients' writes are not fsynced, and a loss of power loses acknowledged ones. */
+  /**
+   * Setting this to false is unsafe. Client writes then aren't fsynced, and a power loss can lose acknowledged writes.
+   */
   readonly sync: boolean;
-  /** Cluster versions that this build knows. Only tests set it. */
+  /** The cluster versions that this build supports. Only tests set this. */
   readonly versions?: VersionRange;
 }
 
@@ -61,9 +65,9 @@ export function openLogStore(
 class Opening {
   private readonly deps: LogStoreDeps & { readonly logFolder: string };
   private readonly generations: Generations;
-  /** What was opened so far. No closure may refer to this object, which has the content of the journal. */
+  /** Closes what has been opened so far. These closures must not capture `this`, which holds the journal's contents. */
   private readonly closers: Step[] = [];
-  // The steps set these.
+  // These fields are set by the steps in `run`.
   private hasFormat = false;
   private state!: StateStore;
   private stateFound!: StateFound;
@@ -85,7 +89,7 @@ class Opening {
     const { files, folder, logFolder, versions = KNOWN_VERSIONS } = deps;
     const slash = folder.lastIndexOf('/');
     const parent = slash < 0 ? '.' : slash === 0 ? '/' : folder.slice(0, slash);
-    // The name of a new folder must be durable, too, or a loss of power may lose the folder.
+    // A new directory's entry must be durable too, or a power loss could remove the directory.
     const makeFolders: Step[] = [
       (next) => files.makeFolder(`${logFolder}/state`, next),
       (next) => files.syncFolder(logFolder, next),
@@ -118,7 +122,7 @@ class Opening {
       (next) => this.generations.load(next),
       (next) => this.recover(next),
       (next) => this.generations.removeOrphans(next),
-      // They may have been removed from a folder that has a FORMAT.
+      // The subdirectories may have been removed even though FORMAT exists.
       (next) => runSteps(this.hasFormat && this.stateFound.isEmpty ? makeFolders : [], next),
       (next) => this.startLog(next),
       (next) => this.journal.open(next),
@@ -178,7 +182,7 @@ class Opening {
   }
 }
 
-/** A callback that keeps its value, and passes its error on. */
+/** Returns a callback that stores its value with `keep` and passes its error to `done`. */
 function keeping<T>(keep: (value: T) => unknown, done: Done): (error: Error | null, value: T) => void {
   return (error, value) => {
     keep(value);
@@ -186,7 +190,7 @@ function keeping<T>(keep: (value: T) => unknown, done: Done): (error: Error | nu
   };
 }
 
-/** Runs all steps from the last to the first, whatever fails, and passes on the first error. */
+/** Runs all closers in reverse order, even if some fail, and reports the first error. */
 function closeAll(closers: readonly Step[], done: Done, firstError: Error | null = null): void {
   const last = closers.at(-1);
   if (last === undefined) done(firstError);
@@ -194,7 +198,7 @@ function closeAll(closers: readonly Step[], done: Done, firstError: Error | null
 }
 
 function report(logger: Logger, recovery: Recovery): void {
-  if (recovery.damagedRecords > 0) logger.error('damaged log records', { count: recovery.damagedRecords });
+  if (recovery.damagedRecords > 0) logger.error('corrupt log records', { count: recovery.damagedRecords });
   for (const { group, replica, suspect } of recovery.node.groups) {
     if (suspect !== null) logger.error('replica is suspect', { group, replica, reason: suspect });
   }

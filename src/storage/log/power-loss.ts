@@ -1,9 +1,11 @@
 /**
- * Finds out whether power was lost while clients' writes were not fsynced (`log.sync` off). Then the last writes that
- * the log acknowledged may be missing (docs/decisions/0034-without-fsync.md). The operating system has a new boot id
- * after each start of the machine. A process that was merely killed left its writes with the operating system.
+ * Detects a power loss that happened while client writes weren't being fsynced (`log.sync` off). The most recently
+ * acknowledged writes may then be missing (docs/decisions/0034-without-fsync.md). Detection uses the operating system's
+ * boot id, which changes on every reboot. If only the process was killed, its writes are still in the page cache.
  *
- * Stored as a value of the node: u8 1 | string16 boot id under which writes were not fsynced; '' when all are safe
+ * Stored as a node value:
+ *
+ *   u8 1 | string16 boot id during which writes weren't fsynced, or '' if all writes are durable
  */
 import { ByteReader, ByteWriter, decodeUtf8 } from '../../base/index.js';
 import type { Files } from '../../ports/index.js';
@@ -13,7 +15,9 @@ const VERSION = 1;
 const BOOT_ID_FILE = '/proc/sys/kernel/random/boot_id';
 const REASON = /^power was lost while log\.sync was off \(found in boot ([^)]+)\)/;
 
-/** '' where the system doesn't tell: then a loss is found by what the leader says (group/lost-entries.ts). */
+/**
+ * Returns '' if the system has no boot id. A loss is then detected from the leader's messages (group/lost-entries.ts).
+ */
 export function readBootId(files: Files, done: (bootId: string) => void): void {
   files.readAll(BOOT_ID_FILE, (_, bytes) => done(bytes === null ? '' : decodeUtf8(bytes).trim()));
 }
@@ -30,16 +34,16 @@ export function decodeUnsynced(bytes: Uint8Array | undefined): string {
   const r = new ByteReader(bytes);
   const version = r.u8();
   if (version !== VERSION)
-    throw new RangeError(`unsynced writes of version ${version}, this program reads ${VERSION}`);
+    throw new RangeError(`the unsynced writes record has version ${version}, but this build reads version ${VERSION}`);
   return r.string16();
 }
 
-/** The reason that is stored for a suspect replica. */
+/** Returns the reason to store for a replica that a power loss made suspect. It must match `REASON`. */
 export function powerLossReason(bootId: string): string {
-  return `power was lost while log.sync was off (found in boot ${bootId}): it may lack writes that it acknowledged`;
+  return `power was lost while log.sync was off (found in boot ${bootId}): acknowledged writes may be missing`;
 }
 
-/** The boot id in which a loss of power made the replica suspect; null if it isn't suspect, or for another reason. */
+/** Returns the boot id in which a power loss was detected, or null if the replica isn't suspect for that reason. */
 export function powerLossOf(suspect: string | null): string | null {
   return (suspect === null ? null : REASON.exec(suspect)?.[1]) ?? null;
 }

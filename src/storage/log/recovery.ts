@@ -1,9 +1,9 @@
 /**
- * Recovers a node's log from its state and its journal. The rules are in the table of docs/internals/formats.md. A loss that may have hit
- * any group makes all replicas of the node suspect. Damage inside a group makes only its replica suspect, and its log is cut
- * before the first damaged entry.
+ * Recovers a node's log from its state store and journal, following the rules in docs/internals/formats.md. A loss that
+ * could affect any group makes all of the node's replicas suspect. Corruption within one group makes only that group's
+ * replica suspect, and its log is truncated just before the first corrupt entry.
  *
- * All conclusions become changes of the state and the runs, which the opening drain writes.
+ * All results are recorded as changes to the state and the runs, which the first drain writes.
  */
 import {
   isImplausible,
@@ -40,23 +40,23 @@ import type { WatermarkFound } from './watermark.js';
 export interface Recovery {
   readonly node: RecoveredNode;
   readonly logs: Map<GroupId, GroupLog>;
-  /** No batch was ever written with a higher number. */
+  /** An upper bound on the number of any batch ever written. */
   readonly lastBatch: BatchNumber;
-  /** Replicas that this recovery found suspect, to be stored in the first batch. */
+  /** The replicas that this recovery found to be suspect. They are recorded in the first batch. */
   readonly newSuspects: readonly { readonly group: GroupId; readonly reason: string }[];
-  /** This recovery found that changes are missing which may have belonged to any group. Stored in the first batch, too. */
+  /** Whether this recovery found missing changes that could belong to any group. Also recorded in the first batch. */
   readonly hasNewLoss: boolean;
   readonly damagedRecords: number;
 }
 
-/** What a start has read. */
+/** The data that was read from disk at startup. */
 export interface LogFound {
   readonly state: StateFound;
   readonly journal: JournalFound;
   readonly watermark: WatermarkFound;
 }
 
-/** Its steps are the constructor, `refusal`, a verification of the entries by the caller, and `finish`. */
+/** Usage: construct it, check `refusal`, verify the entries, and call `finish`. */
 export class LogRecovery {
   private readonly reader: RecordReader;
   private readonly groups = new Map<GroupId, GroupRecovery>();
@@ -75,36 +75,36 @@ export class LogRecovery {
     this.reader = new RecordReader(crc32);
     this.lastReplayed = found.state.drained;
     const { records } = found.state;
-    // The journal changes runs by their entries, and all other records by their keys.
+    // Load runs before replaying the journal, which modifies them through entries. It replaces other records by key.
     for (const record of records.values()) if (record.key[4] === RecordKind.run) this.onRecord(record);
     this.replayJournal();
     for (const record of records.values()) if (record.key[4] !== RecordKind.run) this.onRecord(record);
     for (const group of this.groups.values()) group.truncate();
   }
 
-  /** Whether clients' writes were not fsynced before the last stop. */
+  /** Whether the previous run stopped with client writes that hadn't been fsynced. */
   get hasUnsynced(): boolean {
     return this.unsyncedIn !== '';
   }
 
-  /** Why the node can't start, even with all its replicas replaced; null if it can. */
+  /** The error that prevents the node from starting even if all its replicas are replaced, or null. */
   get refusal(): StorageError | null {
     const { state, watermark } = this.found;
     if (state.isEmpty && watermark.kind === 'batch' && watermark.batch > 0)
       return new StorageError(
         'LOG_MISSING',
-        'the log is empty although batches were written: it was removed or replaced',
+        'the log is empty although data was written to it; it was probably removed or replaced',
       );
     if (this.damagedNodeRecord === null) return null;
     return new StorageError(
       'DAMAGED_NODE_RECORD',
-      `the node's record "${this.damagedNodeRecord}" is damaged`,
+      `the node record "${this.damagedNodeRecord}" is corrupt`,
     );
   }
 
   readonly firstIndexToVerify = (group: GroupId): LogIndex => this.groupOf(group).firstIndexToVerify;
 
-  /** `damaged` has the first bad index of each run that failed its verification. */
+  /** `damaged` maps each run that failed verification to its first bad index. */
   finish(damaged: ReadonlyMap<Run, LogIndex>, bootId: string): Recovery {
     const { state, journal } = this.found;
     const tombstones = new Map<GroupId, ReplicaId>();
@@ -122,7 +122,8 @@ export class LogRecovery {
     const newSuspects: { group: GroupId; reason: string }[] = [];
     const groups = replicas.map((each): RecoveredGroup => {
       const { group, problem } = each.finish(damaged, state.loss === null);
-      // Damage inside a group may follow from a loss, so the loss is the reason to show. The meta group is always fsynced.
+      // Prefer the node-wide loss as the reason, since it may have caused the group's corruption. A power loss doesn't
+      // affect the meta group, which is always fsynced.
       const reason =
         loss ?? problem ?? (lostPower && group.group !== META_GROUP ? powerLossReason(bootId) : null);
       if (group.suspect !== null || reason === null) return group;
@@ -143,22 +144,22 @@ export class LogRecovery {
     return decodeUnsynced(this.values.get(VALUE_UNSYNCED));
   }
 
-  /** The last batch that is known to have been durable. Any later one may have been torn by a power loss. */
+  /** The last batch that is known to have been durable. A power loss may have torn any later batch. */
   private get lastDurable(): BatchNumber {
     const { journal, watermark } = this.found;
     return Math.max(watermark.kind === 'batch' ? watermark.batch : 0, journal.batches.at(-1)?.durable ?? 0);
   }
 
-  /** Why changes of any group may be missing; null if none is. */
+  /** Returns the reason why any group's changes may be missing, or null if nothing was lost. */
   private findLoss(isBlank: boolean): string | null {
     const { state, journal, watermark } = this.found;
     if (this.lastDurable > this.lastReplayed)
-      return `log batch ${this.lastReplayed + 1} is missing or damaged, but batch ${this.lastDurable} was durable`;
-    // The first start was interrupted. Until the watermark exists a node writes nothing of its own, so it has lost nothing.
+      return `log batch ${this.lastReplayed + 1} is missing or corrupt, but batch ${this.lastDurable} was durable`;
+    // The first startup was interrupted. A node writes no data until the watermark exists, so nothing was lost.
     if (isBlank && watermark.kind !== 'batch') return null;
     if (watermark.kind === 'absent') return 'the watermark file is missing';
-    if (watermark.kind === 'damaged') return 'the watermark file is damaged';
-    return journal.header === null ? 'the journal file is missing or damaged' : state.loss;
+    if (watermark.kind === 'damaged') return 'the watermark file is corrupt';
+    return journal.header === null ? 'the journal file is missing or corrupt' : state.loss;
   }
 
   private replayJournal(): void {
@@ -181,7 +182,7 @@ export class LogRecovery {
         this.state.delete(key);
       },
     };
-    // After a gap, entries and votes could contradict what is before it. The node's values and tombstones can't.
+    // After a gap, entries and votes could contradict earlier data, but node values and tombstones are safe to replay.
     const ignore = (): void => undefined;
     const afterDamage: JournalVisitor = {
       entry: ignore,
@@ -192,7 +193,8 @@ export class LogRecovery {
       },
       delete: ignore,
     };
-    // Without the state's mark it is unknown which batches are stale. Only the last consecutive ones have no outdated values.
+    // Without the state's drain mark, it is unknown which batches are stale. Only the last consecutive sequence of
+    // batches is sure to have no outdated values.
     const { batches } = this.found.journal;
     const isAfterGap = ({ number }: JournalBatch, i: number): boolean =>
       batches[i - 1]?.number !== number - 1;
@@ -208,7 +210,7 @@ export class LogRecovery {
     }
   }
 
-  /** A damaged record is deleted, so that it isn't held against a new replica later on. */
+  /** Loads a record. A corrupt record is deleted, so that it doesn't make a future replica suspect. */
   private onRecord({ key, value }: StoreRecord): void {
     const at: RecordKey = { group: 0, kind: 0, index: 0 };
     const isReadable = readRecordKey(key, at);
@@ -222,7 +224,7 @@ export class LogRecovery {
     if (!isReadable) this.damagedNodeRecord ??= 'unreadable key';
     else if (at.kind === RecordKind.tombstone) this.damagedNodeRecord ??= `tombstone of group ${at.group}`;
     this.damagedRecords++;
-    // A damaged reason still says that the replica is suspect.
+    // Keep a corrupt suspect record, because it still shows that the replica is suspect.
     if (at.kind !== RecordKind.suspect) this.state.delete(key);
   }
 
@@ -244,11 +246,11 @@ class GroupRecovery {
   private hardState: HardState | null = null;
   private configuration: { index: LogIndex; configuration: Configuration } | null = null;
   private truncation: { index: LogIndex; term: Term } | null = null;
-  /** Why the replica is suspect, as stored at an earlier start. */
+  /** The suspect reason that an earlier run stored. */
   private storedReason: string | null = null;
   /** The first problem that this recovery has found. */
   private problem: string | null = null;
-  /** The keys of all records but runs and the tombstone. */
+  /** The keys of all records except runs and the tombstone. */
   private readonly keys: Uint8Array[] = [];
   private hasWholeRecords = false;
 
@@ -258,20 +260,24 @@ class GroupRecovery {
     private readonly reader: RecordReader,
   ) {}
 
-  /** A removal leaves only the tombstone, so other records are a later replica's even if its id is damaged. */
+  /**
+   * Removing a replica leaves only the tombstone, so any other records belong to a later replica, even if its id is
+   * corrupt.
+   */
   get hasReplica(): boolean {
     return this.hasWholeRecords && (this.replica ?? Infinity) > (this.tombstone ?? -1);
   }
 
   /**
-   * A start doesn't need the entries that the newest checkpoint covers, so they are checked only when they are read
-   * (docs/decisions/0102-restarts.md). A suspect replica's are checked now: a recovery may build on its log.
+   * Startup doesn't need the entries that the newest checkpoint covers, so they are verified only when they are read
+   * (docs/decisions/0102-restarts.md). All of a suspect replica's entries are verified now, because recovering from
+   * lost quorum may rely on its log.
    */
   get firstIndexToVerify(): LogIndex {
     return this.storedReason === null ? (this.log.newestCheckpoint()?.index ?? 0) + 1 : 0;
   }
 
-  /** Returns false for a damaged record. Runs must come in the order of their keys. */
+  /** Loads a record, and returns false if it is corrupt. Runs must be passed in key order. */
   onRecord(at: RecordKey, key: Uint8Array, value: Uint8Array): boolean {
     const isWhole = this.decode(at, key, value);
     if (at.kind === RecordKind.run || at.kind === RecordKind.tombstone) return isWhole;
@@ -280,26 +286,26 @@ class GroupRecovery {
     return isWhole;
   }
 
-  /** Drops the entries that are before the truncation point. The journal doesn't do that. */
+  /** Drops the entries before the truncation point, which replaying the journal doesn't do. */
   truncate(): void {
     const { log, truncation } = this;
-    // Runs count only now, since the journal may have dropped them.
+    // Count runs only now, because replaying the journal may have dropped them.
     this.hasWholeRecords ||= log.runs.length > 0;
     if (truncation !== null) return log.truncate(truncation.index, truncation.term);
-    // The beginning of the log is unknown, so only the newest checkpoint can be used.
-    this.problem ??= 'the truncation point is missing or damaged';
+    // The start of the log is unknown, so only the newest checkpoint can be used.
+    this.problem ??= 'the truncation point is missing or corrupt';
     const newest = log.newestCheckpoint();
     log.dropFrom(0);
     log.truncate(newest?.index ?? 0, newest?.term ?? 0);
   }
 
-  /** Deletes what is left of a replica that is gone. */
+  /** Deletes the leftover records of a removed replica. */
   erase(state: StateStore): void {
     this.log.dropFrom(0);
     for (const key of this.keys) state.delete(key);
   }
 
-  /** Without `isStateWhole` replaced entries may have come back, so none counts as committed. */
+  /** If `isStateWhole` is false, overwritten entries may have reappeared, so no entry is treated as committed. */
   finish(
     damaged: ReadonlyMap<Run, LogIndex>,
     isStateWhole: boolean,
@@ -310,8 +316,8 @@ class GroupRecovery {
     const lastTerm = log.runs.at(-1)?.term ?? truncatedTerm;
     const state = { term: 0, vote: 0, commit: 0, ...this.hardState };
     this.check(lastTerm);
-    // A replica with a term that no other can reach would ignore every leader. It is suspect, so it won't vote again
-    // in any term.
+    // A replica with an implausibly high term would ignore every leader. Resetting the term is safe, because the
+    // replica is suspect and will never vote again.
     if (isImplausible(lastTerm, state.term)) state.term = 0;
     const term = Math.max(state.term, lastTerm);
     log.replica = this.replica ?? 0;
@@ -320,7 +326,7 @@ class GroupRecovery {
       replica: log.replica,
       hardState: {
         term,
-        // A vote belongs to its term. When the term had to be raised it is unknown whom this replica voted for.
+        // A vote is only valid for its term. If the term had to be raised, this replica's vote is unknown.
         vote: term === state.term ? state.vote : 0,
         commit: Math.min(Math.max(isStateWhole ? state.commit : 0, truncatedIndex), lastIndex),
       },
@@ -354,11 +360,11 @@ class GroupRecovery {
       case RecordKind.tombstone:
         return (this.tombstone = r.tombstone(key, value)) !== null;
       case RecordKind.suspect:
-        this.storedReason = r.suspect(key, value) ?? 'it was found suspect earlier (the reason is damaged)';
+        this.storedReason = r.suspect(key, value) ?? 'it was marked suspect earlier, but the stored reason is corrupt';
         return r.isWhole(key, value);
       case RecordKind.run: {
         const fields = r.run(key, value);
-        if (fields === null) this.problem ??= `the record of the log entries from ${index} on is damaged`;
+        if (fields === null) this.problem ??= `the record for the log entries starting at ${index} is corrupt`;
         if (fields === null) return false;
         // Runs overlap only if the state has lost a change.
         log.dropFrom(index);
@@ -383,9 +389,9 @@ class GroupRecovery {
       if (run.firstIndex !== next)
         return cut(next, `log entries ${next} to ${run.firstIndex - 1} are missing`);
       if (run.term < term)
-        return cut(next, `the term falls from ${term} to ${run.term} at log entry ${next}`);
+        return cut(next, `the term decreases from ${term} to ${run.term} at log entry ${next}`);
       if (damagedIndex !== undefined)
-        return cut(damagedIndex, `log entry ${damagedIndex} is missing or damaged`);
+        return cut(damagedIndex, `log entry ${damagedIndex} is missing or corrupt`);
       next = run.endIndex;
       term = run.term;
     }
@@ -393,19 +399,19 @@ class GroupRecovery {
 
   private check(lastTerm: Term): void {
     const { log, hardState } = this;
-    if (this.replica === null) this.problem ??= 'the record of its replica id is missing or damaged';
-    if (hardState === null) this.problem ??= 'the hard state (term and vote) is missing or damaged';
+    if (this.replica === null) this.problem ??= 'the replica id record is missing or corrupt';
+    if (hardState === null) this.problem ??= 'the hard state (term and vote) is missing or corrupt';
     else if (hardState.term < lastTerm) {
       this.problem ??= `the stored term is ${hardState.term}, but the log reached term ${lastTerm}`;
     } else if (isImplausible(lastTerm, hardState.term)) {
       this.problem ??=
-        `the stored term is ${hardState.term}, which no election can have reached since the log's last, ` +
-        `${lastTerm}: it came with a message that no Quorate node sent`;
+        `the stored term ${hardState.term} is implausibly far ahead of the log's last term ` +
+        `${lastTerm}; it must have come from a message that no Quorate node sent`;
     }
-    if (this.configuration === null) this.problem ??= 'the configuration is missing or damaged';
+    if (this.configuration === null) this.problem ??= 'the configuration is missing or corrupt';
     if (hardState !== null && hardState.commit > log.lastIndex)
       this.problem ??= `the log ends at ${log.lastIndex}, but ${hardState.commit} was committed`;
     if (log.truncatedIndex > 0 && log.usableCheckpoints().length === 0)
-      this.problem ??= `the log begins after ${log.truncatedIndex} and no checkpoint reaches that far`;
+      this.problem ??= `the log begins after ${log.truncatedIndex}, but no checkpoint covers the entries before that`;
   }
 }

@@ -1,4 +1,4 @@
-/** Changes the runs of all groups, and keeps their records in the state and the generations' counts up to date. */
+/** Modifies the runs of all groups, and keeps the runs' state records and the generations' accounting up to date. */
 import { ByteWriter, type GroupId, type LogIndex, type Term } from '../../base/index.js';
 import {
   EntryPack,
@@ -17,7 +17,7 @@ import type { StateStore } from './state-store.js';
 export class RunTable {
   /** Runs that are only in memory. */
   private unplaced: Run[] = [];
-  /** The buffers of packs are used again, so that they cause no full garbage collections. */
+  /** Pack buffers are reused so that they don't trigger full garbage collections. */
   private readonly spareBuffers: ByteWriter[] = [];
   private spareBytes = 0;
   private readonly records: RecordWriter;
@@ -31,7 +31,7 @@ export class RunTable {
     this.records = new RecordWriter(crc32);
   }
 
-  /** A run that recovery found in the state. */
+  /** Loads a run that recovery found in the state store. */
   load(group: GroupId, firstIndex: LogIndex, fields: RunFields): Run {
     const run = Object.assign(new Run(group, firstIndex, fields.term), fields);
     this.generations.hold(run);
@@ -60,7 +60,7 @@ export class RunTable {
     pack.add(entry);
   }
 
-  /** Keeps only the entries of [firstIndex, endIndex). */
+  /** Keeps only the entries in [firstIndex, endIndex). */
   trim(run: Run, firstIndex: LogIndex, endIndex: LogIndex): void {
     this.forget(run);
     run.isOpen &&= endIndex === run.endIndex;
@@ -76,17 +76,17 @@ export class RunTable {
     run.isOpen = false;
   }
 
-  /** Takes a run out of its generation. `packs` have its entries, and the next drain writes them. */
+  /** Removes a run from its generation. `packs` contains its entries, which the next drain writes. */
   relocate(run: Run, packs: EntryPack[]): void {
     this.forget(run);
     run.generation = 0;
     run.packs = packs;
-    // Trimming may have left a poor estimate, by which the run's next generation would seem sparse, too.
+    // Trimming may have left an inaccurate size estimate, which would make the run's next generation look sparse too.
     run.bytes = run.packedBytes;
     this.unplaced.push(run);
   }
 
-  /** For a drain: gives all runs that are only in memory a place in the current generation, and returns them in that order. */
+  /** Assigns all memory-only runs to the current generation for a drain, and returns them in that order. */
   placeAll(): Run[] {
     for (const run of this.unplaced) if (run.count === 0) this.freePacks(run);
     const runs = this.unplaced.filter((run) => run.count > 0);
@@ -103,7 +103,7 @@ export class RunTable {
     return runs;
   }
 
-  /** The run's entries are in its generation, or not needed any more. */
+  /** Frees a run's packs once its entries are in its generation or are no longer needed. */
   freePacks(run: Run): void {
     for (const { w } of run.packs ?? []) {
       if (w.buffer.length < PACK_BYTES / 64 || this.spareBytes > this.spareBytesMax) continue;
@@ -114,7 +114,7 @@ export class RunTable {
   }
 
   private takeBuffer({ data }: Entry): ByteWriter {
-    // The pack of a large entry has only a header.
+    // A large entry's pack buffer holds only a header, so it doesn't need a spare buffer.
     const spare = data.length < PACK_BYTES ? this.spareBuffers.pop() : undefined;
     this.spareBytes -= spare?.buffer.length ?? 0;
     return spare ?? new ByteWriter(64);

@@ -1,24 +1,25 @@
 /**
- * Runs, the unit in which the log keeps track of entries (docs/decisions/0098-journal-and-generations.md).
+ * Runs are the unit in which the log store tracks entries (docs/decisions/0098-journal-and-generations.md).
  *
  *   in memory ─ a drain begins ─► placed in a generation ─ its entries are written ─► only in the generation
  *       ▲                                                                                      │
  *       └───────────────────────────────────── relocated ──────────────────────────────────────┘
  *
- * A run can be trimmed or dropped at any stage. Its packs are never changed, so they may have entries outside of its range.
+ * A run can be trimmed or dropped at any stage. Its packs are never modified, so they may contain entries outside its
+ * range.
  */
 import type { GroupId, LogIndex, Term } from '../../base/index.js';
 import type { EntryPack, RunFields } from '../../codec/index.js';
 
-/** A group's consecutive entries of one term. */
+/** Consecutive entries from one group and one term. */
 export class Run implements RunFields {
-  /** 0 once it was dropped. */
+  /** The number of entries, or 0 once the run has been dropped. */
   count = 0;
   bytes = 0;
-  /** 0 while it is only in memory. */
+  /** The run's generation, or 0 while the run is only in memory. */
   generation = 0;
   number = 0;
-  /** Null once its entries are in the generation. */
+  /** Null once the run's entries have been written to the generation. */
   packs: EntryPack[] | null = null;
   /** Whether entries may be appended. */
   isOpen = false;
@@ -33,12 +34,14 @@ export class Run implements RunFields {
     return this.firstIndex + this.count;
   }
 
-  /** What a drain writes for it. That is more than `bytes` if it was trimmed inside a pack. */
+  /**
+   * The bytes that a drain writes for this run. This exceeds `bytes` if the run was trimmed in the middle of a pack.
+   */
   get packedBytes(): number {
     return (this.packs ?? []).reduce((sum, pack) => sum + pack.bytes, 0);
   }
 
-  /** An estimate for the part of [lo, hi) that is in this run. */
+  /** Estimates the size of this run's entries in [lo, hi). */
   bytesBetween(lo: LogIndex, hi: LogIndex): number {
     const count = Math.min(hi, this.endIndex) - Math.max(lo, this.firstIndex);
     return count <= 0 ? 0 : Math.round((this.bytes * count) / this.count);

@@ -1,9 +1,9 @@
 /**
- * The store with the log's state: all records but the entries (codec/disk/records.ts). Changes are collected here, the last one
- * for each key, until a drain writes them.
+ * The state store holds all of the log's records except the entries (codec/disk/records.ts). Changes are buffered here,
+ * keeping only the latest for each key, until a drain writes them.
  *
- * LevelDB may silently drop batches of its own log file. So every write has a mark with a checksum over all records, which
- * shows any loss that a later write has not made good.
+ * LevelDB can silently drop batches from its own log file. Every write therefore includes a drain mark with a checksum
+ * over all records, which reveals any loss that a later write hasn't repaired.
  */
 import { copyBytes, type BatchNumber } from '../../base/index.js';
 import {
@@ -16,24 +16,24 @@ import {
 } from '../../codec/index.js';
 import type { Crc32, Done, OrderedStore, StoreRecord } from '../../ports/index.js';
 
-/** By `idOf` their keys. A value of null deletes. */
+/** Changes keyed by `idOf(key)`. A null value is a deletion. */
 export type StateChanges = Map<string, { readonly key: Uint8Array; readonly value: Uint8Array | null }>;
 
 export interface StateFound {
-  /** By `idOf` their keys, in the order of keys. Without the mark. */
+  /** All records except the drain mark, keyed by `idOf(key)`, in key order. */
   readonly records: Map<string, StoreRecord>;
   readonly isEmpty: boolean;
-  /** The last batch that was drained; 0 if that is unknown. */
+  /** The last batch that was drained, or 0 if it is unknown. */
   readonly drained: BatchNumber;
-  /** Why records may be missing or out of date; null if none is. */
+  /** The reason why records may be missing or outdated, or null if they are complete. */
   readonly loss: string | null;
 }
 
-/** Above every key: the node's group number, and a kind that no record has. */
+/** Sorts after every key. It consists of the node's group number and a record kind that is never used. */
 const END_OF_KEYS = Uint8Array.of(0xff, 0xff, 0xff, 0xff, 0xff);
 const MARK_ID = idOf(recordKey(NODE_GROUP, RecordKind.drainMark, 0));
 
-/** A key as a string, for maps. */
+/** Converts a key to a string for use in maps. */
 export function idOf(key: Uint8Array): string {
   let id = '';
   for (const byte of key) id += String.fromCharCode(byte);
@@ -42,7 +42,7 @@ export function idOf(key: Uint8Array): string {
 
 export class StateStore {
   private changes: StateChanges = new Map();
-  /** What each record in the store adds to `checksum`. */
+  /** Each stored record's contribution to `checksum`. */
   private readonly digests = new Map<string, number>();
   private checksum = 0;
 
@@ -60,13 +60,13 @@ export class StateStore {
       for (const [id, { key, value }] of records) this.count(id, key, value);
       const mark = stored && new RecordReader(this.crc32).drainMark(stored.key, stored.value);
       let loss: string | null = null;
-      if (!mark && all.length > 0) loss = "the mark of the log's state is missing or damaged";
-      else if (mark && mark.checksum !== this.checksum) loss = "records of the log's state are missing";
+      if (!mark && all.length > 0) loss = "the drain mark in the log's state store is missing or corrupt";
+      else if (mark && mark.checksum !== this.checksum) loss = "records are missing from the log's state store";
       done(error, { records, isEmpty: all.length === 0, drained: mark?.batch ?? 0, loss });
     });
   }
 
-  /** Copies key and value. */
+  /** Buffers a change. The key and value are copied. */
   put(key: Uint8Array, value: Uint8Array): void {
     this.changes.set(idOf(key), { key: copyBytes(key), value: copyBytes(value) });
   }
@@ -81,7 +81,9 @@ export class StateStore {
     return changes;
   }
 
-  /** Writes and syncs the changes up to the end of a batch. One write at a time, in the order in which they were taken. */
+  /**
+   * Writes and syncs the changes up to the end of a batch. Calls must not overlap, and must follow `takeChanges` order.
+   */
   write(changes: StateChanges, drained: BatchNumber, done: Done): void {
     const batch = this.store.batch();
     for (const [id, { key, value }] of changes) {

@@ -1,19 +1,19 @@
 /**
- * The watermark: a small file outside the log with the number of the last batch whose fsync returned. Without it, damage
- * to the journal's last batch would look like a torn write, and a missing log like a new node.
+ * The watermark is a small file outside the log that holds the number of the last fsynced batch. Without it, corruption
+ * of the journal's last batch would look like a torn write, and a missing log would look like a new node.
  *
  * Invariants:
- * - It is written only after the batch's fsync returned, so it is never ahead of the disk: a loss of power alone
- *   makes no replica suspect, on any number of nodes.
- * - It is behind by one batch, or by 20 ms and its own write, whichever is more. The loss of these last batches isn't
- *   noticed.
- * - It is fsynced twice a second, not with each write, since that would delay the fsyncs of the log. When a process
- *   dies, its writes are still with the operating system. Only damage together with a loss of power may go unnoticed
- *   for this long.
- * - There are two slots. All writes go to one until it is fsynced, then to the other. So a torn write leaves what was
- *   fsynced last.
+ * - It is written only after the batch's fsync has returned, so it is never ahead of the disk. A power loss alone
+ *   therefore never makes a replica suspect, however many nodes it affects.
+ * - It lags by one batch, or by 20 ms plus its own write time, whichever is more. Losing those last batches goes
+ *   undetected.
+ * - It is fsynced twice per second rather than on every write, which would delay the log's fsyncs. If only the process
+ *   dies, its writes are still in the page cache. Only corruption combined with a power loss can go undetected in that
+ *   window.
+ * - It has two slots. Writes go to one slot until it is fsynced, and then to the other, so a torn write leaves the last
+ *   fsynced value intact.
  *
- * No acknowledgement ever waits for it, only callers of `sync`.
+ * Acknowledgments never wait for the watermark. Only callers of `sync` do.
  */
 import { assert, type BatchNumber, type MonoMs } from '../../base/index.js';
 import { decodeWatermarkSlot, encodeWatermarkSlot, WATERMARK_SLOT_STRIDE } from '../../codec/index.js';
@@ -25,7 +25,7 @@ const INTERVAL_MS = 20;
 const SYNC_INTERVAL_MS = 500;
 const SLOTS = 2;
 
-/** Content of the file: `absent` without a file, `damaged` when no slot is valid. */
+/** The file's contents. `absent` means that there is no file, and `damaged` means that no slot is valid. */
 export type WatermarkFound =
   | { readonly kind: 'absent' }
   | { readonly kind: 'damaged' }
@@ -62,7 +62,7 @@ export function readWatermark(
 export class Watermark {
   /** The last batch whose fsync returned. */
   private latest: BatchNumber = 0;
-  /** The batch that was written to the file, and the one that was fsynced. Never above `latest`. */
+  /** The last batch written to the file, and the last batch fsynced. Neither is ever above `latest`. */
   private written: BatchNumber = 0;
   private synced: BatchNumber = 0;
   private writing = false;
@@ -70,9 +70,9 @@ export class Watermark {
   private syncedAt: MonoMs = -SYNC_INTERVAL_MS;
   private cancelTimer: CancelTimer | null = null;
   private timerAt: MonoMs = 0;
-  /** Callbacks of `sync`. */
+  /** Callbacks from pending `sync` calls. */
   private waiting: Done[] = [];
-  /** The first write error, which is final. */
+  /** The first write error, which is permanent. */
   failure: Error | null = null;
 
   private constructor(
@@ -81,7 +81,7 @@ export class Watermark {
     private slot: number,
   ) {}
 
-  /** Opens the file for writing. A missing or damaged file gets `batch` in both slots. */
+  /** Opens the file for writing. If it is missing or corrupt, both slots are initialized with `batch`. */
   static open(
     deps: WatermarkDeps,
     found: WatermarkFound,
@@ -113,12 +113,12 @@ export class Watermark {
 
   /** Must be called when a batch is durable. */
   advance(batch: BatchNumber): void {
-    if (batch < this.latest) assert(false, `watermark goes back from ${this.latest} to ${batch}`);
+    if (batch < this.latest) assert(false, `watermark cannot decrease from ${this.latest} to ${batch}`);
     this.latest = batch;
     if (!this.writing && !this.failure) this.next();
   }
 
-  /** Calls back once the file has the last durable batch, and is fsynced. */
+  /** Calls back once the file contains the last durable batch and has been fsynced. */
   sync(done: Done): void {
     this.waiting.push(done);
     if (!this.writing) this.next();
@@ -134,7 +134,7 @@ export class Watermark {
       const settled = this.waiting;
       this.waiting = [];
       this.stopTimer();
-      // Never from inside the call of `sync`.
+      // Never call back synchronously from `sync`.
       this.deps.timers.soon(() => {
         for (const done of settled) done(this.failure);
       });
