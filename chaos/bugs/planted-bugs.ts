@@ -52,7 +52,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
         to: "state.outbox.reads.push({ kind: 'confirmed', context, index: state.log.commit });",
       },
       // Else it would lead on for a second at most, and hardly ever meet a reader in that time.
-      { file: 'raft/tick.js', from: 'state.options.checkQuorum && !hearsQuorum(state)', to: 'false' },
+      { file: 'raft/tick.js', from: 'state.options.checkQuorum && !isQuorumActive(state)', to: 'false' },
     ],
     faults: ['partition', 'pause'],
     workloads: ['register'],

@@ -157,7 +157,7 @@ export async function killDuringCheckpoints(
   const client = await RespClient.connect(node.resp);
   for (const writer of writers) await writer.verify(client);
   client.close();
-  const said = /"(checkpoint is corrupt[^"]*|replica is suspect[^"]*|damaged log records)"/.exec(node.log());
+  const said = /"(checkpoint is corrupt[^"]*|replica is suspect[^"]*|corrupt log records)"/.exec(node.log());
   if (said !== null) throw new Error(`a kill must damage nothing, but a start said: ${said[1]}`);
   return tally(rounds);
 }

@@ -1,18 +1,18 @@
 /**
- * Records of log entries, as backups store them, and of keys, as a restore sends them to a shard:
+ * The record formats for log entries in a backup, and for the keys that a restore sends to a shard:
  *
  *   entry   u64 index | u64 term | u32 length | data
  *   key     u8 kind | u8 database | u64 milliseconds | u16 key length | u32 value length | key | value
  *
- * An entry that isn't for the state machine has no data. With the top bit of a key's kind set, the value is a piece of a collection
- * (base/elements.ts).
+ * An entry that isn't for the state machine has no data. If the top bit of a key's kind is set, the value is one piece
+ * of a collection (base/elements.ts).
  */
 import { ByteReader, ShortBytesError, type ByteWriter, type LogIndex, type Term } from '../base/index.js';
 
-/** Length of an entry's record without its data. */
+/** The length of an entry record without its data. */
 export const ENTRY_RECORD_HEAD_BYTES = 20;
 
-/** The data from `end` on is left for the caller to add. */
+/** Writes an entry record. The caller must append any data from `end` onward. */
 export function putEntryRecord(
   w: ByteWriter,
   index: LogIndex,
@@ -33,16 +33,16 @@ export function readEntryRecordHead(head: Uint8Array): { index: LogIndex; term: 
 }
 
 export const KeyRecordKind = {
-  /** The milliseconds are the time at which the key expires; 0: never. */
+  /** The milliseconds field is the key's absolute expiration time, or 0 if it never expires. */
   put: 1,
-  /** The milliseconds are the key's time to live. */
+  /** The milliseconds field is the key's TTL. */
   putWithTtl: 2,
 } as const;
 export type KeyRecordKind = (typeof KeyRecordKind)[keyof typeof KeyRecordKind];
 
 const IS_PIECE = 0x80;
 
-/** Length of a record without its key and value. */
+/** The length of a key record without its key and value. */
 export const KEY_RECORD_HEAD_BYTES = 16;
 
 /** The key is `keyBytes[keyStart, keyEnd)`. */
@@ -80,7 +80,7 @@ export function putKeyRecord(
   w.bytes(value.valueBytes, value.valueStart, value.valueEnd);
 }
 
-/** Iterates over records. `next` fills the fields; key and value are views of the bytes. */
+/** Iterates over key records. `next` fills in the fields. The key and value are views into the input. */
 export class KeyRecordReader implements KeyView, ValueView {
   kind: KeyRecordKind = KeyRecordKind.put;
   database = 0;
@@ -99,7 +99,7 @@ export class KeyRecordReader implements KeyView, ValueView {
     this.keyBytes = this.valueBytes = bytes;
   }
 
-  /** False at the end. Throws `ShortBytesError` for bytes that are no record. */
+  /** Advances to the next record, or returns false at the end. Throws `ShortBytesError` if the record is invalid. */
   next(): boolean {
     const { reader } = this;
     if (reader.remaining === 0) return false;
@@ -107,7 +107,7 @@ export class KeyRecordReader implements KeyView, ValueView {
     const kind = first & ~IS_PIECE;
     this.isPiece = kind !== first;
     if (kind < KeyRecordKind.put || kind > KeyRecordKind.putWithTtl)
-      throw new ShortBytesError(`a record of kind ${kind}`);
+      throw new ShortBytesError(`unknown record kind ${kind}`);
     this.kind = kind as KeyRecordKind;
     this.database = reader.u8();
     this.ms = reader.u64();

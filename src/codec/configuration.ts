@@ -1,16 +1,16 @@
 /**
- * Encoding of a group's configuration, in messages and on disk:
+ * Encodes a group's configuration, both in messages and on disk:
  *
  *   u64 version | u8 autoLeave | four lists: voters, outgoing, learners, learnersNext; each u16 count | u32 replica id…
  *   u32 highest id ever | homes: u16 count | (u32 replica id | u32 node id)…
  *
- * A log entry that changes the configuration has u8 version (1) before it.
+ * In a configuration log entry, this is preceded by a u8 format version (1).
  */
 import { assert, ByteReader, ByteWriter, type ReplicaId } from '../base/index.js';
 import type { Configuration, ConfigurationCodec, Home } from '../raft/index.js';
 import { MalformedFrame, putId, putSafe } from './malformed.js';
 
-/** The most members in one list; a group has a handful. */
+/** The maximum number of members in one list. Real groups have only a few. */
 const MEMBERS_MAX = 1024;
 
 export function putConfiguration(w: ByteWriter, configuration: Configuration): void {
@@ -31,7 +31,7 @@ export function putConfiguration(w: ByteWriter, configuration: Configuration): v
 export function readConfiguration(reader: ByteReader): Configuration {
   const version = reader.u64();
   const autoLeave = reader.u8();
-  if (autoLeave > 1) throw new MalformedFrame(`configuration: autoLeave ${autoLeave}`);
+  if (autoLeave > 1) throw new MalformedFrame(`configuration: invalid autoLeave ${autoLeave}`);
   return {
     version,
     autoLeave: autoLeave === 1,
@@ -46,7 +46,7 @@ export function readConfiguration(reader: ByteReader): Configuration {
 
 function readHomes(reader: ByteReader): Home[] {
   const count = reader.u16();
-  if (count > MEMBERS_MAX) throw new MalformedFrame(`configuration: ${count} homes`);
+  if (count > MEMBERS_MAX) throw new MalformedFrame(`configuration: too many homes (${count})`);
   const homes: Home[] = [];
   for (let i = 0; i < count; i++) homes.push({ replica: reader.u32(), node: reader.u32() });
   return homes;
@@ -66,7 +66,7 @@ export const configurationEntries: ConfigurationCodec = {
     const version = reader.u8();
     if (version !== ENTRY_VERSION)
       throw new MalformedFrame(
-        `configuration entry of version ${version}, this program reads ${ENTRY_VERSION}`,
+        `configuration entry has version ${version}, but this build reads version ${ENTRY_VERSION}`,
       );
     const configuration = readConfiguration(reader);
     if (reader.remaining > 0) throw new MalformedFrame('configuration entry: bytes left over');
@@ -75,14 +75,14 @@ export const configurationEntries: ConfigurationCodec = {
 };
 
 function putReplicas(w: ByteWriter, replicas: readonly ReplicaId[]): void {
-  assert(replicas.length <= MEMBERS_MAX, `${replicas.length} members in one list`);
+  assert(replicas.length <= MEMBERS_MAX, `too many members in one list (${replicas.length})`);
   w.u16(replicas.length);
   for (const replica of replicas) putId(w, replica);
 }
 
 function readReplicas(reader: ByteReader): ReplicaId[] {
   const count = reader.u16();
-  if (count > MEMBERS_MAX) throw new MalformedFrame(`configuration: ${count} members in one list`);
+  if (count > MEMBERS_MAX) throw new MalformedFrame(`configuration: too many members in one list (${count})`);
   const replicas: ReplicaId[] = [];
   for (let i = 0; i < count; i++) replicas.push(reader.u32());
   return replicas;

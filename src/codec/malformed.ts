@@ -1,7 +1,7 @@
 /**
- * The error that all decoders of peers' bytes throw, and checks that encoders and decoders share. A malformed frame
- * is an operating error (another version, a broken link): it costs the sender its connection, never the process. A
- * field that can't be encoded is a bug, and fails an assertion.
+ * The error that decoders throw for invalid bytes from a peer, and checks that encoders and decoders share. A malformed
+ * frame is an operational error, caused for example by a version mismatch or a faulty link. It closes the sender's
+ * connection but never crashes the process. A field that can't be encoded is a bug and fails an assertion.
  */
 import { assert, ShortBytesError, type ByteReader, type ByteWriter } from '../base/index.js';
 import { COPIED_FRAME_BYTES_MAX } from '../ports/index.js';
@@ -10,15 +10,12 @@ export class MalformedFrame extends Error {
   override readonly name = 'MalformedFrame';
 }
 
-/**
- * Turns a `ShortBytesError` into a `MalformedFrame`. Other errors, such as those of a visitor, are returned
- * unchanged.
- */
+/** Converts a `ShortBytesError` into a `MalformedFrame`. Other errors, such as a visitor's, are returned unchanged. */
 export function asMalformed(error: unknown, what: string): unknown {
   return error instanceof ShortBytesError ? new MalformedFrame(`${what}: ${error.message}`) : error;
 }
 
-/** Fails unless all bytes were read. */
+/** Throws unless all bytes have been read. */
 export function expectEnd(reader: ByteReader, what: string): void {
   if (reader.remaining !== 0) throw new MalformedFrame(`${what}: ${reader.remaining} bytes left over`);
 }
@@ -29,18 +26,18 @@ export function expectVersion(reader: ByteReader, version: number, what: string)
 }
 
 /**
- * Reads the number of records (u32), each of which has at least `recordBytesMin` bytes. So a wrong number never makes
- * a decoder allocate memory.
+ * Reads a u32 record count, and checks that the remaining bytes can hold that many records of at least `recordBytesMin`
+ * bytes. This keeps a bad count from causing a huge allocation.
  */
 export function readCount(reader: ByteReader, recordBytesMin: number, what: string): number {
   const count = reader.u32();
   if (count * recordBytesMin > reader.remaining) {
-    throw new MalformedFrame(`${what}: ${count} records announced in ${reader.remaining} bytes`);
+    throw new MalformedFrame(`${what}: ${count} records cannot fit in ${reader.remaining} bytes`);
   }
   return count;
 }
 
-/** Reads a byte of flags, of which only those in `known` may be set. */
+/** Reads a flags byte, and throws if any flag outside `known` is set. */
 export function readFlags(reader: ByteReader, known: number, what: string): number {
   const flags = reader.u8();
   if ((flags & ~known) !== 0) throw new MalformedFrame(`${what}: unknown flags ${flags}`);
@@ -49,18 +46,19 @@ export function readFlags(reader: ByteReader, known: number, what: string): numb
 
 /** Writes an id (node, replica, group) in four bytes. */
 export function putId(w: ByteWriter, value: number): void {
-  if (!(Number.isInteger(value) && value >= 0 && value <= 0xffffffff)) assert(false, `id ${value} is no u32`);
+  if (!(Number.isInteger(value) && value >= 0 && value <= 0xffffffff))
+    assert(false, `id ${value} is not a u32`);
   w.u32(value);
 }
 
 /** Writes a term, index or version in eight bytes. It must be a safe, non-negative integer. */
 export function putSafe(w: ByteWriter, value: number): void {
   if (!(Number.isSafeInteger(value) && value >= 0))
-    assert(false, `${value} is no safe index, term or version`);
+    assert(false, `${value} is not a valid index, term or version`);
   w.u64(value);
 }
 
-/** Empties a reused writer. The memory of a large frame is not used again, since the link may still be sending it. */
+/** Resets a reused writer. A large frame's buffer is replaced, because the link may still be sending it. */
 export function resetWriter(w: ByteWriter): void {
   if (w.buffer.length > COPIED_FRAME_BYTES_MAX) w.buffer = new Uint8Array(64 * 1024);
   w.reset();

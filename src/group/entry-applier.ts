@@ -194,7 +194,10 @@ export class EntryApplier implements EntryResults {
     const { replica, host } = this;
     const { index, term, data } = entry;
     if (index !== this.appliedIndex + 1)
-      assert(false, `group ${replica.group}: entry ${index} does not follow applied index ${this.appliedIndex}`);
+      assert(
+        false,
+        `group ${replica.group}: entry ${index} does not follow applied index ${this.appliedIndex}`,
+      );
     this.entry = entry;
     this.batch = batch;
     this.entryMs = 0;

@@ -61,7 +61,11 @@ export function createGroupMetrics(registry: MetricsRegistry): GroupMetrics {
     ),
     proposals: registry.counter('raft_proposals_total', 'Entries proposed by this node as leader'),
     proposalsFailed: (reason) =>
-      registry.counter('raft_proposals_failed_total', 'Proposals rejected before they were appended to the log', { reason }),
+      registry.counter(
+        'raft_proposals_failed_total',
+        'Proposals rejected before they were appended to the log',
+        { reason },
+      ),
     overloaded: (reason) => registry.counter('overloaded_total', OVERLOADED_HELP, { reason }),
     proposeLatency: registry.histogram(
       'raft_propose_latency_seconds',
@@ -102,10 +106,7 @@ export function createGroupMetrics(registry: MetricsRegistry): GroupMetrics {
       'lock_conflicts_total',
       'Commands that hit a key locked by a cross-shard transaction',
     ),
-    lockTimeouts: registry.counter(
-      'lock_timeouts_total',
-      'Commands that timed out waiting for a locked key',
-    ),
+    lockTimeouts: registry.counter('lock_timeouts_total', 'Commands that timed out waiting for a locked key'),
     evicted: (reason) =>
       registry.counter(
         'cache_evicted_total',
@@ -119,7 +120,9 @@ export function createGroupMetrics(registry: MetricsRegistry): GroupMetrics {
         { reason },
       ),
     snapshotStreamBytes: (direction) =>
-      registry.counter('snapshot_stream_bytes_total', 'Snapshot bytes sent to or received from other nodes', { direction }),
+      registry.counter('snapshot_stream_bytes_total', 'Snapshot bytes sent to or received from other nodes', {
+        direction,
+      }),
     migrationBytes: registry.counter(
       'migration_bytes_total',
       'Snapshot bytes sent to new replicas during replica moves, counted by the sender',

@@ -181,7 +181,7 @@ export class LockQueue {
     const op = bytes[start] as number;
     if (replica.raft.role !== 'leader' || replica.machine.transactions === undefined) return false;
     // A transaction's requests get no lane, so that they never wait behind commands with the same lane number.
-    const lane = isOfTransaction(op) ? NO_LANE : givenLane;
+    const lane = isTransactionOp(op) ? NO_LANE : givenLane;
     const needs = footprint.read(replica.machine as KeyHasher, bytes, start, end);
     const isUncertain = needs.isUncertain && (op === Op.prepare || this.mayHaveLocks);
     const isBlocked = this.isLocked(needs, isUncertain);
@@ -354,7 +354,7 @@ export class LockQueue {
   }
 }
 
-function isOfTransaction(op: number): boolean {
+function isTransactionOp(op: number): boolean {
   return (op >= Op.prepare && op <= Op.forget) || op === Op.readPart || op === Op.validate;
 }
 

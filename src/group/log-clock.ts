@@ -16,7 +16,7 @@ const SLOWED_RATE = 0.9;
 /** Smaller differences are caused by scheduling jitter and don't count as a wall clock jump. */
 const STEP_MS = 50;
 /** The clock skew that nodes can have even when time synchronization is working. */
-const CLOCKS_APART_MS_MAX = 500;
+const CLOCK_SKEW_MS_MAX = 500;
 
 /**
  * Returns how many milliseconds a group's log time is ahead of the wall clock time that most nodes agree on, or 0 if
@@ -25,7 +25,7 @@ const CLOCKS_APART_MS_MAX = 500;
  * `trustedWallMs` is never ahead of that cluster-wide time, so the peers' clocks only need to be consulted if the log
  * time is ahead of `trustedWallMs`.
  */
-export function aheadOfMostClocks(
+export function aheadOfClusterTimeMs(
   logTimeMs: number,
   trustedWallMs: WallMs,
   { clock, clockOffsets }: Pick<HostServices, 'clock' | 'clockOffsets'>,
@@ -36,7 +36,7 @@ export function aheadOfMostClocks(
 
 function aheadOf(wallMs: WallMs, logTimeMs: number): number {
   const aheadMs = Math.round(logTimeMs - wallMs);
-  return aheadMs > CLOCKS_APART_MS_MAX ? aheadMs : 0;
+  return aheadMs > CLOCK_SKEW_MS_MAX ? aheadMs : 0;
 }
 
 /** The monotonic time that a `LogClock` follows. */

@@ -16,13 +16,13 @@ const DUE_SOON_MS = 1000;
  * A leader stays awake while its table is being compacted, but for at most this many ticks (one minute). Compaction
  * then continues with the next writes.
  */
-const TIDY_TICKS_MAX = 1200;
+const COMPACTING_TICKS_MAX = 1200;
 
 export class ReplicaQuiescence {
   /** Whether the host is ticking this replica. */
   ticking = false;
   /** The number of consecutive ticks during which the table was being compacted. */
-  private tidyTicks = 0;
+  private compactingTicks = 0;
 
   constructor(
     private readonly replica: ReplicaContext,
@@ -34,7 +34,7 @@ export class ReplicaQuiescence {
   /** Called on every tick of a leader. Returns true if the group is now quiesced. */
   tick(): boolean {
     const { machine, raft } = this.replica;
-    this.tidyTicks = machine.isCompacting === true ? this.tidyTicks + 1 : 0;
+    this.compactingTicks = machine.isCompacting === true ? this.compactingTicks + 1 : 0;
     if (this.isIdle) raft.quiesce(this.isOnDownNode);
     return raft.quiesced;
   }
@@ -58,7 +58,7 @@ export class ReplicaQuiescence {
     const { machine } = this.replica;
     return (
       !this.hasWork() &&
-      (this.tidyTicks === 0 || this.tidyTicks > TIDY_TICKS_MAX) &&
+      (this.compactingTicks === 0 || this.compactingTicks > COMPACTING_TICKS_MAX) &&
       machine.nextDueMs() > this.replica.logTimeMs() + DUE_SOON_MS
     );
   }

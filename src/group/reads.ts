@@ -26,7 +26,7 @@ import {
   type CommandSink,
 } from './commands.js';
 import type { HostServices } from './host-services.js';
-import { aheadOfMostClocks } from './log-clock.js';
+import { aheadOfClusterTimeMs } from './log-clock.js';
 import { MachineFailure } from './machine.js';
 import type { ReplicaContext } from './replica-context.js';
 
@@ -657,7 +657,7 @@ export class ReadExecutor {
     // while its keys keep expiring.
     if (leads && batch.isTimeRead) nowMs = batch.awaitedMs;
     const { machine } = replica;
-    if (!leads) machine.aheadOfWallMs = aheadOfMostClocks(machine.timestampMs(), nowMs, host);
+    if (!leads) machine.aheadOfWallMs = aheadOfClusterTimeMs(machine.timestampMs(), nowMs, host);
     host.stages?.onRunning();
     let isTimeOver = false;
     let isLeaseLost = false;

@@ -42,7 +42,7 @@ import { ChangeSubscriptions } from './change-subscriptions.js';
 import { CommandFlag, hasFlag, isInLog, withFlag, type CommandSink } from './commands.js';
 import { EntryApplier, Membership } from './entry-applier.js';
 import type { HostServices } from './host-services.js';
-import { aheadOfMostClocks, LogClock, logMonoMs } from './log-clock.js';
+import { aheadOfClusterTimeMs, LogClock, logMonoMs } from './log-clock.js';
 import { LostCommitCheck, LostTailCheck } from './lost-entries.js';
 import { MachineFailure, type Halt, type Machine } from './machine.js';
 import { ReplicaQuiescence } from './quiescence.js';
@@ -316,7 +316,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     const { host, machine } = this;
     const wallMs = host.trustedWallMs();
     const nowMs = this.logClock.now(logMonoMs(host.clock), wallMs, machine.timestampMs());
-    machine.aheadOfWallMs = aheadOfMostClocks(nowMs, wallMs, host);
+    machine.aheadOfWallMs = aheadOfClusterTimeMs(nowMs, wallMs, host);
     return nowMs;
   }
 
@@ -536,7 +536,10 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     }
     if (group === META_GROUP) throw cause;
     const error = isError(cause) ? (cause.stack ?? cause.message) : String(cause);
-    const what = halt === null ? 'a read threw an exception; reloading the replica' : 'applying an entry threw an exception; halting the replica';
+    const what =
+      halt === null
+        ? 'a read threw an exception; reloading the replica'
+        : 'applying an entry threw an exception; halting the replica';
     this.logger.error(what, { group, replica: id, ...halt, error });
     host.observer?.onMachineFailure?.(host.nodeId, group, id, error);
     this.hasFailed = true;

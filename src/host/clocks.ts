@@ -162,7 +162,7 @@ function medianOf(all: number[]): number | null {
 }
 
 export const PATIENCE_MS = 2000;
-const STEP_JUDGED_AFTER_MS = 1000;
+const STEP_EVALUATED_AFTER_MS = 1000;
 /**
  * How many base election timeouts a node with a wrong clock waits before campaigning. Other nodes campaign within two.
  */
@@ -244,7 +244,7 @@ export class ClockWatch {
       step.sinceMs = monoMs;
       this.deps.offsets.onJump(monoMs);
     }
-    if (step.ms !== 0 && monoMs - step.sinceMs >= STEP_JUDGED_AFTER_MS) {
+    if (step.ms !== 0 && monoMs - step.sinceMs >= STEP_EVALUATED_AFTER_MS) {
       this.reportStep(Math.round(step.ms), wallMs, monoMs);
       step.ms = 0;
     }
@@ -252,19 +252,22 @@ export class ClockWatch {
 
   private reportStep(stepMs: number, wallMs: WallMs, monoMs: MonoMs): void {
     const { logger, metrics, offsets } = this.deps;
-    const [direction, outcome, words] = judgeStep(stepMs, offsets.timeMedianMs(wallMs, monoMs));
-    logger.warn(`the wall clock stepped ${direction}: ${words}`, { stepMs });
-    const help = 'Wall clock jumps of more than 500 ms, and whether the shards led by this node followed the jump';
+    const [direction, outcome, effect] = classifyStep(stepMs, offsets.timeMedianMs(wallMs, monoMs));
+    logger.warn(`the wall clock stepped ${direction}: ${effect}`, { stepMs });
+    const help =
+      'Wall clock jumps of more than 500 ms, and whether the shards led by this node followed the jump';
     metrics.counter('clock_steps_total', help, { direction, followed: outcome }).inc();
   }
 }
 
-function judgeStep(
+function classifyStep(
   stepMs: number,
   medianMs: number | null,
-): [direction: 'forward' | 'back', followed: 'yes' | 'no', words: string] {
+): [direction: 'forward' | 'back', followed: 'yes' | 'no', effect: string] {
   if (stepMs < 0) return ['back', 'no', 'shard time keeps advancing, but more slowly'];
-  if (medianMs === null) return ['forward', 'yes', 'shard time follows, because fewer than three clocks are known'];
-  if (Math.abs(medianMs) <= CLOCK_OFFSET_MAX_MS) return ['forward', 'yes', 'shard time follows, because most clocks agree'];
+  if (medianMs === null)
+    return ['forward', 'yes', 'shard time follows, because fewer than three clocks are known'];
+  if (Math.abs(medianMs) <= CLOCK_OFFSET_MAX_MS)
+    return ['forward', 'yes', 'shard time follows, because most clocks agree'];
   return ['forward', 'no', 'shard time does not follow, because most clocks disagree'];
 }

@@ -36,8 +36,10 @@ export class DiskStall {
 
   constructor(private readonly deps: DiskStallDeps) {
     const { metrics } = deps;
-    metrics.gaugeValue('log_write_stalled', '1 while a log write is taking longer than raft.diskStallMs', () =>
-      this.isStalled ? 1 : 0,
+    metrics.gaugeValue(
+      'log_write_stalled',
+      '1 while a log write is taking longer than raft.diskStallMs',
+      () => (this.isStalled ? 1 : 0),
     );
   }
 
@@ -59,7 +61,9 @@ export class DiskStall {
     this.ticks = null;
     if (!this.isLogged) return;
     this.isLogged = false;
-    this.deps.logger.warn('the stalled log write has completed', { stoodMs: this.deps.nowMs() - this.sinceMs });
+    this.deps.logger.warn('the stalled log write has completed', {
+      stoodMs: this.deps.nowMs() - this.sinceMs,
+    });
   }
 
   tick(): void {

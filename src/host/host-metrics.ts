@@ -36,11 +36,15 @@ export function createHostMetrics(deps: HostMetricsDeps): HostMetrics {
     for (const replica of replicas.values()) if (replica.raft.quiesced) count++;
     return count;
   });
-  registry.gaugeValue('raft_led_groups', 'Raft groups for which this node is the leader and is serving requests', () => {
-    let count = 0;
-    for (const replica of replicas.values()) if (replica.serves) count++;
-    return count;
-  });
+  registry.gaugeValue(
+    'raft_led_groups',
+    'Raft groups for which this node is the leader and is serving requests',
+    () => {
+      let count = 0;
+      for (const replica of replicas.values()) if (replica.serves) count++;
+      return count;
+    },
+  );
   perShard('raft_term', "The replica's current Raft term", (r) => r.raft.term);
   perShard('raft_commit_index', 'Last committed index', (r) => r.raft.commit);
   perShard('raft_applied_index', 'Last applied index', (r) => r.appliedIndex);
@@ -66,8 +70,10 @@ export function createHostMetrics(deps: HostMetricsDeps): HostMetrics {
     'Number of entries that a follower is behind, reported by the leader',
     (_r, last, match) => Math.max(0, last - match),
   );
-  perFollower('replication_lag_seconds', 'How far a follower is behind in time, reported by the leader', (r, _last, match) =>
-    r.replicationLag.of(match, clock.monoMs()),
+  perFollower(
+    'replication_lag_seconds',
+    'How far a follower is behind in time, reported by the leader',
+    (r, _last, match) => r.replicationLag.of(match, clock.monoMs()),
   );
   registry.gaugeValue(
     'suspect_replicas',
@@ -94,16 +100,8 @@ export function createHostMetrics(deps: HostMetricsDeps): HostMetrics {
     (f) => f.items,
   );
   shards('cache_bytes', "Size of the shard's in-memory keys and values on this node", (f) => f.bytes);
-  shards(
-    'cold_items',
-    "Keys in the shard that are on disk in this node's cold tier",
-    (f) => f.coldItems,
-  );
-  shards(
-    'cold_bytes',
-    "Size of the shard's keys and values in this node's cold tier",
-    (f) => f.coldBytes,
-  );
+  shards('cold_items', "Keys in the shard that are on disk in this node's cold tier", (f) => f.coldItems);
+  shards('cold_bytes', "Size of the shard's keys and values in this node's cold tier", (f) => f.coldBytes);
   const feeds = (name: string, help: string, value: (feed: ChangeFeed) => number): void => {
     registry.gauge(name, help, () =>
       [...replicas.values()].flatMap(({ group, machine: { feed } }) =>
@@ -123,13 +121,13 @@ export function createHostMetrics(deps: HostMetricsDeps): HostMetrics {
     for (const replica of replicas.values()) count += replica.feed.readerCount;
     return count;
   });
-  const duplicatesTold = new WeakMap<object, number>();
+  const duplicatesReported = new WeakMap<object, number>();
   registry.gauge('sessions', 'Client sessions that the shard is tracking on this node', () =>
     [...replicas.values()].flatMap(({ group, machine }) => {
       const figures = machine.figures?.();
       if (figures === undefined) return [];
-      duplicates.inc(figures.sessionDuplicates - (duplicatesTold.get(machine) ?? 0));
-      duplicatesTold.set(machine, figures.sessionDuplicates);
+      duplicates.inc(figures.sessionDuplicates - (duplicatesReported.get(machine) ?? 0));
+      duplicatesReported.set(machine, figures.sessionDuplicates);
       return [{ labels: { shard: String(group) }, value: figures.sessions }];
     }),
   );

@@ -228,7 +228,10 @@ export class Host implements ReplicaHost {
       replica.machine.close?.();
     } catch (error) {
       if (!replica.hasFailed) throw error;
-      this.options.logger.warn('could not free the memory of a failed replica', { group, error: String(error) });
+      this.options.logger.warn('could not free the memory of a failed replica', {
+        group,
+        error: String(error),
+      });
     }
     this.replicas.delete(group);
     this.quiescence.endedLeaderships.onRole(group, false, this.clock.monoMs());
@@ -255,13 +258,13 @@ export class Host implements ReplicaHost {
     if (this.turns.isStopped) return;
     this.inbox.onFrame(from, frame);
     // A plain heartbeat from a node that is already known to be up doesn't need a turn.
-    if (this.inbox.needsTurn || this.quiescence.liveness.hasNews) this.turns.scheduleAfterFrame();
+    if (this.inbox.needsTurn || this.quiescence.liveness.hasEvents) this.turns.scheduleAfterFrame();
   }
 
   private onHeader(from: NodeId, header: RaftFrameHeader): void {
     const nowMs = this.clock.monoMs();
     this.clockOffsets.note(from, header.wallMs, nowMs);
-    if (this.quiescence.liveness.hear(from, header, nowMs)) this.restartWatch.onBack(nowMs);
+    if (this.quiescence.liveness.noteFrame(from, header, nowMs)) this.restartWatch.onBack(nowMs);
     this.diskStatus.note(from, header.isShortOfDisk);
     if (header.mapVersion > this.options.mapVersion()) this.options.onMapVersion(from, header.mapVersion);
   }
@@ -299,7 +302,7 @@ export class Host implements ReplicaHost {
     this.quiescence.liveness.onProcessEnded(node);
     this.clockOffsets.onProcessEnded(node);
     this.restartWatch.onProcessEnded(this.clock.monoMs());
-    if (this.quiescence.liveness.hasNews) this.wake();
+    if (this.quiescence.liveness.hasEvents) this.wake();
   }
 
   // ---- leadership eligibility ----------------------------------------------------------------------------------
@@ -495,7 +498,7 @@ export class CheckpointQueue {
 }
 
 /** How long to wait for an exited process to restart. After that, it may never come back. */
-const AWAY_MS_MAX = 10_000;
+const DOWNTIME_MS_MAX = 10_000;
 /** The time allowed for a restarted node to load its replicas and catch up. */
 const CATCH_UP_MS = 3_000;
 /** At most `RESTART_MS_MAX` of each period of this length counts as restart time. */
@@ -521,7 +524,7 @@ export class RestartWatch {
 
   /** Called when a node's process is known to have exited. */
   onProcessEnded(nowMs: MonoMs): void {
-    this.expect(AWAY_MS_MAX, nowMs);
+    this.expect(DOWNTIME_MS_MAX, nowMs);
   }
 
   /** Called when a restarted node sends its first frame. */

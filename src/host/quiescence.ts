@@ -50,18 +50,18 @@ export class HostQuiescence {
   }
 
   /** Processes pending node events and wakes the groups that they affect. */
-  takeNews(): void {
-    for (const news of this.liveness.takeNews()) {
-      switch (news.kind) {
+  takeEvents(): void {
+    for (const event of this.liveness.takeEvents()) {
+      switch (event.kind) {
         case 'leaderships_ended':
-          this.onLeadershipsEnded(news.node, news.groups);
+          this.onLeadershipsEnded(event.node, event.groups);
           break;
         case 'process_ended':
-          this.onLeadershipsEnded(news.node, null);
-          this.loseLeaders(news.node);
+          this.onLeadershipsEnded(event.node, null);
+          this.loseLeaders(event.node);
           break;
         case 'back':
-          this.wakeLeaders((replica) => hasMemberOn(replica, news.node));
+          this.wakeLeaders((replica) => hasMemberOn(replica, event.node));
           break;
         case 'stalled':
           this.wakeLeaders(() => true);
@@ -113,8 +113,8 @@ export class HostQuiescence {
    */
   tick(tickCount: number, nowMs: MonoMs, visit: (replica: Replica) => boolean): void {
     const { deps } = this;
-    this.liveness.judge(nowMs);
-    this.takeNews();
+    this.liveness.checkTimeouts(nowMs);
+    this.takeEvents();
     this.tickScheduler.tick(visit);
     if (tickCount % deps.heartbeatTicks !== 0) return;
     for (const node of this.heartbeatPeers.list(deps.mapVersion(), nowMs)) deps.touch(node);
@@ -146,7 +146,7 @@ function patienceTicks({ id, group, raft, configuration }: Replica): number {
  * A node event that may wake quiesced groups. `leaderships_ended` means that the node no longer leads `groups`. If
  * `groups` is null, this applies to every group that it led.
  */
-export type NodeNews =
+export type NodeEvent =
   | { readonly kind: 'leaderships_ended'; readonly node: NodeId; readonly groups: readonly GroupId[] | null }
   /** The node's process is known to have exited. */
   | { readonly kind: 'process_ended'; readonly node: NodeId }
@@ -160,7 +160,7 @@ export type NodeNews =
  * may therefore be silent for this many times longer. No client is waiting for a quiesced group, and waking all groups
  * because a node is busy would only make it busier.
  */
-const LINK_UP_PATIENCE = 4;
+const LINK_UP_TIMEOUT_FACTOR = 4;
 
 /**
  * Frames that a process sent before exiting arrive within this time. If a node keeps sending a lower boot number for
@@ -186,34 +186,34 @@ interface Peer {
  * thus monitored once instead of once per group. This class only collects events for the host's next turn, and makes no
  * decisions about groups.
  *
- * Invariants: a process's count of ended leaderships never decreases. A node is marked down only in `judge` or
- * `onProcessEnded`, and up only in `hear`. Delayed frames from a node's earlier process have no effect.
+ * Invariants: a process's count of ended leaderships never decreases. A node is marked down only in `checkTimeouts` or
+ * `onProcessEnded`, and up only in `noteFrame`. Delayed frames from a node's earlier process have no effect.
  */
 export class NodeLiveness {
   private readonly peers = new Map<NodeId, Peer>();
-  private news: NodeNews[] = [];
-  private judgedAtMs: MonoMs | null = null;
-  private isPutOff = false;
+  private events: NodeEvent[] = [];
+  private checkedAtMs: MonoMs | null = null;
+  private isCheckSkipped = false;
 
   constructor(
     /** A node whose link is down is marked down after this long without a frame. */
     private readonly silenceMs: number,
     /**
-     * If the gap between two `judge` calls is longer than this, the check is skipped once so that the sockets can be
+     * If the gap between two `checkTimeouts` calls is longer than this, the check is skipped once so that the sockets can be
      * read first.
      */
     private readonly lateMs: number,
   ) {}
 
   /** Records a received frame. Returns true if it is the first frame from a restarted node. */
-  hear(from: NodeId, header: RaftFrameHeader, nowMs: MonoMs): boolean {
+  noteFrame(from: NodeId, header: RaftFrameHeader, nowMs: MonoMs): boolean {
     const { bootNumber } = header;
     const endings = header.endings?.number ?? 0;
     const peer = this.peers.get(from);
     if (peer === undefined) {
       const heard = { heardSinceMs: nowMs, heardAtMs: nowMs };
       this.peers.set(from, { bootNumber, endings, ...heard, linkDown: false, down: false });
-      this.news.push({ kind: 'back', node: from });
+      this.events.push({ kind: 'back', node: from });
       return false;
     }
     if (bootNumber < peer.bootNumber && !(peer.down && nowMs - peer.heardAtMs > LATE_FRAMES_MS_MAX))
@@ -226,20 +226,20 @@ export class NodeLiveness {
       peer.bootNumber = bootNumber;
       peer.endings = endings;
       peer.heardSinceMs = nowMs;
-      this.news.push({ kind: 'leaderships_ended', node: from, groups: null }, { kind: 'back', node: from });
+      this.events.push({ kind: 'leaderships_ended', node: from, groups: null }, { kind: 'back', node: from });
       return true;
     }
     if (endings > peer.endings) {
       const groups = header.endings?.groups ?? [];
       const missed = endings - peer.endings;
       peer.endings = endings;
-      this.news.push({
+      this.events.push({
         kind: 'leaderships_ended',
         node: from,
         groups: missed <= groups.length ? groups.slice(groups.length - missed) : null,
       });
     }
-    if (wasDown) this.news.push({ kind: 'back', node: from });
+    if (wasDown) this.events.push({ kind: 'back', node: from });
     return false;
   }
 
@@ -253,35 +253,35 @@ export class NodeLiveness {
     const peer = this.peers.get(node);
     if (peer === undefined || peer.down) return;
     peer.down = true;
-    this.news.push({ kind: 'process_ended', node });
+    this.events.push({ kind: 'process_ended', node });
   }
 
   /** Marks nodes down if they have been silent for too long. Called on every tick, after the sockets have been read. */
-  judge(nowMs: MonoMs): void {
-    const sinceMs = this.judgedAtMs === null ? 0 : nowMs - this.judgedAtMs;
-    this.judgedAtMs = nowMs;
-    const patienceMs = LINK_UP_PATIENCE * this.silenceMs;
-    if (sinceMs >= patienceMs) this.news.push({ kind: 'stalled' });
+  checkTimeouts(nowMs: MonoMs): void {
+    const sinceMs = this.checkedAtMs === null ? 0 : nowMs - this.checkedAtMs;
+    this.checkedAtMs = nowMs;
+    const linkUpLimitMs = LINK_UP_TIMEOUT_FACTOR * this.silenceMs;
+    if (sinceMs >= linkUpLimitMs) this.events.push({ kind: 'stalled' });
     const isLate = sinceMs > this.lateMs;
-    this.isPutOff = isLate && !this.isPutOff;
-    if (this.isPutOff) return;
+    this.isCheckSkipped = isLate && !this.isCheckSkipped;
+    if (this.isCheckSkipped) return;
     for (const [node, peer] of this.peers) {
-      const limitMs = peer.linkDown ? this.silenceMs : patienceMs;
+      const limitMs = peer.linkDown ? this.silenceMs : linkUpLimitMs;
       if (peer.down || nowMs - peer.heardAtMs < limitMs) continue;
       peer.down = true;
-      this.news.push({ kind: 'leaderships_ended', node, groups: null });
+      this.events.push({ kind: 'leaderships_ended', node, groups: null });
     }
   }
 
-  takeNews(): readonly NodeNews[] {
-    if (this.news.length === 0) return NOTHING;
-    const { news } = this;
-    this.news = [];
-    return news;
+  takeEvents(): readonly NodeEvent[] {
+    if (this.events.length === 0) return NOTHING;
+    const { events } = this;
+    this.events = [];
+    return events;
   }
 
-  get hasNews(): boolean {
-    return this.news.length > 0;
+  get hasEvents(): boolean {
+    return this.events.length > 0;
   }
 
   /** Whether the node is down or has never sent a frame. */
@@ -306,10 +306,10 @@ export class NodeLiveness {
   }
 }
 
-const NOTHING: readonly NodeNews[] = [];
+const NOTHING: readonly NodeEvent[] = [];
 
 /** Each quiesced replica is checked once per this interval. */
-const LOOK_MS = 1000;
+const CHECK_INTERVAL_MS = 1000;
 /** Each quiesced replica with expired items is woken within this time. */
 const WAKE_MS = 60_000;
 
@@ -325,7 +325,7 @@ const WAKE_MS = 60_000;
 export class TickScheduler {
   private readonly ticking: Replica[] = [];
   private sweep: Iterator<Replica> | null = null;
-  private readonly ticksPerLook: number;
+  private readonly ticksPerCheck: number;
   private readonly ticksPerWake: number;
 
   constructor(
@@ -333,7 +333,7 @@ export class TickScheduler {
     tickMs: number,
     private readonly quiesces: Counter,
   ) {
-    this.ticksPerLook = Math.max(1, Math.floor(LOOK_MS / tickMs));
+    this.ticksPerCheck = Math.max(1, Math.floor(CHECK_INTERVAL_MS / tickMs));
     this.ticksPerWake = Math.max(1, Math.floor(WAKE_MS / tickMs));
   }
 
@@ -362,7 +362,7 @@ export class TickScheduler {
   private sweepSome(): void {
     const { size } = this.replicas;
     let wakes = Math.ceil(size / this.ticksPerWake);
-    for (let looks = Math.ceil(size / this.ticksPerLook); looks > 0 && wakes > 0; looks--) {
+    for (let checks = Math.ceil(size / this.ticksPerCheck); checks > 0 && wakes > 0; checks--) {
       this.sweep ??= this.replicas.values();
       const next = this.sweep.next();
       if (next.done === true) {
@@ -374,14 +374,14 @@ export class TickScheduler {
   }
 }
 
-const TELL_MS = 2000;
-/** If more leaderships than this end within `TELL_MS`, a node that missed some wakes every group that this node led. */
+const ANNOUNCE_MS = 2000;
+/** If more leaderships than this end within `ANNOUNCE_MS`, a node that missed some wakes every group that this node led. */
 const GROUPS_MAX = 64;
 
 /**
  * Tracks the groups in which this node has lost leadership. Frame headers announce them to the other nodes, which then
  * wake those groups. The events are numbered so that a node can tell when it has missed some. Each group is listed for
- * `TELL_MS`.
+ * `ANNOUNCE_MS`.
  */
 export class EndedLeaderships {
   /** The groups that this node leads. */
@@ -406,7 +406,7 @@ export class EndedLeaderships {
   /** Returns the information for a frame header, or null if this node has never lost leadership. */
   forHeader(nowMs: MonoMs): LeadershipEndings | null {
     if (this.number === 0) return null;
-    if (this.groups.length > 0 && nowMs - this.lastAtMs > TELL_MS) this.groups = [];
+    if (this.groups.length > 0 && nowMs - this.lastAtMs > ANNOUNCE_MS) this.groups = [];
     return { number: this.number, groups: this.groups };
   }
 }

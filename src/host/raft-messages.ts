@@ -283,10 +283,10 @@ export class Outbox {
   }
 }
 
-const LOGGED_AGAIN_MS = 60_000;
+const LOG_INTERVAL_MS = 60_000;
 
 /** Reasons that are normal when a peer is slightly out of date. They are logged at debug level. */
-const ORDINARY: ReadonlySet<string> = new Set([
+const EXPECTED_REASONS: ReadonlySet<string> = new Set([
   'unknown_replica',
   'stranger',
   'removed_replica',
@@ -316,7 +316,7 @@ export class DroppedMessages {
   note(from: NodeId, reason: string, group: GroupId, message: Message): void {
     this.count(reason);
     if (reason === 'removed_replica') this.metrics.fencedReplicas.inc();
-    const level = ORDINARY.has(reason) ? 'debug' : 'warn';
+    const level = EXPECTED_REASONS.has(reason) ? 'debug' : 'warn';
     if (this.isDue(from, reason))
       this.logger[level]('raft message dropped', { from, reason, group, message: describeMessage(message) });
   }
@@ -331,7 +331,7 @@ export class DroppedMessages {
     const key = `${from} ${reason}`;
     const nowMs = this.clock.monoMs();
     const loggedMs = this.loggedAtMs.get(key);
-    if (loggedMs !== undefined && nowMs - loggedMs < LOGGED_AGAIN_MS) return false;
+    if (loggedMs !== undefined && nowMs - loggedMs < LOG_INTERVAL_MS) return false;
     this.loggedAtMs.set(key, nowMs);
     return true;
   }

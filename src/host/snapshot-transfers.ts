@@ -104,7 +104,11 @@ export class SnapshotTransfers {
     const { appliedIndex } = replica;
     const { term } = replica.raft;
     if (offer.term < term || offer.snapshot.index <= appliedIndex) {
-      this.refuse(from, offer.transfer, `not needed: the replica is already at index ${appliedIndex}, term ${term}`);
+      this.refuse(
+        from,
+        offer.transfer,
+        `not needed: the replica is already at index ${appliedIndex}, term ${term}`,
+      );
       // If the leader's log starts after the follower's ends, the leader can't probe the follower and would repeat the
       // offer forever. The core's response to this message gives the leader the follower's position.
       if (offer.term >= term && this.agreesWithLog(offer, replica)) replica.step(snapshotMessage(offer));

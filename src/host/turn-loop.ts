@@ -170,7 +170,7 @@ export class TurnLoop {
   // ---- 1. messages and ticks -----------------------------------------------------------------------------------
 
   private stepMessages(): void {
-    this.deps.quiescence.takeNews();
+    this.deps.quiescence.takeEvents();
     this.deps.inbox.deliver();
   }
 

@@ -1,58 +1,58 @@
-/** CRC-32 of the bytes (IEEE 802.3, as in zlib), continued from `seed`. */
+/** Computes a CRC-32 (IEEE 802.3, as in zlib). Pass an earlier result as `seed` to continue it. */
 export type Crc32 = (bytes: Uint8Array, seed?: number) => number;
 
-/** An incremental SHA-1 hash. Redis names scripts by it; don't use it where security matters. */
+/** An incremental SHA-1 hash, which Redis uses to identify scripts. Don't use it for security. */
 export interface Sha1 {
   update(bytes: Uint8Array): Sha1;
-  /** Ends the hash, and returns 40 lowercase hexadecimal digits. */
+  /** Finishes the hash and returns it as 40 lowercase hexadecimal digits. */
   digest(encoding: 'hex'): string;
 }
 
 export type CreateSha1 = () => Sha1;
 
 /**
- * LZ4 frames, as the `lz4` tool reads them. `decompress` throws on malformed input, and does not verify
- * checksums. Each result is valid until the next call of the same function.
+ * Compresses and decompresses LZ4 frames that are compatible with the `lz4` tool. `decompress` throws on malformed
+ * input and doesn't verify checksums. Each result is valid until the next call to the same function.
  */
 export interface Compressor {
   compress(plain: Uint8Array): Uint8Array;
   /**
-   * Compresses each chunk to a frame off the event loop, where that is possible. A chunk has at most
-   * `REUSED_RESULT_BYTES_MAX` bytes, and must not change until `done` is called.
+   * Compresses each chunk into a frame off the event loop, if that is supported. Chunks must be no larger than
+   * `REUSED_RESULT_BYTES_MAX`, and must not be modified until `done` is called.
    */
   readonly compressInBackground?: (
     chunks: readonly Uint8Array[],
     done: (frames: Uint8Array[]) => void,
   ) => void;
   /**
-   * `plainBytes`: the exact length of the result. A frame with another length is refused before memory is
+   * `plainBytes` is the exact length of the result. A frame with a different length is rejected before any memory is
    * allocated.
    */
   decompress(packed: Uint8Array, plainBytes: number): Uint8Array;
 }
 
-/** Hashes of users' passwords and tokens, in hexadecimal digits. */
+/** Hashes user passwords and tokens. Results are hexadecimal strings. */
 export interface PasswordHasher {
   sha256(bytes: Uint8Array): string;
-  /** Runs off the event loop. Its N is two to the power of `cost`. */
+  /** Runs scrypt off the event loop, with N = 2^`cost`. */
   scrypt(text: string, salt: string, cost: number, done: (hash: string) => void): void;
 }
 
-/** A way to write values as bytes. Both functions throw for what they can't handle. */
+/** A serialization format for values. Both functions throw on input that they can't handle. */
 export interface ValueFormat {
   readonly encode: (value: unknown) => Uint8Array;
   readonly decode: (bytes: Uint8Array) => unknown;
 }
 
-/** What the SDK's namespaces get from libraries. */
+/** The library-backed serializers and compression that the SDK's namespaces use. */
 export interface ValueFormats {
-  /** Keeps dates, maps, sets, bigints, bytes and cycles, and refuses instances of other classes. */
+  /** Preserves dates, maps, sets, bigints, byte arrays and cycles. Rejects instances of other classes. */
   readonly structured: ValueFormat;
   readonly msgpack: ValueFormat;
-  /** Raw DEFLATE (RFC 1951). `inflate` throws for malformed input, and for a result of more than 256 MiB. */
+  /** Raw DEFLATE (RFC 1951). `inflate` throws if the input is malformed or the result exceeds 256 MiB. */
   deflate(bytes: Uint8Array): Uint8Array;
   inflate(bytes: Uint8Array): Uint8Array;
 }
 
-/** For more plain bytes than this a `Compressor` returns memory of its own, which the caller may keep. */
+/** Above this uncompressed size, a `Compressor` returns a newly allocated buffer that the caller may keep. */
 export const REUSED_RESULT_BYTES_MAX = 1024 * 1024;

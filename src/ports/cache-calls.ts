@@ -1,6 +1,6 @@
 /**
- * The service `Cache` of proto/quorate/v1/cache.proto, as the server implements it: called over gRPC in
- * production, directly in the simulator. Messages are bytes, which codec/cache reads and writes. Calls of one
+ * The server side of the `Cache` service in proto/quorate/v1/cache.proto. It is called over gRPC in production and
+ * directly in the simulator. Messages are passed as bytes, which codec/cache encodes and decodes. Calls on one
  * connection arrive in the order in which they were sent.
  */
 import type { ErrorReason } from '../base/index.js';
@@ -21,7 +21,7 @@ export type CacheUnaryMethod =
   | 'GetShardMap'
   | 'OpenSession';
 
-/** `details`: an encoded `Error`, which is sent as the trailer `quorate-error-bin`. */
+/** `details` is an encoded `Error` message, which is sent in the `quorate-error-bin` trailer. */
 export interface CacheFailure {
   readonly code: ErrorReason;
   readonly message: string;
@@ -31,41 +31,44 @@ export interface CacheFailure {
 /** A stream of messages to one client. */
 export interface MessageStream {
   readonly remoteAddress: string;
-  /** Present if all operations of the stream belong to one request, as with the HTTP API: its span, or null without one. */
+  /**
+   * Present if all of the stream's operations belong to one request, as in the HTTP API. It is that request's span, or
+   * null if the request isn't traced.
+   */
   readonly span?: Span | null;
   /** The id of that request. */
   readonly correlationId?: string;
-  /** The metadata of that name of a gRPC call. */
+  /** The gRPC call's `traceparent` metadata. */
   readonly traceParent?: string;
   /**
-   * Queues one message; the bytes must not be changed afterwards. Returns false when the queue is full: the
-   * caller has to wait for `onDrain`.
+   * Queues one message, which must not be modified afterward. Returns false if the queue is full, in which case the
+   * caller must wait for `onDrain`.
    */
   write(bytes: Uint8Array): boolean;
-  /** Queued bytes. */
+  /** Returns the number of queued bytes. */
   bufferedBytes(): number;
-  /** Stops reading from the client, whose writes then have to wait. */
+  /** Stops reading from the client, which applies backpressure to its writes. */
   pause(): void;
   resume(): void;
-  /** Ends the call once everything queued was sent, with the failure as its status. */
+  /** Finishes the call once all queued messages have been sent, with `failure` as its status. */
   end(failure: CacheFailure | null): void;
 }
 
 export interface MessageStreamHandler {
-  /** One message; the bytes belong to the callee. */
+  /** Receives one message. The handler takes ownership of the bytes. */
   onMessage(bytes: Uint8Array): void;
   onDrain(): void;
-  /** The client sends no more messages, and still waits for answers. */
+  /** The client has finished sending messages but is still waiting for replies. */
   onHalfClose(): void;
-  /** The call was cancelled, has expired, broken or ended. Called once; nothing follows. */
+  /** The call has finished, failed, timed out or been canceled. This is always the last callback, and runs once. */
   onClose(): void;
 }
 
 export interface CacheHandler {
   /**
-   * Answers one call. `deadlineMs`: time until the gRPC deadline; Infinity without one. `answer` is called
-   * once, unless the returned function was called before, which means that the client has cancelled the call.
-   * `traceParent`: the call's metadata of that name.
+   * Handles one unary call. `deadlineMs` is the time until the gRPC deadline, or Infinity if there is none.
+   * `traceParent` is the call's `traceparent` metadata. Returns a function to call if the client cancels. `answer` is
+   * called exactly once unless the call is canceled first.
    */
   unary(
     method: CacheUnaryMethod,
@@ -76,6 +79,6 @@ export interface CacheHandler {
   ): () => void;
   pipeline(stream: MessageStream): MessageStreamHandler;
   watch(stream: MessageStream): MessageStreamHandler;
-  /** `request`: the only message of the client. */
+  /** `request` is the only message that the client sends. */
   watchShardMap(request: Uint8Array, stream: MessageStream): MessageStreamHandler;
 }

@@ -1,19 +1,19 @@
 /**
- * The SDK's connections to nodes: gRPC in production, a simulated network in the simulator. Messages are
- * encoded messages of proto/quorate/v1/cache.proto (codec/cache). Handlers are never called from within a call
- * of the SDK.
+ * The SDK's connections to nodes, which use gRPC in production and a simulated network in the simulator. Messages are
+ * encoded as defined in proto/quorate/v1/cache.proto (see codec/cache). Handlers are never called synchronously from a
+ * call that the SDK makes.
  */
 import type { ErrorReason } from '../base/index.js';
 
-/** What a client logs in with: a user and its password, or a token. */
+/** A client's credentials: either a user and password, or a token. */
 export interface LoginOptions {
-  /** Default: `default`, or the user of the token. */
+  /** The user name. Defaults to `default`, or to the token's user. */
   readonly user?: string | undefined;
   readonly password?: string | undefined;
   readonly token?: string | undefined;
 }
 
-/** Why a stream ended. `UNAVAILABLE`: there was no connection, or it broke. */
+/** Why a stream closed. `UNAVAILABLE` means that the connection couldn't be established or was lost. */
 export interface TransportFailure {
   readonly code: ErrorReason;
   readonly message: string;
@@ -21,53 +21,55 @@ export interface TransportFailure {
 
 export interface ClientStreamHandler {
   /**
-   * The node has accepted the stream. Called once and first, unless `onEnd` comes before. A caller that writes
-   * nothing before this call knows in that case that nothing was sent.
+   * The node has accepted the stream. This is called once, before any other callback, unless the stream fails first. A
+   * caller that waits for it before writing therefore knows that nothing was sent if `onEnd` comes first.
    */
   onOpen(): void;
-  /** One whole message; the bytes belong to the callee. */
+  /** Receives one complete message. The handler takes ownership of the bytes. */
   onMessage(bytes: Uint8Array): void;
-  /** The stream takes more messages, after `write` returned false. */
+  /** The stream can accept messages again after `write` returned false. */
   onDrain(): void;
-  /** Called once; nothing follows. The outcome of messages without an answer is unknown. */
+  /** The stream has closed. This is the last callback, and runs once. Unanswered messages have an unknown outcome. */
   onEnd(failure: TransportFailure): void;
 }
 
 export interface ClientStream {
   /**
-   * Sends one message; the bytes must not be changed afterwards. Returns false when the caller has to wait for
-   * `onDrain` before it sends more.
+   * Sends one message, which must not be modified afterward. Returns false if the caller must wait for `onDrain` before
+   * sending more.
    */
   write(bytes: Uint8Array): boolean;
-  /** Ends the stream; `onEnd` is not called. */
+  /** Closes the stream without calling `onEnd`. */
   close(): void;
 }
 
 export interface ClientTransport {
-  /** Opens `Cache.Pipeline` at HOST:PORT. Messages can be written at once, and wait for the connection. */
+  /**
+   * Opens a `Cache.Pipeline` stream to HOST:PORT. Messages can be written immediately and are queued until connected.
+   */
   openPipeline(address: string, handler: ClientStreamHandler): ClientStream;
-  /** Opens `Cache.Watch` in the same way. */
+  /** Opens a `Cache.Watch` stream, in the same way as `openPipeline`. */
   openWatch(address: string, handler: ClientStreamHandler): ClientStream;
   /**
-   * Opens `Cache.WatchShardMap` at HOST:PORT: `onMessage` gets one encoded `ShardMap` at once and after each
-   * change.
+   * Opens a `Cache.WatchShardMap` stream to HOST:PORT. `onMessage` receives an encoded `ShardMap` immediately and after
+   * every change.
    */
   watchShardMap(address: string, handler: ClientStreamHandler): { close(): void };
-  /** Closes every connection; `onEnd` is not called. */
+  /** Closes all connections without calling `onEnd`. */
   close(): void;
 }
 
-/** Makes the spans of a client's calls, whose context the transport sends along. */
+/** Creates tracing spans for a client's calls. The transport propagates their context to the server. */
 export interface ClientTracer {
-  /** A child of the span that is active in the caller. */
+  /** Starts a child of the caller's active span. */
   begin(operation: string): ClientSpan;
 }
 
 export interface ClientSpan {
-  /** W3C `traceparent`; empty if the span is not sampled. */
+  /** The W3C `traceparent` value, or an empty string if the span isn't sampled. */
   readonly traceParent: string;
-  /** Runs `work` with this span as the active one. */
+  /** Runs `work` with this span as the active span. */
   run<T>(work: () => T): T;
-  /** `error` is undefined after a success. */
+  /** Ends the span. Pass undefined as `error` on success. */
   end(error: unknown): void;
 }

@@ -1,35 +1,34 @@
 import type { MonoMs, WallMs } from '../base/index.js';
 
-/**
- * Two clocks, whose times must not be mixed: `wallMs` may jump; `monoMs` never goes back, and is for durations.
- */
+/** Two clocks whose values must not be mixed. `wallMs` may jump. `monoMs` never goes backward and is for durations. */
 export interface Clock {
   wallMs(): WallMs;
   monoMs(): MonoMs;
   /**
-   * The time that a test has skipped, on all nodes at the same moment (`quorate/testing`); absent elsewhere. `wallMs` includes it,
-   * so items and sessions age by it. `monoMs` does not, so no node seems to have been silent. It is no step of the wall clock.
+   * The time that a test has skipped on all nodes at once (`quorate/testing`). Absent outside such tests. `wallMs`
+   * includes it, so items and sessions age accordingly. `monoMs` doesn't, so no node appears to have timed out. It
+   * doesn't count as a wall clock jump.
    */
   readonly skippedMs?: number;
 }
 
-/** Cancels a timer. Does nothing if it has fired or was cancelled. */
+/** Cancels a timer. Does nothing if the timer has already fired or been canceled. */
 export type CancelTimer = () => void;
 
-/** The event loop. Callbacks never run within the call that registered them. */
+/** Schedules work on the event loop. Callbacks never run synchronously. */
 export interface Timers {
   /** Runs `run` once, at least `delayMs` from now. */
   after(delayMs: number, run: () => void): CancelTimer;
-  /** Runs `run` once, after pending input was read (one turn of the event loop). */
+  /** Runs `run` once in the next event loop iteration, after pending input has been read. */
   soon(run: () => void): void;
   /**
-   * Runs `run` once, right after the handler of the present event, and before more input is read. Only an optimization: where it
-   * is absent, use `soon`.
+   * Runs `run` once, right after the current event's handler and before more input is read. This is only an
+   * optimization, so use `soon` if it is absent.
    */
   afterEvent?(run: () => void): void;
 }
 
-/** Unpredictable numbers, for ids, seeds and jitter; seeded in the simulator. */
+/** Random numbers for ids, seeds and jitter. The simulator uses a seeded implementation. */
 export interface Entropy {
   u32(): number;
   /** Uniform over [0, limit). */

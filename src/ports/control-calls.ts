@@ -1,6 +1,7 @@
 /**
- * The control calls between nodes and from the CLI: gRPC in production, plain function calls in the simulator. They are rare, and
- * never on the path of a read or a write. Their messages are generated from proto/quorate/v1 (proto/README.md).
+ * Control calls between nodes and from the CLI. They use gRPC in production and plain function calls in the simulator.
+ * They are infrequent and never on the read or write path. Their messages are generated from proto/quorate/v1 (see
+ * proto/README.md).
  */
 import type { ErrorReason } from '../base/index.js';
 import type { MessageOf } from '../base/protobuf/index.js';
@@ -16,7 +17,7 @@ import type { Caller, CloseListener } from './listeners.js';
 
 export const LOG_LEVEL_MS_MAX = 24 * 3_600_000;
 export const PROFILE_MS_MAX = 300_000;
-/** The longest pause of writes that a cut may ask for. */
+/** The longest write pause that a cut may request. */
 export const CUT_PAUSE_MS_MAX = 5000;
 export const SPLIT_PARTS_MAX = 64;
 
@@ -24,7 +25,7 @@ export const SPLIT_PARTS_MAX = 64;
 export const CONTROL_CALLS = { ...CONTROL_SERVICE, ...MONITOR_SERVICE, cluster: ADMIN_SERVICE.getCluster };
 type Calls = typeof CONTROL_CALLS;
 
-/** The actions of the `manage` call, which create or steer a plan. Each is a method of the `Admin` service. */
+/** The actions of the `manage` call, which create or control a plan. Each is a method of the `Admin` service. */
 export const MANAGE_CALLS = {
   admit: ADMIN_SERVICE.admitNode,
   drain: ADMIN_SERVICE.drainNode,
@@ -43,7 +44,7 @@ export const MANAGE_CALLS = {
 };
 type Actions = { [A in keyof typeof MANAGE_CALLS]: MessageOf<(typeof MANAGE_CALLS)[A]['request']> };
 export type ManageRequest = { [A in keyof Actions]: { readonly action: A } & Actions[A] }[keyof Actions];
-/** A `manage` request without the fields that only say how it is handled. */
+/** A `manage` request without the fields that only control how it is handled. */
 export type AdminRequest = {
   [A in keyof Actions]: { readonly action: A } & Omit<Actions[A], 'dryRun' | 'forwarded'>;
 }[keyof Actions];
@@ -75,20 +76,23 @@ export type ControlMethods = {
 export type ControlMethod = keyof ControlMethods;
 
 /**
- * The failure that the node returned, or one of two that the client detects:
+ * An error that the node returned, or one of these two that the client detects:
  *
- *   UNAVAILABLE       there was no connection to the address: the call was not sent, and may be sent to another node
- *   OUTCOME_UNKNOWN   the call was sent, and its answer was lost: it may have been executed
+ *   UNAVAILABLE       the client couldn't connect, so the call wasn't sent and can be retried on another node
+ *   OUTCOME_UNKNOWN   the call was sent but no response arrived, so it may have been executed
  */
 export interface ControlFailure {
   readonly code: ErrorReason;
   readonly message: string;
-  /** With `OUTCOME_UNKNOWN`: there was no answer until the deadline. */
+  /** For `OUTCOME_UNKNOWN`, whether the deadline expired before a response arrived. */
   readonly isTimeout?: boolean;
 }
 
 export interface ControlClient {
-  /** For the port for nodes: both sides prove that they are nodes. Only the client of a node with an authenticator has it. */
+  /**
+   * A client for the peer port, where both sides prove that they are nodes. Present only on a node that has an
+   * authenticator.
+   */
   readonly authenticated?: ControlClient;
   call<M extends ControlMethod>(
     address: string,
@@ -105,35 +109,35 @@ export type ControlHandler = <M extends ControlMethod>(
   reply: (failure: ControlFailure | null, response: ControlMethods[M]['response'] | null) => void,
 ) => void;
 
-/** The handlers for the calls of one client. They check what its user may do. */
+/** The handlers for one client's calls. They enforce the user's permissions. */
 export interface CallHandlers {
-  /** Why the client is not logged in: a call of the cache can be ended with this before its request is read. */
+  /** Why the client isn't logged in, if it isn't. A cache call can fail with this before its request is read. */
   readonly refusal: CacheFailure | null;
   readonly control: ControlHandler;
-  /** While the node is no member of a cluster it refuses every call with `NOT_INITIALISED`. */
+  /** Rejects every call with `NOT_INITIALISED` until the node is a member of a cluster. */
   readonly cache: CacheHandler;
 }
 
-/** The handlers of one gRPC listener. */
+/** The handlers for one gRPC listener. */
 export interface RpcHandlers {
-  /** Called for each call, with its header `authorization` or ''. `done` may be called before this returns. */
+  /** Called for each call with its `authorization` header, or '' if it has none. `done` may be called synchronously. */
   logIn(caller: Caller, authorization: string, done: (handlers: CallHandlers) => void): void;
-  /** Answers `hello` without a login, so that the nodes that greet each other are not counted among the clients. */
+  /** Handles `hello` without a login, so that nodes that contact each other aren't counted as clients. */
   readonly answerHello?: ControlHandler;
-  /** Whether the connection has no login, and would get none without credentials. Such a connection is closed after a while. */
+  /** Whether the connection isn't logged in and would need credentials. Such a connection is closed after a timeout. */
   readonly lacksLogin: (caller: Caller) => boolean;
-  /** The answer of the standard health service. Called for every check, and a few times a second for watchers. */
+  /** The status for the standard health service. Called for every check, and a few times per second for watchers. */
   readonly ready: () => boolean;
-  /** Its answer for the name `liveness`. */
+  /** The health status for the service name `liveness`. */
   readonly alive: () => boolean;
 }
 
 /**
- * The listener for control calls of other nodes. It shares its address with the links of `PeerNetwork`; either
- * of the two may be started first.
+ * The listener for control calls from other nodes. It shares its address with the `PeerNetwork` links, and either can
+ * be started first.
  */
 export interface NodeCallServer {
-  /** As `RpcServer.listen`. */
+  /** See `RpcServer.listen`. */
   listen(
     address: string,
     control: ControlHandler,
@@ -143,7 +147,7 @@ export interface NodeCallServer {
 
 /** The listener for clients and administrators: control calls, the cache, health and reflection. */
 export interface RpcServer {
-  /** `done` gets the bound address; an address in use is an error with `code: 'EADDRINUSE'`. */
+  /** `done` receives the bound address. If the address is in use, the error has `code: 'EADDRINUSE'`. */
   listen(
     address: string,
     handlers: RpcHandlers,

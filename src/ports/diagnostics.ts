@@ -1,44 +1,46 @@
-/** What an administrator can find out about a node's process while it runs (docs/operations/logs.md). */
+/** Diagnostics that an administrator can get from a running node's process (docs/operations/logs.md). */
 import type { ComponentLevel, TracedCommands } from './generated/control.js';
 import type { LogComponent, LogLevel } from './logger.js';
 
-/** What the operating system and the JavaScript engine say about this process, for people who watch the node. */
+/** Process statistics from the operating system and the JavaScript engine, for monitoring. */
 export interface ProcessFigures {
   readonly processId: number;
   /** Name, version and architecture, such as `Linux 6.1.0 x86_64`. */
   readonly operatingSystem: string;
-  /** Processor time since the start. */
+  /** CPU time used since the process started. */
   readonly userCpuSeconds: number;
   readonly systemCpuSeconds: number;
-  /** Memory of the process in RAM, now and at most since the start. */
+  /** The current and peak resident set size (RSS). */
   readonly residentBytes: number;
   readonly residentBytesMax: number;
-  /** What the engine has allocated: its heap, and the buffers outside of it. */
+  /** Memory allocated by the engine, including its heap and off-heap buffers. */
   readonly allocatedBytes: number;
-  /** Memory that the process can use: that of the machine, or the limit of its container. */
+  /** The memory available to the process, which is the machine's total or the container's limit. */
   readonly machineMemoryBytes: number;
 }
 
 export type ReadProcess = () => ProcessFigures;
 
-// An embedded node has neither of the following.
+// An embedded node has neither `LogControl` nor `Diagnostics`.
 
 export interface LogControl {
-  /** The component logs at this level for so long, and then at the node's setting again. Null ends that at once. */
+  /** Overrides a component's log level for `forMs`. A null level restores the node's configured level immediately. */
   setLevel(component: LogComponent, level: LogLevel | null, forMs: number): void;
   levels(): ComponentLevel[];
-  /** The last lines that were logged, as JSON, oldest first. */
+  /** Returns the most recent log lines as JSON, oldest first. */
   recentLines(): string[];
 }
 
 export interface Diagnostics {
   readonly logs: LogControl;
   /**
-   * Records the commands of the client at `HOST:PORT`, or of all clients at `HOST`, for some seconds from now. Returns those that
-   * were answered since the last call; null if too many other clients are being traced.
+   * Traces the commands of the client at `HOST:PORT`, or of all clients at `HOST`, for the next few seconds. Returns
+   * the commands answered since the last call, or null if too many other clients are being traced.
    */
   traceClient(address: string): TracedCommands | null;
-  /** Samples the stack, or what is allocated and stays. `done` gets V8's JSON in gzip, or else what went wrong. */
+  /**
+   * Records a CPU profile or a profile of retained allocations. `done` receives V8's gzipped JSON or an error message.
+   */
   profile(
     kind: 'cpu' | 'heap',
     durationMs: number,

@@ -1,12 +1,12 @@
-/** A node's disk: the ordered store for Raft logs, files, and the cold tier's store. */
+/** Interfaces to a node's disk: the ordered store for Raft logs, the file system, and the cold tier's store. */
 
 export type Done = (error: Error | null) => void;
 
 /** The sizes of the log's parts (docs/decisions/0098-journal-and-generations.md). */
 export interface LogSizes {
-  /** The journal file. An existing one keeps its size and its sectors. */
+  /** The size of a new journal file. An existing journal keeps its file size and sector size. */
   readonly journalBytes: number;
-  /** The unit that a power loss may tear. At least 64, and it divides `journalBytes`. */
+  /** The unit in which a power loss may tear a write. Must be at least 64 and must divide `journalBytes`. */
   readonly sectorBytes: number;
   /** A generation is closed once it has this many bytes of entries. */
   readonly generationBytes: number;
@@ -16,18 +16,18 @@ export interface StoreBatch {
   /** Copies key and value, so the caller may reuse its buffers. */
   put(key: Uint8Array, value: Uint8Array): void;
   del(key: Uint8Array): void;
-  /** Number of operations. */
+  /** The number of operations in the batch. */
   readonly length: number;
 }
 
 export interface StoreRange {
-  /** First key, included. */
+  /** The first key, inclusive. */
   readonly gte: Uint8Array;
-  /** End, excluded. */
+  /** The end key, exclusive. */
   readonly lt: Uint8Array;
   /** Stops after this many records. */
   readonly countMax?: number;
-  /** Stops once the values have this many bytes; returns at least one record. */
+  /** Stops once the values reach this many bytes, but returns at least one record. */
   readonly bytesMax?: number;
 }
 
@@ -39,36 +39,38 @@ export interface StoreRecord {
 /**
  * An ordered key-value store with atomic batches (LevelDB in production).
  *
- * At most one `write` may be in flight, since LevelDB does not order two; implementations assert that. After an
- * error every later call fails. Callbacks are called from the event loop, never from within the call that
- * started the work.
+ * At most one `write` may be in flight, because LevelDB doesn't order concurrent writes. Implementations assert this.
+ * After an error, all later calls fail. Callbacks are always invoked from the event loop, never synchronously.
  */
 export interface OrderedStore {
-  /** A new, empty batch. */
+  /** Returns a new, empty batch. */
   batch(): StoreBatch;
-  /** Applies the batch atomically. With `sync` it survives power loss once `done(null)` was called. */
+  /** Applies the batch atomically. With `sync`, the batch survives a power loss once `done(null)` has been called. */
   write(batch: StoreBatch, sync: boolean, done: Done): void;
   scan(range: StoreRange, done: (error: Error | null, records: StoreRecord[]) => void): void;
   close(done: Done): void;
 }
 
-/** Opens a store in a folder, or creates an empty one. If another process has it open, the error has `code: 'LOCKED'`. Here and in a scan, the code for damaged files is `CORRUPT`. */
+/**
+ * Opens the store in a directory, or creates an empty one. If another process has it open, the error has `code:
+ * 'LOCKED'`. Corrupt files cause `code: 'CORRUPT'`, both here and in a scan.
+ */
 export type OpenOrderedStore = (
   path: string,
   done: (error: Error | null, store: OrderedStore | null) => void,
 ) => void;
 
 /**
- * The file operations that the journal, checkpoints and the watermark need. Paths are joined with '/'. After `sync` a file's
- * bytes survive a power loss; after `syncFolder` so do the names in the folder (create, rename, remove).
+ * The file operations needed by the journal, checkpoints and the watermark. Paths are joined with '/'. After `sync`, a
+ * file's contents survive a power loss. After `syncFolder`, so do the directory's created, renamed and removed entries.
  */
 export interface OpenFile {
   /**
-   * Reads from `offset` on into `into`, which must not be used before `done`. `bytes` is the part of it that
-   * was filled: all of it, except at the end of the file.
+   * Reads into `into`, starting at `offset`. Don't touch `into` until `done` is called. `bytes` is the part that was
+   * filled, which is all of it except at the end of the file.
    */
   read(offset: number, into: Uint8Array, done: (error: Error | null, bytes: Uint8Array) => void): void;
-  /** Writes all of `bytes` at `offset`. The bytes must not be changed before `done`. */
+  /** Writes all of `bytes` at `offset`. The bytes must not be modified until `done` is called. */
   write(offset: number, bytes: Uint8Array, done: Done): void;
   sync(done: Done): void;
   size(done: (error: Error | null, bytes: number) => void): void;
@@ -77,33 +79,36 @@ export interface OpenFile {
 
 export interface Files {
   /**
-   * `read`: the file must exist. `create`: an empty file, which replaces an existing one. `update`: an existing
-   * file, or else a new one. `private`: as `create`, and a new file can be read by its owner alone. `synced`: as `update`,
-   * and each write is durable when it is done (`O_DSYNC`).
+   * Opens a file in one of these modes:
+   * - `read`: the file must exist.
+   * - `create`: creates an empty file, replacing any existing one.
+   * - `update`: opens an existing file or creates a new one.
+   * - `private`: like `create`, but only the owner can read a new file.
+   * - `synced`: like `update`, but each write is durable when it completes (`O_DSYNC`).
    */
   open(
     path: string,
     mode: 'read' | 'create' | 'update' | 'private' | 'synced',
     done: (error: Error | null, file: OpenFile | null) => void,
   ): void;
-  /** A whole small file, or null when there is none. */
+  /** Reads a whole small file. The result is null if the file doesn't exist. */
   readAll(path: string, done: (error: Error | null, bytes: Uint8Array | null) => void): void;
-  /** Names in a folder, sorted; empty when there is no such folder. */
+  /** Lists the names in a directory, sorted. The list is empty if the directory doesn't exist. */
   list(folder: string, done: (error: Error | null, names: string[]) => void): void;
-  /** Creates parents, too, all for this user alone. A folder that exists stays as it is, and is no error. */
+  /** Creates a directory and its parents, accessible only to this user. An existing directory is left unchanged. */
   makeFolder(folder: string, done: Done): void;
   /** Replaces the target atomically. */
   rename(from: string, to: string, done: Done): void;
-  /** No error if there is no such file. */
+  /** Succeeds even if the file doesn't exist. */
   remove(path: string, done: Done): void;
-  /** Removes a folder with all that is in it, such as a closed store. No error if there is none. */
+  /** Removes a directory recursively, for example a closed store. Succeeds even if the directory doesn't exist. */
   removeFolder(folder: string, done: Done): void;
   syncFolder(folder: string, done: Done): void;
-  /** Free and total bytes of the disk that holds `path`. */
+  /** Reports the free and total bytes of the disk that contains `path`. */
   space(path: string, done: (error: Error | null, freeBytes: number, totalBytes: number) => void): void;
 }
 
-/** `admin`: administrative acts. `access`: refusals. `data`: commands on data. */
+/** `admin` records administrative actions, `access` records denied requests, and `data` records data commands. */
 export type AuditFileName = 'admin' | 'access' | 'data';
 
 export interface AuditLine {
@@ -111,58 +116,61 @@ export interface AuditLine {
   readonly fields: Readonly<Record<string, unknown>>;
 }
 
-/** The files of the audit trail, which rotate by themselves. */
+/** The audit trail's files, which are rotated automatically. */
 export interface AuditFiles {
-  /** One call at a time for each file. */
+  /** Only one call per file may be in flight. */
   append(file: AuditFileName, lines: readonly AuditLine[], done: Done): void;
 }
 
-// Where the cold tier keeps its records (docs/decisions/0059-cold-tier.md). Nothing here is durable: checkpoints and logs have
-// the cold items too, and every start begins with an empty store.
+// Storage for the cold tier's records (docs/decisions/0059-cold-tier.md). None of it is durable. Checkpoints and logs
+// also contain the cold items, and the store is empty after every startup.
 
-/** Records by number. All calls are synchronous, and a `get` sees every earlier `put`. */
+/** A set of records keyed by number. All calls are synchronous, and a `get` sees every earlier `put`. */
 export interface ColdSpace {
   /**
-   * The record must exist. The caller may keep the bytes, and must not change them. If they can't be read or are damaged, the
-   * node ends, and the call throws.
+   * Reads a record, which must exist. The caller may keep the bytes but must not modify them. If the record is
+   * unreadable or corrupt, the call throws and the node exits.
    */
   get(id: number): Uint8Array;
   /** `id` is a safe, non-negative integer. Copies the bytes. */
   put(id: number, bytes: Uint8Array): void;
   delete(id: number): void;
-  /** Deletes all records, in the background. The space must not be used again. */
+  /** Deletes all records in the background. The space must not be used again. */
   drop(): void;
-  /** The caller found that a record is not the one that it wrote last. Ends the node, and throws. */
+  /** Reports that a record isn't the one that the caller last wrote. Throws, and the node exits. */
   reportDamage(what: string): never;
 }
 
-/** What the shards of one node share. */
+/** The cold tier store that all of a node's shards share. */
 export interface ColdStore {
-  /** A new, empty space. It takes nothing until its first `put`. */
+  /** Returns a new, empty space. It uses no resources until its first `put`. */
   createSpace(): ColdSpace;
   /**
-   * Whether so many records wait for the disk that writers should pause. If so, `resume` is called once when they may go on,
-   * however often it was given.
+   * Whether writers should pause because too many records are waiting for the disk. If so, `resume` is called once when
+   * they can continue, no matter how often it was passed in.
    */
   mustWait(resume: () => void): boolean;
 }
 
-/** A `value` of null deletes the key. */
+/** A null `value` deletes the key. */
 export interface ColdWrite {
   readonly key: Uint8Array;
   readonly value: Uint8Array | null;
 }
 
-/** The disk below a `ColdStore` (LevelDB in production). Callbacks are called from the event loop. */
+/** The disk underneath a `ColdStore` (LevelDB in production). Callbacks are invoked from the event loop. */
 export interface ColdDisk {
-  /** Blocks until the record is read; null if there is none. Sees every write that is done. Throws errors of the disk. */
+  /**
+   * Reads a record synchronously, and returns null if it doesn't exist. Sees all completed writes. Throws on disk
+   * errors.
+   */
   get(key: Uint8Array): Uint8Array | null;
-  /** One call at a time. */
+  /** Only one call may be in flight. */
   write(writes: readonly ColdWrite[], done: Done): void;
-  /** Deletes the keys from `gte` up to, and without, `lt`. Writes of other keys go on meanwhile. */
+  /** Deletes the keys in [gte, lt). Writes to other keys can continue in the meantime. */
   clear(gte: Uint8Array, lt: Uint8Array, done: Done): void;
   close(done: Done): void;
 }
 
-/** Deletes whatever is in the folder, in the background. Nothing is created there before the first write. */
+/** Deletes the directory's contents in the background. Nothing is created there until the first write. */
 export type OpenColdDisk = (folder: string) => ColdDisk;

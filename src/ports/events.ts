@@ -1,9 +1,9 @@
-/** The kinds of the cluster's events, and how a part of a node records one (docs/decisions/0064-events.md). */
+/** The kinds of cluster events, and the interface for recording them (docs/decisions/0064-events.md). */
 import type { GroupId, NodeId } from '../base/index.js';
 
 export type EventSeverity = 'info' | 'warning' | 'error';
 
-/** The names are stored, and programs rely on them. docs/operations/monitoring.md says what each means. */
+/** These names are persisted and external tools rely on them. docs/operations/monitoring.md describes each one. */
 export const EVENT_SEVERITIES = {
   cluster_founded: 'info',
   cluster_recovered: 'warning',
@@ -44,7 +44,7 @@ export const EVENT_SEVERITIES = {
 export type ClusterEventKind = keyof typeof EVENT_SEVERITIES;
 
 export interface EventSubject {
-  /** Default: the node that records the event. 0: none. */
+  /** Defaults to the node that records the event. Use 0 for no node. */
   readonly node?: NodeId;
   /** Default: none. */
   readonly shard?: GroupId;
@@ -52,8 +52,9 @@ export interface EventSubject {
 
 export interface EventRecorder {
   /**
-   * Adds an event to the cluster's list within about a second. It never fails or waits, and may be called at any rate: many
-   * events of one kind are folded into one. `text` is a short sentence without a full stop. It must name no key and no secret.
+   * Adds an event to the cluster's event list within about a second. This never fails or blocks, and can be called at
+   * any rate, because bursts of the same kind are coalesced. `text` is a short sentence without a final period. It must
+   * not contain keys or secrets.
    */
   record(kind: ClusterEventKind, text: string, about?: EventSubject): void;
 }

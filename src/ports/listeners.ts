@@ -1,40 +1,40 @@
 /** Listeners for clients: byte streams (RESP), and HTTP (health, metrics, the API and the console). */
 
-/** A stream keeps no write of fewer bytes than this, so the writer may use their memory again. */
+/** A stream copies writes smaller than this, so the caller can reuse their memory. */
 export const COPIED_WRITE_BYTES = 8 * 1024;
 
 export interface ByteStream {
-  /** Unique among the streams of this process. */
+  /** Unique among this process's streams. */
   readonly id: number;
   readonly remoteAddress: string;
-  /** The address of this process that the client connected to. */
+  /** The local address that the client connected to. */
   readonly localAddress: string;
-  /** As `Caller.subject`; absent without TLS. */
+  /** See `Caller.subject`. Absent without TLS. */
   readonly subject?: string;
   /**
-   * Queues the bytes. If they are `COPIED_WRITE_BYTES` or more, they must not be changed afterwards. Returns false when the
-   * queue is full: the caller has to wait for `onDrain`.
+   * Queues the bytes. A write of `COPIED_WRITE_BYTES` or more must not be modified afterward. Returns false if the
+   * queue is full, in which case the caller must wait for `onDrain`.
    */
   write(bytes: Uint8Array): boolean;
-  /** Queued bytes. */
+  /** Returns the number of queued bytes. */
   bufferedBytes(): number;
-  /** Writes are dropped, including one that has just failed: the connection is lost, or has been ended. */
+  /** True if the connection was lost or closed. Writes are then dropped, including one that has just failed. */
   readonly isLost?: boolean;
   pause(): void;
   resume(): void;
-  /** Closes the stream once everything queued was sent. */
+  /** Closes the stream once all queued bytes have been sent. */
   end(): void;
-  /** Closes the stream at once. */
+  /** Closes the stream immediately. */
   destroy(): void;
 }
 
 export interface StreamHandler {
-  /** The bytes belong to the callee, and are not changed afterwards. */
+  /** The handler takes ownership of the bytes, and the stream never modifies them again. */
   onData(bytes: Uint8Array): void;
   onDrain(): void;
-  /** The other side will send nothing more. It may still read, or it may be gone. */
+  /** The peer has finished sending. It may still be reading, or it may be gone. */
   onEnd?(): void;
-  /** Called once; nothing follows. */
+  /** This is always the last callback, and runs once. */
   onClose(): void;
 }
 
@@ -42,8 +42,8 @@ export type CloseListener = (done: () => void) => void;
 
 export interface StreamListeners {
   /**
-   * `done` gets the bound address; an address in use is an error with `code: 'EADDRINUSE'`. Closing the
-   * listener frees the address, and leaves streams open.
+   * `done` receives the bound address. If the address is in use, the error has `code: 'EADDRINUSE'`. Closing the
+   * listener frees the address but leaves existing streams open.
    */
   listen(
     address: string,
@@ -52,37 +52,38 @@ export interface StreamListeners {
   ): void;
 }
 
-/** The connection of a gRPC or HTTP client: the same object for all its calls. */
+/** A gRPC or HTTP client's connection. All calls on the connection share this object. */
 export interface Caller {
   readonly address: string;
   /** The first valid name that a gRPC client sent on this connection. It is only a label, and isn't authenticated. */
   name?: string;
-  /** The subject of the client's verified certificate, such as `CN=alice`; empty without one. */
+  /** The subject of the client's verified certificate, such as `CN=alice`, or an empty string if there is none. */
   readonly subject: string;
   /** Calls the listener once the connection is closed. */
   onClose(listener: () => void): void;
-  /** Tells the listener which user has logged in, if it uses that to choose which connection to close at its limit. */
+  /** Reports which user logged in. At its connection limit, a listener may use this to choose a connection to close. */
   onLogin?(user: string): void;
 }
 
 export interface HttpRequest {
   readonly method: string;
-  /** Both are as they were sent, with their percent-encoding. */
+  /** The path and query exactly as they were sent, still percent-encoded. */
   readonly path: string;
   readonly query: string;
   readonly caller: Caller;
-  /** `name` is in small letters. Empty if the request has no such header. */
+  /** Returns a header's value, or an empty string if it is missing. `name` must be lowercase. */
   header(name: string): string;
-  /** For whatever response the request gets. */
+  /** Sets a header on whichever response is eventually sent. */
   setResponseHeader(name: string, value: string): void;
-  /** Reads the body. `done` gets the reason in its place if the body is too large, comes too slowly, or breaks off. */
+  /** Reads the body. If the body is too large, too slow or incomplete, `done` receives an error code instead. */
   readBody(bytesMax: number, done: (body: Uint8Array | 'TOO_LARGE' | 'OVERLOADED') => void): void;
   /**
-   * Reads the next piece of a body of any size: about so many bytes, fewer at the end, and none after it. The client has to wait between
-   * two calls. `done` gets null if the body breaks off, or the piece comes too slowly.
+   * Reads the next piece of a body of any size. A piece has about `bytes` bytes, fewer at the end of the body, and none
+   * after the end. Backpressure holds the client between calls. `done` receives null if the body is cut short or the
+   * piece arrives too slowly.
    */
   readPiece(bytes: number, done: (piece: Uint8Array | null) => void): void;
-  /** Answers with status 200 and a body of unknown size. Any other answer is ignored from then on. */
+  /** Starts a streaming response with status 200. Any other response is ignored from then on. */
   openStream(
     contentType: string,
     handler: Omit<StreamHandler, 'onData'>,
@@ -93,7 +94,7 @@ export interface HttpRequest {
 }
 
 export interface HttpStream {
-  /** Returns false when the queue is full: the caller has to wait for `onDrain`. */
+  /** Returns false if the queue is full, in which case the caller must wait for `onDrain`. */
   write(data: string | Uint8Array): boolean;
   end(): void;
   /** Closes the connection so that the client sees that the body is incomplete. */
@@ -104,32 +105,32 @@ export interface HttpResponse {
   readonly status: number;
   readonly contentType: string;
   readonly body: string | Uint8Array;
-  /** Further headers, by their names in small letters. */
+  /** Additional headers, with lowercase names. */
   readonly headers?: Readonly<Record<string, string>>;
 }
 
 export interface HttpListeners {
-  /** `answer` may be called later. */
+  /** `answer` may be called asynchronously. */
   listen(
     address: string,
     handle: (request: HttpRequest, answer: (response: HttpResponse) => void) => void,
     done: (error: Error | null, bound: string, close: CloseListener) => void,
   ): void;
-  /** Reads a file of the web console. `done` gets null if this installation doesn't have it. */
+  /** Reads one of the web console's files. `done` receives null if this installation doesn't include it. */
   readConsoleFile(name: string, done: (bytes: Uint8Array | null) => void): void;
 }
 
 export type ListenerKind = 'grpc' | 'peer' | 'resp' | 'http';
 
-/** All IP addresses that have the first `bits` in common with `address`. */
+/** A CIDR block: all IP addresses whose first `bits` bits match `address`. */
 export interface Network {
   readonly address: string;
   readonly bits: number;
-  /** It counts only at the listener with this port; 0: at all listeners of the kind. */
+  /** The block applies only to the listener on this port. With 0, it applies to all listeners of that kind. */
   readonly port: number;
 }
 
 export interface AllowLists {
-  /** From now on only these networks may connect; null: all. Open connections of other clients are closed. */
+  /** Allows connections only from these networks, or from anywhere if null. Closes connections that no longer match. */
   set(listener: ListenerKind, networks: readonly Network[] | null): void;
 }

@@ -1,10 +1,13 @@
-/** Structured logs. `event` is a short stable phrase; facts go into `fields`, with units in their names. */
+/** Structured logging. `event` is a short, stable phrase. Details go into `fields`, whose names include their units. */
 
-/** From the lowest to the highest. */
+/** Ordered from least to most severe. */
 export const LOG_LEVELS = ['debug', 'info', 'warn', 'error'] as const;
 export type LogLevel = (typeof LOG_LEVELS)[number];
 
-/** The values of the field `component`, which a part of a node binds with `child` (docs/operations/logs.md). Without one it is `node`. */
+/**
+ * The values of the `component` field, which a module sets with `child` (docs/operations/logs.md). The default is
+ * `node`.
+ */
 export const LOG_COMPONENTS = [
   'node',
   'cluster',
@@ -19,7 +22,7 @@ export const LOG_COMPONENTS = [
 ] as const;
 export type LogComponent = (typeof LOG_COMPONENTS)[number];
 
-/** A client's key may stand only in the field `key`, which is redacted by the setting `logKeys`. */
+/** A client's key may appear only in the `key` field, which is redacted according to the `logKeys` setting. */
 export type LogFields = Readonly<Record<string, unknown>>;
 
 export interface Logger {

@@ -9,27 +9,27 @@ import type {
   Term,
 } from '../base/index.js';
 
-/** The shard map by which a node routes. */
+/** The shard map that a node uses for routing. */
 export interface RoutingMap {
   readonly version: MapVersion;
   readonly placements: KeyPlacements;
   readonly shards: readonly {
     readonly id: GroupId;
     readonly firstSlot: Slot;
-    /** Included. */
+    /** Inclusive. */
     readonly lastSlot: Slot;
     readonly replicas: readonly { readonly id: ReplicaId; readonly node: NodeId }[];
   }[];
 }
 
 /**
- * Events inside a node and its replicas, for the simulator's checkers. There is no observer in production, and
- * every call site checks for null, so that it costs nothing there.
+ * Reports events inside a node and its replicas to the simulator's checkers. Production has no observer, and every call
+ * site checks for null first, so it adds no overhead there.
  */
 export interface ReplicaObserver {
   /** The replica's role has changed. */
   onRole(node: NodeId, group: GroupId, replica: ReplicaId, role: string, term: Term): void;
-  /** These entries will be persisted. They replace all entries from the first one's index on. */
+  /** These entries are about to be persisted. They overwrite the log from the first entry's index onward. */
   onAppend(
     node: NodeId,
     group: GroupId,
@@ -38,8 +38,8 @@ export interface ReplicaObserver {
   ): void;
   onCommit(node: NodeId, group: GroupId, replica: ReplicaId, commit: LogIndex, term: Term): void;
   /**
-   * An entry was applied; `hash()` returns the hash of the state after it. Entries of kind 0 went to the state
-   * machine, which is passed for checks that look into it.
+   * An entry was applied, and `hash()` returns the resulting state hash. Entries of kind 0 went to the state machine,
+   * which is passed along for checkers that inspect it.
    */
   onApply(
     node: NodeId,
@@ -54,7 +54,7 @@ export interface ReplicaObserver {
     hash: () => string,
     machine?: object,
   ): void;
-  /** A snapshot at this index has replaced state and log. */
+  /** A snapshot at this index has replaced the state and the log. */
   onSnapshot(
     node: NodeId,
     group: GroupId,
@@ -63,8 +63,8 @@ export interface ReplicaObserver {
     term: Term,
     hash: string,
   ): void;
-  /** The state machine threw. The node survives that, but it is always a bug. */
+  /** The state machine threw an exception. The node survives this, but it always indicates a bug. */
   onMachineFailure?(node: NodeId, group: GroupId, replica: ReplicaId, error: string): void;
-  /** The node routes by this map now. */
+  /** The node has started routing with this map. */
   onMap(node: NodeId, map: RoutingMap): void;
 }

@@ -1,98 +1,96 @@
 import type { LogIndex, Term } from '../base/index.js';
 
-/**
- * Gets the result of each command of an applied entry, in order. The bytes are a view that is valid during the
- * call.
- */
+/** Receives the result of each command in an applied entry, in order. The bytes are valid only during the call. */
 export interface EntryResults {
   onResult(position: number, bytes: Uint8Array, start: number, end: number): void;
 }
 
-/** The state at one index. It is read in chunks while later entries are applied. */
+/** A point-in-time view of the state at one index. It is read in chunks while later entries are applied. */
 export interface SnapshotSource {
   /**
-   * The next chunk of about `bytesMax` bytes, valid until the next call; null at the end. A chunk holds whole
-   * items.
+   * Returns the next chunk of about `bytesMax` bytes, or null at the end. A chunk contains only whole items and is
+   * valid until the next call.
    */
   next(bytesMax: number): Uint8Array | null;
   /**
-   * The share of its items that was overwritten since, 0 to 1. Their memory is free only after `release`, so
-   * the higher it is, the more time the reader should take.
+   * The fraction of the snapshot's items (0 to 1) that have since been overwritten. Their memory isn't freed until
+   * `release`, so the higher this is, the more CPU time the reader should spend to finish.
    */
   readonly garbageShare?: number;
   /**
-   * Frees the memory; `next` must not be called afterwards. Has to be called after the end, too, and may be
-   * called again.
+   * Frees the snapshot's memory. Always call this, even after reading to the end, and don't call `next` afterward.
+   * Calling it again is harmless.
    */
   release(): void;
 }
 
-/** Takes the chunks of a snapshot in order. */
+/** Consumes a snapshot's chunks in order. */
 export interface SnapshotLoader {
   /**
-   * The chunk is valid only during the call. Throws on malformed bytes, and `UnknownSnapshotFormat` or
-   * `UnknownVersionError` if this program does not know their layout or cluster version.
+   * The chunk is valid only during the call. Throws if it is malformed, and throws `UnknownSnapshotFormat` or
+   * `UnknownVersionError` if this build doesn't support its layout or cluster version.
    */
   push(chunk: Uint8Array): void;
-  /** Whether the next chunk should wait, because a disk is behind. If so, `resume` is called when it may come. */
+  /**
+   * Whether the next chunk should wait because disk writes are behind. If so, `resume` is called when it can be pushed.
+   */
   mustWait?(resume: () => void): boolean;
   /**
-   * Replaces the state machine's state by the pushed one. Throws a `RangeError`, and replaces nothing, if the
-   * pushed state is incomplete or damaged.
+   * Replaces the state machine's state with the loaded state. If that is incomplete or corrupt, throws a `RangeError`
+   * and changes nothing.
    */
   finish(): void;
-  /** Discards the pushed chunks and frees their memory. Not to be called after `finish` has succeeded. */
+  /** Discards the pushed chunks and frees their memory. Don't call this after `finish` has succeeded. */
   drop(): void;
 }
 
 /**
- * Hashes all items at one index again, from their bytes in memory, and compares the result with the hash that
- * was kept incrementally. It works in steps, while later entries are applied, and keeps the items of its index
- * in memory until it is done or dropped.
+ * Recomputes the hash of all items at one index from their bytes in memory, and compares it with the incrementally
+ * maintained hash. It runs in steps while later entries are applied, and pins the items from its index in memory until
+ * it finishes or is dropped.
  */
 export interface StateRehash {
   /** Does a bounded amount of work. Returns false after the last step. */
   step(): boolean;
   /** Stops early, and frees the memory. */
   drop(): void;
-  /** After the last step: the hashes differ, so the memory is damaged. */
+  /** After the last step, whether the hashes differ, which means that memory is corrupt. */
   readonly isRotten: boolean;
-  /** Number of items hashed so far. */
+  /** The number of items hashed so far. */
   readonly items: number;
-  /** The share of its items that was overwritten since it began, 0 to 1. Their memory is kept until it ends. */
+  /** The fraction of items (0 to 1) overwritten since the rehash began. Their memory is pinned until it finishes. */
   readonly garbageShare: number;
 }
 
 /**
- * The state that a group replicates. `apply` is a pure function of state and entry: it gives the same new state
- * and results on every replica, and in every version of the program.
+ * The state that a group replicates. `apply` is a pure function of the state and the entry. It must produce the same
+ * state and results on every replica and in every version of Quorate.
  */
 export interface StateMachine {
-  /** `data` must not change afterwards. `results` may be called until `isPaused` is false. */
+  /** Applies an entry. `data` must not be modified afterward. `results` may be called until `isPaused` is false. */
   apply(index: LogIndex, term: Term, data: Uint8Array, results: EntryResults | null): void;
   /**
-   * Work on the last entry is left: it is paused, or it has large values that are still to be copied and hashed. The next
-   * `apply` would do the rest at once.
+   * Whether the last entry has work left, because it is paused or has large values that still have to be copied and
+   * hashed. The next `apply` would do all of that work synchronously.
    */
   readonly isApplying?: boolean;
   /** The last entry is only partly applied. The state must not be read, hashed or checkpointed. */
   readonly isPaused?: boolean;
-  /** Does a bounded part of the work that is left. */
+  /** Does a bounded amount of the remaining work. */
   continueApply?(): void;
-  /** Timestamp of the last applied entry; never decreases. */
+  /** Returns the timestamp of the last applied entry, which never decreases. */
   timestampMs(): number;
   /**
-   * Hash of the whole state, as 16 hex digits. It does not depend on the order of items, and is kept
-   * incrementally.
+   * Returns the hash of the whole state as 16 hex digits. It is maintained incrementally and doesn't depend on item
+   * order.
    */
   stateHash(): string;
-  /** The state at the last applied index. */
+  /** Returns a snapshot of the state at the last applied index. */
   snapshot(): SnapshotSource;
   loader(): SnapshotLoader;
   /**
-   * Frees the memory of the state, which is unusable until a loader has finished. Called before a snapshot is
-   * loaded that replaces the state: otherwise a node that gets one for each of its shards would hold them all
-   * twice.
+   * Frees the state's memory, leaving the state machine unusable until a loader finishes. Called before loading a
+   * snapshot, because otherwise a node that receives snapshots for all its shards would need twice the memory.
    */
   discardState(): void;
 }

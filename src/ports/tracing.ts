@@ -1,33 +1,37 @@
 /**
- * The spans of requests inside a node (docs/operations/tracing.md). The log of requests is made of them, too. An embedded node
- * without `tracing.endpoint` has no tracer, and a request that is neither sampled nor logged has no span.
- * So every caller checks for that first, and pays nothing else.
+ * Tracing spans for requests inside a node (docs/operations/tracing.md). The request log is built from them too. An
+ * embedded node without `tracing.endpoint` has no tracer, and a request that is neither sampled nor logged has no span.
+ * Callers check for that first, so untraced requests have no other overhead.
  */
 import type { MonoMs } from '../base/index.js';
 
-/** Keys and values of clients are never among them. */
+/** Attributes never include clients' keys or values. */
 export type SpanAttributes = Readonly<Record<string, string | number>>;
 
 export interface Span {
-  /** The W3C `traceparent` that names this span. */
+  /** The W3C `traceparent` value that identifies this span. */
   readonly traceParent: string;
-  /** Tells the request's first key, for the log. It is never exported. */
+  /** Sets the request's first key for the request log. The key is never exported. */
   setKey(bytes: Uint8Array, start?: number, end?: number): void;
-  /** Begins a span below this one; `client` for a call to another node. Returns null if the request has too many. */
+  /**
+   * Starts a child span. Use kind `client` for a call to another node. Returns null if the request has too many spans.
+   */
   child(name: string, attributes?: SpanAttributes, kind?: 'internal' | 'client'): Span | null;
-  /** Adds a span below this one that is over already. That is possible also after this one has ended. */
+  /** Adds a child span that has already finished. This works even after this span has ended. */
   record(name: string, startMs: MonoMs, endMs: MonoMs, attributes?: SpanAttributes): void;
-  /** `error` is the code of a failure. Only the first end counts. */
+  /** Ends the span, with an error code if the request failed. Later calls are ignored. */
   end(error?: string | null): void;
-  /** The request has its result. Ends the span, and a child `reply`, when this turn's replies are written. */
+  /**
+   * Call this when the result is ready. Ends the span and a `reply` child span once this turn's replies are written.
+   */
   endWithReply(error: string | null): void;
 }
 
 export interface Tracer {
   /**
-   * Begins the span of a client's request; null if it is not sampled. `traceParent` is what the client sent, or empty. If it
-   * is valid, it decides about sampling. `client` is the client's address. `correlationId` is given if the request has one already,
-   * and is the id of a new trace.
+   * Starts the span for a client's request, or returns null if the request isn't sampled. `traceParent` is the value
+   * that the client sent, or empty. If it is valid, it determines sampling. `client` is the client's address. Pass
+   * `correlationId` if the request already has one; it becomes the id of a new trace.
    */
   beginRequest(
     protocol: 'resp' | 'grpc' | 'http',
@@ -36,10 +40,10 @@ export interface Tracer {
     client?: string,
     correlationId?: string,
   ): Span | null;
-  /** Begins a span below one of another node; null unless that is sampled, or requests are logged. */
+  /** Starts a child of another node's span. Returns null unless that span is sampled or request logging is on. */
   beginForwarded(traceParent: string, attributes: SpanAttributes): Span | null;
-  /** Adds to what all spans say about the node that they come from. */
+  /** Adds attributes that describe this node to all spans. */
   describeNode(attributes: SpanAttributes): void;
-  /** Sends the spans that have ended, and waits for that for a second at most. For a node that stops. */
+  /** Exports the finished spans, waiting at most one second. Used during shutdown. */
   flush(done: () => void): void;
 }

@@ -58,9 +58,11 @@ export function checkConfiguration(configuration: Configuration): void {
   const { voters, outgoing, learners, learnersNext } = configuration;
   for (const ids of [voters, outgoing, learners, learnersNext]) {
     assert(new Set(ids).size === ids.length, `configuration lists a replica twice: ${ids.join(' ')}`);
-    for (const id of ids) assert(Number.isSafeInteger(id) && id > 0, `invalid replica id ${id} in a configuration`);
+    for (const id of ids)
+      assert(Number.isSafeInteger(id) && id > 0, `invalid replica id ${id} in a configuration`);
   }
-  for (const id of learners) assert(!isVoter(configuration, id), `replica ${id} is both a learner and a voter`);
+  for (const id of learners)
+    assert(!isVoter(configuration, id), `replica ${id} is both a learner and a voter`);
   for (const id of learnersNext) assert(outgoing.includes(id), `next learner ${id} is not an outgoing voter`);
   for (const id of [...voters, ...outgoing, ...learners]) {
     assert(id <= configuration.highestId, `replica ${id} is above the highest id ${configuration.highestId}`);
@@ -152,7 +154,7 @@ export function planChange(current: Configuration, change: MembershipChange): Pl
     .concat(promote)
     .sort(ascending);
   if (voters.length === 0) return { ok: false, problem: 'the group would be left without a voter' };
-  const doubled = problemOfHomes(current, voters, promote);
+  const doubled = checkOneVoterPerNode(current, voters, promote);
   if (doubled !== null) return { ok: false, problem: doubled };
   const joining = promote.length;
   const leaving = current.voters.length - (voters.length - joining);
@@ -195,7 +197,8 @@ function problemOf(
   current: Configuration,
   change: Required<Omit<MembershipChange, 'expectedVersion'>>,
 ): string | null {
-  if (isJoint(current)) return 'the group is in a joint configuration because the previous change has not finished';
+  if (isJoint(current))
+    return 'the group is in a joint configuration because the previous change has not finished';
   const { addLearners, promote, demote, remove, supersedes } = change;
   const fresh = addLearners.map(({ replica }) => replica);
   const named = [...fresh, ...promote, ...demote, ...remove];
@@ -206,7 +209,8 @@ function problemOf(
   if (new Set(named).size < named.length) return 'the change lists a replica twice';
   for (const id of fresh) {
     if (isMember(current, id)) return `replica ${id} is already a member`;
-    if (id <= current.highestId) return `replica id ${id} was already used; choose an id above ${current.highestId}`;
+    if (id <= current.highestId)
+      return `replica id ${id} was already used; choose an id above ${current.highestId}`;
   }
   for (const id of promote) {
     if (isVoter(current, id)) return `replica ${id} is already a voter`;
@@ -221,7 +225,7 @@ function problemOf(
  * Checks that no node ends up with two voters, because losing such a node could cost the group its majority. A node can
  * also store only one replica per group.
  */
-function problemOfHomes(
+function checkOneVoterPerNode(
   current: Configuration,
   voters: readonly ReplicaId[],
   promoted: readonly ReplicaId[],

@@ -37,7 +37,7 @@ function ignore(): void {
 }
 
 /** Handlers for messages from a leader. A candidate that receives such a message first becomes a follower. */
-const LED: Pick<Handlers, 'append' | 'heartbeat' | 'read_round' | 'read_answer' | 'snapshot'> = {
+const FROM_LEADER: Pick<Handlers, 'append' | 'heartbeat' | 'read_round' | 'read_answer' | 'snapshot'> = {
   append: handleAppend,
   heartbeat: handleHeartbeat,
   read_round: handleReadRound,
@@ -46,7 +46,7 @@ const LED: Pick<Handlers, 'append' | 'heartbeat' | 'read_round' | 'read_answer' 
 };
 
 const CAMPAIGNING: Handlers = {
-  ...LED,
+  ...FROM_LEADER,
   vote: handleVote,
   vote_response: handleVoteResponse,
   append_response: ignore,
@@ -60,7 +60,7 @@ const CAMPAIGNING: Handlers = {
 
 const TABLE: Readonly<Record<Role, Handlers>> = {
   follower: {
-    ...LED,
+    ...FROM_LEADER,
     vote: handleVote,
     vote_response: ignore,
     append_response: ignore,
@@ -75,7 +75,7 @@ const TABLE: Readonly<Record<Role, Handlers>> = {
   candidate: CAMPAIGNING,
   leader: {
     // These handlers never run here. Validation drops messages from a second leader in the same term.
-    ...LED,
+    ...FROM_LEADER,
     vote: handleVote,
     vote_response: ignore,
     append_response: handleAppendResponse,
@@ -89,24 +89,24 @@ const TABLE: Readonly<Record<Role, Handlers>> = {
 };
 
 export function stepMessage(state: RaftState, message: Message): StepVerdict {
-  const unheard = senderProblem(state, message);
-  if (unheard !== null) return unheard;
-  if (contradictionIn(state, message) !== null) return 'malformed';
+  const dropReason = senderProblem(state, message);
+  if (dropReason !== null) return dropReason;
+  if (findContradiction(state, message) !== null) return 'malformed';
   if (hasImplausibleNumber(state, message)) return 'leap';
   if (message.type === 'removed') {
     handleRemoved(state, message);
     return 'taken';
   }
-  if (state.quiescence.asleep) wakeOnMessage(state, message);
+  if (state.quiescence.quiesced) wakeOnMessage(state, message);
   if (message.term <= state.term) state.tracing?.received(message);
   if (message.type === 'vote_response') learnCommit(state, message);
   if (message.term > state.term) {
     if (!admitHigherTerm(state, message)) return 'taken';
   } else if (message.term < state.term) {
-    answerStale(state, message);
+    rejectStaleTerm(state, message);
     return 'taken';
   }
-  state.follower(message.from)?.hear(message.configurationVersion);
+  state.follower(message.from)?.noteConfigurationVersion(message.configurationVersion);
   // The cast is safe. The compiler can't tell that the handler matches the message's type.
   const handle = TABLE[state.role][message.type] as (state: RaftState, message: Message) => void;
   handle(state, message);
@@ -140,7 +140,7 @@ function admitHigherTerm(state: RaftState, message: Message): boolean {
  * Without this response, a replica whose term is ahead of its group's (for example, after a failed leadership transfer)
  * would ignore the leader forever, and the leader would ignore that replica.
  */
-function answerStale(state: RaftState, message: Message): void {
+function rejectStaleTerm(state: RaftState, message: Message): void {
   if (state.options.suspect) return;
   const { id, term } = state;
   const configurationVersion = state.configuration.version;
@@ -231,11 +231,11 @@ function senderProblem(state: RaftState, message: Message): 'stranger' | 'remove
   const wasMember = message.from <= configuration.highestId;
   const isBehind = message.configurationVersion < configuration.version;
   if (!wasMember || !isBehind) return 'stranger';
-  if (message.type !== 'removed') tellRemoved(state, message);
+  if (message.type !== 'removed') notifyRemoved(state, message);
   return 'removed_replica';
 }
 
-function tellRemoved(state: RaftState, message: Message): void {
+function notifyRemoved(state: RaftState, message: Message): void {
   state.outbox.messages.push({
     type: 'removed',
     from: state.id,
@@ -246,21 +246,23 @@ function tellRemoved(state: RaftState, message: Message): void {
 }
 
 /** Returns the reason why a correct peer can't have sent the message, or null if the message is valid. */
-function contradictionIn(state: RaftState, message: Message): string | null {
+function findContradiction(state: RaftState, message: Message): string | null {
   const { term } = message;
   if (!isCount(term) || !isCount(message.configurationVersion)) return 'numbers out of range';
   if (isFromLeader(message) && term === state.term) {
-    if (state.role === 'leader') return `replica ${message.from} claims to lead a term that this replica leads`;
+    if (state.role === 'leader')
+      return `replica ${message.from} claims to lead a term that this replica leads`;
     if (state.leader !== 0 && state.leader !== message.from)
       return `replica ${message.from} claims to lead a term that replica ${state.leader} leads`;
   }
   switch (message.type) {
     case 'append':
-      return impossibleEntries(message.prevIndex, message.prevTerm, term, message.entries, message.commit);
+      return checkAppendEntries(message.prevIndex, message.prevTerm, term, message.entries, message.commit);
     case 'append_response':
       if (!isCount(message.index) || !isCount(message.hintIndex) || !isCount(message.hintTerm))
         return 'numbers out of range';
-      if (message.reject) return message.hintIndex > message.index ? 'the hint is above the rejected index' : null;
+      if (message.reject)
+        return message.hintIndex > message.index ? 'the hint is above the rejected index' : null;
       return term === state.term && state.role === 'leader' && message.index > state.log.lastIndex
         ? `index ${message.index} was acknowledged, but the log ends at ${state.log.lastIndex}`
         : null;
@@ -314,7 +316,7 @@ function hasImplausibleNumber(state: RaftState, message: Message): boolean {
   );
 }
 
-function impossibleEntries(
+function checkAppendEntries(
   prevIndex: number,
   prevTerm: number,
   term: number,

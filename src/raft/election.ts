@@ -18,7 +18,7 @@ export function becomeFollower(state: RaftState, term: Term, leader: ReplicaId):
   assert(term >= state.term, `term cannot decrease from ${state.term} to ${term}`);
   const wasFollower = state.role === 'follower';
   if (term > state.term || leader !== state.leader) state.requests.abort(leader, state.outbox.reads);
-  const isNews = term > state.term || (!wasFollower && state.role !== 'precandidate');
+  const isTransition = term > state.term || (!wasFollower && state.role !== 'precandidate');
   if (term > state.term) {
     assert(Number.isSafeInteger(term), `invalid term ${term}`);
     state.term = term;
@@ -28,13 +28,13 @@ export function becomeFollower(state: RaftState, term: Term, leader: ReplicaId):
   const wasLeader = state.role === 'leader';
   state.role = 'follower';
   state.leader = leader;
-  if (leader === 0) state.quiescence.asleep = false; // a replica can't stay quiesced without a leader
+  if (leader === 0) state.quiescence.quiesced = false; // a replica can't stay quiesced without a leader
   if (wasLeader) leaveLeadership(state);
   state.votes.clear();
   // A higher term alone doesn't reset the election timer. As in the Raft paper, only a leader's message or a granted
   // vote does. This keeps a candidate that can't win from delaying one that can.
   if (!wasFollower || leader !== 0) state.restartElectionTimer();
-  if (isNews) state.tracing?.report({ name: 'BecomeFollower' });
+  if (isTransition) state.tracing?.report({ name: 'BecomeFollower' });
 }
 
 /**
@@ -95,7 +95,7 @@ function becomeLeader(state: RaftState): void {
 }
 
 /** Records that a message arrived from the current term's leader. */
-export function hearLeader(state: RaftState, leader: ReplicaId): void {
+export function noteLeaderMessage(state: RaftState, leader: ReplicaId): void {
   // A term has at most one leader, so validation has already dropped any message that would fail here.
   if (state.role === 'leader')
     assert(false, `replicas ${state.id} and ${leader} both lead term ${state.term}`);

@@ -73,7 +73,10 @@ export class RaftLog {
       initial.lastIndex,
     );
     this.tail = new Tail(initial.lastIndex + 1);
-    assert(commit <= initial.lastIndex, `commit index ${commit} is beyond the last index ${initial.lastIndex}`);
+    assert(
+      commit <= initial.lastIndex,
+      `commit index ${commit} is beyond the last index ${initial.lastIndex}`,
+    );
     assert(
       applied >= initial.truncatedIndex,
       `applied index ${applied} is below the truncated index ${initial.truncatedIndex}`,
@@ -140,7 +143,10 @@ export class RaftLog {
   commitTo(index: LogIndex): boolean {
     if (index <= this.commit) return false;
     if (index > this.lastIndex) {
-      assert(false, `commit index ${index} is beyond the last index ${this.lastIndex}: acknowledged entries were lost`);
+      assert(
+        false,
+        `commit index ${index} is beyond the last index ${this.lastIndex}: acknowledged entries were lost`,
+      );
     }
     for (let i = Math.max(this.commit + 1, this.tail.first); i <= index; i++) {
       this.uncommittedBytes -= entryBytes(this.tail.get(i));
@@ -152,7 +158,8 @@ export class RaftLog {
 
   persistTo(index: LogIndex): void {
     if (index <= this.persisted) return;
-    if (index > this.handed) assert(false, `persisted index ${index} was never handed out (handed ${this.handed})`);
+    if (index > this.handed)
+      assert(false, `persisted index ${index} was never handed out (handed ${this.handed})`);
     this.persisted = index;
     this.evict();
   }
@@ -165,7 +172,7 @@ export class RaftLog {
   }
 
   /** Returns the entries that still need to be persisted, and marks them as handed to the host. */
-  takeUnhanded(): Entry[] {
+  takeEntriesToPersist(): Entry[] {
     const entries = this.tail.slice(this.handed + 1, this.lastIndex, Infinity);
     this.handed = this.lastIndex;
     return entries;
@@ -219,14 +226,14 @@ export class RaftLog {
       this.tail.bytes > this.tailBytesMax &&
       this.tail.first <= last &&
       this.tail.first < this.tail.next &&
-      !this.isFirstAwaited()
+      !this.isFirstLargeAndUnapplied()
     ) {
       this.tail.evictFirst();
     }
   }
 
   /** Whether the tail's first entry is large and not yet applied. Evicting it would force an immediate disk read. */
-  private isFirstAwaited(): boolean {
+  private isFirstLargeAndUnapplied(): boolean {
     const { tail } = this;
     if (tail.first <= this.applying || entryBytes(tail.get(tail.first)) <= SMALL_ENTRIES_BYTES_MAX)
       return false;
@@ -433,7 +440,7 @@ export class TermRuns {
   }
 }
 
-interface Line {
+interface PendingReady {
   number: ReadyNumber;
   lastIndex: LogIndex;
   term: Term;
@@ -441,7 +448,7 @@ interface Line {
 }
 
 /** Far more than a healthy disk leaves pending. Each record takes a few dozen bytes. */
-const LINES_MAX = 256;
+const PENDING_READYS_MAX = 256;
 
 /**
  * Tracks the Readys that were handed out to be persisted but aren't durable yet, oldest first.
@@ -460,16 +467,17 @@ const LINES_MAX = 256;
  * then takes the new Ready's number.
  */
 export class PersistLedger {
-  private lines: Line[] = [];
+  private records: PendingReady[] = [];
 
   get length(): number {
-    return this.lines.length;
+    return this.records.length;
   }
 
   add(number: ReadyNumber, lastIndex: LogIndex, term: Term, vote: ReplicaId): void {
-    const last = this.lines.length >= LINES_MAX ? this.lines[this.lines.length - 1] : undefined;
+    const last =
+      this.records.length >= PENDING_READYS_MAX ? this.records[this.records.length - 1] : undefined;
     if (last === undefined) {
-      this.lines.push({ number, lastIndex, term, vote });
+      this.records.push({ number, lastIndex, term, vote });
       return;
     }
     last.number = number;
@@ -480,16 +488,16 @@ export class PersistLedger {
 
   /** The log was truncated after `index`, so no pending Ready can confirm a higher index. */
   clamp(index: LogIndex): void {
-    for (const line of this.lines) if (line.lastIndex > index) line.lastIndex = index;
+    for (const record of this.records) if (record.lastIndex > index) record.lastIndex = index;
   }
 
   /** Removes the records up to Ready `number`, and returns the newest one, which supersedes the rest. */
-  takeUpTo(number: ReadyNumber): Readonly<Line> | null {
+  takeUpTo(number: ReadyNumber): Readonly<PendingReady> | null {
     let count = 0;
-    while (count < this.lines.length && (this.lines[count] as Line).number <= number) count++;
+    while (count < this.records.length && (this.records[count] as PendingReady).number <= number) count++;
     if (count === 0) return null;
-    const newest = this.lines[count - 1] as Line;
-    while (count-- > 0) this.lines.shift();
+    const newest = this.records[count - 1] as PendingReady;
+    while (count-- > 0) this.records.shift();
     return newest;
   }
 }

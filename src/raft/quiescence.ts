@@ -30,23 +30,23 @@ const SILENT_ROUNDS_MAX = 20;
  */
 export function tryQuiesce(state: RaftState, isGone: IsGone): void {
   const { quiescence, options, log } = state;
-  if (options.quiesceTicks === 0 || quiescence.asleep || !isStill(state)) return;
+  if (options.quiesceTicks === 0 || quiescence.quiesced || !isIdle(state)) return;
   if (quiescence.lastTick !== state.ticks - 1 || quiescence.lastIndex !== log.lastIndex) {
-    quiescence.stillTicks = 0;
+    quiescence.idleTicks = 0;
     for (const follower of state.followers) follower.agreed = false;
   }
   quiescence.lastTick = state.ticks;
   quiescence.lastIndex = log.lastIndex;
-  quiescence.stillTicks++;
-  if (quiescence.stillTicks < options.quiesceTicks) return;
+  quiescence.idleTicks++;
+  if (quiescence.idleTicks < options.quiesceTicks) return;
   // Cancel any read round that would only renew the lease, because it would wake the followers that just agreed.
   state.reads.cancelRetry();
-  if (isAgreed(state, isGone)) fallAsleep(state);
+  if (isAgreed(state, isGone)) becomeQuiesced(state);
   else quiescence.offering = true;
 }
 
 /** Whether the leader has no work in progress. */
-function isStill(state: RaftState): boolean {
+function isIdle(state: RaftState): boolean {
   const { log } = state;
   const { lastIndex } = log;
   return (
@@ -70,20 +70,20 @@ function isAgreed(state: RaftState, isGone: IsGone): boolean {
     if (follower.silentRounds < SILENT_ROUNDS_MAX && !isGone(follower.id)) return false;
   }
   // A leader that can't reach a quorum must stay awake so that CheckQuorum detects it.
-  const isHere = (id: ReplicaId): boolean => {
+  const isAvailable = (id: ReplicaId): boolean => {
     if (id === state.id) return true;
     const follower = state.follower(id);
     return follower !== null && hasAgreed(state, follower) && !isGone(id);
   };
-  return quorumVote(state.configuration, isHere) === 'won';
+  return quorumVote(state.configuration, isAvailable) === 'won';
 }
 
 function hasAgreed(state: RaftState, follower: Progress): boolean {
   return follower.agreed && follower.state === 'replicate' && follower.match === state.log.lastIndex;
 }
 
-function fallAsleep(state: RaftState): void {
-  state.quiescence.asleep = true;
+function becomeQuiesced(state: RaftState): void {
+  state.quiescence.quiesced = true;
   state.quiescence.offering = false;
   // A quiesced leader neither renews its lease nor updates the time that the lease is checked against.
   state.lease?.void();
@@ -104,7 +104,7 @@ export function isOffer(state: RaftState, follower: Progress): boolean {
  */
 export function answerOffer(state: RaftState, message: MessageOf<'heartbeat'>): boolean {
   const { log, quiescence } = state;
-  quiescence.asleep =
+  quiescence.quiesced =
     message.quiesce &&
     state.options.quiesceTicks > 0 &&
     state.isMember &&
@@ -112,15 +112,15 @@ export function answerOffer(state: RaftState, message: MessageOf<'heartbeat'>): 
     log.lastIndex === message.commit &&
     log.applied === message.commit &&
     log.lastTerm === state.term;
-  return quiescence.asleep;
+  return quiescence.quiesced;
 }
 
 /** `isLeaderLost` means that the host knows the leader is gone, so the replica doesn't have to wait for it. */
 export function wake(state: RaftState, isLeaderLost: boolean): void {
   const { quiescence } = state;
-  if (!quiescence.asleep) return;
-  quiescence.asleep = false;
-  quiescence.stillTicks = 0;
+  if (!quiescence.quiesced) return;
+  quiescence.quiesced = false;
+  quiescence.idleTicks = 0;
   state.restartElectionTimer();
   if (state.role === 'leader') {
     state.heartbeatElapsed = 0;

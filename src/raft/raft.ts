@@ -119,7 +119,7 @@ class RaftReplica implements Raft {
   }
 
   get quiesced(): boolean {
-    return this.state.quiescence.asleep;
+    return this.state.quiescence.quiesced;
   }
 
   tick(decide: boolean): void {
@@ -291,7 +291,7 @@ function takeReady(state: RaftState): Ready {
 
   const snapshot = state.pendingSnapshot;
   state.pendingSnapshot = null;
-  const entries = state.log.takeUnhanded();
+  const entries = state.log.takeEntriesToPersist();
   const mustPersist = entries.length > 0 || snapshot !== null || isVoteChanged(state);
   const hardState = takeHardState(state);
   const number = ++state.readyNumber;
@@ -367,12 +367,12 @@ function takeRoleChange(state: RaftState): RoleChange | null {
 function handlePersisted(state: RaftState, number: ReadyNumber): void {
   if (number > state.readyNumber)
     assert(false, `Ready ${number} was never handed out (last ${state.readyNumber})`);
-  const line = state.log.ledger.takeUpTo(number);
-  if (line === null) return;
+  const record = state.log.ledger.takeUpTo(number);
+  if (record === null) return;
   state.tracing?.persisted(number);
-  state.log.persistTo(line.lastIndex);
+  state.log.persistTo(record.lastIndex);
   // The persisted vote counts only if it is this replica's vote for itself in the current term.
-  if (state.role === 'candidate' && line.term === state.term && line.vote === state.id) {
+  if (state.role === 'candidate' && record.term === state.term && record.vote === state.id) {
     recordVote(state, state.id, true);
   }
   if (state.role === 'leader') maybeCommit(state);
@@ -400,7 +400,8 @@ function takeCommitted(state: RaftState): readonly Entry[] {
   }
   const last = page[page.length - 1];
   if (last === undefined || page[0]?.index !== low) assert(false, `committed page does not begin at ${low}`);
-  if (last.index > log.applicable) assert(false, `entry ${last.index} is beyond the last applicable index ${log.applicable}`);
+  if (last.index > log.applicable)
+    assert(false, `entry ${last.index} is beyond the last applicable index ${log.applicable}`);
   log.applying = last.index;
   return page;
 }

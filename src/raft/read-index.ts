@@ -7,7 +7,7 @@ import type { LogIndex, ReplicaId, Term } from '../base/index.js';
 import { homeOf, isQuorumOfTwo, isVoter, quorumNumber } from './configuration.js';
 import { wake } from './quiescence.js';
 import type { RemoteRead } from './read-state.js';
-import { hearLeader } from './election.js';
+import { noteLeaderMessage } from './election.js';
 import type { MessageOf, RaftState } from './state.js';
 import type { ReadResult } from './types.js';
 
@@ -82,7 +82,7 @@ function answerRemote(state: RaftState, read: RemoteRead, index: LogIndex, ok: b
 }
 
 export function handleReadAnswer(state: RaftState, message: MessageOf<'read_answer'>): void {
-  hearLeader(state, message.from);
+  noteLeaderMessage(state, message.from);
   const context = state.requests.take(message.context);
   if (context === null) return;
   state.outbox.reads.push(
@@ -144,7 +144,7 @@ function confirmRounds(state: RaftState): void {
  * The message's term equals this replica's here. Dispatch has already rejected a lower term or adopted a higher one.
  */
 export function handleReadRound(state: RaftState, message: MessageOf<'read_round'>): void {
-  hearLeader(state, message.from);
+  noteLeaderMessage(state, message.from);
   if (state.options.suspect || !state.isMember) return;
   state.lease?.promise();
   state.outbox.messages.push({

@@ -177,8 +177,8 @@ interface IndexRequest {
 }
 
 /** The number of possible starting ids, and the number of ids after each. Their product is a safe integer. */
-const PLACES = 2 ** 30;
-const IDS_PER_PLACE = 2 ** 22;
+const START_IDS = 2 ** 30;
+const IDS_PER_START = 2 ** 22;
 
 /**
  * A follower's pending requests to the leader for a read index (Raft thesis, section 6.4, last paragraph).
@@ -200,7 +200,7 @@ export class IndexRequests {
 
   /** Adds a request and returns its id. */
   add(context: number, atTick: number): number {
-    if (this.lastId === 0) this.lastId = this.options.random(PLACES) * IDS_PER_PLACE;
+    if (this.lastId === 0) this.lastId = this.options.random(START_IDS) * IDS_PER_START;
     this.open.set(++this.lastId, { context, atTick });
     return this.lastId;
   }
@@ -260,17 +260,20 @@ export class Lease {
   /** Oldest first. */
   private opened: OpenedRound[] = [];
   /** The term in which this leader sent `timeout_now`. It can't hold a lease in that term. */
-  private barredTerm: Term = 0;
+  private disabledTerm: Term = 0;
 
-  /** `hasPast` means that the replica has run before (its term is above 0), so an earlier promise may still apply. */
+  /** `hasRunBefore` means that the replica has run before (its term is above 0), so an earlier promise may still apply. */
   constructor(
     private readonly options: LeaseOptions,
-    hasPast: boolean,
+    hasRunBefore: boolean,
   ) {
     const { promiseMs, holdMs, startedAtMs } = options;
-    assert(holdMs > 0 && holdMs < promiseMs, `lease of ${holdMs} ms must be positive and shorter than the promise of ${promiseMs} ms`);
+    assert(
+      holdMs > 0 && holdMs < promiseMs,
+      `lease of ${holdMs} ms must be positive and shorter than the promise of ${promiseMs} ms`,
+    );
     this.nowMs = startedAtMs;
-    if (hasPast) this.promise();
+    if (hasRunBefore) this.promise();
   }
 
   noteTime(nowMs: MonoMs): void {
@@ -288,7 +291,7 @@ export class Lease {
 
   /** Records the time at which the leader sends a round. */
   open(number: number, term: Term): void {
-    if (term === this.barredTerm) return;
+    if (term === this.disabledTerm) return;
     if (this.opened.length >= ROUNDS_KEPT_MAX) this.opened.shift();
     this.opened.push({ number, atMs: this.nowMs });
   }
@@ -310,7 +313,7 @@ export class Lease {
   }
 
   bar(term: Term): void {
-    this.barredTerm = term;
+    this.disabledTerm = term;
     this.void();
   }
 }

@@ -5,7 +5,7 @@
  */
 import { assert, type LogIndex, type ReplicaId } from '../base/index.js';
 import { quorumNumber } from './configuration.js';
-import { hearLeader, maybeOrderCampaign } from './election.js';
+import { noteLeaderMessage, maybeOrderCampaign } from './election.js';
 import { areLarge, ENTRY_OVERHEAD_BYTES, totalBytes } from './log.js';
 import { answerOffer, isOffer, wake } from './quiescence.js';
 import type { MessageOf, Progress, RaftState } from './state.js';
@@ -59,7 +59,7 @@ function isSendDue(state: RaftState, follower: Progress): boolean {
       if (follower.nudged || needsSnapshot(state, follower)) return true;
       if (follower.inflights.full) return false;
       if (follower.next <= state.log.lastIndex && isNextReady(state, follower)) return true;
-      return isCommitNews(state, follower);
+      return isCommitUpdateDue(state, follower);
   }
 }
 
@@ -118,8 +118,8 @@ function sendWindow(state: RaftState, follower: Progress): void {
     sendEntries(state, follower, nextEntries(state, follower));
     sent = true;
   }
-  const isNews = isCommitNews(state, follower) && !follower.inflights.full;
-  if (!sent && (follower.nudged || isNews)) sendAppend(state, follower, NO_ENTRIES);
+  const hasNewCommit = isCommitUpdateDue(state, follower) && !follower.inflights.full;
+  if (!sent && (follower.nudged || hasNewCommit)) sendAppend(state, follower, NO_ENTRIES);
   follower.nudged = false;
 }
 
@@ -160,8 +160,8 @@ function commitFor(state: RaftState, index: LogIndex): LogIndex {
 }
 
 /** Whether to send an empty append just to deliver a new commit index. */
-function isCommitNews(state: RaftState, follower: Progress): boolean {
-  return state.options.eagerCommitNews && commitFor(state, follower.next - 1) > follower.commitSent;
+function isCommitUpdateDue(state: RaftState, follower: Progress): boolean {
+  return state.options.sendCommitEagerly && commitFor(state, follower.next - 1) > follower.commitSent;
 }
 
 function needsSnapshot(state: RaftState, follower: Progress): boolean {
@@ -226,8 +226,7 @@ export function checkFetched(state: RaftState, entries: readonly Entry[]): void 
   for (const entry of entries) {
     if (entry.index !== index) assert(false, `fetched entry ${entry.index}, expected ${index}`);
     const term = state.log.termAt(index);
-    if (entry.term !== term)
-      assert(false, `fetched entry ${index} has term ${entry.term}, expected ${term}`);
+    if (entry.term !== term) assert(false, `fetched entry ${index} has term ${entry.term}, expected ${term}`);
     index++;
   }
 }
@@ -235,7 +234,7 @@ export function checkFetched(state: RaftState, entries: readonly Entry[]): void 
 // The follower's side of replication: Raft paper, figure 2, "AppendEntries RPC, receiver implementation".
 
 export function handleAppend(state: RaftState, message: MessageOf<'append'>): void {
-  hearLeader(state, message.from);
+  noteLeaderMessage(state, message.from);
   if (state.options.suspect) return;
   const { log } = state;
   const { prevIndex, entries } = message;
@@ -266,7 +265,10 @@ function takeEntries(state: RaftState, entries: readonly Entry[], start: number)
     const entry = entries[i] as Entry;
     if (i === start && entry.index <= log.lastIndex) {
       const { commit } = log;
-      assert(entry.index > commit, `append conflicts with committed entry ${entry.index} (commit index ${commit})`);
+      assert(
+        entry.index > commit,
+        `append conflicts with committed entry ${entry.index} (commit index ${commit})`,
+      );
       log.truncateFrom(entry.index);
     }
     log.append(entry);
@@ -306,7 +308,7 @@ function rejectAppend(state: RaftState, message: MessageOf<'append'>): void {
 }
 
 export function handleHeartbeat(state: RaftState, message: MessageOf<'heartbeat'>): void {
-  hearLeader(state, message.from);
+  noteLeaderMessage(state, message.from);
   const { id: from, term, configuration } = state;
   const to = message.from;
   const configurationVersion = configuration.version;
@@ -416,7 +418,7 @@ export function maybeCommit(state: RaftState): boolean {
   if (index <= log.commit || log.termAt(index) !== state.term) return false;
   log.commitTo(index);
   state.tracing?.report({ name: 'Commit' });
-  if (state.options.eagerCommitNews) state.replicationDue = true;
+  if (state.options.sendCommitEagerly) state.replicationDue = true;
   return true;
 }
 
@@ -435,7 +437,7 @@ export function handleSnapshotSent(state: RaftState, follower: Progress, index: 
 
 /** Installs a snapshot that is on disk and verified. It replaces the log and state unless they already include it. */
 export function handleSnapshot(state: RaftState, message: MessageOf<'snapshot'>): void {
-  hearLeader(state, message.from);
+  noteLeaderMessage(state, message.from);
   if (state.options.suspect) return;
   const { log } = state;
   const { index, term, configuration } = message.snapshot;

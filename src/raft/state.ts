@@ -41,13 +41,13 @@ export interface ApplyFetch {
 
 export interface QuiescenceState {
   /** This replica is quiesced and ignores ticks. */
-  asleep: boolean;
+  quiesced: boolean;
   /** Leader only: this tick's heartbeats offer to quiesce. */
   offering: boolean;
   /**
    * Leader only: the number of consecutive idle ticks, the most recent idle tick, and the last log index at that tick.
    */
-  stillTicks: number;
+  idleTicks: number;
   lastTick: number;
   lastIndex: LogIndex;
 }
@@ -63,9 +63,9 @@ export class RaftState {
   readonly lease: Lease | null;
   /** Managed by quiescence.ts. Losing the leader also wakes the replica. */
   readonly quiescence: QuiescenceState = {
-    asleep: false,
+    quiesced: false,
     offering: false,
-    stillTicks: 0,
+    idleTicks: 0,
     lastTick: 0,
     lastIndex: 0,
   };
@@ -156,7 +156,10 @@ export class RaftState {
       this.term = this.log.lastTerm;
       this.vote = 0;
     }
-    assert(this.log.lastTerm <= this.term, `log term ${this.log.lastTerm} is above the current term ${this.term}`);
+    assert(
+      this.log.lastTerm <= this.term,
+      `log term ${this.log.lastTerm} is above the current term ${this.term}`,
+    );
     this.requests = new IndexRequests(options);
     const leaseOptions = options.lease ?? null;
     this.lease = leaseOptions === null ? null : new Lease(leaseOptions, hardState.term > 0);
@@ -216,7 +219,10 @@ export class RaftState {
     this.electionElapsed = 0;
     const { electionTicks, random } = this.options;
     const draw = random(electionTicks);
-    assert(Number.isInteger(draw) && draw >= 0 && draw < electionTicks, `random() returned ${draw}, which is out of range`);
+    assert(
+      Number.isInteger(draw) && draw >= 0 && draw < electionTicks,
+      `random() returned ${draw}, which is out of range`,
+    );
     this.electionTimeout = electionTicks + draw;
   }
 
@@ -242,7 +248,10 @@ function checkOptions(options: RaftOptions): void {
   assert(Number.isSafeInteger(id) && id > 0, `invalid replica id ${id}`);
   assert(Number.isInteger(heartbeatTicks) && heartbeatTicks >= 1, `invalid heartbeatTicks ${heartbeatTicks}`);
   assert(Number.isInteger(electionTicks), `invalid electionTicks ${electionTicks}`);
-  assert(electionTicks > heartbeatTicks, `electionTicks ${electionTicks} must exceed heartbeatTicks ${heartbeatTicks}`);
+  assert(
+    electionTicks > heartbeatTicks,
+    `electionTicks ${electionTicks} must exceed heartbeatTicks ${heartbeatTicks}`,
+  );
   const limits = [
     options.inflightMessagesMax,
     options.inflightBytesMax,
@@ -374,7 +383,7 @@ export class Progress {
   }
 
   /** Records the configuration version from a message that the peer sent in this term. */
-  hear(configurationVersion: number): void {
+  noteConfigurationVersion(configurationVersion: number): void {
     if (configurationVersion > this.configurationVersion) this.configurationVersion = configurationVersion;
   }
 
@@ -440,7 +449,8 @@ export class Inflights {
 
   /** Records a sent append whose last entry is `lastIndex`. */
   add(lastIndex: LogIndex, bytes: number): void {
-    if (this.full) assert(false, `cannot send up to ${lastIndex}: the window is full with ${this.count} messages`);
+    if (this.full)
+      assert(false, `cannot send up to ${lastIndex}: the window is full with ${this.count} messages`);
     if (this.count === this.lastIndexes.length) this.grow();
     const at = (this.head + this.count) % this.lastIndexes.length;
     this.lastIndexes[at] = lastIndex;

@@ -5,7 +5,7 @@ import { maybeLeaveJoint } from './reconfiguration.js';
 import type { RaftState } from './state.js';
 
 export function handleTick(state: RaftState, decide: boolean): void {
-  if (state.quiescence.asleep) return;
+  if (state.quiescence.quiesced) return;
   state.quiescence.offering = false;
   state.ticks++;
   state.electionElapsed++;
@@ -24,7 +24,7 @@ function tickApplyFetch(state: RaftState): void {
 
 function tickOther(state: RaftState): void {
   if (state.options.suspect) {
-    if (state.electionElapsed >= state.electionTimeout) callForSuccessor(state);
+    if (state.electionElapsed >= state.electionTimeout) requestReplacement(state);
     return;
   }
   if (state.isSoleVoter) {
@@ -43,7 +43,7 @@ function tickOther(state: RaftState): void {
  * Announces that this replica is suspect when it isn't receiving messages. The group may be quiesced, and nothing else
  * would wake it, because a suspect replica never campaigns.
  */
-function callForSuccessor(state: RaftState): void {
+function requestReplacement(state: RaftState): void {
   state.restartElectionTimer();
   const { id: from, configuration } = state;
   // Use term 0 so that the message can't depose the leader.
@@ -61,7 +61,7 @@ function callForSuccessor(state: RaftState): void {
 function tickLeader(state: RaftState, decide: boolean): void {
   if (decide && state.electionElapsed >= state.options.electionTicks) {
     state.electionElapsed = 0;
-    if (state.options.checkQuorum && !hearsQuorum(state)) {
+    if (state.options.checkQuorum && !isQuorumActive(state)) {
       becomeFollower(state, state.term, 0);
       return;
     }
@@ -78,7 +78,7 @@ function tickLeader(state: RaftState, decide: boolean): void {
 }
 
 /** CheckQuorum (Raft thesis, section 6.2): whether a quorum has been active since the last check. */
-function hearsQuorum(state: RaftState): boolean {
+function isQuorumActive(state: RaftState): boolean {
   const result = quorumVote(state.configuration, state.activeOf);
   for (const follower of state.followers) {
     follower.silentRounds = follower.recentlyActive ? 0 : follower.silentRounds + 1;

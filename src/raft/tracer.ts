@@ -70,8 +70,8 @@ export class Tracing {
     const changes: TracedChange[] = [];
     for (const id of voters) if (!now.voters.includes(id)) changes.push({ id, action: 'AddNewServer' });
     for (const id of [...learners, ...learnersNext]) {
-      const isNews = !now.learners.includes(id) && !now.learnersNext.includes(id);
-      if (isNews) changes.push({ id, action: 'AddLearner' });
+      const isNew = !now.learners.includes(id) && !now.learnersNext.includes(id);
+      if (isNew) changes.push({ id, action: 'AddLearner' });
     }
     for (const id of membersOf(now)) {
       const stays = [voters, learners, learnersNext].some((ids) => ids.includes(id));

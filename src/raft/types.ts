@@ -312,7 +312,7 @@ export interface RaftOptions {
    * If true, the leader sends a new commit index immediately, in an empty append if necessary. If false, the index goes
    * out with the next entries or heartbeat. That saves messages, but followers apply up to one heartbeat later.
    */
-  readonly eagerCommitNews: boolean;
+  readonly sendCommitEagerly: boolean;
   readonly preVote: boolean;
   readonly checkQuorum: boolean;
   /** The leader offers to quiesce after this many idle ticks. With 0, the replica neither makes nor accepts offers. */

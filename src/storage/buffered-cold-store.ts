@@ -64,7 +64,7 @@ export class BufferedColdStore implements ColdStore {
   private writingBytes = 0;
   private isWriting = false;
   private isClearing = false;
-  private isOver = false;
+  private isStopped = false;
   private cancelTimer: CancelTimer | null = null;
   private readonly paused = new Set<() => void>();
   private readonly key = new Uint8Array(KEY_BYTES);
@@ -112,7 +112,7 @@ export class BufferedColdStore implements ColdStore {
 
   /** Closes the store. Buffered records are discarded. */
   close(done: Done): void {
-    this.isOver = true;
+    this.isStopped = true;
     this.cancelTimer?.();
     this.deps.disk.close(done);
   }
@@ -172,12 +172,12 @@ export class BufferedColdStore implements ColdStore {
   }
 
   private flushSoon(): void {
-    if (this.isWriting || this.isOver) return;
+    if (this.isWriting || this.isStopped) return;
     this.cancelTimer ??= this.deps.timers.after(COLLECT_MS, () => this.flush());
   }
 
   private flush(): void {
-    if (this.isWriting || this.isOver) return;
+    if (this.isWriting || this.isStopped) return;
     this.cancelTimer?.();
     this.cancelTimer = null;
     // Clear only between batches, because a batch in flight could write records back after the deletion.
@@ -212,7 +212,7 @@ export class BufferedColdStore implements ColdStore {
     if (this.changed.length + this.dropped.length > 0) this.flushSoon();
     const paused = [...this.paused];
     this.paused.clear();
-    if (!this.isOver) for (const resume of paused) resume();
+    if (!this.isStopped) for (const resume of paused) resume();
   }
 
   private clearNext(): void {
@@ -250,8 +250,8 @@ export class BufferedColdStore implements ColdStore {
   }
 
   private fail(doing: string, error: Error): void {
-    if (this.isOver) return;
-    this.isOver = true;
+    if (this.isStopped) return;
+    this.isStopped = true;
     const message = `${doing} the cold tier failed; no keys are lost, and the tier is rebuilt at the next startup`;
     this.deps.fatal('disk', message, error);
   }

@@ -29,11 +29,13 @@ export class DiskFailures {
     const r = new ByteReader(value);
     const version = r.u8();
     if (version !== VERSION)
-      throw new RangeError(`the disk failure record has version ${version}, but this build reads version ${VERSION}`);
-    const answeredMs = r.u64();
+      throw new RangeError(
+        `the disk failure record has version ${version}, but this build reads version ${VERSION}`,
+      );
+    const acknowledgedMs = r.u64();
     const times: WallMs[] = [];
     while (r.remaining > 0) times.push(r.u64());
-    return new DiskFailures(times, answeredMs);
+    return new DiskFailures(times, acknowledgedMs);
   }
 
   /** Records a failure. Returns false if it counts as part of the previous failure. */

@@ -41,7 +41,11 @@ export class DiskGuard {
     private readonly deps: DiskGuardDeps,
     private readonly onChange: (state: DiskState) => void,
   ) {
-    deps.metrics.gaugeValue('disk_free_bytes', "Free space on the data directory's disk.", () => this.freeBytes);
+    deps.metrics.gaugeValue(
+      'disk_free_bytes',
+      "Free space on the data directory's disk.",
+      () => this.freeBytes,
+    );
     deps.metrics.gaugeValue(
       'disk_reserve_bytes',
       'Free disk space below which this node rejects client writes',
@@ -56,7 +60,7 @@ export class DiskGuard {
   start(done: Done): void {
     this.check((error) => {
       if (error) return done(error);
-      this.maybeMakeBallast(() => {
+      this.maybeCreateBallast(() => {
         if (!this.stopped) this.poll();
         done(null); // if the ballast couldn't be created, the node runs without it
       });
@@ -126,7 +130,7 @@ export class DiskGuard {
     return `${this.deps.folder}/ballast`;
   }
 
-  private maybeMakeBallast(done: () => void): void {
+  private maybeCreateBallast(done: () => void): void {
     const { files, ballastBytes, logger } = this.deps;
     if (ballastBytes === 0 || this.gaveUp) return done();
     files.open(this.ballastPath(), 'update', (openError, file) => {

@@ -60,7 +60,7 @@ export class FolderGuard {
   }
 
   private poll(): void {
-    if (!this.stopped) this.cancelTimer = this.deps.timers.after(POLL_MS, () => this.look());
+    if (!this.stopped) this.cancelTimer = this.deps.timers.after(POLL_MS, () => this.check());
   }
 
   /** Checks immediately. Used when a caller finds that a file is missing. */
@@ -71,7 +71,7 @@ export class FolderGuard {
     });
   }
 
-  private look(): void {
+  private check(): void {
     this.isGone((isGone) => {
       if (this.stopped) return;
       if (isGone) this.onGone();

@@ -241,7 +241,9 @@ describe('5.4 safety', () => {
   test('E29 an append that conflicts with a committed entry stops the replica', () => {
     const raft = makeFollower(IDS, makeEntries([1, 1]), {}, { hardState: { term: 1, vote: 0, commit: 2 } });
     const append = { term: 2, prevIndex: 0, prevTerm: 0, entries: makeEntries([2, 2]) };
-    expect(() => raft.step(makeMessage('append', append))).toThrow('conflicts at 1 with commit 2');
+    expect(() => raft.step(makeMessage('append', append))).toThrow(
+      'conflicts with committed entry 1 (commit index 2)',
+    );
     expect(raft.termAt(1)).toBe(1);
   });
 });
@@ -313,7 +315,7 @@ test('the whole: a cluster elects, replicates and survives the loss of its leade
 
 test('a log that could not have come about is refused at start', () => {
   const initial = makeInitial(IDS, makeEntries([1, 2]), { hardState: { term: 1, vote: 0, commit: 0 } });
-  expect(() => createRaft(makeOptions(1), initial)).toThrow('under hard state 1');
+  expect(() => createRaft(makeOptions(1), initial)).toThrow('is above the current term 1');
   const ahead = makeInitial(IDS, makeEntries([1]), { hardState: { term: 1, vote: 0, commit: 2 } });
-  expect(() => createRaft(makeOptions(1), ahead)).toThrow('beyond the log');
+  expect(() => createRaft(makeOptions(1), ahead)).toThrow('is beyond the last index');
 });

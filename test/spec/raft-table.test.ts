@@ -39,7 +39,7 @@ const MAKE: Readonly<Record<Role, () => Raft>> = {
 };
 
 const VOTE_NO = 'vote_response';
-const LED = {
+const FROM_LEADER = {
   append: 'follower: append_response',
   heartbeat: 'follower: heartbeat_response',
   read_round: 'follower: read_round_response',
@@ -50,7 +50,7 @@ const LED = {
 /** A message of the replica's own term, from replica 2. */
 const SAME_TERM: Readonly<Record<Role, Readonly<Record<MessageType, string>>>> = {
   follower: {
-    ...LED,
+    ...FROM_LEADER,
     append_response: 'follower:',
     heartbeat_response: 'follower:',
     read_round_response: 'follower:',
@@ -62,7 +62,7 @@ const SAME_TERM: Readonly<Record<Role, Readonly<Record<MessageType, string>>>> =
     suspect: 'follower:',
   },
   precandidate: {
-    ...LED,
+    ...FROM_LEADER,
     append_response: 'precandidate:',
     heartbeat_response: 'precandidate:',
     read_round_response: 'precandidate:',
@@ -74,7 +74,7 @@ const SAME_TERM: Readonly<Record<Role, Readonly<Record<MessageType, string>>>> =
     suspect: 'precandidate:',
   },
   candidate: {
-    ...LED,
+    ...FROM_LEADER,
     append_response: 'candidate:',
     heartbeat_response: 'candidate:',
     read_round_response: 'candidate:',

@@ -1,6 +1,6 @@
 /**
- * `Expiry` of the proto: a oneof inside a message of its own, so that a time to live of 0 differs from none. Used by
- * single calls and by operations of batches.
+ * Encodes the protobuf `Expiry` message, which wraps a oneof so that a TTL of 0 is distinct from no TTL. It is used by
+ * unary calls and by batched operations.
  */
 import { assert } from '../../base/index.js';
 import {
@@ -15,13 +15,13 @@ import {
 } from '../../base/protobuf/index.js';
 
 /**
- * `ttl`: milliseconds from now; `at`: milliseconds since the epoch. These are the field numbers of the oneof, and also the numbers
- * in the encoding of commands.
+ * `ttl` is in milliseconds from now, and `at` is in milliseconds since the epoch. The numbers are the oneof's field
+ * numbers, and the command encoding uses them too.
  */
 export const CacheExpiryKind = { none: 0, ttl: 1, at: 2 } as const;
 export type CacheExpiryKind = (typeof CacheExpiryKind)[keyof typeof CacheExpiryKind];
 
-/** When a key expires; `ms` is 0 with kind `none`. */
+/** When a key expires. `ms` is 0 if the kind is `none`. */
 export interface Expiry {
   readonly kind: CacheExpiryKind;
   readonly ms: number;
@@ -29,15 +29,12 @@ export interface Expiry {
 
 export const NO_EXPIRY: Expiry = Object.freeze({ kind: CacheExpiryKind.none, ms: 0 });
 
-/** Length of an expiry field with a one-byte tag; 0 for none. */
+/** Returns the length of an expiry field with a one-byte tag, or 0 for `none`. */
 export function expiryFieldBytes(kind: CacheExpiryKind, ms: number): number {
   return kind === CacheExpiryKind.none ? 0 : 3 + varintBytes(ms); // two tags and a length
 }
 
-/**
- * Writes the field at a position where there is space for it. The field number of an alternative is the number of its
- * kind.
- */
+/** Writes the field at `at`, where there must be enough space. The oneof's field number equals the kind. */
 export function putExpiryField(
   target: Uint8Array,
   at: number,
@@ -46,14 +43,14 @@ export function putExpiryField(
   ms: number,
 ): number {
   if (kind === CacheExpiryKind.none) return at;
-  if (!(Number.isSafeInteger(ms) && ms >= 0)) assert(false, `${ms} is no time of expiry`);
+  if (!(Number.isSafeInteger(ms) && ms >= 0)) assert(false, `${ms} is not a valid expiration time`);
   target[at] = tag;
   target[at + 1] = 1 + varintBytes(ms);
   target[at + 2] = kind * 8 + WireType.varint;
-  return putVarint(target, at + 3, ms); // 0 is written too: it differs from none
+  return putVarint(target, at + 3, ms); // write 0 too, because it differs from no expiry
 }
 
-/** The fields that `readExpiry` fills. The last alternative counts. */
+/** The fields that `readExpiry` fills in. If the oneof is set more than once, the last value wins. */
 export interface ExpirySlots {
   expiryKind: CacheExpiryKind;
   expiryMs: number;

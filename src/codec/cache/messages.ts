@@ -11,7 +11,7 @@ import {
   type RequestHeader,
 } from './generated/cache.js';
 
-/** Requests of the unary methods, by gRPC method name. `PipelineRequestReader` handles BatchWrite. */
+/** The request types of the unary methods, by gRPC method name. `PipelineRequestReader` handles BatchWrite. */
 export const UNARY_REQUESTS = {
   Get: CACHE.get.request,
   Set: CACHE.set.request,
@@ -27,7 +27,7 @@ export const UNARY_REQUESTS = {
   OpenSession: CACHE.openSession.request,
 } as const;
 
-/** Responses of the unary methods. `PipelineResponseWriter` handles BatchGet and BatchWrite. */
+/** The response types of the unary methods. `PipelineResponseWriter` handles BatchGet and BatchWrite. */
 export const UNARY_RESPONSES = {
   Get: CACHE.get.response,
   Set: CACHE.set.response,
@@ -44,7 +44,7 @@ export const UNARY_RESPONSES = {
 export const { encode: encodeError, decode: decodeError } = ERROR_MESSAGE;
 export const { encode: encodeMapMessage, decode: decodeMapMessage } = MAP_MESSAGE;
 
-/** The table of placements in a client's map. */
+/** Returns the placement table from a client's shard map. */
 export function placementsIn({ placements }: MapMessage): KeyPlacements {
   return new KeyPlacements(placements.map((each) => ({ ...each, isQueue: false })));
 }
@@ -52,7 +52,7 @@ export function placementsIn({ placements }: MapMessage): KeyPlacements {
 /** A header without any options. */
 export const NO_HEADER: RequestHeader = Object.freeze(REQUEST_HEADER.create());
 
-/** The fields that all requests for a single key have. */
+/** The fields common to all single-key requests. */
 export interface KeyRequest {
   readonly header: RequestHeader;
   readonly key: Uint8Array;
@@ -62,25 +62,25 @@ export function isReadKind(kind: OperationKind): boolean {
   return kind === OperationKind.get || kind === OperationKind.scan;
 }
 
-/** Whether the operation may concern more than one key of its shard. The pipeline treats its message as an opaque value. */
+/** Whether the operation can affect more than one key in its shard. The pipeline treats its message as opaque bytes. */
 export function isShardKind(kind: number): boolean {
   return kind >= OperationKind.transaction && kind <= OperationKind.call;
 }
 
-/** `1`, the cluster's id, and for each shard four numbers in base 36: shard, index, term and version. */
+/** The format is `1`, the cluster id, and four base-36 numbers per shard: shard, index, term and version. */
 const POSITION_FORM = /^1_([^_]*)((?:_[0-9a-z]{1,10}(?:\.[0-9a-z]{1,10}){3})*)(?:-([0-9a-z]{1,10}))?$/;
 
-/** A watch's position in all shards, as the text that the SDK and the HTTP API hand out and accept. */
+/** Encodes a watch's position in all shards as the text that the SDK and the HTTP API return and accept. */
 export function positionsToText(clusterId: string, positions: ReadonlyMap<number, PositionMessage>): string {
   const shards = [...positions].map(([shard, { index, term, version }]) =>
     [shard, index, term, version].map((number) => number.toString(36)).join('.'),
   );
-  // Only the highest epoch counts.
+  // Only the highest epoch is encoded.
   const epoch = Math.max(0, ...[...positions.values()].map((position) => position.epoch));
   return ['1', clusterId, ...shards].join('_') + (epoch === 0 ? '' : `-${epoch.toString(36)}`);
 }
 
-/** Null if the text has another form. */
+/** Parses the output of `positionsToText`. Returns null if the text is malformed. */
 export function positionsFromText(
   text: string,
 ): { clusterId: string; positions: Map<number, PositionMessage> } | null {

@@ -1,6 +1,7 @@
 /**
- * The hand-written writer and reader of a batch of operations: a `PipelineRequest`, or a `BatchWriteRequest` or the operations of a
- * `TransactionOperation`, which have the same layout. Unlike generated code, they allocate nothing per operation.
+ * A hand-written writer and reader for a batch of operations. They handle `PipelineRequest`, `BatchWriteRequest` and
+ * the operations in a `TransactionOperation`, which all have the same layout. Unlike generated code, they don't
+ * allocate per operation.
  */
 import { assert, EMPTY_BYTES } from '../../base/index.js';
 import {
@@ -37,33 +38,31 @@ import {
 } from './generated/cache.js';
 import { isShardKind, NO_HEADER } from './messages.js';
 
-/** The tag of a field with a number from 16 on. */
+/** The size of the tag for field numbers of 16 and above. */
 const LONG_TAG_BYTES = 2;
 
-/**
- * Copies keys and values immediately. Lengths are computed before anything is written, so that no bytes have to be moved.
- */
+/** Copies keys and values immediately. Lengths are computed up front, so bytes never have to be moved. */
 export class PipelineRequestWriter {
   private readonly w = new WireWriter();
   private operations = 0;
-  /** The position at which the present operation must end. */
+  /** The position at which the current operation must end. */
   private operationEnd = 0;
   private sequence = 0;
   private lowestUnanswered = 0;
   private shard = 0;
   private isResolve = false;
 
-  /** Number of operations since `begin`. */
+  /** The number of operations since `begin`. */
   get count(): number {
     return this.operations;
   }
 
-  /** Bytes of the message so far. */
+  /** The size of the message so far. */
   get byteLength(): number {
     return this.w.length;
   }
 
-  /** Empties the writer and writes the header, whose missing fields are zero. */
+  /** Resets the writer and writes the header. Missing header fields are zero. */
   begin(header: Readonly<Partial<RequestHeader>>): void {
     const w = this.w;
     w.reset();
@@ -74,13 +73,13 @@ export class PipelineRequestWriter {
     writeMessage(w, PipelineRequestTag.header >>> 3, REQUEST_HEADER, header, false);
   }
 
-  /** Puts the next operation into the header's session, with this sequence. */
+  /** Makes the next operation part of the header's session, with this sequence number. */
   inSession(sequence: number, lowestUnanswered: number): void {
     this.sequence = sequence;
     this.lowestUnanswered = lowestUnanswered;
   }
 
-  /** Names the shard of the next operation; 0: none. `isResolve`: it only asks for the outcome of an earlier attempt. */
+  /** Sets the next operation's shard, or 0 for none. With `isResolve`, it only queries an earlier attempt's outcome. */
   inShard(shard: number, isResolve: boolean): void {
     this.shard = shard;
     this.isResolve = isResolve;
@@ -92,7 +91,7 @@ export class PipelineRequestWriter {
     this.close(putFlagField(this.w.buffer, at, GetOperationTag.ttlOnly, ttlOnly));
   }
 
-  /** `condition` is a `CacheSetCondition`; `expiryMs` counts only with a kind. */
+  /** `condition` is a `CacheSetCondition`. `expiryMs` is ignored if `expiryKind` is `none`. */
   set(
     id: number,
     key: Uint8Array,
@@ -122,7 +121,7 @@ export class PipelineRequestWriter {
     this.close(this.open(id, key, OperationKind.delete, 0));
   }
 
-  /** `expectedVersion` 0: the key must be absent. */
+  /** An `expectedVersion` of 0 means that the key must not exist. */
   compareAndSet(
     id: number,
     key: Uint8Array,
@@ -155,7 +154,7 @@ export class PipelineRequestWriter {
     );
   }
 
-  /** `delta` is a safe integer, or any signed 64-bit one as bigint. */
+  /** `delta` is a safe integer, or a bigint in the signed 64-bit range. */
   increment(id: number, key: Uint8Array, delta: number | bigint): void {
     const at = this.open(id, key, OperationKind.increment, sint64FieldBytes(delta));
     this.close(putSint64Field(this.w.buffer, at, IncrementOperationTag.delta, delta));
@@ -170,23 +169,23 @@ export class PipelineRequestWriter {
     this.close(this.open(id, key, OperationKind.persist, 0));
   }
 
-  /** A transaction, a scan, a clear or a call in the shard of `key`. `body` is the encoded message of that kind. */
+  /** Adds a transaction, scan, clear or call for the shard that owns `key`. `body` is its encoded message. */
   ofShard(id: number, key: Uint8Array, kind: OperationKind, body: Uint8Array): void {
     const at = this.open(id, key, kind, body.length);
     this.w.buffer.set(body, at);
     this.close(at + body.length);
   }
 
-  /** Returns the message as bytes that the writer doesn't keep. Then the writer waits for the next `begin`. */
+  /** Returns the encoded message, which the caller then owns. Call `begin` before using the writer again. */
   finish(): Uint8Array {
     this.operations = 0;
     return this.w.handOver();
   }
 
   /**
-   * Reserves space for an operation whose alternative has `kindBytes` bytes, and writes the fields before it. Returns
-   * the position for the alternative; `close` gets the position after it. An operation that fails an assertion in
-   * between leaves no trace.
+   * Reserves space for an operation whose oneof message has `kindBytes` bytes, and writes the fields before that
+   * message. Returns the position for the message. Pass the position after it to `close`. If an assertion fails in
+   * between, the operation isn't added.
    */
   private open(id: number, key: Uint8Array, kind: OperationKind, kindBytes: number): number {
     const w = this.w;
@@ -228,37 +227,37 @@ export class PipelineRequestWriter {
 }
 
 /**
- * Reads without copying. The reader's fields describe the current operation.
+ * A zero-copy reader. Its fields describe the current operation.
  *
- * `reset` goes over the outer fields once. So the header is known before the first operation, wherever it is in the
- * message, and a truncated message is refused as a whole. A malformed operation is found by the call of `next` that
- * reaches it.
+ * `reset` scans the top-level fields once. The header is therefore known before the first operation, wherever it
+ * appears in the message, and a truncated message is rejected as a whole. A malformed operation is only detected when
+ * `next` reaches it.
  */
 export class PipelineRequestReader implements ExpirySlots {
-  /** The header of this message. The object is reused by the next `reset`. */
+  /** The message's header. The next `reset` reuses this object. */
   readonly header: RequestHeader = REQUEST_HEADER.create();
-  /** The message. Offsets below refer to it. */
+  /** The message. The offsets below refer to it. */
   bytes: Uint8Array = EMPTY_BYTES;
-  /** Number of operations in the message. */
+  /** The number of operations in the message. */
   count = 0;
 
-  // The present operation. Fields that its kind doesn't have are zero.
+  // The current operation. Fields that don't apply to its kind are zero.
   id = 0;
   kind: OperationKind = OperationKind.none;
   keyStart = 0;
   keyEnd = 0;
-  /** The value; of a transaction, a scan, a clear or a call, the message of its kind. */
+  /** The value or, for a transaction, scan, clear or call, its encoded message. */
   valueStart = 0;
   valueEnd = 0;
   withMeta = false;
   ttlOnly = false;
-  /** A `CacheSetCondition`, or a number of a later version. */
+  /** A `CacheSetCondition`, or an unknown number from a newer client. */
   condition = 0;
   keepTtl = false;
   expiryKind: CacheExpiryKind = CacheExpiryKind.none;
   expiryMs = 0;
   expectedVersion = 0;
-  /** A number where that is exact, else a bigint. */
+  /** A number if it is a safe integer, otherwise a bigint. */
   delta: number | bigint = 0;
   sequence = 0;
   lowestUnanswered = 0;
@@ -267,7 +266,7 @@ export class PipelineRequestReader implements ExpirySlots {
 
   private readonly r = new WireReader();
 
-  /** Begins a message, which must not change while it is read. Throws `MalformedMessage`. */
+  /** Starts reading a message, which must not be modified in the meantime. Throws `MalformedMessage`. */
   reset(message: Uint8Array): this {
     const r = this.r.reset(message);
     this.bytes = message;
@@ -286,8 +285,8 @@ export class PipelineRequestReader implements ExpirySlots {
   }
 
   /**
-   * Moves to the next operation; false at the end. Throws `MalformedMessage`, after which the message can't be read
-   * further.
+   * Advances to the next operation, or returns false at the end. Throws `MalformedMessage`, after which the rest of the
+   * message can't be read.
    */
   next(): boolean {
     const r = this.r;
@@ -333,7 +332,7 @@ export class PipelineRequestReader implements ExpirySlots {
     r.leave(outerEnd);
   }
 
-  /** The last of several alternatives counts. One of a single key that occurs twice is merged. */
+  /** If the oneof is set more than once, the last kind wins. A repeated single-key kind is merged. */
   private readKind(r: WireReader, kind: OperationKind): void {
     if (kind !== this.kind) this.clearKind(kind);
     if (isShardKind(kind)) return this.readValue(r);
@@ -345,7 +344,7 @@ export class PipelineRequestReader implements ExpirySlots {
     r.leave(outerEnd);
   }
 
-  /** Returns false when this kind has no field with that tag. */
+  /** Returns false if this kind has no field with that tag. */
   private readKindField(r: WireReader, kind: OperationKind, tag: number): boolean {
     switch (kind) {
       case OperationKind.get:
@@ -411,7 +410,7 @@ export class PipelineRequestReader implements ExpirySlots {
   }
 }
 
-/** The highest field number of each kind's message. A field up to it with another wire type is refused. */
+/** The highest field number in each kind's message. A known field number with the wrong wire type is rejected. */
 const FIELD_MAX: Readonly<Partial<Record<OperationKind, number>>> = {
   [OperationKind.get]: GetOperationTag.fieldMax,
   [OperationKind.set]: SetOperationTag.fieldMax,

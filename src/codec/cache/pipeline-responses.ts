@@ -1,6 +1,7 @@
 /**
- * The hand-written writer and reader of a batch of results: a `PipelineResponse`, or a `BatchGetResponse`, `BatchWriteResponse` or
- * `TransactionResult`, which have the same layout without hints and map version. They allocate nothing per successful result.
+ * A hand-written writer and reader for a batch of results. They handle `PipelineResponse` as well as
+ * `BatchGetResponse`, `BatchWriteResponse` and `TransactionResult`, which have the same layout but no hints or map
+ * version. They don't allocate for successful results.
  */
 import { assert, EMPTY_BYTES, ERROR_REASONS } from '../../base/index.js';
 import {
@@ -41,25 +42,25 @@ export class PipelineResponseWriter {
   private readonly failure: Draft<ErrorMessage> = ERROR_MESSAGE.create();
   private results = 0;
 
-  /** Number of results since `begin`, including errors. */
+  /** The number of results since `begin`, including errors. */
   get count(): number {
     return this.results;
   }
 
-  /** Bytes of the message so far. */
+  /** The size of the message so far. */
   get byteLength(): number {
     return this.w.length;
   }
 
-  /** Empties the writer. */
+  /** Resets the writer. */
   begin(): void {
     this.w.reset();
     this.results = 0;
   }
 
   /**
-   * Copies `value[valueStart, valueEnd)`; null: no value. `version` and `ttlMs` 0, and `number` null or 0, are the
-   * same as a missing field.
+   * Adds a result and copies `value[valueStart, valueEnd)`. Pass null if there is no value. A `version` or `ttlMs` of
+   * 0, and a `number` of null or 0, are encoded as missing fields.
    */
   result(
     id: number,
@@ -100,7 +101,9 @@ export class PipelineResponseWriter {
     this.results++;
   }
 
-  /** The result of a transaction, a scan or a call. `body` is its encoded `TransactionResult`, `ScanPage` or `Reply`. */
+  /**
+   * Adds the result of a transaction, scan or call. `body` is the encoded `TransactionResult`, `ScanPage` or `Reply`.
+   */
   resultOfShard(id: number, kind: OperationKind, applied: boolean, body: Uint8Array): void {
     const w = this.w;
     const bytes = integerFieldBytes(id) + flagFieldBytes(applied) + bytesFieldBytes(body.length);
@@ -116,7 +119,9 @@ export class PipelineResponseWriter {
     this.results++;
   }
 
-  /** `reason` is the number of a row of ERROR_REASONS; `leaderNode`, `mapVersion`, `retryAfterMs` 0: unknown. */
+  /**
+   * `reason` is a number from ERROR_REASONS. Pass 0 for `leaderNode`, `mapVersion` or `retryAfterMs` if it is unknown.
+   */
   error(
     id: number,
     reason: number,
@@ -145,7 +150,7 @@ export class PipelineResponseWriter {
     this.results++;
   }
 
-  /** Adds the node that leads a shard, and its term. */
+  /** Adds a hint with a shard's leader node and term. */
   hint(shard: number, node: number, term: number): void {
     const w = this.w;
     const bytes = integerFieldBytes(shard) + integerFieldBytes(node) + integerFieldBytes(term);
@@ -160,8 +165,8 @@ export class PipelineResponseWriter {
   }
 
   /**
-   * Returns the message as bytes that the writer doesn't keep. `mapVersion` 0: none; `session`: one that was granted.
-   * Then the writer waits for the next `begin`.
+   * Returns the encoded message, which the caller then owns. Pass 0 to omit `mapVersion`, and pass `session` if one was
+   * granted. Call `begin` before using the writer again.
    */
   finish(mapVersion: number, session: SessionMessage | null = null): Uint8Array {
     const w = this.w;
@@ -174,39 +179,39 @@ export class PipelineResponseWriter {
 }
 
 /**
- * Reads without copying. The reader's fields describe the current result or hint.
+ * A zero-copy reader. Its fields describe the current result or hint.
  *
- * `reset` goes over the outer fields once. So map version and counts are known before the first result, hints can be
- * read before or after the results, and a truncated message is refused as a whole.
+ * `reset` scans the top-level fields once. The map version and the counts are therefore known before the first result,
+ * hints can be read before or after the results, and a truncated message is rejected as a whole.
  */
 export class PipelineResponseReader {
-  /** The message. Offsets below refer to it. */
+  /** The message. The offsets below refer to it. */
   bytes: Uint8Array = EMPTY_BYTES;
-  /** Version of the server's shard map; 0: not given. */
+  /** The version of the server's shard map, or 0 if it wasn't sent. */
   mapVersion = 0;
   resultCount = 0;
   hintCount = 0;
-  /** Whether the server granted a session, which is then in `session`, a reused object. */
+  /** Whether the server granted a session. If so, it is in `session`, which is a reused object. */
   hasSession = false;
   readonly session: SessionMessage = SESSION_MESSAGE.create();
 
-  // The present result. With an error only the id counts besides.
+  // The current result. If it is an error, only the id and the error fields are meaningful.
   id = 0;
-  /** Number of a row of ERROR_REASONS; 0: no error. An error without a reason is read as INTERNAL. */
+  /** A number from ERROR_REASONS, or 0 if there is no error. An error without a reason is read as INTERNAL. */
   errorReason = 0;
-  /** The error while `errorReason` is not 0; a reused object. */
+  /** The error, if `errorReason` isn't 0. This object is reused. */
   readonly error: ErrorMessage = ERROR_MESSAGE.create();
   found = false;
   applied = false;
-  /** The value; of a transaction, a scan or a call, its `TransactionResult`, `ScanPage` or `Reply`. */
+  /** The value or, for a transaction, scan or call, the encoded `TransactionResult`, `ScanPage` or `Reply`. */
   valueStart = 0;
   valueEnd = 0;
   version = 0;
-  /** A number where that is exact, else a bigint. */
+  /** A number if it is a safe integer, otherwise a bigint. */
   number: number | bigint = 0;
   ttlMs = 0;
 
-  // The present hint.
+  // The current hint.
   hintShard = 0;
   hintNode = 0;
   hintTerm = 0;
@@ -214,7 +219,7 @@ export class PipelineResponseReader {
   private readonly r = new WireReader();
   private readonly hints = new WireReader();
 
-  /** Begins a message, which must not change while it is read. Throws `MalformedMessage`. */
+  /** Starts reading a message, which must not be modified in the meantime. Throws `MalformedMessage`. */
   reset(message: Uint8Array): this {
     const r = this.r.reset(message);
     this.bytes = message;
@@ -240,8 +245,8 @@ export class PipelineResponseReader {
   }
 
   /**
-   * Moves to the next result; false at the end. Throws `MalformedMessage`, after which the message can't be read
-   * further.
+   * Advances to the next result, or returns false at the end. Throws `MalformedMessage`, after which the rest of the
+   * message can't be read.
    */
   nextResult(): boolean {
     const r = this.r;
@@ -261,7 +266,9 @@ export class PipelineResponseReader {
     return true;
   }
 
-  /** Moves to the next hint; false at the end. Independent of the results. Throws `MalformedMessage`. */
+  /**
+   * Advances to the next hint, independently of the results, or returns false at the end. Throws `MalformedMessage`.
+   */
   nextHint(): boolean {
     const r = this.hints;
     if (!find(r, PipelineResponseTag.hints)) return false;
@@ -330,7 +337,7 @@ export class PipelineResponseReader {
   }
 }
 
-/** Moves to the value of the next outer field of this kind. */
+/** Advances to the value of the next top-level field with this tag. */
 function find(r: WireReader, wanted: number): boolean {
   while (!r.atEnd) {
     const tag = r.tag();

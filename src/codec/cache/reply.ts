@@ -1,4 +1,4 @@
-/** Decodes the `Reply` of a generic call. The message contains itself, so it has no generated decoder. */
+/** Decodes the `Reply` to a generic call. The message is recursive, so it has no generated decoder. */
 import { QuorateError, type ErrorReason } from '../../base/index.js';
 import { MalformedMessage, WireReader } from '../../base/protobuf/index.js';
 import { ReplyEntryTag, ReplyListTag, ReplyMapTag, ReplyTag } from './generated/cache.js';
@@ -13,22 +13,24 @@ type ScalarReply =
   | { readonly type: 'double'; readonly number: number }
   | { readonly type: 'string'; readonly bytes: Uint8Array };
 
-/** A map has its keys and values in turn. */
+/** A map's `items` alternate between keys and values. */
 export type DecodedReply =
   | ScalarReply
   | { readonly type: 'array' | 'set' | 'map'; readonly items: readonly DecodedReply[] };
 
-/** Its items are decoded while they are iterated, which is possible once. */
+/** A reply whose items are decoded during iteration. They can be iterated only once. */
 export type LazyReply =
   | ScalarReply
   | { readonly type: 'array' | 'set' | 'map'; readonly items: Iterable<LazyReply> };
 
-/** Strings are views of `bytes`. Throws `MalformedMessage`. */
+/** Strings in the result are views into `bytes`. Throws `MalformedMessage`. */
 export function decodeReply(bytes: Uint8Array): DecodedReply {
   return decodeItems(decodeReplyLazily(bytes));
 }
 
-/** For a node, which must not decode millions of items in one turn. Iterating may throw `MalformedMessage` too. */
+/**
+ * For use on a node, which must not decode millions of items in one turn. Iteration can throw `MalformedMessage` too.
+ */
 export function decodeReplyLazily(bytes: Uint8Array): LazyReply {
   return readReply(new WireReader().reset(bytes), 0);
 }
@@ -41,7 +43,7 @@ function readReply(r: WireReader, depth: number): LazyReply {
   if (depth > DEPTH_MAX) throw new MalformedMessage(`a reply is nested more than ${DEPTH_MAX} levels deep`);
   let reply: LazyReply | null = null;
   while (!r.atEnd) reply = readKind(r, r.tag(), depth) ?? reply;
-  if (reply === null) throw new MalformedMessage('a reply has no type that this client knows');
+  if (reply === null) throw new MalformedMessage('the reply has a type that this client does not support');
   return reply;
 }
 
@@ -108,7 +110,7 @@ function readEntry(r: WireReader, depth: number): [key: LazyReply, value: LazyRe
   return [key, value];
 }
 
-/** The reason that the SDK, the HTTP API and the audit trail give for an error reply. */
+/** Returns the error code that the SDK, the HTTP API and the audit trail report for an error reply. */
 export function reasonOfErrorReply(text: string): ErrorReason {
   if (text.startsWith('OUTCOMEUNKNOWN ')) return 'OUTCOME_UNKNOWN';
   return text.startsWith('WRONGTYPE ') ? 'WRONG_TYPE' : 'INVALID_ARGUMENT';

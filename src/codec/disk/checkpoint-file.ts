@@ -1,17 +1,18 @@
 /**
- * The layout of a checkpoint file. It is a sequence of LZ4 frames. Every other one is an LZ4 "skippable frame" with
- * our own fields, so that `lz4 -d FILE` prints the plain state.
+ * The checkpoint file format. A file is a sequence of LZ4 frames. Every second frame is an LZ4 "skippable frame" that
+ * holds Quorate's own fields, so `lz4 -d FILE` prints the uncompressed state. Below, "packed" means compressed and
+ * "plain" means uncompressed.
  *
  *   section   u32le magic 0x184D2A51 | u32le length | body          (the skippable frame)
  *   file      header section | (frame section | LZ4 frame)… | footer section
  *   header    u8 1 | u32 "QCKP" | u8 version | u32 group | u64 index | u64 term | configuration
- *             | string16 state hash | u32 crc of the body before
+ *             | string16 state hash | u32 crc of the body so far
  *   frame     u8 2 | u32 number | u32 packed bytes | u32 plain bytes | u32 plain crc
- *             | u32 crc of the body before and of the packed bytes
+ *             | u32 crc of the body so far and the packed bytes
  *   footer    u8 3 | u32 frames | u64 plain bytes | u32 crc of the whole file before this field
  *
- * Packed bytes and their lengths are checked before anything is decompressed, since LZ4 itself checks nothing. The
- * CRC of the whole file needs no pass over it: it is that in the footer, continued over the footer's last four bytes.
+ * Compressed bytes and their lengths are verified before decompression, because LZ4 itself verifies nothing. The CRC of
+ * the whole file can be computed without reading the file, by extending the footer's CRC over its own four bytes.
  */
 import { ByteReader, ByteWriter, type GroupId, type LogIndex, type Term } from '../../base/index.js';
 import type { Crc32 } from '../../ports/index.js';
@@ -29,11 +30,11 @@ const FRAME_BODY_BYTES = 21;
 const FOOTER_BODY_BYTES = 17;
 export const FRAME_SECTION_BYTES = SECTION_HEAD_BYTES + FRAME_BODY_BYTES;
 export const FOOTER_SECTION_BYTES = SECTION_HEAD_BYTES + FOOTER_BODY_BYTES;
-/** A header has a few hundred bytes; a longer one is damaged. */
+/** A header has a few hundred bytes, so anything above this limit is corrupt. */
 export const HEADER_SECTION_BYTES_MAX = 64 * 1024;
 /** One frame holds one chunk: about 256 KiB, or one large item (values are at most 512 MiB). */
 const FRAME_BYTES_MAX = 640 * 1024 * 1024;
-/** The highest compression ratio of LZ4; a frame that claims more is damaged. */
+/** LZ4's maximum compression ratio. A frame that claims a higher ratio is corrupt. */
 const RATIO_MAX = 256;
 
 export interface CheckpointHeader {
@@ -55,14 +56,14 @@ export interface FrameSection {
 export interface CheckpointFooter {
   readonly frames: number;
   readonly plainBytes: number;
-  /** CRC of all bytes of the file before this field. */
+  /** The CRC of all bytes in the file before this field. */
   readonly crc: number;
 }
 
-/** A valid header of another version. In every version the header ends with the CRC of the bytes before. */
+/** Thrown for a valid header from another format version. In every version, the header ends with its own CRC. */
 export class UnknownCheckpointVersion extends MalformedFrame {
   constructor(readonly version: number) {
-    super(`checkpoint version ${version}, this program knows ${CHECKPOINT_VERSION}`);
+    super(`checkpoint has version ${version}, but this build reads version ${CHECKPOINT_VERSION}`);
   }
 }
 
@@ -129,12 +130,12 @@ export function encodeCheckpointFooter(
   return section;
 }
 
-/** Length of the body that follows a section's head; throws when there is no section. */
+/** Returns the length of the body that follows a section's head. Throws if there is no section at `offset`. */
 export function readSectionHead(bytes: Uint8Array, offset = 0): number {
   if (bytes.length < offset + SECTION_HEAD_BYTES)
-    throw new MalformedFrame('checkpoint ends in a section head');
+    throw new MalformedFrame('checkpoint ends in the middle of a section head');
   for (let i = 0; i < 4; i++) {
-    if (bytes[offset + i] !== SECTION_MAGIC[i]) throw new MalformedFrame('no checkpoint section here');
+    if (bytes[offset + i] !== SECTION_MAGIC[i]) throw new MalformedFrame('expected a checkpoint section');
   }
   return new DataView(bytes.buffer, bytes.byteOffset + offset + 4, 4).getUint32(0, true);
 }
@@ -144,10 +145,10 @@ export function decodeCheckpointHeader(body: Uint8Array, crc32: Crc32): Checkpoi
     const r = new ByteReader(body);
     if (r.u8() !== TAG.header || r.u32() !== HEADER_MAGIC) throw new MalformedFrame('no checkpoint header');
     const version = r.u8();
-    // The CRC is checked first: in a damaged header the version means nothing.
+    // Check the CRC first, because the version in a corrupt header is meaningless.
     const crcAt = body.length - 4;
     if (crcAt < 6 || new ByteReader(body, crcAt).u32() !== crc32(body.subarray(0, crcAt))) {
-      throw new MalformedFrame('checkpoint header: wrong CRC');
+      throw new MalformedFrame('checkpoint header: CRC mismatch');
     }
     if (version !== CHECKPOINT_VERSION) throw new UnknownCheckpointVersion(version);
     const header: CheckpointHeader = {
@@ -165,7 +166,7 @@ export function decodeCheckpointHeader(body: Uint8Array, crc32: Crc32): Checkpoi
   }
 }
 
-/** Decodes the body of a section after the header: that of a frame, or the footer. */
+/** Decodes the body of any section after the header, which is either a frame section or the footer. */
 export function decodeFrameOrFooter(body: Uint8Array): FrameSection | CheckpointFooter {
   try {
     const r = new ByteReader(body);
@@ -181,11 +182,13 @@ export function decodeFrameOrFooter(body: Uint8Array): FrameSection | Checkpoint
       expectEnd(r, 'checkpoint frame');
       const { packedBytes, plainBytes } = section;
       if (packedBytes > FRAME_BYTES_MAX || plainBytes > Math.min(FRAME_BYTES_MAX, packedBytes * RATIO_MAX)) {
-        throw new MalformedFrame(`checkpoint frame of ${packedBytes} bytes claims ${plainBytes}`);
+        throw new MalformedFrame(
+          `checkpoint frame has invalid sizes: ${packedBytes} bytes compressed, ${plainBytes} uncompressed`,
+        );
       }
       return section;
     }
-    if (tag !== TAG.footer) throw new MalformedFrame(`checkpoint section ${tag}`);
+    if (tag !== TAG.footer) throw new MalformedFrame(`unknown checkpoint section ${tag}`);
     const footer: CheckpointFooter = { frames: r.u32(), plainBytes: r.u64(), crc: r.u32() };
     expectEnd(r, 'checkpoint footer');
     return footer;
@@ -194,8 +197,8 @@ export function decodeFrameOrFooter(body: Uint8Array): FrameSection | Checkpoint
   }
 }
 
-/** Checks section and packed bytes by their CRC. */
-export function isFrameWhole(section: Uint8Array, packed: Uint8Array, crc: number, crc32: Crc32): boolean {
+/** Verifies the CRC of a frame's section and compressed bytes. */
+export function isFrameIntact(section: Uint8Array, packed: Uint8Array, crc: number, crc32: Crc32): boolean {
   return crc32(packed, crc32(section.subarray(0, section.length - 4))) === crc;
 }
 

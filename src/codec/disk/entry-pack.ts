@@ -1,12 +1,13 @@
 /**
- * Log entries in a generation's store (docs/internals/formats.md). A pack has consecutive entries of one run:
+ * The format of log entries in a generation's store (docs/internals/formats.md). A pack holds consecutive entries from
+ * one run:
  *
  *   key    u32 run | u32 group | u64 index of the last entry
  *   value  u32 crc | u64 term | u32 count | (u8 kind | u32 length | data)…
  *
- * The CRC-32 covers the rest of the value, and then the key. A large entry is a pack by itself, and its data follows in pieces,
- * under the pack's key plus a u16 number from 1. So it can be checksummed and handed to the store over several turns. The values,
- * joined, are an ordinary pack.
+ * The CRC-32 covers the rest of the value, followed by the key. A large entry gets its own pack, and its data is split
+ * into pieces that are stored under the pack's key plus a u16 number starting at 1. This lets the entry be checksummed
+ * and written over several turns. Concatenating the values gives an ordinary pack.
  */
 import {
   ByteReader,
@@ -22,9 +23,9 @@ import {
 import type { Crc32, StoreRecord } from '../../ports/index.js';
 import type { Entry, EntryKind } from '../../raft/index.js';
 
-/** A pack is full at this size. An entry of this size is large. */
+/** The maximum size of a pack. An entry that doesn't fit in an empty pack counts as large. */
 export const PACK_BYTES = 64 * 1024;
-/** What an entry takes besides its data. */
+/** The bytes that each entry needs in addition to its data. */
 export const PACKED_ENTRY_OVERHEAD_BYTES = 5;
 const PIECE_BYTES = 256 * 1024;
 const KEY_BYTES = 16;
@@ -40,7 +41,7 @@ export function packKey(run: number, group: GroupId, lastIndex: LogIndex): Uint8
   return w.buffer;
 }
 
-/** The number of the run in a pack's key; -1 for a key that no pack has. */
+/** Returns the run number in a pack's key, or -1 if the key isn't a pack's key. */
 export function runOfPackKey(key: Uint8Array): number {
   return key.length === KEY_BYTES ? readU32(key, 0) : -1;
 }
@@ -51,7 +52,7 @@ export class EntryPack {
   /** The data of a large entry, which is not copied. */
   private large: Uint8Array | null = null;
 
-  /** Overwrites what is in `w`. */
+  /** Overwrites the contents of `w`. */
   constructor(
     readonly firstIndex: LogIndex,
     private readonly term: Term,
@@ -67,7 +68,7 @@ export class EntryPack {
     return this.firstIndex + this.count;
   }
 
-  /** The size of its entries, each with its overhead. */
+  /** The size of the pack's entries, including their overhead. */
   get bytes(): number {
     return this.w.length - HEADER_BYTES + (this.large?.length ?? 0);
   }
@@ -76,7 +77,9 @@ export class EntryPack {
     return this.large === null && this.w.length + PACKED_ENTRY_OVERHEAD_BYTES + data.length <= PACK_BYTES;
   }
 
-  /** The pack must be empty or have room. A large entry's data must not change afterwards. */
+  /**
+   * Adds an entry. The pack must be empty or have space for it. A large entry's data must not be modified afterward.
+   */
   add(entry: Entry): void {
     const isLarge = !this.hasRoomFor(entry);
     this.w.u8(entry.kind);
@@ -86,14 +89,14 @@ export class EntryPack {
     this.count++;
   }
 
-  /** All entries. They stay valid when the pack's buffer is used again. */
+  /** Returns all entries. They remain valid after the pack's buffer is reused. */
   entries(): Entry[] {
     const { firstIndex, term, count, large, w } = this;
     if (large === null) return readEntries(copyBytes(w.buffer, 0, w.length), firstIndex, term, count);
     return [{ index: firstIndex, term, kind: w.buffer[HEADER_BYTES] as EntryKind, data: large }];
   }
 
-  /** Encodes the pack: first its pieces, if it has any, and last its own record, which needs the CRC of them all. */
+  /** Encodes the pack. Any pieces come first, and the pack's own record comes last because its CRC covers them all. */
   *records(run: number, group: GroupId, crc32: Crc32): Generator<StoreRecord> {
     const { w, large } = this;
     const key = packKey(run, group, this.endIndex - 1);
@@ -117,11 +120,11 @@ function readEntries(value: Uint8Array, firstIndex: LogIndex, term: Term, count:
   return entries;
 }
 
-/** A pack as it was read from a store. Nothing in it can be trusted before `verify`. */
+/** A pack that was read from a store. Don't trust its contents until `verify` succeeds. */
 export class StoredPack {
   firstIndex: LogIndex = 0;
   endIndex: LogIndex = 0;
-  /** The pack's own value, and then its pieces. */
+  /** The pack's own value, followed by its pieces. */
   private readonly values: Uint8Array[];
 
   constructor(
@@ -131,7 +134,7 @@ export class StoredPack {
     this.values = [value];
   }
 
-  /** Takes the next record of the store if it is a piece of this pack. */
+  /** Adds the store's next record if it is a piece of this pack, and returns whether it was. */
   join({ key, value }: StoreRecord): boolean {
     const isPiece = key.length === KEY_BYTES + 2 && equalBytes(key, this.key, 0, KEY_BYTES);
     if (isPiece) this.values.push(value);
@@ -146,7 +149,7 @@ export class StoredPack {
     return bytes - head.length < readU32(head, HEADER_BYTES + 1);
   }
 
-  /** Whether this is an undamaged pack of the group and term. If so, it sets the indexes. */
+  /** Whether this is an intact pack for the group and term. If so, `firstIndex` and `endIndex` are set. */
   verify(group: GroupId, term: Term, crc32: Crc32): boolean {
     const { key } = this;
     const [head, ...pieces] = this.values as [Uint8Array, ...Uint8Array[]];
@@ -158,7 +161,7 @@ export class StoredPack {
     return readU32(key, 4) === group && new ByteReader(head, CRC_BYTES).u64() === term;
   }
 
-  /** The entries of a verified pack. Their data are views of what was read. */
+  /** Returns the entries of a verified pack. Their data are views into the bytes that were read. */
   entries(): Entry[] {
     const { values, firstIndex, endIndex } = this;
     const value = values.length === 1 ? (values[0] as Uint8Array) : concatBytes(values);

@@ -1,19 +1,19 @@
 /**
- * The bytes of the journal file (docs/internals/formats.md). Its first sector is the header:
+ * The journal file format (docs/internals/formats.md). The first sector is the header:
  *
  *   u32 crc | u8 version | 8 bytes salt | u32 sectorBytes | u32 fileBytes
  *
- * A batch begins at the start of any other sector, and is padded with zeros to the end of one:
+ * Each batch starts at a sector boundary and is padded with zeros to a whole number of sectors:
  *
- *   8 bytes salt | u32 crc | u32 length of all | u64 number | u64 last batch that was durable before | change…
+ *   8 bytes salt | u32 crc | u32 total length | u64 number | u64 last durable batch at the time | change…
  *
- * A CRC-32 covers what follows it. The salt is random and never leaves the node, so bytes that a client stored can't pass for a
- * batch. A change is a u8 kind and its fields:
+ * Each CRC-32 covers the bytes that follow it. The salt is random and never leaves the node, so a client's data can't
+ * be mistaken for a batch. A change is a u8 kind followed by its fields:
  *
- *   1 entry       u32 group | u64 index | u64 term | u8 kind | u32 length | data     replaces the log from that index on
+ *   1 entry       u32 group | u64 index | u64 term | u8 kind | u32 length | data     overwrites the log from that index
  *   2 hard state  u32 group | u64 term | u32 vote | u64 commit
  *   3 clear       u32 group                                                          drops all entries
- *   4 put         u16 length | key | u32 length | value                              a record of the state (records.ts)
+ *   4 put         u16 length | key | u32 length | value                              a state record (records.ts)
  *   5 delete      u16 length | key
  */
 import {
@@ -43,7 +43,7 @@ export interface JournalHeader {
   readonly fileBytes: number;
 }
 
-/** The whole content of a new file. */
+/** Returns the complete contents of a new journal file. */
 export function encodeJournalFile({ salt, sectorBytes, fileBytes }: JournalHeader, crc32: Crc32): Uint8Array {
   const w = new ByteWriter(fileBytes);
   w.u32(0);
@@ -55,7 +55,7 @@ export function encodeJournalFile({ salt, sectorBytes, fileBytes }: JournalHeade
   return w.buffer;
 }
 
-/** Null if the header is damaged, or the file has another size than it says. */
+/** Returns null if the header is corrupt or doesn't match the file's size. */
 export function decodeJournalHeader(file: Uint8Array, crc32: Crc32): JournalHeader | null {
   if (file.length < FILE_HEADER_BYTES) return null;
   const r = new ByteReader(file);
@@ -64,13 +64,13 @@ export function decodeJournalHeader(file: Uint8Array, crc32: Crc32): JournalHead
   return header.fileBytes === file.length ? header : null;
 }
 
-/** Encodes one batch. It is reused. */
+/** Encodes one batch at a time, and can be reused after `reset`. */
 export class JournalBatchWriter {
   /** The size of the changes so far. */
   bytes = 0;
   private readonly w = new ByteWriter(64 * 1024);
 
-  /** A batch of more than `bytesMax` is only counted, and can't be finished. */
+  /** Once a batch exceeds `bytesMax`, its changes are only counted, and it can't be finished. */
   constructor(private readonly bytesMax: number) {
     this.reset();
   }
@@ -123,7 +123,7 @@ export class JournalBatchWriter {
     this.w.bytes(key);
   }
 
-  /** The size with header and padding. */
+  /** Returns the batch's size, including its header and padding. */
   paddedBytes(sectorBytes: number): number {
     return Math.ceil((BATCH_HEADER_BYTES + this.bytes) / sectorBytes) * sectorBytes;
   }
@@ -161,7 +161,7 @@ export interface JournalBatch {
   readonly changes: Uint8Array;
 }
 
-/** The undamaged batches with numbers above `after`, in ascending order. There may be gaps. */
+/** Returns the intact batches with numbers above `after`, in ascending order. There may be gaps. */
 export function findJournalBatches(
   file: Uint8Array,
   { salt, sectorBytes }: JournalHeader,
@@ -181,7 +181,7 @@ export function findJournalBatches(
   return batches.sort((a, b) => a.number - b.number);
 }
 
-/** Gets the changes of a batch. Bytes are views of the file's content. */
+/** Receives a batch's changes. Byte arrays are views into the file's contents. */
 export interface JournalVisitor {
   entry(group: GroupId, entry: Entry): void;
   hardState(group: GroupId, state: HardState): void;

@@ -1,11 +1,12 @@
 /**
- * Records of the log's state: all but the entries themselves. docs/internals/formats.md has them as tables.
+ * The format of the log's state records, which cover everything except the entries. See the tables in
+ * docs/internals/formats.md.
  *
- *   key    u32 group | u8 kind | u64 index          (a node value: u32 group | u8 kind | name)
+ *   key    u32 group | u8 kind | u64 index          (for a node value: u32 group | u8 kind | name)
  *   value  u8 version | u32 crc | fields
  *
- * The CRC-32 covers the fields and then the key, so a record under a wrong key is detected like one with a flipped bit. Numbers
- * of kinds must never be reused.
+ * The CRC-32 covers the fields followed by the key, so a record under the wrong key is detected just like a flipped
+ * bit. Kind numbers must never be reused.
  */
 import {
   ByteReader,
@@ -23,7 +24,7 @@ import { putConfiguration, readConfiguration } from '../configuration.js';
 import { expectEnd, putId, putSafe, resetWriter } from '../malformed.js';
 
 const RECORD_VERSION = 1;
-/** The node's own records have this group number, which no group has. It is the last one in the order of keys. */
+/** The reserved group number for node-level records. It sorts after all real groups. */
 export const NODE_GROUP: GroupId = 0xffffffff;
 
 export const RecordKind = {
@@ -41,9 +42,9 @@ export const RecordKind = {
 export type RecordKind = (typeof RecordKind)[keyof typeof RecordKind];
 
 const KEY_BYTES = 13;
-/** Length of version and CRC, which come before the fields. */
+/** The length of the version and CRC that precede the fields. */
 const VALUE_HEADER_BYTES = 5;
-/** Offset of a node value's name in its key. */
+/** The offset of a node value's name within its key. */
 const NAME_OFFSET = 5;
 const NAME_BYTES_MAX = 255;
 
@@ -60,27 +61,27 @@ export interface CheckpointFields {
   readonly file: string;
 }
 
-/** A group's consecutive entries of one term, and where they are. The key has the index of the first. */
+/** Describes a run of consecutive entries with the same term, and where it is stored. The key has the first index. */
 export interface RunFields {
   readonly count: number;
   readonly term: Term;
   readonly bytes: number;
   readonly generation: number;
-  /** Identifies the run in its generation. */
+  /** Identifies the run within its generation. */
   readonly number: number;
 }
 
 /** Written with every drain. */
 export interface DrainMark {
-  /** The last batch whose changes the state has. */
+  /** The last batch whose changes are included in the state. */
   readonly batch: BatchNumber;
   /** The sum of `recordDigest` over all other records, modulo 2^32. */
   readonly checksum: number;
 }
 
 /**
- * Encodes one record at a time into a reused buffer. After a call `key` and `value` are views of it, valid until the
- * next call. In the buffer the key follows the value, so that the CRC covers one range of bytes.
+ * Encodes one record at a time into a reused buffer. After each call, `key` and `value` are views into that buffer, and
+ * are valid until the next call. The key is placed after the value so that the CRC covers one contiguous range.
  */
 export class RecordWriter {
   key: Uint8Array = new Uint8Array(0);
@@ -136,7 +137,7 @@ export class RecordWriter {
     this.end(group, RecordKind.truncation, 0);
   }
 
-  /** `slot` is 0 or 1: a new checkpoint overwrites the older one. */
+  /** `slot` is 0 or 1. A new checkpoint overwrites the older of the two. */
   checkpoint(group: GroupId, slot: number, checkpoint: CheckpointFields): void {
     this.begin();
     putSafe(this.w, checkpoint.index);
@@ -160,7 +161,7 @@ export class RecordWriter {
     this.w.utf8(name);
     const nameBytes = this.w.length - nameStart - NAME_OFFSET;
     if (nameBytes < 1 || nameBytes > NAME_BYTES_MAX) {
-      throw new RangeError(`node value name of ${nameBytes} bytes: 1 to ${NAME_BYTES_MAX} are possible`);
+      throw new RangeError(`a node value name must have 1 to ${NAME_BYTES_MAX} bytes, got ${nameBytes}`);
     }
     this.seal(nameStart);
   }
@@ -206,14 +207,15 @@ export class RecordWriter {
 }
 
 /**
- * What a record adds to `DrainMark.checksum`. It takes the CRC that the value claims, so damage to the fields doesn't change it:
- * that is a matter of this record alone. A changed key does, since the record is then missing somewhere else.
+ * Returns a record's contribution to `DrainMark.checksum`. It uses the CRC stored in the value, so corrupt fields don't
+ * change the checksum and affect only their own record. A corrupt key does change it, because that means a record is
+ * missing under its real key.
  */
 export function recordDigest(key: Uint8Array, value: Uint8Array, crc32: Crc32): number {
   return (crc32(key) + (value.length < VALUE_HEADER_BYTES ? 0 : readU32(value, 1))) >>> 0;
 }
 
-/** Encodes a key as a copy. */
+/** Encodes a key into a new buffer. */
 export function recordKey(group: GroupId, kind: number, index: number): Uint8Array {
   const w = new ByteWriter(KEY_BYTES);
   putId(w, group);
@@ -222,7 +224,7 @@ export function recordKey(group: GroupId, kind: number, index: number): Uint8Arr
   return w.take();
 }
 
-/** Decodes a key; returns false for one that no version writes. */
+/** Decodes a key. Returns false if no version of Quorate writes such a key. */
 export function readRecordKey(key: Uint8Array, into: RecordKey): boolean {
   if (key.length < 6) return false;
   into.group = readU32(key, 0);
@@ -236,13 +238,13 @@ export function readRecordKey(key: Uint8Array, into: RecordKey): boolean {
   return true;
 }
 
-/** Decodes values. Every method returns null for a damaged record (version, CRC or layout). */
+/** Decodes record values. Every method returns null for a corrupt record (bad version, CRC or layout). */
 export class RecordReader {
   private readonly r = new ByteReader(new Uint8Array(0));
 
   constructor(private readonly crc32: Crc32) {}
 
-  /** Whether version and CRC are right. */
+  /** Whether the record's version and CRC are valid. */
   isWhole(key: Uint8Array, value: Uint8Array): boolean {
     if (value.length < VALUE_HEADER_BYTES || value[0] !== RECORD_VERSION) return false;
     return this.crc32(key, this.crc32(value.subarray(VALUE_HEADER_BYTES))) === readU32(value, 1);
@@ -308,7 +310,7 @@ export class RecordReader {
       expectEnd(r, 'record');
       return fields;
     } catch {
-      return null; // treated like a wrong CRC
+      return null; // treat it like a CRC mismatch
     }
   }
 }

@@ -1,6 +1,10 @@
 /**
- * One slot of the watermark file:  u32 magic "QWMK" | u8 version | u64 batch | u32 crc of the bytes before. There are
- * two slots, a page apart, written in turns: a torn write damages one, and the other still has an earlier batch.
+ * The format of one slot in the watermark file:
+ *
+ *   u32 magic "QWMK" | u8 version | u64 batch | u32 crc of the preceding bytes
+ *
+ * The file has two slots, one page apart, which are written alternately. If a torn write corrupts one, the other still
+ * has an earlier batch.
  */
 import { ByteReader, ByteWriter, type BatchNumber } from '../../base/index.js';
 import type { Crc32 } from '../../ports/index.js';
@@ -10,7 +14,7 @@ const MAGIC = 0x51574d4b;
 const VERSION = 1;
 const CRC_OFFSET = 13;
 export const WATERMARK_SLOT_BYTES = 17;
-/** Distance between the slots: a page, so that no write of a sector or page touches both. */
+/** The distance between the slots. It is one page, so that no sector or page write touches both. */
 export const WATERMARK_SLOT_STRIDE = 4096;
 
 export function encodeWatermarkSlot(batch: BatchNumber, crc32: Crc32): Uint8Array {
@@ -22,7 +26,7 @@ export function encodeWatermarkSlot(batch: BatchNumber, crc32: Crc32): Uint8Arra
   return w.take();
 }
 
-/** The batch in the slot at `offset`; null when the slot isn't valid. */
+/** Returns the batch number in the slot at `offset`, or null if the slot is invalid. */
 export function decodeWatermarkSlot(file: Uint8Array, offset: number, crc32: Crc32): BatchNumber | null {
   if (file.length < offset + WATERMARK_SLOT_BYTES) return null;
   const r = new ByteReader(file, offset, offset + WATERMARK_SLOT_BYTES);

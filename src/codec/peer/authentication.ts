@@ -1,4 +1,4 @@
-/** The bytes with which nodes authenticate each other: key offers and join tokens. */
+/** The formats that nodes use to authenticate each other: key offers and join tokens. */
 import {
   ByteReader,
   ByteWriter,
@@ -12,12 +12,13 @@ import { SECRET_STAGES, type SecretStage } from '../../ports/index.js';
 
 // ---- key offer --------------------------------------------------------------------------------------------------
 //
-// The first message of each side of a connection between nodes, and the choice of the key that both have to prove
-// (docs/decisions/0046-cluster-secret.md). An offer holds nothing that is secret. docs/internals/formats-wire.md lists its bytes.
+// A key offer is the first message that each side sends on a connection between nodes. The two offers determine which
+// key both sides must prove that they have (docs/decisions/0046-cluster-secret.md). An offer contains no secrets. Its
+// layout is in docs/internals/formats-wire.md.
 
 /**
- * As the beginning of a frame these bytes would be a length of 1.4 GB, which no build accepts. The digit is the format
- * (docs/internals/formats.md), so builds with different formats can't connect to each other.
+ * Read as the start of a frame, these bytes would be a length of 1.4 GB, which no build accepts. The digit is the
+ * format number (docs/internals/formats.md), so builds with different formats can't connect to each other.
  */
 export const OFFER_MAGIC = encodeUtf8('QNA8');
 export const NAME_DIGEST_BYTES = 16;
@@ -28,15 +29,15 @@ const Flag = { isOpen: 1, isFetch: 2, hasToken: 4 } as const;
 const FLAGS_MAX = 7;
 
 export interface KeyOffer {
-  /** This side does without a key, if the other one does too. */
+  /** This side accepts a connection without a key, if the other side does too. */
   readonly isOpen: boolean;
-  /** The connection is for fetching the listener's secret, and for nothing else. */
+  /** The connection is only for fetching the listener's secret. */
   readonly isFetch: boolean;
-  /** Null: this side has no secret, and `secretId` and `cluster` mean nothing. */
+  /** Null if this side has no secret, in which case `secretId` and `cluster` are meaningless. */
   readonly stage: SecretStage | null;
   readonly nodeId: NodeId;
   readonly wallMs: number;
-  /** A digest of the cluster's id. */
+  /** A digest of the cluster id. */
   readonly cluster: Uint8Array;
   readonly secretId: Uint8Array;
   readonly tokenId: Uint8Array | null;
@@ -74,7 +75,7 @@ export function encodeOffer(offer: KeyOffer): Uint8Array {
   return w.take();
 }
 
-/** Returns null when the bytes are no offer. */
+/** Returns null if the bytes aren't a valid offer. */
 export function decodeOffer(bytes: Uint8Array): KeyOffer | null {
   const r = new ByteReader(bytes);
   if (bytes.length !== OFFER_BYTES || !equalBytes(r.view(OFFER_MAGIC.length), OFFER_MAGIC)) return null;
@@ -95,7 +96,10 @@ export function decodeOffer(bytes: Uint8Array): KeyOffer | null {
   return (flags & Flag.hasToken) === 0 ? { ...offer, tokenId: null } : offer;
 }
 
-/** Both sides compute the same. Whatever one side claims, it gets no choice that the offer of the other doesn't allow. */
+/**
+ * Both sides compute the same choice. Whatever one side claims, it can't get a key that the other's offer doesn't
+ * allow.
+ */
 export function chooseKey(dialer: KeyOffer, listener: KeyOffer): KeyChoice {
   const areOpen = dialer.isOpen && listener.isOpen;
   const isOneCluster =
@@ -129,16 +133,18 @@ function refused(reason: KeyRefusal): KeyChoice {
 
 // ---- join token -------------------------------------------------------------------------------------------------
 //
-// A join token as text: `quorate-join-`, its id, a dot, and its key, both in hexadecimal. The id is public:
+// A join token's text is `quorate-join-`, its id in hexadecimal, a dot, and its key in hexadecimal. The id is public
+// and consists of:
 //
-//   8 bytes: id of the cluster secret that the key is derived from, or zeros | u64 end, in ms since 1970 | 8 random bytes
+//   8 bytes: id of the cluster secret that the key is derived from, or zeros | u64 expiration (Unix ms) | 8 random
+//   bytes
 
 export const SECRET_KEY_BYTES = 32;
 export const SECRET_ID_BYTES = 8;
 export const TOKEN_NONCE_BYTES = 8;
 export const TOKEN_ID_BYTES = SECRET_ID_BYTES + 8 + TOKEN_NONCE_BYTES;
 export const TOKEN_VALID_MS_MAX = 365 * 86_400_000;
-/** The last moment that a date can show. */
+/** The latest time that a `Date` can represent. */
 const WALL_MS_MAX = 8.64e15;
 const TOKEN = /^quorate-join-([0-9a-f]{48})\.([0-9a-f]{64})$/;
 
@@ -147,7 +153,7 @@ export interface JoinToken {
   readonly key: Uint8Array;
 }
 
-/** `issuer`: null for the token of a cluster that is not founded yet. */
+/** `issuer` is null if the token is for a cluster that hasn't been created yet. */
 export function encodeTokenId(issuer: Uint8Array | null, expiresMs: number, nonce: Uint8Array): Uint8Array {
   const w = new ByteWriter(TOKEN_ID_BYTES);
   w.bytes(issuer ?? new Uint8Array(SECRET_ID_BYTES));
@@ -164,7 +170,7 @@ export function expiresMsOf(tokenId: Uint8Array): number {
   return readWallMs(new ByteReader(tokenId, SECRET_ID_BYTES));
 }
 
-/** Any eight bytes give a time that can be printed. */
+/** Reads a time and clamps it, so that any eight bytes result in a printable date. */
 export function readWallMs(r: ByteReader): number {
   return Math.max(0, Math.min(WALL_MS_MAX, Number(r.i64())));
 }
@@ -173,7 +179,7 @@ export function formatJoinToken({ id, key }: JoinToken): string {
   return `quorate-join-${toHex(id)}.${toHex(key)}`;
 }
 
-/** Returns null when the text is no token. Blanks around it are ignored. */
+/** Returns null if the text isn't a token. Surrounding whitespace is ignored. */
 export function parseJoinToken(text: string): JoinToken | null {
   const [, id, key] = TOKEN.exec(text.trim()) ?? [];
   return id === undefined || key === undefined ? null : { id: fromHex(id), key: fromHex(key) };

@@ -1,16 +1,16 @@
 /**
- * Frames of the `bulk` channel: a checkpoint file is streamed from a leader's node to that of a follower or learner.
+ * Frames on the `bulk` channel, which streams a checkpoint file from a leader to a follower or learner.
  *
  *   sender                           receiver
  *   offer (snapshot, size, CRC)    ->
  *                                  <- resume (offset: 0, or where an earlier transfer of the same file ended)
- *                                  <- or done (refused, with a reason)
+ *                                  <- or done (rejected, with a reason)
  *   chunk (offset, bytes) …        ->
- *                                  <- ack (next offset wanted) …          flow control: the sender's window
- *                                  <- done (the whole file is verified and on disk; or the reason why not)
+ *                                  <- ack (next expected offset) …        flow control for the sender's window
+ *                                  <- done (the whole file is verified and on disk, or an error)
  *
- * Either side can end a transfer early with `done`. A file is identified by the sender's replica, index, term and
- * CRC, so that a transfer can be resumed after a link broke. `transfer` is the sender's number for one attempt.
+ * Either side can abort a transfer with `done`. A file is identified by the sending replica, index, term and CRC, so
+ * that a transfer can resume after a link failure. `transfer` is the sender's id for one attempt.
  *
  *   u8 version | u8 kind | u64 transfer, then
  *   offer   u32 group | u32 from | u32 to | u64 term | u64 index | u64 indexTerm | configuration | u64 bytes | u32 crc
@@ -42,7 +42,10 @@ import {
 const VERSION = 1;
 const Kind = { offer: 1, resume: 2, chunk: 3, ack: 4, done: 5 } as const;
 
-/** Reasons of a receiver that is busy with other transfers: the sender tries again later. */
+/**
+ * The rejection reasons that mean that the receiver is busy and the sender should retry later. The sender compares the
+ * exact text, so these strings are part of the wire protocol.
+ */
 export const BUSY_REASONS = {
   verifying: 'the snapshot before it is being verified',
   tooMany: 'too many snapshots at once',
@@ -55,7 +58,7 @@ export type BulkFrame =
       readonly group: GroupId;
       readonly from: ReplicaId;
       readonly to: ReplicaId;
-      /** Term of the sending leader. The receiver refuses a lower one than its own. */
+      /** The sending leader's term. The receiver rejects a term lower than its own. */
       readonly term: Term;
       readonly snapshot: SnapshotMeta;
       readonly bytes: number;
@@ -63,7 +66,7 @@ export type BulkFrame =
       readonly crc: number;
     }
   | { readonly kind: 'resume'; readonly transfer: number; readonly offset: number }
-  /** When decoded, `bytes` is a view of the frame: valid during the call. */
+  /** After decoding, `bytes` is a view into the frame and is valid only during the call. */
   | {
       readonly kind: 'chunk';
       readonly transfer: number;
@@ -73,7 +76,7 @@ export type BulkFrame =
   | { readonly kind: 'ack'; readonly transfer: number; readonly nextOffset: number }
   | { readonly kind: 'done'; readonly transfer: number; readonly ok: boolean; readonly reason: string };
 
-/** Writes a whole frame into an emptied writer and returns a view of it, valid until the writer's next use. */
+/** Resets the writer, encodes one frame, and returns a view that is valid until the writer is used again. */
 export function encodeBulkFrame(w: ByteWriter, frame: BulkFrame): Uint8Array {
   resetWriter(w);
   w.u8(VERSION);
@@ -151,7 +154,7 @@ function readBody(reader: ByteReader, kind: number, transfer: number): BulkFrame
       return { kind: 'ack', transfer, nextOffset: reader.u64() };
     case Kind.done: {
       const ok = reader.u8();
-      if (ok > 1) throw new MalformedFrame(`bulk frame: ok ${ok}`);
+      if (ok > 1) throw new MalformedFrame(`bulk frame: invalid ok flag ${ok}`);
       return { kind: 'done', transfer, ok: ok === 1, reason: reader.string16() };
     }
     default:

@@ -1,22 +1,24 @@
 /**
- * Frames of the `forward` channel: commands for a shard led elsewhere, their results, leader hints, and the shard map.
+ * Frames on the `forward` channel, which carries commands for shards that another node leads, their results, leader
+ * hints, and the shard map.
  *
- *   request      u64 mapVersion | u32 count | (u32 id | u32 shard | u8 hops | u16 lane | u32 remainingMs | u32 length | command)…
+ *   request u64 mapVersion | u32 count | (u32 id | u32 shard | u8 hops | u16 lane | u32 remainingMs | u32 length |
+ *   command)…
  *   response     u64 mapVersion | u32 count | (u32 id | u32 length | result)…
  *   gossip       u32 node | u64 mapVersion | u32 count | (u32 group | u64 term | u32 configuration | u32 leader)…
  *   map request  u64 the version that the sender has
  *   map          u64 version | u32 length | encoded map
  *
- * If the highest bit of a request's length is set, the context of the client's request stands before the command, as a
- * string16 (docs/decisions/0066-traces.md). If the second highest is set, `u32 replica | u64 term` follows: the witness of a
- * read (docs/decisions/0101-fewer-rounds.md).
+ * If the highest bit of a request's length is set, the command is preceded by the client request's trace context as a
+ * string16 (docs/decisions/0066-traces.md). If the second highest bit is set, `u32 replica | u64 term` comes next and
+ * identifies a read's witness (docs/decisions/0101-fewer-rounds.md).
  *
- * The lane stands for the client's connection (docs/decisions/0116-transactions-across-shards.md).
+ * The lane identifies the client's connection (docs/decisions/0116-transactions-across-shards.md).
  *
- * The other kinds are described below, with their encoders.
+ * The other frame kinds are described below, next to their encoders.
  *
- * Deadlines are sent as the remaining time, since the nodes' clocks differ. Writers are reused, and visitors get plain
- * numbers and ranges of the frame, so that no object is created for each command.
+ * Deadlines are sent as remaining time, because the nodes' clocks differ. To avoid allocating an object per command,
+ * writers are reused, and visitors receive plain numbers and byte ranges.
  */
 import {
   assert,
@@ -60,7 +62,7 @@ export const ForwardKind = {
   bus: 13,
 } as const;
 
-/** Empties a reused writer, and begins a frame in it. */
+/** Resets a reused writer and starts a frame in it. */
 function beginForwardFrame(w: ByteWriter, kind: number): void {
   resetWriter(w);
   w.u8(FORWARD_VERSION);
@@ -73,9 +75,9 @@ const GOSSIP_BYTES = 20;
 const HAS_CONTEXT = 2 ** 31;
 const HAS_WITNESS = 2 ** 30;
 
-/** Gets the content of a frame. `bytes[start, end)` is a part of the frame, valid during the call. */
+/** Receives a frame's contents. `bytes[start, end)` is part of the frame and is valid only during the call. */
 export interface ForwardVisitor extends NodeReportVisitor, RelayVisitor, BusFrameVisitor {
-  /** Called before the requests of a frame. */
+  /** Called before a frame's requests. */
   onRequests(mapVersion: MapVersion, count: number): void;
   /** `context` is empty if the request has none. `witness` and `witnessTerm` are 0 if it has no witness. */
   onRequest(
@@ -91,42 +93,42 @@ export interface ForwardVisitor extends NodeReportVisitor, RelayVisitor, BusFram
     witnessTerm: Term,
     lane: number,
   ): void;
-  /** Called before the responses of a frame. */
+  /** Called before a frame's responses. */
   onResponses(mapVersion: MapVersion, count: number): void;
   onResponse(id: number, bytes: Uint8Array, start: number, end: number): void;
   /** Called before the groups of a gossip frame. */
   onGossip(node: NodeId, mapVersion: MapVersion): void;
   onGossipGroup(group: GroupId, term: Term, configurationVersion: number, leader: NodeId): void;
-  /** A peer that has version `known` asks for a newer map. */
+  /** A peer that has map version `known` requests a newer map. */
   onMapRequest(known: MapVersion): void;
   onMap(version: MapVersion, bytes: Uint8Array, start: number, end: number): void;
 }
 
-/** The common part of the writers: a header with a count that is filled in at the end. */
+/** The base class for the writers. It handles a header whose item count is filled in at the end. */
 class BatchWriter {
   protected readonly w = new ByteWriter(4096);
   private items = 0;
   /** 0 before the first `begin`. */
   private countAt = 0;
 
-  /** Number of items since `begin`. */
+  /** The number of items since `begin`. */
   get count(): number {
     return this.items;
   }
 
-  /** Bytes of the frame so far. */
+  /** The size of the frame so far. */
   get bytes(): number {
     return this.w.length;
   }
 
-  /** A view of the frame, valid until the next `begin`. */
+  /** Returns a view of the frame that is valid until the next `begin`. */
   finish(): Uint8Array {
     assert(this.countAt > 0, 'finish before begin');
     this.w.putU32(this.countAt, this.items);
     return this.w.view();
   }
 
-  /** Ends the header with a place for the count. */
+  /** Finishes the header with a placeholder for the count. */
   protected beginItems(): void {
     this.items = 0;
     this.countAt = this.w.length;
@@ -146,7 +148,10 @@ export class ForwardRequestWriter extends BatchWriter {
     this.beginItems();
   }
 
-  /** Copies `command[start, end)`. `remainingMs` is rounded down, and at most 2^32 - 1. `witnessTerm` 0: no witness. */
+  /**
+   * Copies `command[start, end)`. `remainingMs` is rounded down and capped at 2^32 - 1. A `witnessTerm` of 0 means that
+   * there is no witness.
+   */
   add(
     id: number,
     shard: GroupId,
@@ -210,14 +215,14 @@ export class GossipWriter extends BatchWriter {
   }
 }
 
-/** Writes a whole frame into an emptied writer and returns a view of it. */
+/** Resets the writer, encodes one frame, and returns a view of it. */
 export function encodeMapRequest(w: ByteWriter, known: MapVersion): Uint8Array {
   beginForwardFrame(w, ForwardKind.mapRequest);
   putSafe(w, known);
   return w.view();
 }
 
-/** Writes a whole frame into an emptied writer and returns a view of it. */
+/** Resets the writer, encodes one frame, and returns a view of it. */
 export function encodeMap(w: ByteWriter, version: MapVersion, map: Uint8Array): Uint8Array {
   beginForwardFrame(w, ForwardKind.map);
   putSafe(w, version);
@@ -231,7 +236,7 @@ export function carriesCommands(frame: Uint8Array): boolean {
   return frame[1] === ForwardKind.request || frame[1] === ForwardKind.response;
 }
 
-/** Throws `MalformedFrame`. Items that were visited before that are valid. */
+/** Throws `MalformedFrame`. Any items visited before the error are valid. */
 export function decodeForwardFrame(frame: Uint8Array, visitor: ForwardVisitor): void {
   const reader = new ByteReader(frame);
   try {
@@ -291,7 +296,7 @@ export function decodeForwardFrame(frame: Uint8Array, visitor: ForwardVisitor): 
   }
 }
 
-/** What was read, if it was all of the frame: a visitor must not act on a malformed one. */
+/** Returns `report` after checking that the whole frame was read, so that a visitor never acts on a malformed frame. */
 function whole<T>(reader: ByteReader, report: T): T {
   expectEnd(reader, 'forward frame');
   return report;
@@ -372,20 +377,20 @@ function readMap(reader: ByteReader, visitor: ForwardVisitor): void {
 const MESSAGE_BYTES_MIN = 5;
 
 export interface BusFrameVisitor {
-  /** Called before the messages of a frame. */
+  /** Called before a frame's messages. */
   onBusFrame(number: number): void;
-  /** `bytes[start, end)` is valid during the call. */
+  /** `bytes[start, end)` is valid only during the call. */
   onBusMessage(topic: number, bytes: Uint8Array, start: number, end: number): void;
 }
 
 /**
- * Frames of the cluster bus: small messages from one node to another that nobody repeats when they are lost
+ * Writes cluster bus frames, which carry small node-to-node messages that aren't resent if they are lost
  * (docs/decisions/0043-messages-between-clients.md).
  *
  *   u8 version | u8 13 | u32 number | u32 count | (u8 topic | u32 length | message)…
  *
- * The sender numbers the frames for each receiver, and counts those that it had to drop. So a gap in the numbers tells the
- * receiver that it has missed something. A frame without messages only says which number is next.
+ * The sender numbers the frames for each receiver, including frames that it had to drop, so the receiver can detect
+ * losses from gaps in the numbers. A frame without messages only announces the next number.
  */
 export class BusFrameWriter extends BatchWriter {
   begin(number: number): void {
@@ -418,14 +423,14 @@ function readBusFrame(r: ByteReader, visitor: BusFrameVisitor): void {
 
 // ---- relay frames -----------------------------------------------------------------------------------------------
 //
-// Frames that carry commands and their results through a third node, when two nodes have no link to each other
+// These frames relay commands and their results through a third node when two nodes can't reach each other directly
 // (docs/decisions/0023-around-a-broken-connection.md).
 //
 //   relayed       u8 version | u8 10 | u32 from | u32 to | u32 batch | u32 length | request or response
 //   undelivered   u8 version | u8 11 | u32 to | u32 batch
 //
-// `batch` is the sender's number for the batch plus one; 0 for responses, for which no `undelivered` is sent. A build
-// that doesn't know these kinds drops them.
+// `batch` is the sender's batch number plus one. It is 0 for responses, which never cause an `undelivered` frame. A
+// build that doesn't support these kinds drops them.
 
 interface RelayVisitor {
   /** `bytes[start, end)` is a complete frame from one node to another. */
@@ -434,7 +439,7 @@ interface RelayVisitor {
   onUndelivered(to: NodeId, batch: number): void;
 }
 
-/** Writes a whole frame into an emptied writer and returns a view of it. */
+/** Resets the writer, encodes one frame, and returns a view of it. */
 export function encodeRelayed(
   w: ByteWriter,
   from: NodeId,
@@ -451,7 +456,7 @@ export function encodeRelayed(
   return w.view();
 }
 
-/** Writes a whole frame into an emptied writer and returns a view of it. */
+/** Resets the writer, encodes one frame, and returns a view of it. */
 export function encodeUndelivered(w: ByteWriter, to: NodeId, batch: number): Uint8Array {
   beginForwardFrame(w, ForwardKind.undelivered);
   putId(w, to);
@@ -475,17 +480,18 @@ function readUndelivered(r: ByteReader, visitor: RelayVisitor): void {
 
 // ---- node reports -----------------------------------------------------------------------------------------------
 //
-// Small frames of the `forward` channel in which nodes report something to each other. All are best effort: a build that
-// doesn't know a kind drops the frame.
+// Small status reports between nodes on the `forward` channel. All are best effort, and a build that doesn't support a
+// kind drops the frame.
 //
-//   memory        u32 node | u64 bytesMax | u64 itemsMax | u32 count       to the meta group's leader
+//   memory        u32 node | u64 bytesMax | u64 itemsMax | u32 count       sent to the meta group's leader
 //                 | (u32 group | u64 charge | u64 items | u64 budget version | u64 budget bytes | u64 budget items
-//                    | u64 queue bytes | u8 is pressed)…
-//   access stats  u32 group | u32 count | u32 word…                        from a shard's leader (kv/eviction/evictor.ts)
-//   leaving       u32 node                                                 the node is stopping, and takes no leadership
+//                    | u64 queue bytes | u64 stray bytes | u64 evictable bytes | u8 isPressed)…
+//   access stats u32 group | u32 count | u32 word… from a shard's leader (kv/eviction/evictor.ts)
+//   leaving       u32 node                                                 the node is shutting down and won't lead
 //   reachability  u32 count | (u32 node | u64 boot number | u32 sequence | u32 count | u32 unreachable node…)…
 //   addresses     u32 count                                                (docs/decisions/0028-changed-addresses.md)
-//                 | (u32 node | u64 boot number | string16 gRPC | string16 peer | string16 RESP | string16 RESP with redirects
+//                 | (u32 node | u64 boot number | string16 gRPC | string16 peer | string16 RESP | string16 RESP with
+//                 redirects
 //                 | string16 HTTP)…
 
 const MEMORY_ROW_BYTES = 69;
@@ -499,9 +505,9 @@ export interface MemoryRow {
   readonly budgetVersion: number;
   readonly budgetBytes: number;
   readonly budgetItems: number;
-  /** The part of `charge` that is placed job queues, which can't be evicted. */
+  /** The part of `charge` that comes from placed job queues, which can't be evicted. */
   readonly queueBytes: number;
-  /** Estimates of the part of `charge` that is strays, and of the part that may be evicted or go to disk. */
+  /** Estimates of how much of `charge` comes from stray keys, and how much can be evicted or moved to disk. */
   readonly strayBytes: number;
   readonly evictableBytes: number;
   /** The shard is out of memory, or is about to be. */
@@ -510,14 +516,14 @@ export interface MemoryRow {
 
 export interface MemoryReport {
   readonly node: NodeId;
-  /** 0: no limit. */
+  /** 0 means no limit. */
   readonly bytesMax: number;
   readonly itemsMax: number;
   /** One for each shard that the node leads. */
   readonly rows: readonly MemoryRow[];
 }
 
-/** The addresses that a node reported at a start. Those of a later start replace them. */
+/** The addresses that a node reported at startup. Addresses from a later startup replace them. */
 export interface AddressRecord {
   readonly node: NodeId;
   readonly bootNumber: number;
@@ -527,13 +533,14 @@ export interface AddressRecord {
 interface NodeReportVisitor {
   onMemory(report: MemoryReport): void;
   onAccessStats(group: GroupId, words: Uint32Array): void;
-  /** The node is stopping. */
+  /** The node is shutting down. */
   onLeaving(node: NodeId): void;
   onReachability(reports: readonly ReachabilityReport[]): void;
   onAddresses(records: readonly AddressRecord[]): void;
 }
 
-// Each encoder writes a whole frame into a reused writer, and returns a view of it, valid until the writer's next use.
+// Each encoder below writes one frame into a reused writer, and returns a view that is valid until the writer's next
+// use.
 
 export function encodeMemoryReport(w: ByteWriter, report: MemoryReport): Uint8Array {
   beginForwardFrame(w, ForwardKind.memory);

@@ -1,22 +1,24 @@
 /**
- * Divides the byte stream of a peer connection into frames. The stream consists of pieces:
+ * Splits a peer connection's byte stream into frames. The stream consists of pieces:
  *
- *   u32 length of the payload | u8 kind | u32 CRC-32 of the payload, seeded with the kind | payload
+ *   u32 payload length | u8 kind | u32 CRC-32 of the payload, seeded with the kind | payload
  *
- * A frame is one `whole` piece. Above 256 KiB it is a `first` piece (u32 total length, then bytes) followed by `more`
- * pieces until the total is reached. Small whole frames may come between the pieces of a large one; the sender does
- * this only where order doesn't matter. Only one large frame is sent at a time. Frames of the forward channel share the
- * raft channel's connection, and have `wholeForward` and `firstForward` instead.
+ * A frame is normally one `whole` piece. A frame above 256 KiB is a `first` piece (u32 total length, then bytes)
+ * followed by `more` pieces until the total is reached. Small frames may be interleaved with a large frame's pieces,
+ * but the sender does this only when order doesn't matter. Only one large frame is sent at a time. The forward channel
+ * shares the raft channel's connection, and its frames use `wholeForward` and `firstForward` instead.
  *
- * `FrameParser` gets bytes as they arrive. Garbage, an oversized length, an unknown kind or a wrong CRC throws
- * `MalformedFrame`, after which the connection can't be used any more.
+ * `FrameParser` consumes bytes as they arrive. It throws `MalformedFrame` on garbage, an oversized length, an unknown
+ * kind or a CRC mismatch, and the connection is then unusable.
  */
 import { readU32, Scratch } from '../../base/index.js';
 import { COPIED_FRAME_BYTES_MAX, type Crc32 } from '../../ports/index.js';
 import { HANDSHAKE_BYTES_MAX } from './handshake.js';
 import { MalformedFrame } from '../malformed.js';
 
-/** Numbers are sent on the wire, and must never be reused. None is 0, so that a run of zeros is no keep-alive. */
+/**
+ * These numbers are sent on the wire and must never be reused. 0 is unused, so that zeros can't pass for a keepalive.
+ */
 export const PieceKind = {
   keepAlive: 1,
   hello: 2,
@@ -30,13 +32,13 @@ export const PieceKind = {
 export type PieceKind = (typeof PieceKind)[keyof typeof PieceKind];
 
 export const PIECE_HEADER_BYTES = 9;
-/** Larger frames are divided. At 1 Gbit/s a piece takes 2 ms, at 10 Mbit/s 0.2 s, well below an election time-out. */
+/** Larger frames are split. A piece takes 2 ms at 1 Gbit/s and 0.2 s at 10 Mbit/s, well below an election timeout. */
 export const PIECE_BYTES_MAX = 256 * 1024;
-/** Default limit for a frame: the largest command (64 MiB) and its headers. */
+/** The default frame size limit, which fits the largest command (64 MiB) and its headers. */
 export const FRAME_BYTES_MAX = 80 * 1024 * 1024;
 const TOTAL_BYTES = 4;
 
-/** Writes a piece at `at`; returns the position after it. Doesn't change `source`. */
+/** Writes a piece at `at` and returns the position after it. Doesn't modify `source`. */
 export function putPiece(
   target: Uint8Array,
   at: number,
@@ -50,14 +52,14 @@ export function putPiece(
   return start + source.length;
 }
 
-/** Number of bytes of a frame in the stream. */
+/** Returns how many bytes a frame takes up in the stream, including piece headers. */
 export function framedBytes(frameBytes: number): number {
   if (frameBytes <= PIECE_BYTES_MAX) return PIECE_HEADER_BYTES + frameBytes;
   const payload = frameBytes + TOTAL_BYTES;
   return payload + PIECE_HEADER_BYTES * Math.ceil(payload / PIECE_BYTES_MAX);
 }
 
-/** Divides a frame into pieces, one at a time and without copying it. The frame consists of `head` and `body`. */
+/** Splits a frame, which consists of `head` and `body`, into pieces one at a time without copying it. */
 export class FrameCutter {
   readonly frameBytes: number;
   private takenBytes = 0;
@@ -75,7 +77,7 @@ export class FrameCutter {
     return this.takenBytes === this.frameBytes;
   }
 
-  /** The next piece: its header, and then views of the frame. */
+  /** Returns the next piece as its header followed by views into the frame. */
   next(): Uint8Array[] {
     const { head, body, frameBytes, takenBytes: from, crc32 } = this;
     const isWhole = frameBytes <= PIECE_BYTES_MAX;
@@ -102,24 +104,24 @@ export interface FrameSink {
   /** A piece of any kind arrived, which shows that the sender is alive. Called before `onFrame`. */
   onPiece(): void;
   /**
-   * A complete frame, hello or welcome arrived; it is a view, valid during the call. Return false to stop the parser
-   * for good.
+   * Receives a complete frame, hello or welcome. The bytes are valid only during the call. Return false to stop the
+   * parser permanently.
    */
   onFrame(kind: PieceKind, frame: Uint8Array): boolean;
 }
 
 export class FrameParser {
-  /** Bytes of an incomplete piece; grows up to one piece. */
+  /** Buffers an incomplete piece. It grows to at most the size of one piece. */
   private pending = new Uint8Array(0);
   private pendingBytes = 0;
   /** The large frame that is being assembled, or null. */
   private large: Uint8Array | null = null;
-  /** Larger frames are assembled in a buffer of their own, which the receiver may keep. */
+  /** Frames too large for this buffer are assembled in a new buffer, which the receiver may keep. */
   private readonly scratch = new Scratch(COPIED_FRAME_BYTES_MAX);
   private largeBytes = 0;
   private largeKind: PieceKind = PieceKind.whole;
   private stopped = false;
-  /** False until the handshake is over: only hello and welcome are accepted, with a short limit. */
+  /** False until the handshake completes. Until then, only hello and welcome are accepted, with a small size limit. */
   private open = false;
 
   constructor(
@@ -128,12 +130,12 @@ export class FrameParser {
     private readonly frameBytesMax = FRAME_BYTES_MAX,
   ) {}
 
-  /** The handshake is over: from now on frames are accepted, and handshakes are not. */
+  /** Called when the handshake completes. From then on, frames are accepted and handshake messages aren't. */
   onAccepted(): void {
     this.open = true;
   }
 
-  /** Takes the next bytes of the stream, and doesn't keep them. Throws `MalformedFrame`. */
+  /** Consumes the stream's next bytes without keeping a reference to them. Throws `MalformedFrame`. */
   push(bytes: Uint8Array): void {
     let at = 0;
     while (this.pendingBytes > 0 && at < bytes.length && !this.stopped) at += this.complete(bytes, at);
@@ -148,7 +150,7 @@ export class FrameParser {
     }
   }
 
-  /** Appends to the incomplete piece what it lacks; returns the number of bytes taken. */
+  /** Appends the missing bytes to the incomplete piece, and returns how many bytes were consumed. */
   private complete(bytes: Uint8Array, at: number): number {
     const known = this.pieceBytes(this.pending, 0, this.pendingBytes);
     const wanted = (known === 0 ? PIECE_HEADER_BYTES : known) - this.pendingBytes;
@@ -162,14 +164,14 @@ export class FrameParser {
     return taken;
   }
 
-  /** Size of the piece that begins at `at`; 0 while its header is incomplete. */
+  /** Returns the size of the piece that starts at `at`, or 0 if its header is incomplete. */
   private pieceBytes(bytes: Uint8Array, at: number, end: number): number {
     if (end - at < PIECE_HEADER_BYTES) return 0;
     const payload = readU32(bytes, at);
     const kind = bytes[at + 4] as number;
     if (!this.expects(kind)) throw new MalformedFrame(`unexpected piece of kind ${kind}`);
     const limit = this.open ? Math.min(PIECE_BYTES_MAX, this.frameBytesMax) : HANDSHAKE_BYTES_MAX;
-    if (payload > limit) throw new MalformedFrame(`piece of ${payload} bytes, at most ${limit}`);
+    if (payload > limit) throw new MalformedFrame(`piece of ${payload} bytes exceeds the limit of ${limit}`);
     return PIECE_HEADER_BYTES + payload;
   }
 
@@ -195,7 +197,7 @@ export class FrameParser {
   private piece(bytes: Uint8Array, at: number, end: number): void {
     const kind = bytes[at + 4] as PieceKind;
     const payload = bytes.subarray(at + PIECE_HEADER_BYTES, end);
-    if (this.crc32(payload, kind) >>> 0 !== readU32(bytes, at + 5)) throw new MalformedFrame('wrong CRC');
+    if (this.crc32(payload, kind) >>> 0 !== readU32(bytes, at + 5)) throw new MalformedFrame('CRC mismatch');
     this.sink.onPiece();
     switch (kind) {
       case PieceKind.keepAlive:
@@ -217,9 +219,10 @@ export class FrameParser {
     if (payload.length < TOTAL_BYTES) throw new MalformedFrame('large frame without its length');
     const total = readU32(payload, 0);
     if (total > this.frameBytesMax) {
-      throw new MalformedFrame(`frame of ${total} bytes, at most ${this.frameBytesMax}`);
+      throw new MalformedFrame(`frame of ${total} bytes exceeds the limit of ${this.frameBytesMax}`);
     }
-    if (total <= PIECE_BYTES_MAX) throw new MalformedFrame(`frame of ${total} bytes came in pieces`);
+    if (total <= PIECE_BYTES_MAX)
+      throw new MalformedFrame(`frame of ${total} bytes is too small to be sent in pieces`);
     this.large = this.scratch.take(total);
     this.largeBytes = 0;
     this.addLarge(payload, TOTAL_BYTES);

@@ -1,13 +1,17 @@
 /**
- * Encoding of the handshake with which a connection between two nodes begins. The dialling side says who it is and whom it
- * dialled (hello). The listening side accepts or refuses, and says who it is (welcome). `HandshakeGuard` decides.
+ * The handshake that starts a connection between two nodes. The dialer sends a hello with its identity and the node
+ * that it expects to reach. The listener replies with a welcome that has its own identity and accepts or rejects the
+ * connection. `HandshakeGuard` makes that decision.
  *
- *   hello    u32 magic | u8 versionMin | u8 versionMax | u8 version | u8 channel | string16 clusterId | u32 nodeId | u64 bootNumber
+ *   hello u32 magic | u8 versionMin | u8 versionMax | u8 version | u8 channel | string16 clusterId | u32 nodeId | u64
+ *   bootNumber
  *            | string16 nonce | u32 wanted node
- *   welcome  u32 magic | u8 verdict (0 accepted) | u8 versionMin | u8 versionMax | u8 version | string16 text | string16 clusterId | u32 nodeId
+ *   welcome u32 magic | u8 verdict (0 accepted) | u8 versionMin | u8 versionMax | u8 version | string16 text | string16
+ *   clusterId | u32 nodeId
  *            | u64 bootNumber | string16 nonce
  *
- * Versions are cluster versions (base/cluster-version.ts): the range that a side's build knows, and the one in force there.
+ * The versions are cluster versions (base/cluster-version.ts). Each side sends the range that its build supports and
+ * its active version.
  */
 import {
   ByteReader,
@@ -23,17 +27,17 @@ import { asMalformed, expectEnd, MalformedFrame, putId, putSafe, resetWriter } f
 
 /** "QRTP". */
 const MAGIC = 0x51525450;
-/** A hello or welcome is short. A longer one is garbage, or another protocol. */
+/** A hello or welcome is short, so anything longer is garbage or another protocol. */
 export const HANDSHAKE_BYTES_MAX = 4096;
-/** Limit for cluster ids and nonces, for encoder and decoder alike. */
+/** The length limit for cluster ids and nonces, enforced by both the encoder and the decoder. */
 const NAME_CHARACTERS_MAX = 256;
 export interface Hello {
   readonly versions: VersionRange;
-  /** The cluster version in force at the dialling side. */
+  /** The dialer's active cluster version. */
   readonly version: number;
   readonly channel: PeerChannel;
   readonly identity: PeerIdentity;
-  /** The node that the dialling side expects at this address. */
+  /** The node that the dialer expects at this address. */
   readonly wanted: NodeId;
 }
 
@@ -49,11 +53,11 @@ const REFUSALS = {
 export type HandshakeRefusal = keyof typeof REFUSALS;
 
 export interface Welcome {
-  /** Why the listening side refused; null when it accepted. */
+  /** Why the listener rejected the connection, or null if it accepted. */
   readonly refused: HandshakeRefusal | null;
   readonly text: string;
   readonly versions: VersionRange;
-  /** The cluster version in force at the listening side, also when it refused. */
+  /** The listener's active cluster version, which is sent even with a rejection. */
   readonly version: number;
   readonly identity: PeerIdentity;
 }
@@ -120,7 +124,7 @@ export function decodeWelcome(bytes: Uint8Array): Welcome {
 
 function expectMagic(reader: ByteReader): void {
   const magic = reader.u32();
-  if (magic !== MAGIC) throw new MalformedFrame(`handshake: begins with ${magic.toString(16)}`);
+  if (magic !== MAGIC) throw new MalformedFrame(`handshake: unexpected magic number ${magic.toString(16)}`);
 }
 
 function putIdentity(w: ByteWriter, identity: PeerIdentity): void {
@@ -138,7 +142,7 @@ function readIdentity(reader: ByteReader): PeerIdentity {
 }
 
 function putName(w: ByteWriter, name: string): void {
-  if (name.length > NAME_CHARACTERS_MAX) throw new RangeError(`name of ${name.length} characters`);
+  if (name.length > NAME_CHARACTERS_MAX) throw new RangeError(`name is too long (${name.length} characters)`);
   w.string16(name);
 }
 
@@ -158,65 +162,66 @@ function refusalOf(number: number): HandshakeRefusal | null {
 
 // ---- handshake guard --------------------------------------------------------------------------------------------
 //
-// Decides whether to accept a peer's handshake. The real and the simulated network both use it.
+// Decides whether to accept a peer's handshake. Both the real and the simulated network use it.
 //
-// A side refuses the other when it knows of a cluster version in force that the other's build doesn't know.
+// A node rejects a peer if either side's build doesn't support the other side's active cluster version.
 //
-// Every start of a node has a higher boot number than the one before, and a new nonce. A lower boot number than one seen
-// before, or the same one with another nonce, means that the data directory was copied or restored. Such a node may have
-// forgotten votes and acknowledgements, so it is refused.
+// Every time a node starts, it gets a higher boot number and a new nonce. A lower boot number than before, or the same
+// number with a different nonce, means that the data directory was copied or restored. Such a node may have forgotten
+// votes and acknowledgments, so it is rejected.
 //
-// A copy that was taken while the node ran has the boot number that a restart would have. But before a restart the last
-// start has ended, and its connections are closed. So a later start has to wait as long as the earlier one is connected here,
-// until the meta group says which of the two goes on.
+// A copy taken while the node was running gets the same boot number as a restart would. In a real restart, however, the
+// old process has exited and its connections are closed. A later start therefore has to wait while the earlier one is
+// still connected to this node, until the meta group decides which of the two continues.
 
 /**
- * Nodes that were seen, but that the meta group hasn't reported here yet, because they are joining. More of them have
- * to wait.
+ * The maximum number of nodes that have connected but aren't registered by the meta group yet, because they are still
+ * joining. Any more have to wait.
  */
 const UNREGISTERED_MAX = 256;
 
 export type Verdict =
   /**
-   * `isNewStart`: this is a later start of that node than the last one seen. Connections of the earlier start must be
+   * `isNewStart` means that the node has restarted since it was last seen. Connections to its earlier process must be
    * closed.
    */
   | { readonly kind: 'accepted'; readonly isNewStart: boolean }
   | { readonly kind: 'refused'; readonly reason: HandshakeRefusal; readonly text: string };
 
 /**
- * Checks the identity that a peer claims. Remembers the latest start seen of each node, whichever side dialled, and
- * the one that the meta group has registered, which decides between two starts with the same boot number.
+ * Verifies the identity that a peer claims. It remembers each node's latest start, regardless of which side dialed, as
+ * well as the start that the meta group has registered. The registered start breaks ties between two starts with the
+ * same boot number.
  */
 export class HandshakeGuard {
   /**
-   * By node, the latest start that was seen. At most `UNREGISTERED_MAX` more nodes than the meta group has reported.
+   * The latest start seen for each node. Holds at most `UNREGISTERED_MAX` more nodes than the meta group has reported.
    */
   private readonly latestStarts = new Map<NodeId, PeerStart>();
-  /** By node, the start that the meta group has registered. */
+  /** The start that the meta group has registered for each node. */
   private readonly registeredStarts = new Map<NodeId, PeerStart | 'removed'>();
 
   constructor(
     readonly self: PeerIdentity,
     private readonly known: VersionRange = KNOWN_VERSIONS,
     private inForce: number = known.min,
-    /** Whether the latest start seen of that node has a live connection here. */
+    /** Whether the node's latest known start has a live connection to this node. */
     private readonly isConnected: (node: NodeId) => boolean = () => false,
   ) {}
 
-  /** Raises the cluster version that is known to be in force. */
+  /** Raises the active cluster version. */
   raise(version: number): void {
     this.inForce = Math.max(this.inForce, version);
   }
 
   /**
-   * Sets what the meta group has registered for a node. Returns true when this makes the latest start seen here
-   * invalid.
+   * Sets the start that the meta group has registered for a node. Returns true if that invalidates the latest start
+   * seen here.
    */
   setRegisteredStart(node: NodeId, start: PeerStart | 'removed'): boolean {
     this.registeredStarts.set(node, start);
-    const life = this.latestStarts.get(node);
-    if (life === undefined || (start !== 'removed' && !isOlder(life, start))) return false;
+    const latest = this.latestStarts.get(node);
+    if (latest === undefined || (start !== 'removed' && !isOlder(latest, start))) return false;
     this.latestStarts.delete(node);
     return true;
   }
@@ -237,36 +242,37 @@ export class HandshakeGuard {
     return { refused: verdict.reason, text: verdict.text, versions, version, identity };
   }
 
-  /** Called by the listening side. */
+  /** Called by the listener. */
   checkHello(hello: Hello): Verdict {
     const { identity } = hello;
     const unsupported = this.checkVersions(identity.nodeId, hello);
     if (unsupported !== null) return unsupported;
     if (identity.clusterId === this.self.clusterId && hello.wanted !== this.self.nodeId) {
-      return this.refuse('WRONG_NODE', `node ${hello.wanted} was wanted, this is node ${this.self.nodeId}`);
+      return this.refuse('WRONG_NODE', `expected node ${hello.wanted}, but this is node ${this.self.nodeId}`);
     }
     return this.checkIdentity(hello.identity);
   }
 
-  /** Called by the dialling side; `wanted` is the node that was dialled. */
+  /** Called by the dialer. `wanted` is the node that it dialed. */
   checkWelcome(wanted: NodeId, welcome: Welcome): Verdict {
-    if (welcome.refused !== null) return this.refuse(welcome.refused, `the peer says: ${welcome.text}`);
+    if (welcome.refused !== null)
+      return this.refuse(welcome.refused, `rejected by the peer: ${welcome.text}`);
     const unsupported = this.checkVersions(wanted, welcome);
     if (unsupported !== null) return unsupported;
     const { identity } = welcome;
     if (identity.clusterId === this.self.clusterId && identity.nodeId !== wanted) {
-      return this.refuse('WRONG_NODE', `node ${wanted} was wanted, node ${identity.nodeId} answered`);
+      return this.refuse('WRONG_NODE', `expected node ${wanted}, but node ${identity.nodeId} responded`);
     }
     return this.checkIdentity(identity);
   }
 
-  /** Whether another node of this cluster answered than the one that was dialled: this is the other node's address. */
+  /** Whether a different node from this cluster responded, which means that the dialed address belongs to that node. */
   isOtherNode(wanted: NodeId, { identity }: Welcome): boolean {
     const { clusterId, nodeId } = this.self;
     return identity.clusterId === clusterId && identity.nodeId !== wanted && identity.nodeId !== nodeId;
   }
 
-  /** Whether this is the latest start seen of the node. */
+  /** Whether this is the node's latest known start. */
   isCurrent(node: NodeId, bootNumber: number): boolean {
     return this.latestStarts.get(node)?.bootNumber === bootNumber;
   }
@@ -275,10 +281,13 @@ export class HandshakeGuard {
     const { clusterId, nodeId, bootNumber, nonce } = identity;
     const { self, latestStarts, registeredStarts } = this;
     if (clusterId !== self.clusterId) {
-      return this.refuse('WRONG_CLUSTER', `of cluster ${clusterId}, this is ${self.clusterId}`);
+      return this.refuse('WRONG_CLUSTER', `the node belongs to cluster ${clusterId}, not ${self.clusterId}`);
     }
     if (nodeId === self.nodeId) {
-      return this.refuse('OLD_DATA_DIRECTORY', `node ${nodeId} is this node: a second copy of its directory`);
+      return this.refuse(
+        'OLD_DATA_DIRECTORY',
+        `both nodes have id ${nodeId}, so one is using a copy of the other's data directory`,
+      );
     }
     const [known, last] = [latestStarts.get(nodeId), registeredStarts.get(nodeId)];
     if (last === 'removed') return this.refuse('NODE_REMOVED', `node ${nodeId} was removed from the cluster`);
@@ -287,14 +296,18 @@ export class HandshakeGuard {
       known === undefined &&
       latestStarts.size >= registeredStarts.size + UNREGISTERED_MAX
     )
-      return this.refuse('UNAVAILABLE', `node ${nodeId} is not known yet, and too many others aren't`);
+      return this.refuse(
+        'UNAVAILABLE',
+        `node ${nodeId} is not registered yet, and too many other nodes are joining`,
+      );
     if (last !== undefined && isOlder(identity, last)) return this.refuseOlder(identity, last);
     if (known !== undefined && !isSameStart(identity, known)) {
       const isLast = last !== undefined && isSameStart(identity, last);
-      const isRivalled = this.isConnected(nodeId);
-      if (isOlder(identity, known) && (isRivalled || !isLast)) return this.refuseOlder(identity, known);
-      if (isRivalled && !isLast) {
-        const text = `boot ${known.bootNumber} of node ${nodeId} still speaks: boot ${bootNumber} has to wait`;
+      const isOtherStartConnected = this.isConnected(nodeId);
+      if (isOlder(identity, known) && (isOtherStartConnected || !isLast))
+        return this.refuseOlder(identity, known);
+      if (isOtherStartConnected && !isLast) {
+        const text = `boot ${known.bootNumber} of node ${nodeId} is still connected, so boot ${bootNumber} has to wait`;
         return this.refuse('UNAVAILABLE', text);
       }
     }
@@ -304,11 +317,13 @@ export class HandshakeGuard {
 
   private refuseOlder({ bootNumber }: PeerStart, known: PeerStart): Verdict {
     const isLower = bootNumber < known.bootNumber;
-    const why = isLower ? `after boot ${known.bootNumber}` : 'with two nonces: two copies run';
+    const why = isLower
+      ? `is older than boot ${known.bootNumber}`
+      : 'was seen with two nonces, so two copies of the node are running';
     return this.refuse('OLD_DATA_DIRECTORY', `boot ${bootNumber} ${why}`);
   }
 
-  /** Returns null when each side's build knows the version in force at the other. */
+  /** Returns null if each side's build supports the other side's active version. */
   private checkVersions(node: NodeId, theirs: Pick<Hello, 'versions' | 'version'>): Verdict | null {
     const { self, known, inForce } = this;
     if (!knowsVersion(theirs.versions, inForce))
@@ -323,7 +338,7 @@ export class HandshakeGuard {
   }
 }
 
-/** True also for the same boot number with another nonce: a second copy. */
+/** Also true for the same boot number with a different nonce, which indicates a second copy of the node. */
 function isOlder(start: PeerStart, other: PeerStart): boolean {
   return start.bootNumber <= other.bootNumber && !isSameStart(start, other);
 }
@@ -334,7 +349,7 @@ function isSameStart(start: PeerStart, other: PeerStart): boolean {
 
 function describeOlder(node: NodeId, known: VersionRange, other: NodeId, inForce: number): string {
   return (
-    `node ${node} knows cluster version ${describeVersions(known)}, and node ${other} has version ${inForce} in force: ` +
-    `start node ${node} with a build that knows it`
+    `node ${node} supports cluster version ${describeVersions(known)}, but node ${other} is at version ${inForce}; ` +
+    `start node ${node} with a build that supports it`
   );
 }

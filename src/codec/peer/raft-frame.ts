@@ -1,13 +1,13 @@
 /**
- * The frame of the `raft` channel: all Raft messages that a node sends to another in one turn of the event loop. A
- * frame without messages is the heartbeat between two nodes.
+ * The frame format of the `raft` channel. One frame contains all Raft messages from one node to another in one turn. A
+ * frame without messages is a node-level heartbeat.
  *
  *   u8 version | u8 flags | u32 node | u64 bootNumber | u64 wallMs | u64 mapVersion | u32 count | endings | messages…
- *   endings, with flag 1:  u64 number | u16 count | u32 group…
- *   flag 2: the sender is short of disk, and takes no leadership
+ *   flag 1: endings are present, as u64 number | u16 count | u32 group…
+ *   flag 2: the sender is low on disk space and doesn't accept leadership
  *
- * The second half of this file has the encoding of messages. `RaftFrameWriter` is reused from turn to turn; `finish` returns a
- * view that is valid until the next `begin`.
+ * The message encoding is in the second half of this file. `RaftFrameWriter` is reused across turns, and `finish`
+ * returns a view that is valid until the next `begin`.
  */
 import {
   assert,
@@ -39,7 +39,7 @@ import {
 const VERSION = 1;
 const FLAG_ENDINGS = 1;
 const FLAG_SHORT = 2;
-/** Other flags are from a later version, whose frames the handshake keeps away. */
+/** Any other flag would come from a later version, which the handshake already rejects. */
 const FLAGS_KNOWN = FLAG_ENDINGS | FLAG_SHORT;
 const COUNT_AT = 30;
 export const RAFT_FRAME_HEADER_BYTES = 34;
@@ -50,17 +50,19 @@ export interface RaftFrameHeader {
   /** The sender's wall clock when it built the frame. */
   readonly wallMs: WallMs;
   readonly mapVersion: MapVersion;
-  /** Null while no leadership has ended on the sender since its start. */
+  /** Null if the sender hasn't lost leadership of any group since it started. */
   readonly endings: LeadershipEndings | null;
-  /** The sender's disk is nearly full, so it takes no leadership. */
+  /** The sender's disk is nearly full, so it doesn't accept leadership. */
   readonly isShortOfDisk: boolean;
 }
 
-/** The leaderships that ended on a node since its start. They wake quiescent groups that still follow it. */
+/**
+ * The groups in which a node has lost leadership since it started. Receivers wake quiesced groups that still follow it.
+ */
 export interface LeadershipEndings {
-  /** How many have ended; at least 1. */
+  /** How many times the node has lost leadership. At least 1. */
   readonly number: number;
-  /** The groups of the last ones, oldest first. The receiver may have missed earlier ones. */
+  /** The most recently affected groups, oldest first. The receiver may have missed earlier ones. */
   readonly groups: readonly GroupId[];
 }
 
@@ -69,7 +71,7 @@ export interface RaftFrameVisitor {
   onHeader(header: RaftFrameHeader): void;
   /** The callee may keep the message. */
   onMessage(group: GroupId, message: Message): void;
-  /** Where the data of the group's small entries is copied to. Without a slab, each gets a buffer of its own. */
+  /** Returns the slab to copy the group's small entries into. Without a slab, each entry gets its own buffer. */
   slabOf?(group: GroupId): Slab | undefined;
 }
 
@@ -77,12 +79,12 @@ export class RaftFrameWriter {
   private readonly w = new ByteWriter(4096);
   private messages = 0;
 
-  /** Messages added since `begin`. */
+  /** The number of messages since `begin`. */
   get count(): number {
     return this.messages;
   }
 
-  /** Bytes of the frame so far. */
+  /** The size of the frame so far. */
   get bytes(): number {
     return this.w.length;
   }
@@ -99,7 +101,10 @@ export class RaftFrameWriter {
     putSafe(this.w, header.mapVersion);
     this.w.u32(0);
     if (endings === null) return;
-    assert(endings.number > 0 && endings.groups.length <= 0xffff, `${endings.groups.length} endings to tell`);
+    assert(
+      endings.number > 0 && endings.groups.length <= 0xffff,
+      `invalid leadership endings with ${endings.groups.length} groups`,
+    );
     putSafe(this.w, endings.number);
     this.w.u16(endings.groups.length);
     for (const group of endings.groups) putId(this.w, group);
@@ -111,7 +116,9 @@ export class RaftFrameWriter {
     this.messages++;
   }
 
-  /** Adds the last message of the frame, but for the data of its last entry. Returns that data, which ends the frame. */
+  /**
+   * Adds the frame's last message without its last entry's data, and returns that data, which must be sent right after.
+   */
   addWithoutBody(group: GroupId, message: Message): Uint8Array {
     const last = message.type === 'append' ? message.entries.at(-1) : undefined;
     if (message.type !== 'append' || last === undefined) {
@@ -135,14 +142,14 @@ export class RaftFrameWriter {
 
 function readEndings(reader: ByteReader): LeadershipEndings {
   const number = reader.u64();
-  if (number === 0) throw new MalformedFrame('raft frame: endings told, and none ended');
+  if (number === 0) throw new MalformedFrame('raft frame: the endings flag is set, but their number is 0');
   const count = reader.u16();
   const groups: GroupId[] = [];
   for (let i = 0; i < count; i++) groups.push(reader.u32());
   return { number, groups };
 }
 
-/** Throws `MalformedFrame`; what was visited before that was well-formed. */
+/** Throws `MalformedFrame`. Any messages visited before the error were well-formed. */
 export function decodeRaftFrame(bytes: Uint8Array, visitor: RaftFrameVisitor): void {
   const reader = new ByteReader(bytes);
   try {
@@ -168,12 +175,12 @@ export function decodeRaftFrame(bytes: Uint8Array, visitor: RaftFrameVisitor): v
 
 // ---- raft message -----------------------------------------------------------------------------------------------
 //
-// One Raft message as bytes, inside a Raft frame:
+// The encoding of one Raft message inside a frame:
 //
-//   u32 group | u8 type | u8 flags | u32 from | u32 to | u64 term | u64 configuration version | fields of the type
+//   u32 group | u8 type | u8 flags | u32 from | u32 to | u64 term | u64 configuration version | type-specific fields
 //
 //   append           u64 prevIndex | u64 prevTerm | u64 commit | u32 count | (u8 kind | u64 term | u32 length | data)…
-//                    indexes are not sent: entries follow prevIndex without a gap
+//                    indexes aren't sent, because the entries follow prevIndex without gaps
 //   append_response  u64 index | u64 hintIndex | u64 hintTerm          flags: reject
 //   heartbeat        u64 commit                                        flags: quiesce
 //   vote             u64 lastIndex | u64 lastTerm                      flags: pre, transfer
@@ -182,12 +189,12 @@ export function decodeRaftFrame(bytes: Uint8Array, visitor: RaftFrameVisitor): v
 //   read_round_response   u64 round                                    flags: promised
 //   read_request     u64 context
 //   read_answer      u64 context | u64 index                           flags: ok
-//   heartbeat_response   nothing                                       flags: quiesce (it was taken)
-//   timeout_now, removed, suspect                                      nothing
+//   heartbeat_response   no fields                                     flags: quiesce (the offer was accepted)
+//   timeout_now, removed, suspect                                      no fields
 //   snapshot         u64 index | u64 term | configuration
 //
-// Encoding and decoding are inverse in both directions: a message has one encoding. Entry data is copied while
-// decoding, once, because frames are views of a socket's buffer; but not that of a frame that the receiver may keep.
+// The encoding is canonical, so each message has exactly one byte representation. Decoding copies entry data once,
+// because frames are views into a socket's buffer. The exception is a frame large enough for the receiver to keep.
 
 /** Numbers are sent on the wire, and must never be reused. */
 const TYPE_NUMBERS: Record<MessageType, number> = {
@@ -216,7 +223,7 @@ const FLAG_PROMISED = 16;
 const FLAG_OK = 32;
 const FLAG_QUIESCE = 64;
 
-/** Length of a message without fields, to check the number of messages. */
+/** The length of a message without type-specific fields, used to validate the message count. */
 export const MESSAGE_BYTES_MIN = 30;
 const ENTRY_BYTES_MIN = 13;
 
@@ -277,7 +284,7 @@ export function putMessage(w: ByteWriter, group: number, message: Message): void
   }
 }
 
-/** Reads what follows the group id. */
+/** Reads one message, starting after the group id. */
 export function readMessage(reader: ByteReader, slab?: Slab): Message {
   const number = reader.u8();
   const type = TYPES[number];
@@ -287,7 +294,7 @@ export function readMessage(reader: ByteReader, slab?: Slab): Message {
   const to = reader.u32();
   const term = reader.u64();
   const configurationVersion = reader.u64();
-  // No spread: V8 would forget the shapes of these objects when the node is idle (see `keepShape`).
+  // Avoid object spread, because V8 would discard these objects' shapes while the node is idle (see `keepShape`).
   switch (type) {
     case 'append': {
       const prevIndex = reader.u64();
@@ -426,7 +433,7 @@ function putEntries(w: ByteWriter, prevIndex: number, entries: readonly Entry[])
   let index = prevIndex;
   for (const entry of entries) {
     index++;
-    if (entry.index !== index) assert(false, `entry ${entry.index} where ${index} was due`);
+    if (entry.index !== index) assert(false, `got entry ${entry.index}, expected ${index}`);
     w.u8(entry.kind);
     putSafe(w, entry.term);
     w.u32(entry.data.length);

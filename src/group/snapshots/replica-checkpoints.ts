@@ -91,13 +91,16 @@ export class ReplicaCheckpoints implements CheckpointSource {
   }
 
   maybeStart(): void {
-    if (this.due.isDue(this.limits) && this.due.isWorth(this.replica.machine.figures?.().coldBytes ?? 0))
+    if (
+      this.due.isDue(this.limits) &&
+      this.due.isWorthWriting(this.replica.machine.figures?.().coldBytes ?? 0)
+    )
       this.start(!this.due.isLogLong(this.limits));
   }
 
   /** Writes a checkpoint if the newest is older than `ageMs` and entries were applied since. */
   startIfOlder(ageMs: number, nowMs: MonoMs): void {
-    if (this.due.hasNews && nowMs - this.newestAtMs >= ageMs) this.start(true);
+    if (this.due.hasNewEntries && nowMs - this.newestAtMs >= ageMs) this.start(true);
   }
 
   /** How much time a checkpoint would save on the next restart, divided by the time needed to write it. */
@@ -257,7 +260,8 @@ export class ReplicaCheckpoints implements CheckpointSource {
     this.host.whenDurable(() => {
       if (this.stopped) return;
       this.host.checkpoints.prune(group, pointers, (error) => {
-        if (error !== null) this.logger.warn('failed to delete old checkpoints', { group, error: String(error) });
+        if (error !== null)
+          this.logger.warn('failed to delete old checkpoints', { group, error: String(error) });
       });
     });
   }
@@ -299,7 +303,11 @@ export class ReplicaCheckpoints implements CheckpointSource {
       if (this.stopped) return;
       const unknown = unknownVersionIn(error);
       if (unknown !== null) {
-        this.host.fatal('refused', `cannot load a snapshot for group ${this.replica.group}: ${unknown.message}`, unknown);
+        this.host.fatal(
+          'refused',
+          `cannot load a snapshot for group ${this.replica.group}: ${unknown.message}`,
+          unknown,
+        );
         return;
       }
       if (error !== null || meta === null) {
@@ -396,7 +404,7 @@ export class CheckpointDue {
     this.workMs += tookMs;
   }
 
-  get hasNews(): boolean {
+  get hasNewEntries(): boolean {
     return this.entries > 0;
   }
 
@@ -412,7 +420,7 @@ export class CheckpointDue {
    * A checkpoint includes all cold items, and a restart has to load them. A shard with a lot of cold data therefore
    * waits until its log is as large as that data, or takes as long to apply.
    */
-  isWorth(coldBytes: number): boolean {
+  isWorthWriting(coldBytes: number): boolean {
     return this.bytes >= coldBytes || this.workMs >= coldBytes / WRITE_BYTES_PER_MS;
   }
 

@@ -87,7 +87,13 @@ export class SnapshotReceiver {
       this.nextOffset = this.queuedTo = file.position;
       if (file.position > 0) {
         this.host.metrics.snapshotsResumed.inc();
-        this.logger.info('resuming snapshot transfer', { group, from: this.node, index, offset: file.position, bytes });
+        this.logger.info('resuming snapshot transfer', {
+          group,
+          from: this.node,
+          index,
+          offset: file.position,
+          bytes,
+        });
       }
       this.send({ kind: 'resume', transfer, offset: file.position });
     });

@@ -18,8 +18,8 @@ const DOUBLINGS_MAX = 3;
 const ATTEMPTS_MAX = 30;
 /** A follower that is at most this many entries behind has caught up. */
 const CAUGHT_UP_ENTRIES = 64;
-const PAUSE_MS_MIN = 200;
-const PAUSE_MS_MAX = 5_000;
+const BACKOFF_MS_MIN = 200;
+const BACKOFF_MS_MAX = 5_000;
 
 /** A follower that needs a snapshot or is catching up after one. */
 interface Follower {
@@ -341,7 +341,7 @@ export class SnapshotStreams {
     } else if (outcome === 'bad_file') this.onBadFile(pointer);
     else if (outcome === 'log_bound') this.countRestart(follower, 'the retained log exceeded its size limit');
     follower.notBeforeMs =
-      nowMs + pauseMs(Math.max(follower.failures - 1, follower.restarts - DOUBLINGS_MAX));
+      nowMs + backoffMs(Math.max(follower.failures - 1, follower.restarts - DOUBLINGS_MAX));
     this.replica.raft.onSnapshotSent(follower.id, pointer.index, outcome === 'sent');
     if (outcome !== 'log_bound') this.source.truncate(); // for `log_bound`, the caller is `truncate` itself
     this.replica.markDirty();
@@ -418,8 +418,8 @@ function isBusy(reason: string): boolean {
 }
 
 /** Returns the backoff before the next attempt: none at first, then 200 ms, doubling up to 5 s. */
-function pauseMs(count: number): number {
-  return count <= 0 ? 0 : Math.min(PAUSE_MS_MAX, PAUSE_MS_MIN * 2 ** Math.min(10, count - 1));
+function backoffMs(count: number): number {
+  return count <= 0 ? 0 : Math.min(BACKOFF_MS_MAX, BACKOFF_MS_MIN * 2 ** Math.min(10, count - 1));
 }
 
 const CHUNK_BYTES = 128 * 1024;
@@ -670,7 +670,12 @@ class SnapshotSender {
   private close(isSent = false): void {
     this.ended = true;
     if (!isSent && this.offered)
-      this.send({ kind: 'done', transfer: this.transfer, ok: false, reason: 'the sender aborted the transfer' });
+      this.send({
+        kind: 'done',
+        transfer: this.transfer,
+        ok: false,
+        reason: 'the sender aborted the transfer',
+      });
   }
 
   private send(frame: BulkFrame): boolean {

@@ -298,7 +298,7 @@ export class WriteAdmission implements CommandSink {
       const start = item.offset + 4;
       const end = start + readU32(batch.data, item.offset);
       const verdict = growthIn(this.memory as MachineMemory, batch.data, start, end)
-        ? this.judge(item)
+        ? this.decide(item)
         : 'admitted';
       if (verdict === 'waits') break;
       const isExempt = verdict === 'OUT_OF_MEMORY' && this.mayPassWhileFull();
@@ -338,7 +338,7 @@ export class WriteAdmission implements CommandSink {
   }
 
   /** Decides whether to admit the command last passed to `growthOf`, whose result is in the shared `growth` object. */
-  private judge({ sinceMs }: WaitingBatch): 'admitted' | 'waits' | ErrorReason {
+  private decide({ sinceMs }: WaitingBatch): 'admitted' | 'waits' | ErrorReason {
     const { reservations, isSettled } = this;
     const { budget, evictor } = this.memory as MachineMemory;
     if (isTooLarge(budget)) return this.isBudgetTemporary ? 'OUT_OF_MEMORY' : 'TOO_LARGE';

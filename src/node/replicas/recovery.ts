@@ -234,7 +234,7 @@ function raftOptions(deps: RecoveryDeps, recovered: RecoveredGroup, suspect: boo
     tailBytesMax: tailBytesMax(memoryPlan(deps.settings.memory.max), deps.groupsHere),
     committedBytesMax: MIB,
     pendingReadsMax: 65_536,
-    eagerCommitNews: false,
+    sendCommitEagerly: false,
     preVote: raft.preVote,
     checkQuorum: true,
     quiesceTicks: raft.quiesce ? QUIESCE_TIMEOUTS * raft.electionTicks : 0,

@@ -16,7 +16,7 @@ import {
   ENTRY_RECORD_HEAD_BYTES,
   HEADER_SECTION_BYTES_MAX,
   isFooter,
-  isFrameWhole,
+  isFrameIntact,
   readEntryRecordHead,
   readSectionHead,
   SECTION_HEAD_BYTES,
@@ -201,7 +201,7 @@ async function* snapshotChunks(
       const section = decodeFrameOrFooter(body);
       if (isFooter(section)) break;
       const packed = await input.take(section.packedBytes);
-      if (section.number !== number || !isFrameWhole(body, packed, section.crc, crc32))
+      if (section.number !== number || !isFrameIntact(body, packed, section.crc, crc32))
         throw new RangeError(`frame ${number} has the wrong CRC`);
       const plain = compressor.decompress(packed, section.plainBytes);
       if (crc32(plain) !== section.plainCrc)

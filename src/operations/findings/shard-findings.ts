@@ -87,7 +87,7 @@ function findHalted({ id }: ShardInfo, nodes: readonly NodeFacts[]): Finding[] {
   const { index, position } = last;
   const where = nodesText(halts.filter((halt) => halt.index === index).map(({ node }) => node));
   const what = `shard ${id}: applying entry ${index} failed on ${where}`;
-  const report = 'This is a bug, so please report the log line "apply threw"';
+  const report = 'This is a bug, so please report the log line "applying an entry threw an exception"';
   const healthy = replicas.find(({ halt, applied }) => halt === undefined && applied >= index);
   if (healthy !== undefined) {
     const { voters } = healthy.configuration;

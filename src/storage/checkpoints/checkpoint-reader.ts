@@ -10,7 +10,7 @@ import {
   FRAME_SECTION_BYTES,
   HEADER_SECTION_BYTES_MAX,
   isFooter,
-  isFrameWhole,
+  isFrameIntact,
   MalformedFrame,
   readSectionHead,
   SECTION_HEAD_BYTES,
@@ -51,7 +51,8 @@ export function scanCheckpoint(
 ): void {
   file.size((error, bytes) => {
     if (error) done(error, null);
-    else if (bytes === 0) done(new StorageError('EMPTY_CHECKPOINT', 'checkpoint file: the file is empty'), null);
+    else if (bytes === 0)
+      done(new StorageError('EMPTY_CHECKPOINT', 'checkpoint file: the file is empty'), null);
     else new CheckpointScan(file, bytes, deps, onChunk, done).begin();
   });
 }
@@ -105,9 +106,10 @@ class CheckpointScan {
 
   private frame(section: FrameSection, body: Uint8Array): void {
     const { crc32, compressor } = this.deps;
-    if (section.number !== this.frames) throw damaged(`found frame ${section.number}, expected ${this.frames}`);
+    if (section.number !== this.frames)
+      throw damaged(`found frame ${section.number}, expected ${this.frames}`);
     this.read(section.packedBytes, (packed) => {
-      if (!isFrameWhole(body, packed, section.crc, crc32))
+      if (!isFrameIntact(body, packed, section.crc, crc32))
         throw damaged(`frame ${section.number}: CRC mismatch`);
       const plain = compressor.decompress(packed, section.plainBytes);
       if (plain.length !== section.plainBytes || crc32(plain) !== section.plainCrc) {
@@ -170,7 +172,11 @@ class CheckpointScan {
     const at = Math.max(0, this.fileBytes - FOOTER_SECTION_BYTES);
     this.file.read(at, new Uint8Array(FOOTER_SECTION_BYTES), (error, bytes) => {
       if (error) this.done(error, null);
-      else this.done(endsWithFooter(bytes) ? damaged('a length field points past the end of the file') : failure, null);
+      else
+        this.done(
+          endsWithFooter(bytes) ? damaged('a length field points past the end of the file') : failure,
+          null,
+        );
     });
   }
 }
@@ -218,7 +224,7 @@ type Use = (error: Error | null, bytes: Uint8Array) => void;
  */
 export class ReadAhead {
   /** The offset up to which the file has been read. */
-  private askedTo = 0;
+  private readTo = 0;
   /** The bytes that have been read but not consumed: `bytes` from `at` onward, followed by `next`. */
   private bytes: Uint8Array = NOTHING;
   private at = 0;
@@ -251,7 +257,7 @@ export class ReadAhead {
   /** Stops reading, and calls `done` once no read is in progress and the file can be closed. */
   stop(done: () => void): void {
     this.use = null;
-    this.askedTo = this.fileBytes;
+    this.readTo = this.fileBytes;
     if (this.isReading) this.onStopped = done;
     else done();
   }
@@ -292,18 +298,18 @@ export class ReadAhead {
 
   /** Reads at least this many bytes, or up to the end of the file. */
   private read(bytesMin: number): void {
-    const length = Math.min(this.fileBytes - this.askedTo, Math.max(AHEAD_BYTES, bytesMin));
+    const length = Math.min(this.fileBytes - this.readTo, Math.max(AHEAD_BYTES, bytesMin));
     if (length === 0) return;
     this.isReading = true;
     if (this.nextBuffer.length < MARGIN_BYTES + length)
       this.nextBuffer = new Uint8Array(MARGIN_BYTES + length);
     const into = this.nextBuffer.subarray(MARGIN_BYTES, MARGIN_BYTES + length);
-    this.file.read(this.askedTo, into, (error, bytes) => {
+    this.file.read(this.readTo, into, (error, bytes) => {
       this.isReading = false;
-      this.askedTo += length;
+      this.readTo += length;
       if (error !== null || bytes.length < length) {
         this.failure = error;
-        this.askedTo = this.fileBytes; // don't read any further
+        this.readTo = this.fileBytes; // don't read any further
       }
       this.next = bytes;
       if (this.onStopped !== null) this.onStopped();
@@ -316,7 +322,7 @@ export class ReadAhead {
 // header and the frames that pass their CRC checks, up to the first incomplete or corrupt frame. The footer is never
 // included, so there is always something left to receive. Frames aren't decompressed until the file is complete.
 
-export interface WholePrefix {
+export interface ValidPrefix {
   readonly bytes: number;
   /** CRC-32 of these bytes. */
   readonly crc: number;
@@ -326,7 +332,7 @@ export interface WholePrefix {
 export function scanPrefix(
   file: OpenFile,
   deps: ScanDeps,
-  done: (error: Error | null, prefix: WholePrefix) => void,
+  done: (error: Error | null, prefix: ValidPrefix) => void,
 ): void {
   file.size((error, bytes) => {
     if (error) done(error, { bytes: 0, crc: 0 });
@@ -336,7 +342,7 @@ export function scanPrefix(
 
 class PrefixScan {
   /** The valid prefix so far. */
-  private whole: WholePrefix = { bytes: 0, crc: 0 };
+  private whole: ValidPrefix = { bytes: 0, crc: 0 };
   private frames = 0;
   private position = 0;
   private crc = 0;
@@ -345,7 +351,7 @@ class PrefixScan {
     private readonly file: OpenFile,
     private readonly fileBytes: number,
     private readonly deps: ScanDeps,
-    private readonly done: (error: Error | null, prefix: WholePrefix) => void,
+    private readonly done: (error: Error | null, prefix: ValidPrefix) => void,
   ) {}
 
   nextSection(): void {
@@ -366,7 +372,7 @@ class PrefixScan {
     const section = decodeFrameOrFooter(body);
     if (isFooter(section) || section.number !== this.frames) return this.end();
     this.read(section.packedBytes, (packed) => {
-      if (!isFrameWhole(body, packed, section.crc, this.deps.crc32)) return this.end();
+      if (!isFrameIntact(body, packed, section.crc, this.deps.crc32)) return this.end();
       this.frames++;
       this.advance();
     });

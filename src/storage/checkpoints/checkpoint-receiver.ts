@@ -11,7 +11,7 @@ import type { Clock, Done, Files, OpenFile, Timers } from '../../ports/index.js'
 import type { CheckpointMeta, CheckpointPointer, CheckpointReceiver, TransferIdentity } from '../api.js';
 import { StorageError } from '../errors.js';
 import { checkpointName } from './checkpoint-files.js';
-import { scanCheckpoint, type CheckpointInfo, type ScanDeps, type WholePrefix } from './checkpoint-reader.js';
+import { scanCheckpoint, type CheckpointInfo, type ScanDeps, type ValidPrefix } from './checkpoint-reader.js';
 import { fsyncIncrementally, publish } from './checkpoint-writer.js';
 
 export interface ReceiverDeps extends ScanDeps {
@@ -46,7 +46,7 @@ export class FileReceiver implements CheckpointReceiver {
   constructor(
     private readonly deps: ReceiverDeps,
     file: OpenFile,
-    prefix: WholePrefix,
+    prefix: ValidPrefix,
   ) {
     this.file = fsyncIncrementally(file);
     this.position = prefix.bytes;
@@ -121,7 +121,8 @@ export class FileReceiver implements CheckpointReceiver {
     if (this.state !== 'open' || this.suspended) return aborted();
     if (offset !== this.position) return refuse(`got a chunk at offset ${offset}, expected ${this.position}`);
     const { bytes } = this.deps.transfer;
-    if (offset + length > bytes) return refuse(`chunk ends at ${offset + length}, beyond the announced ${bytes} bytes`);
+    if (offset + length > bytes)
+      return refuse(`chunk ends at ${offset + length}, beyond the announced ${bytes} bytes`);
     return null;
   }
 

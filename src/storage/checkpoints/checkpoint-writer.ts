@@ -122,7 +122,7 @@ class BodyWriter {
   private largePacked: Uint8Array = EMPTY_BYTES;
   private isWriting = false;
   private isSliceDue = false;
-  private isOver = false;
+  private isSourceDone = false;
   private failure: Error | null = null;
 
   constructor(
@@ -142,7 +142,7 @@ class BodyWriter {
 
   /** Takes the next step: writes any ready frames, starts another slice, or finishes the file. */
   private next(): void {
-    if (this.isWriting) return this.makeMore();
+    if (this.isWriting) return this.scheduleSlice();
     const bytes = this.ready;
     if (bytes !== null) {
       this.ready = null;
@@ -153,13 +153,13 @@ class BodyWriter {
         if (this.failure !== null) this.done(this.failure);
         else this.next();
       });
-      this.makeMore();
-    } else if (this.isOver && this.chunks.length === 0) this.finish();
-    else this.makeMore();
+      this.scheduleSlice();
+    } else if (this.isSourceDone && this.chunks.length === 0) this.finish();
+    else this.scheduleSlice();
   }
 
-  private makeMore(): void {
-    if (this.isOver || this.isSliceDue || this.ready !== null || this.chunks.length > 0) return;
+  private scheduleSlice(): void {
+    if (this.isSourceDone || this.isSliceDue || this.ready !== null || this.chunks.length > 0) return;
     this.isSliceDue = true;
     this.whenDue(() => {
       this.isSliceDue = false;
@@ -225,7 +225,7 @@ class BodyWriter {
     for (let left = SLICE_FRAMES_MAX; left > 0; left--) {
       const plain = this.source.next(this.deps.chunkBytes);
       if (plain === null) {
-        this.isOver = true;
+        this.isSourceDone = true;
         break;
       }
       this.plainBytes += plain.length;

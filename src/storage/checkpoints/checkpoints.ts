@@ -194,7 +194,8 @@ class FileCheckpoints implements CheckpointStore {
     };
     const begin = (): void => {
       deps.files.open(`${folder}/${temporary}`, 'update', (error, file) => {
-        if (error || !file) return fail(error ?? new StorageError('BAD_TRANSFER', 'the file could not be opened'));
+        if (error || !file)
+          return fail(error ?? new StorageError('BAD_TRANSFER', 'the file could not be opened'));
         scanPrefix(file, deps, (scanError, prefix) => {
           if (scanError) return closeAfter(file, scanError, () => fail(scanError));
           // A valid prefix that is at least as long as the announced file can't belong to that file.
@@ -236,7 +237,11 @@ class FileCheckpoints implements CheckpointStore {
   private removePartial({ group, name }: PartialFile, done: () => void): void {
     this.deps.files.remove(`${this.inUse.folder(group)}/${name}`, (error) => {
       if (error)
-        this.deps.logger.warn('failed to delete a partially received checkpoint', { group, name, error: error.message });
+        this.deps.logger.warn('failed to delete a partially received checkpoint', {
+          group,
+          name,
+          error: error.message,
+        });
       else this.partialsRemoved.inc();
       done();
     });

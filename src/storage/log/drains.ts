@@ -113,8 +113,7 @@ export class Drains {
     this.deps.generations.remove(generation, (error) => {
       this.removalsInFlight--;
       // Removal is retried at the next startup.
-      if (error)
-        this.deps.logger.warn('failed to delete an old log generation', { error: String(error) });
+      if (error) this.deps.logger.warn('failed to delete an old log generation', { error: String(error) });
       if (this.isStopped) this.proceed();
     });
   }

@@ -323,7 +323,10 @@ export class NodeLogStore implements LogStore {
   truncatePrefix(group: GroupId, index: LogIndex, term: Term): void {
     const log = this.logOf(group);
     if (index <= log.truncatedIndex) return;
-    assert(index <= log.lastIndex, `group ${group}: truncation at ${index} is beyond the last index ${log.lastIndex}`);
+    assert(
+      index <= log.lastIndex,
+      `group ${group}: truncation at ${index} is beyond the last index ${log.lastIndex}`,
+    );
     const newest = log.newestCheckpoint();
     assert(
       newest !== null && newest.index >= index,

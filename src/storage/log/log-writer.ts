@@ -102,13 +102,12 @@ export class LogWriter {
     this.spare = new JournalBatchWriter(journal.segmentBytes);
     this.lastNumber = lastNumber;
     this.drains = new Drains(deps, () => this.drainIfDue());
-    metrics.gaugeValue('log_sync_disabled', '1 if the log is not fsynced, so a power loss can lose writes.', () =>
-      deps.sync ? 0 : 1,
+    metrics.gaugeValue(
+      'log_sync_disabled',
+      '1 if the log is not fsynced, so a power loss can lose writes.',
+      () => (deps.sync ? 0 : 1),
     );
-    this.fsyncSeconds = metrics.histogram(
-      'log_fsync_seconds',
-      'Time to write and fsync one log batch.',
-    );
+    this.fsyncSeconds = metrics.histogram('log_fsync_seconds', 'Time to write and fsync one log batch.');
     this.batchEntries = metrics.histogram('log_batch_entries', 'Entries per log batch.', {}, COUNT_BUCKETS);
     this.batchBytes = metrics.histogram('log_batch_bytes', 'Bytes per log batch.', {}, BYTES_BUCKETS);
     this.bypasses = metrics.counter(

@@ -24,7 +24,9 @@ export class LostReplicas {
     const r = new ByteReader(value);
     const version = r.u8();
     if (version !== VERSION)
-      throw new RangeError(`the lost replica record has version ${version}, but this build reads version ${VERSION}`);
+      throw new RangeError(
+        `the lost replica record has version ${version}, but this build reads version ${VERSION}`,
+      );
     const refused = new Map<GroupId, ReplicaId>();
     while (r.remaining > 0) refused.set(r.u32(), r.u32());
     return new LostReplicas(refused);

@@ -34,7 +34,9 @@ export function decodeUnsynced(bytes: Uint8Array | undefined): string {
   const r = new ByteReader(bytes);
   const version = r.u8();
   if (version !== VERSION)
-    throw new RangeError(`the unsynced writes record has version ${version}, but this build reads version ${VERSION}`);
+    throw new RangeError(
+      `the unsynced writes record has version ${version}, but this build reads version ${VERSION}`,
+    );
   return r.string16();
 }
 

@@ -96,10 +96,7 @@ export class LogRecovery {
         'the log is empty although data was written to it; it was probably removed or replaced',
       );
     if (this.damagedNodeRecord === null) return null;
-    return new StorageError(
-      'DAMAGED_NODE_RECORD',
-      `the node record "${this.damagedNodeRecord}" is corrupt`,
-    );
+    return new StorageError('DAMAGED_NODE_RECORD', `the node record "${this.damagedNodeRecord}" is corrupt`);
   }
 
   readonly firstIndexToVerify = (group: GroupId): LogIndex => this.groupOf(group).firstIndexToVerify;
@@ -252,7 +249,7 @@ class GroupRecovery {
   private problem: string | null = null;
   /** The keys of all records except runs and the tombstone. */
   private readonly keys: Uint8Array[] = [];
-  private hasWholeRecords = false;
+  private hasIntactRecords = false;
 
   constructor(
     readonly log: GroupLog,
@@ -265,7 +262,7 @@ class GroupRecovery {
    * corrupt.
    */
   get hasReplica(): boolean {
-    return this.hasWholeRecords && (this.replica ?? Infinity) > (this.tombstone ?? -1);
+    return this.hasIntactRecords && (this.replica ?? Infinity) > (this.tombstone ?? -1);
   }
 
   /**
@@ -282,7 +279,7 @@ class GroupRecovery {
     const isWhole = this.decode(at, key, value);
     if (at.kind === RecordKind.run || at.kind === RecordKind.tombstone) return isWhole;
     this.keys.push(key);
-    this.hasWholeRecords ||= isWhole;
+    this.hasIntactRecords ||= isWhole;
     return isWhole;
   }
 
@@ -290,7 +287,7 @@ class GroupRecovery {
   truncate(): void {
     const { log, truncation } = this;
     // Count runs only now, because replaying the journal may have dropped them.
-    this.hasWholeRecords ||= log.runs.length > 0;
+    this.hasIntactRecords ||= log.runs.length > 0;
     if (truncation !== null) return log.truncate(truncation.index, truncation.term);
     // The start of the log is unknown, so only the newest checkpoint can be used.
     this.problem ??= 'the truncation point is missing or corrupt';
@@ -305,10 +302,10 @@ class GroupRecovery {
     for (const key of this.keys) state.delete(key);
   }
 
-  /** If `isStateWhole` is false, overwritten entries may have reappeared, so no entry is treated as committed. */
+  /** If `isStateComplete` is false, overwritten entries may have reappeared, so no entry is treated as committed. */
   finish(
     damaged: ReadonlyMap<Run, LogIndex>,
-    isStateWhole: boolean,
+    isStateComplete: boolean,
   ): { group: RecoveredGroup; problem: string | null } {
     const { log } = this;
     this.cutBeforeDamage(damaged);
@@ -328,7 +325,7 @@ class GroupRecovery {
         term,
         // A vote is only valid for its term. If the term had to be raised, this replica's vote is unknown.
         vote: term === state.term ? state.vote : 0,
-        commit: Math.min(Math.max(isStateWhole ? state.commit : 0, truncatedIndex), lastIndex),
+        commit: Math.min(Math.max(isStateComplete ? state.commit : 0, truncatedIndex), lastIndex),
       },
       configuration: this.configuration?.configuration ?? NO_CONFIGURATION,
       configurationIndex: this.configuration?.index ?? 0,
@@ -360,11 +357,13 @@ class GroupRecovery {
       case RecordKind.tombstone:
         return (this.tombstone = r.tombstone(key, value)) !== null;
       case RecordKind.suspect:
-        this.storedReason = r.suspect(key, value) ?? 'it was marked suspect earlier, but the stored reason is corrupt';
+        this.storedReason =
+          r.suspect(key, value) ?? 'it was marked suspect earlier, but the stored reason is corrupt';
         return r.isWhole(key, value);
       case RecordKind.run: {
         const fields = r.run(key, value);
-        if (fields === null) this.problem ??= `the record for the log entries starting at ${index} is corrupt`;
+        if (fields === null)
+          this.problem ??= `the record for the log entries starting at ${index} is corrupt`;
         if (fields === null) return false;
         // Runs overlap only if the state has lost a change.
         log.dropFrom(index);

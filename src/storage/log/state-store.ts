@@ -61,7 +61,8 @@ export class StateStore {
       const mark = stored && new RecordReader(this.crc32).drainMark(stored.key, stored.value);
       let loss: string | null = null;
       if (!mark && all.length > 0) loss = "the drain mark in the log's state store is missing or corrupt";
-      else if (mark && mark.checksum !== this.checksum) loss = "records are missing from the log's state store";
+      else if (mark && mark.checksum !== this.checksum)
+        loss = "records are missing from the log's state store";
       done(error, { records, isEmpty: all.length === 0, drained: mark?.batch ?? 0, loss });
     });
   }

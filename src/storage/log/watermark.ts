@@ -90,8 +90,8 @@ export class Watermark {
   ): void {
     deps.files.open(watermarkPath(deps.folder), 'update', (error, file) => {
       if (error || !file) return done(error, null);
-      const isTold = found.kind === 'batch';
-      const first = isTold ? found.batch : batch;
+      const isValid = found.kind === 'batch';
+      const first = isValid ? found.batch : batch;
       const bytes = encodeWatermarkSlot(first, deps.crc32);
       const fill: Step[] = [
         (next) => file.write(0, bytes, next),
@@ -102,9 +102,9 @@ export class Watermark {
         (next) => file.sync(next),
         (next) => deps.files.syncFolder(deps.folder, next),
       ];
-      runSteps(isTold ? makeDurable : [...fill, ...makeDurable], (stepError) => {
+      runSteps(isValid ? makeDurable : [...fill, ...makeDurable], (stepError) => {
         if (stepError) return file.close(() => done(stepError, null));
-        const watermark = new Watermark(deps, file, isTold ? 1 - found.slot : 0);
+        const watermark = new Watermark(deps, file, isValid ? 1 - found.slot : 0);
         watermark.latest = watermark.written = watermark.synced = first;
         done(null, watermark);
       });

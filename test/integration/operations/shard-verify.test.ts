@@ -125,7 +125,7 @@ describe.skipIf(!canFake)(
       await ahead.kill('SIGTERM');
       ahead.start(['env', `LD_PRELOAD=${fakeTime}`, 'FAKETIME_DONT_FAKE_MONOTONIC=1', 'FAKETIME=+1h']);
       await until(
-        () => ahead.log().includes('differs from most others'),
+        () => ahead.log().includes('differs from most other nodes'),
         'the node notices its clock',
         60_000,
       );

@@ -93,15 +93,14 @@ const OF_LOG_LINES: Readonly<Record<string, Mark>> = {
   'replica removed': 'replica_removed',
   'suspect replica is being replaced': 'suspect_being_replaced',
   'replacing a suspect replica': 'suspect_gave_way',
-  'replica became suspect, and stops': 'fell_silent',
-  'damaged log records': 'damaged_record',
+  'replica is suspect and has stopped': 'fell_silent',
+  'corrupt log records': 'damaged_record',
   'checkpoint is corrupt, falling back': 'checkpoint_fallback',
   'plan started': 'plan_begun',
   'plan finished': 'plan_over',
-  'snapshot refused': 'snapshot_refused',
-  'disk is low': 'disk_low',
-  "this node's clock differs from most others: it gives up every leadership that another node can take":
-    'clock_off',
+  'snapshot rejected': 'snapshot_refused',
+  'disk space is low': 'disk_low',
+  "this node's clock differs from most other nodes; transferring leadership away where possible": 'clock_off',
 };
 const OF_FIGURES: Readonly<Record<string, Mark>> = {
   log_journal_bypasses_total: 'journal_bypassed',

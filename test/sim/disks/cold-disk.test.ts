@@ -77,7 +77,7 @@ test('a node ends at a damaged record without applying the write, and applies it
   expect(ask('SET', 'key', 'v'.repeat(3000))).toBe('OK');
   world.run(1000);
   for (const bytes of must(disks[0], 'disk').records.values()) bytes.fill(0, 10, 20);
-  expect(() => ask('APPEND', 'key', 'x')).toThrow('cold tier: a record has a wrong CRC');
+  expect(() => ask('APPEND', 'key', 'x')).toThrow('cold tier: a record failed its CRC check');
   expect([machine.life, machine.endedBy]).toEqual([null, 'DAMAGED_COLD_RECORD']);
   untilBack();
   expect(ask('GET', 'key')).toBe(`${'v'.repeat(3000)}x`);

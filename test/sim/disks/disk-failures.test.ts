@@ -267,7 +267,7 @@ test('E65 a leader whose disk stands still loses its leaderships, and clients go
   const beginMs = scene.loop.now();
   scene.write(30, other);
   expect(scene.loop.now() - beginMs).toBeLessThan(6_000);
-  expect(scene.said(slow, 'a log write does not end')).toHaveLength(1);
+  expect(scene.said(slow, 'a log write is stalled')).toHaveLength(1);
   expect(scene.cluster.leaders(1)).not.toContain(slow);
   slow.disk.slowFactor = 1;
   scene.converge();

@@ -150,7 +150,7 @@ const REPLICATION_MUTANTS: readonly Mutant[] = [
     without: [
       {
         file: 'src/raft/log.ts',
-        find: '    if (index > this.handed) assert(false, `persisted ${index} was never handed out (handed ${this.handed})`);\n    this.persisted = index;',
+        find: '    if (index > this.handed)\n      assert(false, `persisted index ${index} was never handed out (handed ${this.handed})`);\n    this.persisted = index;',
         replace: '    this.persisted = Math.min(index, this.handed);',
       },
     ],
@@ -224,9 +224,9 @@ const REPLICATION_MUTANTS: readonly Mutant[] = [
     rule: 'an append of an older term is not acted on',
     arena: READS,
     file: 'src/raft/dispatch.ts',
-    find: "    answerStale(state, message);\n    return 'taken';\n",
+    find: "    rejectStaleTerm(state, message);\n    return 'taken';\n",
     replace:
-      "    if (message.type === 'append' && state.role === 'follower') {\n      const { leader } = state;\n      state.leader = message.from;\n      handleAppend(state, message);\n      state.leader = leader;\n    } else answerStale(state, message);\n    return 'taken';\n",
+      "    if (message.type === 'append' && state.role === 'follower') {\n      const { leader } = state;\n      state.leader = message.from;\n      handleAppend(state, message);\n      state.leader = leader;\n    } else rejectStaleTerm(state, message);\n    return 'taken';\n",
   },
   {
     name: 'apply-before-commit',
@@ -284,9 +284,9 @@ const READ_MUTANTS: readonly Mutant[] = [
     rule: "a round is confirmed only by a member whose term is the round's",
     arena: READS,
     file: 'src/raft/dispatch.ts',
-    find: "    answerStale(state, message);\n    return 'taken';\n",
+    find: "    rejectStaleTerm(state, message);\n    return 'taken';\n",
     replace:
-      "    if (message.type !== 'read_round') answerStale(state, message);\n    else {\n      const { round, term, configurationVersion } = message;\n      const [from, to] = [state.id, message.from];\n      state.outbox.messages.push({ type: 'read_round_response', from, to, term, configurationVersion, round });\n    }\n    return 'taken';\n",
+      "    if (message.type !== 'read_round') rejectStaleTerm(state, message);\n    else {\n      const { round, term, configurationVersion } = message;\n      const [from, to] = [state.id, message.from];\n      state.outbox.messages.push({ type: 'read_round_response', from, to, term, configurationVersion, round });\n    }\n    return 'taken';\n",
   },
 ];
 
@@ -301,7 +301,7 @@ const SNAPSHOT_MUTANTS: readonly Mutant[] = [
     without: [
       {
         file: 'src/raft/log.ts',
-        find: '    assert(index > this.commit, `snapshot at ${index} is not beyond commit ${this.commit}`);\n',
+        find: '    assert(index > this.commit, `snapshot at ${index} is not beyond commit index ${this.commit}`);\n',
         replace: '',
       },
     ],
@@ -397,9 +397,9 @@ const MEMBER_MUTANTS: readonly Mutant[] = [
     rule: 'a replica that was removed has no say',
     arena: MEMBERS,
     file: 'src/raft/dispatch.ts',
-    find: "  if (!wasMember || !isBehind) return 'stranger';\n  if (message.type !== 'removed') tellRemoved(state, message);\n  return 'removed_replica';\n",
+    find: "  if (!wasMember || !isBehind) return 'stranger';\n  if (message.type !== 'removed') notifyRemoved(state, message);\n  return 'removed_replica';\n",
     replace:
-      "  if (wasMember && isBehind && message.type !== 'removed') tellRemoved(state, message);\n  return null;\n",
+      "  if (wasMember && isBehind && message.type !== 'removed') notifyRemoved(state, message);\n  return null;\n",
   },
   {
     name: 'newcomer-hears-nobody',

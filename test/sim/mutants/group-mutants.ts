@@ -60,7 +60,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     rule: 'a node that is not heard any more wakes the sleeping groups that it led',
     arena: SLEEP,
     file: 'src/host/quiescence.ts',
-    find: '          this.onLeadershipsEnded(news.node, news.groups);\n',
+    find: '          this.onLeadershipsEnded(event.node, event.groups);\n',
     replace: '',
   },
   {
@@ -68,7 +68,7 @@ export const GROUP_MUTANTS: readonly Mutant[] = [
     rule: 'a node that is heard again wakes the sleeping groups that have a member there',
     arena: SLEEP,
     file: 'src/host/quiescence.ts',
-    find: '          this.wakeLeaders((replica) => hasMemberOn(replica, news.node));\n',
+    find: '          this.wakeLeaders((replica) => hasMemberOn(replica, event.node));\n',
     replace: '',
   },
 ];

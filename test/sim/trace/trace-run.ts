@@ -67,7 +67,7 @@ class TraceRun {
       () => ({
         electionTicks: ELECTION_TICKS,
         heartbeatTicks: HEARTBEAT_TICKS,
-        eagerCommitNews: false,
+        sendCommitEagerly: false,
         preVote: options.preVote,
         // Without PreVote also no stickiness: the model has neither.
         checkQuorum: options.preVote,

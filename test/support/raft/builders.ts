@@ -27,7 +27,7 @@ export function makeOptions(id: number, changes: Partial<RaftOptions> = {}): Raf
     tailBytesMax: 1 << 20,
     committedBytesMax: 1 << 20,
     pendingReadsMax: 1000,
-    eagerCommitNews: true,
+    sendCommitEagerly: true,
     preVote: false,
     checkQuorum: false,
     quiesceTicks: 0,

@@ -67,7 +67,7 @@ export class RaftChaos {
     const drawn: Partial<RaftOptions> = {
       electionTicks: 5,
       heartbeatTicks: options.between(1, 2),
-      eagerCommitNews: options.chance(0.5),
+      sendCommitEagerly: options.chance(0.5),
       preVote: profile === 'prevotes' || (options.chance(0.5) && !isNarrow),
       checkQuorum: options.chance(0.5) && !isNarrow,
       inflightMessagesMax: options.between(1, 8),

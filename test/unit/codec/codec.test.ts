@@ -356,12 +356,12 @@ describe('announced counts', () => {
   it('E100 are checked against the received bytes before anything is allocated', () => {
     const frame = raftFrame([]);
     frame.fill(0xff, 30, 34);
-    expect(() => readRaft(frame)).toThrow(/4294967295 records announced in 0 bytes/);
+    expect(() => readRaft(frame)).toThrow(/4294967295 records cannot fit in 0 bytes/);
     const gossip = gossipFrame();
     gossip.fill(0xff, 14, 18);
-    expect(() => readForward(gossip)).toThrow(/4294967295 records announced/);
+    expect(() => readForward(gossip)).toThrow(/4294967295 records cannot fit/);
     const requests = requestFrame();
     requests.fill(0xff, 10, 14);
-    expect(() => readForward(requests)).toThrow(/4294967295 records announced/);
+    expect(() => readForward(requests)).toThrow(/4294967295 records cannot fit/);
   });
 });

@@ -46,7 +46,7 @@ function run(replica: Replica, host: ManualHost): void {
 
 test('E64 an error of reading the log ends the node: what the disk holds is not known', () => {
   const { replica, host } = brokenReplica(Object.assign(new Error('EIO'), { code: 'EIO' }));
-  expect(() => run(replica, host)).toThrow(/fatal disk: reading the log of group 1 failed/);
+  expect(() => run(replica, host)).toThrow(/fatal disk: failed to read the log of group 1/);
   expect([replica.suspect, replica.appliedIndex]).toEqual([null, 0]);
 });
 

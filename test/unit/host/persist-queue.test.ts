@@ -96,9 +96,9 @@ test('E102 it waits for the newest write that holds one of its replica’s, not 
 test('E102 two writes in flight are an error of ours', () => {
   const r = new Recorder();
   r.durability.onWriteStarted();
-  expect(() => r.durability.onWriteStarted()).toThrow('one write at a time');
+  expect(() => r.durability.onWriteStarted()).toThrow('a log write is already in flight');
   r.durability.onWriteDone();
-  expect(() => r.durability.onWriteDone()).toThrow('a write was in flight');
+  expect(() => r.durability.onWriteDone()).toThrow('no log write is in flight');
 });
 
 test('callbacks run after the write that collected them, once', () => {

@@ -296,7 +296,7 @@ test('E63 a snapshot that would fill the disk is refused, and taken once there i
   expect(offers).toBeLessThan(30); // more and more rarely
   expect(scene.stream()?.refusal).toBe('');
   hosts.world.run(170_000);
-  expect(scene.stream()?.refusal).toMatch(/^no room for \d+ bytes/);
+  expect(scene.stream()?.refusal).toMatch(/^not enough disk space for \d+ bytes/);
   hosts.freeBytes = () => Infinity;
   hosts.world.until(() => away.replica(1).snapshotsInstalled > 0, 'a snapshot is installed');
   hosts.world.until(() => hosts.agree(1), 'all agree');

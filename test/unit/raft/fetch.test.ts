@@ -97,7 +97,7 @@ test('E55 if the entries were compacted meanwhile the follower needs a snapshot,
 
 test('fetched entries that contradict the log stop the replica', () => {
   const { raft, fetch } = makeFetching();
-  expect(() => raft.onFetched(fetch.id, makeEntries([2], 4))).toThrow('the log has 1');
+  expect(() => raft.onFetched(fetch.id, makeEntries([2], 4))).toThrow('expected 1');
 });
 
 test('E5 E33 after a restart the committed entries come page by page, none skipped, none twice', () => {

@@ -19,7 +19,7 @@ const OPTIONS = {
   electionTicks: ELECTION_TICKS,
   preVote: true,
   checkQuorum: true,
-  eagerCommitNews: false,
+  sendCommitEagerly: false,
 };
 
 /** Ticks as a host gives them: with nothing left to do on its side. */

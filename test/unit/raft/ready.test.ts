@@ -39,7 +39,7 @@ test('nothing is in two Readys', () => {
   const ready = raft.ready();
   expect([ready.entries.length, ready.messagesAfterPersist.length]).toEqual([1, 0]);
   expect(raft.hasReady()).toBe(false);
-  expect(() => raft.ready()).toThrow('without anything to do');
+  expect(() => raft.ready()).toThrow('while hasReady() is false');
 });
 
 test('a new commit index alone needs no write; a new term or vote does', () => {

@@ -72,7 +72,7 @@ describe('the store', () => {
 
   type Damage = (records: Map<string, Uint8Array>, key: string, older: Uint8Array) => void;
   test.each<[string, Damage]>([
-    ['has a wrong CRC', (records, key) => void (must(records.get(key), 'record')[20]! ^= 1)],
+    ['failed its CRC check', (records, key) => void (must(records.get(key), 'record')[20]! ^= 1)],
     ['is missing', (records, key) => void records.delete(key)],
     ['is older than its last write', (records, key, older) => void records.set(key, older)],
   ])('a record that %s ends the node, and gives no answer, not even through a script', (what, damage) => {

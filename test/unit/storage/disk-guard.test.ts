@@ -70,5 +70,5 @@ it('does without a ballast file on a disk that is nearly full, or that fills up 
   const { guard: second } = makeGuard(other);
   other.do((done) => second.start(done));
   expect(other.disk.names(FOLDER)).not.toContain('ballast');
-  expect(other.lines.some((line) => line.event === 'no ballast file')).toBe(true);
+  expect(other.lines.some((line) => line.event === 'could not create the ballast file')).toBe(true);
 });

@@ -151,7 +151,7 @@ describe('the handshake', () => {
     expect(newer.checkHello(older().hello('raft', 1))).toMatchObject({ kind: 'accepted' });
     expect(older().checkHello(newer.hello('raft', 2))).toMatchObject({ kind: 'accepted' });
     const text =
-      /node 2 knows cluster version 1 to 3, and node 1 has version 4 in force: start node 2 with a build/;
+      /node 2 supports cluster version 1 to 3, but node 1 is at version 4; start node 2 with a build/;
     newer.raise(4);
     newer.raise(3); // it never goes back
     const refused = newer.checkHello(older().hello('raft', 1));

@@ -11,11 +11,11 @@ function applied(due: CheckpointDue, count: number, bytes: number, tookMs = 0): 
 
 test('past the bytes, or the size of the last one if that is more', () => {
   const due = new CheckpointDue();
-  expect(due.hasNews).toBe(false);
-  expect([applied(due, 2, 500), due.hasNews]).toEqual([false, true]);
+  expect(due.hasNewEntries).toBe(false);
+  expect([applied(due, 2, 500), due.hasNewEntries]).toEqual([false, true]);
   expect(applied(due, 1, 1)).toBe(true);
   due.clear(5000);
-  expect([applied(due, 5, 1000), due.hasNews]).toEqual([false, true]);
+  expect([applied(due, 5, 1000), due.hasNewEntries]).toEqual([false, true]);
   expect(applied(due, 1, 1)).toBe(true);
 });
 
@@ -51,7 +51,7 @@ test('what is applied while one is written counts for the next', () => {
   due.begin();
   applied(due, 2, 300, 10);
   expect(due.end(100)).toBe(1200);
-  expect([due.bytes, due.hasNews, due.isDue(LIMITS)]).toEqual([600, true, false]);
+  expect([due.bytes, due.hasNewEntries, due.isDue(LIMITS)]).toEqual([600, true, false]);
   expect(applied(due, 1, 401)).toBe(true);
 });
 

@@ -12,20 +12,20 @@ function header(bootNumber: number, number = 0, groups: readonly number[] = []):
 
 function heard(...headers: RaftFrameHeader[]): NodeLiveness {
   const liveness = new NodeLiveness(SILENCE_MS, 150);
-  for (const each of headers) liveness.hear(2, each, 0);
-  liveness.takeNews();
+  for (const each of headers) liveness.noteFrame(2, each, 0);
+  liveness.takeEvents();
   return liveness;
 }
 
 test('E111 a higher boot number loses all that follow the node; frames of an earlier life say nothing', () => {
   const liveness = heard(header(3, 5));
-  expect(liveness.hear(2, header(2, 9, [1]), 10)).toBe(false);
-  expect(liveness.takeNews()).toEqual([]);
-  expect(liveness.hear(2, header(4), 10)).toBe(true);
-  expect(liveness.hear(3, header(4), 10)).toBe(false); // new, not started again
-  liveness.takeNews();
-  expect(liveness.hear(2, header(5), 10)).toBe(true);
-  expect(liveness.takeNews()).toEqual([
+  expect(liveness.noteFrame(2, header(2, 9, [1]), 10)).toBe(false);
+  expect(liveness.takeEvents()).toEqual([]);
+  expect(liveness.noteFrame(2, header(4), 10)).toBe(true);
+  expect(liveness.noteFrame(3, header(4), 10)).toBe(false); // new, not started again
+  liveness.takeEvents();
+  expect(liveness.noteFrame(2, header(5), 10)).toBe(true);
+  expect(liveness.takeEvents()).toEqual([
     { kind: 'leaderships_ended', node: 2, groups: null },
     { kind: 'back', node: 2 },
   ]);
@@ -36,9 +36,9 @@ test('E111 a higher boot number loses all that follow the node; frames of an ear
 test('a node that lost its boot number is heard under a lower one, once nothing of its earlier life can be on its way', () => {
   const liveness = heard(header(9));
   liveness.onProcessEnded(2);
-  expect(liveness.hear(2, header(4), 5000)).toBe(false);
+  expect(liveness.noteFrame(2, header(4), 5000)).toBe(false);
   expect(liveness.isDown(2)).toBe(true);
-  expect(liveness.hear(2, header(4), 5001)).toBe(true);
+  expect(liveness.noteFrame(2, header(4), 5001)).toBe(true);
   expect(liveness.isDown(2)).toBe(false);
   expect(liveness.isCurrent(2, header(4))).toBe(true);
 });
@@ -47,9 +47,9 @@ test('a node is up since its present process was first heard, unless it is silen
   const liveness = heard(header(1));
   const isUpFor = (forMs: number, nowMs: number): boolean => liveness.isUpFor(2, forMs, nowMs);
   expect([isUpFor(100, 99), isUpFor(100, 100)]).toEqual([false, true]);
-  liveness.hear(2, header(1), 150);
+  liveness.noteFrame(2, header(1), 150);
   expect(isUpFor(200, 200)).toBe(true);
-  liveness.hear(2, header(2), 200);
+  liveness.noteFrame(2, header(2), 200);
   expect([isUpFor(0, 200), isUpFor(100, 299), isUpFor(100, 300)]).toEqual([true, false, true]);
   liveness.onProcessEnded(2);
   expect(isUpFor(0, 300)).toBe(false);
@@ -58,16 +58,16 @@ test('a node is up since its present process was first heard, unless it is silen
 
 test('E111 ended leaderships are told by group, or by all when some were missed', () => {
   const liveness = heard(header(1, 2, [7, 8]));
-  liveness.hear(2, header(1, 2, [7, 8]), 10);
-  expect(liveness.takeNews()).toEqual([]);
-  liveness.hear(2, header(1, 4, [7, 8, 9, 10]), 20);
-  expect(liveness.takeNews()).toEqual([{ kind: 'leaderships_ended', node: 2, groups: [9, 10] }]);
+  liveness.noteFrame(2, header(1, 2, [7, 8]), 10);
+  expect(liveness.takeEvents()).toEqual([]);
+  liveness.noteFrame(2, header(1, 4, [7, 8, 9, 10]), 20);
+  expect(liveness.takeEvents()).toEqual([{ kind: 'leaderships_ended', node: 2, groups: [9, 10] }]);
   // An older frame that was overtaken.
-  liveness.hear(2, header(1, 3, [7, 8, 9]), 30);
-  expect(liveness.takeNews()).toEqual([]);
+  liveness.noteFrame(2, header(1, 3, [7, 8, 9]), 30);
+  expect(liveness.takeEvents()).toEqual([]);
   expect(liveness.isCurrent(2, header(1, 3))).toBe(false);
-  liveness.hear(2, header(1, 7, [12, 13]), 40);
-  expect(liveness.takeNews()).toEqual([{ kind: 'leaderships_ended', node: 2, groups: null }]);
+  liveness.noteFrame(2, header(1, 7, [12, 13]), 40);
+  expect(liveness.takeEvents()).toEqual([{ kind: 'leaderships_ended', node: 2, groups: null }]);
 });
 
 test.each([
@@ -80,28 +80,28 @@ test.each([
     if (isLinkDown) liveness.onLinkDown(2);
     let nowMs = 0;
     for (; nowMs < limitMs; nowMs += 50) {
-      liveness.judge(nowMs);
+      liveness.checkTimeouts(nowMs);
       expect(liveness.isDown(2)).toBe(false);
     }
-    liveness.judge(nowMs);
+    liveness.checkTimeouts(nowMs);
     expect(liveness.isDown(2)).toBe(true);
-    expect(liveness.takeNews()).toEqual([{ kind: 'leaderships_ended', node: 2, groups: null }]);
-    liveness.judge(nowMs + 50);
-    expect(liveness.takeNews()).toEqual([]);
-    liveness.hear(2, header(1), nowMs + 60);
-    expect(liveness.takeNews()).toEqual([{ kind: 'back', node: 2 }]);
+    expect(liveness.takeEvents()).toEqual([{ kind: 'leaderships_ended', node: 2, groups: null }]);
+    liveness.checkTimeouts(nowMs + 50);
+    expect(liveness.takeEvents()).toEqual([]);
+    liveness.noteFrame(2, header(1), nowMs + 60);
+    expect(liveness.takeEvents()).toEqual([{ kind: 'back', node: 2 }]);
     expect(liveness.isDown(2)).toBe(false);
   },
 );
 
 test('E113 a judgement that comes late is put off once, and tells of the own stall when that was long', () => {
   const liveness = heard(header(1));
-  liveness.judge(0);
-  liveness.judge(5000);
-  expect(liveness.takeNews()).toEqual([{ kind: 'stalled' }]);
+  liveness.checkTimeouts(0);
+  liveness.checkTimeouts(5000);
+  expect(liveness.takeEvents()).toEqual([{ kind: 'stalled' }]);
   expect(liveness.isDown(2)).toBe(false);
   // Late again and again: not put off for ever.
-  liveness.judge(5200);
+  liveness.checkTimeouts(5200);
   expect(liveness.isDown(2)).toBe(true);
 });
 
@@ -110,9 +110,9 @@ test('a node whose process has ended is down at once, told once, and back with i
   liveness.onProcessEnded(2);
   liveness.onProcessEnded(2);
   liveness.onProcessEnded(3); // never heard: nobody follows it
-  expect(liveness.takeNews()).toEqual([{ kind: 'process_ended', node: 2 }]);
+  expect(liveness.takeEvents()).toEqual([{ kind: 'process_ended', node: 2 }]);
   expect(liveness.isDown(2)).toBe(true);
-  liveness.hear(2, header(2), 100);
+  liveness.noteFrame(2, header(2), 100);
   expect(liveness.isDown(2)).toBe(false);
 });
 

@@ -315,7 +315,7 @@ test('E42 a replica that acknowledged entries before is not created again: its l
 
 test('E42 a suspect replica without its own id gives way to no other replica', () => {
   const node = new LifecycleUnderTest();
-  node.addMember(0, NO_CONFIGURATION, 'the record of its replica id is missing or damaged');
+  node.addMember(0, NO_CONFIGURATION, 'the replica id record is missing or corrupt');
   node.hear(2);
   expect(node.idHere()).toBe(0);
 });

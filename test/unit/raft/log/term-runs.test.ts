@@ -54,10 +54,10 @@ test('the conflict hint skips whole terms above the one asked for', () => {
 
 test('runs that could not be a log are refused', () => {
   expect(() => new TermRuns(10, 1, [{ index: 12, term: 2 }], 12)).toThrow('does not follow');
-  expect(() => new TermRuns(10, 3, [{ index: 11, term: 2 }], 11)).toThrow('behind one of term 3');
+  expect(() => new TermRuns(10, 3, [{ index: 11, term: 2 }], 11)).toThrow('term decreases from 3 to 2');
   expect(() => new TermRuns(10, 1, [], 11)).toThrow('0 term runs');
   expect(() => makeRuns().append(22, 7)).toThrow('does not follow 20');
-  expect(() => makeRuns().append(21, 6)).toThrow('behind one of term 7');
+  expect(() => makeRuns().append(21, 6)).toThrow('term decreases from 7 to 6');
 });
 
 test('runs answer as a plain list of terms does', () => {

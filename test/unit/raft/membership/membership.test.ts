@@ -72,7 +72,7 @@ test('a node has one vote: a replica is added by the same change that removes th
   const current = planned(makeConfiguration(IDS), { addLearners: [{ replica: 4, node: 2 }] });
   expect(planChange(current, { expectedVersion: 2, promote: [4] })).toEqual({
     ok: false,
-    problem: 'replica 4 would vote beside replica 2 on node 2: remove that one in the same change',
+    problem: 'replicas 4 and 2 would both be voters on node 2; remove replica 2 in the same change',
   });
   expect(planned(current, { promote: [4], remove: [2] }).voters).toEqual([1, 3, 4]);
   expect(planned(current, { promote: [4], demote: [2] }).voters).toEqual([1, 3, 4]);
@@ -83,7 +83,7 @@ test('E42 a new member can’t have an id that the group ever used', () => {
   const change = { expectedVersion: 1, addLearners: [{ replica: 7, node: 3 }] };
   expect(planChange(current, change)).toEqual({
     ok: false,
-    problem: 'replica id 7 was used: a new one is above 7',
+    problem: 'replica id 7 was already used; choose an id above 7',
   });
 });
 

@@ -5,7 +5,7 @@ test('the window is limited in messages', () => {
   const window = new Inflights(3, 1000);
   for (const index of [1, 2, 3]) window.add(index, 1);
   expect(window.full).toBe(true);
-  expect(() => window.add(4, 1)).toThrow('full window');
+  expect(() => window.add(4, 1)).toThrow('the window is full');
   window.freeTo(2);
   expect([window.full, window.count, window.bytes]).toEqual([false, 1, 1]);
 });

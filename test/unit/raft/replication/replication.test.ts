@@ -259,12 +259,12 @@ test('memory holds a bounded tail, and never drops what is not committed and dur
 });
 
 test('without eager commits a new commit index is sent with the next entries or heartbeat', () => {
-  for (const eagerCommitNews of [true, false]) {
-    const raft = makeSettledLeader({ eagerCommitNews });
+  for (const sendCommitEagerly of [true, false]) {
+    const raft = makeSettledLeader({ sendCommitEagerly });
     propose(raft, 'a');
     settle(raft);
     acknowledge(raft, 2);
-    expect(appendsTo(2, sent(raft)).length, String(eagerCommitNews)).toBe(eagerCommitNews ? 1 : 0);
+    expect(appendsTo(2, sent(raft)).length, String(sendCommitEagerly)).toBe(sendCommitEagerly ? 1 : 0);
     propose(raft, 'b');
     expect(appendsTo(2, sent(raft))[0]).toMatchObject({
       commit: raft.commit,

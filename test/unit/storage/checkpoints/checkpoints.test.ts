@@ -588,7 +588,7 @@ describe('checkpoints', () => {
     ask();
     first.suspend(); // while its write is under way
     far.settle();
-    expect(outcomes).toEqual([expect.stringContaining('replaced it'), expect.any(Number)]);
+    expect(outcomes).toEqual([expect.stringContaining('replaced by another transfer'), expect.any(Number)]);
     expect(outcomes[1]).toBeGreaterThan(1000);
   });
 

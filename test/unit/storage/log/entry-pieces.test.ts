@@ -79,7 +79,7 @@ it.each(['damaged', 'missing'])('R26 a %s piece is a damaged entry, and its spac
     expect(world.outcome((done) => log.fetch(1, 3, 5, 1000, done)).error?.code).toBe('DAMAGED_ENTRY');
   }
   const again = world.reopen();
-  expect(groupOf(again, 1)).toMatchObject({ lastIndex: 2, suspect: 'log entry 3 is missing or damaged' });
+  expect(groupOf(again, 1)).toMatchObject({ lastIndex: 2, suspect: 'log entry 3 is missing or corrupt' });
   expect(groupOf(again, 2).suspect).toBeNull();
   world.settle();
   expect(pieceCount(world)).toBe(0);

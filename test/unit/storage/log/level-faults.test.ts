@@ -93,7 +93,7 @@ describe('the log over LevelDB', () => {
     flip(filesOf(`${folder}/log/state`, /\.log$/)[0] as string);
     for (let i = 0; i < 2; i++) {
       const log = await open(folder);
-      expect(groupOf(log, 1).suspect).toMatch(/^log batch \d+ is missing or damaged/);
+      expect(groupOf(log, 1).suspect).toMatch(/^log batch \d+ is missing or corrupt/);
       expect(groupOf(log, 1).lastIndex).toBeLessThan(99);
       await close(log);
     }
@@ -104,7 +104,7 @@ describe('the log over LevelDB', () => {
     const files = filesOf(`${folder}/log/entries-000001`, /\.(log|ldb)$/);
     for (const file of files) if (readFileSync(file).includes('entry 5 ')) flip(file, 'entry 5 ');
     const log = await open(folder);
-    expect(groupOf(log, 1).suspect).toBe('log entry 1 is missing or damaged');
+    expect(groupOf(log, 1).suspect).toBe('log entry 1 is missing or corrupt');
     await close(log);
   });
 
@@ -112,7 +112,7 @@ describe('the log over LevelDB', () => {
     const folder = await makeLog();
     flip(`${folder}/log/journal`, 'entry 100 ');
     const log = await open(folder);
-    expect(groupOf(log, 1).suspect).toBe('log batch 101 is missing or damaged, but batch 101 was durable');
+    expect(groupOf(log, 1).suspect).toBe('log batch 101 is missing or corrupt, but batch 101 was durable');
     await close(log);
   });
 

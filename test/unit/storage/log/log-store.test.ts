@@ -39,7 +39,7 @@ describe('log store', () => {
     world.drain();
     log.removeGroup(1);
     expect(log.tombstoneOf(1)).toBe(replica);
-    expect(() => log.createGroup(1, replica, CONFIGURATION)).toThrow('never comes back');
+    expect(() => log.createGroup(1, replica, CONFIGURATION)).toThrow('cannot be recreated');
     world.flush(log);
     world.drain();
     expect(kindsOf(world, 1)).toEqual([RecordKind.tombstone]);
@@ -226,8 +226,8 @@ describe('log store', () => {
     expect(() => log.append(1, [makeEntry(7)])).toThrow(/append at 7/);
     expect(() => log.append(9, [makeEntry(1)])).toThrow(/no log/);
     expect(() => log.append(1, [makeEntry(6, 2), makeEntry(7, 1)])).toThrow(/7\/1/);
-    expect(() => log.truncatePrefix(1, 3, 1)).toThrow(/without a checkpoint/);
-    expect(() => log.createGroup(1, 11, CONFIGURATION)).toThrow(/can't take the place/);
+    expect(() => log.truncatePrefix(1, 3, 1)).toThrow(/not covered by a checkpoint/);
+    expect(() => log.createGroup(1, 11, CONFIGURATION)).toThrow(/cannot replace/);
   });
 
   it('keeps two checkpoints, and forgets one that is dropped', () => {

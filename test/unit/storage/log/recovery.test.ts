@@ -85,7 +85,7 @@ function makeDrainedNode(world: StorageWorld): { log: LogStore; generation: stri
 const isPack = (group: number, lastIndex: number) => (key: Uint8Array) =>
   key[7] === group && key[15] === lastIndex;
 const lossOf = (batch: number, durable: number): string =>
-  `log batch ${batch} is missing or damaged, but batch ${durable} was durable`;
+  `log batch ${batch} is missing or corrupt, but batch ${durable} was durable`;
 
 describe('what recovery concludes', () => {
   it('R1 killed at any moment while the folder is created: the next start continues, no replica is suspect', () => {
@@ -251,7 +251,7 @@ describe('what recovery concludes', () => {
     world.endLife('kill');
     world.disk.flipStoredValue(generation, isPack(1, 10));
     const again = world.open();
-    expect(suspects(again)).toEqual(['log entry 6 is missing or damaged', null]);
+    expect(suspects(again)).toEqual(['log entry 6 is missing or corrupt', null]);
     expect(groupOf(again, 1).lastIndex).toBe(5);
     expect(groupOf(again, 2).lastIndex).toBe(10);
     expect(world.counter('log_corrupt_records_total')).toBe(1);
@@ -261,7 +261,7 @@ describe('what recovery concludes', () => {
     world.flush(again);
     expect(groupOf(world.reopen(), 1)).toMatchObject({
       lastIndex: 6,
-      suspect: 'log entry 6 is missing or damaged',
+      suspect: 'log entry 6 is missing or corrupt',
     });
   });
 
@@ -295,7 +295,7 @@ describe('what recovery concludes', () => {
     });
 
     it('is found at the start if its pack has a later entry', () => {
-      expect(suspects(restartWithDamage(4).log)).toEqual(['log entry 5 is missing or damaged', null]);
+      expect(suspects(restartWithDamage(4).log)).toEqual(['log entry 5 is missing or corrupt', null]);
     });
 
     it.each<[string, (log: LogStore) => void]>([
@@ -320,16 +320,16 @@ describe('what recovery concludes', () => {
     drainAndKill(world);
     damageRecord(world, keyIs(1, RecordKind.hardState, 0));
     const again = world.open();
-    expect(suspects(again)).toEqual(['the hard state (term and vote) is missing or damaged', null]);
+    expect(suspects(again)).toEqual(['the hard state (term and vote) is missing or corrupt', null]);
     expect(groupOf(again, 1).hardState).toEqual({ term: 8, vote: 0, commit: 0 });
   });
 
   it('R11 any other record of a group is damaged: that replica is suspect, no other', () => {
     const rows: [number, string][] = [
-      [RecordKind.replica, 'the record of its replica id is missing or damaged'],
-      [RecordKind.configuration, 'the configuration is missing or damaged'],
-      [RecordKind.run, 'the record of the log entries from 1 on is damaged'],
-      [RecordKind.truncation, 'the truncation point is missing or damaged'],
+      [RecordKind.replica, 'the replica id record is missing or corrupt'],
+      [RecordKind.configuration, 'the configuration is missing or corrupt'],
+      [RecordKind.run, 'the record for the log entries starting at 1 is corrupt'],
+      [RecordKind.truncation, 'the truncation point is missing or corrupt'],
     ];
     for (const [kind, reason] of rows) {
       const world = new StorageWorld();
@@ -350,7 +350,7 @@ describe('what recovery concludes', () => {
     world.flush(log);
     world.drain();
     damageRecord(world, keyIs(1, RecordKind.replica, 0));
-    expect(suspects(world.open())).toEqual(['the record of its replica id is missing or damaged']);
+    expect(suspects(world.open())).toEqual(['the replica id record is missing or corrupt']);
     const again = world.reopen();
     again.removeGroup(1);
     world.flush(again);
@@ -366,8 +366,8 @@ describe('what recovery concludes', () => {
       batch.del(world.disk.storeKeys(generation).find(isPack(1, 5)) as Uint8Array),
     );
     expect(suspects(world.open())).toEqual([
-      'log entry 1 is missing or damaged',
-      'the term falls from 1 to 0 at log entry 11',
+      'log entry 1 is missing or corrupt',
+      'the term decreases from 1 to 0 at log entry 11',
     ]);
   });
 
@@ -378,7 +378,7 @@ describe('what recovery concludes', () => {
     world.flush(log);
     world.endLife('kill');
     world.do((done) => world.ports.files.removeFolder(generation, done));
-    expect(suspects(world.open())).toEqual(['log entry 1 is missing or damaged', null]);
+    expect(suspects(world.open())).toEqual(['log entry 1 is missing or corrupt', null]);
   });
 
   it('R13 the log ends before its commit index, or has a later term than the hard state: suspect', () => {
@@ -399,12 +399,12 @@ describe('what recovery concludes', () => {
     log.saveHardState(1, { term: 2 ** 53 - 1, vote: 3, commit: 9 });
     world.flush(log);
     const again = world.reopen('kill');
-    expect(suspects(again)).toEqual([expect.stringContaining('no election can have reached'), null]);
+    expect(suspects(again)).toEqual([expect.stringContaining('is implausibly far ahead'), null]);
     expect(groupOf(again, 1).hardState).toEqual({ term: 1, vote: 0, commit: 9 });
     // What it learns later is no reason to trust it again.
     again.saveHardState(1, { term: 2, vote: 0, commit: 9 });
     world.flush(again);
-    expect(suspects(world.reopen('kill'))[0]).toContain('no election can have reached');
+    expect(suspects(world.reopen('kill'))[0]).toContain('is implausibly far ahead');
   });
 
   it('R14 E58 no checkpoint reaches the truncation point: suspect; with one damaged pointer of two it is not', () => {
@@ -421,7 +421,9 @@ describe('what recovery concludes', () => {
     expect(groupOf(again, 1).checkpoints.map((pointer) => pointer.index)).toEqual([4]);
     world.endLife('kill');
     damageRecord(world, keyIs(1, RecordKind.checkpoint, 0));
-    expect(suspects(world.open())).toEqual(['the log begins after 4 and no checkpoint reaches that far']);
+    expect(suspects(world.open())).toEqual([
+      'the log begins after 4, but no checkpoint covers the entries before that',
+    ]);
   });
 
   it('R15 killed at any moment of an opening that finds a gap: the next one finds the suspects again', () => {
@@ -453,7 +455,7 @@ describe('what recovery concludes', () => {
     other.endLife('kill');
     other.disk.corruptFile(WATERMARK, 3);
     other.disk.corruptFile(WATERMARK, 4096 + 3);
-    expect(suspects(other.open())).toEqual(Array(2).fill('the watermark file is damaged'));
+    expect(suspects(other.open())).toEqual(Array(2).fill('the watermark file is corrupt'));
   });
 
   it('R16 the journal is missing or its header is damaged: every replica is suspect, wherever the opening is killed', () => {
@@ -466,7 +468,7 @@ describe('what recovery concludes', () => {
       world.startOpen(() => undefined);
       for (let i = 0; i < events; i++) world.loop.step();
       const log = world.reopen('kill');
-      expect(suspects(log)).toEqual(Array(2).fill('the journal file is missing or damaged'));
+      expect(suspects(log)).toEqual(Array(2).fill('the journal file is missing or corrupt'));
       // The new journal survives a power loss.
       log.createGroup(1, 99, CONFIGURATION);
       world.flush(log);
@@ -549,7 +551,7 @@ describe('what recovery concludes', () => {
     world.disk.flipStoreBit(STORE, 2, 1);
     for (let start = 0; start < 2; start++) {
       const again = world.reopen();
-      expect(suspects(again)).toEqual(Array(2).fill("records of the log's state are missing"));
+      expect(suspects(again)).toEqual(Array(2).fill("records are missing from the log's state store"));
       expect(groupOf(again, 1).hardState.commit).toBe(0);
     }
   });
@@ -581,7 +583,7 @@ describe('what recovery concludes', () => {
     const again = world.reopen();
     expect(again.recovered.groups.map((group) => group.group)).toEqual([2]);
     expect(again.recovered.tombstones.get(1)).toBe(11);
-    expect(() => again.createGroup(1, 11, CONFIGURATION)).toThrow(/never comes back/);
+    expect(() => again.createGroup(1, 11, CONFIGURATION)).toThrow(/cannot be recreated/);
   });
 
   it('R23 E62 a record under a damaged key may have been any replica’s, so every replica is suspect, once', () => {
@@ -600,7 +602,7 @@ describe('what recovery concludes', () => {
         batch.del(key);
       });
       const log = world.open();
-      expect(suspects(log)).toEqual(Array(3).fill("records of the log's state are missing"));
+      expect(suspects(log)).toEqual(Array(3).fill("records are missing from the log's state store"));
       for (let group = 1; group <= 3; group++) log.createGroup(group, 90 + group, CONFIGURATION);
       world.flush(log);
       world.settle();
@@ -711,7 +713,7 @@ describe('what recovery concludes', () => {
     const { generation } = makeDrainedNode(world);
     const [first, second] = world.disk.storeRecords(generation) as [StoreRecord, StoreRecord];
     tamper(world, generation, (batch) => batch.put(second.key, first.value));
-    expect(suspects(world.open())).toEqual([null, 'log entry 1 is missing or damaged']);
+    expect(suspects(world.open())).toEqual([null, 'log entry 1 is missing or corrupt']);
   });
 
   it('E67 two processes on one directory: the second one stops at once', () => {
