@@ -1,4 +1,4 @@
-/** `src/settings/flags/defaults.ts`: what the schema says of defaults, for a help that doesn't load the schema. */
+/** Generates `src/settings/flags/defaults.ts`, so that `--help` can show defaults without loading the schema. */
 import { nodeSettingsSchema, SETTING_NAMES } from '../../src/settings/index.js';
 
 export function flagDefaults(): string {
@@ -6,7 +6,7 @@ export function flagDefaults(): string {
   const lines = SETTING_NAMES.flatMap((name) => {
     let value: unknown = defaults;
     for (const part of name.split('.')) value = (value as Record<string, unknown>)[part];
-    const isPlain = typeof value === 'number' || (typeof value === 'string' && value !== '');
+    const isPlain = value === true || typeof value === 'number' || (typeof value === 'string' && value !== '');
     return isPlain ? [`  ${name.includes('.') ? `'${name}'` : name}: '${value}',`] : [];
   });
   return `/** Generated from the schema by \`npm run docs\`: the defaults that \`quorate server --help\` shows. */

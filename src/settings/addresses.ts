@@ -201,8 +201,7 @@ export function checkTls(settings: NodeSettings): string[] {
       if (text !== '' && text !== 'off')
         problems.push(`${name}: TLS needs a certificate; set tls.cert and tls.key`);
     } else if (own.clientAuth !== 'none' && own.ca === '') {
-      const why =
-        name === 'peer' ? 'connections between nodes use mutual TLS' : 'it verifies client certificates';
+      const why = name === 'peer' ? 'it uses mutual TLS between nodes' : 'it verifies client certificates';
       problems.push(`${name}: ${why}, so it needs the CA's certificate; set tls.ca`);
     }
   }

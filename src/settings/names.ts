@@ -51,9 +51,9 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   resp: everyday(
     'listeners',
     'LISTENER',
-    'Redis listener as HOST:PORT; can be repeated. Append ,routing=moved to redirect like Redis Cluster, ' +
-      ',transactions=fast to trade cross-shard atomicity for speed, ' +
-      ',advertise=HOST:PORT to set the address that clients use, or ,tls=off to disable TLS ' +
+    'Redis listener as HOST:PORT; can be repeated. Options follow after commas: routing=moved to redirect like Redis Cluster, ' +
+      'transactions=fast to trade cross-shard atomicity for speed, ' +
+      'advertise=HOST:PORT to set the address that clients use, and tls=off to disable TLS ' +
       '(default: the gRPC port - 221)',
   ),
   http: everyday(

@@ -172,7 +172,11 @@ export function defineBackup(backup: Command, { cluster, deps, setExitCode }: Co
       },
     )
     .argument('<TARGET>', TARGET_HELP)
-    .option('--every <DURATION>', 'create a backup now and then at this interval, until Ctrl-C', interval)
+    .option(
+      '--every <DURATION>',
+      'create a backup immediately and repeat at this interval, until Ctrl-C',
+      interval,
+    )
     .addOption(keepOption())
     .addOption(maxPauseOption())
     .addOption(rateOption(`${BACKUP_RATE / 2 ** 20}mb`))

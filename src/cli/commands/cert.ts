@@ -34,7 +34,7 @@ export function define(cert: Command, { deps }: CommandSetup): void {
   cert.addHelpText('after', HELP);
   const withOptions = (command: Command, days: number, ...examples: readonly string[]): Command =>
     withExamples(command, ...examples)
-      .option('--dir <DIR>', 'directory for the files; it also contains ca.crt and ca.key', 'certs')
+      .option('--dir <DIR>', 'directory for certificates and keys, including ca.crt and ca.key', 'certs')
       .option('--days <COUNT>', 'how long the certificate is valid', countBetween(1, DAYS_MAX), days)
       .option('--overwrite', 'overwrite existing files')
       .addHelpText('after', `\n${EXIT_HELP}`);

@@ -10,9 +10,9 @@ import { writeOut, type CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
 
 const HELP = `
-The reason that a key is missing comes from its shard's recent changes. The client that deleted it comes from each node's
-recent delete requests. Both histories are short. Seeing the client requires the quorate|trace permission, which the admin
-role has. So does seeing the tier of a key whose rule sets --max-disk. The command reads the key, which counts as an access.`;
+For a missing key, the command searches the shard's recent changes for the cause, and each node's recent delete requests for
+the client that deleted it. Both histories are short. You need the quorate|trace permission, which the admin role has, to see
+that client, or to see the tier of a key whose rule sets --max-disk. The command reads the key, which counts as an access.`;
 
 export function define(command: Command, { cluster }: CommandSetup): void {
   cluster

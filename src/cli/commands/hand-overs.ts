@@ -31,7 +31,7 @@ interface SplitFlags extends HandOverFlags {
 const COMMON_HELP = `
 Clients keep reading and writing while the keys are copied. Commands on the moving keys wait briefly at the end.
 Only one split, merge or slot move runs at a time. \`quorate plan\` shows, pauses and aborts it.
-With --dry-run, the exit code is 3 if the cluster would refuse the command. See docs/operations/scaling.md.`;
+With --dry-run, the exit code is 3 if the cluster would reject the command. See docs/operations/scaling.md.`;
 
 const SPLIT_HELP = `
 The shard keeps its lower slots, and a new shard gets the rest. If a script uses keys without declaring them, those keys

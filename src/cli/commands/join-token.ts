@@ -36,7 +36,7 @@ export function define(command: Command, { cluster }: CommandSetup): void {
         'quorate join-token --new-cluster --out join-token  # before `quorate init`',
       ],
     })
-    .option('--ttl <DURATION>', 'time until the token expires: 10m, 24h (default: 1h)', validMs)
+    .option('--ttl <DURATION>', 'time until the token expires, such as 10m or 24h (default: 1h)', validMs)
     .option('--new-cluster', 'create the token offline, for the initial servers of a new cluster to share')
     .option('--out <FILE>', 'write the token to a file that only you can read, instead of standard output')
     .addHelpText('after', HELP);

@@ -207,7 +207,7 @@ interface DelOptions {
 
 const DEL_HELP = `
 Deleting a missing key is not an error. Exits with 1 if the key's version differs from --if-version.
-A prefix is not a pattern, so * matches only a literal *. Keys written while the command runs may not be deleted.`;
+A prefix is not a pattern, so * matches only a literal *. Keys written while the command runs might not be deleted.`;
 
 /** `quorate del`: deletes the named keys, or all keys with a prefix after a confirmation. */
 export function defineDel(command: Command, { cluster }: CommandSetup): void {

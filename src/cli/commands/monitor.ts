@@ -132,7 +132,7 @@ const CLIENTS_HEADER = [
 ];
 const CLIENTS_HELP = `
 waiting: commands that haven't been answered yet. last: the most recent command.
-For gRPC and HTTP clients, only the first five columns are available.`;
+For gRPC and HTTP clients, only the first five columns and the name are available.`;
 
 /** `quorate clients`: lists the client connections on all nodes. */
 export function defineClients(clients: Command, { cluster }: CommandSetup): void {

@@ -60,7 +60,7 @@ export function define(server: Command, { deps, setExitCode }: CommandSetup): vo
 /** Values stay strings, because settings/ parses flags, environment variables and the file by the same rules. */
 function optionOf(name: SettingName): Option {
   const { kind, argument, help } = SETTINGS[name];
-  if (kind === 'boolean') return new Option(`--${flagOf(name)} [${argument}]`, help).preset('true');
+  if (kind === 'boolean') return new Option(`--${flagOf(name)} [${argument}]`, withDefault(name, help));
   const option = new Option(`--${flagOf(name)} <${argument}>`, withDefault(name, help));
   if (kind !== 'listeners') return option;
   return option.argParser((text: string, before: string | undefined) =>

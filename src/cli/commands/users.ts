@@ -94,7 +94,7 @@ function withUserOptions(command: Command): Command {
   return withRightOptions(command)
     .option(
       '--subject <SUBJECT>',
-      'let certificates with this subject log in as the user, such as CN=alice',
+      'a certificate subject that logs in as this user, such as CN=alice',
       repeated,
     )
     .option('--max-connections <COUNT>', 'maximum connections per node; 0 means no limit')

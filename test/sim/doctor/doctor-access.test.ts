@@ -37,7 +37,7 @@ test('finding audit_lost: once the folder is writable, the trail tells of the ga
   const change = `quorate config reset rebalance --endpoint ${world.three[0].settings.grpc}`;
   auditFiles.error = new Error('permission denied');
   expect((await world.type(change)).code).toBe(0);
-  expect((await world.find('audit_lost')).what).toMatch(/^node 1 has lost .*: 1$/);
+  expect((await world.find('audit_lost')).what).toMatch(/^node 1 has lost 1 audit trail line since startup$/);
   auditFiles.error = null;
   await world.type(change);
   expect(auditFiles.lines.admin.slice(-2)).toMatchObject([

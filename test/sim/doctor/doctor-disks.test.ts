@@ -62,7 +62,7 @@ test('finding disk_failing: another node comes, the one with the disk is emptied
   world.until('joined', 20_000, () => (world.cluster.ready ? null : 'not yet'));
   await world.follow(finding);
   const empty = await world.find('disk_failing');
-  expect(empty.next).toMatch(/^it is empty/);
+  expect(empty.next).toMatch(/^it has been drained/);
   await world.follow(empty);
   await world.untilGone('disk_failing', 'node_away');
 });
@@ -107,7 +107,7 @@ test('finding log_not_synced: the node is started with --log-sync true', async (
   const [, second] = world.three;
   const { log } = second.settings;
   world.restart(second, { log: { ...log, sync: false } });
-  expect((await world.find('log_not_synced')).next).toBe('start it with --log-sync true');
+  expect((await world.find('log_not_synced')).next).toBe('restart it with --log-sync true');
   world.restart(second, { log: { ...log, sync: true } });
   await world.untilGone();
 });

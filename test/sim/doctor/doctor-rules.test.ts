@@ -57,7 +57,7 @@ test('mistakes are named', async () => {
     'set a --ttl 1s': 'expected a prefix followed by a single *',
     'set a*b* --ttl 1s': 'expected a prefix followed by a single *',
     'set a*': 'a rule needs one or more of',
-    'set a* --ttl 30': 'ttl: expected a time with a unit',
+    'set a* --ttl 30': 'ttl: expected a duration with a unit',
     'set a* --max-memory much': 'max-memory: expected a size',
     'set a* --evict all': 'evict: expected never, lfu, lru, volatile',
     'remove a*': 'there is no rule for "a*"',

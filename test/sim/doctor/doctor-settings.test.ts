@@ -52,7 +52,7 @@ test('finding keys_evicted: whoever needs every key has writes refused instead',
   const finding = await world.find('keys_evicted');
   expect(finding).toMatchObject({
     severity: 'notice',
-    what: expect.stringMatching(/\d+ keys went/) as string,
+    what: expect.stringMatching(/\d+ keys evicted/) as string,
   });
   await world.follow(finding);
   expect(fill(world, 200)).toBeGreaterThan(50);

@@ -126,7 +126,7 @@ describe('the folder', () => {
     writeFileSync(file, '{');
     expect(inspectFolder(folder)).toMatchObject({
       kind: 'foreign',
-      problem: expect.stringContaining('damaged'),
+      problem: expect.stringContaining('corrupt'),
     });
     writeFileSync(file, '{"format":2}');
     expect(inspectFolder(folder)).toMatchObject({

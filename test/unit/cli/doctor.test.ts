@@ -159,8 +159,8 @@ describe('the cluster', () => {
       'wrong: plan 7 (drain) is paused and waiting for an administrator | quorate plan resume 7',
       'notice: node 3 is drained | quorate node undrain 3 | quorate node remove 3',
       'notice: the cluster is at version 3, but some nodes support version 4 | quorate upgrade status',
-      'notice: 3 replicas , but the cluster has only 2 nodes',
-      'notice: replicas of a node that stays down are not rebuilt elsewhere | quorate config reset repair.afterMs',
+      'notice: each shard should have 3 replicas, but the cluster has only 2 nodes',
+      'notice: automatic repair is off, so the replicas of a node that stays down are not rebuilt elsewhere | quorate config reset repair.afterMs',
       'notice: automatic rebalancing is off, so replicas are not moved to even out the load | quorate rebalance',
     ]);
   });
@@ -207,11 +207,11 @@ describe('a node', () => {
   it.each([
     [
       'quorate_disk_free_bytes -950',
-      'wrong: node 2 is rejecting writes: 50 B of disk space is free, and it reserves 100 B',
+      'wrong: node 2 is rejecting writes: only 50 B of disk space is free, and it reserves 100 B',
     ],
     [
       'quorate_disk_free_bytes -850',
-      'wrong: node 2: 150 B of disk space is free; it rejects writes below 100 B',
+      'wrong: node 2: only 150 B of disk space is free; it rejects writes below 100 B',
     ],
     [
       'quorate_log_corrupt_records_total 1',

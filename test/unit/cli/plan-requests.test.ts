@@ -172,7 +172,7 @@ describe('a plan that is followed', () => {
   it('says so when what is left on a node has nowhere to go', async () => {
     const full = makePlan(7, { moves: [{ ...half, phase: 'done' }] });
     const { err } = await runCommand(['rebalance', '--timeout', '30s'], planned(full));
-    expect(err.split('\n')[0]).not.toContain('nowhere');
+    expect(err.split('\n')[0]).not.toContain('no node can take');
     expect(err).toContain(
       '1 of 1 move, 50.0 MiB of 100.0 MiB, no node can take the remaining replicas of node 1 yet',
     );

@@ -83,7 +83,7 @@ describe('help', () => {
   });
 
   it('is named behind a usage error, of the command that was meant', async () => {
-    expect((await run(['node', 'drain'])).err).toContain('next: `quorate node drain --help`');
+    expect((await run(['node', 'drain'])).err).toContain('next: run `quorate node drain --help`');
     expect((await run(['sevrer'])).err).toContain('next: `quorate --help`');
   });
 

@@ -40,7 +40,7 @@ it.each(['verify', 'checkpoint'])(
       'shard 1 of 3\nshard 2 of 3, 20 s left\nshard 3 of 3, 10 s left\n',
     );
     expect((await run(`shard ${command} all`, 100)).err).toBe('');
-    expect((await run(`shard ${command} 2`, 10_000)).err).toBe('waiting for the replicas ( 1 s\n');
+    expect((await run(`shard ${command} 2`, 10_000)).err).toBe('waiting for the replicas (1 s so far)\n');
     expect((await run(`shard ${command} all --json`, 10_000)).err).toBe('');
   },
 );
@@ -101,5 +101,5 @@ it('a terminal gets one line that is written over, and is gone before an answer 
   shown.length = 0;
   const showProgress = (line: string): void => void shown.push(line);
   await run('shard checkpoint 2', 2_500, { columns: 80, showProgress });
-  expect(shown).toEqual([1, 2].map((s) => `waiting for the replicas ( ${s} s`).concat(''));
+  expect(shown).toEqual([1, 2].map((s) => `waiting for the replicas (${s} s so far)`).concat(''));
 });

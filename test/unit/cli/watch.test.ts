@@ -39,7 +39,7 @@ describe('--watch', () => {
       { hasReader: readerOf(3) },
     );
     expect([code, out]).toEqual([0, '']);
-    expect(drawn).toEqual([['no plans'], ['no answer: gone', 'no plans'], ['no plans']]);
+    expect(drawn).toEqual([['no plans'], ['no response: gone', 'no plans'], ['no plans']]);
   });
 
   it('fails at once when the first look does', async () => {
@@ -71,7 +71,7 @@ describe('Ctrl-C', () => {
     const { code, err } = await runCommand(['shard', command, '5'], deaf, { onInterrupt });
     expect(code).toBe(4);
     expect(err).toContain(what);
-    expect(err).toContain(`next: \`quorate shard ${command} 5\``);
+    expect(err).toContain(`next: run \`quorate shard ${command} 5\``);
     expect(isForgotten).toBe(true);
   });
 });
@@ -90,7 +90,7 @@ describe('Ctrl-C while the cluster is asked to change something', () => {
     const command = [...words.split(' '), '--endpoint', 'a:1'];
     const { code, err } = await runCommand(command, deaf, { onInterrupt });
     expect([code, err]).toEqual([4, expect.stringContaining(what)]);
-    expect(err).toContain('next: `quorate status --endpoint a:1`');
+    expect(err).toMatch(/next: (run )?`quorate status --endpoint a:1`/);
   });
 });
 
@@ -109,7 +109,7 @@ describe('an endpoint', () => {
       makeCluster({ clusterId: looks++ === 0 ? 'c1' : 'c2', plans: [makePlan(7)] }),
     );
     const { code, err } = await runCommand(['plan', 'show', '7', '--wait', '--endpoint', 'a:1'], control);
-    expect([code, err]).toEqual([3, expect.stringContaining('a:1 belongs to cluster c2 now')]);
+    expect([code, err]).toEqual([3, expect.stringContaining('a:1 now belongs to cluster c2')]);
   });
 });
 
@@ -129,8 +129,8 @@ describe('a narrow terminal', () => {
     await runCommand(['status', '--watch'], new FakeCluster(() => cluster), tty, {
       hasReader: readerOf(1),
     });
-    expect(drawn).toContain('! node 3 (n3:1) does not');
-    expect(drawn).toContain('  answer; it has 2 replicas');
+    expect(drawn).toContain('! node 3 (n3:1) is not');
+    expect(drawn).toContain('  responding; it has 2');
     expect(Math.max(...drawn.map((line) => line.length))).toBeLessThanOrEqual(30);
   });
 });
@@ -146,7 +146,7 @@ describe('several endpoints', () => {
     const asked = control();
     const { code, err } = await runCommand(['node', 'undrain', '1', '--endpoint', 'c:1,a:1,b:1'], asked);
     expect(code).toBe(3);
-    expect(err).toContain('different clusters: a:1 of c1, b:1 of c2');
+    expect(err).toContain('different clusters: a:1 in c1, b:1 in c2');
     expect(asked.planRequests).toEqual([]);
   });
 
@@ -184,7 +184,7 @@ describe('top', () => {
     const lines = describeLoads([1, 2], [load]).map((line) => line.slice(0, 40));
     expect(lines[0]).toMatch(/^node +ops\/s +p99 +leads +lag/);
     expect(lines[1]).toMatch(/^1 +123456 +10 ms +2 +9/);
-    expect(lines[2]).toMatch(/^2 +silent/);
+    expect(lines[2]).toMatch(/^2 +no response/);
   });
 
   it('prints a look a second', async () => {

@@ -60,7 +60,7 @@ describe('settings of the cluster', () => {
     [
       'colour',
       '1',
-      'there is no cluster setting "colour": there are eviction.policy, memory.max, memory.maxItems',
+      'there is no cluster setting "colour": the settings are eviction.policy, memory.max, memory.maxItems',
     ],
     ['replica', '1', 'there is no cluster setting "replica": did you mean replicas?'],
   ])('%s = %s is refused, and it is said what is accepted', (name, value, words) => {

@@ -130,7 +130,7 @@ describe('storing', () => {
     expect(problems({ stored: '{"format":9,"settings":{}}' })).toMatch(
       /data\/settings\.json: format 9 .*newer/,
     );
-    expect(problems({ stored: '{' })).toMatch(/data\/settings\.json: damaged/);
+    expect(problems({ stored: '{' })).toMatch(/data\/settings\.json: corrupt/);
   });
 });
 
@@ -209,7 +209,7 @@ describe('RESP listeners', () => {
     ['127.0.0.1:1,routing=direct', 'expected routing=forward or routing=moved, not "direct"'],
     ['127.0.0.1:1,routes=moved', 'unknown option "routes=moved"'],
     ['127.0.0.1:1,moved', 'unknown option "moved"'],
-    ['127.0.0.1:1,routing=moved,routing=moved', 'expected routing once'],
+    ['127.0.0.1:1,routing=moved,routing=moved', 'expected routing only once'],
     ['127.0.0.1:1,advertise=nowhere', 'advertise: expected HOST:PORT'],
     ['127.0.0.1:1,advertise=a:0', 'advertise: expected a port from 1'],
     ['127.0.0.1:70000', 'expected a port from 0 to 65535'],
@@ -217,8 +217,8 @@ describe('RESP listeners', () => {
     ['127.0.0.1:1,transactions=loose', 'expected transactions=atomic or transactions=fast, not "loose"'],
     ['127.0.0.1:1,transactions=strict', 'atomic across shards by default; remove the option'],
     [' ', 'expected HOST:PORT[,routing=forward|moved][,transactions=atomic|fast][,advertise=HOST:PORT]'],
-    ['127.0.0.1:1 127.0.0.1:1,routing=moved', '127.0.0.1:1 is used by resp already'],
-    ['127.0.0.1:7600', '127.0.0.1:7600 is used by grpc already'],
+    ['127.0.0.1:1 127.0.0.1:1,routing=moved', '127.0.0.1:1 is already used by resp'],
+    ['127.0.0.1:7600', '127.0.0.1:7600 is already used by grpc'],
     ['127.0.0.1:1,advertise=0.0.0.0:1', 'a host in advertise= that other machines can reach'],
     [Array.from({ length: 17 }, (_, i) => `127.0.0.1:${i + 1}`).join(' '), 'at most 16 listeners'],
   ])('given as %s are refused with what is accepted', (text, problem) => {
@@ -427,7 +427,7 @@ resp: '127.0.0.1:1 127.0.0.1:2,tls=off 127.0.0.1:3,routing=moved,tls=required,cl
 
   it.each([
     ['tls: { cert: n.crt }', 'tls: expected both tls.cert and tls.key'],
-    ['tls: { cert: n.crt, key: n.key }', 'peer: connections between nodes use mutual TLS, and needs'],
+    ['tls: { cert: n.crt, key: n.key }', 'peer: it uses mutual TLS between nodes, so it needs'],
     ['tls: { http: required }', 'http: TLS needs a certificate'],
     [
       `tls: { ${FILES}, grpc: maybe }`,

@@ -41,5 +41,5 @@ test('E124 recover-meta shows what is lost, and changes something only after a c
 
   const again = await run(['--yes'], true);
   expect([again.code, again.calls]).toEqual([0, [['./n2', true]]]);
-  expect(again.out).toContain('start it');
+  expect(again.out).toContain('start the node');
 });

@@ -62,9 +62,9 @@ describe('upgrade status', () => {
     expect(asked).toEqual([{ address: 'h:9', action: 'status', deadlineMs: 3000 }]);
     expect(out.split('\n')).toEqual([
       'version 1 is active',
-      '  node 1  h:7601  knows 1 to 2',
-      '  node 2  h:7602  knows 1',
-      '  node 3  h:7603  knows 1 to 2',
+      '  node 1  h:7601  supports 1 to 2',
+      '  node 2  h:7602  supports 1',
+      '  node 3  h:7603  supports 1 to 2',
       'version 2 is waiting for node 2: restart it with the newer build',
       '',
     ]);

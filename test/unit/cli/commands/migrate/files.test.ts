@@ -235,8 +235,8 @@ describe('an export', () => {
 
   it.each([
     ['{"format":"quorate-export","version":2}', 'line 1 has version 2, but this build supports version 1'],
-    ['{"key":"a","value":"1"}\n{"key":"b"}', 'line 2 must have either a string in " value'],
-    ['{"key":"a","valueBase64":"?"}', 'Base64 as valueBase64'],
+    ['{"key":"a","value":"1"}\n{"key":"b"}', 'line 2 must have either a string in "value"'],
+    ['{"key":"a","valueBase64":"?"}', 'Base64 in "valueBase64"'],
     ['{"key":"a","value":"1","ttl":5}', 'the unknown field "ttl"'],
     ['{"key":"a","type":"json","elements":["1"]}', 'must have a "type" of list, hash, set, zset or stream'],
     ['{"key":"a","type":"list","elements":[]}', 'must have a non-empty array in "elements"'],
