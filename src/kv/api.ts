@@ -34,7 +34,7 @@ export interface KvOptions {
   readonly limits?: Partial<ShardLimits>;
   /** How much of the change feed is kept; not part of the state. Default: `DEFAULT_FEED`. */
   readonly feed?: FeedLimits;
-  /** Runs scripts, on all replicas alike. Every node has it; tests without scripts need none. */
+  /** Runs scripts identically on all replicas. Nodes always set it; tests without scripts can omit it. */
   readonly scripts?: ScriptRunner;
   /** Where cold items are kept; not part of the state. Default: in memory. */
   readonly cold?: ColdTierDeps;
@@ -143,7 +143,7 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly unsettledPops: ReadonlyMap<number, SessionPops>;
   /** See `encodeRuleCommand` in kv/requests/rule-commands.ts. */
   encodeRuleCommand(rule: Rule, out: ByteWriter): boolean;
-  /** Chooses the items to evict; null without a budget, or if neither the policy nor a rule lets any go. */
+  /** Chooses the items to evict. Null if there is no budget, or if neither the policy nor any rule allows eviction. */
   readonly evictor: Evictor | null;
   /** Writes the command that frees the memory of items which the evictor has chosen. */
   encodeEviction(items: readonly ItemRef[], out: ByteWriter): void;
@@ -184,8 +184,8 @@ export interface Kv extends StateMachine, ValueLengths {
   /** Compacts the table by at most `itemsMax` items, to give memory back; false when there was nothing to do. */
   maintain(itemsMax: number): boolean;
   /**
-   * Empties the table and ends its frozen views. This is needed because all tables share their memory. A snapshot that is
-   * being read then reports that it is incomplete.
+   * Empties the table and releases its frozen views, which is necessary because all tables share memory. A snapshot
+   * that is still being read then reports that it is incomplete.
    */
   close(): void;
   /** `maintain` has begun to compact this table, and has not finished. */

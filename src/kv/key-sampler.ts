@@ -527,7 +527,10 @@ class KeyFates {
     this.fates[slot] = Fate.unknown;
   }
 
-  /** Why the key is absent; null if that is not known. An expiry explains one miss, since clients may poll a key that is over. */
+  /**
+   * Returns why the key is missing, or null if unknown. An expiry explains only one miss, because clients may keep
+   * polling an expired key.
+   */
   explainMiss(hash: number, nowMs: number): MissCause | null {
     const slot = slotOf(hash);
     const fate = this.hashes[slot] === hash ? this.fates[slot] : Fate.unknown;
@@ -556,7 +559,7 @@ class KeyFates {
     this.blockBytes[block % BLOCKS] = (this.blockBytes[block % BLOCKS] as number) + bytes;
   }
 
-  /** The key is taken to be in the middle of its block. */
+  /** Assumes that the key is in the middle of its block. */
   private bytesSince(block: number): number {
     const { newestBlock, blockBytes } = this;
     if (newestBlock - block >= BLOCKS) return Infinity;

@@ -1,13 +1,13 @@
 /**
- * One shard's state machine. `apply` is a pure and total function of (state, entry): it asks no clock and no random
- * numbers, and no bytes make it throw. A command that it can't read gets the result `malformed`, and changes nothing.
+ * One shard's state machine. `apply` is a pure, total function of (state, entry): it never reads a clock or a random
+ * source, and no input makes it throw. A command that can't be decoded returns `malformed` and changes nothing.
  *
- * One exception: a `raiseVersion` command, or a snapshot, of a cluster version that this build doesn't know throws
- * `UnknownVersionError`, and the node stops. So it does when a cold item can't be read from its disk. Any other
- * exception is a bug, and halts the replica (docs/decisions/0073-apply-failures.md).
+ * There are two exceptions, and both stop the node. A `raiseVersion` command or a snapshot with a cluster version that
+ * this build doesn't support throws `UnknownVersionError`, and reading a cold item from disk can fail. Any other
+ * exception is a bug and halts the replica (docs/decisions/0073-apply-failures.md).
  *
- * `valueBytesMax` and `skippedIn` are the only options that `apply` depends on without them being part of the state. They
- * must be the same on every replica, for ever, because a log is applied again after a restart.
+ * `valueBytesMax` and `skippedIn` are the only options that affect `apply` but aren't part of the state. They must
+ * always be the same on every replica, because the log is replayed after a restart.
  */
 import {
   assert,

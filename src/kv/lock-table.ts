@@ -1,15 +1,15 @@
 /** Locks on the keys of one shard (docs/decisions/0116-transactions-across-shards.md). */
 
-/** People are shown this much of a locked key. */
+/** The most bytes of a locked key's name that are shown to users. */
 export const LOCKED_KEY_NAME_BYTES_MAX = 128;
 
 /** The keys that a request uses, or that a transaction has locked. */
 export interface LockSet {
   /** See `lockOf`. */
   readonly locks: readonly number[];
-  /** It uses every key, including those that don't exist. */
+  /** Whether the set covers every key, including keys that don't exist. */
   readonly isWholeShard: boolean;
-  /** Its locks are shared with other reads. */
+  /** Whether the locks are read locks, which other reads can share. */
   readonly isRead: boolean;
 }
 
@@ -18,7 +18,7 @@ export function lockOf(hash: number): number {
   return hash & 0x3fffffff;
 }
 
-/** The request has met a lock. Like `Refusal`, it has no stack trace. Scripts can't catch it. */
+/** Thrown when a request needs a locked key. Like `Refusal`, it has no stack trace. Scripts can't catch it. */
 export class LockConflict {}
 export const LOCK_CONFLICT = new LockConflict();
 
@@ -68,7 +68,7 @@ export class LockTable {
     return blocks((this.holders.get(lock) ?? 0) + this.wholeShardHolders, isRead);
   }
 
-  /** `own` is in the table, and doesn't count. */
+  /** Ignores `own`, the caller's lock set, which must already be in the table. */
   blocksWholeShard(isRead: boolean, own: LockSet | null = null): boolean {
     return blocks(this.allHolders - (own === null ? 0 : weightOf(own)), isRead);
   }
