@@ -34,9 +34,11 @@ export function metricsCatalog(root = path.resolve(import.meta.dirname, '..', '.
     .map((file) => readFileSync(path.join(folder, file), 'utf8'))
     .filter((text) => /metrics|registry|_HELP/i.test(text))
     .map((text, i) => ts.createSourceFile(`${i}.ts`, text, ts.ScriptTarget.Latest, true));
-  const texts = new Map(sources.flatMap(constantTexts));
+  const allTexts = sources.flatMap(constantTexts);
   const found = new Map<string, CatalogedMetric>();
   for (const source of sources) {
+    // A file's own constants win over constants with the same name in other files.
+    const texts = new Map([...allTexts, ...constantTexts(source)]);
     for (const metric of registeredIn(source, texts)) {
       const before = found.get(metric.name);
       const labels = [...new Set([...(before?.labels ?? []), ...metric.labels])];
