@@ -70,10 +70,12 @@ test('finding ttl_short, prefix_misses: a longer time to live halves the misses'
 
   expect(world.ask(['MEMORY', 'DOCTOR']).join()).toContain("quorate rules set 'page:*' --ttl 8s");
   world.ask(['ACL', 'SETUSER', 'eve', 'on', '>pw', '+quorate|metrics', '+quorate|status', '+memory']);
-  expect(world.ask(['AUTH', 'eve', 'pw'], ['MEMORY', 'DOCTOR']).join()).toMatch(/^(?!.*page:).*may not read/);
+  expect(world.ask(['AUTH', 'eve', 'pw'], ['MEMORY', 'DOCTOR']).join()).toMatch(
+    /^(?!.*page:).*don't have permission to read/,
+  );
   vi.stubEnv('QUORATE_USER', 'eve');
   vi.stubEnv('QUORATE_PASSWORD', 'pw');
-  expect((await world.find('ttl_short')).what).toMatch(/^a prefix that you may not read: /);
+  expect((await world.find('ttl_short')).what).toMatch(/^a prefix that you don't have permission to read: /);
   expect(JSON.stringify(await world.examine())).not.toContain('page:');
   vi.unstubAllEnvs();
 

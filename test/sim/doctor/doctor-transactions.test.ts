@@ -92,7 +92,7 @@ test('finding prefix_conflicts: the prefix with most lock conflicts is placed, a
   expect(stuck).toEqual([]);
   expect(contended).toMatchObject([{ key: new Uint8Array(Buffer.from(first)), shard: 1, conflicts }]);
   const finding = await world.find('prefix_conflicts');
-  expect(finding.what).toMatch(/^stock:\*: about \d+ commands .* 100 % of all/);
+  expect(finding.what).toMatch(/^stock:\*: in the last \w+, about \d+ commands .* 100 % of all/);
   logIn(world, 'eve', '~other:*');
   expect(JSON.stringify(await world.find('prefix_conflicts'))).not.toContain('stock');
   vi.unstubAllEnvs();

@@ -53,7 +53,7 @@ test('E124 a shard that lost its majority is recovered from the replica that is 
   expect(world.manage({ ...recover, replica: others[0]?.replica ?? 0 })).toMatch(/isn't responding/);
   const looked = world.manage(recover, true) as ManageResponse;
   expect(looked.plan).toMatchObject({ id: 0, kind: 'recover' });
-  expect(looked.losses?.join('\n')).toMatch(/isn't responding[^]*acknowledged after entry \d+ of shard 1/);
+  expect(looked.losses?.join('\n')).toMatch(/not responding[^]*acknowledged after entry \d+ of shard 1/);
 
   const begun = world.manage(recover) as ManageResponse;
   expect(begun.plan).toMatchObject({ kind: 'recover', state: 'running' });
@@ -113,7 +113,7 @@ test('E124 a cluster of which one node is left is brought back, group 0 first, a
   for (const machine of [last, ...others]) world.cluster.crash(machine, 'power');
   world.cluster.start(others[0] as Machine);
   world.run(2_000);
-  expect(recoverMetaOf(world, last)).toMatch(/has a majority once node \d is started/);
+  expect(recoverMetaOf(world, last)).toMatch(/will have a majority once node \d is started/);
   world.cluster.leaveOut(others[0] as Machine);
   const looked = recoverMetaOf(world, last, true) as MetaRecovery;
   expect(looked.losses.join('\n')).toMatch(/after entry \d+ of the meta group are lost/);

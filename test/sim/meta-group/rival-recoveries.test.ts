@@ -49,7 +49,7 @@ test('E140 of two recoveries that could not know of each other one gives way, an
         .filter((lines) => lines.includes('this node is discarding its version'));
     world.until('told', 20_000, () => (lost().length > 0 ? null : 'nobody gave way'));
     expect(lost()).toHaveLength(1);
-    expect(lost()[0]).toMatch(/repair.afterMs was [78]00000 and is [78]00000/);
+    expect(lost()[0]).toMatch(/repair.afterMs was [78]00000 and is now [78]00000/);
     // And the three of them make up one meta group again.
     world.settle(({ shards }) => shards.find(({ id }) => id === 0)?.replicas.length === 3);
     expect(world.cluster.failure).toBeNull();
@@ -62,5 +62,5 @@ test('E140 a second recovery is refused while the first one answers, from any no
   for (const machine of [one, two, three]) world.cluster.crash(machine, 'power');
   expect(recoverMetaOf(world, one)).toMatchObject({ isAlone: false });
   startAlone(world, one, '700s');
-  expect(recoverMetaOf(world, two)).toMatch(/the meta group has a majority.*replica \d+ on node/);
+  expect(recoverMetaOf(world, two)).toMatch(/the meta group will have a majority.*replica \d+ on node/);
 });

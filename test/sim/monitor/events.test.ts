@@ -77,10 +77,10 @@ test('starts, ends, settings, moves, checkpoints, full disks and alerts are list
   world.run(30_000);
   expect(await textsOf(world, 'alert', 'alert_over')).toEqual([
     'QuorateCertificateExpiring on node 3: a certificate expires within two weeks',
-    'QuorateCertificateExpiring on node 3 is over',
+    'QuorateCertificateExpiring on node 3 is resolved',
   ]);
   expect((await textsOf(world, 'node_joined', 'plan_begun', 'move', 'plan_state')).join('\n')).toMatch(
-    /^node 4 joined.*plan \d \(rebalance\) began.*shard \d moved from node \d to node 4.*\(rebalance\) is done/s,
+    /^node 4 joined.*plan \d \(rebalance\) started.*shard \d moved from node \d to node 4.*\(rebalance\) is done/s,
   );
   // The new node has no replica of the meta group.
   const { events } = await eventsAt(world, world.machineOf(4));

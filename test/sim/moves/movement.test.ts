@@ -38,7 +38,7 @@ test('a node is drained and removed under load; the last ones that are needed st
   const drained = world.settle(({ nodes }) => nodes[1]?.state === 'drained');
   expect(replicasOf(drained)[1]).toBe(0);
   expect(world.manage({ action: 'remove', node: 3 })).toMatch(
-    /without node 3 there would be 2 nodes for 3 replicas/,
+    /without node 3, there would be 2 nodes for 3 replicas/,
   );
   expect(world.manage({ action: 'undrain', node: 2 })).toMatchObject({ problems: [] });
   expect(world.look()?.nodes[1]?.state).toBe('up');
@@ -86,7 +86,7 @@ test('a shard is moved by hand, and what can not be is refused by name', () => {
   const [from] = shard?.replicas ?? [];
   const to = [1, 2, 3, 4].find((node) => shard?.replicas.every((replica) => replica.node !== node)) ?? 0;
   const move = { action: 'migrate', group: 1, from: from?.node ?? 0, to } as const;
-  expect(world.manage({ ...move, to: move.from })).toMatch(/has a replica of shard 1 already/);
+  expect(world.manage({ ...move, to: move.from })).toMatch(/already has a replica of shard 1/);
   expect(world.manage({ ...move, group: 99 })).toMatch(
     /there is no shard 99; the cluster's shards are 1 to 4/,
   );

@@ -73,7 +73,7 @@ test('a prefix inside a placed prefix is reported in the shard that has its keys
   expect(await world.json('place prefix app:old:')).toMatchObject({ shard: 3, changed: false });
   expect(await world.json('place prefix app:new:')).toMatchObject({ shard: 3, changed: true });
   const refused = await world.quorate('place prefix app:other: --shard 4');
-  expect(refused.err).toContain('prefix app: is placed in shard 3');
+  expect(refused.err).toContain('prefix app: already includes these keys and is placed in shard 3');
   world.fill('app:new:', 10, 10);
   expect(await world.json('place remove prefix app:')).toMatchObject({ changed: true });
 });

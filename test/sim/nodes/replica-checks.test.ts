@@ -78,7 +78,7 @@ test('a bit flips at a follower of a sleeping shard: it is fenced and rebuilt', 
   const [follower] = followersOf(world);
   flipValueBit(tableOf(follower), 'item-17');
   expectRebuilt(world, [follower]);
-  expect(follower.log.tail().join('\n')).toContain('not what was written there');
+  expect(follower.log.tail().join('\n')).toContain('its data in memory is corrupt');
 });
 
 test('a bit flips at the leader while clients write: it gives way, and no write is lost', () => {
