@@ -98,7 +98,7 @@ it('a folder of a later format is refused with an error code, whatever else its 
   const folder = new Folder();
   for (const text of ['quorate format 9\n', 'quorate format 77\nsomething\nnew']) {
     folder.write(text);
-    expect(folder.check()).toMatch(/^NEWER_FORMAT: .*format 8: use a newer version/);
+    expect(folder.check()).toMatch(/^NEWER_FORMAT: .*format 8; use a newer version/);
   }
   for (const text of ['quorate format\n', 'quorate format 8\n']) {
     folder.write(text);

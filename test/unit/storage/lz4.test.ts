@@ -60,10 +60,10 @@ describe('LZ4', () => {
 
   it.each([
     ['a match of 250 MB', [0x1f, 7, 1, 0, ...Array<number>(1_000_000).fill(255), 0, 0], /more than 1000/],
-    ['literals beyond its end', [0xf0, 255, 255, 0, 7], /ends in the middle/],
+    ['literals beyond its end', [0xf0, 255, 255, 0, 7], /LZ4 block is truncated/],
     ['a match before the start', [0x10, 7, 2, 0, 0], /2 bytes before 1/],
     ['a distance of zero', [0x10, 7, 0, 0, 0], /0 bytes before 1/],
-    ['no literals at its end', [0x10, 7, 1, 0], /ends in the middle/],
+    ['no literals at its end', [0x10, 7, 1, 0], /LZ4 block is truncated/],
   ])('E54 refuses a block with %s before decompressing it', (_what, block, message) => {
     const header = lz4Compressor.compress(new Uint8Array(0)).slice();
     new DataView(header.buffer).setUint32(header.length - 4, block.length, true);

@@ -119,7 +119,7 @@ describe('bytes from strangers', () => {
     const first = new Uint8Array(1000);
     new DataView(first.buffer).setUint32(0, 2 * MIB);
     await connectRaw(a.address, concat(hello(3, 'raft'), piece(PieceKind.first, first)));
-    expect(a.warnings.join()).toMatch(/frame of 2097152 bytes, at most 1048576/);
+    expect(a.warnings.join()).toMatch(/frame of 2097152 bytes exceeds the limit of 1048576/);
   });
 
   it('refuses to send what the other side would refuse to take, and says so', async () => {
