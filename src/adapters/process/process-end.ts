@@ -65,7 +65,7 @@ function hasCode(error: unknown, codes: ReadonlySet<string>): boolean {
 /** What the operator can do. This goes in the log's last line. */
 const NEXT: Readonly<Partial<Record<FatalReason, string>>> = {
   port_in_use: 'stop the process that is listening there, or give this node a different address',
-  disk: 'free up disk space or replace the disk, then restart the node; see docs/operations/troubleshooting.md',
+  disk: 'free up disk space or replace the disk, then restart the node; see docs/operations/troubleshooting.md#disk-full',
   refused:
     'check which node this data directory belongs to; a new node needs an empty directory (--data DIR)',
   internal: 'restart the node (acknowledged writes are safe), and report this log line as a bug',

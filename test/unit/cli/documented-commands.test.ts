@@ -86,3 +86,11 @@ it('the troubleshooting page lists every alert', () => {
   const text = readFileSync('docs/operations/troubleshooting.md', 'utf8');
   expect(ALERTS.filter(({ name }) => !text.includes(`\`${name}\``))).toEqual([]);
 });
+
+it('the troubleshooting page quotes Redis errors exactly', () => {
+  const text = readFileSync('docs/operations/troubleshooting.md', 'utf8');
+  const quoted = [...text.matchAll(/^\| `((?!ERR )[A-Z]+ [^`]+)`/gm)].map(([, error = '']) => error);
+  const source = readFileSync('src/kv/resp/error-texts.ts', 'utf8');
+  expect(quoted.length).toBeGreaterThan(8);
+  expect(quoted.filter((error) => !source.includes(error))).toEqual([]);
+});
