@@ -62,7 +62,7 @@ it('the recipe brings back a prefix and a whole cluster; a restore that is kille
     }
     const running = sandbox.start(words);
     if (words.includes('--every')) {
-      await running.untilPrinted('keys of 4 shards');
+      await running.untilPrinted('keys in 4 shards');
       running.process.kill('SIGINT');
     }
     const { code, out, err } = await running.ended;

@@ -335,7 +335,7 @@ describe.skipIf(!hasRedis())('a running Redis', () => {
       const { code, err } = await follower.ended;
       expect([code, err]).toEqual([
         0,
-        has(method === 'scan' ? 'using SCAN and keyspace notifications' : 'trying again'),
+        has(method === 'scan' ? 'using SCAN and keyspace notifications' : 'retrying'),
       ]);
     },
   );

@@ -218,7 +218,7 @@ test('E240 a damaged or missing file of the archive is refused before any write,
   for (const [name, bytes] of [...files].filter(([each]) => each.includes('/000002'))) {
     files.set(name, bytes.with(9, (bytes[9] ?? 0) ^ 1));
     expect((await world.quorate(restore)).err).toMatch(
-      new RegExp(`${name} is damaged.*\n.*--backup ${cuts[1]?.id} `),
+      new RegExp(`${name} is corrupt.*\n.*--backup ${cuts[1]?.id} `),
     );
     files.delete(name);
     expect((await world.quorate(restore)).err).toMatch(

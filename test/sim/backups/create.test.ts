@@ -151,7 +151,7 @@ test('the rate is held, and progress is shown', async () => {
   const { err, out } = await world.quorate(`${CREATE} --rate 10kb`);
   expect((world.loop.now() - beganMs) / 1000).toBeGreaterThan(29);
   expect(err).toMatch(/copying shard 2 of 2: [\d.]+ KiB at [\d.]+ KiB\/s, \d+ s left/);
-  expect(out).toMatch(/300 keys of 2 shards.* read at (9|10)\.\d KiB\/s/);
+  expect(out).toMatch(/300 keys in 2 shards.* read at (9|10)\.\d KiB\/s/);
 });
 
 test('H3 a full target, and one that loses a file, end the backup with a message and leave nothing', async () => {
@@ -264,7 +264,7 @@ test.each(['shard-1.ckpt', 'meta', 'manifest.json'])(
         store.files.set(name, bytes.with(0, ~(bytes[0] ?? 0)));
     };
     const { code, err } = await world.quorate('backup create backups');
-    expect([code, err, store.files.size]).toEqual([1, expect.stringContaining(`${ending} is damaged`), 0]);
+    expect([code, err, store.files.size]).toEqual([1, expect.stringContaining(`${ending} is corrupt`), 0]);
   },
 );
 

@@ -132,7 +132,7 @@ test('G10 H6 nothing is restored from a body that is cut off, damaged, no archiv
     [archive.subarray(0, 500_000), /is truncated/],
     [archive.subarray(0, manifestAt), /has no manifest/],
     [flipped(manifestAt + 5), /corrupt or truncated at byte/],
-    [flipped(manifestAt - 100 * BLOCK_BYTES), /shard-2.ckpt is damaged/],
+    [flipped(manifestAt - 100 * BLOCK_BYTES), /shard-2.ckpt is corrupt/],
   ];
   for (const [body, why] of bodies) {
     const call = await copy.request('PUT restore', body);

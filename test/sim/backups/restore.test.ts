@@ -51,9 +51,9 @@ test('H5 a new cluster of another shape gets keys, databases, settings, rules an
   expect(copy.number('DBSIZE')).toBe(0);
   const { out } = await copy.quorate(RESTORE);
   expect(out).toMatch(
-    /^restored 506 keys.*\nthe keys are as of \S+Z\nwith the settings and rules: eviction.policy, rule:key:\*\n/,
+    /^restored 506 keys.*\nthe keys are as of \S+Z\nincluding these settings and rules: eviction.policy, rule:key:\*\n/,
   );
-  expect(out).toMatch(/left out: memory.max, which was 1gb.*\nleft out: rebalance/);
+  expect(out).toMatch(/skipped memory.max, which is 1gb in the backup.*\nskipped rebalance/);
   expect(copy.contents(keys)).toBe(source.contents(keys));
   expect(copy.ask(['SELECT', '15'], ['GET', 'far']).join()).toContain('away');
   expect(copy.ask(['AUTH', 'shop', 'old'], ['GET', 'key:1'], ['GET', 'far']).join()).toMatch(
@@ -119,7 +119,7 @@ test('H6 a flipped bit, a lost file and a manifest of another version are named,
   for (const [name, bytes] of [...store.files]) {
     for (const at of [0, bytes.length >> 1, bytes.length - 1]) {
       store.files.set(name, bytes.with(at, (bytes[at] ?? 0) ^ 4));
-      expect(await refusal()).toContain(`${name} is damaged`);
+      expect(await refusal()).toContain(`${name} is corrupt`);
     }
     store.files.delete(name);
     expect(await refusal()).toMatch(
@@ -300,7 +300,7 @@ test('a restore fails if the cluster has evicted keys that have an expiry', asyn
     await copy.json(`config set ${setting} --yes`);
   copy.run(5_000);
   expect((await copy.quorate(RESTORE)).err).toMatch(
-    /has 3000 keys that have not expired, and the cluster has kept only/,
+    /has 3000 keys that have not expired, but the cluster has kept only/,
   );
 });
 
