@@ -419,7 +419,7 @@ test('a cluster that an import or a follower has not filled yet refuses a backup
   client.call(world.cluster.machines[0]?.settings.grpc ?? '', 'config', setting, 5_000, () => undefined);
   world.run(1_000);
   expect((await world.quorate('backup create backups')).err).toContain(
-    'only some of its keys: an import runs',
+    "doesn't have all of its keys yet: an import runs",
   );
   await world.json('config set readOnly.copiedUpTo 1700000000000');
   expect((await world.quorate('backup create backups')).code).toBe(0);
