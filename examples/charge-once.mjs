@@ -1,4 +1,4 @@
-// An impatient customer sends one payment to two servers. The card is charged once, and both give the same receipt.
+// An impatient customer sends one payment to two servers. The card is charged once, and both servers return the same receipt.
 import { randomUUID } from 'node:crypto';
 import { connect } from 'quorate/client';
 
@@ -11,7 +11,7 @@ async function chargeCard() {
 }
 
 const key = `example-payment:${randomUUID()}`;
-const answers = await Promise.all(servers.map((cache) => cache.idempotent(key, chargeCard)));
-console.log(answers, charges); // prints: [ { receipt: 1 }, { receipt: 1 } ] 1
+const results = await Promise.all(servers.map((cache) => cache.idempotent(key, chargeCard)));
+console.log(results, charges); // prints: [ { receipt: 1 }, { receipt: 1 } ] 1
 
 await Promise.all(servers.map((cache) => cache.close()));

@@ -1,4 +1,4 @@
-// Follows a setting, stops, and goes on from its position without missing the changes in between.
+// Watches a setting, stops, and resumes from the saved position without missing any changes.
 import { connect } from 'quorate/client';
 
 const endpoints = (process.env.QUORATE_ENDPOINTS ?? '127.0.0.1:7600').split(',');

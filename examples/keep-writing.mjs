@@ -1,5 +1,5 @@
-// Increments a thousand counters until it is stopped, and checks every reply. Run it while you split, move or kill something.
-// With --forever it runs until Ctrl-C or SIGTERM, and otherwise for one round.
+// Increments a thousand counters until it is stopped, and checks every reply. Run it during a split, a move or a failover.
+// With --forever, it runs until Ctrl-C or SIGTERM. Otherwise it runs one round.
 import { randomUUID } from 'node:crypto';
 import { connect } from 'quorate/client';
 

@@ -1,4 +1,4 @@
-// A thousand callers want a row that is not cached. The database is asked once, and again after an invalidation.
+// A thousand callers request a row that isn't cached. The database is queried once, and again after an invalidation.
 import { connect } from 'quorate/client';
 
 const endpoints = (process.env.QUORATE_ENDPOINTS ?? '127.0.0.1:7600').split(',');

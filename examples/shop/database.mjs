@@ -3,13 +3,13 @@
 import { createServer } from 'node:http';
 import { readJson, listen } from './http.mjs';
 
-/** Returns its address. */
+/** Returns the database's URL. */
 export function serveDatabase() {
   const rows = new Map([
     ['tea', { name: 'Green tea', cents: 450, stock: 100_000 }],
     ['teapot', { name: 'Iron teapot', cents: 3900, stock: 3 }],
   ]);
-  /** For each row, the highest fencing token so far. A lower one comes from a process that has lost its lock. */
+  /** For each row, the highest fencing token so far. A lower token comes from a process that has lost its lock. */
   const tokens = new Map();
 
   const server = createServer(async (request, response) => {
@@ -22,11 +22,11 @@ export function serveDatabase() {
   return listen(server, 0);
 }
 
-/** Both methods return the row, or null. The token is that of the row's lock, if the caller holds it. */
+/** Both methods return the row, or null. Pass the fencing token if you hold the row's lock. */
 export function connectDatabase(url) {
   async function query(body) {
     const response = await fetch(url, { method: 'POST', body: JSON.stringify(body) });
-    if (!response.ok) throw new Error(`another process has the lock of ${body.id} now`);
+    if (!response.ok) throw new Error(`another process now holds the lock on ${body.id}`);
     return response.json();
   }
   return {

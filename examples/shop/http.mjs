@@ -1,14 +1,14 @@
-// The little of a web framework that the shop needs.
+// Minimal HTTP helpers for the shop.
 import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
 
-/** Returns the server's address. With port 0 it takes a free one. */
+/** Returns the server's address. Port 0 selects a free port. */
 export async function listen(server, port) {
   await once(server.listen(port, '127.0.0.1'), 'listening');
   return `http://127.0.0.1:${server.address().port}`;
 }
 
-/** A body that is missing or broken counts as empty. */
+/** A missing or invalid body counts as an empty object. */
 export function readJson(request) {
   return text(request)
     .then(JSON.parse)

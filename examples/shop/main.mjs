@@ -1,4 +1,4 @@
-// Starts the shop: the stand-in database in this process, and a web server for each port in a process of its own.
+// Starts the shop. The stand-in database runs in this process, and each web server runs in a child process.
 import { fork } from 'node:child_process';
 import { serveDatabase } from './database.mjs';
 
@@ -7,6 +7,6 @@ const databaseUrl = await serveDatabase();
 
 for (const port of ports) {
   const env = { ...process.env, PORT: port, DATABASE_URL: databaseUrl };
-  // A web server ends when this process does, and the other way round.
+  // The web servers exit when this process exits, and vice versa.
   fork(new URL('server.mjs', import.meta.url), { env }).on('exit', () => process.exit(1));
 }

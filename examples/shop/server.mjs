@@ -1,9 +1,9 @@
-// One web server of the shop: turns HTTP into calls of shop.mjs, and answers with JSON. main.mjs starts it.
+// One of the shop's web servers. It routes HTTP requests to shop.mjs and responds with JSON. main.mjs starts it.
 import { createServer } from 'node:http';
 import { connect } from 'quorate/client';
 import { connectDatabase } from './database.mjs';
 import { listen } from './http.mjs';
-import { openShop, Refusal } from './shop.mjs';
+import { openShop, HttpError } from './shop.mjs';
 
 process.on('disconnect', () => process.exit());
 
@@ -33,14 +33,14 @@ async function route(request, response) {
     case 'POST /price/ID':
       return { user, ...(await shop.setPrice(user, id, Number(searchParams.get('cents')))) };
     default:
-      throw new Refusal(404, 'there is no such page; see examples/shop/README.md');
+      throw new HttpError(404, 'there is no such page; see examples/shop/README.md');
   }
 }
 
 const server = createServer(async (request, response) => {
   const page = await route(request, response).catch((error) => {
-    // When in doubt the shop says so, and guesses nothing. After a 503, a change may or may not have been made.
-    response.statusCode = error instanceof Refusal ? error.status : 503;
+    // The shop returns 503 instead of guessing. After a 503, a change may or may not have been made.
+    response.statusCode = error instanceof HttpError ? error.status : 503;
     return { error: error.message };
   });
   response.setHeader('content-type', 'application/json').end(`${JSON.stringify(page)}\n`);

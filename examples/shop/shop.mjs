@@ -1,12 +1,12 @@
-// What the shop does with Quorate. Each web server runs this, and they share nothing but the cluster and the database.
+// All of the shop's Quorate code. Each web server runs this, and the servers share only the cluster and the database.
 import { randomUUID } from 'node:crypto';
 
 /** A page may show the old price for this long after a change. */
 export const MAX_STALE_MS = 250;
 export const ORDERS_PER_HOUR = 5;
 
-/** An answer that is no failure of the shop. */
-export class Refusal extends Error {
+/** An expected error with an HTTP status, such as a sold-out product. */
+export class HttpError extends Error {
   constructor(status, message) {
     super(message);
     this.status = status;
@@ -14,14 +14,14 @@ export class Refusal extends Error {
 }
 
 export async function openShop(cache, database) {
-  // Sessions have no near cache: a logout holds at once, at every web server.
+  // Sessions have no near cache, so a logout takes effect immediately on every web server.
   const sessions = cache.namespace('shop-session', { ttl: '30m' });
-  // Products have one. A watch keeps it right, and it is not used while that is in doubt.
+  // Products have a near cache. A watch keeps it current, and reads bypass it whenever it might be too stale.
   const products = cache.namespace('shop-product', { ttl: '10m', near: true, maxStale: MAX_STALE_MS });
-  // The stand-in database begins anew at each start, so rows that an earlier run has cached are wrong.
+  // The stand-in database resets on every start, so rows cached by an earlier run are out of date.
   await products.clear();
 
-  /** Runs `work` while no other process changes the product. The token lets the database refuse a holder that stood still. */
+  /** Runs `work` under the product's lock. The fencing token lets the database reject a holder that was paused. */
   function withProduct(id, work) {
     return cache.withLock(`shop-lock:${id}`, async ({ token }) =>
       work(found(await database.select(id, token)), token),
@@ -42,7 +42,7 @@ export async function openShop(cache, database) {
       return session?.user ?? null;
     },
 
-    /** Of all processes that miss the row, one asks the database. The stock is not cached: only `buy` needs it. */
+    /** On a miss, only one process queries the database. The stock isn't cached, because only `buy` needs it. */
     async product(id) {
       const load = async () => {
         const { name, cents } = found(await database.select(id));
@@ -52,23 +52,23 @@ export async function openShop(cache, database) {
     },
 
     async setPrice(user, id, cents) {
-      if (user !== 'admin') throw new Refusal(403, 'log in as admin first');
-      if (!Number.isSafeInteger(cents) || cents < 1) throw new Refusal(400, 'give the price as ?cents=499');
+      if (user !== 'admin') throw new HttpError(403, 'log in as admin first');
+      if (!Number.isSafeInteger(cents) || cents < 1) throw new HttpError(400, 'pass the price as ?cents=499');
       await withProduct(id, (_row, token) => database.update(id, { cents }, token));
-      // First the database, then the cache. A loader that has read the old price can't store it after this delete.
+      // Write the database first, then delete the key. A loader that read the old price can't store it after this delete.
       await products.delete(id);
       return { cents };
     },
 
     async buy(user, id) {
-      if (user === null) throw new Refusal(401, 'log in first');
+      if (user === null) throw new HttpError(401, 'log in first');
       const { allowed } = await cache.rateLimit(`shop-orders:${user}`, {
         limit: ORDERS_PER_HOUR,
         window: '1h',
       });
-      if (!allowed) throw new Refusal(429, `at most ${ORDERS_PER_HOUR} orders an hour`);
+      if (!allowed) throw new HttpError(429, `at most ${ORDERS_PER_HOUR} orders an hour`);
       return withProduct(id, async ({ stock, cents }, token) => {
-        if (stock === 0) throw new Refusal(409, 'sold out');
+        if (stock === 0) throw new HttpError(409, 'sold out');
         await database.update(id, { stock: stock - 1 }, token);
         return { unit: stock, cents };
       });
@@ -77,6 +77,6 @@ export async function openShop(cache, database) {
 }
 
 function found(row) {
-  if (row === null) throw new Refusal(404, 'there is no such product');
+  if (row === null) throw new HttpError(404, 'there is no such product');
   return row;
 }

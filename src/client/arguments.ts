@@ -1,4 +1,7 @@
-/** Checks and parses arguments of the public API. An INVALID_ARGUMENT error names the argument, its value, and what is accepted. */
+/**
+ * Validates and parses the public API's arguments. An INVALID_ARGUMENT error names the argument, what was expected, and
+ * what was passed.
+ */
 import { QuorateError } from '../base/index.js';
 
 export function invalidArgument(
@@ -9,7 +12,7 @@ export function invalidArgument(
 ): QuorateError {
   return new QuorateError(
     'INVALID_ARGUMENT',
-    `${name}: ${describe(given)} is not accepted; give ${accepted}`,
+    `${name}: expected ${accepted}, got ${describe(given)}`,
     { argument: name },
     cause === undefined ? undefined : { cause },
   );
@@ -33,20 +36,20 @@ function describe(given: unknown): string {
     case 'object':
       if (given === null) return 'null';
       if (Array.isArray(given)) return given.length === 0 ? 'an empty array' : 'an array';
-      return `an object of ${given.constructor?.name ?? 'no class'}`;
+      return `an instance of ${given.constructor?.name ?? 'Object'}`;
     default:
       return typeof given;
   }
 }
 
-/** Throws INVALID_ARGUMENT for unknown options, so that a misspelt one is not silently ignored. */
+/** Throws INVALID_ARGUMENT for an unknown option, so that a typo isn't silently ignored. */
 export function checkOptions(options: unknown, known: readonly string[]): void {
   if (options === undefined) return;
   if (typeof options !== 'object' || options === null) {
     throw invalidArgument('options', options, `an object with any of ${known.join(', ')}`);
   }
   for (const name of Object.keys(options)) {
-    if (!known.includes(name)) throw invalidArgument('options', name, `any of ${known.join(', ')}`);
+    if (!known.includes(name)) throw invalidArgument('options', name, `one of ${known.join(', ')}`);
   }
 }
 
@@ -80,7 +83,7 @@ export function readInteger(
   throw invalidArgument(
     name,
     given,
-    `an integer from ${min}${max === Number.MAX_SAFE_INTEGER ? '' : ` to ${max}`}`,
+    `an integer ${max === Number.MAX_SAFE_INTEGER ? `of at least ${min}` : `from ${min} to ${max}`}`,
   );
 }
 
@@ -97,19 +100,19 @@ export function readName(what: string, name: unknown): string {
 
 export function listOf<T>(name: string, given: Iterable<T>): T[] {
   const isList = typeof given === 'object' && given !== null && Symbol.iterator in given;
-  if (!isList) throw invalidArgument(name, given, 'an array, or anything else that can be iterated');
+  if (!isList) throw invalidArgument(name, given, 'an array or another iterable');
   return [...given];
 }
 
-/** Milliseconds as an integer from 1, or `'500ms'`, `'30s'`, `'5m'`, `'2h'`, `'1d'`. */
+/** A positive integer number of milliseconds, or a string such as `'500ms'`, `'30s'`, `'5m'`, `'2h'` or `'1d'`. */
 export type Duration = number | `${number}${'ms' | 's' | 'm' | 'h' | 'd'}`;
 
 const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 const DURATION_FORM = /^([0-9]{1,15})(ms|s|m|h|d)$/;
 const DURATION_ACCEPTED =
-  "milliseconds as an integer from 1, or an integer with a unit such as '500ms', '30s', '5m', '2h', '1d'";
+  "a positive integer of milliseconds, or a duration such as '500ms', '30s', '5m', '2h' or '1d'";
 
-/** Throws INVALID_ARGUMENT naming the argument. The result is from 1 to `maxMs`. */
+/** Returns milliseconds, from 1 to `maxMs`. Throws INVALID_ARGUMENT. */
 export function parseDuration(name: string, given: unknown, maxMs = Number.MAX_SAFE_INTEGER): number {
   const ms = typeof given === 'string' ? durationMsOf(given) : given;
   if (typeof ms !== 'number' || !Number.isSafeInteger(ms) || ms < 1) {

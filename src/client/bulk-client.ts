@@ -1,7 +1,9 @@
 /**
- * Reads and writes keys of all databases in large batches, for the commands that copy data. It is no part of the SDK's public API.
- * A batch is a transaction of one shard, so it finds its leader and is applied once, as any call of the SDK.
- * It names the cluster, so a new cluster at the same addresses is never taken for the old one.
+ * Reads and writes keys in all databases in large batches, for the commands that copy data. It isn't part of the SDK's
+ * public API.
+ *
+ * A batch is a single-shard transaction, so it is routed to the leader and applied at most once, like any SDK call.
+ * Each batch includes the cluster ID, so a new cluster at the same addresses is never mistaken for the old one.
  */
 import {
   ALL_SLOTS,
@@ -40,13 +42,13 @@ import { hashTagOf } from './keys-and-values.js';
 import { scanCall } from './keys/operations.js';
 import { WatchStream, type WatchStreamOwner } from './watch/watch-stream.js';
 
-/** The largest value that a cluster can hold: APPEND grows a value up to this size. */
+/** The largest value that a cluster can hold. APPEND can grow a value to this size. */
 export const COPIED_VALUE_BYTES_MAX = 64 * 1024 * 1024;
 const BATCH_KEYS_MAX = 1000;
-/** A batch ends with the key that takes it past this size. A larger value is sent alone. */
+/** A batch ends with the key that takes it past this size. A value larger than this is sent in a batch of its own. */
 const BATCH_BYTES_MAX = 512 * 1024;
 const PAGE_KEYS = 2000;
-/** The first read is small, because nothing is known about the size of values. */
+/** The first read is small, because the size of the values is still unknown. */
 const FIRST_READ_KEYS = 16;
 /** Larger values are always written in pieces (docs/decisions/0075-large-values-in-copies.md). */
 const WHOLE_VALUE_BYTES_MAX = 8 * 1024 * 1024;
@@ -55,7 +57,7 @@ const WRITE_PIECE_BYTES_MIN = 1024;
 /** Fits into the smallest allowed `limits.grpcMessageBytesMax`. */
 const READ_PIECE_BYTES = 512 * 1024;
 const PIECEWISE_READS_MAX = 8;
-/** A staging key that a killed writer leaves behind expires after this time. */
+/** A staging key that a crashed writer leaves behind expires after this time. */
 const STAGING_TTL_MS = 600_000;
 
 /** No collection has an element with this index. */
@@ -63,40 +65,40 @@ const BEYOND_ELEMENTS = 2 ** 32 - 1;
 
 type TransactionFields = Parameters<typeof TRANSACTION_COMPARISONS.encode>[0];
 
-/** A range of a value, and what its key held at that moment. */
+/** A byte range of a value, with the key's metadata at the time of the read. */
 interface Range extends ValueRange {
-  /** Of the whole string, or of the collection's piece. */
+  /** The length of the whole string, or of the collection's piece. */
   readonly length: number;
-  /** 0: the key is absent. */
+  /** 0 if the key doesn't exist. */
   readonly version: number;
   readonly expiresAtMs: number;
 }
 
-/** A collection whose first pieces are in the cluster, under this key. */
+/** A partly written collection. Its first pieces are stored under this staging key. */
 interface Staged {
   readonly key: Uint8Array;
   readonly writer: number;
   version: number;
-  /** Why a piece was rejected. It is reported with the last one. */
+  /** Why a piece was rejected. The error is reported when the last piece arrives. */
   error: QuorateError | null;
 }
 
 /**
- * What a key holds. A collection has one state for each of its pieces (base/elements.ts). They come in order, and their `key` is
- * the same object, which tells them from the pieces of another copy of that key.
+ * The contents of a key. A collection has one state for each of its pieces (base/elements.ts). The pieces arrive in
+ * order and share one `key` object, which distinguishes them from the pieces of another copy of the same key.
  */
 export interface KeyState {
   readonly database: number;
   readonly key: Uint8Array;
-  /** A string, or a piece. Null: the key is absent. */
+  /** A string value, or one piece of a collection. Null if the key doesn't exist. */
   readonly value: Uint8Array | null;
-  /** Only for a collection. */
+  /** Set only for a collection. */
   readonly piece?: PiecePosition;
-  /** In milliseconds since the epoch; 0: never. */
+  /** Milliseconds since the Unix epoch, or 0 if the key doesn't expire. */
   readonly expiresAtMs: number;
 }
 
-/** A key that the cluster will never take as it is, for example because its value is too large. */
+/** A key that the cluster rejects permanently, for example because its value is too large. */
 export interface RejectedKey {
   readonly state: KeyState;
   readonly error: QuorateError;
@@ -109,17 +111,20 @@ export interface ShardSlots {
   readonly lastSlot: Slot;
 }
 
-/** Each call has the deadline that `connect` was given, and rejects as the calls of the SDK do. */
+/** Each call uses the client's default deadline, and rejects with the same errors as other SDK calls. */
 export class BulkClient {
   private readonly deps: ClientDeps;
-  /** Follows the size of the values that were read last. */
+  /** Adapts to the size of the most recently read values. */
   private readKeysMax = FIRST_READ_KEYS;
   private clockOffsetMs = 0;
   private stagedCount = 0;
-  /** By the `key` of their states. */
+  /** Indexed by the `key` object that the collection's states share. */
   private readonly staged = new Map<Uint8Array, Staged>();
 
-  /** The client must be connected, and not `lazy`. It stays with its cluster from now on: a copy must not mix two. */
+  /**
+   * The client must be connected, and not `lazy`. From now on it won't switch to a replacement cluster, because a copy
+   * must not mix data from two clusters.
+   */
   constructor(client: CacheClient) {
     this.deps = ConnectedClient.depsOf(client);
     this.deps.dispatcher.followsReplacement = false;
@@ -141,7 +146,10 @@ export class BulkClient {
     return this.deps.dispatcher.routes.placements;
   }
 
-  /** Converts a time of the client's monotonic clock, such as `completeAt` of a watch, to milliseconds since the epoch. */
+  /**
+   * Converts a time on the client's monotonic clock, such as a watch's `completeAt`, to milliseconds since the Unix
+   * epoch.
+   */
   wallMsOf(monoMs: number): number {
     const { clock } = this.deps;
     return Math.floor(clock.wallMs() - (clock.monoMs() - monoMs));
@@ -151,7 +159,7 @@ export class BulkClient {
     return this.deps.clock.wallMs();
   }
 
-  /** The time by the cluster's clock, as of the last `syncClock`. */
+  /** The current time on the cluster's clock, using the offset from the last `syncClock`. */
   get clusterMs(): number {
     return this.wallMs + this.clockOffsetMs;
   }
@@ -163,8 +171,8 @@ export class BulkClient {
   }
 
   /**
-   * The keys of one database that have these slots now, page by page. Each key that exists during the whole scan comes once, wherever
-   * it moves. A placement may move keys between two scans, so use `ALL_SLOTS` to get all keys.
+   * Yields one database's keys in these slots, page by page. A key that exists during the whole scan is returned
+   * exactly once, even if it moves. A placement may move keys between two scans, so use `ALL_SLOTS` to get all keys.
    */
   keysOf(
     slots: SlotRange,
@@ -175,7 +183,7 @@ export class BulkClient {
     return scanPages(this.deps, query, undefined);
   }
 
-  /** What the keys hold now, in no particular order. `onChanging` is as for `readInShard`. */
+  /** Returns the keys' current contents, in no particular order. See `readInShard` for `onChanging`. */
   async read(
     database: number,
     keys: readonly Uint8Array[],
@@ -191,7 +199,10 @@ export class BulkClient {
     return states;
   }
 
-  /** The length of each key's collection: 0 for a string, and none for a key that is absent. No values are transferred. */
+  /**
+   * Returns the length of each key's collection, or 0 for a string. Missing keys are left out. No values are
+   * transferred.
+   */
   async sizesOf(database: number, keys: readonly Uint8Array[]): Promise<Map<Uint8Array, number>> {
     const sizes = new Map<Uint8Array, number>();
     for (const group of groupBy(keys, (key) => this.shardOf(key, database))) {
@@ -215,7 +226,7 @@ export class BulkClient {
     return [...this.staged.values()].some((each) => each.writer === writer && equalBytes(each.key, key));
   }
 
-  /** Deletes what was written of a collection whose last piece will never come. */
+  /** Deletes the pieces already written for a collection that will never be completed. */
   async dropStaged({ database, key }: KeyState): Promise<void> {
     const staged = this.staged.get(key);
     if (staged === undefined) return;
@@ -224,8 +235,9 @@ export class BulkClient {
   }
 
   /**
-   * Makes the keys hold this; of two states of one key the later counts. Returns the keys that the cluster has rejected. `writer` is
-   * the token in the cluster's setting `readOnly`, or 0 to write as any client. Rejects with READ_ONLY if a shard has another writer.
+   * Writes these states, and returns the keys that the cluster rejected. If a key appears twice, the later state wins.
+   * `writer` is the token in the cluster's `readOnly` setting, or 0 to write as an ordinary client. Rejects with
+   * READ_ONLY if a shard has a different writer.
    */
   async write(states: readonly KeyState[], writer = 0): Promise<RejectedKey[]> {
     const groups = groupBy(states, ({ key, database }) => this.shardOf(key, database) * 256 + database);
@@ -234,7 +246,7 @@ export class BulkClient {
       for (const batch of batchesOf(group)) rejected.push(...(await this.writeBatch(batch, writer)));
       return rejected;
     };
-    // No batch is left under way when this rejects: it could overtake what the caller writes next.
+    // Wait for all batches before rejecting. A batch still in flight could overwrite what the caller writes next.
     const outcomes = await Promise.allSettled(groups.map(writeGroup));
     return outcomes.flatMap((outcome) => {
       if (outcome.status === 'rejected') throw outcome.reason;
@@ -242,14 +254,20 @@ export class BulkClient {
     });
   }
 
-  /** For each shard, whether it is read-only with this writer. A shard follows a change of the setting within a second. */
+  /**
+   * Returns, for each shard, whether it is read-only with this writer. A shard applies a change to the setting within a
+   * second.
+   */
   hasWriter(writer: number): Promise<boolean[]> {
     return inAllShards(this.deps, ({ firstSlot }) =>
       this.transact(encodeUtf8(hashTagOf(firstSlot)), { writer }, EMPTY_BYTES, ({ applied }) => applied),
     );
   }
 
-  /** A stream of the changed keys of all databases, still to be opened. Shards without a position begin now. */
+  /**
+   * Returns an unopened stream of the changed keys in all databases. Shards without a position start at the current
+   * time.
+   */
   changes(positions: Map<GroupId, PositionMessage>, owner: WatchStreamOwner): WatchStream {
     const all = {
       prefixes: [EMPTY_BYTES],
@@ -262,9 +280,12 @@ export class BulkClient {
   }
 
   /**
-   * What keys hold now, best those of one shard, one answer after the other: so their values need not fit into memory together. A string that is
-   * too large for one answer and changes during every attempt to read it is left out and passed to `onChanging`. So is a collection
-   * if its leader never keeps a version for long enough.
+   * Yields the keys' current contents one response at a time, so the values don't all have to fit in memory. It works
+   * best if the keys are in one shard.
+   *
+   * A key is skipped and passed to `onChanging` if it is a string that is too large for one response and changes during
+   * every attempt to read it. The same happens to a collection if the leader never retains one version of it for long
+   * enough.
    */
   async *readInShard(
     database: number,
@@ -289,7 +310,10 @@ export class BulkClient {
     }
   }
 
-  /** Null if the values are too large for one answer. `largeKeys` have no state, since they need several. */
+  /**
+   * Returns null if the values are too large for one response. `largeKeys` have no state yet, because each needs
+   * several responses.
+   */
   private async readBatch(
     database: number,
     keys: readonly Uint8Array[],
@@ -319,7 +343,10 @@ export class BulkClient {
     return { states, largeKeys, bytes };
   }
 
-  /** Null if the value changed during every attempt. A string's ranges are requested together, so they usually show the same moment. */
+  /**
+   * Returns null if the value changed during every attempt. A string's ranges are requested together, so they usually
+   * have the same version.
+   */
   private async readLarge(database: number, key: Uint8Array): Promise<KeyState[] | null> {
     for (let [attempt, count] = [0, 1]; attempt < PIECEWISE_READS_MAX; attempt++) {
       const wanted = Array.from({ length: count }, (_, index) => ({
@@ -329,7 +356,7 @@ export class BulkClient {
       }));
       const answers = await Promise.all(wanted.map((fields) => this.readRanges([key], fields)));
       const ranges: Range[] = [];
-      // A node drops answers while too many are unsent.
+      // A node drops responses while it has too many waiting to be sent.
       for (const [i, fields] of wanted.entries())
         ranges.push(answers[i]?.[0] ?? (await this.readRange(key, fields)));
       const [first] = ranges as [Range];
@@ -346,7 +373,7 @@ export class BulkClient {
     return null;
   }
 
-  /** All pieces of the version whose first range this is. Null if the leader no longer has that version. */
+  /** Reads all pieces of the version that `first` belongs to. Returns null if the leader no longer has that version. */
   private async readCollection(database: number, key: Uint8Array, first: Range): Promise<KeyState[] | null> {
     const pieces: Uint8Array[] = [];
     let [range, elementIndex, parts] = [first, 0, [] as Uint8Array[]];
@@ -382,7 +409,10 @@ export class BulkClient {
     }));
   }
 
-  /** Null if the results are too large for one answer. Keys that were in one shard may be in several by now. */
+  /**
+   * Returns null if the results are too large for one response. Keys that were in one shard may have moved to several
+   * by now.
+   */
   private async readKeys<T>(
     keys: readonly Uint8Array[],
     fields: TransactionFields,
@@ -409,7 +439,10 @@ export class BulkClient {
     return results;
   }
 
-  /** Whether a transaction may have failed because its keys have moved apart since the routes had this `changeCount`. */
+  /**
+   * Whether a transaction may have failed because its keys moved to different shards after the routes had this
+   * `changeCount`.
+   */
   private mayBeDivided(error: unknown, changeCount: number): boolean {
     const hasChanged = this.deps.dispatcher.routes.changeCount !== changeCount;
     return hasChanged && QuorateError.is(error) && error.code === 'INVALID_ARGUMENT';
@@ -442,7 +475,7 @@ export class BulkClient {
     });
   }
 
-  /** A batch that is rejected as a whole is halved, until the keys that cause it are alone. */
+  /** A rejected batch is split in half repeatedly, until the offending keys are isolated. */
   private async writeBatch(batch: readonly KeyState[], writer: number): Promise<RejectedKey[]> {
     const [first] = batch as [KeyState];
     const { changeCount } = this.deps.dispatcher.routes;
@@ -463,7 +496,7 @@ export class BulkClient {
     }
   }
 
-  /** Tries smaller and smaller pieces, because the nodes' `limits.valueBytesMax` isn't known here. */
+  /** Tries smaller and smaller pieces, because the client doesn't have the nodes' `limits.valueBytesMax`. */
   private async writeOne(state: KeyState, writer: number): Promise<void> {
     if (isPartial(state)) return this.writePiece(state, writer);
     if (state.piece !== undefined) return this.writeWhole([state], writer);
@@ -488,7 +521,7 @@ export class BulkClient {
     await this.apply(firstKey, { database, writer, pieceKinds }, stepsOf(batch));
   }
 
-  /** The key of a collection with several pieces changes only with the last one. */
+  /** For a collection with several pieces, the key itself changes only when the last piece is written. */
   private async writePiece(state: KeyState, writer: number): Promise<void> {
     const { database, key } = state;
     const { isFirst, isLast } = state.piece as PiecePosition;
@@ -510,11 +543,11 @@ export class BulkClient {
         if (staged.version === STAGING_LOST) throw stagingLost();
       }
     } catch (error) {
-      // A new placement may have taken the key away from its pieces.
+      // A new placement may have moved the key to a different shard than its pieces.
       const isApart = this.shardOf(key, database) !== this.shardOf(staged.key, database);
       if (isRejection(error) && !isApart) staged.error = error;
       else {
-        // The rest would take memory from the next attempt. If this fails too, it expires.
+        // The staged pieces would use memory that the next attempt needs. If this delete fails too, they expire.
         await this.dropStaged(state).catch(() => undefined);
         throw isApart ? stagingLost() : error;
       }
@@ -554,7 +587,7 @@ export class BulkClient {
     await this.apply(key, { database, writer, renameFrom: staging }, steps);
   }
 
-  /** Rejects unless every step succeeded. Returns the first step's number, or null if the answer has no results. */
+  /** Rejects unless every step succeeded. Returns the first step's number, or null if the response has no results. */
   private apply(
     key: Uint8Array,
     fields: TransactionFields,
@@ -562,7 +595,7 @@ export class BulkClient {
   ): Promise<number | null> {
     return this.transact(key, fields, steps.finish(), ({ applied, bytes, valueStart, valueEnd }) => {
       if (!applied)
-        throw new QuorateError('READ_ONLY', 'the cluster has become writable, or has another writer');
+        throw new QuorateError('READ_ONLY', 'the cluster is no longer read-only, or has a different writer');
       const results = new PipelineResponseReader().reset(copyBytes(bytes, valueStart, valueEnd));
       let number: number | null = null;
       while (results.nextResult()) {
@@ -610,7 +643,7 @@ function isTooLarge(error: unknown): boolean {
   return QuorateError.is(error) && error.code === 'TOO_LARGE';
 }
 
-/** The cluster will never take the write as it is. */
+/** Whether the error is permanent, so that retrying the same write can't succeed. */
 function isRejection(error: unknown): error is QuorateError {
   return isTooLarge(error) || (QuorateError.is(error) && error.code === 'INVALID_ARGUMENT');
 }
@@ -618,11 +651,11 @@ function isRejection(error: unknown): error is QuorateError {
 function stagingLost(): QuorateError {
   return new QuorateError(
     'UNAVAILABLE',
-    'a large value was evicted, deleted or placed while it was being written',
+    'a large value was evicted, deleted or moved by a placement while it was being written',
   );
 }
 
-/** Whether it is one of several pieces. */
+/** Whether the state is one of several pieces of a collection. */
 function isPartial({ piece }: KeyState): boolean {
   return piece !== undefined && !(piece.isFirst && piece.isLast);
 }
@@ -687,12 +720,12 @@ function* batchesOf(states: readonly KeyState[]): Generator<readonly KeyState[]>
   }
 }
 
-/** Clocks this close count as equal, so expiry times are normally copied exactly. */
+/** Clocks that differ by less than this are treated as equal, so expiry times are normally copied exactly. */
 const CLOCK_TOLERANCE_MS = 1000;
 
 /**
- * How far a remote clock is ahead, for converting expiry times. It showed `remoteMs` at some moment between the local times
- * `beforeMs` and `afterMs`. Returns `assumedMs` unless the measurement contradicts it.
+ * Returns how far ahead a remote clock is, for converting expiry times. The clock read `remoteMs` at some point between
+ * the local times `beforeMs` and `afterMs`. Returns `assumedMs` unless the measurement contradicts it.
  */
 export function clockOffsetOf(remoteMs: number, beforeMs: number, afterMs: number, assumedMs = 0): number {
   const localMs = remoteMs - assumedMs;

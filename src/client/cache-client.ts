@@ -61,11 +61,11 @@ import { KeyWatch, type Watch, type WatchOptions } from './watch/key-watch.js';
 
 type Awaitable<T> = T | Promise<T>;
 
-/** A connection to a cache. `close` it when done: until then its streams keep the process running. */
+/** A connection to a cluster. Call `close` when you are done, because an open client keeps the process running. */
 export interface CacheClient extends KeyClient {
   /**
-   * Runs any Redis data command that has keys, such as `call('SETRANGE', key, 5, 'x')`. The last argument may be
-   * options. A write is applied at most once. An error reply rejects with Redis' text as the message.
+   * Runs any Redis data command that takes keys, such as `call('SETRANGE', key, 5, 'x')`. The last argument may be an
+   * options object. A write is applied at most once. An error reply rejects with Redis' error text as the message.
    */
   call<T = Reply<Uint8Array>>(
     command: string,
@@ -76,32 +76,35 @@ export interface CacheClient extends KeyClient {
     ...args: CommandArgument[] | [...CommandArgument[], CommandOptions]
   ): Promise<T>;
 
-  /** The list under this key. Sends nothing, and throws INVALID_ARGUMENT. */
+  /** Returns a handle to the list at this key. It sends no request. Throws INVALID_ARGUMENT. */
   list(key: Key, options?: AsString): List<string>;
   list(key: Key, options: { readonly as: 'bytes' }): List<Uint8Array>;
   list<T = unknown>(key: Key, options: AsJson): List<T>;
-  /** The hash under this key. Sends nothing, and throws INVALID_ARGUMENT. */
+  /** Returns a handle to the hash at this key. It sends no request. Throws INVALID_ARGUMENT. */
   hash(key: Key, options?: AsString): Hash<string>;
   hash(key: Key, options: { readonly as: 'bytes' }): Hash<Uint8Array>;
   hash<T = unknown>(key: Key, options: AsJson): Hash<T>;
-  /** The set under this key. Sends nothing, and throws INVALID_ARGUMENT. */
+  /** Returns a handle to the set at this key. It sends no request. Throws INVALID_ARGUMENT. */
   unorderedSet(key: Key, options?: AsString): UnorderedSet<string>;
   unorderedSet(key: Key, options: { readonly as: 'bytes' }): UnorderedSet<Uint8Array>;
   unorderedSet<T = unknown>(key: Key, options: AsJson): UnorderedSet<T>;
-  /** The sorted set under this key. Sends nothing, and throws INVALID_ARGUMENT. */
+  /** Returns a handle to the sorted set at this key. It sends no request. Throws INVALID_ARGUMENT. */
   sortedSet(key: Key, options?: AsString): SortedSet<string>;
   sortedSet(key: Key, options: { readonly as: 'bytes' }): SortedSet<Uint8Array>;
   sortedSet<T = unknown>(key: Key, options: AsJson): SortedSet<T>;
-  /** The stream under this key. Sends nothing, and throws INVALID_ARGUMENT. */
+  /** Returns a handle to the stream at this key. It sends no request. Throws INVALID_ARGUMENT. */
   stream(key: Key, options?: AsString): Stream<string>;
   stream(key: Key, options: { readonly as: 'bytes' }): Stream<Uint8Array>;
   stream<T = unknown>(key: Key, options: AsJson): Stream<T>;
   /**
-   * The keys that begin with `NAME:`, as a typed cache. Without options, or with the same ones, a second call returns the same
-   * namespace. Throws INVALID_ARGUMENT.
+   * Returns a typed view of the keys that start with `NAME:`. Calling it again with the same options, or with none,
+   * returns the same namespace. Throws INVALID_ARGUMENT for invalid or conflicting options.
    */
   namespace<T = unknown>(name: string, options?: NamespaceOptions<T>): Namespace<T>;
-  /** As that of a namespace with the default options, for a key without a prefix. Read such a key only with this method. */
+  /**
+   * Returns the value. If it is missing, calls the loader and stores the result. See `Namespace.getOrLoad` for the
+   * errors.
+   */
   getOrLoad<T>(key: NamespaceKey, loader: Loader<T>, options?: LoadOptions): Promise<T>;
   /** Loads the missing keys of a list, `concurrency` (default 8) at a time. See `Namespace.warm`. */
   warm<T>(
@@ -110,36 +113,47 @@ export interface CacheClient extends KeyClient {
     options?: WarmOptions,
   ): Promise<WarmResult>;
   /**
-   * The same object with a cache in front of the methods that are named. Throws INVALID_ARGUMENT. A writing method rejects with
-   * OUTCOME_UNKNOWN if it has run and its invalidation failed.
+   * Returns a proxy for the object that caches the listed methods. Throws INVALID_ARGUMENT. A write method rejects with
+   * OUTCOME_UNKNOWN if it ran but its invalidation failed.
    */
   wrap<Store extends object>(store: Store, methods: WrappedMethods<Store>, options?: WrapOptions): Store;
   /**
-   * Invalidates all values with this tag, in all namespaces and processes, by one write. Near caches of other
-   * processes follow within their `maxStale`. If it rejects, some shards may have missed it: call it again.
+   * Invalidates all values with this tag, in all namespaces and processes, with a single write. Near caches in other
+   * processes catch up within their `maxStale`. If the call rejects, the tag may still be valid, so call it again.
    */
   invalidateTag(tag: string, options?: InvalidateOptions): Promise<void>;
 
-  /** The changes of keys, from all shards. Those of one key come in their order. Throws INVALID_ARGUMENT. */
+  /** Streams key changes from all shards. Changes to one key arrive in order. Throws INVALID_ARGUMENT. */
   watch(options: WatchOptions & AsString): Watch<string>;
   watch(options: WatchOptions & AsBytes): Watch<Uint8Array>;
   watch<T = unknown>(options?: WatchOptions): Watch<T>;
-  /** The keys in ascending order. Each that exists during the whole scan comes once. `deadline` is that of each page. */
+  /**
+   * Lists keys in ascending order. A key that exists during the whole scan is returned exactly once. `deadline` applies
+   * to each page.
+   */
   scan(options?: ScanOptions & { readonly as?: 'string' }): AsyncIterable<string>;
   scan(options: ScanOptions & { readonly as: 'bytes' }): AsyncIterable<Uint8Array>;
   /**
-   * Deletes the keys with this prefix, page by page, and returns their number. Keys that are written meanwhile may stay. If it
-   * rejects, some keys may be deleted all the same.
+   * Deletes the keys with this prefix, page by page, and returns how many it deleted. Keys written during the call may
+   * survive. If the call rejects, some keys may already be deleted.
    */
   deletePrefix(prefix: Key, options?: CallOptions): Promise<number>;
-  /** Deletes all keys except held locks, unless `locks` is true. If it rejects, some keys may be deleted all the same. */
+  /**
+   * Deletes all keys. Held locks are kept unless `locks` is true. If the call rejects, some keys may already be
+   * deleted.
+   */
   clear(options?: ClearOptions): Promise<void>;
 
-  /** Waits for the lock, and renews it until it is released. Rejects with DEADLINE_EXCEEDED after `wait`. */
+  /**
+   * Waits for the lock, and renews it until it is released. Rejects with DEADLINE_EXCEEDED after `wait` (default 30 s).
+   */
   lock(key: Key, options?: LockOptions): Promise<Lock>;
-  /** The lock, or null if another caller holds it. */
+  /** Returns the lock, or undefined if another caller holds it. */
   tryLock(key: Key, options?: TryLockOptions): Promise<Lock | undefined>;
-  /** Runs `work` under the lock, and releases it. Rejects with OUTCOME_UNKNOWN if `work` has run and the lock may have been lost. */
+  /**
+   * Runs `work` while holding the lock, then releases it. Rejects with OUTCOME_UNKNOWN if `work` ran but the lock may
+   * have been lost.
+   */
   withLock<T>(key: Key, work: (lock: Lock) => Awaitable<T>, options?: LockOptions): Promise<T>;
   /** Returns a handle to a semaphore that all processes share. It sends no request. Throws INVALID_ARGUMENT. */
   semaphore(name: string, options: SemaphoreOptions): Semaphore;
@@ -148,8 +162,8 @@ export interface CacheClient extends KeyClient {
   /** Counts a request against a limit that all processes share. */
   rateLimit(key: Key, options: RateLimitOptions): Promise<RateLimitResult>;
   /**
-   * Runs `work` once for this key, and returns its result to every caller. If it throws, or its process dies, the next caller
-   * runs it again. Rejects with OUTCOME_UNKNOWN if it has run and its result could not be stored.
+   * Runs `work` once for this key, and returns its result to every caller. If `work` throws or its process crashes, the
+   * next caller runs it again. Rejects with OUTCOME_UNKNOWN if `work` ran but its result couldn't be stored.
    */
   idempotent<T>(
     key: Key,
@@ -157,26 +171,27 @@ export interface CacheClient extends KeyClient {
     options?: IdempotentOptions,
   ): Promise<T>;
   /**
-   * Changes a value without losing a change of anybody else, and returns the new one. `change` gets null for an absent key, and
-   * may run several times. It returns null to delete the key, or undefined to leave it. The time to live stays by default.
+   * Changes a value atomically, and returns the new value. `change` runs again after each conflict, until the deadline.
+   * The key keeps its TTL unless you pass an expiry option.
    */
   update<T = unknown>(key: Key, change: Updater<T>, options?: UpdateOptions): Promise<T | undefined>;
   /**
-   * Applies the writes of `work` in one step, if no key that it read has changed; else runs it again, until the deadline. The keys
-   * may be in any shards. If they are in several and the answer is lost, it rejects with OUTCOME_UNKNOWN instead of retrying.
+   * Runs `work`, then applies its writes atomically if none of the keys that it read have changed. Otherwise it runs
+   * `work` again, until the deadline. The keys may be in any shards. If they span several shards and the response is
+   * lost, the call rejects with OUTCOME_UNKNOWN instead of retrying.
    */
   transaction<T>(work: (transaction: Transaction) => Awaitable<T>, options?: CallOptions): Promise<T>;
 
-  /** Adds a listener, and returns a function that removes it. What a listener throws goes to the logger. */
+  /** Adds an event listener, and returns a function that removes it. Errors that a listener throws go to the logger. */
   on<Name extends keyof ClientEventMap>(
     name: Name,
     listener: (event: ClientEventMap[Name]) => void,
   ): () => void;
-  /** Calls without an answer. */
+  /** The number of calls that are waiting for a response. */
   readonly pendingCount: number;
   /**
-   * Ends all connections and watches, and stops renewing locks. Calls without an answer are rejected; writes that were sent with
-   * OUTCOME_UNKNOWN.
+   * Closes all connections and watches, and stops renewing locks. Pending calls are rejected. A write that was already
+   * sent is rejected with OUTCOME_UNKNOWN.
    */
   close(): Promise<void>;
   /** Closes the client at the end of an `await using` block. */
@@ -212,7 +227,7 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
     return super.delete(key, options);
   }
 
-  /** Keeps a write behind the calls of `getOrLoad` before it. Their keys are strings. */
+  /** Orders a write after earlier `getOrLoad` calls on the key. Those calls only use string keys. */
   private onWrite(key: Key): void {
     if (typeof key === 'string') this.namespaces.withoutPrefix.onWrite(key);
   }
@@ -340,7 +355,7 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
     const { waits, dispatcher, timers } = this.deps;
     waits.close();
     dispatcher.close();
-    // Calls without an answer are rejected in the next turn, and before this.
+    // Pending calls are rejected in the next turn of the event loop, before this promise resolves.
     return new Promise((closed) => timers.soon(closed));
   }
 
@@ -350,8 +365,8 @@ export class ConnectedClient extends KeyOperations implements CacheClient {
 }
 
 /**
- * Builds a client, and waits until it has the shard map. Rejects with INVALID_ARGUMENT, UNAUTHENTICATED, or with UNAVAILABLE if no
- * endpoint has sent the map by the deadline. In that case no connection is left open.
+ * Creates a client, and waits until it has the shard map. Rejects with INVALID_ARGUMENT or UNAUTHENTICATED, or with
+ * UNAVAILABLE if no endpoint sends the map by the deadline. A failed attempt leaves no connection open.
  */
 export function connectWith(ports: ClientPorts, options: ConnectOptions): Promise<CacheClient> {
   return new Promise((resolve, reject) => {
@@ -404,7 +419,7 @@ function createDeps(ports: ClientPorts, settings: ClientSettings): ClientDeps {
 function noCluster({ endpoints, deadlineMs }: ClientSettings, lastFailure: string): QuorateError {
   return new QuorateError(
     'UNAVAILABLE',
-    `no cluster at ${endpoints.join(', ')} within ${deadlineMs} ms (${lastFailure})`,
+    `can't connect to a cluster at ${endpoints.join(', ')} within ${deadlineMs} ms (${lastFailure})`,
     { endpoints: endpoints.join(',') },
     { cause: new QuorateError('UNAVAILABLE', lastFailure) },
   );

@@ -1,4 +1,4 @@
-/** What the parts of a client share. `cache-client.ts` puts it together. */
+/** The dependencies that a client's components share. `cache-client.ts` creates them. */
 import type { ClientTracer, ValueFormats } from '../ports/index.js';
 import type { CallRunner } from './calls/call-runner.js';
 import type { Waits } from './calls/waits.js';
@@ -7,13 +7,13 @@ import type { RequestDispatcher, RequestDispatcherPorts } from './dispatch/reque
 
 export interface ClientPorts extends RequestDispatcherPorts {
   readonly formats: ValueFormats;
-  /** Null: no spans are made. */
+  /** Null if tracing is off. */
   readonly tracer: ClientTracer | null;
 }
 
 export interface ClientDeps extends ClientPorts {
   readonly dispatcher: RequestDispatcher;
-  /** Resolves when the first shard map has come. */
+  /** Resolves when the first shard map arrives. */
   readonly mapIsKnown: Promise<void>;
   readonly runner: CallRunner;
   readonly waits: Waits;

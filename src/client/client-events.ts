@@ -1,29 +1,34 @@
-/** What a client tells its program: events for listeners and metrics, and lines for a logger. */
+/** A client's events, for listeners and metrics, and the messages that it sends to a logger. */
 import type { QuorateError } from '../base/index.js';
 import { checkFunction, invalidArgument } from './arguments.js';
 
-/** The events of a client by their names, for `cache.on`. */
+/** The client's events by name, for `cache.on`. */
 export interface ClientEventMap {
-  /** A node has sent the shard map: for the first time, or after `disconnected`. */
+  /** The client received the shard map, either for the first time or after `disconnected`. */
   connected: { readonly address: string };
-  /** No node can be reached. The client goes on trying. */
+  /** No node is reachable. The client keeps trying. */
   disconnected: { readonly reason: string };
-  /** Another cluster has replaced the old one, as after a restore. Near caches are emptied, and locks are lost. */
+  /**
+   * Another cluster has replaced the old one, for example after a restore. Near caches are emptied, and locks are lost.
+   */
   resync: { readonly clusterId: string; readonly previousClusterId: string };
-  /** A breaker has opened: calls for the shard fail at once. The shard is -1 while no node was ever reached. */
+  /**
+   * A circuit breaker opened, so calls to the shard fail immediately. `shard` is -1 if the client has never reached a
+   * node.
+   */
   unavailable: { readonly shard: number; readonly error: QuorateError };
   available: { readonly shard: number };
-  /** A call to the cluster has ended. `error` is undefined if it succeeded. */
+  /** A call to the cluster finished. `error` is undefined if it succeeded. */
   call: { readonly operation: string; readonly durationMs: number; readonly error: unknown };
-  /** A namespace was read. `near`: a hit in the near cache. `stale`: an old copy was returned. */
+  /** A namespace was read. `near` is a hit in the near cache, and `stale` means that an old value was returned. */
   read: { readonly namespace: string; readonly outcome: 'near' | 'hit' | 'stale' | 'miss' };
-  /** A loader has ended. `error` is undefined if it succeeded. */
+  /** A loader finished. `error` is undefined if it succeeded. */
   load: KeyEvent & { readonly durationMs: number; readonly error: unknown };
-  /** A value was loaded and returned, but could not be stored; or a refresh in the background got no lease. */
+  /** A value was loaded and returned but couldn't be stored, or a background refresh couldn't get a lease. */
   notStored: KeyEvent & { readonly error: unknown };
-  /** A stored value does not fit the namespace's codec or schema, and counts as missing. */
+  /** The namespace's codec or schema rejected a stored value. */
   unreadable: KeyEvent & { readonly error: unknown };
-  /** A near cache can't watch its keys, and keeps each value no longer than `maxStale`. */
+  /** A near cache can't watch its keys, so it keeps each value for at most `maxStale`. */
   notWatched: { readonly namespace: string; readonly error: QuorateError };
 }
 
@@ -32,7 +37,7 @@ interface KeyEvent {
   readonly key: string;
 }
 
-/** `console`, and the loggers of pino and winston, fit. */
+/** Works with `console`, pino and winston. */
 export interface ClientLogger {
   info(message: string): void;
   warn(message: string): void;
@@ -41,7 +46,7 @@ export interface ClientLogger {
 type EventName = keyof ClientEventMap;
 type Line = readonly [level: keyof ClientLogger, message: string] | null;
 
-/** The log line of each event. Lines name no keys, which may be secrets. */
+/** The log message for each event. Messages never include keys, which may be sensitive. */
 const LINES: { readonly [Name in EventName]: ((event: ClientEventMap[Name]) => Line) | null } = {
   connected: ({ address }) => ['info', `connected to ${address}`],
   disconnected: ({ reason }) => ['warn', `no node can be reached: ${reason}`],
@@ -55,12 +60,11 @@ const LINES: { readonly [Name in EventName]: ((event: ClientEventMap[Name]) => L
   read: null,
   load: ({ namespace, error }) => (error === undefined ? null : warning(namespace, 'a loader failed', error)),
   notStored: ({ namespace, error }) => warning(namespace, 'a loaded value was not stored', error),
-  unreadable: ({ namespace, error }) =>
-    warning(namespace, 'a value is unreadable and counts as missing', error),
-  notWatched: ({ namespace, error }) => warning(namespace, 'the near cache can not watch its keys', error),
+  unreadable: ({ namespace, error }) => warning(namespace, 'a stored value is unreadable', error),
+  notWatched: ({ namespace, error }) => warning(namespace, 'the near cache cannot watch its keys', error),
 };
 
-/** Each kind of event is logged at most once in this time. */
+/** Each kind of event is logged at most once per this interval. */
 const LOG_PAUSE_MS = 1000;
 
 export class ClientEvents {
@@ -93,12 +97,12 @@ export class ClientEvents {
     for (const listener of this.listeners.get(name) ?? []) this.callListener(name, listener, event as never);
   }
 
-  /** Calls a function of the program. What it throws is logged, and doesn't disturb the client. */
+  /** Calls an application callback. If it throws, the error is logged and doesn't affect the client. */
   callListener<Event>(name: string, listener: (event: Event) => void, event: Event): void {
     try {
       listener(event);
     } catch (error) {
-      this.log('listener', ['warn', `a listener of ${name} threw: ${messageOf(error)}`]);
+      this.log('listener', ['warn', `the ${name} listener threw: ${messageOf(error)}`]);
     }
   }
 
@@ -110,7 +114,7 @@ export class ClientEvents {
     try {
       this.logger?.[line[0]](`quorate: ${line[1]}`);
     } catch {
-      // There is nowhere to report this, and it must not fail the call that caused the line.
+      // There is nowhere to report this error, and it must not fail the call that was being logged.
     }
   }
 }

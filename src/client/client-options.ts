@@ -1,4 +1,4 @@
-/** Options of `connect` and of single calls: their types, checks and defaults. */
+/** Types, validation and defaults for the options of `connect` and of individual calls. */
 import { ANY_STALENESS_MS, decodeUtf8, isBytes, QuorateError } from '../base/index.js';
 import type { LoginOptions } from '../ports/index.js';
 import { Consistency as ConsistencyNumber, isClientName } from '../codec/cache/index.js';
@@ -16,64 +16,76 @@ import {
 import { PENDING_COUNT_LIMIT } from './dispatch/operation-table.js';
 
 export interface ConnectOptions extends LoginOptions {
-  /** gRPC addresses of nodes, `HOST:PORT`; some of the cluster's are enough, the others are learned. */
+  /** The gRPC addresses of one or more nodes, as `HOST:PORT`. The client discovers the other nodes. */
   readonly endpoints: readonly string[];
   /** Identifies this client in the console's client list and in the slow log. 1 to 128 printable ASCII characters, no spaces. */
   readonly name?: string;
-  /** Time for `connect`, and for each call that does not say its own. Default 5 s, at most a day. */
+  /** The timeout for `connect`, and the default for every call. Default 5 s, maximum 1 day. */
   readonly deadline?: Duration;
-  /** Calls without an answer; past it calls are refused with OVERLOADED. Default 100,000, at most 131,072. */
+  /** The maximum number of pending calls. Further calls reject with OVERLOADED. Default 100,000, maximum 131,072. */
   readonly pendingCountMax?: number;
-  /** Bytes of keys and values of calls without an answer, 64 more for each. Default 64 MiB. */
+  /** The maximum total size of the keys and values in pending calls, plus 64 bytes per call. Default 64 MiB. */
   readonly pendingBytesMax?: number;
   /**
-   * Default true: writes are sent under a session of the client, and repeated without being applied twice when their outcome is
-   * not known. With false, such a write fails with OUTCOME_UNKNOWN at once.
+   * Sends writes in a session, so that a write with an unknown outcome can be retried without being applied twice. If
+   * false, such a write fails immediately with OUTCOME_UNKNOWN. Default true.
    */
   readonly sessions?: boolean;
-  /** Encrypts all connections; `true` trusts the CAs that Node.js knows. Without it they are not encrypted. */
+  /** Encrypts all connections. `true` trusts the CAs built into Node.js. Default: no encryption. */
   readonly tls?: boolean | ClientTlsOptions;
-  /** `connect` resolves at once, also without a cluster. Calls wait for it until their deadlines. Default false. */
+  /**
+   * Makes `connect` resolve immediately, even if the cluster is down. Calls wait for it until their deadlines. Default
+   * false.
+   */
   readonly lazy?: boolean;
-  /** Default true: while a shard is known to be away, calls for it fail at once with UNAVAILABLE. */
+  /** Makes calls fail immediately with UNAVAILABLE while their shard is known to be unavailable. Default true. */
   readonly breaker?: boolean;
-  /** Gets a line when something goes wrong that no call is told, such as a load in the background. Default: none. */
+  /**
+   * Receives connection changes, and failures that no call reports, such as a failed background load. Default: no
+   * logging.
+   */
   readonly logger?: ClientLogger;
-  /** Makes an OpenTelemetry span for each call and loader, and sends its context along. Default false. */
+  /**
+   * Creates an OpenTelemetry span for each call and loader, and propagates its context to the cluster. Default false.
+   */
   readonly tracing?: boolean;
 }
 
-/** Each is the path of a file in PEM, or its content as text or bytes. Files that change are used for new connections. */
+/**
+ * Each option is the path of a PEM file, or PEM content as text or bytes. New connections pick up changes to the files.
+ */
 export interface ClientTlsOptions {
-  /** The CA that issued the certificates of the nodes. Default: the CAs that Node.js knows. */
+  /** The CA that issued the nodes' certificates. Default: the CAs built into Node.js. */
   readonly ca?: string | Uint8Array;
-  /** Certificate and key of this client, where nodes ask for them. */
+  /** This client's certificate and private key, for clusters that require mutual TLS. */
   readonly cert?: string | Uint8Array;
   readonly key?: string | Uint8Array;
 }
 
 /**
- * How fresh a read is. `linearizable`, `quorum`, `lease` and `follower`: the last acknowledged value. `quorum` never
- * relies on clocks, also where the servers' setting `reads` is `lease`; `lease` is for such servers. `follower` is
- * answered by any replica, which asks the leader for no more than an index. `stale` is answered by any replica with what
- * was there at most `maxStaleness` ago.
+ * The consistency of a read.
  *
- * Reads with `follower` or `stale` see what was answered before they were called; they are not ordered with calls that
- * are still under way.
+ * - `linearizable`, `quorum`, `lease` and `follower` all return the last acknowledged value.
+ * - `quorum` never relies on clocks, even if the cluster's `reads` setting is `lease`.
+ * - `lease` uses the leader's lease if that setting allows it.
+ * - `follower` is served by any replica, which only needs a log index from the leader.
+ * - `stale` is served by any replica, with a value that is at most `maxStaleness` old.
+ *
+ * `follower` and `stale` reads aren't ordered with this client's calls that are still in flight.
  */
 export type Consistency = 'linearizable' | 'quorum' | 'lease' | 'follower' | 'stale';
 
 export interface CallOptions {
-  /** Time for the whole call, repetitions included. Default: that of `connect`. */
+  /** The timeout for the whole call, including retries. Default: the client's `deadline`. */
   readonly deadline?: Duration;
-  /** Rejects the call with the signal's reason. A write may have taken effect then. */
+  /** Rejects the call with the signal's reason. An aborted write may still take effect. */
   readonly signal?: AbortSource;
 }
 
 export const CALL_OPTIONS = ['deadline', 'signal'];
 
 export interface ManyOptions extends CallOptions {
-  /** Called after every thousand items, and after the last. `done` includes those that `failed`. */
+  /** Called after every 1,000 items, and after the last item. `done` includes the `failed` items. */
   readonly onProgress?: (progress: {
     readonly done: number;
     readonly failed: number;
@@ -85,19 +97,19 @@ export interface ReadOptions extends CallOptions {
   /** Default `linearizable`. */
   readonly consistency?: Consistency;
   /**
-   * With `stale`, and only then: how old the answer may be. Default: the server's, 10 s. At most a day. With `'any'` a replica
-   * answers by what it knows, also while its shard has no leader.
+   * How old the value may be. It requires `consistency: 'stale'`. Default 10 s (set by the server), maximum 1 day. With
+   * `'any'`, a replica returns whatever it has, even while its shard has no leader.
    */
   readonly maxStaleness?: Duration | 'any';
 }
 
-/** When a value ends: at most one of the three; none: never. */
+/** When a value expires. Pass at most one of these options. Without any, the value doesn't expire. */
 export interface ExpiryOptions {
-  /** From now. */
+  /** Expires the value after this duration. */
   readonly ttl?: Duration;
-  /** Milliseconds since the Unix epoch. */
+  /** Expires the value at this time, in milliseconds since the Unix epoch. */
   readonly expireAt?: number;
-  /** Keep the time to live that the key has. */
+  /** Keeps the key's current TTL. */
   readonly keepTtl?: boolean;
 }
 
@@ -139,7 +151,7 @@ const ENDPOINT = /^(\[[0-9A-Fa-f:.]+\]|[^:@\s/[\]]+):([0-9]{1,5})$/;
 
 /** Throws INVALID_ARGUMENT. */
 export function readConnectOptions(options: ConnectOptions): ClientSettings {
-  if (options === undefined) throw invalidArgument('options', options, 'an object with endpoints');
+  if (options === undefined) throw invalidArgument('options', options, 'a URL, or an object with endpoints');
   checkOptions(options, CONNECT_OPTIONS);
   const { endpoints, deadline, pendingCountMax, pendingBytesMax, logger } = options;
   readFlag('tracing', options.tracing, false);
@@ -158,7 +170,8 @@ export function readConnectOptions(options: ConnectOptions): ClientSettings {
     throw invalidArgument('endpoints', endpoints, "at least one address, such as '127.0.0.1:7600'");
   }
   for (const endpoint of endpoints as readonly unknown[]) {
-    if (!isEndpoint(endpoint)) throw invalidArgument('endpoints', endpoint, 'HOST:PORT for each');
+    if (!isEndpoint(endpoint))
+      throw invalidArgument('endpoints', endpoint, 'an address in the form HOST:PORT');
   }
   return {
     endpoints: [...new Set(endpoints as readonly string[])],
@@ -190,7 +203,7 @@ export function readClientName(given: unknown): string {
   throw invalidArgument('name', given, '1 to 128 printable ASCII characters without spaces');
 }
 
-/** Throws INVALID_ARGUMENT, without the value: errors get into logs. */
+/** Throws INVALID_ARGUMENT. The message leaves out the value, because errors end up in logs. */
 export function readLoginOptions(options: LoginOptions | undefined): LoginOptions {
   const { user, password, token } = options ?? {};
   const refuse = (message: string): never => {
@@ -198,14 +211,15 @@ export function readLoginOptions(options: LoginOptions | undefined): LoginOption
   };
   for (const [name, value] of Object.entries({ user, password, token })) {
     if (value !== undefined && (typeof value !== 'string' || value === ''))
-      refuse(`${name}: expected a string that is not empty`);
+      refuse(`${name}: expected a non-empty string`);
   }
   if (password !== undefined && token !== undefined) refuse('password and token: expected only one of them');
-  if (user !== undefined && (password ?? token) === undefined) refuse('user: expected a password with it');
+  if (user !== undefined && (password ?? token) === undefined)
+    refuse('user: a password or token is required with a user name');
   return { user, password, token };
 }
 
-/** Null: without TLS. Throws INVALID_ARGUMENT. */
+/** Returns null if TLS is off. Throws INVALID_ARGUMENT. */
 export function readTlsOptions(tls: unknown): { ca?: string; cert?: string; key?: string } | null {
   if (tls === undefined || tls === false) return null;
   if (tls === true) return {};
@@ -220,14 +234,14 @@ export function readTlsOptions(tls: unknown): { ca?: string; cert?: string; key?
   return Object.fromEntries(given.map(([name, value]) => [name, readPathOrPem(`tls.${name}`, value)]));
 }
 
-/** Throws INVALID_ARGUMENT, without the value: it may be a private key. */
+/** Throws INVALID_ARGUMENT. The message leaves out the value, because it may be a private key. */
 function readPathOrPem(name: string, given: unknown): string {
   const text = isBytes(given) ? decodeUtf8(given) : typeof given === 'string' ? given : '';
   // OpenSSL writes comments before the first block.
   const begin = text.indexOf('-----BEGIN');
   if (begin >= 0) return text.slice(begin);
   if (typeof given === 'string' && given !== '') return given;
-  const message = `${name}: expected the path of a file in PEM, or its content as a string or Buffer`;
+  const message = `${name}: expected the path of a PEM file, or PEM content as a string or Buffer`;
   throw new QuorateError('INVALID_ARGUMENT', message, { argument: name });
 }
 
@@ -249,7 +263,7 @@ export function readConsistency(given: unknown): ConsistencyNumber {
   return consistency;
 }
 
-/** In milliseconds; 0: not given. Throws INVALID_ARGUMENT. */
+/** Returns milliseconds, or 0 if the option isn't set. Throws INVALID_ARGUMENT. */
 export function readMaxStaleness(given: unknown, consistency: ConsistencyNumber): number {
   if (given === undefined) return 0;
   if (consistency !== ConsistencyNumber.stale) {
@@ -258,12 +272,12 @@ export function readMaxStaleness(given: unknown, consistency: ConsistencyNumber)
   return given === 'any' ? ANY_STALENESS_MS : parseDuration('maxStaleness', given, MAX_STALENESS_MS_MAX);
 }
 
-/** Deadline and signal alone, for the calls that a method makes. */
+/** Extracts the deadline and signal, for the calls that a method makes internally. */
 export function callOptionsOf({ deadline, signal }: CallOptions = {}): CallOptions {
   return { ...(deadline !== undefined && { deadline }), ...(signal !== undefined && { signal }) };
 }
 
-/** Throws INVALID_ARGUMENT if it is no signal. */
+/** Throws INVALID_ARGUMENT if the value isn't a signal. */
 export function readSignal(given: unknown): AbortSource | null {
   if (given === undefined) return null;
   const isSignal =

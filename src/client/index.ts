@@ -1,4 +1,7 @@
-/** Level 7: the SDK. `connectWith` makes a client from ports; src/sdk.ts gives it the real ones. No server code. */
+/**
+ * Level 7: the SDK. `connectWith` creates a client from ports, and src/sdk.ts supplies the real ports. It contains no
+ * server code.
+ */
 export {
   BulkClient,
   clockOffsetOf,

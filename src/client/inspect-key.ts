@@ -1,6 +1,6 @@
 /**
- * Finds out all that a client can know of one key: its place, what is stored under it, and why it is gone. This is for the
- * operations (operations/explain.ts), and no part of the SDK's public API.
+ * Collects everything that a client can find out about one key: its location, its contents, and why it is missing. It
+ * is used by operations/explain.ts, and isn't part of the SDK's public API.
  */
 import type { GroupId, Slot } from '../base/index.js';
 import { MalformedMessage } from '../base/protobuf/index.js';
@@ -13,67 +13,69 @@ import { decodeEntry, EntryKind, type StoredEntry } from './namespaces/value-cod
 import { checkTag, markerKey, type TagState } from './keys/tags.js';
 import type { WatchEvent } from './watch/key-watch.js';
 
-/** How often an absent key is read, if it is written again and again meanwhile. */
+/** The maximum number of reads for a missing key that keeps being rewritten. */
 const READS_MAX = 4;
 
 export interface InspectedKey {
   readonly slot: Slot;
   readonly shard: GroupId;
-  /** gRPC addresses, as the client's shard map has them. `leader` is empty if it knows none. */
+  /** gRPC addresses from the client's shard map. `leader` is empty if the leader is unknown. */
   readonly leader: string;
   readonly replicas: readonly string[];
-  /** Null: the key is absent. */
+  /** Null if the key doesn't exist. */
   readonly stored: StoredKey | null;
-  /** Null unless the value has the fields of a namespace. Plain JSON and plain bytes have none. */
+  /** Null unless the value has an SDK envelope. */
   readonly entry: InspectedEntry | null;
-  /** Null if the key exists, or its history was not asked for. */
+  /** Null if the key exists, or if its history wasn't requested. */
   readonly removal: Removal | null;
 }
 
 export interface StoredKey extends ValueWithMeta<Uint8Array | null> {
-  /** As Redis' TYPE names it. Only a string has a `value`, and only the other types have `elements`. */
+  /** The name that Redis' TYPE returns. Only a string has a `value`, and only the other types have `elements`. */
   readonly type: string;
-  /** The length of a string, or what a collection counts against the memory limit. */
+  /** A string's length, or the bytes that a collection counts against the memory limit. */
   readonly bytes: number;
   readonly elements: number | null;
 }
 
 export interface InspectedEntry {
-  /** `nothing`: a loader found nothing, and that is cached. `lease`: a loader is running. */
+  /** `nothing` is a cached miss, and `lease` means that a loader is running. */
   readonly kind: 'value' | 'nothing' | 'lease';
   readonly codec: string;
   readonly isCompressed: boolean;
-  /** Time until the entry is stale; below 0 once it is. Null: never. */
+  /** Milliseconds until the entry is stale. It is negative after that, and null if the entry has no TTL. */
   readonly freshMs: number | null;
   readonly tags: readonly InspectedTag[];
-  /** What the codec wrote, without compression. Throws if it is damaged. */
+  /** Returns the codec's output, decompressed. Throws if it is corrupt. */
   payload(): Uint8Array;
-  /** The value, for the codecs `msgpack` and `structured`; null for others. Throws if it is damaged. */
+  /**
+   * Returns the value for the `msgpack` and `structured` codecs, and null for other codecs. Throws if it is corrupt.
+   */
   decode(): { readonly value: unknown } | null;
 }
 
 export interface InspectedTag {
   readonly name: string;
   readonly state: TagState['state'];
-  /** The key of its marker. */
+  /** The key of the tag's marker. */
   readonly marker: string;
-  /** What became of the marker, if the state is `hard` and the history was asked for. */
+  /** What happened to the marker. Set if the state is `hard` and the history was requested. */
   readonly removal: Removal | null;
 }
 
 export interface Removal {
   /**
-   * `no_trace`: the change feed has nothing of the key. `unknown`: the feed has a gap, as after SWAPDB, or the key changed
-   * too often while it was looked at.
+   * `no_trace` means that the change feed has no record of the key. `unknown` means that the feed has a gap, as after
+   * SWAPDB, or that the key changed too often during the inspection.
    */
   readonly cause: 'deleted' | 'expired' | 'evicted' | 'cleared' | 'no_trace' | 'unknown';
-  /** The shard's version at that change; null if the feed has none. */
+  /** The shard's version at that change, or null if the feed has no such change. */
   readonly version: number | null;
-  /** Whether the feed shows that the key existed. A shard is also cleared of keys that it never had. */
+  /** Whether the feed shows that the key existed. A `cleared` event alone doesn't prove that. */
   readonly hasExisted: boolean;
 }
 
-/** `cache` is a client of `connect`, without `lazy`. Rejects as its reads and watches do. */
+/** `cache` must come from `connect`, without `lazy`. Rejects with the errors of its reads and watches. */
 export async function inspectKey(
   cache: CacheClient,
   key: Uint8Array,
@@ -121,7 +123,8 @@ async function readWithHistory(
     if (stored !== null) return { stored, removal: null };
     const { removal, writtenAt } = await readHistory(cache, key);
     if (writtenAt === null) return { stored, removal };
-    // It was absent while this write was its last change. So its time is over, and the shard has not removed it yet.
+    // The key was missing although this write was its last change. So it has expired, and the shard hasn't removed it
+    // yet.
     if (writtenAt === earlierWrite)
       return { stored, removal: { cause: 'expired', version: null, hasExisted: true } };
     earlierWrite = writtenAt;
@@ -129,11 +132,11 @@ async function readWithHistory(
   return { stored: null, removal: { cause: 'unknown', version: null, hasExisted: true } };
 }
 
-/** What the change feed says of a key. */
+/** A key's history according to the change feed. */
 interface History {
-  /** The last one. */
+  /** The most recent removal. */
   readonly removal: Removal;
-  /** The version of the last write, if no removal came behind it. */
+  /** The version of the last write, if no removal followed it. */
   readonly writtenAt: number | null;
 }
 
@@ -147,7 +150,7 @@ async function readHistory(cache: CacheClient, key: Key): Promise<History> {
   const endIfDone = (): void => {
     if (isReady && watch.pendingCount === 0) watch.close();
   };
-  // The loop runs while `ready` waits: a key may have more changes than the watch holds at once.
+  // The loop runs while `ready` waits, because a key may have more changes than the watch can buffer.
   const take = async (): Promise<void> => {
     for await (const event of watch) {
       history = historyAfter(history, event);
@@ -167,7 +170,7 @@ function historyAfter(history: History, { type, version }: WatchEvent<unknown>):
   const { removal, writtenAt } = history;
   if (type === 'set' || type === 'touched') return { removal, writtenAt: version };
   const hasExisted = writtenAt !== null || (type !== 'cleared' && type !== 'resync');
-  // Clearing a shard explains nothing of a key that was gone before, or may have been.
+  // A clear doesn't explain a key that was already gone, or may have been.
   const wasGone = writtenAt === null && (removal.hasExisted || removal.cause === 'unknown');
   if (type === 'cleared' && wasGone) return history;
   return { removal: { cause: type === 'resync' ? 'unknown' : type, version, hasExisted }, writtenAt: null };
@@ -204,11 +207,11 @@ async function inspectEntry(
 
 async function removalOfMarker(cache: CacheClient, marker: string): Promise<Removal> {
   const { removal } = await readWithHistory(cache, marker);
-  // Without one, a later entry has made the marker anew.
+  // If there is no removal, a later entry has recreated the marker.
   return removal ?? (await readHistory(cache, marker)).removal;
 }
 
-/** Null for bytes that no namespace of this version wrote, although they may begin as its entries do. */
+/** Returns null for bytes that this SDK version didn't write, even if they start like an envelope. */
 function entryIn(value: Uint8Array): StoredEntry | null {
   try {
     const entry = decodeEntry(value);

@@ -1,6 +1,6 @@
 /**
- * Encodes and decodes keys and values: bytes as they are, strings as UTF-8, everything else as JSON. Also has the key and value
- * formats that all clients must agree on: hash tags for slots, and the value of a held lock.
+ * Low-level encoding of keys, text and JSON. It also defines formats that all clients must agree on: the hash tag for
+ * each slot, and the value of a held lock.
  */
 import {
   concatBytes,
@@ -17,7 +17,7 @@ import {
 import type { Entropy } from '../ports/index.js';
 import { invalidArgument } from './arguments.js';
 
-/** A string is its UTF-8 bytes. At most 65,535 bytes. */
+/** A string is encoded as UTF-8. A key has at most 65,535 bytes. */
 export type Key = string | Uint8Array;
 
 /**
@@ -27,10 +27,10 @@ export type Key = string | Uint8Array;
 export type Value = Uint8Array | string | number | bigint | boolean | object | null;
 
 export const KEY_BYTES_MAX = 65_535;
-/** V8 keeps arrays of up to this many bytes on its heap, where they cost little. */
+/** V8 keeps typed arrays of up to this many bytes on its heap, where they are cheap to allocate. */
 const SHORT_TEXT_MAX = 64;
 const VALUE_ACCEPTED =
-  'a Uint8Array, a string, or what JSON can say: a plain object, array, finite number, boolean or null';
+  'a Uint8Array, a string, or a JSON value (a plain object, array, finite number, boolean or null)';
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
@@ -42,30 +42,30 @@ export function encodeKey(key: unknown, name = 'key'): Uint8Array {
   if (bytes.length > KEY_BYTES_MAX) {
     throw new QuorateError(
       'INVALID_ARGUMENT',
-      `${name}: ${bytes.length} bytes are too many; give at most ${KEY_BYTES_MAX}`,
+      `${name}: expected at most ${KEY_BYTES_MAX} bytes, got ${bytes.length}`,
       { argument: name },
     );
   }
   return bytes;
 }
 
-/** Throws what `encodeKey` would, but encodes only a key that may be too long. */
+/** Throws the same errors as `encodeKey`, but encodes the key only if it might be too long. */
 export function checkKey(key: unknown, name: string): Key {
   return typeof key === 'string' && 3 * key.length <= KEY_BYTES_MAX ? key : encodeKey(key, name);
 }
 
-/** Throws INVALID_ARGUMENT. */
+/** Returns bytes unchanged, a string as UTF-8, and anything else as JSON. Throws INVALID_ARGUMENT. */
 export function encodeValue(value: unknown, name = 'value'): Uint8Array {
   if (isBytes(value)) return value;
   return encodeText(typeof value === 'string' ? value : jsonOf(value, name));
 }
 
-/** Strings, too, become JSON. Throws INVALID_ARGUMENT. */
+/** Encodes any value as JSON, including a string. Throws INVALID_ARGUMENT. */
 export function encodeJson(value: unknown, name = 'value'): Uint8Array {
   return encodeText(jsonOf(value, name));
 }
 
-/** For a short text in ASCII, as most keys are, a loop takes a fraction of the time of `TextEncoder`. */
+/** Most keys are short ASCII strings, for which a loop is several times faster than `TextEncoder`. */
 function encodeText(text: string): Uint8Array {
   if (text.length > SHORT_TEXT_MAX) return encoder.encode(text);
   const bytes = new Uint8Array(text.length);
@@ -89,7 +89,10 @@ function jsonOf(value: unknown, name: string): string {
   return text;
 }
 
-/** Whether JSON can represent the value. `JSON.stringify` writes a Map as `{}` and NaN as `null`: such values are refused. */
+/**
+ * Whether JSON can represent the value. `JSON.stringify` would write a Map as `{}` and NaN as `null`, so those are
+ * rejected.
+ */
 function isJson(value: unknown): boolean {
   if (value === null || typeof value === 'boolean' || typeof value === 'string') return true;
   if (typeof value === 'number') return Number.isFinite(value);
@@ -135,7 +138,7 @@ export function decodeJson(bytes: Uint8Array, start: number, end: number): unkno
   }
 }
 
-/** For each slot the lowest number, from 1, whose digits have that slot; 0 until it is found. */
+/** For each slot, the lowest positive number whose digits hash to that slot, or 0 if it hasn't been found yet. */
 const tagNumbers = new Uint32Array(SLOT_COUNT);
 let tagsTried = 0;
 

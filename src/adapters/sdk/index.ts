@@ -1,4 +1,4 @@
-/** The second entry of `adapters`: what the SDK's root uses, and nothing that brings the server with it. */
+/** A second entry point of `adapters`, for the SDK. It exports only adapters that don't import server code. */
 export { createSystemEntropy, systemClock, systemTimers } from '../system.js';
 export { createGrpcClientTransport } from '../grpc/client-transport.js';
 export { createClientCredentials } from '../tls/client-tls.js';

@@ -1,11 +1,11 @@
 /**
- * The spans of the SDK, by OpenTelemetry's API. The program sets up what records and exports them. Attributes follow the
- * semantic conventions for databases; keys and values are never among them.
+ * Creates the SDK's spans through the OpenTelemetry API. The application configures how they are recorded and exported.
+ * Attributes follow the semantic conventions for databases, and never include keys or values.
  */
 import { isError, QuorateError } from '../../base/index.js';
 import type { ClientTracer } from '../../ports/index.js';
 
-/** Loads the API, which only clients with `tracing` need. */
+/** Imports the API on demand, because only clients with `tracing` need it. */
 export async function loadTracer(): Promise<ClientTracer> {
   const { context, SpanKind, SpanStatusCode, trace, TraceFlags } = await import('@opentelemetry/api');
   const tracer = trace.getTracer('quorate');

@@ -1,9 +1,9 @@
 /**
- * One call for many keys (docs/decisions/0033-what-a-client-sends.md). Its items become operations of the dispatcher only as
- * earlier ones are answered, so a million of them neither stall the event loop nor fill the heap. Each shard has its own share of
- * the window: one that is away holds up no other.
+ * A batch call, such as `getMany` (docs/decisions/0033-what-a-client-sends.md). Items are passed to the dispatcher only
+ * as earlier items complete, so a million items neither stall the event loop nor fill the heap. Each shard has its own
+ * share of the window, so an unavailable shard doesn't delay the others.
  *
- * The call has its place in the order of calls all the same: `submitBefore` is called for each later operation.
+ * The batch still keeps its place in the call order, because `submitBefore` is called for each later operation.
  */
 import {
   ByteWriter,
@@ -21,14 +21,19 @@ import type { OperationBatch } from '../dispatch/operation-table.js';
 import { encodeKey, type Key } from '../keys-and-values.js';
 import type { Call } from './call.js';
 
-/** Items that the dispatcher has at a time: enough to fill the windows of some streams. */
+/**
+ * The number of items that the dispatcher holds at a time. It is enough to fill the send windows of several streams.
+ */
 const WINDOW_ITEMS = 16_384;
 const SHARD_WINDOW_ITEMS_MIN = 16;
-/** `onProgress` is called after every so many items, and after the last. */
+/** `onProgress` is called each time this many items complete, and after the last item. */
 export const PROGRESS_ITEMS = 1000;
 const NO_ITEM = -1;
 
-/** The items of a call. Their arguments are checked: if `callOf` works for one of them, it does for all. */
+/**
+ * The items of a batch. Their arguments are already validated, so if `callOf` succeeds for one item, it succeeds for
+ * all.
+ */
 export interface BatchItems<T> {
   readonly keys: readonly Key[];
   callOf(index: number): Call<T>;
@@ -38,10 +43,13 @@ export interface BatchCallDeps<T> {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly routes: RouteTable;
-  /** Hands an item to the dispatcher, or throws. `hasAnswered`: its shard has answered an earlier item. */
+  /**
+   * Passes an item to the dispatcher, or throws. `hasAnswered` is true if the item's shard has responded to an earlier
+   * item.
+   */
   submit(call: Call<T>, timeoutMs: number, hasAnswered: boolean): void;
   onProgress(progress: { done: number; failed: number; total: number }): void;
-  /** No item waits here any more. */
+  /** Called when no items are left to submit. */
   onDrained(): void;
   resolve(values: T[]): void;
   reject(error: unknown): void;
@@ -74,7 +82,7 @@ export class BatchCall<T> {
     this.beganAt = batch.answeredAt;
   }
 
-  /** Items that the dispatcher doesn't have yet. */
+  /** The number of items not yet passed to the dispatcher. */
   get waitingCount(): number {
     return this.waiting.count;
   }
@@ -88,7 +96,7 @@ export class BatchCall<T> {
     this.takeAll((item) => this.submit(item));
   }
 
-  /** Submits the items that must come before this later operation. A scan concerns all keys of its shard. */
+  /** Submits the items that must precede this later operation. A scan depends on all keys in its shard. */
   submitBefore({ kind, key, otherKeys }: Call<unknown>): void {
     if (kind === OperationKind.scan) return this.submitAll();
     for (const one of [key, ...otherKeys]) {
@@ -98,7 +106,10 @@ export class BatchCall<T> {
     if (this.waiting.count === 0) this.deps.onDrained();
   }
 
-  /** The items that wait here fail with this error. Any other than a `QuorateError` is a signal's reason, and rejects the call. */
+  /**
+   * Fails the unsubmitted items with this error. An error that isn't a `QuorateError` is an abort reason, and rejects
+   * the whole call.
+   */
   failWaiting(error: unknown): void {
     if (!QuorateError.is(error)) {
       this.takeAll(() => undefined);
@@ -130,7 +141,7 @@ export class BatchCall<T> {
     if (waiting.count === 0) this.deps.onDrained();
   }
 
-  /** Once for all answers of a turn. */
+  /** Refills the windows once for all responses in one turn of the event loop. */
   private scheduleFill(): void {
     if (this.isFillScheduled || this.waiting.count === 0) return;
     this.isFillScheduled = true;
@@ -183,13 +194,14 @@ export class BatchCall<T> {
 }
 
 /**
- * The keys of a large call, sorted in two ways without an object for each: by shard, to send them as each shard answers, and by
- * hash, to find those on which a later call has to wait. Each item is taken once, and the items of a key in their order.
+ * Indexes a large batch's keys in two ways, without allocating an object per key. The index by shard is for sending
+ * items as each shard responds. The index by hash finds the items that a later call must wait for. Each item is taken
+ * once, and items with the same key are taken in order.
  */
 class KeyList {
-  /** Items that were not taken yet. */
+  /** The number of items not yet taken. */
   count: number;
-  /** Each item is in two linked lists. Items that were taken through one are skipped in the other. */
+  /** Each item is in two linked lists. An item taken through one list is skipped in the other. */
   private readonly firstOfShard = new Map<GroupId, number>();
   private readonly nextOfShard: Int32Array;
   private readonly firstOfBucket: Int32Array;
@@ -256,17 +268,20 @@ export type ItemResult<T> =
   | { readonly ok: true; readonly value: T }
   | { readonly ok: false; readonly error: QuorateError };
 
-/** The message names this many keys for each reason, and shows this many bytes of each key. */
+/** The error message lists this many keys for each error code, and shows this many bytes of each key. */
 const KEYS_NAMED = 3;
 const KEY_BYTES_SHOWN = 40;
 
 /**
- * At least one item of `getMany`, `setMany` or `deleteMany` failed; the others have their result in `results`.
- * `code` is OUTCOME_UNKNOWN if that of any item is, else the first failed item's. The message counts the failures by
- * their reason; logs show that, and not the result of each item.
+ * At least one item of `getMany`, `setMany` or `deleteMany` failed. `results` has the outcome of every item. `code` is
+ * OUTCOME_UNKNOWN if any item has that code, and otherwise the code of the first failed item. The message summarizes
+ * the failures by code.
  */
 export class BatchError<T = unknown> extends QuorateError {
-  /** One for each item, in the order of the call. Not enumerable: a log would show thousands of them. */
+  /**
+   * One result for each item, in the order of the call. It isn't enumerable, so logging the error doesn't print
+   * thousands of results.
+   */
   declare readonly results: readonly ItemResult<T>[];
 
   constructor(results: readonly ItemResult<T>[], first: QuorateError, failedCount: number, summary: string) {
@@ -277,7 +292,8 @@ export class BatchError<T = unknown> extends QuorateError {
       { cause: first },
     );
     Object.defineProperty(this, 'results', { value: results, enumerable: false });
-    // The error is made when the last answer comes: its stack shows only the client's own frames, and not the call.
+    // The error is created when the last response arrives, so its stack would show only the client's internals, not the
+    // caller.
     this.stack = `BatchError: ${this.message}`;
   }
 
@@ -294,7 +310,7 @@ interface FailuresOfReason {
   readonly keys: string[];
 }
 
-/** The values if all items succeeded; throws `BatchError` otherwise. `keyOf`: the key of an item. */
+/** Returns the values if all items succeeded, and throws `BatchError` otherwise. `keyOf` returns an item's key. */
 export function unwrapAll<T>(results: readonly ItemResult<T>[], keyOf: (index: number) => Uint8Array): T[] {
   const values: T[] = [];
   const failures = new Map<ErrorReason, FailuresOfReason>();

@@ -1,8 +1,9 @@
 /**
- * Turns calls into promises: hands them to the dispatcher with their deadlines and signals, and lets breakers, traces and
- * listeners see them.
+ * Turns calls into promises. It passes each call to the dispatcher with its deadline and signal, and reports it to
+ * circuit breakers, traces and listeners.
  *
- * Closures are created in methods of their own: V8 allocates a closure's scope whenever the enclosing function is called.
+ * Closures are created in separate methods, because V8 allocates a closure's scope whenever the enclosing function is
+ * called.
  */
 import type { QuorateError } from '../../base/index.js';
 import type { ClientSpan, ClientTracer, Clock, Timers } from '../../ports/index.js';
@@ -25,19 +26,19 @@ export interface CallRunnerDeps {
   readonly tracer: ClientTracer | null;
   readonly clock: Clock;
   readonly timers: Timers;
-  /** The time for a call that has no deadline of its own. */
+  /** The default deadline for calls. */
   readonly deadlineMs: number;
 }
 
 export class CallRunner {
-  /** The calls for many keys that have items left to submit, the oldest first. */
+  /** The batch calls that still have items to submit, oldest first. */
   private readonly batchCalls = new Set<
     Pick<BatchCall<unknown>, 'waitingCount' | 'submitAll' | 'submitBefore' | 'failWaiting'>
   >();
 
   constructor(private readonly deps: CallRunnerDeps) {}
 
-  /** Calls and items without an answer. */
+  /** The number of calls and batch items that are waiting for a response. */
   get pendingCount(): number {
     return [...this.batchCalls].reduce(
       (sum, { waitingCount }) => sum + waitingCount,
@@ -45,7 +46,7 @@ export class CallRunner {
     );
   }
 
-  /** `name` is that of the method. Errors of `make` and of the dispatcher reject the promise. */
+  /** `name` is the public method's name. Errors from `make` and from the dispatcher reject the promise. */
   run<T>(name: string, options: CallOptions | undefined, make: () => Call<T>): Promise<T> {
     try {
       return this.start(name, options, make());
@@ -54,7 +55,9 @@ export class CallRunner {
     }
   }
 
-  /** Like `run`, for a call that is built already. The most frequent methods use this and `refuse`, which need no closure. */
+  /**
+   * Like `run`, for a call that is already built. The most frequent methods use this and `refuse` to avoid a closure.
+   */
   start<T>(name: string, options: CallOptions | undefined, call: Call<T>): Promise<T> {
     const span = this.deps.tracer?.begin(name) ?? null;
     const result = call.promise();
@@ -72,12 +75,12 @@ export class CallRunner {
     return this.observe(name, span, result);
   }
 
-  /** Rejects a call whose arguments are invalid. Traces and listeners see it like any other. */
+  /** Rejects a call whose arguments are invalid. Traces and listeners see it like any other call. */
   refuse(name: string, error: unknown): Promise<never> {
     return this.observe(name, this.deps.tracer?.begin(name) ?? null, Promise.reject(error));
   }
 
-  /** When an argument is wrong no item is sent. After that each item succeeds or fails by itself. */
+  /** If any argument is invalid, no item is sent. Otherwise each item succeeds or fails independently. */
   runMany<T>(name: string, options: ManyOptions | undefined, make: () => BatchItems<T>): Promise<T[]> {
     const { dispatcher, breakers, events, tracer, clock, timers } = this.deps;
     const span = tracer?.begin(name) ?? null;
@@ -88,13 +91,13 @@ export class CallRunner {
       if (onProgress !== undefined) checkFunction('onProgress', onProgress);
       const items = make();
       if (items.keys.length === 0) return resolve([]);
-      items.callOf(0); // checks the options
+      items.callOf(0); // validates the options
       const batch = { timeoutMs, isForAll: options?.deadline !== undefined, answeredAt: clock.monoMs() };
       const batchCall: BatchCall<T> = new BatchCall(items, batch, {
         ...{ clock, timers, routes: dispatcher.routes, resolve, reject },
         submit: (call, remainingMs, hasAnswered) => {
           if (signal?.aborted === true) throw signal.reason;
-          // A call that has got through to its shard outlasts a pause of it, as far as its deadline allows.
+          // Once a batch has reached its shard, it waits out a pause of that shard, as long as its deadline allows.
           if (hasAnswered) breakers?.admit(call);
           else if (!this.admit(call)) return;
           for (const earlier of this.batchCalls) {
@@ -117,18 +120,21 @@ export class CallRunner {
     return this.observe(name, span, result);
   }
 
-  /** Runs a call on all keys after the earlier calls, and before the later ones. Its operations must have this `barrier`. */
+  /**
+   * Runs a call that affects all keys, after all earlier calls and before all later ones. Its operations must carry
+   * this `barrier`.
+   */
   runAsBarrier(work: (barrier: number) => Promise<unknown>): Promise<void> {
     for (const earlier of this.batchCalls) earlier.submitAll();
     return this.deps.dispatcher.withBarrier(work);
   }
 
-  /** Fails the items that the dispatcher doesn't have yet. */
+  /** Fails the batch items that haven't been passed to the dispatcher yet. */
   close(): void {
     for (const batchCall of this.batchCalls) batchCall.failWaiting(clientIsClosed());
   }
 
-  /** In milliseconds. Throws INVALID_ARGUMENT. */
+  /** Returns the call's timeout in milliseconds. Throws INVALID_ARGUMENT. */
   timeoutOf(options: CallOptions | undefined): number {
     const deadline = options?.deadline;
     return deadline === undefined
@@ -136,14 +142,17 @@ export class CallRunner {
       : parseDuration('deadline', deadline, DEADLINE_MS_MAX);
   }
 
-  /** Returns false if a breaker refuses the call. */
+  /** Returns false if a circuit breaker rejects the call. */
   private admit(call: Call<unknown>): boolean {
     const refusal = this.deps.breakers?.admit(call) ?? null;
     if (refusal !== null) this.failSoon(call, refusal);
     return refusal === null;
   }
 
-  /** In the next turn: a caller that repeats its call in a loop must not keep the breaker from closing. */
+  /**
+   * Fails in the next turn of the event loop, so that a caller that retries in a loop can't keep the breaker from
+   * closing.
+   */
   private failSoon(call: Call<unknown>, error: QuorateError): void {
     this.deps.timers.soon(() => call.onFailure(error));
   }

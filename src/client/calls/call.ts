@@ -1,4 +1,4 @@
-/** One call of the public API: the operation for the dispatcher, and the promise that its answer settles. */
+/** One call of the public API: the operation for the dispatcher, and the promise that its response settles. */
 import { EMPTY_BYTES, type QuorateError } from '../../base/index.js';
 import {
   CacheExpiryKind,
@@ -9,17 +9,17 @@ import {
 import type { AbortSignals, AbortSource } from './waits.js';
 import { NO_KEYS, type ClientOperation, type OperationAnswer } from '../connections/operation.js';
 
-/** Makes the caller's result from an answer. What it throws rejects the call. */
+/** Converts a response to the caller's result. If it throws, the call rejects. */
 export type AnswerReader<T> = (answer: OperationAnswer) => T;
 
 export interface CallWatcher {
   onAnswer(call: Call<unknown>): void;
-  /** The call's deadline has passed without an answer. */
+  /** The call's deadline passed without a response. */
   onLate(call: Call<unknown>): void;
 }
 
 export class Call<T> implements ClientOperation {
-  // The fields that an answer needs come first, so that they share cache lines.
+  // The fields needed to handle a response come first, so that they share cache lines.
   isSettled = false;
   watcher: CallWatcher | null = null;
   private resolve: ((result: never) => void) | null = null;
@@ -50,7 +50,7 @@ export class Call<T> implements ClientOperation {
     public read: AnswerReader<T>,
   ) {}
 
-  /** This call with another result. */
+  /** Transforms this call's result. It modifies the call and returns it. */
   map<Mapped>(change: (result: T) => Mapped): Call<Mapped> {
     const { read } = this;
     const mapped = this as unknown as Call<Mapped>;
@@ -74,7 +74,7 @@ export class Call<T> implements ClientOperation {
     this.reject = reject;
   }
 
-  /** Rejects with the signal's reason when it fires; `cancel` runs before. */
+  /** When the signal fires, calls `cancel` and then rejects with the signal's reason. */
   abortWith(signals: AbortSignals, signal: AbortSource, cancel: () => void): void {
     this.stopListening = signals.listen(signal, () => {
       cancel();

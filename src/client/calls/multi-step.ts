@@ -6,11 +6,11 @@ import { deadlinePassed } from '../connections/operation.js';
 import type { AbortSource } from './waits.js';
 
 export interface SharedDeadline extends CallOptions {
-  /** The milliseconds that are left, and at least 1. */
+  /** The remaining milliseconds, at least 1. */
   readonly deadline: number;
 }
 
-/** Options for all steps of a call that begins now. Throws INVALID_ARGUMENT. */
+/** Returns options that give all steps of a call one deadline, starting now. Throws INVALID_ARGUMENT. */
 export function sharedDeadline(
   { clock, runner }: ClientDeps,
   options: CallOptions | undefined,
@@ -37,8 +37,8 @@ export function beforeDeadline<T>(
 }
 
 /**
- * For calls that may take much longer than the client's default deadline. A deadline of their own is for the whole call.
- * Without one, each step has the default.
+ * For calls that may take much longer than the client's default deadline. An explicit deadline covers the whole call.
+ * Without one, each step gets the default.
  */
 export function sharedDeadlineIfGiven(deps: ClientDeps, options: CallOptions | undefined): CallOptions {
   return options?.deadline === undefined ? callOptionsOf(options) : sharedDeadline(deps, options);
@@ -47,7 +47,7 @@ export function sharedDeadlineIfGiven(deps: ClientDeps, options: CallOptions | u
 const PAUSE_MS_MIN = 4;
 const PAUSE_MS_MAX = 200;
 
-/** Waits between attempts at something that another process has to finish first. */
+/** Waits between attempts while another process finishes something. */
 export class Polling {
   private readonly endsAt: number;
   private attempts = 0;
@@ -60,13 +60,13 @@ export class Polling {
     this.endsAt = deps.clock.monoMs() + waitMs;
   }
 
-  /** For a call with the option `wait`. A deadline of its own ends the waiting too. */
+  /** For a call with a `wait` option. An explicit deadline also limits the wait. */
   static of(deps: ClientDeps, waitMs: number, options: CallOptions | undefined): Polling {
     const deadlineMs = options?.deadline === undefined ? Infinity : deps.runner.timeoutOf(options);
     return new Polling(deps, Math.min(waitMs, deadlineMs), readSignal(options?.signal));
   }
 
-  /** Waits a little longer each time, and returns true. Returns false at once when the time is over. */
+  /** Sleeps a little longer each time, and returns true. Returns false immediately once the time is up. */
   async next(): Promise<boolean> {
     const { clock, entropy, waits } = this.deps;
     const leftMs = this.endsAt - clock.monoMs();
@@ -79,14 +79,14 @@ export class Polling {
   }
 }
 
-/** Runs the tasks of one key one after the other, in the order of the calls. Keys without tasks take no memory. */
+/** Runs each key's tasks one at a time, in call order. Keys without tasks use no memory. */
 export class KeyedQueue {
-  /** For each key, when its last task has ended. Never rejected. */
+  /** For each key, a promise that resolves when its last task finishes. It never rejects. */
   private readonly ends = new Map<string, Promise<void>>();
 
   /**
-   * A key's first task begins within this call. Later ones wait through `limit`, and never run if that rejects. `isLast`: no other
-   * task waits behind this one.
+   * A key's first task starts synchronously. A later task waits through `limit`, and never runs if `limit` rejects.
+   * `isLast` is true if no other task is queued after this one.
    */
   run<T>(
     key: string,
@@ -99,7 +99,7 @@ export class KeyedQueue {
     const forget = (): void => {
       if (this.ends.get(key) === end) this.ends.delete(key);
     };
-    // A task that gave up waiting must not let the next one overtake those before it.
+    // A task that stopped waiting must not let the next task overtake earlier ones.
     const end: Promise<void> = result.then(forget, () => (earlier ?? Promise.resolve()).then(forget));
     this.ends.set(key, end);
     return result;

@@ -1,13 +1,13 @@
 /**
- * A circuit breaker for each shard. While a shard is known to be away, calls for it fail at once, and not after a full deadline
- * each. (Nodes have their own in connections/link-pool.ts: one that is gone or silent is avoided.)
+ * A circuit breaker for each shard. While a shard is known to be unavailable, calls to it fail immediately instead of
+ * waiting for their deadlines. (connections/link-pool.ts separately avoids nodes that are down or unresponsive.)
  *
- *   closed --a call is slow, or late--> probing --two probes fail--> open --a probe is answered--> closed
+ *   closed --a call is slow, or late--> probing --two probes fail--> open --a probe succeeds--> closed
  *
- * Probes decide, and not the calls of the program. A probe is a read that needs the shard's leader, and doesn't wait behind
- * writes. It doesn't fail while the shard answers other calls. So neither a short deadline, nor a full memory, nor a heavy load
- * opens a breaker. One slow call starts probes of all shards, because
- * shards seldom fail alone.
+ * Only probes open a breaker, never the application's calls. A probe is a read that needs the shard's leader and
+ * doesn't wait behind writes. It doesn't count as failed while the shard responds to other calls. So short deadlines,
+ * full memory and heavy load don't open a breaker. One slow call triggers probes of all shards, because shards rarely
+ * fail alone.
  */
 import { concatBytes, encodeUtf8, QuorateError, type GroupId, type MonoMs } from '../../base/index.js';
 import { Consistency, OperationKind } from '../../codec/cache/index.js';
@@ -18,10 +18,15 @@ import type { RequestDispatcher } from '../dispatch/request-dispatcher.js';
 import { hashTagOf } from '../keys-and-values.js';
 import { Call, type CallWatcher } from './call.js';
 
-/** A call without an answer after this time is slow. Probes of all shards begin no more often. */
+/**
+ * A call that has no response after this time is slow. This is also the minimum interval between probes of all shards.
+ */
 const SLOW_MS = 1000;
 const FAILURES_TO_OPEN = 2;
-/** A probe has this part of the client's deadline, so that a breaker is open when the first call has used up its own. */
+/**
+ * A probe's timeout is this fraction of the client's deadline, so the breaker is open by the time the first call times
+ * out.
+ */
 const PROBE_RATIO = 0.3;
 const PROBE_MS_MIN = 500;
 
@@ -34,10 +39,10 @@ export interface ShardBreakersDeps {
 }
 
 export class ShardBreakers implements CallWatcher {
-  /** For each open breaker the error that calls get. */
+  /** The error that calls get, for each open breaker. */
   private readonly open = new Map<GroupId, QuorateError>();
   private readonly probing = new Set<GroupId>();
-  /** The shards that have answered a call since their last probe began. */
+  /** The shards that have responded to a call since their last probe started. */
   private readonly answering = new Set<GroupId>();
   private probedAt: MonoMs = -Infinity;
   private lastCall: Call<unknown> | null = null;
@@ -45,10 +50,10 @@ export class ShardBreakers implements CallWatcher {
 
   constructor(private readonly deps: ShardBreakersDeps) {}
 
-  /** Returns the error for a call that must not be sent; null for one that may. */
+  /** Returns the error for a call that must not be sent, or null if the call may be sent. */
   admit(call: Call<unknown>): QuorateError | null {
     if (this.open.size > 0) {
-      // A stale read needs no leader, only a node.
+      // A stale read needs only a reachable node, not a leader.
       const mayPass = call.consistency === Consistency.stale && this.deps.dispatcher.isConnected;
       const refusal = this.open.get(this.shardOf(call.key));
       if (refusal !== undefined) return mayPass ? null : refusal;
@@ -73,7 +78,7 @@ export class ShardBreakers implements CallWatcher {
     this.open.clear();
   }
 
-  /** Looks at one call a second, so that other calls cost no timer. */
+  /** Checks one call per second, so that other calls don't need a timer. */
   private checkLater(call: Call<unknown>): void {
     this.cancelCheck = this.deps.timers.after(SLOW_MS, () => {
       const { lastCall } = this;
@@ -83,7 +88,7 @@ export class ShardBreakers implements CallWatcher {
     });
   }
 
-  /** The probes read keys that begin like the key of the call, so that the user has the right to read them. */
+  /** The probe keys start with the call's key, so that the user has permission to read them. */
   private probeAll(key: Uint8Array): void {
     const { dispatcher, clock } = this.deps;
     const nowMs = clock.monoMs();
@@ -109,7 +114,7 @@ export class ShardBreakers implements CallWatcher {
     call.settleWith(
       () => this.onAnswered(shard),
       (error) => {
-        // After a split or a merge the key may say nothing about this shard any more.
+        // After a split or merge, the key may no longer belong to this shard.
         if (!isUnavailable(error) || this.answering.has(shard) || this.shardOf(key) !== shard)
           return this.onAnswered(shard);
         if (failures + 1 === FAILURES_TO_OPEN) this.onAway(shard, error);
@@ -119,7 +124,8 @@ export class ShardBreakers implements CallWatcher {
     try {
       dispatcher.submit(call, Math.max(PROBE_MS_MIN, PROBE_RATIO * deadlineMs));
     } catch {
-      // The client is closed, full, or not logged in. Calls are told so at once, without a breaker.
+      // The client is closed, overloaded or not logged in. Calls already fail immediately in those cases, without a
+      // breaker.
       this.probing.delete(shard);
       this.open.delete(shard);
     }
@@ -128,7 +134,7 @@ export class ShardBreakers implements CallWatcher {
   private onAway(shard: GroupId, cause: QuorateError): void {
     const what = shard === NO_SHARD ? 'the cluster' : `shard ${shard}`;
     const why = this.deps.dispatcher.isConnected ? cause.message : this.deps.dispatcher.lastFailure;
-    const message = `${what} does not answer (${why}); calls fail at once until it does`;
+    const message = `${what} isn't responding (${why}); calls fail immediately until it recovers`;
     const error = new QuorateError('UNAVAILABLE', message, { shard, breaker: 'open' }, { cause });
     this.open.set(shard, error);
     this.deps.events.emit('unavailable', { shard, error });
@@ -144,14 +150,14 @@ export class ShardBreakers implements CallWatcher {
   }
 }
 
-/** Whether the call failed because the cluster, or a part of it, did not answer. */
+/** Whether the call failed because the cluster, or part of it, didn't respond. */
 export function isUnavailable(error: unknown): error is QuorateError {
   if (!QuorateError.is(error) || isFull(error) || error.details['lastReason'] === 'QUOTA_EXCEEDED')
     return false;
   return ['UNAVAILABLE', 'DEADLINE_EXCEEDED', 'OUTCOME_UNKNOWN'].includes(error.code);
 }
 
-/** Whether a write failed because there is no space for it. */
+/** Whether a write failed because memory, a prefix's limit or the disk is full. */
 export function isFull(error: unknown): boolean {
   if (!QuorateError.is(error)) return false;
   const reason = error.details['lastReason'] ?? error.code;

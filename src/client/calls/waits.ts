@@ -2,7 +2,7 @@
 import type { CancelTimer, Timers } from '../../ports/index.js';
 import { clientIsClosed } from '../connections/operation.js';
 
-/** An `AbortSignal` that the SDK hands out. In a project without the platform's types it is an `AbortSource`. */
+/** An `AbortSignal` that the SDK provides. In a project without Node.js or DOM types, it is an `AbortSource`. */
 export type PlatformSignal = typeof globalThis extends { AbortSignal: { prototype: infer Signal } }
   ? Signal
   : AbortSource;
@@ -21,18 +21,18 @@ interface Listening {
 }
 
 /**
- * Aborts calls when their signal fires. A signal gets one listener, however many calls use it: Node.js warns of a leak when
- * there are more than ten.
+ * Aborts calls when their signal fires. Each signal gets one listener regardless of how many calls use it, because
+ * Node.js warns of a leak when there are more than ten.
  */
 export class AbortSignals {
   private readonly known = new Map<AbortSource, Listening>();
 
-  /** Calls `onAbort` when the signal fires, unless the function that is returned was called before. */
+  /** Calls `onAbort` when the signal fires. Returns a function that stops listening. */
   listen(signal: AbortSource, onAbort: () => void): () => void {
     let listening = this.known.get(signal);
     if (listening === undefined) {
       const calls = new Set<() => void>();
-      // A call that is aborted stops listening, and so leaves the set.
+      // An aborted call stops listening, which removes it from the set.
       const abortAll = (): void => {
         for (const call of calls) call();
       };
@@ -59,7 +59,7 @@ export class Waits {
     private readonly signals: AbortSignals,
   ) {}
 
-  /** Calls `listener` when the client is closed, unless the returned function was called before. */
+  /** Calls `listener` when the client is closed. Returns a function that removes the listener. */
   onClose(listener: () => void): () => void {
     this.closeListeners.add(listener);
     return () => void this.closeListeners.delete(listener);
@@ -86,7 +86,7 @@ export class Waits {
     return this.race(over, signal).finally(cancel);
   }
 
-  /** Settles like `work`, but rejects with `late()` after `timeoutMs`, and otherwise as `sleep` does. */
+  /** Settles like `work`, but rejects with `late()` after `timeoutMs`. It also rejects in the same cases as `sleep`. */
   within<T>(
     work: Promise<T>,
     timeoutMs: number,
@@ -100,7 +100,9 @@ export class Waits {
     return this.race(Promise.race([work, over]), signal).finally(cancel);
   }
 
-  /** Settles like `work`, unless the signal fires or the client is closed before. The work goes on then. */
+  /**
+   * Settles like `work`, unless the signal fires or the client is closed first. In that case the work keeps running.
+   */
   race<T>(work: Promise<T>, signal: AbortSource | null): Promise<T> {
     const stops: (() => void)[] = [];
     return new Promise<T>((resolve, reject) => {

@@ -1,7 +1,8 @@
 /**
- * What the classes for lists, hashes, sets, sorted sets and streams share: they send their commands as generic calls
- * (docs/decisions/0097-generic-call.md), and convert elements and replies. Unlike `cache.call`, they know each command's keys and
- * whether it writes. So a read is retried like any other read, and a call keeps its order with all calls on its keys.
+ * Shared code for lists, hashes, sets, sorted sets and streams. It sends their commands as generic calls
+ * (docs/decisions/0097-generic-call.md), and converts elements and replies. Unlike with `cache.call`, each command's
+ * keys and whether it writes are known. So reads are retried like any other read, and a call stays in order with all
+ * other calls on its keys.
  */
 import { equalBytes, QuorateError } from '../../base/index.js';
 import { CALL_OPERATION, errorOfReply, type DecodedReply } from '../../codec/cache/index.js';
@@ -28,29 +29,31 @@ import { commandCall, encodeArgument, type CommandArgument } from '../keys/comma
 type ElementForm = 'string' | 'bytes' | 'json';
 
 export interface CollectionOptions {
-  /** The form of the elements. Default: `'string'`. */
+  /** The format of the elements. Default `'string'`. */
   readonly as?: ElementForm;
 }
 
 export interface ElementScanOptions extends ReadOptions {
-  /** Only the fields or members that match this glob-style pattern. */
+  /** Returns only the fields or members that match this glob-style pattern. */
   readonly match?: string;
 }
 
-/** Without private members, a type from one copy of the SDK is compatible with that from another. */
+/**
+ * Drops private members, so that a type from one copy of the SDK is compatible with the same type from another copy.
+ */
 export type PublicPart<Class> = Pick<Class, keyof Class>;
 
 /** Called before and after a command that may change these keys. */
 export type WriteListener = (keys: readonly Uint8Array[], isDone: boolean) => void;
 
 export interface CollectionCommand<Result> {
-  /** The method, for traces and events. */
+  /** The method's name, for traces and events. */
   readonly method: string;
-  /** The command's name and arguments. What this throws rejects the call. */
+  /** Returns the command's name and arguments. If it throws, the call rejects. */
   readonly words: () => readonly [string, ...CommandArgument[]];
   readonly result: (reply: DecodedReply) => Result;
   readonly options: CallOptions | undefined;
-  /** The options that this method has besides the usual ones. */
+  /** This method's additional options. */
   readonly ownOptions?: readonly string[];
   /** A second key that the command changes. */
   readonly otherKey?: Key;
@@ -71,7 +74,7 @@ export class CollectionKey<T> {
     options: CollectionOptions | undefined,
   ) {
     checkOptions(options, ['as']);
-    // The caller may reuse its bytes, and `slice` of a Buffer is not a copy.
+    // Copy the key, because the caller may reuse its bytes. `slice` wouldn't copy a Buffer.
     this.key = new Uint8Array(encodeKey(key));
     this.form = readChoice('as', options?.as, ['string', 'bytes', 'json']);
   }
@@ -100,7 +103,7 @@ export class CollectionKey<T> {
     return answer.finally(() => this.onWrite(keys, true));
   }
 
-  /** Runs HSCAN, SSCAN or ZSCAN to its end. `itemsIn` converts the elements of one page. */
+  /** Runs HSCAN, SSCAN or ZSCAN to completion. `itemsIn` converts the elements of one page. */
   async *scan<Item>(
     method: string,
     name: string,
@@ -139,7 +142,7 @@ export class CollectionKey<T> {
     return nonEmpty(name, elements).map((element, i) => this.encode(`${name}[${i}]`, element));
   }
 
-  /** Returns fields and values in turn. Throws INVALID_ARGUMENT. */
+  /** Returns alternating fields and values. Throws INVALID_ARGUMENT. */
   encodeFields(fields: Readonly<Record<string, T>>): CommandArgument[] {
     const entries = isPlainObject(fields) ? Object.entries(fields) : [];
     if (entries.length === 0)
@@ -153,7 +156,7 @@ export class CollectionKey<T> {
 
   readonly elementsOf = (reply: DecodedReply): T[] => itemsOf(reply).map(this.elementOf);
 
-  /** For a reply with fields and values in turn. */
+  /** Converts a reply of alternating fields and values. */
   readonly fieldsOf = (reply: DecodedReply): [string, T][] =>
     inPairs(reply).map(([field, value]) => [textOf(field), this.elementOf(value)]);
 
@@ -163,14 +166,20 @@ export class CollectionKey<T> {
     const body = CALL_OPERATION.encode({ command: name, args: args.map(encodeArgument) });
     return commandCall(this.key, body).map((reply) => {
       if (typeof reply === 'number')
-        throw new QuorateError('INTERNAL', `the server expects another key in ${name}; it was not run`);
+        throw new QuorateError(
+          'INTERNAL',
+          `${name} was not run, because the server expects a different first key`,
+        );
       if (reply.type === 'error') throw errorOfReply(reply.text);
       return reply;
     });
   }
 }
 
-/** Any other error would say that the write had no effect. And after a pop, the reply is the only copy of its elements. */
+/**
+ * Throws OUTCOME_UNKNOWN, because any other error would imply that the write had no effect. The error includes the
+ * reply, which after a pop is the only copy of the elements.
+ */
 function resultOfWrite<Result>(reply: DecodedReply, result: (reply: DecodedReply) => Result): Result {
   try {
     return result(reply);
@@ -186,29 +195,29 @@ function plainOf(reply: DecodedReply): unknown {
   return 'number' in reply ? String(reply.number) : 'text' in reply ? reply.text : null;
 }
 
-// Arguments. These throw INVALID_ARGUMENT.
+// Argument helpers. These throw INVALID_ARGUMENT.
 
 export function nonEmpty<Item>(name: string, given: readonly Item[]): readonly Item[] {
   if (Array.isArray(given) && given.length > 0) return given as readonly Item[];
-  throw invalidArgument(name, given, 'an array that is not empty');
+  throw invalidArgument(name, given, 'a non-empty array');
 }
 
-/** A position in a list or a sorted set. Negative ones count from the end. */
+/** Validates an index into a list or sorted set. Negative indexes count from the end. */
 export function readIndex(name: string, given: unknown): number {
   return readInteger(name, given, Number.MIN_SAFE_INTEGER);
 }
 
-/** An option of a Redis command with its value, or nothing. */
+/** Returns a Redis command option with its value, or nothing if the value is undefined. */
 export function optional(word: string, value: CommandArgument | undefined): CommandArgument[] {
   return value === undefined ? [] : [word, value];
 }
 
-/** As `optional`, for a count. */
+/** Like `optional`, for a count. */
 export function optionalCount(word: string, name: string, given: unknown, min = 1): CommandArgument[] {
   return given === undefined ? [] : [word, readInteger(name, given, min)];
 }
 
-// Replies.
+// Reply helpers.
 
 function unexpected({ type }: DecodedReply): never {
   throw new QuorateError('INTERNAL', `the reply has the unexpected type ${type}`);
@@ -238,7 +247,7 @@ export function orMissing<Result>(
   return reply.type === 'nil' ? undefined : result(reply);
 }
 
-/** Nil counts as empty. A map has its keys and values in turn. */
+/** Nil counts as empty. A map yields alternating keys and values. */
 export function itemsOf(reply: DecodedReply): readonly DecodedReply[] {
   return reply.type === 'nil' ? [] : 'items' in reply ? reply.items : unexpected(reply);
 }

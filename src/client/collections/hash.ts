@@ -10,13 +10,13 @@ import {
   type ElementScanOptions,
 } from './collection-key.js';
 
-/** Fields are strings, and values are of the type `T`. An absent key is an empty hash. */
+/** Fields are strings, and values have the type `T`. A missing key acts as an empty hash. */
 export type Hash<T> = PublicPart<HashMethods<T>>;
 
 export class HashMethods<T> {
   constructor(private readonly at: CollectionKey<T>) {}
 
-  /** HGET. */
+  /** HGET. Returns undefined if the field doesn't exist. */
   get(field: string, options?: ReadOptions): Promise<T | undefined> {
     const { at } = this;
     return at.read({
@@ -27,7 +27,7 @@ export class HashMethods<T> {
     });
   }
 
-  /** HMGET: the values in the order of the fields. */
+  /** HMGET. Returns the values in the order of the fields. */
   getMany(fields: readonly string[], options?: ReadOptions): Promise<(T | undefined)[]> {
     const { at } = this;
     return at.read({
@@ -60,7 +60,7 @@ export class HashMethods<T> {
     });
   }
 
-  /** HSET: sets these fields atomically, and leaves the others. Returns how many are new. */
+  /** HSET. Sets these fields atomically, and leaves other fields unchanged. Returns the number of new fields. */
   set(fields: Readonly<Record<string, T>>, options?: CallOptions): Promise<number> {
     const { at } = this;
     return at.write({
@@ -82,7 +82,7 @@ export class HashMethods<T> {
     });
   }
 
-  /** HINCRBY: adds an integer, and returns the sum: as a number where that is exact, else as a bigint. */
+  /** HINCRBY. Returns the sum as a number, or as a bigint outside the safe integer range. */
   increment(field: string, delta: number | bigint = 1, options?: CallOptions): Promise<number | bigint> {
     const { at } = this;
     return at.write({
@@ -110,7 +110,10 @@ export class HashMethods<T> {
     return at.read({ method: 'hash.size', options, words: () => ['HLEN', at.key], result: numberOf });
   }
 
-  /** HSCAN: every field that exists during the whole scan, in no particular order. `deadline` is that of each page. */
+  /**
+   * HSCAN. Yields every field that exists during the whole scan, in no particular order. `deadline` applies to each
+   * page.
+   */
   scan(options?: ElementScanOptions): AsyncIterable<[field: string, value: T]> {
     return this.at.scan('hash.scan', 'HSCAN', options, this.at.fieldsOf);
   }

@@ -15,13 +15,13 @@ export interface MoveOptions extends CallOptions {
 
 type PopOptions = CallOptions & { readonly count?: number };
 
-/** Index 0 is the left end, and -1 the right end. An absent key is an empty list. */
+/** Index 0 is the left end, and -1 is the right end. A missing key acts as an empty list. */
 export type List<T> = PublicPart<ListMethods<T>>;
 
 export class ListMethods<T> {
   constructor(private readonly at: CollectionKey<T>) {}
 
-  /** LPUSH: adds the elements one after the other, so the last one ends up first. Returns the new length. */
+  /** LPUSH. Adds the elements one by one, so the last element ends up first. Returns the new length. */
   pushLeft(elements: readonly T[], options?: CallOptions): Promise<number> {
     return this.push('list.pushLeft', 'LPUSH', elements, options);
   }
@@ -31,21 +31,21 @@ export class ListMethods<T> {
     return this.push('list.pushRight', 'RPUSH', elements, options);
   }
 
-  /** LPOP: removes the first element, or up to `count` of them. It doesn't wait for one. */
+  /** LPOP. Removes and returns the first element, or up to `count` elements. It doesn't block on an empty list. */
   popLeft(options: CallOptions & { readonly count: number }): Promise<T[]>;
   popLeft(options?: CallOptions): Promise<T | undefined>;
   popLeft(options?: PopOptions): Promise<T[] | T | undefined> {
     return this.pop('list.popLeft', 'LPOP', options);
   }
 
-  /** RPOP: removes the last element, or up to `count` of them. It doesn't wait for one. */
+  /** RPOP. Removes and returns the last element, or up to `count` elements. It doesn't block on an empty list. */
   popRight(options: CallOptions & { readonly count: number }): Promise<T[]>;
   popRight(options?: CallOptions): Promise<T | undefined>;
   popRight(options?: PopOptions): Promise<T[] | T | undefined> {
     return this.pop('list.popRight', 'RPOP', options);
   }
 
-  /** LMOVE: moves one element to another list, atomically. Returns it, or undefined if this list is empty. */
+  /** LMOVE. Atomically moves one element to another list. Returns the element, or undefined if this list is empty. */
   move(destination: Key, options?: MoveOptions): Promise<T | undefined> {
     const { at } = this;
     return at.write({
@@ -64,7 +64,7 @@ export class ListMethods<T> {
     });
   }
 
-  /** LINDEX. Null if the index is out of range. */
+  /** LINDEX. Returns undefined if the index is out of range. */
   get(index: number, options?: ReadOptions): Promise<T | undefined> {
     const { at } = this;
     return at.read({
@@ -86,7 +86,7 @@ export class ListMethods<T> {
     });
   }
 
-  /** LRANGE: the elements from `start` through `stop`. */
+  /** LRANGE. Returns the elements from `start` through `stop`. */
   range(start = 0, stop = -1, options?: ReadOptions): Promise<T[]> {
     const { at } = this;
     return at.read({
@@ -97,7 +97,7 @@ export class ListMethods<T> {
     });
   }
 
-  /** LTRIM: keeps only the elements from `start` through `stop`. */
+  /** LTRIM. Keeps only the elements from `start` through `stop`. */
   trim(start: number, stop: number, options?: CallOptions): Promise<void> {
     const { at } = this;
     return at.write({
@@ -108,7 +108,10 @@ export class ListMethods<T> {
     });
   }
 
-  /** LREM: removes all equal elements, or the first `count` of them (from the right if it is negative). Returns their number. */
+  /**
+   * LREM. Removes all equal elements, or the first `count` of them (from the right if negative). Returns the number
+   * removed.
+   */
   remove(element: T, options?: CallOptions & { readonly count?: number }): Promise<number> {
     const { at } = this;
     return at.write({

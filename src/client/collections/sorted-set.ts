@@ -20,16 +20,19 @@ export interface ScoredMember<T> {
   readonly score: number;
 }
 
-/** A number, which may be infinite, is included in the range. `'(5'` leaves 5 out. */
+/** A number is an inclusive bound, and may be infinite. A string such as `'(5'` is an exclusive bound. */
 export type ScoreBound = number | `(${number}`;
 
 export interface ScoreOptions extends CallOptions {
-  /** Which members are written. `'greater'` and `'less'` compare with the present score, and also add new members. */
+  /**
+   * Restricts which members are written. `'greater'` and `'less'` compare with the current score, and still add new
+   * members.
+   */
   readonly only?: 'absent' | 'present' | 'greater' | 'less';
 }
 
 export interface RankOptions extends ReadOptions {
-  /** The highest score comes first. */
+  /** Orders from the highest score to the lowest. */
   readonly reverse?: boolean;
 }
 
@@ -43,13 +46,16 @@ const CONDITIONS = { absent: 'NX', present: 'XX', greater: 'GT', less: 'LT' } as
 
 type PopOptions = CallOptions & { readonly count?: number };
 
-/** Members are ordered by score, and then by their bytes. Rank 0 is the first, and -1 the last. An absent key is an empty set. */
+/**
+ * Members are ordered by score, then by their bytes. Rank 0 is the first, and -1 is the last. A missing key acts as an
+ * empty set.
+ */
 export type SortedSet<T> = PublicPart<SortedSetMethods<T>>;
 
 export class SortedSetMethods<T> {
   constructor(private readonly at: CollectionKey<T>) {}
 
-  /** ZADD: adds members, or changes their scores. Returns how many are new. */
+  /** ZADD. Adds members, or changes their scores. Returns the number of new members. */
   add(members: readonly ScoredMember<T>[], options?: ScoreOptions): Promise<number> {
     const { at } = this;
     const only = options?.only;
@@ -72,7 +78,7 @@ export class SortedSetMethods<T> {
     });
   }
 
-  /** ZINCRBY. An absent member starts at 0. Returns the new score. */
+  /** ZINCRBY. A missing member starts at 0. Returns the new score. */
   increment(member: T, delta = 1, options?: CallOptions): Promise<number> {
     const { at } = this;
     return at.write({
@@ -105,21 +111,27 @@ export class SortedSetMethods<T> {
     });
   }
 
-  /** ZPOPMIN: removes the member with the lowest score, or up to `count` of them. It doesn't wait for one. */
+  /**
+   * ZPOPMIN. Removes and returns the member with the lowest score, or up to `count` members. It doesn't block on an
+   * empty set.
+   */
   popMin(options: CallOptions & { readonly count: number }): Promise<ScoredMember<T>[]>;
   popMin(options?: CallOptions): Promise<ScoredMember<T> | undefined>;
   popMin(options?: PopOptions): Promise<ScoredMember<T>[] | ScoredMember<T> | undefined> {
     return this.pop('sortedSet.popMin', 'ZPOPMIN', options);
   }
 
-  /** ZPOPMAX: removes the member with the highest score, or up to `count` of them. It doesn't wait for one. */
+  /**
+   * ZPOPMAX. Removes and returns the member with the highest score, or up to `count` members. It doesn't block on an
+   * empty set.
+   */
   popMax(options: CallOptions & { readonly count: number }): Promise<ScoredMember<T>[]>;
   popMax(options?: CallOptions): Promise<ScoredMember<T> | undefined>;
   popMax(options?: PopOptions): Promise<ScoredMember<T>[] | ScoredMember<T> | undefined> {
     return this.pop('sortedSet.popMax', 'ZPOPMAX', options);
   }
 
-  /** ZSCORE. Null for an absent member. */
+  /** ZSCORE. Returns undefined for a missing member. */
   score(member: T, options?: ReadOptions): Promise<number | undefined> {
     const { at } = this;
     return at.read({
@@ -130,7 +142,7 @@ export class SortedSetMethods<T> {
     });
   }
 
-  /** ZRANK. Null for an absent member. */
+  /** ZRANK. Returns undefined for a missing member. */
   rank(member: T, options?: RankOptions): Promise<number | undefined> {
     const { at } = this;
     return at.read({
@@ -142,7 +154,7 @@ export class SortedSetMethods<T> {
     });
   }
 
-  /** ZRANGE: the members from rank `start` through `stop`. */
+  /** ZRANGE. Returns the members from rank `start` through `stop`. */
   range(start = 0, stop = -1, options?: RankOptions): Promise<ScoredMember<T>[]> {
     const { at } = this;
     return at.read({
@@ -161,7 +173,7 @@ export class SortedSetMethods<T> {
     });
   }
 
-  /** ZRANGE BYSCORE. `min` is the lower bound, also with `reverse`. */
+  /** ZRANGE BYSCORE. `min` is the lower bound, even with `reverse`. */
   rangeByScore(min: ScoreBound, max: ScoreBound, options?: ScoreRangeOptions): Promise<ScoredMember<T>[]> {
     const { at } = this;
     return at.read({
@@ -199,7 +211,10 @@ export class SortedSetMethods<T> {
     return at.read({ method: 'sortedSet.size', options, words: () => ['ZCARD', at.key], result: numberOf });
   }
 
-  /** ZSCAN: every member that exists during the whole scan, in no particular order. `deadline` is that of each page. */
+  /**
+   * ZSCAN. Yields every member that exists during the whole scan, in no particular order. `deadline` applies to each
+   * page.
+   */
   scan(options?: ElementScanOptions): AsyncIterable<ScoredMember<T>> {
     return this.at.scan('sortedSet.scan', 'ZSCAN', options, (page) => inPairs(page).map(this.memberOf));
   }
@@ -233,7 +248,7 @@ function isReverse(options: RankOptions | undefined): boolean {
   return readFlag('reverse', options?.reverse, false);
 }
 
-/** A string would be taken for an option of ZADD. */
+/** The server could mistake a string for a ZADD option. */
 function readScore(name: string, given: unknown): number {
   if (typeof given === 'number' && !Number.isNaN(given)) return given;
   throw invalidArgument(name, given, 'a number');

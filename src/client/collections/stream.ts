@@ -24,31 +24,34 @@ export interface StreamEntry<T> {
 }
 
 export interface StreamAddOptions extends CallOptions {
-  /** Must be higher than all earlier ids. Default: the shard's time. */
+  /** Must be higher than all earlier IDs. Default: generated from the shard's time. */
   readonly id?: string;
   /** Removes the oldest entries beyond this number. */
   readonly maxLength?: number;
 }
 
 export interface StreamRangeOptions extends ReadOptions {
-  /** The lowest id, which is included unless it begins with `(`. Default: the oldest entry. */
+  /** The lowest ID. It is inclusive unless it starts with `(`. Default: the oldest entry. */
   readonly start?: string;
-  /** The highest id, in the same form. Default: the newest entry. */
+  /** The highest ID, in the same form as `start`. Default: the newest entry. */
   readonly end?: string;
   readonly limit?: number;
-  /** The newest entry comes first. */
+  /** Returns the newest entry first. */
   readonly reverse?: boolean;
 }
 
 export interface CreateGroupOptions extends CallOptions {
-  /** The group gets the entries after this id; `'0'` gives it all. Default: only entries that are added later. */
+  /**
+   * The group receives the entries after this ID. Use `'0'` for all entries. Default: only entries that are added
+   * later.
+   */
   readonly after?: string;
 }
 
 export interface ReadGroupOptions extends CallOptions {
   /** Default: 100. */
   readonly limit?: number;
-  /** Returns this consumer's unacknowledged entries after this id, and no new ones. Begin with `'0'`. */
+  /** Returns this consumer's unacknowledged entries after this ID, instead of new entries. Start with `'0'`. */
   readonly pendingAfter?: string;
 }
 
@@ -68,13 +71,13 @@ export interface ClaimedEntries<T> {
 const LIMIT_DEFAULT = 100;
 const ID_FORM = /^\d+(-(\d+|\*))?$/;
 
-/** Fields are strings, and values are of the type `T`. No method waits for entries. */
+/** Fields are strings, and values have the type `T`. No method blocks to wait for entries. */
 export type Stream<T> = PublicPart<StreamMethods<T>>;
 
 export class StreamMethods<T> {
   constructor(private readonly at: CollectionKey<T>) {}
 
-  /** XADD. Returns the entry's id. */
+  /** XADD. Returns the entry's ID. */
   add(fields: Readonly<Record<string, T>>, options?: StreamAddOptions): Promise<string> {
     const { at } = this;
     return at.write({
@@ -121,7 +124,7 @@ export class StreamMethods<T> {
     });
   }
 
-  /** XTRIM: keeps the newest `maxLength` entries, or those from `minId` on. Returns how many were removed. */
+  /** XTRIM. Keeps the newest `maxLength` entries, or the entries starting at `minId`. Returns the number removed. */
   trim(
     keep: { readonly maxLength: number } | { readonly minId: string },
     options?: CallOptions,
@@ -175,7 +178,9 @@ export class StreamMethods<T> {
     });
   }
 
-  /** XREADGROUP: takes entries that the group hasn't delivered yet. They stay pending until `acknowledge`. */
+  /**
+   * XREADGROUP. Returns entries that haven't been delivered to the group yet. They stay pending until `acknowledge`.
+   */
   readGroup(group: string, consumer: string, options?: ReadGroupOptions): Promise<StreamEntry<T>[]> {
     const { at } = this;
     return at.write({
@@ -208,7 +213,7 @@ export class StreamMethods<T> {
     });
   }
 
-  /** XAUTOCLAIM: takes over entries that were delivered at least `minIdle` ago, and are still pending. */
+  /** XAUTOCLAIM. Takes over pending entries that were delivered at least `minIdle` ago. */
   claim(
     group: string,
     consumer: string,
@@ -243,8 +248,8 @@ export class StreamMethods<T> {
       .map(([id, fields]) => ({ id: textOf(id), fields: Object.fromEntries(this.at.fieldsOf(fields)) }));
 }
 
-/** Anything else could be taken for an option of the command. */
+/** The server could mistake any other string for a command option. */
 function readId(name: string, given: unknown): string {
   if (typeof given === 'string' && ID_FORM.test(given)) return given;
-  throw invalidArgument(name, given, "an entry's id, such as '1700000000000-0'");
+  throw invalidArgument(name, given, "an entry ID such as '1700000000000-0'");
 }

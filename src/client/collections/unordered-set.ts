@@ -8,7 +8,7 @@ import {
   type ElementScanOptions,
 } from './collection-key.js';
 
-/** Members are equal if their bytes are. An absent key is an empty set. */
+/** Members are compared by their bytes. A missing key acts as an empty set. */
 export type UnorderedSet<T> = PublicPart<UnorderedSetMethods<T>>;
 
 export class UnorderedSetMethods<T> {
@@ -36,7 +36,7 @@ export class UnorderedSetMethods<T> {
     });
   }
 
-  /** SPOP: removes a random member. */
+  /** SPOP. Removes and returns a random member, or undefined if the set is empty. */
   pop(options?: CallOptions): Promise<T | undefined> {
     const { at } = this;
     return at.write({
@@ -80,7 +80,7 @@ export class UnorderedSetMethods<T> {
     });
   }
 
-  /** SSCAN: every member that exists during the whole scan. `deadline` is that of each page. */
+  /** SSCAN. Yields every member that exists during the whole scan. `deadline` applies to each page. */
   scan(options?: ElementScanOptions): AsyncIterable<T> {
     return this.at.scan('unorderedSet.scan', 'SSCAN', options, this.at.elementsOf);
   }

@@ -1,26 +1,26 @@
 /**
- * The streams to all nodes, and the choice of a stream for a shard's operations: the stream to the leader if it is open; else
- * any open stream, since every node serves every key; else the stream that opens first.
+ * Holds the streams to all nodes, and chooses a stream for each shard's operations. It prefers an open stream to the
+ * leader, then any open stream (every node serves every key), then whichever stream opens first.
  *
- * The addresses that nodes advertise may not work where the client runs: for example, addresses of containers seen from their
- * host. So the client also uses the endpoints that it was given, tries the one that sent the shard map first, and waits for an
- * address no longer than `PATIENCE_MS` while others are untried. The leader's address is tried again in the background.
+ * The addresses that nodes advertise may not be reachable from the client, as with container addresses seen from the
+ * host. So the client also uses its configured endpoints, starting with the one that sent the shard map. It waits at
+ * most `PATIENCE_MS` for an address while others are untried, and retries the leader's address in the background.
  */
 import type { GroupId, MonoMs } from '../../base/index.js';
 import { NodeLink, type NodeLinkOwner, type NodeLinkPorts } from './node-link.js';
 import type { RouteTable } from './routing.js';
 
-/** A stream that is not open after this time is given up, and tried again later. */
+/** A stream that hasn't opened after this time is abandoned, and retried later. */
 const OPEN_MS_MAX = 1000;
-/** How long an address that was never reached is waited for before another one is tried as well. */
+/** How long to wait for an address that has never been reached before also trying another. */
 const PATIENCE_MS = 100;
-/** A node that has operations to answer and is silent for this long is avoided where possible. */
+/** A node that has pending operations and sends nothing for this long is avoided where possible. */
 const SILENT_MS_MAX = 1000;
 
 export class LinkPool {
   private readonly links = new Map<string, NodeLink>();
   private turn: number;
-  /** The address that the last shard map came from: a node of the cluster can be reached there. */
+  /** The address that sent the last shard map, which is therefore known to be reachable. */
   mapAddress = '';
 
   constructor(
@@ -33,9 +33,9 @@ export class LinkPool {
   }
 
   /**
-   * Returns the stream for operations of the shard; null when no stream is open yet. Ask again at `owner.onRoom` or at the time
-   * `nextOpenAt`. `present` is the stream on which the shard's operations were sent so far: it is kept when no other stream is
-   * better.
+   * Returns the stream for the shard's operations, or null if no stream is open yet. In that case, call again at
+   * `owner.onRoom` or at `nextOpenAt`. `present` is the stream that the shard has been using, which is kept unless
+   * another is better.
    */
   choose(shard: GroupId, present: NodeLink | null, now: MonoMs): NodeLink | null {
     const address = this.routes.leaderAddress(shard);
@@ -50,13 +50,13 @@ export class LinkPool {
     if (other !== null) return other;
     this.openAnother(now);
     if (this.isOpening) return null;
-    // A silent node is better than none.
+    // An unresponsive node is better than no node.
     return leader?.state === 'open' ? leader : null;
   }
 
   /**
-   * The same for reads that any replica may answer: a follower's node if possible, else the leader's. `present` is kept while
-   * its node has a replica.
+   * Like `choose`, for reads that any replica can serve. It prefers a follower's node to the leader's. `present` is
+   * kept as long as its node has a replica.
    */
   chooseReplica(shard: GroupId, present: NodeLink | null, now: MonoMs): NodeLink | null {
     const addresses = this.routes.replicaAddresses(shard);
@@ -72,7 +72,7 @@ export class LinkPool {
     return this.choose(shard, null, now);
   }
 
-  /** The earliest time at which `choose` may open another stream; Infinity: not before `owner.onRoom`. */
+  /** The earliest time at which `choose` may open another stream. Infinity means not before `owner.onRoom`. */
   nextOpenAt(now: MonoMs): MonoMs {
     let at = Infinity;
     for (const link of this.links.values()) {
@@ -83,7 +83,10 @@ export class LinkPool {
     return at;
   }
 
-  /** Closes streams that take too long to open or are not needed, and marks silent nodes. To be called several times a second. */
+  /**
+   * Closes streams that are unneeded or take too long to open, and marks unresponsive nodes. Call it several times per
+   * second.
+   */
   check(now: MonoMs): void {
     const wanted = new Set(this.addresses());
     for (const link of [...this.links.values()]) {
@@ -124,7 +127,7 @@ export class LinkPool {
     return link;
   }
 
-  /** Prefers nodes of the map: an endpoint may belong to a node that was removed. */
+  /** Prefers nodes in the shard map, because an endpoint may belong to a node that was removed. */
   private anyUsable(): NodeLink | null {
     let other: NodeLink | null = null;
     for (const link of this.links.values()) {
@@ -136,8 +139,8 @@ export class LinkPool {
   }
 
   /**
-   * Opens one more stream, unless one was opened a moment ago: to the address that the map came from, else to the one with the
-   * fewest failures.
+   * Opens one more stream, unless one was opened a moment ago. It prefers the address that sent the map, then the
+   * address with the fewest failures.
    */
   private openAnother(now: MonoMs): void {
     for (const { state, openingSince } of this.links.values()) {
@@ -163,7 +166,7 @@ export class LinkPool {
   }
 }
 
-/** An address that can be reached answers within a round trip or two. */
+/** A reachable address responds within a round trip or two. */
 function isWorthWaitingFor(link: NodeLink, now: MonoMs): boolean {
   return link.state === 'opening' && link.failures === 0 && now - link.openingSince < PATIENCE_MS;
 }

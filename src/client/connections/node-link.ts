@@ -1,9 +1,9 @@
 /**
- * The stream of operations to one node. It is opened when it is needed, and opened again after a growing wait. The operations
- * of one turn of the event loop are sent as one message, or as several of at most 256 KiB or 1,024 operations.
+ * The stream of operations to one node. It opens on demand, and reopens with backoff. The operations from one turn of
+ * the event loop are sent as one message, or as several messages of at most 256 KiB or 1,024 operations each.
  *
- * Nothing is written before the stream is open. So an operation that was written to the stream may have arrived. All others
- * certainly did not arrive.
+ * Nothing is written before the stream is open. So an operation that was written to the stream may have arrived, and
+ * any other operation definitely didn't.
  */
 import type { MonoMs } from '../../base/index.js';
 import { PipelineRequestWriter, type SessionMessage } from '../../codec/cache/index.js';
@@ -15,11 +15,14 @@ const BATCH_OPERATIONS_MAX = 1024;
 const BATCH_BYTES_MAX = 256 * 1024;
 const REOPEN_MS_MIN = 20;
 const REOPEN_MS_MAX = 1000;
-/** The server gets less time than is left, so that its answer arrives before the deadline. */
+/** The server's deadline is shorter by this much, so that its response arrives before the client's deadline. */
 const ANSWER_MS = 50;
-/** The highest value of the header's field. */
+/** The maximum value of the header field. */
 const DEADLINE_MS_MAX = 0xffffffff;
-/** A message has one deadline for all its operations. An operation joins it when its own is within these factors of that. */
+/**
+ * All operations in a message share one deadline. An operation joins a message if its deadline is within these factors
+ * of it.
+ */
 const SHARED_DEADLINE_MIN = 0.5;
 const SHARED_DEADLINE_MAX = 1.1;
 
@@ -30,12 +33,12 @@ export interface NodeLinkPorts {
 }
 
 export interface NodeLinkOwner {
-  /** The cluster whose shard map the client has. Nodes of other clusters refuse its messages. */
+  /** The cluster whose shard map the client has. Nodes in other clusters reject the client's messages. */
   clusterId(): string;
-  /** Operations may be added now: the stream is open, or has room again. */
+  /** Operations can be added now, because the stream has opened or has free capacity again. */
   onRoom(link: NodeLink): void;
   onMessage(link: NodeLink, bytes: Uint8Array): void;
-  /** The stream ended. What was sent and not answered may have arrived. */
+  /** The stream closed. Operations that were sent but have no response may have arrived. */
   onLost(link: NodeLink, why: string): void;
 }
 
@@ -43,21 +46,21 @@ export type LinkState = 'idle' | 'opening' | 'open';
 
 export class NodeLink {
   state: LinkState = 'idle';
-  /** Streams in a row that ended before a message came. */
+  /** The number of consecutive streams that closed before any message arrived. */
   failures = 0;
   lastFailure = '';
-  /** While idle: the stream is not opened before this time. */
+  /** An idle stream isn't opened before this time. */
   retryAt: MonoMs = 0;
-  /** When the present attempt to open the stream began. */
+  /** When the current attempt to open the stream started. */
   openingSince: MonoMs = 0;
-  /** Operations sent and not answered. */
+  /** Tracks the operations in flight. */
   private readonly window = new SendWindow();
-  /** The sent operation whose round trip is measured. */
+  /** The in-flight operation whose round-trip time is being measured. */
   private timed: ClientOperation | null = null;
   private timedSince: MonoMs = 0;
-  /** When the last message came, or, if nothing was unanswered then, when the next operation was sent. */
+  /** When the last message arrived. If nothing was in flight then, it is when the next operation was sent. */
   waitingSince: MonoMs = 0;
-  /** The node was silent for long: others are preferred until a message comes. */
+  /** The node has been unresponsive, so other nodes are preferred until it sends a message. */
   isSuspect = false;
   /** The stream's buffer is full. */
   isFull = false;
@@ -93,12 +96,12 @@ export class NodeLink {
     return this.window.count;
   }
 
-  /** Whether more operations may be sent now. If not, `owner.onRoom` is called when they may. */
+  /** Whether more operations can be sent now. If not, `owner.onRoom` is called when they can. */
   get hasRoom(): boolean {
     return !this.isFull && !this.window.isFull;
   }
 
-  /** No answer to an operation that was sent is expected any more. */
+  /** Records that a sent operation is no longer waiting for a response. */
   settle(operation: ClientOperation): void {
     if (operation === this.timed) {
       this.timed = null;
@@ -107,7 +110,7 @@ export class NodeLink {
     if (this.window.remove(operationBytes(operation), isRead(operation))) this.owner.onRoom(this);
   }
 
-  /** A read was answered with this many bytes: the next answers may be as large. */
+  /** Records the size of a read's response, to estimate the size of later responses. */
   noteValue(valueBytes: number): void {
     this.window.noteValue(valueBytes);
   }
@@ -147,7 +150,7 @@ export class NodeLink {
     });
   }
 
-  /** Ends the stream from here, as if it had broken. */
+  /** Closes the stream, and handles that like a broken connection. */
   lose(why: string): void {
     this.close();
     this.failures++;
@@ -157,7 +160,7 @@ export class NodeLink {
     this.owner.onLost(this, why);
   }
 
-  /** Ends the stream without calling the owner. */
+  /** Closes the stream without notifying the owner. */
   close(): void {
     this.attempt++;
     this.stream?.close();
@@ -166,7 +169,7 @@ export class NodeLink {
     this.isSuspect = false;
   }
 
-  /** Asks for a session; the answer is in a response. */
+  /** Requests a session. The grant arrives in a later response. */
   askForSession(): void {
     this.flush();
     this.writer.begin({ wantSession: true, clusterId: this.owner.clusterId() });
@@ -174,8 +177,9 @@ export class NodeLink {
   }
 
   /**
-   * Adds an operation to the message that `flush` sends; `leftMs` of its deadline are left. With a session, `sequence` and
-   * `lowestUnanswered` are its place there. `shard` and `isResolve` are as for `PipelineRequestWriter.inShard`.
+   * Adds an operation to the message that `flush` sends. `leftMs` is the time until its deadline. `sequence` and
+   * `lowestUnanswered` are its position in the session, if it has one. See `PipelineRequestWriter.inShard` for `shard`
+   * and `isResolve`.
    */
   add(
     id: number,
@@ -231,8 +235,8 @@ export class NodeLink {
   }
 
   /**
-   * Whether the operation may join the message. A message has one session at most; operations without a session may be in it,
-   * too.
+   * Whether the operation can join the current message. A message has at most one session, but may also contain
+   * operations without a session.
    */
   private fits(
     operation: ClientOperation,
@@ -260,26 +264,26 @@ function serverMs(leftMs: number): number {
 const COUNT_MAX = 8192;
 const BYTES_MAX = 4 * 1024 * 1024;
 const ANSWER_BYTES_MAX = 8 * 1024 * 1024;
-/** The part of these limits that a new stream gets, and the smallest part that a slow one gets. */
+/** The fraction of these limits that a new stream gets, and the smallest fraction that a slow stream gets. */
 const PART_FIRST = 1 / 4;
 const PART_MIN = 1 / 64;
-/** An answer is quick or slow compared with the quickest one: a node may be far away. */
+/** A response counts as fast or slow relative to the fastest response, because a node may be far away. */
 const QUICK_MS = 200;
 const SLOW_MS = 400;
 const QUICKEST_MS_MAX = 500;
-/** Expected size of an answer until the first one comes. */
+/** The expected size of a response, until the first response arrives. */
 const FIRST_VALUE_BYTES = 1024;
-/** Weight of each answer in the mean. */
+/** The weight of each response in the moving average. */
 const WEIGHT = 1 / 16;
 
 /**
- * Limits the unanswered operations of one stream: their number, their bytes, and the expected bytes of their answers. The other
- * operations wait in the client, where it is certain that they had no effect.
+ * Limits the in-flight operations on one stream by count, by size, and by the expected size of their responses. Other
+ * operations wait in the client, where they are certain to have had no effect.
  *
- * The limits are about as high as the amount that a node reads before it waits until its answers are sent. A slow node gets
- * less: if operations were not answered within a fraction of a second, their deadlines would pass in the node's queue. So the
- * window is halved when an answer takes long, and doubled when answers are quick and the window was full. An answer is expected
- * to be as large as the last ones were.
+ * The limits roughly match how much a node reads before it waits for its responses to be sent. A slow node gets less,
+ * because operations that aren't served within a fraction of a second could time out in the node's queue. So the window
+ * is halved after a slow response, and doubled when responses are fast and the window was full. Responses are expected
+ * to be as large as recent ones.
  */
 export class SendWindow {
   count = 0;
@@ -288,7 +292,7 @@ export class SendWindow {
   private valueBytesMean = FIRST_VALUE_BYTES;
   private part = PART_FIRST;
   private quickestMs = QUICKEST_MS_MAX;
-  /** Stays true until half of the window is free, so that the queues are not looked at for each answer. */
+  /** Stays true until half of the window is free, so that the queues aren't checked after every response. */
   isFull = false;
   private wasFull = false;
 
@@ -301,7 +305,7 @@ export class SendWindow {
     this.wasFull = true;
   }
 
-  /** No answer to the operation is expected any more. Returns true when this makes space for others. */
+  /** Removes an operation that is no longer waiting for a response. Returns true if more operations can now be sent. */
   remove(bytes: number, isRead: boolean): boolean {
     this.count--;
     this.bytes -= bytes;
@@ -311,12 +315,12 @@ export class SendWindow {
     return true;
   }
 
-  /** A read was answered with a value of this many bytes. */
+  /** Records the size of the value in a read's response. */
   noteValue(valueBytes: number): void {
     this.valueBytesMean += (valueBytes - this.valueBytesMean) * WEIGHT;
   }
 
-  /** The time from sending an operation to its answer. */
+  /** Records the time between sending an operation and receiving its response. */
   noteRoundTrip(ms: number): void {
     this.quickestMs = Math.min(this.quickestMs, ms);
     const waitedMs = ms - this.quickestMs;
@@ -325,7 +329,7 @@ export class SendWindow {
     this.wasFull = this.isFull;
   }
 
-  /** The part of the window that is in use; it is full from 1 on. */
+  /** The fraction of the window in use. The window is full at 1 or more. */
   private get use(): number {
     const most = Math.max(
       this.count / COUNT_MAX,

@@ -1,6 +1,7 @@
 /**
- * One operation of a caller: the request, and the callbacks for its answer. Each call makes one such object, which the dispatcher
- * keeps in a row of its table. Also decides whether a failed operation may be retried, and which error its caller gets.
+ * One operation: the request, and the callbacks for its response. Each call creates one such object, which the
+ * dispatcher keeps in a row of its table. This file also decides whether a failed operation can be retried, and which
+ * error its caller gets.
  */
 import {
   assert,
@@ -21,7 +22,7 @@ import {
   type PipelineRequestWriter,
 } from '../../codec/cache/index.js';
 
-/** The answer to an operation. It is read from the response: valid only during `onAnswer`. */
+/** The response to an operation. It is a view of the response message, and is valid only during `onAnswer`. */
 export interface OperationAnswer {
   readonly found: boolean;
   readonly applied: boolean;
@@ -30,20 +31,26 @@ export interface OperationAnswer {
   readonly valueStart: number;
   readonly valueEnd: number;
   readonly version: number;
-  /** A number where that is exact, else a bigint. */
+  /** A number, or a bigint outside the safe integer range. */
   readonly number: number | bigint;
   readonly ttlMs: number;
 }
 
-/** Fields that the kind does not use are zero or empty. `key` and `value` must not be changed before the answer. */
+/**
+ * Fields that the operation's kind doesn't use are zero or empty. `key` and `value` must not change while the operation
+ * is pending.
+ */
 export interface ClientOperation {
   readonly kind: OperationKind;
   readonly key: Uint8Array;
-  /** The database of `key`, or `UNPLACED` if the key only names a shard. Default: 0. It decides the queue, and isn't sent. */
+  /**
+   * The database of `key`, or `UNPLACED` if the key only selects a shard. Default 0. It determines the queue, and isn't
+   * sent.
+   */
   readonly database?: number;
-  /** The keys of a transaction other than `key`. The dispatcher uses them to keep calls in order, and doesn't send them. */
+  /** A transaction's keys other than `key`. The dispatcher uses them to keep calls in order, and doesn't send them. */
   readonly otherKeys?: readonly Uint8Array[];
-  /** The value to write. A transaction, a scan or a generic call has its encoded message here. */
+  /** The value to write. For a transaction, scan or generic call, this is the encoded message. */
   readonly value: Uint8Array;
   readonly expiryKind: CacheExpiryKind;
   readonly expiryMs: number;
@@ -56,46 +63,52 @@ export interface ClientOperation {
   /** A generic call whose command is known not to write. */
   readonly isReadCommand?: boolean;
   readonly consistency: Consistency;
-  /** With `stale`; absent or 0: the server's default. */
+  /** Applies to `stale` reads. Undefined or 0 selects the server's default. */
   readonly maxStalenessMs?: number;
-  /** W3C `traceparent` of the call's span; absent or empty without one that is sampled. */
+  /** The W3C `traceparent` of the call's span. Undefined or empty if there is no sampled span. */
   readonly traceParent?: string;
-  /** The caller can do without this write: when there is no space, it fails at once, and is not repeated until its deadline. */
+  /**
+   * The caller can do without this write. If memory or the disk is full, it fails immediately instead of retrying until
+   * its deadline.
+   */
   readonly isOptional?: boolean;
-  /** A breaker's probe, which is sent also when the stream's window is full. */
+  /** A circuit breaker's probe, which is sent even when the stream's window is full. */
   readonly isProbe?: boolean;
-  /** For the operations of a call that holds back all later ones: its barrier (`ShardQueues.raiseBarrier`). Otherwise absent or 0. */
+  /** The barrier (`ShardQueues.raiseBarrier`) of a call that holds back all later calls. Otherwise undefined or 0. */
   readonly barrier?: number;
-  /** One of the two is called, once, and never from inside `submit` or `cancel`. */
+  /** Exactly one of these two callbacks is called, once, and never from inside `submit` or `cancel`. */
   onAnswer(answer: OperationAnswer): void;
   onFailure(error: QuorateError): void;
 }
 
 export const NO_KEYS: readonly Uint8Array[] = [];
 
-/** Reads may be sent again whatever became of the first attempt. */
+/** A read can be retried regardless of what happened to the first attempt. */
 export function isRead(operation: ClientOperation): boolean {
   return isReadKind(operation.kind) || operation.isReadCommand === true;
 }
 
-/** A read that any replica may answer: it has no order with the other operations on its key. */
+/** A read that any replica can serve. It isn't ordered with other operations on its key. */
 export function isReplicaRead(operation: ClientOperation): boolean {
   return isRead(operation) && isForAnyReplica(operation.consistency);
 }
 
-/** Whether the operation may contain a version, a cursor or a shard's slot. Those mean something else in another cluster. */
+/**
+ * Whether the operation may contain a version, a cursor or a shard's slot, which mean something different in another
+ * cluster.
+ */
 export function dependsOnCluster({ kind, expectedVersion }: ClientOperation): boolean {
   return expectedVersion !== 0 || isShardKind(kind);
 }
 
-/** Counted for each operation besides its key and value. */
+/** The bytes counted for each operation in addition to its key and value. */
 const OPERATION_OVERHEAD_BYTES = 64;
 
 export function operationBytes(operation: ClientOperation): number {
   return operation.key.length + operation.value.length + OPERATION_OVERHEAD_BYTES;
 }
 
-/** Copies the operation into a message, under this id. */
+/** Writes the operation to a message, with this ID. */
 export function writeOperation(w: PipelineRequestWriter, id: number, operation: ClientOperation): void {
   const { kind, key, value, expiryKind, expiryMs, condition, keepTtl, expectedVersion, delta, withMeta } =
     operation;
@@ -145,22 +158,24 @@ const STATE_MACHINE_ERRORS: ReadonlySet<ErrorReason> = new Set([
 ]);
 
 /**
- * Whether the operation may be sent again after this error. A read may always; a write may after a definite refusal (the
- * command was in no log), and in a session also when its outcome is unknown. Neither may when no repetition helps.
+ * Whether the operation can be retried after this error. A read can always be retried. A write can be retried after a
+ * definite rejection (the command reached no log), or after an unknown outcome if it has a session. Permanent errors
+ * are never retried.
  */
 export function mayRepeat(operation: ClientOperation, reason: ErrorReason, inSession: boolean): boolean {
   const { retry, definite } = ERROR_REASONS[reason];
   if (retry === 'never') return false;
-  // The session would give the same answer again, and operations on other prefixes would wait behind this one.
+  // The session would return the same response again, and operations on other prefixes would have to wait behind this
+  // one.
   if (reason === 'PREFIX_FULL') return false;
   if (operation.isOptional === true && (reason === 'OUT_OF_MEMORY' || reason === 'DISK_FULL')) return false;
   return isRead(operation) || definite || (inSession && reason === 'OUTCOME_UNKNOWN');
 }
 
 /**
- * The error for the caller. A write that may have taken effect is `OUTCOME_UNKNOWN`, whatever the server's reason is. A read
- * never has this error: the server may give it to a read that went through the log, but such a read has changed nothing and may
- * be sent again.
+ * Returns the error for the caller. A write that may have taken effect gets `OUTCOME_UNKNOWN`, regardless of the
+ * server's reason. A read never gets that error. The server may return it for a read that went through the log, but
+ * such a read changed nothing and can be retried.
  */
 export function errorOf(operation: ClientOperation, message: ErrorMessage): QuorateError {
   const given = reasonFromNumber(message.reason);
@@ -177,30 +192,30 @@ export function errorOf(operation: ClientOperation, message: ErrorMessage): Quor
 }
 
 /**
- * The error for a write in doubt whose later attempt was refused for good. An error of the state machine holds for the first
- * attempt, too; any other refusal says nothing of the first attempt.
+ * Returns the error for an in-doubt write whose later attempt was permanently rejected. A state machine error also
+ * applies to the first attempt. Any other rejection leaves the first attempt's outcome unknown.
  */
 export function errorInDoubt(error: QuorateError, doubt: QuorateError): QuorateError {
   return STATE_MACHINE_ERRORS.has(error.code) ? error : doubt;
 }
 
 /**
- * The error for a refused write that was superseded (key-index.ts). Callers know nothing of sessions, so the refusal of a
- * session is not given as the reason.
+ * Returns the error for a rejected write that was superseded (key-index.ts). Sessions are internal, so a session error
+ * isn't exposed as the error code.
  */
 export function supersededError(refusal: QuorateError): QuorateError {
   if (!['SESSION_EXPIRED', 'SESSIONS_FULL', 'NOT_APPLIED'].includes(refusal.code)) return refusal;
   return new QuorateError(
     'UNAVAILABLE',
-    'the write was not run: it was refused at first, and a later operation on its key was answered meanwhile',
+    'the write was not applied: its first attempt was rejected, and a later operation on its key completed before the retry',
     refusal.details,
     { cause: refusal },
   );
 }
 
 /**
- * The deadline passed while the operation was on no stream. `refusal`: why the last attempt failed. `unreachable`: as for
- * `deadlinePassed`.
+ * The deadline passed while the operation wasn't on any stream. `refusal` is why the last attempt failed. See
+ * `deadlinePassed` for `unreachable`.
  */
 export function notSentInTime(refusal: QuorateError | null, unreachable = ''): QuorateError {
   if (refusal === null) {
@@ -209,13 +224,13 @@ export function notSentInTime(refusal: QuorateError | null, unreachable = ''): Q
   if (refusal.code === 'OUTCOME_UNKNOWN' || refusal.code === 'UNAUTHENTICATED') return refusal;
   return new QuorateError(
     'DEADLINE_EXCEEDED',
-    `the deadline passed while the operation was refused with ${refusal.code}: ${refusal.message}`,
+    `the deadline passed while retrying after ${refusal.code}: ${refusal.message}`,
     { ...refusal.details, lastReason: refusal.code },
     { cause: refusal },
   );
 }
 
-/** `unreachable`: why no node can be reached; empty if one can. */
+/** `unreachable` is why no node can be reached, or empty if one can. */
 export function deadlinePassed(when: string, unreachable: string): QuorateError {
   const message = `the deadline passed ${when}`;
   if (unreachable === '') return new QuorateError('DEADLINE_EXCEEDED', message);
@@ -226,13 +241,13 @@ export function deadlinePassed(when: string, unreachable: string): QuorateError 
 /** The deadline passed after the operation was sent. */
 export function notAnsweredInTime(operation: ClientOperation, address: string): QuorateError {
   if (isRead(operation)) {
-    return new QuorateError('DEADLINE_EXCEEDED', `${address} did not answer before the deadline`, {
+    return new QuorateError('DEADLINE_EXCEEDED', `${address} did not respond before the deadline`, {
       address,
     });
   }
   return new QuorateError(
     'OUTCOME_UNKNOWN',
-    `${address} did not answer before the deadline: the write may have taken effect, or may yet`,
+    `${address} did not respond before the deadline; the write may have taken effect, or may take effect later`,
     { address },
   );
 }
@@ -241,7 +256,7 @@ export function notAnsweredInTime(operation: ClientOperation, address: string): 
 export function lostWithStream(address: string, why: string): QuorateError {
   return new QuorateError(
     'OUTCOME_UNKNOWN',
-    `the connection to ${address} was lost before the answer: the write may have taken effect (${why})`,
+    `the connection to ${address} was lost before the response arrived; the write may have taken effect (${why})`,
     { address },
   );
 }

@@ -1,9 +1,9 @@
 /**
- * What the client knows of the cluster: the shard of each slot, the leader of each shard, and the addresses of the nodes.
- * `RouteTable` stores it, and `MapWatch` keeps it current.
+ * The client's view of the cluster: each slot's shard, each shard's leader, and the nodes' addresses. `RouteTable`
+ * stores this view, and `MapWatch` keeps it current.
  *
- * Invariants: a map never replaces one of a higher version, nor a leader one of a higher term. Outdated information only costs
- * one more hop between nodes, since every node serves every key.
+ * Invariants: a map never replaces a map with a higher version, and a leader never replaces a leader with a higher
+ * term. Outdated information only costs an extra hop between nodes, because every node serves every key.
  */
 import {
   NO_PLACEMENTS,
@@ -24,7 +24,7 @@ import {
 import type { CancelTimer, ClientTransport, Entropy, Timers } from '../../ports/index.js';
 import { backoffMs } from './backoff.js';
 
-/** The shard of slots that belong to none, and of all slots until a map comes. */
+/** The shard of unassigned slots, and of all slots until the first map arrives. */
 export const NO_SHARD: GroupId = -1;
 
 interface KnownLeader {
@@ -37,10 +37,10 @@ export type MapChange = 'none' | 'leaders' | 'slots';
 export class RouteTable {
   version: MapVersion = 0;
   clusterId = '';
-  /** In the order of their slots; none until a map comes. */
+  /** In slot order. Empty until the first map arrives. */
   shards: readonly Pick<MapShardMessage, 'id' | 'firstSlot' | 'lastSlot'>[] = [];
   placements = NO_PLACEMENTS;
-  /** Increases whenever a key gets another slot or shard, and when the cluster is replaced. */
+  /** Increases whenever a key moves to another slot or shard, and when the cluster is replaced. */
   changeCount = 0;
   private readonly shardBySlot = new Int32Array(SLOT_COUNT).fill(NO_SHARD);
   private readonly addresses = new Map<NodeId, string>();
@@ -52,8 +52,8 @@ export class RouteTable {
   }
 
   /**
-   * Takes a map. Returns what changed: nothing, leaders and addresses, or the shard of some slot. A map of another
-   * cluster replaces everything.
+   * Applies a map, and returns what changed: nothing, leaders and addresses, or the shard of at least one slot. A map
+   * from another cluster replaces everything.
    */
   apply(map: MapMessage): MapChange {
     const isFirst = map.clusterId !== this.clusterId;
@@ -90,13 +90,13 @@ export class RouteTable {
     return this.shardOf(this.placements.slotOf(database, key));
   }
 
-  /** gRPC address of the shard's leader; empty when unknown. */
+  /** The gRPC address of the shard's leader, or empty if it is unknown. */
   leaderAddress(shard: GroupId): string {
     const leader = this.leaders.get(shard);
     return leader === undefined ? '' : this.addressOf(leader.node);
   }
 
-  /** gRPC addresses of the nodes with a replica of the shard, its leader's last. */
+  /** The gRPC addresses of the nodes that have a replica of the shard, with the leader last. */
   replicaAddresses(shard: GroupId): string[] {
     const leader = this.leaderAddress(shard);
     const all = (this.replicas.get(shard) ?? []).map((node) => this.addressOf(node));
@@ -108,18 +108,21 @@ export class RouteTable {
     return this.addresses.get(node) ?? '';
   }
 
-  /** Addresses of all nodes, in the order of the map. */
+  /** The addresses of all nodes, in map order. */
   nodeAddresses(): string[] {
     return [...this.addresses.values()];
   }
 
-  /** Whether a node of the map advertises this address. */
+  /** Whether a node in the map advertises this address. */
   isNodeAddress(address: string): boolean {
     for (const known of this.addresses.values()) if (known === address) return true;
     return false;
   }
 
-  /** A node leads the shard in this term; node 0: the term's leader is not known. Returns whether the leader changed. */
+  /**
+   * Records the shard's leader in this term. Node 0 means that the leader is unknown. Returns whether the leader
+   * changed.
+   */
   noteLeader(shard: GroupId, term: Term, node: NodeId): boolean {
     const known = this.leaders.get(shard);
     if (known === undefined) {
@@ -136,8 +139,9 @@ export class RouteTable {
   }
 
   /**
-   * The node at `address` refused because it does not lead the shard. `leader`: the leader that it named; 0 when it knows none.
-   * A refusal has no term, so it only counts when it comes from the node that was taken for the leader.
+   * The node at `address` rejected an operation because it isn't the shard's leader. `leader` is the node that it named
+   * instead, or 0. A rejection has no term, so it only counts if it comes from the node that was assumed to be the
+   * leader.
    */
   noteRefusal(shard: GroupId, address: string, leader: NodeId): void {
     const known = this.leaders.get(shard);
@@ -162,7 +166,7 @@ export class RouteTable {
 }
 
 const FIRST_MAP_MS_MAX = 2000;
-/** Another node knows a newer map: the stream has this long to bring it. */
+/** When another node reports a newer map, the current stream has this long to deliver it. */
 const NEWER_MAP_MS = 500;
 const RETRY_MS_MIN = 50;
 const RETRY_MS_MAX = 1000;
@@ -174,19 +178,20 @@ export interface MapWatchPorts {
 }
 
 export interface MapWatchOwner {
-  /** Addresses to ask, at least one. */
+  /** The addresses to try. There is at least one. */
   addresses(): readonly string[];
-  /** A map came. Returns why this node must not be asked any more, or an empty string. */
+  /** A map arrived. Returns the reason to stop using this node, or an empty string. */
   onMap(map: MapMessage): string;
-  /** A node has refused the login, and no other one has sent a map. The nodes are still asked. */
+  /** A node rejected the login, and no other node has sent a map. The client keeps trying. */
   onLoginRefused(why: string): void;
-  /** All addresses were tried, and none has sent a map. They are still asked. */
+  /** All addresses were tried, and none sent a map. The client keeps trying. */
   onUnreachable(why: string): void;
 }
 
 /**
- * Keeps a stream of shard maps open to one node, and hands on every map that comes. When the stream ends, or brings no map
- * within two seconds, the next address is tried: at once until all were tried, then after a wait that grows.
+ * Keeps a stream of shard maps open to one node, and passes on every map. If the stream closes, or delivers no map
+ * within two seconds, it tries the next address. It does so immediately until all addresses have been tried, and with
+ * backoff after that.
  */
 export class MapWatch {
   private attempt = 0;
@@ -196,15 +201,15 @@ export class MapWatch {
   private cancelTimer: CancelTimer | null = null;
   private isClosed = false;
   private preferred = '';
-  /** Why a node refused the login since the last map came; empty if none did. */
+  /** Why a node rejected the login since the last map arrived, or empty if none did. */
   private loginRefusal = '';
-  /** The node that the stream goes to. */
+  /** The address that the stream is connected to. */
   address = '';
-  /** What went wrong last, for error messages. */
-  lastFailure = 'no node was asked yet';
+  /** The most recent failure, for error messages. */
+  lastFailure = 'no node has been contacted yet';
   private clusterId = '';
   private version: MapVersion = 0;
-  /** The newest version that a node spoke of, and that node. */
+  /** The newest map version that any node has reported, and that node's address. */
   private newerVersion: MapVersion = 0;
   private newerAddress = '';
   private cancelNewerTimer: CancelTimer | null = null;
@@ -216,7 +221,7 @@ export class MapWatch {
     this.turn = ports.entropy.u32();
   }
 
-  /** Whether all other addresses were tried since the last map came. */
+  /** Whether all other addresses have been tried since the last map arrived. */
   get hasTriedAll(): boolean {
     return this.failures >= this.owner.addresses().length;
   }
@@ -225,7 +230,10 @@ export class MapWatch {
     this.open();
   }
 
-  /** A node knows a map of this version. If the stream does not bring it soon, that node is asked instead. */
+  /**
+   * A node reported a map with this version. If the current stream doesn't deliver it soon, the watch switches to that
+   * node.
+   */
   onVersion(version: MapVersion, address: string): void {
     if (version <= this.version || version <= this.newerVersion) return;
     this.newerVersion = version;
@@ -279,7 +287,7 @@ export class MapWatch {
       map = decodeMapMessage(bytes);
     } catch (error) {
       if (!(error instanceof MalformedMessage)) throw error;
-      this.fail(`${this.address} sent no shard map: ${error.message}`);
+      this.fail(`${this.address} sent an invalid shard map: ${error.message}`);
       return;
     }
     const objection = this.owner.onMap(map);

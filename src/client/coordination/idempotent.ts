@@ -1,6 +1,6 @@
 /**
- * Runs a function once for a key, in the whole cluster, and gives its result to everybody who asks with that key. While the
- * function runs the key is a lease (lock.ts); then the result takes its place in one step.
+ * Runs a function once per key across the cluster, and returns its result to every caller that uses the key. While the
+ * function runs, the key holds a lease (lock.ts). The result then replaces the lease atomically.
  */
 import { QuorateError } from '../../base/index.js';
 import type { PlatformSignal } from '../calls/waits.js';
@@ -19,16 +19,16 @@ const WAIT_MS_DEFAULT = 30_000;
 export interface IdempotentOptions extends CallOptions {
   /** How long the result is kept. Default 24 h. */
   readonly ttl?: Duration;
-  /** How long to wait while the function runs for another caller. Default 30 s. */
+  /** How long to wait while another caller is running the function. Default 30 s. */
   readonly wait?: Duration;
-  /** If a process dies within the function, another caller may run it after this time. Default 10 s. */
+  /** If a process crashes inside the function, another caller may run it after this time. Default 10 s. */
   readonly lease?: Duration;
 }
 
 export interface IdempotentContext {
-  /** Fires when another caller may run the function, too. */
+  /** Fires when the lease is lost, which means that another caller may also run the function. */
   readonly signal: PlatformSignal;
-  /** A fencing token: higher for each run with this key. */
+  /** A fencing token that increases with each run for this key. */
   readonly token: number;
 }
 
@@ -53,7 +53,7 @@ export async function idempotent<T>(
     if (await polling.next()) continue;
     throw new QuorateError(
       'DEADLINE_EXCEEDED',
-      `the function still runs for another caller after ${polling.waitMs} ms`,
+      `another caller is still running the function after ${polling.waitMs} ms`,
       {
         waitedFor: 'idempotent',
       },
@@ -73,7 +73,10 @@ export async function idempotent<T>(
   return result;
 }
 
-/** What is stored: a list with the result, or an empty one if the codec refuses it. The function must not run again for that. */
+/**
+ * The stored record is a list that contains the result. If the codec rejects the result, the list is empty, so that the
+ * function still doesn't run again.
+ */
 function recordOf(
   { formats }: ClientDeps,
   result: unknown,
@@ -81,7 +84,7 @@ function recordOf(
   try {
     return { value: formats.structured.encode([result]), failure: null };
   } catch (cause) {
-    const message = `the function has run, but its result can not be stored: ${messageOf(cause)}`;
+    const message = `the function has run, but its result can't be stored: ${messageOf(cause)}`;
     return {
       value: formats.structured.encode([]),
       failure: new QuorateError('OUTCOME_UNKNOWN', message, {}, { cause }),
@@ -94,12 +97,12 @@ function resultOf({ formats }: ClientDeps, value: Uint8Array): unknown {
   try {
     const decoded = formats.structured.decode(value);
     if (!Array.isArray(decoded) || decoded.length > 1)
-      throw new TypeError('it is not a list of at most one result');
+      throw new TypeError('expected a list with at most one result');
     record = decoded;
   } catch (cause) {
     throw new QuorateError(
       'WRONG_TYPE',
-      'the key has a value that is no result of idempotent()',
+      'the key holds a value that was not written by idempotent()',
       {},
       { cause },
     );
@@ -118,7 +121,7 @@ async function keep(
   let cause: unknown;
   try {
     if (await lease.end({}, { value, ttlMs })) return;
-    // The lease was lost. That does no harm if nobody has taken the key since.
+    // The lease was lost. That is harmless if no other caller has taken the key since.
     const { applied } = await deps.runner.run('idempotent', {}, () =>
       compareAndSetCall(key, 0, value, { ttl: ttlMs }),
     );

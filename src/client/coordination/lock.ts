@@ -1,4 +1,7 @@
-/** Locks that renew themselves, report when they are lost, and have a fencing token, and the lease that they are built on. */
+/**
+ * Distributed locks, and the lease that they are built on. A lock renews itself, signals when it is lost, and has a
+ * fencing token.
+ */
 /// <reference lib="esnext.disposable" preserve="true" />
 import { equalBytes, QuorateError, type MonoMs } from '../../base/index.js';
 import type { CancelTimer } from '../../ports/index.js';
@@ -23,7 +26,10 @@ const TTL_MS_MIN = 100;
 export const WAIT_MS_DEFAULT = 30_000;
 
 export interface TryLockOptions extends CallOptions {
-  /** How long the lock outlives its process. It is renewed after a third of this. Default 10 s, at least 100 ms. */
+  /**
+   * How long the lock outlives a crashed holder. It is renewed after a third of this time. Default 10 s, minimum 100
+   * ms.
+   */
   readonly ttl?: Duration;
 }
 
@@ -34,15 +40,17 @@ export interface LockOptions extends TryLockOptions {
 
 export interface Lock {
   /**
-   * The fencing token: higher than that of every earlier holder. Send it along with writes to other systems, and let them refuse
-   * lower ones. Nothing else stops a holder whose process was paused.
+   * A fencing token that is higher than that of every earlier holder. Send it with writes to other systems, and have
+   * them reject lower tokens. That is the only way to stop a holder whose process was paused.
    */
   readonly token: number;
-  /** Fires when the lock is released, or before it expires. If its key is deleted, it fires only at the next renewal. */
+  /**
+   * Fires when the lock is released, or shortly before it expires. If the key is deleted, it fires at the next renewal.
+   */
   readonly signal: PlatformSignal;
-  /** Whether the lock is held at this moment, by this process' clock. */
+  /** Whether the lock is currently held, according to this process's clock. */
   readonly isHeld: boolean;
-  /** Returns false if the lock had been lost, or released before. If this call fails, the lock ends by its `ttl`. */
+  /** Returns false if the lock was already lost or released. If this call fails, the lock expires after its `ttl`. */
   release(options?: CallOptions): Promise<boolean>;
   /** Releases the lock at the end of an `await using` block. It never rejects; if the release fails, the lock expires. */
   [Symbol.asyncDispose](): Promise<void>;
@@ -62,7 +70,7 @@ export async function lock(deps: ClientDeps, key: Key, options?: LockOptions): P
   const polling = Polling.of(deps, parseDuration('wait', options?.wait ?? WAIT_MS_DEFAULT), options);
   const held = await acquire(deps, key, options, polling);
   if (held !== undefined) return held;
-  throw new QuorateError('DEADLINE_EXCEEDED', `the lock could not be taken within ${polling.waitMs} ms`, {
+  throw new QuorateError('DEADLINE_EXCEEDED', `the lock could not be acquired within ${polling.waitMs} ms`, {
     waitedFor: 'lock',
   });
 }
@@ -83,15 +91,14 @@ export async function runWhileHeld<T>(held: Lock, work: (lock: Lock) => T | Prom
   try {
     result = await work(held);
   } catch (error) {
-    // The lock ends by itself, and the caller wants the error of the work.
+    // Report the function's error. If the release fails, the lock expires anyway.
     await held.release().catch(() => false);
     throw error;
   }
   let cause: unknown =
-    held.signal.reason ??
-    new QuorateError('REFUSED', 'the lock is lost: its key was deleted, or has expired');
+    held.signal.reason ?? new QuorateError('REFUSED', 'the lock is lost: its key was deleted or has expired');
   try {
-    // Only the release proves that the key was ours all the time.
+    // Only a successful release proves that we held the key the whole time.
     if (!held.isHeld) held.release().catch(() => false);
     else if (await held.release()) return result;
   } catch (error) {
@@ -116,7 +123,7 @@ async function acquire(
 ): Promise<Lock | undefined> {
   const lease = new Lease(deps, encodeKey(key).slice(), readLeaseTtl('ttl', options?.ttl));
   const call = sharedDeadlineIfGiven(deps, options);
-  // Those that wait only read: writes would go through the log.
+  // Waiting callers poll with reads, because writes would go through the log.
   for (
     let found = await lease.take(call);
     found !== 'taken';
@@ -145,28 +152,29 @@ export function lockOf(lease: Lease): Lock {
   };
 }
 
-/** The owner counts on this part of the time to live, since clocks differ in speed and timers are late. */
+/** The owner relies on only this fraction of the TTL, because clocks drift and timers fire late. */
 const TRUSTED_RATIO = 0.9;
 const RENEW_RATIO = 1 / 3;
 const RETRY_MS = 100;
 
 /**
- * Holds a key for one owner: writes a value that nobody else has, with a time to live, and renews it. Locks and idempotent calls
- * are built on this.
+ * Holds a key for one owner by writing a unique value with a TTL and renewing it. Locks, semaphores, elections and
+ * idempotent calls are built on this.
  *
- * Each write is followed by a read, and only the read counts. It shows whether the value is ours, whatever the write's outcome
- * was, and how long it lives, which a rule of the cluster may have shortened. That time is counted from before the read was sent,
- * by this process' monotonic clock. So the owner gives up before the cluster lets anybody else in.
+ * Each write is followed by a read, and only the read counts. It shows whether the value is ours, regardless of the
+ * write's outcome. It also shows the actual TTL, which a cluster rule may have shortened. That TTL is counted from
+ * before the read was sent, on this process's monotonic clock. So the owner gives up the lease before the cluster can
+ * grant it to anyone else.
  */
 export class Lease {
-  /** The key's version when it was first seen to be ours. Every later owner has a higher one. */
+  /** The key's version when we first saw that it was ours. Every later owner has a higher version. */
   token = 0;
   private readonly controller = new AbortController();
   readonly signal: PlatformSignal = this.controller.signal;
 
   private readonly owner: Uint8Array;
   private version = 0;
-  /** The cluster in which the key has that version. */
+  /** The cluster that `version` belongs to. */
   private clusterId = '';
   private heldUntil: MonoMs = 0;
   private renewal: Promise<void> = Promise.resolve();
@@ -186,11 +194,14 @@ export class Lease {
     return !this.signal.aborted && this.deps.clock.monoMs() < this.heldUntil;
   }
 
-  /** Takes the key if it is absent. Returns `'taken'`, or else what the key has now: null if that is nothing again. */
+  /**
+   * Takes the key if it doesn't exist. Returns `'taken'`, or else the key's current value, or null if the key is
+   * missing again.
+   */
   async take(given: CallOptions): Promise<'taken' | ValueWithMeta<Uint8Array> | null> {
     const options = sharedDeadline(this.deps, given);
     const found = await this.writeAndRead(options).catch((error: unknown) => {
-      // The write may have taken effect. Others should not have to wait for its time to live.
+      // The write may have taken effect. Other callers shouldn't have to wait for it to expire.
       this.giveBack({}).catch(() => undefined);
       throw error;
     });
@@ -199,7 +210,7 @@ export class Lease {
       this.token = this.version;
       return 'taken';
     }
-    // The answer took so long that another process may have the key by now.
+    // The response took so long that another process may hold the key by now.
     await this.giveBack(options);
     return null;
   }
@@ -214,7 +225,7 @@ export class Lease {
       : found.catch((error: unknown) => (isWrongType(error) ? null : Promise.reject(error)));
   }
 
-  /** Ends the lease, and deletes the key or gives it another value. Returns false if the key was not ours any more. */
+  /** Ends the lease, and deletes the key or replaces its value. Returns false if the key was no longer ours. */
   async end(given: CallOptions, replacement?: { value: Uint8Array; ttlMs: number }): Promise<boolean> {
     const { key, deps } = this;
     this.abort(new QuorateError('REFUSED', 'the lock was released'));
@@ -226,7 +237,7 @@ export class Lease {
           ? compareAndDeleteCall(key, this.version)
           : compareAndSetCall(key, this.version, replacement.value, { ttl: replacement.ttlMs }),
       );
-      // A renewal whose outcome was unknown may have given the key another version.
+      // A renewal with an unknown outcome may have changed the key's version.
       const found = applied ? null : await this.read(options);
       this.version = this.versionIfOurs(found);
       if (applied) return true;
@@ -234,7 +245,7 @@ export class Lease {
     return false;
   }
 
-  /** Deletes the key if it is ours. Unlike after `end`, it may be taken again. */
+  /** Deletes the key if it is ours. Unlike after `end`, the lease can be taken again. */
   private async giveBack(options: CallOptions): Promise<void> {
     this.stopTimers();
     this.version = 0;
@@ -282,7 +293,7 @@ export class Lease {
     try {
       await this.writeAndRead({ deadline: Math.max(1, Math.ceil(this.heldUntil - clock.monoMs())) });
       if (this.version === 0)
-        this.abort(new QuorateError('REFUSED', 'the lock is lost: its key was deleted, or has expired'));
+        this.abort(new QuorateError('REFUSED', 'the lock is lost: its key was deleted or has expired'));
     } catch {
       if (this.signal.aborted) return;
       this.stops.push(waits.after(RETRY_MS, () => void (this.renewal = this.renew())));

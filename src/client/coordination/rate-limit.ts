@@ -1,4 +1,4 @@
-/** A rate limit with fixed windows: one counter, whose time to live is the window. Each decision is one write. */
+/** A fixed-window rate limiter. It uses one counter whose TTL is the window, and each decision takes one write. */
 import type { ClientDeps } from '../client-deps.js';
 import { CALL_OPTIONS, type CallOptions } from '../client-options.js';
 import { checkOptions, invalidArgument, parseDuration, readInteger, type Duration } from '../arguments.js';
@@ -6,19 +6,22 @@ import type { Key } from '../keys-and-values.js';
 import { countCall } from '../keys/operations.js';
 
 export interface RateLimitOptions extends CallOptions {
-  /** What is allowed in one window. */
+  /** The total cost allowed per window. */
   readonly limit: number;
-  /** A window begins with the first request after the one before has ended, by the cluster's clock. */
+  /**
+   * The window's length, measured by the cluster's clock. A window starts with the first request after the previous
+   * window ends.
+   */
   readonly window: Duration;
-  /** What this request counts, whether it is allowed or not. Default 1. */
+  /** How much this request counts toward the limit, whether or not it is allowed. Default 1. */
   readonly cost?: number;
 }
 
 export interface RateLimitResult {
   readonly allowed: boolean;
-  /** What is left in this window. */
+  /** How much of the limit remains in this window. */
   readonly remaining: number;
-  /** Time until the window ends. */
+  /** Milliseconds until the window ends. */
   readonly resetMs: number;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Optimistic transactions. The program's function reads keys, and its writes are collected. Then the
- * cluster applies all writes in one step, if no key that was read has changed. Otherwise the function runs again.
+ * Optimistic transactions. The application's function reads keys and queues writes. The cluster then applies all writes
+ * atomically, provided that none of the keys that were read have changed. Otherwise the function runs again.
  */
 import { QuorateError, toHex } from '../../base/index.js';
 import { EntryKind, type StoredEntry } from '../../codec/cache/index.js';
@@ -86,7 +86,7 @@ export async function transaction<T>(
   });
 }
 
-/** `queue` lets the updates of one key in this process take turns: they would only get in each other's way. */
+/** `queue` serializes this process's updates of one key, which would otherwise only conflict with each other. */
 export async function update<T>(
   deps: ClientDeps,
   queue: KeyedQueue,
@@ -152,7 +152,7 @@ export async function untilApplied<T>(
     const outcome = await attempt();
     if (outcome !== null) return outcome.result;
   } while ((await polling.next()) && call.deadline > 1);
-  const message = `other clients changed the keys again and again for ${timeoutMs} ms; nothing was written`;
+  const message = `the call kept conflicting with other clients' writes for ${timeoutMs} ms; nothing was written`;
   throw new QuorateError('DEADLINE_EXCEEDED', message, { waitedFor: 'conflict' });
 }
 
@@ -161,13 +161,13 @@ function readFound(deps: ClientDeps, key: Uint8Array, options: CallOptions | und
   return deps.runner.run('getEntry', call, () => liveCall(deps, key, call, FOUND_READER));
 }
 
-/** One run of the program's function. Its maps have the keys in hexadecimal digits. */
+/** One run of the application's function. Its maps are indexed by hex-encoded keys. */
 class Attempt implements Transaction {
   private readonly reads = new Map<string, { key: Uint8Array; found: Promise<Found> }>();
   private readonly written = new Map<string, Uint8Array | null>();
   private readonly steps: Call<unknown>[] = [];
   private isFinished = false;
-  /** The cluster that answered the first read. */
+  /** The cluster that served the first read. */
   private clusterId = '';
 
   constructor(
@@ -209,7 +209,7 @@ class Attempt implements Transaction {
     this.steps.push(step);
   }
 
-  /** Returns whether the keys that were read are unchanged. The writes were applied then, if they are wanted. */
+  /** Returns whether the keys that were read are unchanged. If so, and `withWrites` is set, the writes were applied. */
   async finish(withWrites: boolean): Promise<boolean> {
     this.isFinished = true;
     const steps = withWrites ? this.steps : [];
@@ -228,7 +228,7 @@ class Attempt implements Transaction {
     if (this.isFinished)
       throw new QuorateError(
         'INVALID_ARGUMENT',
-        'the transaction has ended: await all its work inside its function',
+        'the transaction has already finished; await all of its calls inside the transaction function',
       );
     return toHex(key);
   }

@@ -1,25 +1,29 @@
 /**
- * The sessions under which the client sends its writes. A shard applies a write of a session once, however often it comes:
- * so a write that may have arrived can be sent again.
+ * The sessions in which the client sends its writes. A shard applies each write in a session once, no matter how often
+ * it arrives, so a write that may have arrived can be retried.
  *
- *   no session --granted on a stream--> current --half of its lifetime is over--> the next one is asked for, and replaces it
+ *   no session --granted on a stream--> current --half of its lifetime has passed--> replaced by a newly requested
+ *   session
  *
- * A write keeps the session of its first attempt. When no server grants a session within a second, or a shard refuses one,
- * writes go without a session for a while; such a write is never sent again once it may have arrived. When a shard has no room
- * for the session, only the writes of that shard go without it. The session stays, since each new one takes room on all shards.
+ * A write keeps the session of its first attempt. If no server grants a session within a second, or a shard rejects
+ * one, writes are sent without a session for a while. Such a write is never retried once it may have arrived. If a
+ * shard has no capacity for the session, only that shard's writes are sent without it. The client keeps the session,
+ * because each new session uses capacity on all shards.
  */
 import { SequenceWindow } from '../../base/index.js';
 import type { MonoMs } from '../../base/index.js';
 import type { SessionMessage } from '../../codec/cache/index.js';
 
-/** A shard keeps the answers of this many writes of a session, counted from the lowest one without an answer. */
+/** A shard keeps the responses to this many writes per session, counted from the lowest pending write. */
 const WINDOW = 1024;
 /** How long writes wait for the first session. */
 const GRANT_MS_MAX = 1000;
 const ASK_AGAIN_MS = 500;
-/** How long writes are sent without a session after a shard refused a session that should have been valid, or had no room. */
+/**
+ * How long writes are sent without a session after a shard rejects a valid-looking session or has no capacity for it.
+ */
 const WITHOUT_MS = 5000;
-/** A session is not used in the last seconds of its lifetime: the clocks of client and shard may differ. */
+/** A session isn't used in the last seconds of its lifetime, because the client's and the shard's clocks may differ. */
 const MARGIN_MS = 2000;
 
 export class ClientSession {
@@ -27,18 +31,18 @@ export class ClientSession {
   private readonly fullUntil: (MonoMs | undefined)[] = [];
 
   constructor(
-    /** What the headers of requests say of the session. */
+    /** The session's fields for request headers. */
     readonly grant: SessionMessage,
     readonly renewAt: MonoMs,
     readonly endAt: MonoMs,
   ) {}
 
-  /** The sequences of the writes of a shard's queue that have no answer. */
+  /** The sequence numbers of the pending writes in a shard's queue. */
   windowOf(queue: number): SequenceWindow {
     return (this.windows[queue] ??= new SequenceWindow(WINDOW));
   }
 
-  /** Whether the shard of the queue has lately had no room for this session. */
+  /** Whether the queue's shard recently had no capacity for this session. */
   isShardFull(queue: number, now: MonoMs): boolean {
     return now < (this.fullUntil[queue] ?? -Infinity);
   }
@@ -51,15 +55,18 @@ export class ClientSession {
 export class ClientSessions {
   private newest: ClientSession | null = null;
   private askedAt: MonoMs = -Infinity;
-  /** Since when writes wait for a session; -1: none waits. */
+  /** When writes started waiting for a session, or -1 if none are waiting. */
   private waitingSince: MonoMs = -1;
   private withoutUntil: MonoMs = -Infinity;
   private lastSequence = 0;
 
-  /** `isOn` false: the client never uses sessions. */
+  /** If `isOn` is false, the client never uses sessions. */
   constructor(private readonly isOn: boolean) {}
 
-  /** The session for a new write. 'wait': one may be granted until `waitEndsAt`; null: the write goes without. */
+  /**
+   * Returns the session for a new write. 'wait' means that one may be granted before `waitEndsAt`. Null means that the
+   * write is sent without a session.
+   */
   current(now: MonoMs): ClientSession | 'wait' | null {
     if (!this.isOn || now < this.withoutUntil) return null;
     if (this.newest !== null && now < this.newest.endAt) return this.newest;
@@ -71,12 +78,12 @@ export class ClientSessions {
     return this.waitingSince + GRANT_MS_MAX;
   }
 
-  /** Sequences ascend over all shards and sessions of the client. */
+  /** Sequence numbers increase across all of the client's shards and sessions. */
   nextSequence(): number {
     return ++this.lastSequence;
   }
 
-  /** Whether a server should be asked for a session now. */
+  /** Whether the client should request a session now. */
   isWanted(now: MonoMs): boolean {
     if (!this.isOn || now < this.withoutUntil || now < this.askedAt + ASK_AGAIN_MS) return false;
     return this.newest === null || now >= this.newest.renewAt;
@@ -101,10 +108,11 @@ export class ClientSessions {
     this.askedAt = this.withoutUntil = -Infinity;
   }
 
-  /** A shard said that the session has ended. */
+  /** A shard reported that the session has expired. */
   onRefused(session: ClientSession, now: MonoMs): void {
     if (this.newest !== session) return;
-    // An old session may well have ended: the next one will do. A young one was judged by a clock that is far off.
+    // If the session is old, it has probably expired, and the next one will work. If it is new, the shard's clock must
+    // be far off.
     if (now < session.renewAt) this.withoutUntil = now + WITHOUT_MS;
     this.newest = null;
     this.waitingSince = -1;

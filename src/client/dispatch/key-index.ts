@@ -1,14 +1,15 @@
 /**
- * Finds writes that were superseded: a later operation on their key was answered, or may have taken effect. Such a write must
- * not be sent again after a refusal, or the caller's first write would take effect last.
+ * Finds superseded writes. A write is superseded when a later operation on its key has completed or may have taken
+ * effect. Such a write must not be retried after a rejection, or the caller's earlier write would take effect last.
  *
- * The unanswered operations are linked by the hash of their key, in the order of the calls. Keys are compared byte by byte, so
- * a write is never taken for one on another key. Nothing is kept of operations that were answered.
+ * Pending operations are linked by key hash, in call order. Keys are compared byte by byte, so a hash collision never
+ * marks the wrong write. Completed operations aren't tracked.
  *
- * An operation is linked by its first key. The other keys of transactions are in a map, which costs nothing while it is empty.
+ * An operation is linked by its first key. A transaction's other keys are in a map, which costs nothing while it is
+ * empty.
  *
- * Answers nearly always arrive in order, and then nothing is looked up. So new operations wait in a list, and their keys are
- * hashed only when a lookup needs them.
+ * Responses almost always arrive in order, and then no lookup is needed. So new operations wait in a list, and their
+ * keys are hashed only when a lookup needs them.
  */
 import { equalBytes } from '../../base/index.js';
 
@@ -18,18 +19,18 @@ const BUCKET_BITS = 15;
 const UNHASHED = 1 << BUCKET_BITS;
 const Superseded = { no: 0, onFirstKey: 1, onOtherKey: 2 } as const;
 
-/** The operations by their rows in the table. */
+/** Accesses operations by their row in the table. */
 export interface IndexedOperations {
   keyOf(row: number): Uint8Array;
   otherKeysOf(row: number): readonly Uint8Array[];
   isWrite(row: number): boolean;
-  /** Grows in the order of the calls. */
+  /** Increases in call order. */
   numberOf(row: number): number;
 }
 
 export class KeyIndex {
   private readonly lastOfBucket = new Int32Array(UNHASHED + 1).fill(NONE);
-  /** By bucket, the transactions that have one of their other keys in it. */
+  /** For each bucket, the transactions that have one of their other keys in it. */
   private readonly byOtherKey = new Map<number, Set<number>>();
   private buckets: Int32Array;
   private before: Int32Array;
@@ -58,7 +59,7 @@ export class KeyIndex {
     this.superseded.set(superseded);
   }
 
-  /** Adds an operation, which was called after all that are in the index. */
+  /** Adds an operation that was called after all operations already in the index. */
   add(row: number): void {
     this.superseded[row] = Superseded.no;
     this.append(row, UNHASHED);
@@ -73,7 +74,7 @@ export class KeyIndex {
     this.lastOfBucket[bucket] = row;
   }
 
-  /** Moves the operations that wait to their buckets, in the order of the calls. */
+  /** Moves the unhashed operations to their buckets, in call order. */
   private hashNewKeys(): void {
     let row = this.lastOfBucket[UNHASHED] as number;
     if (row === NONE) return;
@@ -103,7 +104,7 @@ export class KeyIndex {
     }
   }
 
-  /** The operation was answered, or may have taken effect: earlier writes on any of its keys are superseded. */
+  /** The operation completed or may have taken effect, so earlier writes to any of its keys are superseded. */
   markEarlier(row: number): void {
     const { operations } = this;
     this.hashNewKeys();
@@ -114,13 +115,15 @@ export class KeyIndex {
     }
   }
 
-  /** Marks the writes on the key whose numbers are below `number`. In the key's bucket it goes back from the row `last`. */
+  /**
+   * Marks the key's writes whose numbers are below `number`. It walks the key's bucket backward from the row `last`.
+   */
   private markOnKey(key: Uint8Array, number: number, last: number): void {
     const { operations, superseded, byOtherKey } = this;
     for (let row = last; row !== NONE; row = this.before[row] as number) {
       if (operations.numberOf(row) >= number || !operations.isWrite(row)) continue;
       if (!equalBytes(operations.keyOf(row), key)) continue;
-      if (superseded[row] === Superseded.onFirstKey) break; // and then every write before it is marked, too
+      if (superseded[row] === Superseded.onFirstKey) break; // all earlier writes are already marked
       superseded[row] = Superseded.onFirstKey;
     }
     if (byOtherKey.size === 0) return;

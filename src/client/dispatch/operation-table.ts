@@ -1,9 +1,9 @@
 /**
- * The operations without an answer, one row each, as parallel arrays. Lists of rows are linked through the arrays, so that
- * an operation costs no object of the dispatcher's.
+ * The pending operations, one per row, stored as parallel arrays. Lists of rows are linked through the arrays, so the
+ * dispatcher allocates no object per operation.
  *
- * The id of an operation on the wire is a running number of 32 bits, which comes back only after four thousand million
- * operations: a late result finds no operation under its id, and is dropped.
+ * An operation's ID on the wire is a 32-bit counter, which repeats only after four billion operations. A late result
+ * matches no operation's ID, and is dropped.
  */
 import { assert, QuorateError, type MonoMs } from '../../base/index.js';
 import { isRead, NO_KEYS, type ClientOperation } from '../connections/operation.js';
@@ -11,16 +11,19 @@ import type { ClientSession } from './client-session.js';
 import { KeyIndex, type IndexedOperations } from './key-index.js';
 
 const ROWS_MIN = 8192;
-/** A larger table shrinks when its last operation leaves. */
+/** A larger table shrinks when its last operation is removed. */
 const ROWS_KEPT_MAX = 1 << 18;
 
 export const NO_ROW = -1;
 
-/** Which list an operation is in. `fresh`: it was never sent; `refused`: it is to be sent again; `sent`: on a stream. */
+/**
+ * Which list an operation is in. `fresh` operations were never sent, `refused` ones await a retry, and `sent` ones are
+ * in flight.
+ */
 export const Place = { free: 0, fresh: 1, refused: 2, sent: 3 } as const;
 export type Place = (typeof Place)[keyof typeof Place];
 
-/** Rows in the order of the calls; `first` and `last` are `NO_ROW` when the list is empty. */
+/** Rows in call order. `first` and `last` are `NO_ROW` when the list is empty. */
 export interface OperationList {
   readonly place: Place;
   first: number;
@@ -33,23 +36,23 @@ export function createList(place: Place): OperationList {
 }
 
 /**
- * What the operations of one call for many keys share. They are sent as the nodes answer, however many they
- * are. So each has time as long as answers keep coming: it fails when none came for `timeoutMs`.
+ * The state that a batch call's operations share. They are sent as fast as the nodes respond, and there can be any
+ * number of them. So an operation times out only when the batch has received no response for `timeoutMs`.
  */
 export interface OperationBatch {
   readonly timeoutMs: number;
-  /** The caller gave a deadline, which is for the whole call. */
+  /** The caller passed a deadline, which applies to the whole call. */
   readonly isForAll: boolean;
-  /** When one of the operations was answered last; until then, when the call was made. */
+  /** When the batch last received a response, or when the call was made if it has received none. */
   answeredAt: MonoMs;
 }
 
 export class OperationTable {
   private capacity = ROWS_MIN;
   private operations = new Array<ClientOperation | null>(ROWS_MIN).fill(null);
-  /** Why the last attempt failed; null for an operation that was never sent. */
+  /** Why the last attempt failed. Null for an operation that was never sent. */
   private refusals = new Array<QuorateError | null>(ROWS_MIN).fill(null);
-  /** The session that a write was sent under, and its sequence there; null and 0: none. */
+  /** The session that a write was sent in, and its sequence number. Null and 0 without a session. */
   private sessions = new Array<ClientSession | null>(ROWS_MIN).fill(null);
   private sequences = new Float64Array(ROWS_MIN);
   private places = new Uint8Array(ROWS_MIN);
@@ -58,23 +61,26 @@ export class OperationTable {
   private previous = new Int32Array(ROWS_MIN);
   private numbers = new Float64Array(ROWS_MIN);
   private deadlines = new Float64Array(ROWS_MIN);
-  /** The call for many keys that the operation belongs to; null: a single call. */
+  /** The batch call that the operation belongs to, or null for a single call. */
   private batches = new Array<OperationBatch | null>(ROWS_MIN).fill(null);
   private ids = new Uint32Array(ROWS_MIN);
-  /** By the low bits of the id. */
+  /** Indexed by the low bits of the ID. */
   private rowOfId = new Int32Array(ROWS_MIN).fill(NO_ROW);
   private lastId = 0;
   private keys = this.createIndex(ROWS_MIN);
-  /** From `count` on, a stack of the free rows. Reusing the last one first keeps the rows in use within few cache lines. */
+  /**
+   * A stack of free rows, starting at index `count`. Reusing the most recently freed row keeps the active rows in few
+   * cache lines.
+   */
   private freeRows = allRows(ROWS_MIN);
   private lastNumber = 0;
   count = 0;
   bytes = 0;
-  /** The part of the two that belongs to calls for many keys. */
+  /** The share of `count` and `bytes` that belongs to batch calls. */
   batchedCount = 0;
   batchedBytes = 0;
 
-  /** Adds an operation, which is in no list yet. */
+  /** Adds an operation without putting it in a list. */
   add(
     operation: ClientOperation,
     queue: number,
@@ -100,7 +106,7 @@ export class OperationTable {
     return row;
   }
 
-  /** Frees a row that is in no list, and returns what was in it. */
+  /** Frees a row that isn't in any list, and returns its operation. */
   release(row: number, bytes: number): ClientOperation {
     const operation = this.operation(row);
     if (this.places[row] !== Place.free) assert(false, `operation ${row} is still in a list`);
@@ -124,13 +130,13 @@ export class OperationTable {
     return this.ids[row] as number;
   }
 
-  /** The operation with this id; `NO_ROW` when it was answered, or was sent again under another id. */
+  /** Returns the row with this ID, or `NO_ROW` if the operation has completed or was retried with another ID. */
   rowOf(id: number): number {
     const row = this.rowOfId[id & (this.capacity - 1)] as number;
     return row !== NO_ROW && this.ids[row] === id ? row : NO_ROW;
   }
 
-  /** Gives the operation another id, so that results of its attempt so far are dropped. */
+  /** Gives the operation a new ID, so that results of its earlier attempts are dropped. */
   renew(row: number): void {
     this.rowOfId[this.lowBitsOf(row)] = NO_ROW;
     this.giveId(row);
@@ -140,7 +146,7 @@ export class OperationTable {
     return (this.ids[row] as number) & (this.capacity - 1);
   }
 
-  /** Takes the next id whose low bits no other operation has; at most half of them are taken. */
+  /** Takes the next ID whose low bits are unused. At most half of them are in use. */
   private giveId(row: number): void {
     do this.lastId = (this.lastId + 1) >>> 0;
     while (this.rowOfId[this.lastId & (this.capacity - 1)] !== NO_ROW);
@@ -154,7 +160,7 @@ export class OperationTable {
     return operation;
   }
 
-  /** Whether this very operation is in the row, so that it has no answer yet. */
+  /** Whether the row still holds this operation, which means that the operation is pending. */
   holds(row: number, operation: ClientOperation): boolean {
     return this.operations[row] === operation;
   }
@@ -163,7 +169,7 @@ export class OperationTable {
     return this.places[row] as Place;
   }
 
-  /** Index of the shard queue that the operation is in. */
+  /** The index of the operation's shard queue. */
   queueOf(row: number): number {
     return this.queues[row] as number;
   }
@@ -172,12 +178,12 @@ export class OperationTable {
     this.queues[row] = queue;
   }
 
-  /** Operations are numbered in the order of the calls. */
+  /** Operations are numbered in call order. */
   numberOf(row: number): number {
     return this.numbers[row] as number;
   }
 
-  /** Reserves the next place in the order of the calls. */
+  /** Reserves the next position in the call order. */
   takeNumber(): number {
     return ++this.lastNumber;
   }
@@ -186,7 +192,7 @@ export class OperationTable {
     return this.deadlines[row] as number;
   }
 
-  /** Updates the deadline if it moves with the answers of a batch. Returns false when the deadline has passed. */
+  /** Extends the deadline if it follows a batch's responses. Returns false if the deadline has passed. */
   renewDeadline(row: number, now: MonoMs): boolean {
     const batch = this.batchOf(row);
     if (batch !== null && !batch.isForAll) this.deadlines[row] = batch.answeredAt + batch.timeoutMs;
@@ -197,12 +203,12 @@ export class OperationTable {
     return this.batches[row] ?? null;
   }
 
-  /** The operation was answered, or may have taken effect: earlier writes on its key come too late from now on. */
+  /** The operation completed or may have taken effect, so earlier writes to its key are now superseded. */
   markEarlierOnKey(row: number): void {
     this.keys.markEarlier(row);
   }
 
-  /** Whether an operation on the same key that was called later was answered, or may have taken effect. */
+  /** Whether a later operation on the same key has completed or may have taken effect. */
   isSuperseded(row: number): boolean {
     return this.keys.isSuperseded(row);
   }
@@ -211,7 +217,7 @@ export class OperationTable {
     return this.refusals[row] ?? null;
   }
 
-  /** A write in doubt stays in doubt, unless its shard says that no attempt was applied. */
+  /** An in-doubt write stays in doubt, unless its shard confirms that no attempt was applied. */
   setRefusal(row: number, refusal: QuorateError): void {
     if (!this.isInDoubt(row) || refusal.code === 'NOT_APPLIED') this.refusals[row] = refusal;
   }
@@ -229,17 +235,17 @@ export class OperationTable {
     this.sequences[row] = sequence;
   }
 
-  /** An attempt may have taken effect: no later refusal says that the write did not. */
+  /** Whether an attempt may have taken effect. A later rejection doesn't rule that out. */
   isInDoubt(row: number): boolean {
     return this.refusals[row]?.code === 'OUTCOME_UNKNOWN';
   }
 
-  /** The next row of its list, or `NO_ROW`. */
+  /** The next row in the same list, or `NO_ROW`. */
   after(row: number): number {
     return this.next[row] as number;
   }
 
-  /** Puts the row where its call belongs, searching from the end: nearly always it is the last. */
+  /** Inserts the row in call order. It searches from the end, because the row is almost always last. */
   insert(list: OperationList, row: number): void {
     const number = this.numbers[row] as number;
     let before = list.last;
@@ -269,8 +275,8 @@ export class OperationTable {
   }
 
   /**
-   * Calls `visit` with every operation whose deadline has passed; it may release the row or renew the deadline. Returns the
-   * earliest deadline that is left, or Infinity.
+   * Calls `visit` for every operation whose deadline has passed. `visit` may release the row or extend the deadline.
+   * Returns the earliest remaining deadline, or Infinity.
    */
   visitDue(now: MonoMs, visit: (row: number) => void): MonoMs {
     let earliest = Infinity;
@@ -297,7 +303,7 @@ export class OperationTable {
     this.deadlines = grown(this.deadlines, new Float64Array(to));
     this.ids = grown(this.ids, new Uint32Array(to));
     this.keys.grow(to);
-    // Ids that differed in their last bits still do when one more bit counts.
+    // IDs that differed in their low bits still differ when one more bit is used.
     this.rowOfId = new Int32Array(to).fill(NO_ROW);
     for (let row = 0; row < from; row++) {
       if (this.operations[row] !== null) this.rowOfId[(this.ids[row] as number) & (to - 1)] = row;
@@ -350,19 +356,19 @@ function grown<A extends Uint8Array | Uint32Array | Int32Array | Float64Array>(f
   return to;
 }
 
-/** The highest limit for single calls that the options may set. */
+/** The maximum value of the `pendingCountMax` option. */
 export const PENDING_COUNT_LIMIT = 1 << 17;
-/** A message over the server's limit (16 MiB by default) would end the stream, with all operations that are on it. */
+/** A message over the server's limit (16 MiB by default) would close the stream and fail all operations on it. */
 const OPERATION_BYTES_MAX = 16 * 1024 * 1024 - 64 * 1024;
 
 /**
- * Limits for unanswered operations. Beyond them a call is rejected immediately, before any of it is sent.
+ * Limits on pending operations. A call that exceeds them is rejected immediately, before any of it is sent.
  *
- * Single calls and multi-key calls are counted separately, so that a large multi-key call doesn't get single calls rejected. A
- * multi-key call is accepted whole or not at all, because its caller already holds the keys and values in memory.
+ * Single calls and batch calls are counted separately, so that a large batch doesn't cause single calls to be rejected.
+ * A batch is accepted whole or not at all, because its caller already holds the keys and values in memory.
  */
 export interface PendingLimits {
-  /** Operations without an answer; at most 131,072. */
+  /** The maximum number of pending operations, at most 131,072. */
   readonly pendingCountMax: number;
   readonly pendingBytesMax: number;
 }
@@ -372,11 +378,11 @@ export function checkFitsMessage(bytes: number): void {
   if (bytes <= OPERATION_BYTES_MAX) return;
   throw new QuorateError(
     'TOO_LARGE',
-    `key and value of ${bytes} bytes; at most ${OPERATION_BYTES_MAX} fit a message`,
+    `the key and value have ${bytes} bytes, but a request can hold at most ${OPERATION_BYTES_MAX}`,
   );
 }
 
-/** Throws OVERLOADED when there is no room for a single call of this many bytes. */
+/** Throws OVERLOADED if there is no capacity for a single call of this size. */
 export function checkRoomForCall(table: OperationTable, limits: PendingLimits, bytes: number): void {
   const count = table.count - table.batchedCount;
   const bytesBefore = table.bytes - table.batchedBytes;
@@ -384,7 +390,7 @@ export function checkRoomForCall(table: OperationTable, limits: PendingLimits, b
   if (isFull || bytesBefore + bytes > limits.pendingBytesMax) throw overloaded(count, bytesBefore);
 }
 
-/** Throws OVERLOADED when the calls for many keys are at their limit. */
+/** Throws OVERLOADED if batch calls are at their limit. */
 export function checkRoomForBatch(table: OperationTable, limits: PendingLimits): void {
   const { batchedCount: count, batchedBytes: bytes } = table;
   if (count >= limits.pendingCountMax || bytes >= limits.pendingBytesMax) throw overloaded(count, bytes);
@@ -393,7 +399,7 @@ export function checkRoomForBatch(table: OperationTable, limits: PendingLimits):
 function overloaded(count: number, bytes: number): QuorateError {
   return new QuorateError(
     'OVERLOADED',
-    `${count} operations of ${bytes} bytes wait for their answer: the client takes no more just now`,
+    `the client has too many pending operations (${count}, with ${bytes} bytes); retry later, or raise pendingCountMax or pendingBytesMax`,
     { pendingCount: count, pendingBytes: bytes },
   );
 }

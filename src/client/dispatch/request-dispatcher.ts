@@ -1,13 +1,15 @@
 /**
- * The SDK below its promises: takes operations, sends them to the nodes that lead their shards, and calls back with the
- * answers.
+ * The callback-based core of the SDK. It accepts operations, sends them to their shards' leaders, and calls back with
+ * the responses.
  *
- *   submit -> shard-queues (what may be sent, in which order) -> link-pool (where to) -> node-link (one message per node and turn)
+ *   submit -> shard-queues (what may be sent, in which order) -> link-pool (where to) -> node-link (one message per
+ *   node and turn)
  *
- * This class has the timers, the streams and the callbacks; the rules of order and repetition are those of shard-queues.ts.
+ * This class owns the timers, streams and callbacks. The rules for ordering and retries are in shard-queues.ts.
  *
- * Operations without an answer, and their bytes, are bounded: past the limit they are refused at once (operation-table.ts). Only
- * as many operations are sent to a node as it can take at a time (node-link.ts); the others wait here.
+ * The number and size of pending operations are limited, and operations beyond the limits are rejected immediately
+ * (operation-table.ts). Each node is sent only as many operations as it can handle at a time (node-link.ts), and the
+ * rest wait here.
  */
 import { ERROR_REASONS, isInMemory, QuorateError, reasonFromNumber, type MonoMs } from '../../base/index.js';
 import { MalformedMessage, PipelineResponseReader, type MapMessage } from '../../codec/cache/index.js';
@@ -37,13 +39,15 @@ import {
 } from './operation-table.js';
 import { ShardQueues, type ShardQueue } from './shard-queues.js';
 
-/** How long a refused operation waits before it is sent again. */
+/** How long a rejected operation waits before it is retried. */
 const PAUSE_MS_MIN = 10;
 const PAUSE_MS_MAX = 500;
-/** The same after STALE_MAP: keys that move are refused for a few commits. A new map ends the pause. */
+/**
+ * The delay after STALE_MAP. Keys that are moving are rejected for a few commits, and a new map ends the delay early.
+ */
 const MOVING_PAUSE_MS_MIN = 4;
 const MOVING_PAUSE_MS_MAX = 32;
-/** How often the streams are checked while anything is unanswered. */
+/** How often the streams are checked while any operation is pending. */
 const CHECK_STREAMS_MS = 250;
 /** Deadlines that pass within this time are handled together. */
 const SWEEP_MS_MIN = 5;
@@ -56,23 +60,26 @@ export interface RequestDispatcherPorts {
 }
 
 export interface RequestDispatcherOptions extends PendingLimits {
-  /** HOST:PORT of gRPC listeners, at least one. */
+  /** The `HOST:PORT` of at least one gRPC listener. */
   readonly endpoints: readonly string[];
-  /** Whether writes are sent under sessions, so that they may be repeated. Default true. */
+  /** Whether writes are sent in sessions, so that they can be retried. Default true. */
   readonly sessions?: boolean;
 }
 
 export class RequestDispatcher {
   readonly routes = new RouteTable();
-  /** Whether some node sends the shard map. */
+  /** Whether a node is sending the shard map. */
   isConnected = false;
-  /** Called when that changes, and when the first attempts have all failed. `detail`: the node's address, or what went wrong. */
+  /**
+   * Called when `isConnected` changes, and when the first attempts have all failed. `detail` is the node's address, or
+   * the failure.
+   */
   onConnection: ((isConnected: boolean, detail: string) => void) | null = null;
-  /** Called when the client has switched to another cluster, before that cluster answers any operation. */
+  /** Called when the client has switched to another cluster, before that cluster responds to any operation. */
   onClusterReplaced: ((previousClusterId: string) => void) | null = null;
-  /** False: the client never switches to another cluster, and its calls fail with WRONG_CLUSTER there. */
+  /** If false, the client never switches to another cluster, and its calls fail with WRONG_CLUSTER instead. */
   followsReplacement = true;
-  /** Set while a client that doesn't switch finds only another cluster. */
+  /** Set while a client that doesn't switch clusters can reach only a different cluster. */
   wrongCluster: QuorateError | null = null;
   private hasToldUnreachable = false;
   private readonly queues: ShardQueues<NodeLink>;
@@ -84,7 +91,7 @@ export class RequestDispatcher {
   private readonly streamTimer: SingleTimer;
   private isTurnScheduled = false;
   private readonly runTurn = (): void => this.turn();
-  /** Set while no node accepts the login: calls fail at once. */
+  /** Set while no node accepts the login. Calls then fail immediately. */
   private loginRefusal: QuorateError | null = null;
   private onReady: ((refusal: QuorateError | null) => void) | null = null;
   private isClosed = false;
@@ -112,30 +119,30 @@ export class RequestDispatcher {
     this.streamTimer = new SingleTimer(clock, timers, () => this.checkStreams());
   }
 
-  /** Looks for the cluster; `onReady` is called once, when its map is known or the login is refused. */
+  /** Starts connecting. `onReady` is called once, when the shard map arrives or the login is rejected. */
   start(onReady: (refusal: QuorateError | null) => void): void {
     this.onReady = onReady;
     this.watch.start();
   }
 
-  /** Which node was asked for the map last, and what went wrong. */
+  /** The last node that was queried for the map, and what went wrong. */
   get lastFailure(): string {
     return this.watch.lastFailure;
   }
 
-  /** The same while no node can be reached; empty while one can. */
+  /** Same as `lastFailure` while no node is reachable, and empty otherwise. */
   get whyUnreachable(): string {
     return this.isConnected ? '' : this.lastFailure;
   }
 
-  /** Operations without an answer. */
+  /** The number of pending operations. */
   get pendingCount(): number {
     return this.queues.table.count;
   }
 
   /**
-   * To be called before the first operation of a call for many keys. Throws `QuorateError`: OVERLOADED at the limits,
-   * UNAVAILABLE when the client is closed.
+   * Call this before a batch's first operation. Throws OVERLOADED at the limits, or UNAVAILABLE if the client is
+   * closed.
    */
   admitBatch(): void {
     if (this.isClosed) throw clientIsClosed();
@@ -144,9 +151,9 @@ export class RequestDispatcher {
   }
 
   /**
-   * Takes an operation, whose callback comes within `timeoutMs`; one of a batch may have more time. Returns the handle for
-   * `cancel`. Throws `QuorateError` OVERLOADED at the limits, TOO_LARGE, UNAVAILABLE when the client is closed; the
-   * operation is not taken then.
+   * Accepts an operation, and returns a handle for `cancel`. The operation's callback runs within `timeoutMs`, though
+   * an operation in a batch may get more time. Throws OVERLOADED at the limits, TOO_LARGE, or UNAVAILABLE if the client
+   * is closed, and then doesn't accept the operation.
    */
   submit(operation: ClientOperation, timeoutMs: number, batch: OperationBatch | null = null): number {
     if (this.isClosed) throw clientIsClosed();
@@ -163,8 +170,8 @@ export class RequestDispatcher {
   }
 
   /**
-   * Forgets an operation: no callback follows. Says whether it had been handed to a stream, so that a write may take
-   * effect; null: it had its callback already.
+   * Drops an operation without calling its callback. Returns whether it had been sent, in which case a write may still
+   * take effect. Returns null if the callback has already run.
    */
   cancel(handle: number, operation: ClientOperation): { readonly wasSent: boolean } | null {
     if (!this.queues.table.holds(handle, operation)) return null;
@@ -174,7 +181,9 @@ export class RequestDispatcher {
     return { wasSent };
   }
 
-  /** Holds back later calls until `work` has ended. Its operations must have the `barrier` that it gets. */
+  /**
+   * Holds back later calls until `work` finishes. The operations of `work` must carry the `barrier` that it receives.
+   */
   async withBarrier(work: (barrier: number) => Promise<unknown>): Promise<void> {
     const barrier = this.queues.raiseBarrier();
     try {
@@ -185,14 +194,17 @@ export class RequestDispatcher {
     }
   }
 
-  /** Ends all operations: those that were not sent fail with UNAVAILABLE, and writes that were sent with OUTCOME_UNKNOWN. */
+  /**
+   * Fails all operations. Writes that were already sent fail with OUTCOME_UNKNOWN, and everything else fails with
+   * UNAVAILABLE.
+   */
   close(): void {
     if (this.isClosed) return;
     this.isClosed = true;
     this.watch.close();
     this.links.close();
     for (const timer of [this.deadlineTimer, this.sendTimer, this.streamTimer]) timer.cancel();
-    // Callbacks never come from inside a call.
+    // Callbacks are never invoked synchronously from a call.
     this.ports.timers.soon(() => {
       this.queues.table.visitDue(Infinity, (row) => {
         const mayHaveArrived = this.mayHaveArrived(row);
@@ -211,7 +223,7 @@ export class RequestDispatcher {
     return table.placeOf(row) === Place.sent || table.isInDoubt(row);
   }
 
-  /** Takes an operation out that no answer came for. */
+  /** Removes an operation that received no response. */
   private abandon(row: number): ClientOperation {
     const { queues } = this;
     if (queues.table.placeOf(row) === Place.sent) {
@@ -222,7 +234,7 @@ export class RequestDispatcher {
 
   // Sending
 
-  /** Operations are sent at the end of the event loop's turn, those for one node together. */
+  /** Operations are sent at the end of the event loop's turn, grouped by node. */
   private scheduleTurn(): void {
     if (this.isTurnScheduled || !this.queues.hasReady) return;
     this.isTurnScheduled = true;
@@ -273,7 +285,7 @@ export class RequestDispatcher {
     }
   }
 
-  /** Whether the write may be sent now. If not, it waits for a place in a session. */
+  /** Whether the write can be sent now. If not, it waits for a session, or for capacity in its session. */
   private hasSession(row: number, now: MonoMs): boolean {
     const entered = this.queues.enterSession(row, now);
     if (entered === 'wait') {
@@ -297,7 +309,7 @@ export class RequestDispatcher {
       table.sessionOf(row)?.grant ?? null,
       table.sequenceOf(row),
       queues.lowestUnansweredOf(row),
-      // Reads for any replica have no order to keep, so the node may take them to another shard.
+      // Reads for any replica are unordered, so the node may forward them to another shard.
       leaderQueue === null && shard !== NO_SHARD ? shard : 0,
       queues.isResolve(row),
     );
@@ -314,7 +326,7 @@ export class RequestDispatcher {
     }
   }
 
-  // Answers
+  // Responses
 
   private onResponse(link: NodeLink, bytes: Uint8Array): void {
     const { reader, queues } = this;
@@ -360,13 +372,13 @@ export class RequestDispatcher {
     return this.queues.release(row);
   }
 
-  /** A server refused the operation. Returns null when it will be sent again, else the error for its caller. */
+  /** A server rejected the operation. Returns null if it will be retried, and otherwise the error for its caller. */
   private onRefusal(row: number, link: NodeLink): QuorateError | null {
     const { reader, queues } = this;
     const { leaderNode, retryAfterMs } = reader.error;
     let reason = reasonFromNumber(reader.errorReason);
     if (reason === 'WRONG_CLUSTER' && this.followsReplacement) {
-      // Either the address was reused and another node will answer, or the map of the new cluster is about to come.
+      // Either the address was reused and another node will respond, or the new cluster's map is about to arrive.
       link.isSuspect = true;
       reason = 'UNAVAILABLE';
     }
@@ -378,7 +390,7 @@ export class RequestDispatcher {
     }
     const now = this.ports.clock.monoMs();
     const failure = queues.onRefused(row, reason, error, now);
-    // An operation that goes to the shard's leader instead does not hold this queue up.
+    // An operation that is rerouted to the shard's leader doesn't delay this queue.
     const needsNoPause = reason === 'NOT_APPLIED' || reason === 'SEVERAL_SHARDS';
     if (failure !== null || queues.queueOf(row) !== queue || needsNoPause) return failure;
     if (isMoving) this.pauseForMove(queue, now);
@@ -396,7 +408,7 @@ export class RequestDispatcher {
   private pause(queue: ShardQueue<NodeLink>, knowsLeader: boolean, retryAfterMs: number, now: MonoMs): void {
     const failures = this.queues.countRefusal(queue);
     if (failures > 0) {
-      // A first redirection is followed at once.
+      // The first redirect is followed immediately.
       const isFollowed = knowsLeader && failures === 1;
       queue.pausedUntil =
         now + (isFollowed ? 0 : backoffMs(this.ports.entropy, failures, PAUSE_MS_MIN, PAUSE_MS_MAX));
@@ -411,7 +423,7 @@ export class RequestDispatcher {
     this.wakeAll();
   }
 
-  /** The operations that were sent on the queue's stream are sent again where that is safe. The others fail. */
+  /** Retries the operations that were in flight on the queue's stream where that is safe, and fails the others. */
   private loseSent(queue: ShardQueue<NodeLink>, link: NodeLink, why: string): void {
     const { queues } = this;
     for (let row = queue.sent.first; row !== NO_ROW; row = queue.sent.first) {
@@ -422,7 +434,7 @@ export class RequestDispatcher {
   }
 
   /**
-   * Operations that wait for a silent node are sent to another node, unless one of them is a write that must not be repeated.
+   * Moves operations from an unresponsive node to another node, unless one of them is a write that must not be retried.
    */
   private checkStreams(): void {
     const { queues, links } = this;
@@ -431,7 +443,7 @@ export class RequestDispatcher {
     for (const queue of queues) {
       const link = queue.stream;
       if (link?.isSuspect === true && queues.mayRepeatSent(queue)) {
-        this.loseSent(queue, link, 'the node fell silent');
+        this.loseSent(queue, link, 'the node stopped responding');
       }
     }
     this.askForSession(now);
@@ -457,9 +469,9 @@ export class RequestDispatcher {
     this.scheduleTurn();
   }
 
-  // The map
+  // The shard map
 
-  /** The node that sent the map last. */
+  /** The node that sent the most recent map. */
   get mapAddress(): string {
     return this.links.mapAddress;
   }
@@ -484,7 +496,7 @@ export class RequestDispatcher {
   }
 
   private onMap(map: MapMessage): string {
-    if (map.clusterId === '') return 'the node is in no cluster yet';
+    if (map.clusterId === '') return 'the node has not joined a cluster yet';
     const previousClusterId = this.routes.clusterId;
     const isOther = this.routes.isKnown && map.clusterId !== previousClusterId;
     if (isOther) {
@@ -512,8 +524,8 @@ export class RequestDispatcher {
   }
 
   /**
-   * The address of a former node may be reused by any cluster, so only an endpoint can name the replacement, and only when no
-   * node of the old cluster answers. A cluster in memory gets a new id whenever it has lost its data.
+   * Any cluster may reuse a former node's address. So only a configured endpoint can introduce a replacement cluster,
+   * and only when no node of the old cluster responds. An in-memory cluster gets a new ID whenever it loses its data.
    */
   private isReplacedBy({ clusterId }: MapMessage): boolean {
     if (isInMemory(clusterId) && isInMemory(this.routes.clusterId)) return true;
@@ -530,7 +542,9 @@ export class RequestDispatcher {
   }
 }
 
-/** One timer for several times: it fires at the earliest, and is to be set again for the others. */
+/**
+ * One timer that serves several due times. It fires at the earliest time, and must then be set again for the others.
+ */
 class SingleTimer {
   private dueAt: MonoMs = Infinity;
   private cancelTimer: CancelTimer | null = null;
@@ -541,12 +555,12 @@ class SingleTimer {
     private readonly fire: () => void,
   ) {}
 
-  /** Sets the timer to fire at `at`, unless it fires earlier anyway. Infinity sets nothing. */
+  /** Sets the timer to fire at `at`, unless it is already set to fire earlier. Infinity has no effect. */
   fireBy(at: MonoMs): void {
     if (at < this.dueAt) this.set(at);
   }
 
-  /** Not in `fireBy`, where V8 would allocate the closure's scope on every call. */
+  /** Separate from `fireBy`, where V8 would allocate the closure's scope on every call. */
   private set(at: MonoMs): void {
     this.cancelTimer?.();
     this.dueAt = at;

@@ -1,33 +1,38 @@
 /**
- * Decides the order in which a client's operations are sent, and which of them are sent again. A pure state machine: calls tell
- * it what happened, and when, and return what is to be done. It knows no timer, no socket and no callback.
+ * Decides the order in which a client's operations are sent, and which are retried. This is a pure state machine with
+ * no timers, sockets or callbacks. Its methods take an event and its time, and return what to do.
  *
- * Each shard has a queue, and the slot of a key names its shard. Order within a queue:
- * - Operations are sent in the order of the calls, on one stream at a time. The stream changes only when nothing of the queue
- *   is unanswered.
- * - An operation that was refused waits until nothing of its queue is unanswered. Then the refused operations are sent alone.
- *   When they are answered, the operations that were never sent follow.
- * - A refused write is not sent again when a later operation on its key was answered, or may have taken effect: it was
- *   superseded, and its caller gets the refusal. So of two writes of a key that both succeed the later call wins, and a read
- *   sees the writes called before it. A transaction is on the keys of all its operations, and a clear on all keys.
- * - A barrier holds back all later operations while a call on all shards runs, however often that has to begin again. The call
- *   waits for the answers to all earlier ones: it would supersede those that a hand-over refuses.
+ * Each shard has a queue, and a key's slot determines its shard. Order within a queue:
+ * - Operations are sent in call order, on one stream at a time. The stream changes only when the queue has nothing in
+ *   flight.
+ * - A rejected operation waits until its queue has nothing in flight. The rejected operations are then retried on their
+ *   own. After they complete, the operations that were never sent follow.
+ * - A rejected write isn't retried if a later operation on its key has completed or may have taken effect. The write is
+ *   superseded, and its caller gets the rejection. So if two writes to a key both succeed, the later call wins, and a
+ *   read sees the writes called before it. A transaction counts as an operation on all of its keys, and a clear as an
+ *   operation on every key.
+ * - A barrier holds back all later operations while a call on all shards runs, no matter how often that call restarts.
+ *   The call first waits for all earlier operations, because it would supersede any that a hand-over rejects.
  *
  * When keys move to another shard (docs/decisions/0112-clients-and-hand-overs.md):
- * - Every operation names the shard of its queue, and runs there or not at all.
- * - A queue that loses keys sends nothing until what it has sent is answered, and its shard has resolved its writes in doubt.
- *   Then its operations move to their new queues. Until then, no other queue sends an operation that may use their keys.
- * - The new shard begins to accept the keys at some moment, and could supersede a write that it has just refused. So the first
- *   operation on a moved key, and the first one that is repeated after STALE_MAP, is a trial: nothing follows until it is answered.
+ * - Every operation names its queue's shard, and runs there or not at all.
+ * - A queue that is losing keys sends nothing new until it has nothing in flight and its shard has resolved its
+ *   in-doubt writes. Its operations then move to their new queues. Until then, no other queue sends an operation that
+ *   may use those keys.
+ * - The new shard starts accepting the keys at some point, so a later write could supersede one that the shard has just
+ *   rejected. Therefore the first operation on a moved key, and the first retry after STALE_MAP, is a trial. Nothing
+ *   follows a trial until it has a response.
  *
- * Repetition:
- * - An operation that was definitely refused is sent again. If the outcome is unknown, only reads and writes under a session
- *   (client-session.ts) are.
- * - A write that is sent again after an unknown outcome is in doubt: if no later attempt succeeds, its outcome stays unknown.
- * - A write without a session is never sent again once it may have arrived.
- * - A write with keys in several shards can't have a session, and has no order. If only the server can tell, it refuses the first attempt.
+ * Retries:
+ * - An operation that was definitely rejected is retried. If the outcome is unknown, only reads and writes with a
+ *   session (client-session.ts) are retried.
+ * - A write that is retried after an unknown outcome is in doubt. If no later attempt succeeds, its outcome stays
+ *   unknown.
+ * - A write without a session is never retried once it may have arrived.
+ * - A write with keys in several shards can't have a session, and is unordered. If only the server can detect this, it
+ *   rejects the first attempt.
  *
- * Reads that any replica may answer have a queue of their own for each shard: they are not ordered with the other operations.
+ * Reads that any replica can serve have a separate queue for each shard, and aren't ordered with other operations.
  */
 import {
   NO_PLACEMENTS,
@@ -68,46 +73,49 @@ import {
 const TRIALS_MS = 5000;
 
 /**
- * The unanswered operations of one shard, in three lists, each in the order of the calls. `Stream` is what
- * the operations are sent on.
+ * One shard's pending operations, in three lists that are each in call order. `Stream` is the type of the stream that
+ * carries them.
  */
 export interface ShardQueue<Stream> {
   readonly index: number;
   readonly shard: GroupId;
   /**
-   * Null for the shard's ordinary queue. Else this queue holds the shard's reads that any replica may answer, and `leaderQueue`
-   * is the ordinary queue.
+   * Null for the shard's main queue. Otherwise this queue holds the shard's reads that any replica can serve, and
+   * `leaderQueue` is the main queue.
    */
   readonly leaderQueue: ShardQueue<Stream> | null;
-  /** The shard's queue for reads that any replica may answer, once there was such a read. */
+  /** The shard's queue for reads that any replica can serve. It is created for the first such read. */
   replicaQueue: ShardQueue<Stream> | null;
-  /** Operations that were never sent, or were refused only because they can't have a session. */
+  /** Operations that were never sent, or were rejected only because they can't have a session. */
   readonly fresh: OperationList;
-  /** Operations that have to be sent again. */
+  /** Operations that are waiting for a retry. */
   readonly refused: OperationList;
   readonly sent: OperationList;
-  /** How many operations of `sent` are writes. */
+  /** The number of writes in `sent`. */
   sentWrites: number;
-  /** The highest number of an operation that was answered, or may have taken effect; and that of such a clear. */
+  /**
+   * The highest number of an operation that completed or may have taken effect. `lastClear` is the same for clears
+   * only.
+   */
   lastDone: number;
   lastClear: number;
-  /** The stream on which `sent` was sent; if `sent` is empty, the stream of the last operation. */
+  /** The stream that carries the operations in `sent`, or the last stream used if `sent` is empty. */
   stream: Stream | null;
-  /** Nothing of `refused` is sent again before this time. */
+  /** No operation in `refused` is retried before this time. */
   pausedUntil: MonoMs;
-  /** Attempts in a row that ended in a refusal. */
+  /** The number of consecutive attempts that were rejected. */
   failures: number;
-  /** A refusal of the present attempt was counted. */
+  /** A rejection has already been counted for the current attempt. */
   isRefusalCounted: boolean;
-  /** The queue sends refused operations again, and nothing of `fresh` meanwhile. */
+  /** The queue is retrying rejected operations, and sends nothing from `fresh` until they finish. */
   isRepeating: boolean;
-  /** The queue is in the list of those to look at. */
+  /** The queue is in the `ready` list. */
   isReady: boolean;
-  /** The newest map gives some of its keys to another shard, and the operations have not moved yet. */
+  /** The newest map assigns some of the queue's keys to another shard, and the operations haven't moved yet. */
   isLosingKeys: boolean;
-  /** Until this time the shard may not accept the keys that it has gained. */
+  /** Until this time, the shard might not yet accept the keys that it has gained. */
   trialsUntil: MonoMs;
-  /** The trial that is unanswered, or `NO_ROW`. */
+  /** The trial in flight, or `NO_ROW`. */
   trial: number;
 }
 
@@ -152,18 +160,18 @@ export class ShardQueues<Stream> {
   private placements = NO_PLACEMENTS;
   private ready: ShardQueue<Stream>[] = [];
   private firstToWake = 0;
-  /** Slots belong to other shards than `queueOfSlot` says. */
+  /** `queueOfSlot` is out of date, because slots have moved to other shards. */
   private isRemapDue = false;
-  /** The queues that lose keys by the newest map are still to be found. */
+  /** The queues that lose keys under the newest map haven't been identified yet. */
   private isMapNew = false;
   /** Where keys were before the last `remap`. */
   private readonly formerShardOfSlot = new Int32Array(SLOT_COUNT);
   private formerPlacements = NO_PLACEMENTS;
-  /** The places in `queues` of shards that have no slots any more. */
+  /** The indexes in `queues` of shards that no longer have slots. */
   private freeIndexes: number[] = [];
   /** In ascending order. */
   private barriers: number[] = [];
-  /** The first of them: operations with a higher number wait. */
+  /** The first barrier. Operations with a higher number must wait. */
   private sendableUpTo = Infinity;
 
   constructor(usesSessions: boolean) {
@@ -178,7 +186,7 @@ export class ShardQueues<Stream> {
     return this.queues[this.table.queueOf(row)] as ShardQueue<Stream>;
   }
 
-  /** Adds an operation that was called now; returns its row in the table. */
+  /** Adds a newly called operation, and returns its row in the table. */
   add(operation: ClientOperation, deadline: MonoMs, batch: OperationBatch | null): number {
     const queue = this.queueFor(operation, isReplicaRead(operation));
     const row = this.table.add(operation, queue.index, deadline, operationBytes(operation), batch);
@@ -187,7 +195,7 @@ export class ShardQueues<Stream> {
     return row;
   }
 
-  /** `isForAnyReplica`: the queue of the shard for such reads. */
+  /** `isForAnyReplica` selects the shard's queue for reads that any replica can serve. */
   private queueFor({ key, database = 0 }: ClientOperation, isForAnyReplica: boolean): ShardQueue<Stream> {
     const queue = this.queues[
       this.queueOfSlot[this.placements.slotOf(database, key)] as number
@@ -201,7 +209,7 @@ export class ShardQueues<Stream> {
     return (this.queues[index] = createShardQueue(index, shard, leaderQueue));
   }
 
-  /** Operations that are called from now on wait until `lowerBarrier`, except those that have the returned `barrier`. */
+  /** Operations called from now on wait until `lowerBarrier`, unless they carry the returned barrier. */
   raiseBarrier(): number {
     const barrier = this.table.takeNumber();
     this.barriers.push(barrier);
@@ -215,13 +223,13 @@ export class ShardQueues<Stream> {
     this.wakeAll();
   }
 
-  // Which queues to look at
+  // Ready queues
 
   get hasReady(): boolean {
     return this.ready.length > 0;
   }
 
-  /** The queues that may have something to send since the last call. */
+  /** Returns the queues that may have gained something to send since the last call. */
   takeReady(): readonly ShardQueue<Stream>[] {
     const { ready } = this;
     this.ready = [];
@@ -229,7 +237,7 @@ export class ShardQueues<Stream> {
     return ready;
   }
 
-  /** Streams, leaders or sessions changed: every queue with something to send is to be looked at. */
+  /** Marks every queue that has something to send as ready. Call it when streams, leaders or sessions change. */
   wakeAll(): void {
     // Starts with a different queue each time, since the shared limits may not let all of them send.
     const { queues } = this;
@@ -248,7 +256,10 @@ export class ShardQueues<Stream> {
 
   // Sending
 
-  /** When the queue may send something: 0 for now; Infinity when it must wait for an answer, which makes the queue ready. */
+  /**
+   * When the queue can next send. Returns 0 for now, or Infinity if it must wait for a response, which will mark it
+   * ready.
+   */
   sendableAt(queue: ShardQueue<Stream>, now: MonoMs): MonoMs {
     if (this.isMapNew || !hasWaiting(queue)) return Infinity;
     if (queue.isLosingKeys && this.firstInDoubt(queue) === NO_ROW) return Infinity;
@@ -257,7 +268,7 @@ export class ShardQueues<Stream> {
     return now < queue.pausedUntil ? queue.pausedUntil : 0;
   }
 
-  /** What the queue sends next goes to this stream. Returns false when nothing may be sent there yet. */
+  /** Selects the stream for the queue's next operations. Returns false if nothing can be sent on that stream yet. */
   begin(queue: ShardQueue<Stream>, stream: Stream): boolean {
     if (queue.sent.count > 0) {
       if (stream !== queue.stream || queue.isRepeating) return false;
@@ -282,7 +293,7 @@ export class ShardQueues<Stream> {
     leaderQueue === null &&
     [sent, refused, fresh].some((list) => hasEarlier(this.table, list, this.sendableUpTo));
 
-  /** Earlier operations on such keys may still be in the queue that loses them. */
+  /** Earlier operations on such keys may still be in the queue that is losing them. */
   private mayUseMovingKeys(row: number): boolean {
     const operation = this.table.operation(row);
     if (operation.kind === OperationKind.clear || operation.kind === OperationKind.scan) return true;
@@ -303,7 +314,7 @@ export class ShardQueues<Stream> {
     return isHeld ? NO_ROW : row;
   }
 
-  /** Whether the write that `next` named only asks its shard for the outcome of the attempts so far. */
+  /** Whether the write that `next` returned only queries its shard for the outcome of the earlier attempts. */
   isResolve(row: number): boolean {
     return this.queueOf(row).isLosingKeys;
   }
@@ -314,7 +325,9 @@ export class ShardQueues<Stream> {
     return row;
   }
 
-  /** Returns why the operation must not be sent any more, and the caller releases it then; null when it may be sent. */
+  /**
+   * Returns null if the operation can be sent. Otherwise returns the error, and the caller must release the operation.
+   */
   failureBeforeSending(row: number, now: MonoMs): QuorateError | null {
     const { table } = this;
     const refusal = table.refusalOf(row);
@@ -332,13 +345,14 @@ export class ShardQueues<Stream> {
   }
 
   /**
-   * Gives a write its place in a session, which it keeps until it is released. 'wait': for a session, until
-   * `sessions.waitEndsAt`. 'full': the session has too many writes on the shard; the queue is ready when one is answered.
+   * Assigns a write a sequence number in a session, which it keeps until it is released. 'wait' means that it must wait
+   * for a session, until `sessions.waitEndsAt`. 'full' means that the session has too many pending writes on the shard,
+   * and the queue becomes ready when one of them completes.
    */
   enterSession(row: number, now: MonoMs): 'done' | 'wait' | 'full' {
     const { table } = this;
     if (isRead(table.operation(row)) || table.sequenceOf(row) !== 0) return 'done';
-    // The shard refused the write's session: the write goes without one.
+    // The shard rejected the write's session, so the write is sent without one.
     const refusal = table.refusalOf(row)?.code;
     if (refusal === 'SESSION_EXPIRED' || refusal === 'SEVERAL_SHARDS') return 'done';
     if ((table.operation(row).otherKeys?.length ?? 0) > 0 && this.hasKeysOfOtherShards(row)) return 'done';
@@ -360,14 +374,14 @@ export class ShardQueues<Stream> {
     );
   }
 
-  /** The lowest sequence of the write's session that has no answer from its shard; 0 without a session. */
+  /** The lowest sequence number in the write's session that is still pending on its shard, or 0 without a session. */
   lowestUnansweredOf(row: number): number {
     const { table } = this;
     const session = table.sessionOf(row);
     return session === null ? 0 : session.windowOf(table.queueOf(row)).lowest(table.sequenceOf(row));
   }
 
-  /** The operation that `next` named was handed to the queue's stream. */
+  /** Records that the operation that `next` returned was written to the queue's stream. */
   onSent(row: number, now: MonoMs = 0): void {
     const { table } = this;
     const queue = this.queueOf(row);
@@ -383,23 +397,23 @@ export class ShardQueues<Stream> {
     return this.formerShardOfSlot[this.formerPlacements.slotOf(database, key)] !== queue.shard;
   }
 
-  // Answers
+  // Responses
 
-  /** The operation to which a result from this stream belongs; `NO_ROW` when no operation waits for it. */
+  /** Returns the row that a result from this stream belongs to, or `NO_ROW` if no operation is waiting for it. */
   sentOn(stream: Stream, id: number): number {
     const row = this.table.rowOf(id);
     if (row === NO_ROW || this.table.placeOf(row) !== Place.sent) return NO_ROW;
     return this.queueOf(row).stream === stream ? row : NO_ROW;
   }
 
-  /** Takes the operation out: it was answered, has failed, or was cancelled. */
+  /** Removes an operation that has completed, failed or been canceled. */
   release(row: number): ClientOperation {
     const { table } = this;
     const queue = this.queueOf(row);
     const operation = table.operation(row);
     const place = table.placeOf(row);
     if (place === Place.sent) {
-      // An answer of a replica that doesn't lead says nothing about the order of operations at the leader.
+      // A follower's response implies nothing about the order of operations at the leader.
       if (queue.leaderQueue === null) this.markSuperseded(row, queue);
       if (row === queue.trial) queue.trialsUntil = 0;
       this.removeSent(row, queue, operation);
@@ -411,7 +425,9 @@ export class ShardQueues<Stream> {
     return table.release(row, operationBytes(operation));
   }
 
-  /** A server refused the operation. Returns null when it will be sent again, else the error with which it is to be released. */
+  /**
+   * A server rejected the operation. Returns null if it will be retried, and otherwise the error to release it with.
+   */
   onRefused(row: number, reason: ErrorReason, error: QuorateError, now: MonoMs): QuorateError | null {
     const { table } = this;
     const queue = this.queueOf(row);
@@ -421,18 +437,18 @@ export class ShardQueues<Stream> {
     if (reason === 'SEVERAL_SHARDS' && session !== null && doubt === null) {
       this.leaveSession(row, queue);
       table.setRefusal(row, error);
-      // Among the refused operations, it would hold up its queue until it is answered.
+      // In the `refused` list, it would block its queue until it completes.
       this.moveBack(row, queue, queue, queue.fresh);
       return null;
     }
-    // The shard keeps this answer, so the next attempt needs another sequence.
+    // The shard remembers this response, so the next attempt needs a new sequence number.
     if (reason === 'NOT_APPLIED') this.leaveSession(row, queue);
     else if (session !== null && reason === 'SESSION_EXPIRED' && doubt === null) {
       this.sessions.onRefused(session, now);
       this.leaveSession(row, queue);
     } else if (session !== null && reason === 'SESSIONS_FULL') {
       session.onShardFull(queue.index, now);
-      // An earlier attempt may yet be applied. To wait for room would hold up all later operations of the shard.
+      // An earlier attempt may still be applied. Waiting for capacity would block all of the shard's later operations.
       if (doubt !== null) return doubt;
       this.leaveSession(row, queue);
     } else if (!mayRepeat(table.operation(row), reason, session !== null)) {
@@ -440,15 +456,15 @@ export class ShardQueues<Stream> {
     }
     table.setRefusal(row, error);
     if (table.isInDoubt(row)) this.markSuperseded(row, queue);
-    // A replica's state was too old for the read: the leader's is not.
+    // The replica's state was too old for the read, so send it to the leader.
     const next = reason === 'TOO_STALE' ? (queue.leaderQueue ?? queue) : queue;
     this.moveBack(row, queue, next);
     return null;
   }
 
   /**
-   * Counts one refusal for each attempt of a queue. Returns how many attempts in a row were refused, or 0 when the refusal of
-   * this attempt was counted before.
+   * Counts at most one rejection per attempt. Returns the number of consecutive rejected attempts, or 0 if this
+   * attempt's rejection was already counted.
    */
   countRefusal(queue: ShardQueue<Stream>): number {
     if (queue.isRefusalCounted) return 0;
@@ -457,8 +473,8 @@ export class ShardQueues<Stream> {
   }
 
   /**
-   * The operation's stream, to the node at `address`, broke or was given up. Returns false when the operation must not be sent
-   * again: the caller releases it.
+   * The operation's stream to `address` broke or was abandoned. Returns false if the operation must not be retried, in
+   * which case the caller releases it.
    */
   onLost(row: number, address: string, why: string): boolean {
     const { table } = this;
@@ -472,7 +488,7 @@ export class ShardQueues<Stream> {
     return true;
   }
 
-  /** Whether everything that the queue has on its stream may be sent again although it may have arrived. */
+  /** Whether all of the queue's in-flight operations can be retried even though they may have arrived. */
   mayRepeatSent(queue: ShardQueue<Stream>): boolean {
     if (queue.sentWrites === 0) return true;
     const { table } = this;
@@ -486,7 +502,7 @@ export class ShardQueues<Stream> {
     return this.table.isInDoubt(row) ? this.table.refusalOf(row) : null;
   }
 
-  /** The operation may have taken effect. Earlier operations on the same key that are still unanswered are then superseded. */
+  /** The operation may have taken effect, so earlier pending operations on the same key are superseded. */
   private markSuperseded(row: number, queue: ShardQueue<Stream>): void {
     const { table } = this;
     const { sent, refused } = queue;
@@ -497,7 +513,7 @@ export class ShardQueues<Stream> {
     if (hasEarlier(table, sent, number) || hasEarlier(table, refused, number)) table.markEarlierOnKey(row);
   }
 
-  /** The operation has another id from now on: late results of this attempt find nothing. */
+  /** Gives the operation a new ID, so that late results of this attempt are dropped. */
   private moveBack(row: number, from: ShardQueue<Stream>, to: ShardQueue<Stream>, list = to.refused): void {
     const { table } = this;
     this.removeSent(row, from, table.operation(row));
@@ -530,8 +546,9 @@ export class ShardQueues<Stream> {
   // The shard map
 
   /**
-   * Another cluster has replaced the old one, and no operation is on a stream. Returns the operations that must not go to the
-   * new cluster, with their errors; the caller releases them. A write in doubt may be in the backup that was restored.
+   * Another cluster has replaced the old one, and no operation is in flight. Returns the operations that must not be
+   * sent to the new cluster, with their errors, and the caller releases them. This includes in-doubt writes, which may
+   * be in the backup that was restored.
    */
   onClusterReplaced(): (readonly [row: number, error: QuorateError])[] {
     const { table } = this;
@@ -546,16 +563,16 @@ export class ShardQueues<Stream> {
     return failed;
   }
 
-  /** Slots belong to other shards: `remap` is to be called in each turn. */
+  /** Slots have moved to other shards. From now on, call `remap` in each turn. */
   onSlotsMoved(): void {
     this.isRemapDue = this.isMapNew = true;
     this.markReady(this.queues[0] as ShardQueue<Stream>);
   }
 
   /**
-   * Moves what waits to the queues of the new shards, in the order of the calls. Not while a queue that loses keys has sent
-   * something unanswered: operations on a key could overtake each other on two queues. Nor while it has a write in doubt: the new
-   * shard doesn't know what the old one applied.
+   * Moves waiting operations to their new shards' queues, in call order. It does nothing while a queue that is losing
+   * keys has operations in flight, because operations on one key could overtake each other in two queues. It also waits
+   * for in-doubt writes, because the new shard has no record of what the old shard applied.
    */
   remap(shardOf: (slot: Slot) => GroupId, placements = NO_PLACEMENTS, now: MonoMs = 0): void {
     if (!this.isRemapDue) return;

@@ -1,8 +1,8 @@
 /**
- * Calls that go through all shards: scans, deleting by prefix, and clearing.
+ * Calls that visit all shards: scanning, deleting by prefix, and clearing.
  *
- * Shards keep their keys in the order of hashes. So a scan in the order of the keys reads all keys with the prefix, and keeps
- * the lowest ones. If more are wanted than it keeps, it reads them all again for the next ones.
+ * Shards store their keys in hash order. So a sorted scan reads all keys with the prefix, and keeps the lowest ones. If
+ * the caller wants more keys than one pass keeps, the scan reads all keys again.
  */
 import { ALL_SLOTS, EMPTY_BYTES, QuorateError, type SlotRange } from '../../base/index.js';
 import { BatchError } from '../calls/batch-call.js';
@@ -15,28 +15,28 @@ import { decodeString, encodeKey, isLockValue, type Key } from '../keys-and-valu
 import { clearCall, deleteCall, readCall } from './operations.js';
 import { scanPages } from './scan-pages.js';
 
-/** Keys that one page looks at. */
+/** The number of keys that one page examines. */
 const PAGE_KEYS = 5000;
-/** Shards that are read at the same time. */
+/** The number of shards that are read concurrently. */
 const SHARDS_AT_ONCE = 8;
-/** Keys that an ordered scan keeps from one pass over the shards. */
+/** The number of keys that a sorted scan keeps from one pass over the shards. */
 const PASS_KEYS_MAX = 250_000;
 
 export interface ScanOptions extends CallOptions {
   /** Default: all keys. */
   readonly prefix?: Key;
-  /** At most so many keys. */
+  /** The maximum number of keys to return. */
   readonly limit?: number;
-  /** Only keys behind this one: the last key of the scan before. Not with the order `none`. */
+  /** Resumes after this key, usually the last key of the previous scan. Not allowed with `order: 'none'`. */
   readonly after?: Key;
-  /** `key` (default): ascending by bytes. `none` needs no memory, and returns its first keys at once. */
+  /** `key` (default) sorts by bytes, ascending. `none` buffers nothing, and returns the first keys immediately. */
   readonly order?: 'key' | 'none';
-  /** The form of the keys. Default `string`. */
+  /** The format of the keys. Default `string`. */
   readonly as?: 'string' | 'bytes';
 }
 
 export interface ClearOptions extends CallOptions {
-  /** Deletes held locks too. That takes only one write in each shard, so it is much faster. Default false. */
+  /** Also deletes held locks. This takes only one write per shard, so it is much faster. Default false. */
   readonly locks?: boolean;
 }
 
@@ -49,7 +49,7 @@ async function untilMapIsKnown(deps: ClientDeps, options: CallOptions | undefine
   await waits.within(deps.mapIsKnown, runner.timeoutOf(options), late, readSignal(options?.signal));
 }
 
-/** Asks every shard, and all of them again if keys have moved meanwhile, or the cluster was replaced. */
+/** Queries every shard. It starts over if keys move or the cluster is replaced in the meantime. */
 export async function inAllShards<T>(
   { dispatcher: { routes } }: ClientDeps,
   ask: (shard: SlotRange) => Promise<T>,
@@ -72,7 +72,7 @@ export async function* scan(
   const isText = readChoice('as', options.as, ['string', 'bytes']) === 'string';
   let left = options.limit === undefined ? Infinity : readInteger('limit', options.limit, 1);
   if (after !== null && !isOrdered)
-    throw invalidArgument('after', options.after, "no value with the order 'none'");
+    throw invalidArgument('after', options.after, "no value when order is 'none'");
 
   const pages = (): AsyncIterable<readonly Uint8Array[]> => pagesOf(deps, prefix, options);
   for await (const keys of isOrdered ? inOrder(pages, after, left) : pages()) {
@@ -88,7 +88,7 @@ export async function deletePrefix(deps: ClientDeps, prefix: Key, options?: Call
   checkOptions(options, CALL_OPTIONS);
   const bytes = encodeKey(prefix, 'prefix');
   if (bytes.length === 0)
-    throw invalidArgument('prefix', prefix, 'at least one character; clear() deletes all keys');
+    throw invalidArgument('prefix', prefix, 'a non-empty prefix (use clear() to delete all keys)');
   const call = sharedDeadlineIfGiven(deps, options);
   let count = 0;
   for await (const keys of pagesOf(deps, bytes, call))
@@ -96,7 +96,7 @@ export async function deletePrefix(deps: ClientDeps, prefix: Key, options?: Call
   return count;
 }
 
-/** A shard doesn't know which keys are locks, so this reads each value. */
+/** Shards can't distinguish locks from other keys, so this reads each value. */
 export async function deleteAllButLocks(deps: ClientDeps, prefix: Key, options?: CallOptions): Promise<void> {
   const call = sharedDeadlineIfGiven(deps, options);
   const isNoLock: AnswerReader<boolean> = ({ found, bytes, valueStart, valueEnd }) =>
@@ -117,7 +117,7 @@ export async function deleteAllButLocks(deps: ClientDeps, prefix: Key, options?:
   }
 }
 
-/** A collection, or a value that is too large to be read, isn't a lock. Any other failure is thrown again. */
+/** A collection, or a value that is too large to read, isn't a lock. Any other failure is rethrown. */
 function allowUnreadable(error: unknown): boolean[] {
   if (!(error instanceof BatchError)) throw error;
   return error.results.map((result) => {
@@ -131,14 +131,14 @@ export async function clear(deps: ClientDeps, options?: ClearOptions): Promise<v
   if (!readFlag('locks', options?.locks, false)) return deleteAllButLocks(deps, EMPTY_BYTES, options);
   const call = sharedDeadline(deps, options);
   const { dispatcher, runner } = deps;
-  // Without a map only: an `await` would let the calls after this one go first.
+  // Await only if the map is missing, because an `await` lets later calls go first.
   if (!dispatcher.routes.isKnown) await untilMapIsKnown(deps, call);
   await runner.runAsBarrier((barrier) =>
     inAllShards(deps, ({ firstSlot }) => runner.run('clear', call, () => clearCall(firstSlot, barrier))),
   );
 }
 
-/** Returns how many of them existed. */
+/** Returns how many of the keys existed. */
 async function deleteKeys(
   deps: ClientDeps,
   name: string,
@@ -152,7 +152,7 @@ async function deleteKeys(
   return existed.filter(Boolean).length;
 }
 
-/** All keys with the prefix, each once, in lists that are not empty. */
+/** Yields each key with the prefix once, in non-empty pages. */
 async function* pagesOf(
   deps: ClientDeps,
   prefix: Uint8Array,
@@ -182,7 +182,7 @@ async function* inOrder(
   }
 }
 
-/** A character for each byte: such strings are small, and sort as the bytes do. */
+/** Uses one character per byte. Such strings are compact, and sort in byte order. */
 function sortable(key: Uint8Array): string {
   return String.fromCharCode.apply(null, key as unknown as number[]);
 }

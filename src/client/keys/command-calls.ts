@@ -1,8 +1,9 @@
 /**
- * `cache.call`: any data command, without a table of commands (docs/decisions/0097-generic-call.md).
+ * `cache.call`: runs any data command without a command table (docs/decisions/0097-generic-call.md).
  *
- * Order and sessions are per shard, so a call must wait in the queue of its first key. The client guesses that this is the first
- * argument. If it is not, the server says which one is, and runs nothing. Every call is treated as a write.
+ * Ordering and sessions are per shard, so a call must wait in the queue of its first key. The client guesses that this
+ * is the first argument. If it isn't, the server runs nothing and returns the key's position. Every call is treated as
+ * a write.
  */
 import { copyBytes, EMPTY_BYTES, isBytes, QuorateError } from '../../base/index.js';
 import {
@@ -24,13 +25,13 @@ import { decodeString, encodeValue, isPlainObject, KEY_BYTES_MAX } from '../keys
 export type CommandArgument = string | Uint8Array | number | bigint;
 
 export interface CommandOptions extends CallOptions {
-  /** The form of the strings in the reply. Default: `'string'`, which decodes them as UTF-8. */
+  /** The format of the strings in the reply. Default `'string'`, which decodes them as UTF-8. */
   readonly as?: 'string' | 'bytes';
 }
 
 /**
- * A command's reply, with the types of RESP3. A status such as `'OK'` is always a string. An integer is a bigint only if a number
- * would not be exact. A `QuorateError` is an error inside a collection.
+ * A command's reply, using RESP3 types. A status such as `'OK'` is always a string. An integer is a bigint only outside
+ * the safe integer range. A `QuorateError` is an error reply nested in a collection.
  */
 export type Reply<Text = string> =
   | null
@@ -46,16 +47,18 @@ export type Reply<Text = string> =
 const OPTIONS = [...CALL_OPTIONS, 'as'];
 
 export class CommandCalls {
-  /** For the commands whose first key was not their first argument: where it was last time, counted from 1. */
+  /** The last known position (from 1) of the first key, for commands where it isn't the first argument. */
   private readonly keyPositions = new Map<string, number>();
 
-  /** `onWrite` gets the arguments before and after each call, since any of them may be a key that it changes. */
+  /**
+   * `onWrite` gets the arguments before and after each call, because any of them may be a key that the call changes.
+   */
   constructor(
     private readonly deps: ClientDeps,
     private readonly onWrite: (args: readonly Uint8Array[], isDone: boolean) => void,
   ) {}
 
-  /** The last of `given` may be the options. */
+  /** The last element of `given` may be an options object. */
   async call(command: string, given: readonly unknown[]): Promise<Reply<string | Uint8Array>> {
     if (typeof command !== 'string') throw invalidArgument('command', command, "a name such as 'SETRANGE'");
     const last = given.at(-1);
@@ -79,7 +82,7 @@ export class CommandCalls {
       if (typeof answer === 'number')
         throw new QuorateError(
           'UNAVAILABLE',
-          `the nodes disagree about the keys of ${command}; it was not run`,
+          `${command} was not run, because the nodes disagree about which arguments are keys`,
         );
       if (answer.type === 'error') throw errorOfReply(answer.text);
       return valueOf(answer, asBytes);
@@ -89,7 +92,7 @@ export class CommandCalls {
   }
 }
 
-/** Its result is the reply, or the position of the first key if that is not `key`. */
+/** The call's result is the reply, or the position of the first key if that isn't `key`. */
 export function commandCall(key: Uint8Array, body: Uint8Array): Call<DecodedReply | number> {
   const routedBy = key.length > KEY_BYTES_MAX ? EMPTY_BYTES : key;
   const call = new Call(OperationKind.call, routedBy, ({ bytes, valueStart, valueEnd, number }) => {

@@ -188,7 +188,7 @@ export class KeyOperations implements KeyClient {
       checkOptions(options, [...WRITE_OPTIONS, 'onProgress']);
       const keys: Key[] = [];
       const values = listOf('entries', entries).map((entry, i) => {
-        if (!Array.isArray(entry)) throw invalidArgument(`entries[${i}]`, entry, 'an array of key and value');
+        if (!Array.isArray(entry)) throw invalidArgument(`entries[${i}]`, entry, 'a [key, value] pair');
         keys.push(checkKey(entry[0], `entries[${i}]key`));
         return this.encode(entry[1], options, `entries[${i}]value`);
       });

@@ -60,14 +60,14 @@ export function readWithMetaCall<T>(
   return call;
 }
 
-/** Its result is in milliseconds: Infinity for a key that does not expire, null for an absent one. */
+/** The result is in milliseconds. It is Infinity for a key that doesn't expire, and null for a missing key. */
 export function ttlCall(key: Key, options?: ReadOptions): Call<number | null> {
   const call = readCall(key, options, ({ found, ttlMs }) => (found ? ttlMs || Infinity : null));
   call.ttlOnly = true;
   return call;
 }
 
-/** Reads what there is to know of a key of any type, except for its value. */
+/** Reads the metadata of a key of any type, without its value. */
 export function keyInfoCall(key: Key): Call<(KeyInfo & Omit<ValueWithMeta<never>, 'value'>) | null> {
   const call = readCall(key, undefined, ({ found, bytes, valueStart, valueEnd, version, ttlMs }) =>
     found
@@ -155,7 +155,7 @@ function setExpiry(call: Call<unknown>, options: ExpiryOptions | undefined): voi
   }
   if (expireAt !== undefined) {
     if (!Number.isSafeInteger(expireAt) || expireAt < 1) {
-      throw invalidArgument('expireAt', expireAt, 'milliseconds since the Unix epoch as an integer from 1');
+      throw invalidArgument('expireAt', expireAt, 'a positive integer of milliseconds since the Unix epoch');
     }
     call.expiryKind = CacheExpiryKind.at;
     call.expiryMs = expireAt;
@@ -171,7 +171,7 @@ export function readVersion(given: unknown): number {
   throw invalidArgument(
     'expectedVersion',
     given,
-    'a version that the client returned, or 0 for an absent key',
+    'a version that the client returned, or 0 for a missing key',
   );
 }
 
@@ -184,22 +184,22 @@ export const readBytes: AnswerReader<Uint8Array | null> = ({ found, bytes, value
 export const readString: AnswerReader<string | null> = ({ found, bytes, valueStart, valueEnd }) =>
   found ? decodeString(bytes, valueStart, valueEnd) : null;
 
-// Operations on more than one key of a shard
+// Operations on several keys in a shard
 
 type ResultsOf<Steps extends readonly Call<unknown>[]> = {
   -readonly [I in keyof Steps]: Steps[I] extends Call<infer T> ? T : never;
 };
 
 /**
- * The outcome of a transaction. `results` is null if it was not applied. It may also be null if the transaction was sent twice:
- * a shard whose room for replies is full drops those that are older than a minute.
+ * A transaction's outcome. `results` is null if it wasn't applied. It may also be null if the transaction was retried,
+ * because a shard whose reply cache is full drops replies that are more than a minute old.
  */
 export interface Transacted<Results> {
   readonly applied: boolean;
   readonly results: Results | null;
 }
 
-/** Runs the steps if all comparisons hold. It is rejected with the error of the first step that failed. */
+/** Runs the steps if all comparisons hold. The call rejects with the error of the first step that failed. */
 export function transactionCall<const Steps extends readonly Call<unknown>[]>(
   comparisons: readonly Comparison[],
   steps: Steps,
@@ -225,21 +225,27 @@ export function transactionCall<const Steps extends readonly Call<unknown>[]>(
 
 export interface Counted {
   readonly count: number | bigint;
-  /** Infinity if the key existed without a time to live. */
+  /** Infinity if the key already existed without a TTL. */
   readonly ttlMs: number;
 }
 
-/** Adds to a counter in one step. An absent one begins at `initial`, and gets the time to live. */
+/** Increments a counter atomically. A missing counter starts at `initial`, and gets the TTL. */
 export function countCall(key: Key, delta: unknown, ttl: Duration, initial = '0'): Call<Counted> {
   const create = setCall(key, initial, { ttl }, readApplied, CacheSetCondition.ifAbsent);
   return transactionCall([], [create, incrementCall(key, delta), ttlCall(key)]).map(({ results }) => {
     if (results === null)
-      throw new QuorateError('OUTCOME_UNKNOWN', 'the counter was changed, and its value got lost');
+      throw new QuorateError(
+        'OUTCOME_UNKNOWN',
+        'the counter was incremented, but the response with its value was lost',
+      );
     return { count: results[1], ttlMs: results[2] ?? 0 };
   });
 }
 
-/** Reads a page of the range, as far as the shard of its first slot owns it. `endHash` 0: the page may go to the end. */
+/**
+ * Reads a page from the part of the range that belongs to the shard of its first slot. An `endHash` of 0 lets the page
+ * run to the end.
+ */
 export function scanCall(
   { firstSlot, lastSlot, hash }: ScanRange,
   { endHash = 0, ...fields }: { prefix?: Uint8Array; count: number; database?: number; endHash?: number },
@@ -260,7 +266,7 @@ export function scanCall(
   return call;
 }
 
-/** Deletes all keys of the shard that has this slot. */
+/** Deletes all keys in the shard that owns this slot. */
 export function clearCall(slot: Slot, barrier: number): Call<void> {
   const call = new Call(OperationKind.clear, encodeUtf8(hashTagOf(slot)), () => undefined);
   call.database = UNPLACED;

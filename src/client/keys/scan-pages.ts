@@ -1,11 +1,12 @@
 /**
- * Reads the keys of some slots page by page, each key once, while shards split, merge and get placements
- * (docs/decisions/0112-clients-and-hand-overs.md).
+ * Reads the keys in a slot range page by page. Each key is returned once, even while shards split, merge and get
+ * placements (docs/decisions/0112-clients-and-hand-overs.md).
  *
- * All shards order keys by the same hash. So what is left to do is a list of slot ranges, each with a hash, and doesn't depend on
- * shards. A page says how much of its range the shard has; the other slots become a range of their own.
+ * All shards order keys by the same hash. So the remaining work is a list of slot ranges, each with a hash, and doesn't
+ * depend on shards. A page reports how much of its range the shard owns, and the other slots become a separate range.
  *
- * A placement changes the slots of keys. The scan then makes a new pass over all slots, and leaves out what an earlier pass has covered.
+ * A placement changes keys' slots. The scan then starts a new pass over all slots, and skips what earlier passes have
+ * covered.
  */
 import {
   ALL_SLOTS,
@@ -22,25 +23,25 @@ import { clusterWasReplaced, deadlinePassed } from '../connections/operation.js'
 import { scanCall } from './operations.js';
 
 export interface PageQuery {
-  /** The name of the call, for traces and listeners. */
+  /** The call's name, for traces and listeners. */
   readonly name: string;
-  /** By the placements that the client knows when the scan begins. */
+  /** Interpreted with the placements that the client has when the scan starts. */
   readonly slots: SlotRange;
   readonly database: number;
   readonly prefix: Uint8Array;
-  /** Keys that one page looks at. */
+  /** The number of keys that one page examines. */
   readonly count: number;
   readonly pagesAtOnce: number;
 }
 
-/** A pass that was ended by a change of placements. */
+/** A pass that was interrupted by a change of placements. */
 interface Pass {
   readonly placements: KeyPlacements;
   /** For each slot, the hash below which the pass has covered its keys. */
   readonly coveredBelow: Float64Array;
 }
 
-/** Lists of keys that are not empty. The shard map must be known. */
+/** Yields non-empty lists of keys. The client must already have the shard map. */
 export async function* scanPages(
   deps: ClientDeps,
   { name, slots, database, prefix, count, pagesAtOnce }: PageQuery,
@@ -52,11 +53,14 @@ export async function* scanPages(
   let { placements } = routes;
   let open = dividedByShards(slots, routes.shards);
   const earlier: Pass[] = [];
-  /** The hashes at which earlier passes have stopped. No page goes across one, since clients don't know the hashes of keys. */
+  /**
+   * The hashes at which earlier passes stopped. No page crosses one of them, because the client can't compute a key's
+   * hash.
+   */
   const stops: number[] = [];
   let waitForMap: Polling | null = null;
 
-  /** Null if the shard has other placements than this pass. */
+  /** Returns null if the shard's placements differ from this pass's. */
   const read = async (range: ScanRange): Promise<readonly Uint8Array[] | null> => {
     const endHash = stops.find((stop) => stop > range.hash) ?? 0;
     const page = await runner.run(name, options, () => scanCall(range, { prefix, count, database, endHash }));

@@ -1,10 +1,10 @@
 /**
- * Tags (docs/decisions/0049-namespaces.md). Each tag has one key, the marker, which holds a random number: the tag's generation. An
- * entry remembers the generation from before its value was loaded, and counts only while the marker still has it. The marker's name
- * depends on the tag alone, so it doesn't matter how shards split and merge.
+ * Tags (docs/decisions/0049-namespaces.md). Each tag has one key, its marker, which holds a random number called the
+ * tag's generation. An entry records the generation from before its value was loaded, and is valid only while the
+ * marker still has that generation. The marker's name depends only on the tag, so splits and merges don't affect it.
  *
- * A hard invalidation deletes the marker, and a soft one adds 1 to it. A marker that expires or is evicted invalidates its
- * entries, which is never wrong. So does one that holds anything else than a number.
+ * A hard invalidation deletes the marker, and a soft invalidation adds 1 to it. A marker that expires, is evicted, or
+ * holds anything but a number also invalidates its entries, which is always safe.
  */
 import { encodeUtf8 } from '../../base/index.js';
 import type { StoredTag } from '../../codec/cache/index.js';
@@ -23,19 +23,25 @@ import {
 } from './operations.js';
 
 export const MARKER_PREFIX = 'quorate:tag:';
-/** A generation that is higher by less than this came from soft invalidations. Any other was drawn anew. */
+/**
+ * A generation that has increased by less than this was soft-invalidated. Any other difference means a new random
+ * generation.
+ */
 const SOFT_STEPS_MAX = 2n ** 20n;
-/** For the marker that a soft invalidation makes where there was none. */
+/** The TTL of a marker that a soft invalidation has to create. */
 const UNUSED_MARKER_MS = 1000;
 
 export interface InvalidateOptions extends CallOptions {
-  /** `getOrLoad` goes on returning the old values while it loads new ones. Default false: nobody gets them any more. */
+  /**
+   * Lets `getOrLoad` keep returning the old values while it reloads them. Default false, which hides the old values
+   * immediately.
+   */
   readonly soft?: boolean;
 }
 
 export interface TagState {
   readonly state: 'valid' | 'soft' | 'hard';
-  /** The marker's time to live; Infinity without one. */
+  /** The marker's TTL, or Infinity if it has none. */
   readonly ttlMs: number;
 }
 
@@ -44,8 +50,8 @@ export function markerKey(tag: string): string {
 }
 
 /**
- * The prefix under which a user most likely has the right to watch this marker: that of the namespace if the tag begins with it,
- * else the tag up to its first colon, else that of all markers.
+ * Returns the prefix under which the user most likely has permission to watch this marker. That is the namespace's
+ * prefix if the tag starts with it, otherwise the tag up to its first colon, otherwise the prefix of all markers.
  */
 export function markerScopeOf(marker: string, namespacePrefix: string): string {
   const own = MARKER_PREFIX + namespacePrefix;
@@ -53,7 +59,7 @@ export function markerScopeOf(marker: string, namespacePrefix: string): string {
   return marker.slice(0, marker.indexOf(':', MARKER_PREFIX.length) + 1) || MARKER_PREFIX;
 }
 
-/** The present generations of the tags. Their markers live at least `ttlMs` from now on. */
+/** Returns the tags' current generations, and makes sure that their markers live for at least `ttlMs`. */
 export async function takeGenerations(
   deps: ClientDeps,
   tags: readonly string[],
@@ -62,7 +68,7 @@ export async function takeGenerations(
 ): Promise<StoredTag[]> {
   if (tags.length === 0) return [];
   const run = <T>(call: Call<T>): Promise<T> => deps.runner.run('tag', options, () => call.asOptional());
-  // Twice as long as needed, so that most entries find a marker that needs no write.
+  // Use twice the required TTL, so that most entries find a marker that doesn't need extending.
   const expiry = ttlMs === Infinity ? {} : { ttl: Math.ceil(2 * ttlMs) };
   const take = async (name: string): Promise<StoredTag> => {
     const marker = encodeUtf8(markerKey(name));
@@ -85,7 +91,7 @@ export async function takeGenerations(
   return Promise.all(tags.map(take));
 }
 
-/** Compares the generation that an entry has with that of its marker. */
+/** Compares an entry's generation with its marker's. */
 export async function checkTag(
   { runner }: ClientDeps,
   marker: string,
@@ -100,7 +106,7 @@ export async function checkTag(
   return { state, ttlMs: found.ttlMs ?? Infinity };
 }
 
-/** `onEnded` gets the marker once its write has ended, however it did. */
+/** `onEnded` is called with the marker when the write finishes, whether or not it succeeded. */
 export async function invalidateTag(
   deps: ClientDeps,
   tag: string,

@@ -53,14 +53,17 @@ import type { Copy } from './near-cache.js';
 import { invalidateTag, type InvalidateOptions } from '../keys/tags.js';
 import { warm } from './warm.js';
 
-/** With a fallback, each call to the cluster gets this part of the deadline: the leader, a replica and the loader need time. */
+/**
+ * With a fallback, each request gets this fraction of the deadline, because the leader, a replica and the loader all
+ * need time.
+ */
 const FALLBACK_RATIO = 1 / 3;
 
 const UPDATE_OPTIONS = [...CALL_OPTIONS, 'ttl'];
 
 type Outcome = ClientEventMap['read']['outcome'];
 
-/** Checks arguments, asks the near cache first, and counts hits and misses. */
+/** Validates arguments, checks the near cache first, and counts hits and misses. */
 class CachedNamespace<T> implements Namespace<T> {
   private readonly store: EntryStore;
   private readonly loading: Loading;
@@ -280,7 +283,7 @@ class CachedNamespace<T> implements Namespace<T> {
     this.close();
   }
 
-  /** This process has invalidated a tag, and need not wait for the watch to say so. */
+  /** This process invalidated a tag, so it drops the copies without waiting for the watch. */
   onInvalidated(marker: string): void {
     this.store.near?.dropByMarker(marker);
   }
@@ -289,12 +292,14 @@ class CachedNamespace<T> implements Namespace<T> {
     this.store.near?.dropAll();
   }
 
-  /** The program has called a write of the key. */
+  /** The application has called a write on the key. */
   onWrite(key: string): void {
     this.loading.onWrite(key);
   }
 
-  /** A generic call may change this key, or has done so (`isDone`). It is a whole key, of any namespace. */
+  /**
+   * A generic call may be about to change this key, or has finished (`isDone`). `fullKey` may belong to any namespace.
+   */
   onCommand(fullKey: string, isDone: boolean): void {
     const { prefix, near } = this.store;
     if (!fullKey.startsWith(prefix)) return;
@@ -375,7 +380,7 @@ class CachedNamespace<T> implements Namespace<T> {
       this.count(outcome);
       return value;
     });
-    // The load goes on for other callers.
+    // The load continues for other callers.
     if (whole !== null) return beforeDeadline(deps, whole, 'the value', obtained);
     return signal === null ? obtained : deps.waits.race(obtained, signal);
   }
@@ -389,7 +394,7 @@ class CachedNamespace<T> implements Namespace<T> {
   private async read(key: string, policy: Policy, options: CallOptions): Promise<Entry<unknown> | undefined> {
     const whole = policy.onUnavailable === 'stale' ? sharedDeadline(this.deps, options) : null;
     try {
-      // Half of the time is kept for the replicas.
+      // Reserve half of the time for the replicas.
       const first = whole === null ? options : { ...options, deadline: Math.ceil(whole.deadline / 2) };
       const { state, value, version, freshMs } = await this.store.read(key, first);
       this.count(state === 'fresh' ? 'hit' : 'miss');
@@ -410,7 +415,7 @@ class CachedNamespace<T> implements Namespace<T> {
       this.deps.events.emit('read', { namespace: this.name, outcome });
   }
 
-  /** Throws for wrong options, a signal that has fired, and a namespace that is closed. */
+  /** Throws for invalid options, an aborted signal, or a closed namespace. */
   private policyOf(options: LoadOptions | undefined, known: readonly string[]): Policy {
     this.checkOpen();
     if (options === undefined) return this.settings.policy;
@@ -431,12 +436,15 @@ function sumOf(value: unknown, delta: number | bigint): number | bigint {
   return Number.isSafeInteger(Number(sum)) ? Number(sum) : sum;
 }
 
-/** Markers of tags and leases have keys that begin with this. */
+/** Tag markers and leases use keys with this prefix. */
 const RESERVED = /^quorate(:|$)/;
 
-/** The namespaces of one client, by their names. A name has one near cache and one set of counts, however often it is asked for. */
+/**
+ * A client's namespaces by name. Each name has one near cache and one set of counters, no matter how often it is
+ * requested.
+ */
 export class Namespaces {
-  /** For `cache.getOrLoad`: keys as they are. */
+  /** Serves `cache.getOrLoad` and `cache.warm`, whose keys have no prefix. */
   readonly withoutPrefix: CachedNamespace<unknown>;
   private readonly byName = new Map<string, CachedNamespace<unknown>>();
 
@@ -449,11 +457,11 @@ export class Namespaces {
   /** Throws INVALID_ARGUMENT. */
   get<T>(name: string, options?: NamespaceOptions<T>): Namespace<T> {
     if (RESERVED.test(readName('name', name)))
-      throw invalidArgument('name', name, "one that doesn't begin with 'quorate:'");
+      throw invalidArgument('name', name, "a name that doesn't start with 'quorate:'");
     const settings = readNamespaceOptions(options as NamespaceOptions<unknown> | undefined);
     const namespace = this.byName.get(name) ?? this.create(name, settings);
     if (options === undefined || areSame(namespace.settings, settings)) return namespace as Namespace<T>;
-    const message = `the namespace ${name} exists with other options; leave them out to get it, or close it first`;
+    const message = `the namespace ${name} is already open with different options; omit the options to reuse it, or close it first`;
     throw new QuorateError('INVALID_ARGUMENT', message, { argument: 'options' });
   }
 
@@ -463,7 +471,7 @@ export class Namespaces {
     });
   }
 
-  /** Only the server knows which arguments of a generic call are keys, so each one counts as a key that is written. */
+  /** Only the server can identify a generic call's keys, so every argument is treated as a written key. */
   onCommand(args: readonly Uint8Array[], isDone: boolean): void {
     for (const argument of args) {
       if (argument.length > KEY_BYTES_MAX) continue;
@@ -472,7 +480,7 @@ export class Namespaces {
     }
   }
 
-  /** This process has cleared the cluster, and need not wait for the watch to say so. */
+  /** This process cleared the cluster, so it drops the copies without waiting for the watch. */
   dropNearCopies(): void {
     for (const namespace of this.byName.values()) namespace.dropNearCopies();
   }

@@ -1,6 +1,5 @@
 /**
- * Reads and writes the entries of one namespace in the cluster, and keeps its near cache in step with that. Loading is built on
- * top of it (loading.ts).
+ * Reads and writes one namespace's entries in the cluster, and keeps its near cache in sync. loading.ts builds on this.
  */
 import { EMPTY_BYTES, equalBytes } from '../../base/index.js';
 import type { Comparison } from '../../codec/cache/index.js';
@@ -47,20 +46,20 @@ import { checkTag, markerKey, takeGenerations } from '../keys/tags.js';
 
 const ANY_AGE = { consistency: 'stale', maxStaleness: 'any' } as const;
 const NOTHING: CodedValue = { codec: '', isCompressed: false, payload: EMPTY_BYTES };
-/** A time to live that is shorter than asked by more than this was cut by a rule of the cluster. */
+/** If the granted TTL is shorter than the requested one by more than this, a cluster rule has capped it. */
 const CUT_MS_MIN = 1000;
 
 /** What a read found. */
 export interface Lookup {
   /**
-   * `stale`: past its ttl. `soft`: one of its tags was invalidated softly. `missing`: nothing, or nothing that may be used.
-   * `loading`: the lease of a loader.
+   * `stale` means past its TTL. `soft` means that one of its tags was soft-invalidated. `missing` means that nothing
+   * usable is stored. `loading` means that the key holds a loader's lease.
    */
   readonly state: 'fresh' | 'stale' | 'soft' | 'missing' | 'loading';
-  /** The key's version; 0 if the key is absent. */
+  /** The key's version, or 0 if the key doesn't exist. */
   readonly version: number;
   readonly value: SharedValue;
-  /** Time until the value is stale; below 0 once it is. */
+  /** Time until the value becomes stale. It is negative after that. */
   readonly freshMs: number;
   /** Length of the encoded value. */
   readonly bytes: number;
@@ -68,7 +67,7 @@ export interface Lookup {
   readonly live: StoredEntry | null;
 }
 
-/** What is to be stored. `coded` is null if the loader found nothing. */
+/** An entry to store. `coded` is null if the loader found nothing. */
 export interface Draft {
   readonly coded: CodedValue | null;
   readonly freshMs: number;
@@ -80,14 +79,14 @@ export class EntryStore {
   readonly prefix: string;
   readonly coder: ValueCoder;
   readonly near: NearCache | null;
-  /** A write may take several steps. This keeps the calls for one key in their order all the same. */
+  /** A write may take several steps. This queue keeps each key's calls in order anyway. */
   private readonly calls = new KeyedQueue();
 
   constructor(
     private readonly deps: ClientDeps,
     readonly namespace: string,
     private readonly settings: NamespaceSettings,
-    /** Called when the program calls `set` or `delete`. */
+    /** Called when the application calls a write method. */
     private readonly onWrite: (key: string) => void,
   ) {
     const prefix = (this.prefix = namespace === '' ? '' : `${namespace}:`);
@@ -103,16 +102,17 @@ export class EntryStore {
     return encodeKey(this.prefix + key);
   }
 
-  /** Reads the key linearizably, after this process' earlier writes of it and before its later ones. */
+  /** Reads the key linearizably, after this process's earlier writes to it and before its later ones. */
   async read(key: string, given: CallOptions): Promise<Lookup> {
     const options = sharedDeadline(this.deps, given);
     if (!this.calls.has(key)) return this.readNow(key, options, true);
-    // The next call may begin once the read is sent. If that is a write, the value must not stay in the near cache.
+    // The next call may start as soon as the read is sent. If that call is a write, the value must not stay in the near
+    // cache.
     const send = async (isLast: boolean) => ({ lookup: this.readNow(key, options, isLast) });
     return (await this.inTurn(key, options, send)).lookup;
   }
 
-  /** For `onUnavailable: 'stale'`: whatever a replica or the near cache still has. */
+  /** For `onUnavailable: 'stale'`. Returns whatever a replica or the near cache still has. */
   async readAnyCopy(key: string, options: CallOptions): Promise<Entry<unknown> | undefined> {
     try {
       const anyAge = Object.assign(sharedDeadline(this.deps, options), ANY_AGE);
@@ -251,7 +251,10 @@ export class EntryStore {
     );
   }
 
-  /** Stores a loaded value if the comparisons hold, and deletes the key of its lease, if it has one. Returns whether they held. */
+  /**
+   * If the comparisons hold, stores a loaded value and deletes the lease's separate key, if any. Returns whether they
+   * held.
+   */
   commit(
     key: string,
     draft: Draft,
@@ -264,7 +267,7 @@ export class EntryStore {
     );
   }
 
-  /** Deletes an old value, if it is still there, because its loader has found nothing. */
+  /** Deletes the old value after a loader found nothing, unless the key has changed since. */
   async discard(key: string, version: number, options: CallOptions): Promise<void> {
     const deleted = this.deps.runner.run('delete', options, () =>
       compareAndDeleteCall(this.fullKey(key), version),
@@ -396,11 +399,15 @@ export class EntryStore {
     options: CallOptions,
   ): Promise<void> {
     const isCut = draft.staleMs > 0 && grantedMs < draft.freshMs + draft.staleMs - CUT_MS_MIN;
-    // The value is stored. If this fails it is only stale too early, which is no reason to report a failed write.
+    // The value is already stored. If this fails, it only becomes stale too early, so the write still counts as
+    // successful.
     if (isCut) await this.shortenStaleTime(fullKey, draft, grantedMs, options).catch(() => undefined);
   }
 
-  /** A rule has cut the time to live. Since the stale time is its last part, the value would be stale too early, or at once. */
+  /**
+   * A rule has capped the TTL. The stale period is the last part of the TTL, so the value would become stale too early,
+   * or immediately.
+   */
   private async shortenStaleTime(
     fullKey: Uint8Array,
     draft: Draft,
@@ -447,7 +454,7 @@ export class EntryStore {
       if (this.settings.onUnreadable === 'miss') return missing;
       throw unreadable(error);
     }
-    // A lease whose time to live somebody has removed would never end.
+    // Ignore a lease whose TTL was removed, because it would never expire.
     if (entry.kind === EntryKind.loading && found.ttlMs !== null) return { ...missing, state: 'loading' };
     if (entry.kind > EntryKind.nothing) return missing;
 

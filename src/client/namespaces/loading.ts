@@ -1,14 +1,16 @@
 /**
- * `getOrLoad`: reads a key, and gets its value loaded where that is needed (docs/decisions/0049-namespaces.md).
+ * `getOrLoad`: reads a key, and loads its value if necessary (docs/decisions/0049-namespaces.md).
  *
- * A process has one flight for a key at a time. It takes the key's lease and calls the loader, or waits for the process that has the
- * lease. Other callers wait for the flight.
+ * A process has at most one load in flight per key, called a flight. The flight either takes the key's lease and calls
+ * the loader, or waits for the process that holds the lease. Other callers wait for the flight.
  *
- * A caller never gets a value that was invalidated before its call. So it takes a flight's value only if the read or the loader that
- * brought it began after the call. Otherwise it reads the key again, which nearly always finds what the flight has stored.
+ * A caller never gets a value that was invalidated before its call. So it accepts a flight's value only if the read or
+ * loader that produced the value started after the call. Otherwise it reads the key again, which almost always finds
+ * what the flight stored.
  *
- * A call comes before the writes that the process calls after it. Its first read is sent before them. Once such a write is called,
- * it neither reads again nor takes a lease: it would see that write, or undo it. If it needs a value, it only calls its loader.
+ * A call is ordered before the writes that the process calls later, because its first read is sent before them. Once
+ * such a write has been called, the call doesn't read again or take a lease, because it would see or undo that write.
+ * If it still needs a value, it calls its loader without storing the result.
  */
 import { QuorateError, type MonoMs, type Slot } from '../../base/index.js';
 import type { Comparison } from '../../codec/cache/index.js';
@@ -34,7 +36,7 @@ import {
 } from './value-coder.js';
 
 const LEASE_PREFIX = 'quorate:lease:';
-/** A lease lasts this much longer than its loader may take, for the calls before and after it. */
+/** A lease lasts this much longer than the loader's timeout, to cover the requests before and after the loader. */
 const LEASE_MARGIN_MS = 2000;
 
 export interface Obtained {
@@ -47,12 +49,15 @@ interface Request {
   readonly loader: Loader<unknown>;
   readonly policy: Policy;
   readonly callers: Callers;
-  /** Begins at `LEASE_MARGIN_MS`, and doubles whenever it was used up before the loader could begin. */
+  /** Starts at `LEASE_MARGIN_MS`, and doubles whenever it runs out before the loader can start. */
   leaseMarginMs: number;
   hasCalledLoader: boolean;
 }
 
-/** The end of a flight: a value, and the moment at which its read or its loader began. Null if it had no lease to load under. */
+/**
+ * A flight's value, and the logical time at which its read or loader started. Null if the flight had no lease to load
+ * under.
+ */
 type FlightResult = { readonly value: SharedValue; readonly beganAt: number } | null;
 
 interface Flight {
@@ -60,13 +65,13 @@ interface Flight {
   readonly result: Promise<FlightResult>;
 }
 
-/** The calls for one key with no write of this process between them. Only these share reads and flights. */
+/** The calls for one key that have no write from this process between them. Only such calls share reads and flights. */
 interface Callers {
-  /** Calls and flights that have not ended. */
+  /** The number of unfinished calls and flights. */
   count: number;
-  /** A write of the key was called after these calls. */
+  /** A write to the key was called after these calls. */
   isOvertaken: boolean;
-  /** A first read that is not sent yet. */
+  /** A first read that hasn't been sent yet. */
   unsent: { readonly deadline: unknown; readonly seen: Promise<Lookup> } | null;
   flight: Flight | null;
 }
@@ -75,7 +80,7 @@ export class Loading {
   loads = 0;
   loadErrors = 0;
   private readonly callers = new Map<string, Callers>();
-  /** Counts moments, to tell which of two things began first. */
+  /** A logical clock, for determining which of two things started first. */
   private moments = 0;
   private readonly breaker: LoaderBreaker;
 
@@ -95,7 +100,7 @@ export class Loading {
     return this.readOrLoad(request).finally(() => this.leave(request));
   }
 
-  /** The program has called a write of the key. */
+  /** The application has called a write on the key. */
   onWrite(key: string): void {
     if (this.callers.size === 0) return; // a lookup would hash the key
     const callers = this.callers.get(key);
@@ -108,7 +113,9 @@ export class Loading {
     if (--callers.count === 0 && !callers.isOvertaken) this.callers.delete(key);
   }
 
-  /** Reads are sent at the end of the event loop's turn, so one is as good for all calls that come before the next microtask. */
+  /**
+   * Reads are sent at the end of the event loop's turn, so all calls made before the next microtask can share one read.
+   */
   private readFirst({ key, policy: { call }, callers }: Request): Promise<Lookup> {
     if (callers.unsent === null || callers.unsent.deadline !== call.deadline) {
       callers.unsent = { deadline: call.deadline, seen: this.store.read(key, call) };
@@ -151,7 +158,7 @@ export class Loading {
     }
   }
 
-  /** The key's flight, or this one if it has none. */
+  /** Returns the key's current flight, or starts one. */
   private flightOf(request: Request, begin: () => Promise<FlightResult>): Flight {
     const { callers } = request;
     if (callers.flight !== null) return callers.flight;
@@ -163,7 +170,7 @@ export class Loading {
     return (callers.flight = { owner: request, result });
   }
 
-  /** Callers share a loader's outcome. But each has its own `wait`, `deadline` and `onUnavailable`. */
+  /** Callers share a loader's outcome, but each has its own `wait`, `deadline` and `onUnavailable`. */
   private async joinFlight(request: Request, begin: () => Promise<FlightResult>): Promise<FlightResult> {
     const { owner, result } = this.flightOf(request, begin);
     const [own, other] = [request.policy, owner.policy];
@@ -221,7 +228,7 @@ export class Loading {
     throw waitedTooLong(waitMs);
   }
 
-  /** The first read has failed. */
+  /** Handles a failure of the first read. */
   private async withoutCluster(request: Request, calledAt: number, error: unknown): Promise<Obtained> {
     const { key, policy } = request;
     if (!this.maySkipCluster(policy, error)) throw error;
@@ -244,7 +251,7 @@ export class Loading {
     return takeLoadLease(this.deps, this.store, key, seen, policy.loadTimeoutMs + leaseMarginMs, policy.call);
   }
 
-  /** `reason` is why the cluster can't take the value. */
+  /** Loads without storing. `reason` is why the cluster can't store the value. */
   private async loadOnly(request: Request, stale: SharedValue, reason: unknown): Promise<FlightResult> {
     const result = await this.callLoader(request, 0, stale);
     this.deps.events.emit('notStored', { namespace: this.store.namespace, key: request.key, error: reason });
@@ -257,7 +264,7 @@ export class Loading {
     const lifetime = store.lifetimeOf(policy);
     let isStored = false;
     try {
-      // Before the loader: an invalidation while it runs then counts for its value.
+      // Read the generations before the loader runs, so that an invalidation during the load applies to its value.
       let tags: StoredTag[];
       try {
         const neededMs =
@@ -267,7 +274,7 @@ export class Loading {
         if (!isFull(error) && !this.maySkipCluster(policy, error)) throw error;
         return await this.loadOnly(request, seen.value, error);
       }
-      // After slow calls the lease could end while the loader runs, and another process would load, too.
+      // After slow requests, the lease could expire while the loader runs, and another process would start loading too.
       if (deps.clock.monoMs() - lease.askedAt > request.leaseMarginMs) {
         request.leaseMarginMs *= 2;
         return null;
@@ -290,12 +297,12 @@ export class Loading {
       }
       return result;
     } finally {
-      // Not awaited. The next call for the key comes behind it, or waits a moment.
+      // Not awaited. The next call for the key is either ordered after the release, or waits briefly.
       if (!isStored) void lease.release();
     }
   }
 
-  /** `coded` is null for undefined. `isNothing`: the value is undefined or null. */
+  /** `coded` is null if the value is undefined. `isNothing` is true if it is undefined or null. */
   private async callLoader(
     request: Request,
     token: number,
@@ -351,27 +358,27 @@ function waitedTooLong(waitMs: number): QuorateError {
 }
 
 /**
- * The right to load one key, in the whole cluster (docs/decisions/0049-namespaces.md).
+ * The exclusive, cluster-wide right to load one key (docs/decisions/0049-namespaces.md).
  *
- * Where the key has no value to keep, the lease is an entry under the key itself. Otherwise it is a key beside it, named after the
- * version of the old value. Either way the loaded value is stored only if the key has not changed since. So any write or delete,
- * by any client, ends the lease.
+ * If the key has no value to keep, the lease is an entry under the key itself. Otherwise it is a separate key, named
+ * after the old value's version. Either way, the loaded value is stored only if the key hasn't changed since. So any
+ * write or delete, from any client, revokes the lease.
  */
 interface LoadLease {
   readonly token: number;
-  /** When it was asked for. It lasts at least its time to live from then on. */
+  /** When the lease was requested. It lasts for at least its TTL from this time. */
   readonly askedAt: MonoMs;
-  /** The cluster that granted it. Its versions mean nothing in another one. */
+  /** The cluster that granted the lease. Versions can't be compared across clusters. */
   readonly clusterId: string;
-  /** What must hold for the loaded value to be stored. */
+  /** The conditions for storing the loaded value. */
   readonly comparisons: readonly Comparison[];
-  /** The lease's own key; null if it is under the entry's key. */
+  /** The lease's separate key, or null if the lease is under the entry's key. */
   readonly ownKey: Uint8Array | null;
-  /** Lets others load at once. It never fails: the lease also ends by itself. */
+  /** Lets other processes load immediately. It never rejects, because the lease expires anyway. */
   release(): Promise<void>;
 }
 
-/** The lease is in the slot of its entry, so no split separates them. */
+/** The lease is in its entry's slot, so a split can't separate them. */
 export function leaseKeyOf(prefix: string, version: number, slot: Slot): string {
   return LEASE_PREFIX + prefix.replace(/[%{}]/g, encodeURIComponent) + version + hashTagOf(slot);
 }
@@ -401,7 +408,7 @@ async function takeLoadLease(
     return transactionCall([entry], [write]).asOptional();
   });
   const { results } = await taken.catch((error: unknown) => {
-    // A placement has taken the entry to another shard than the lease.
+    // A placement has moved the entry to a different shard than the lease.
     const isApart = QuorateError.is(error) && error.code === 'INVALID_ARGUMENT';
     if (isApart && routes.placements.slotOf(0, entry.key) !== slot) return { results: null };
     throw error;
@@ -423,7 +430,7 @@ async function takeLoadLease(
   };
 }
 
-/** A circuit breaker around the loaders of a namespace: a database that fails is left alone for a while. */
+/** A circuit breaker around a namespace's loaders, which gives a failing database time to recover. */
 class LoaderBreaker {
   private failures = 0;
   private lastError: unknown;
@@ -431,15 +438,15 @@ class LoaderBreaker {
 
   constructor(private readonly options: NamespaceSettings['loaderBreaker']) {}
 
-  /** Throws UNAVAILABLE while no loader is to be called. */
+  /** Throws UNAVAILABLE while the breaker is open. */
   check(nowMs: MonoMs): void {
     if (nowMs >= this.pausedUntil) return;
-    const message = `the loader is not called, because the last ${this.failures} failed: ${messageOf(this.lastError)}`;
+    const message = `the loader is not called because the last ${this.failures} loads failed: ${messageOf(this.lastError)}`;
     const details = { breaker: 'loader', retryAfterMs: Math.ceil(this.pausedUntil - nowMs) };
     throw new QuorateError('UNAVAILABLE', message, details, { cause: this.lastError });
   }
 
-  /** A loader is about to be called. After a pause it is the only one, until it has succeeded. */
+  /** A loader is about to be called. After a pause, no other loader is called until this one succeeds. */
   onCall(nowMs: MonoMs): void {
     this.check(nowMs);
     this.pauseIfFailing(nowMs);

@@ -1,4 +1,6 @@
-/** Checks the options of namespaces and of their calls, and fills in the defaults. Every function throws INVALID_ARGUMENT. */
+/**
+ * Validates the options of namespaces and their calls, and fills in defaults. Every function throws INVALID_ARGUMENT.
+ */
 import { CALL_OPTIONS, readSignal, type CallOptions } from '../client-options.js';
 import type { AbortSource } from '../calls/waits.js';
 import {
@@ -35,7 +37,7 @@ const NEAR_BYTES_DEFAULT = 32 * 1024 * 1024;
 const DAY_MS = 86_400_000;
 const UNIT_BYTES: Readonly<Record<string, number>> = { kb: 2 ** 10, mb: 2 ** 20, gb: 2 ** 30 };
 
-/** The options of one call. Times that were not given are 0, except `ttlMs`, which is Infinity then. */
+/** The effective options of one call. Durations that aren't set are 0, except `ttlMs`, which is Infinity. */
 export interface Policy {
   readonly ttlMs: number;
   readonly jitter: number;
@@ -49,7 +51,7 @@ export interface Policy {
   readonly refreshAheadMs: number;
   readonly negativeTtlMs: number;
   readonly waitsForRefresh: boolean;
-  /** For calls to the cluster. */
+  /** The options for requests to the cluster. */
   readonly call: CallOptions;
   readonly signal: AbortSource | null;
 }
@@ -74,7 +76,7 @@ export const DEFAULT_POLICY: Policy = {
 export interface NamespaceSettings extends ValueCoderOptions {
   readonly policy: Policy;
   readonly onUnreadable: 'throw' | 'miss';
-  /** 0: there is no near cache. */
+  /** 0 if there is no near cache. */
   readonly nearBytesMax: number;
   readonly loaderBreaker: { readonly failures: number; readonly pauseMs: number } | null;
 }
@@ -83,7 +85,7 @@ export function readNamespaceOptions(options: NamespaceOptions<unknown> = {}): N
   checkOptions(options, NAMESPACE_OPTIONS);
   const { codec, schema, compressOver, near = false, loaderBreaker = false } = options;
   if (schema !== undefined && typeof schema?.['~standard']?.validate !== 'function') {
-    throw invalidArgument('schema', schema, 'a Standard Schema, such as one of Zod, Valibot or ArkType');
+    throw invalidArgument('schema', schema, 'a Standard Schema, such as a Zod, Valibot or ArkType schema');
   }
   const nearOptions = readSwitch('near', near, ['bytesMax']);
   const breaker = readSwitch('loaderBreaker', loaderBreaker, ['failures', 'pause']);
@@ -102,7 +104,7 @@ export function readNamespaceOptions(options: NamespaceOptions<unknown> = {}): N
   };
 }
 
-/** The options on top of `base`. Tags are added to those of `base`. */
+/** Applies the options on top of `base`. Tags are added to the tags of `base`. */
 export function readPolicy(base: Policy, options: LoadOptions): Policy {
   const time = (name: keyof LoadOptions, byDefault: number, maxMs?: number): number =>
     options[name] === undefined ? byDefault : parseDuration(name, options[name], maxMs);
@@ -140,7 +142,7 @@ export function readKey(key: unknown): string {
 function readTags(base: readonly string[], given: unknown): string[] {
   if (!Array.isArray(given)) throw invalidArgument('tags', given, 'an array of strings');
   const tags = [...new Set([...base, ...given.map((tag) => readName('tags', tag))])];
-  if (tags.length > TAGS_MAX) throw invalidArgument('tags', tags.length, `at most ${TAGS_MAX} of them`);
+  if (tags.length > TAGS_MAX) throw invalidArgument('tags', tags.length, `at most ${TAGS_MAX} tags`);
   return tags;
 }
 
@@ -155,7 +157,7 @@ function readCodec(codec: NamespaceOptions<unknown>['codec']): ValueCoderOptions
   );
 }
 
-/** An option that is false, true, or an object with details. Returns null, or the details. */
+/** Reads an option that is false, true, or an object. Returns null for false, and otherwise the object. */
 function readSwitch(
   name: string,
   given: unknown,
@@ -177,6 +179,6 @@ function parseSize(name: string, given: unknown): number {
   throw invalidArgument(
     name,
     given,
-    "bytes as an integer, or an integer with a unit such as '512kb', '64mb', '1gb'",
+    "an integer number of bytes, or a size such as '512kb', '64mb' or '1gb'",
   );
 }

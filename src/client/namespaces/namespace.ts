@@ -7,26 +7,32 @@ import type { Updater } from '../coordination/transaction.js';
 import type { Applied, Entry, IncrementOptions, Written } from '../keys/key-client.js';
 import type { Watch } from '../watch/key-watch.js';
 
-/** A key inside a namespace. The cluster has it as `NAME:KEY`. */
+/** A key within a namespace. It is stored as `NAME:KEY`. */
 export type NamespaceKey = string | number;
 
-/** Bytes as an integer, or `'512kb'`, `'64mb'`, `'1gb'` (powers of 1,024). */
+/** An integer number of bytes, or a string such as `'512kb'`, `'64mb'` or `'1gb'` (powers of 1,024). */
 export type Size = number | `${number}${'kb' | 'mb' | 'gb'}`;
 
 /**
- * `structured` keeps dates, maps, sets, bigints, bytes and cycles. `json` can be read by any client. `msgpack` is compact, and keeps
- * dates and bytes. `bytes` takes a `Uint8Array` as it is. Each refuses a value that it would not return as it was.
+ * `structured` is the client's default encoding, and supports dates, maps, sets, bigints, bytes and cycles. `json` is
+ * readable by any client. `msgpack` is compact, and supports dates and bytes. `bytes` stores a `Uint8Array` unchanged.
+ * Each codec rejects values that it couldn't return unchanged.
  */
 export type CodecName = 'structured' | 'json' | 'msgpack' | 'bytes';
 
 export interface Codec<T> {
-  /** Stored with each value. Values with another name count as missing, so change it when the format changes. */
+  /**
+   * Stored with each value. Values written under another name are unreadable (see `onUnreadable`), so change the name
+   * when the format changes.
+   */
   readonly name: string;
   encode(value: T): Uint8Array;
   decode(bytes: Uint8Array): T;
 }
 
-/** The part of Standard Schema (standardschema.dev) that is used. Schemas of Zod, Valibot and ArkType fit. */
+/**
+ * The part of Standard Schema (standardschema.dev) that the SDK uses. Zod, Valibot and ArkType schemas implement it.
+ */
 export interface StandardSchema<T> {
   readonly '~standard': {
     readonly validate: (value: unknown) => SchemaResult<T> | Promise<SchemaResult<T>>;
@@ -42,69 +48,91 @@ type SchemaResult<T> =
       }[];
     };
 
-/** How long a value lives. A call's options replace those of its namespace. */
+/** How long a value lives. A call's options override the namespace's options. */
 export interface LifetimeOptions {
-  /** How long the value is fresh. Default: for ever. */
+  /** How long the value is fresh. Default: forever. */
   readonly ttl?: Duration;
-  /** Each `ttl` is shortened by a random part of up to this, from 0 (default) to 1, so that keys don't end together. */
+  /**
+   * Shortens each `ttl` by a random fraction up to this value, from 0 (default) to 1, so that keys don't all expire
+   * together.
+   */
   readonly jitter?: number;
-  /** For this long after the `ttl`, `getOrLoad` returns the old value at once, and loads the new one in the background. */
+  /** For this long after the `ttl`, `getOrLoad` returns the old value immediately and reloads it in the background. */
   readonly staleWhileRevalidate?: Duration;
   /** For this long after the `ttl`, `getOrLoad` returns the old value if the loader fails. */
   readonly staleIfError?: Duration;
-  /** `invalidateTag` with any of these invalidates the value. At most 16. Where users have rights by prefix, a tag begins with the user's. */
+  /**
+   * Up to 16 tags. Calling `invalidateTag` with any of them invalidates the value. If your user is limited to a key
+   * prefix, start each tag with that prefix.
+   */
   readonly tags?: readonly string[];
 }
 
 export interface StalenessOptions {
-  /** How old an answer of the near cache may be. Default 1 s. With 0 the cluster is asked. */
+  /** The maximum age of a value from the near cache. Default 1 s. With 0, every read goes to the cluster. */
   readonly maxStale?: Duration;
   /**
-   * What a read does when the cluster does not answer. `throw` (default) rejects. `miss` acts as if the key were missing, so
-   * `getOrLoad` calls its loader. `stale` first tries any replica, and then the near cache, whatever the age of their copies is.
+   * What a read does when the cluster doesn't respond. `throw` (default) rejects. `miss` treats the key as missing, so
+   * `getOrLoad` calls its loader. `stale` tries any replica and then the near cache, and accepts a value of any age.
    */
   readonly onUnavailable?: 'throw' | 'miss' | 'stale';
 }
 
 export interface LoaderOptions {
-  /** After this time the loader's signal fires, and it counts as failed. Default 10 s. */
+  /** After this time, the loader's signal fires and the load fails. Default 10 s. */
   readonly loadTimeout?: Duration;
-  /** How long to wait for loaders of other processes. Default: long enough to outlast one that dies, and one that follows it. */
+  /**
+   * How long to wait for another process's loader. Default: 2 * (`loadTimeout` + 2 s), enough for one crashed loader
+   * and its successor.
+   */
   readonly wait?: Duration;
-  /** A hit within this time before the end of the `ttl` loads the value again in the background. */
+  /** A hit within this time before the `ttl` ends reloads the value in the background. */
   readonly refreshAhead?: Duration;
-  /** How long it is remembered that a loader returned undefined or null. By default undefined is not, and null like any value. */
+  /**
+   * How long to cache a loader's undefined or null result. By default, undefined isn't cached, and null is cached like
+   * any value.
+   */
   readonly negativeTtl?: Duration;
 }
 
 export interface NamespaceOptions<T> extends LifetimeOptions, StalenessOptions, LoaderOptions {
   /** Default `structured`. */
   readonly codec?: CodecName | Codec<T>;
-  /** Checks values that are written, and those that are read. It must accept its own output. */
+  /** Validates values on every write and read. The schema must accept its own output. */
   readonly schema?: StandardSchema<T>;
   /**
    * What a read does with a stored value that the codec or schema rejects. `throw` (default) rejects with WRONG_TYPE. `miss` treats
    * the key as missing, so `getOrLoad` overwrites the value. Both emit the `unreadable` event.
    */
   readonly onUnreadable?: 'throw' | 'miss';
-  /** Values that are larger once encoded are compressed. Default: none are. */
+  /** Compresses values whose encoded size exceeds this. Default: no compression. */
   readonly compressOver?: Size;
-  /** Keeps values that were read in this process, up to 32 MiB or `bytesMax`. Values of plain objects and arrays are frozen. */
+  /**
+   * Caches values in this process, up to `bytesMax` (default 32 MiB). Plain objects and arrays are returned frozen.
+   * Default false.
+   */
   readonly near?: boolean | { readonly bytesMax: Size };
-  /** After `failures` loaders (default 5) have failed in a row, none is called for `pause` (default 10 s). Default: off. */
+  /**
+   * After `failures` (default 5) consecutive loader failures, no loader is called for `pause` (default 10 s). Default
+   * false.
+   */
   readonly loaderBreaker?: boolean | { readonly failures?: number; readonly pause?: Duration };
 }
 
 export interface GetOptions extends CallOptions, StalenessOptions {}
 export interface SetOptions extends CallOptions, LifetimeOptions {}
-/** `deadline` and `signal` end this caller's wait, also for a loader. The load itself goes on, since others may share it. */
+/**
+ * `deadline` and `signal` only stop this caller from waiting. The load continues, because other callers may share it.
+ */
 export interface LoadOptions extends GetOptions, SetOptions, LoaderOptions {}
 
 export interface LoaderContext<T> {
   readonly key: string;
   /** Fires at the `loadTimeout`, and when the client is closed. */
   readonly signal: PlatformSignal;
-  /** The fencing token of the lease: higher for each load of this key. 0 if the cluster could not give a lease. */
+  /**
+   * The lease's fencing token, which increases with each load of this key. It is 0 if the loader runs without a lease.
+   */
   readonly token: number;
   /** The value that is being replaced, if there is one. */
   readonly stale: T | undefined;
@@ -148,14 +176,14 @@ export interface NamespaceScanOptions extends CallOptions {
   readonly order?: 'key' | 'none';
 }
 
-/** Counts since the namespace was made, in this process. */
+/** Counters for this process, since the namespace was opened. */
 export interface NamespaceStats {
   /** Includes `nearHits` and `staleHits`. */
   readonly hits: number;
   readonly nearHits: number;
   readonly staleHits: number;
   readonly misses: number;
-  /** Calls of loaders, including those that failed. */
+  /** The number of loader calls, including failed ones. */
   readonly loads: number;
   readonly loadErrors: number;
   readonly nearEntries: number;

@@ -1,14 +1,15 @@
 /**
- * The copies of a namespace's values in this process (docs/decisions/0049-namespaces.md).
+ * In-process copies of a namespace's values (docs/decisions/0049-namespaces.md).
  *
- * The rule: a copy is returned only if it is known to have been the key's value at most `maxStale` ago. That is known of the moment
- * at which its read was sent. It is also known of the moment at which a probe of the watch was sent, if the watch ran without a gap
- * from before that read until the probe's answer, and told of no later change of the key or of its tags' markers.
+ * A copy is returned only if it is known to have been the key's value at most `maxStale` ago. It was current when its
+ * read was sent. It was also current when a watch probe was sent, provided that the watch ran without a gap from before
+ * the read until the probe's response, and reported no later change to the key or its tag markers.
  *
- * Probes are per shard. When a shard's keys change in a hand-over, its copies are removed, and no new copy relies on probes until
- * the client's shard map has caught up with the watch.
+ * Probes are per shard. When a hand-over changes a shard's keys, its copies are removed. No new copy relies on probes
+ * until the client's shard map has caught up with the watch.
  *
- * So nothing has to notice that a stream is lost or a node stands still: without answers to probes the copies grow too old.
+ * So the cache doesn't have to detect a lost stream or a stalled node. Without probe responses, the copies simply
+ * become too old.
  */
 import {
   encodeUtf8,
@@ -25,39 +26,42 @@ import { WatchStream, type WatchStreamOwner } from '../watch/watch-stream.js';
 import { NO_VALUE, type SharedValue } from './value-coder.js';
 import { MARKER_PREFIX, markerScopeOf } from '../keys/tags.js';
 
-/** Counted for each copy beside its encoded value and its keys. */
+/** The bytes counted for each copy in addition to its encoded value and its keys. */
 const COPY_BYTES = 256;
-/** Probes within `maxStale`, so that one may be late. */
+/** The number of probes per `maxStale`, so that one can be late. */
 const PROBES_PER_BOUND = 3;
 const PROBE_MS_MIN = 10;
-/** After this time without a read, only the watch's own few probes are sent. */
+/** After this time without a read, only the watch's own infrequent probes are sent. */
 const IDLE_MS = 30_000;
 const REWATCH_MS = 10_000;
-/** With more prefixes of tags than this, all markers are watched. */
+/** With more tag prefixes than this, all markers are watched. */
 const MARKER_SCOPES_MAX = 32;
 
 class WatchedShard {
-  /** The number of the watch that tells this shard's changes; 0 while none does. A gap removes the copies instead. */
+  /**
+   * Identifies the watch run that reports this shard's changes, or 0 if there is none. A gap removes the copies, and
+   * doesn't change this.
+   */
   run = 0;
-  /** The watch has told all changes that were acknowledged before this time. */
+  /** The watch has reported all changes that were acknowledged before this time. */
   completeAt: MonoMs = -Infinity;
   readonly copies = new Set<Copy>();
 
   constructor(readonly id: GroupId) {}
 }
 
-/** A value, or at first the read that is to bring it. */
+/** A cached value, or the pending read that will fetch it. */
 export class Copy {
   value = NO_VALUE;
-  /** The value's version; 0 until the read has brought the value. */
+  /** The value's version, or 0 while the read is pending. */
   version = 0;
-  /** The highest version of a change that concerns the key, as far as the watch told during the read. */
+  /** The highest version of a change to the key that the watch reported during the read. */
   changedVersion = 0;
   freshUntil: MonoMs = 0;
   bytes = 0;
   isUsed = false;
   readonly markers: string[] = [];
-  /** The shards of the key and of its markers, each with the `run` that it had before it was read. */
+  /** The shards of the key and its markers, each with the `run` that it had before it was read. */
   readonly sources: { readonly shard: WatchedShard; readonly run: number }[] = [];
 
   constructor(
@@ -87,13 +91,13 @@ export interface NearCacheOptions {
   readonly namespace: string;
   readonly prefix: string;
   readonly bytesMax: number;
-  /** The bound that most reads ask for. */
+  /** The staleness bound that most reads use. */
   readonly maxStaleMs: number;
 }
 
 export class NearCache implements WatchStreamOwner {
   bytes = 0;
-  /** The oldest first. */
+  /** Oldest first. */
   private readonly copies = new Map<string, Copy>();
   private readonly reads = new Map<string, Copy>();
   private readonly byMarker = new Map<string, Set<Copy>>();
@@ -118,7 +122,7 @@ export class NearCache implements WatchStreamOwner {
     return this.copies.size;
   }
 
-  /** The key's copy if it is no older than `maxStaleMs`, and stays fresh for more than `freshMs`. */
+  /** Returns the key's copy if it is no older than `maxStaleMs` and stays fresh for more than `freshMs`. */
   find(key: string, maxStaleMs: number, freshMs: number): Copy | undefined {
     const copy = this.copies.get(key);
     if (copy === undefined) return undefined;
@@ -128,7 +132,7 @@ export class NearCache implements WatchStreamOwner {
     return copy;
   }
 
-  /** To be called before the key is read, and followed by `endRead`. Returns null if the result will not be kept. */
+  /** Call this before reading the key, and `endRead` afterward. Returns null if the result won't be cached. */
   beginRead(key: string, fullKey: Uint8Array): Copy | null {
     const { dispatcher, clock } = this.deps;
     if (this.isClosed || this.reads.has(key) || !dispatcher.routes.isKnown) return null;
@@ -141,13 +145,13 @@ export class NearCache implements WatchStreamOwner {
     return copy;
   }
 
-  /** To be called before a marker of the value's tags is read. */
+  /** Call this before reading one of the value's tag markers. */
   addMarker(copy: Copy, marker: string): void {
     if (this.reads.get(copy.key) !== copy) return;
     copy.markers.push(marker);
     this.addSource(copy, this.shardOf(this.deps.dispatcher.routes.shardOfKey(encodeUtf8(marker))));
     this.byMarker.set(marker, (this.byMarker.get(marker) ?? new Set<Copy>()).add(copy));
-    // Only now, and only this scope: a user needs no right to read other markers.
+    // Watch this scope only when it is first needed, so that the user doesn't need permission to read other markers.
     if (this.markerScopes.some((scope) => marker.startsWith(scope))) return;
     this.markerScopes.push(markerScopeOf(marker, this.options.prefix));
     if (this.markerScopes.length > MARKER_SCOPES_MAX) this.markerScopes = [MARKER_PREFIX];
@@ -176,7 +180,7 @@ export class NearCache implements WatchStreamOwner {
     this.copies.set(key, copy);
   }
 
-  /** This process changes the key. A read that is under way is not kept either. */
+  /** Called when this process changes the key. The result of a read in flight isn't cached either. */
   drop(key: string): void {
     this.remove(this.copies.get(key));
     this.remove(this.reads.get(key));
@@ -238,7 +242,7 @@ export class NearCache implements WatchStreamOwner {
     copy.dependOn(shard, this.deps.dispatcher.routes.version >= this.epoch ? shard.run : 0);
   }
 
-  /** A value shows all changes of its key up to its own version. */
+  /** A value already reflects all changes to its key up to its own version. */
   private onChange(copy: Copy | undefined, version: number): void {
     if (copy === undefined) return;
     if (copy.version === 0) copy.changedVersion = Math.max(copy.changedVersion, version);
@@ -259,10 +263,13 @@ export class NearCache implements WatchStreamOwner {
     }
   }
 
-  /** The oldest copies go, but one that had a hit gets a second chance. So a hit only has to set a flag. */
+  /**
+   * Evicts the oldest copies, but gives a second chance to a copy that had a hit. That way, a hit only has to set a
+   * flag.
+   */
   private evict(): void {
     if (this.bytes <= this.options.bytesMax) return;
-    // Some more than needed: finding the beginning of a Map takes longer with each deletion there.
+    // Evict a little extra, because finding a Map's first entry gets slower with each deletion at the front.
     const bytesLeft = 0.95 * this.options.bytesMax;
     for (const copy of this.copies.values()) {
       if (this.bytes <= bytesLeft) return;

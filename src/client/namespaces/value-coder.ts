@@ -15,11 +15,11 @@ export const LOADING: StoredEntry = { ...STORED_ENTRY.create(), kind: EntryKind.
 export interface ValueCoderOptions {
   readonly codec: CodecName | Codec<unknown>;
   readonly schema: StandardSchema<unknown> | null;
-  /** Infinity: nothing is compressed. */
+  /** Infinity if compression is off. */
   readonly compressOverBytes: number;
 }
 
-/** The library changes half of a surrogate pair, and drops a byte order mark. */
+/** The library alters lone surrogates, and drops a byte order mark. */
 const LOST_IN_MSGPACK = /^\ufeff|\p{Surrogate}/u;
 
 const JSON_FORMAT: ValueFormat = {
@@ -29,7 +29,7 @@ const JSON_FORMAT: ValueFormat = {
 
 const BYTES_FORMAT: ValueFormat = {
   encode: (value) => {
-    if (!isBytes(value)) throw new TypeError('the value is no Uint8Array');
+    if (!isBytes(value)) throw new TypeError('the value is not a Uint8Array');
     return new Uint8Array(value);
   },
   decode: (bytes) => new Uint8Array(bytes),
@@ -52,7 +52,7 @@ export class ValueCoder {
     return this.options.schema !== null;
   }
 
-  /** Returns what the schema makes of the value. Rejects with INVALID_ARGUMENT. */
+  /** Returns the schema's output for the value. Rejects with INVALID_ARGUMENT. */
   async validate(value: unknown): Promise<unknown> {
     const { schema } = this.options;
     if (schema === null) return value;
@@ -62,7 +62,7 @@ export class ValueCoder {
       const names = path.map((part) => String(typeof part === 'object' ? part.key : part));
       return names.length === 0 ? message : `${names.join('.')}: ${message}`;
     });
-    throw new QuorateError('INVALID_ARGUMENT', `value: it does not fit the schema (${issues.join('; ')})`, {
+    throw new QuorateError('INVALID_ARGUMENT', `value: does not match the schema (${issues.join('; ')})`, {
       argument: 'value',
     });
   }
@@ -73,7 +73,7 @@ export class ValueCoder {
     try {
       coded = this.name === 'structured' ? encodeByType(this.formats, value) : this.encodeWithFormat(value);
     } catch (cause) {
-      const message = `value: the codec '${this.name}' can not store it: ${messageOf(cause)}`;
+      const message = `value: the codec '${this.name}' can't store it: ${messageOf(cause)}`;
       throw new QuorateError('INVALID_ARGUMENT', message, { argument: 'value' }, { cause });
     }
     const { payload } = coded;
@@ -131,21 +131,21 @@ function isMsgpackLeaf(value: unknown): boolean {
 }
 
 /**
- * Returns the value if it consists of arrays, plain objects and such leaves. JSON and MessagePack would quietly turn anything else
- * into something different. A property that is undefined is left out, and reads the same afterwards.
+ * Returns the value if it consists only of arrays, plain objects and supported leaves. JSON and MessagePack would
+ * silently change anything else. An undefined property is dropped, but still reads as undefined.
  */
 function checked(value: unknown, isLeaf: (value: unknown) => boolean, path = 'value', depth = 0): unknown {
   if (isLeaf(value)) return value;
-  if (depth > 100) throw new TypeError('it contains itself, or is nested more than 100 deep');
+  if (depth > 100) throw new TypeError('the value is circular, or is nested more than 100 levels deep');
   const isList = Array.isArray(value);
   if (!isList && !isPlainObject(value)) {
     throw new TypeError(
-      `${path} (${kindOf(value)}) would not come back as it is; the codec 'structured' keeps more`,
+      `${path} (${kindOf(value)}) would not read back unchanged; the codec 'structured' supports more types`,
     );
   }
   for (const [name, part] of isList ? value.entries() : Object.entries(value)) {
     if (isLeaf === isMsgpackLeaf && (name === '__proto__' || !isLeaf(name)))
-      throw new TypeError(`${path} has a property name that would not come back as it is`);
+      throw new TypeError(`${path} has a property name that would not read back unchanged`);
     if (!isLeaf(part) && (isList || part !== undefined)) checked(part, isLeaf, `${path}.${name}`, depth + 1);
   }
   return value;
@@ -156,9 +156,12 @@ function kindOf(value: unknown): string {
   return typeof value === 'object' && value !== null ? (value.constructor?.name ?? 'object') : typeof value;
 }
 
-/** A value that several callers may get. No caller can change what another one sees. */
+/** A value that several callers may receive. No caller can change what another caller sees. */
 export class SharedValue {
-  /** The value while it may be handed out: forever if it is immutable, and otherwise to the first caller. */
+  /**
+   * The value, as long as it can be handed out. An immutable value goes to every caller, and a mutable one only to the
+   * first.
+   */
   private original: Promise<unknown> | null;
   /** Null if the value is immutable. */
   private decode: (() => Promise<unknown>) | null;
@@ -172,14 +175,14 @@ export class SharedValue {
     this.decode = isPrimitive(value) ? null : decode;
   }
 
-  /** A value that is the caller's own, or deeply frozen. An immutable one allocates nothing. */
+  /** Returns a private copy, or a deeply frozen value. For an immutable value, this allocates nothing. */
   take(): Promise<unknown> {
     const { original, decode } = this;
     if (decode !== null) this.original = this.value = null;
     return original ?? (decode as () => Promise<unknown>)();
   }
 
-  /** Lets all callers have the same object, if it can be made immutable. Call it before the first `take`. */
+  /** Freezes the value if possible, so that all callers can share one object. Call it before the first `take`. */
   freezeIfPossible(): void {
     const parts = new Set<unknown>([this.value]);
     for (const part of parts) {

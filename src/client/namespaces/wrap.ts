@@ -1,6 +1,6 @@
 /**
- * `wrap`: the same object with a cache in front of it. Reading methods become `getOrLoad`, with a key made of the method's name and
- * its arguments. Writing methods go through to the object, and then invalidate what they have changed.
+ * `wrap`: a proxy that puts a cache in front of an object. Read methods go through `getOrLoad`, with a key built from
+ * the method's name and arguments. Write methods call the object, and then invalidate the results that they changed.
  */
 import { QuorateError } from '../../base/index.js';
 import { messageOf } from '../client-events.js';
@@ -18,8 +18,9 @@ type ArgumentsOf<Method> = Method extends (...args: infer Args) => unknown ? Arg
 
 export interface CachedMethod<Args extends unknown[]> extends Omit<LoadOptions, 'tags' | 'signal'> {
   /**
-   * The key of a call. By default it is made of all arguments, which must be plain data, and are copied. With this
-   * option they are not: leave them unchanged afterwards, because the method may be called later.
+   * Builds a call's cache key. By default, the key is built from all arguments, which must be plain data and are
+   * copied. With this option the arguments aren't copied, so don't modify them afterward, because the method may be
+   * called later.
    */
   readonly key?: (...args: Args) => string | number;
   readonly tags?: readonly string[] | ((...args: Args) => readonly string[]);
@@ -27,19 +28,22 @@ export interface CachedMethod<Args extends unknown[]> extends Omit<LoadOptions, 
 
 export interface WritingMethod<Store, Args extends unknown[]> {
   /**
-   * The cached methods whose results a call changes. For each: a function from this call's arguments to those of the call that
-   * is changed, or `'all'`, as for lists. A list of names stands for `'all'` of each.
+   * The cached methods whose results this method changes. Map each name to a function that turns this call's arguments
+   * into the affected call's arguments, or to `'all'` to invalidate all of its results. An array of names means `'all'`
+   * for each.
    */
   readonly invalidates:
     | readonly MethodName<Store>[]
     | { readonly [Name in MethodName<Store>]?: 'all' | ((...args: Args) => ArgumentsOf<Store[Name]>) };
-  /** Further tags to invalidate. */
+  /** Additional tags to invalidate. */
   readonly invalidatesTags?: (...args: Args) => readonly string[];
-  /** Loads the single calls of `invalidates` again before the method returns, so that the next reader finds them. */
+  /**
+   * Reloads the individual results that `invalidates` names before the method returns, so that the next read is a hit.
+   */
   readonly writeThrough?: boolean;
 }
 
-/** Only methods that return promises can be named. All other members are those of the object. */
+/** Only methods that return promises can be listed. All other members pass through to the object. */
 export type WrappedMethods<Store> = {
   readonly [Name in MethodName<Store>]?:
     | CachedMethod<ArgumentsOf<Store[Name]>>
@@ -47,7 +51,7 @@ export type WrappedMethods<Store> = {
 };
 
 export interface WrapOptions extends Omit<NamespaceOptions<unknown>, 'schema'> {
-  /** The namespace of the results. Default `wrapped`. Objects that have methods of the same name need one each. */
+  /** The namespace for the results. Default `wrapped`. Objects that share a method name need different namespaces. */
   readonly name?: string;
 }
 
@@ -57,7 +61,7 @@ type Target = readonly [name: string, argumentsOf: 'all' | ((...args: unknown[])
 const CACHED_OPTIONS = [...LOAD_OPTIONS.filter((name) => name !== 'signal'), 'key'];
 
 export class Wrappers {
-  /** By namespace and method, the object whose results are stored there. */
+  /** The object that owns the cached results, by namespace and method. */
   private readonly owners = new WeakMap<Namespace<unknown>, Map<string, object>>();
 
   constructor(private readonly namespaces: Namespaces) {}
@@ -75,7 +79,11 @@ export class Wrappers {
     const owners = this.owners.get(namespace) ?? new Map<string, object>();
     const taken = [...wrapper.cached.keys()].find((method) => (owners.get(method) ?? store) !== store);
     if (taken !== undefined)
-      throw invalidArgument('name', name, `another one: it has the results of another object's ${taken}()`);
+      throw invalidArgument(
+        'name',
+        name,
+        `a different name, because this namespace already caches another object's ${taken}()`,
+      );
     for (const method of wrapper.cached.keys()) owners.set(method, store);
     this.owners.set(namespace, owners);
     return wrapper.proxy() as Store;
@@ -104,7 +112,10 @@ class Wrapper {
     for (const [name, options] of writers) this.addWriter(name, options);
   }
 
-  /** Other methods run on the object itself, so that its private fields work. The object may be frozen, so it is not the target. */
+  /**
+   * Other methods run on the object itself, so that its private fields work. The object isn't the proxy's target,
+   * because it may be frozen.
+   */
   proxy(): object {
     const { store, methods } = this;
     return new Proxy(Object.create(store) as object, {
@@ -125,10 +136,11 @@ class Wrapper {
     this.cached.set(name, options);
     this.methods.set(name, async (...args) => {
       const own = typeof tags === 'function' ? tags(...args) : tags;
-      // Always with the method's tag: a writer in another process may invalidate all its results.
+      // Always add the method's tag, because a writer in another process may invalidate all of the method's results.
       const all = [...own, this.tagOf(name)];
       const cacheKey = this.keyOf(name, args);
-      // The loader runs later. By then the caller may have changed an argument, and the result would be that of another key.
+      // The loader runs later. If the caller changed an argument in the meantime, the result would belong to a
+      // different key.
       const loadArgs = key === undefined ? args.map(copyOf) : args;
       return this.namespace.getOrLoad(cacheKey, () => this.call(name, loadArgs), { ...rest, tags: all });
     });
@@ -141,7 +153,7 @@ class Wrapper {
     const isThrough = readFlag(`${name}.writeThrough`, options.writeThrough, false);
     const targets = this.readTargets(name, invalidates);
     this.methods.set(name, async (...args) => {
-      // Before the write: if these functions throw, nothing has changed.
+      // Run these functions before the write, so that nothing has changed if they throw.
       const calls = targets.flatMap(([target, of]) =>
         of === 'all' ? [] : [this.callOf(target, of(...args))],
       );
@@ -155,15 +167,16 @@ class Wrapper {
           ...tags.map((tag) => this.namespaces.invalidateTag(tag)),
         ]);
       const result = await this.call(name, args).catch(async (error: unknown) => {
-        // A write that failed may have changed something all the same.
+        // A failed write may still have changed something.
         await invalidate().catch(() => undefined);
         throw error;
       });
       await invalidate().catch((cause: unknown) => {
-        const message = `${name}() has run, but the cache may still have results from before it: ${messageOf(cause)}`;
+        const message = `${name}() has run, but the cache may still hold older results: ${messageOf(cause)}`;
         throw new QuorateError('OUTCOME_UNKNOWN', message, {}, { cause });
       });
-      // Loaded, and not set to the written value: two writers could set their values in another order than the object got them.
+      // Reload instead of caching the written value, because two writers could update the cache in a different order
+      // than the object.
       if (isThrough)
         await Promise.allSettled(
           calls.map(({ target, args }) => (this.methods.get(target) as Method)(...args)),
@@ -184,7 +197,7 @@ class Wrapper {
         throw invalidArgument(
           what,
           target,
-          `any of the cached methods: ${[...this.cached.keys()].join(', ')}`,
+          `one of the cached methods (${[...this.cached.keys()].join(', ')})`,
         );
       if (argumentsOf !== 'all') checkFunction(`${what}.${target}`, argumentsOf);
     }
@@ -213,7 +226,10 @@ class Wrapper {
   }
 }
 
-/** Equal arguments have equal texts, whatever the order of their properties is. No braces: they would be a hash tag. */
+/**
+ * Equal arguments produce the same text, regardless of property order. The text has no braces, which would form a hash
+ * tag.
+ */
 function textOf(value: unknown): string {
   if (typeof value === 'string') return JSON.stringify(value).replace(/[%{}]/g, encodeURIComponent);
   if (typeof value === 'bigint') return `${value}n`;
@@ -229,7 +245,7 @@ function textOf(value: unknown): string {
     .join()})`;
 }
 
-/** Copies what `textOf` has accepted. */
+/** Copies a value that `textOf` has accepted. */
 function copyOf(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(copyOf);
   if (isDate(value)) return structuredClone(value);

@@ -1,8 +1,8 @@
 /**
- * A watch as the program sees it: events in a queue, for a `for await` loop.
+ * The public watch, which queues events for a `for await` loop.
  *
- * The queue is bounded. When it is full the stream is closed, and the next changes wait in the cluster. When the loop has taken
- * half of it, the stream is opened again where it had stopped.
+ * The queue is bounded. When it is full, the stream is closed and further changes wait in the cluster. Once the loop
+ * has consumed half of the queue, the stream resumes where it stopped.
  */
 /// <reference lib="esnext.disposable" preserve="true" />
 import { EMPTY_BYTES, QuorateError, toHex, type GroupId, type MonoMs } from '../../base/index.js';
@@ -26,10 +26,16 @@ import { decodeInForm, readForm, type ValueForm } from '../value-forms.js';
 import { WatchStream, type WatchStreamOwner } from './watch-stream.js';
 
 export interface WatchOptions {
-  /** Keys with this prefix, or with any of these. Without `prefix` and `key`: all keys. At most 64 of both together. */
+  /**
+   * Watches the keys that start with any of these prefixes. Without `prefix` and `key`, it watches all keys. At most 64
+   * prefixes and keys in total.
+   */
   readonly prefix?: Key | readonly Key[];
   readonly key?: Key | readonly Key[];
-  /** The `position` of an event or of a watch, `'oldest'` for the oldest changes that are kept since the keys last moved, or `'now'` (default). */
+  /**
+   * Where to start: `'now'` (default), the `position` of an earlier event or watch, or `'oldest'` for the oldest
+   * changes retained since the keys last moved between shards.
+   */
   readonly from?: string | undefined;
   /** Whether `set` events include the value. Default true. */
   readonly values?: boolean;
@@ -41,51 +47,59 @@ export interface WatchOptions {
 
 interface EventOfShard {
   readonly shard: number;
-  /** Grows with each change of the shard, and of a key that moves between shards. After `set` and `touched` it is the key's version. */
+  /**
+   * Increases with each change in the shard, and keeps increasing for a key that moves between shards. For `set` and
+   * `touched`, it is the key's version.
+   */
   readonly version: number;
-  /** A watch with this as its `from` goes on behind this event. It is computed when it is read. */
+  /** Pass this as `from` to resume after this event. It is computed on access. */
   readonly position: string;
 }
 
 export interface KeyEvent<T> extends EventOfShard {
-  /** Why the key changed. `touched`: only its time to live did. */
+  /** How the key changed. `touched` means that only its TTL changed. */
   readonly type: 'set' | 'touched' | 'deleted' | 'expired' | 'evicted';
   /**
-   * The event's name in Redis' keyspace notifications, such as `lpush` or `rename_to`. Writes of strings, deletions and
-   * expiries have none.
+   * The event's name in Redis keyspace notifications, such as `lpush` or `rename_to`. It isn't set for string writes,
+   * deletes or expirations.
    */
   readonly name?: string;
   readonly key: string;
   readonly keyBytes: Uint8Array;
   /**
-   * With the option `as`. It is undefined if the key has changed again, which a later event tells; if the value has more than
-   * 64 KiB or is a collection; if the key has moved to another shard since; and if it is not JSON although that was asked for.
+   * The new value. It is undefined with `values: false`, if the key has already changed again (a later event follows),
+   * if the key has since moved to another shard, or if the value is a collection, is larger than 64 KiB, or can't be
+   * decoded.
    */
   readonly value: T | undefined;
 }
 
 export interface ShardEvent extends EventOfShard {
   /**
-   * `cleared`: all keys of the shard were deleted. `resync`: changes of the shard are missing, so read what you need again.
-   * The watch goes on by itself, from `position`.
+   * `cleared` means that all keys in the shard were deleted. `resync` means that some of the shard's changes were
+   * missed, so reread the keys that you need. The watch continues automatically from `position`.
    */
   readonly type: 'cleared' | 'resync';
 }
 
 export type WatchEvent<T = unknown> = KeyEvent<T> | ShardEvent;
 
-/** The changes of keys, for one `for await` loop. Leaving the loop ends the watch. */
+/** A stream of key changes for one `for await` loop. Leaving the loop closes the watch. */
 export interface Watch<T = unknown> extends AsyncIterable<WatchEvent<T>> {
   /**
-   * Resolves once the watch has every change that was acknowledged before this call. The first time that means that it has
-   * begun in all shards: later changes will be told. Rejects with UNAVAILABLE at the deadline, while the watch goes on trying.
+   * Resolves once the watch has received every change that was acknowledged before this call. From then on, it is
+   * active on all shards and reports every later change. Rejects with UNAVAILABLE at the deadline, while the watch
+   * keeps trying.
    */
   ready(options?: CallOptions): Promise<void>;
-  /** Events that have come, and that the loop has not taken yet. */
+  /** The number of events that the loop hasn't consumed yet. */
   readonly pendingCount: number;
-  /** Where to go on behind the events that the loop has taken. Unlike theirs, it also moves while no event comes. */
+  /**
+   * Pass this as `from` to resume after the consumed events. Unlike an event's position, it also advances while no
+   * events arrive.
+   */
   readonly position: string;
-  /** Ends the loop, without the events that it has not taken. Closing the client does so, too. */
+  /** Ends the loop, and drops unconsumed events. Closing the client also closes its watches. */
   close(): void;
   /** Closes the watch at the end of a `using` block. */
   [Symbol.dispose](): void;
@@ -105,7 +119,7 @@ const INTERNAL_KEY = /^quorate:(tag|lease):/;
 /** The server gives this name to the write of a load lease. */
 const LEASE_EVENT = 'lease';
 
-/** Bytes of the queue, with `ITEM_BYTES` for each item beside its key and value. */
+/** The queue's size limit. Each item counts `ITEM_BYTES` in addition to its key and value. */
 const QUEUE_BYTES_MAX = 8 * 1024 * 1024;
 const ITEM_BYTES = 256;
 const FILTERS_MAX = 64;
@@ -135,16 +149,19 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
   /** The shard of each key that currently holds a load lease. The end of a lease isn't reported either. */
   private readonly leases = new Map<string, GroupId>();
   private taken = new WatchPosition();
-  /** The cluster that `taken` belongs to; empty while that is unknown. */
+  /** The cluster that `taken` belongs to, or empty while that is unknown. */
   private clusterId = '';
-  /** If the program gave a position: the shards that it has, and those that were told `resync` because it lacks them. */
+  /**
+   * Set if the application passed a position. It holds the shards in that position, and those already reported as
+   * `resync` because the position lacks them.
+   */
   private resumed: Set<GroupId> | null = null;
   private readonly announced = new Set<GroupId>();
   private completeAt: MonoMs = -Infinity;
 
-  /** Null while the watch lasts. */
+  /** Null while the watch is open. */
   private end: { readonly error?: unknown } | null = null;
-  /** Those that wait for the next change of this object. */
+  /** Callbacks that are waiting for this object's next change. */
   private waiting: (() => void)[] = [];
   private readonly stops: (() => void)[] = [];
 
@@ -162,7 +179,7 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     const keys = keysOf('key', options.key);
     const count = prefixes.length + keys.length;
     if (count === 0 || count > FILTERS_MAX)
-      throw invalidArgument('prefix and key', count, `1 to ${FILTERS_MAX} of them`);
+      throw invalidArgument('prefix and key', count, `1 to ${FILTERS_MAX} prefixes and keys in total`);
     this.form = readForm(options.as);
     this.showsInternalKeys = [...prefixes, ...keys].some((key) => textOf(key).startsWith('quorate:'));
     if (from !== 'now' && from !== 'oldest') {
@@ -202,8 +219,13 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     await waits.sleep(2, signal);
     this.stream?.probe([]);
     const late = (): Error => {
-      const why = this.isSuspended ? 'its events are not taken' : (this.stream ?? dispatcher).lastFailure;
-      return new QuorateError('UNAVAILABLE', `the watch is not ready within ${timeoutMs} ms (${why})`);
+      const why = this.isSuspended
+        ? 'its events are not being consumed'
+        : (this.stream ?? dispatcher).lastFailure;
+      return new QuorateError(
+        'UNAVAILABLE',
+        `the watch did not become ready within ${timeoutMs} ms (${why})`,
+      );
     };
     await waits.within(this.completeUpTo(calledAt), timeoutMs, late, signal);
   }
@@ -241,7 +263,8 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     this.resumed?.add(shard);
     if (resync) this.forgetLeases(shard);
     for (const event of events) if (this.isVisible(shard, event)) this.add(shard, event.position, event);
-    // A shard's first position overtakes the queue, so that each event's position has it. Its epoch must not overtake.
+    // A shard's first position skips the queue, so that every event's position includes it. Its epoch must not skip
+    // ahead.
     const isFirst = !this.announced.has(shard) && events.length === 0 && !hasMoved;
     this.announced.add(shard);
     if (resync || isUnknownStart) this.add(shard, position, 'resync');
@@ -260,7 +283,7 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     this.wake();
   }
 
-  /** The loop gets the error behind the events that came before it. */
+  /** The loop gets the error after the events that preceded it. */
   onFailure(error: QuorateError): void {
     this.end = { error };
     this.wake();
@@ -317,7 +340,7 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     return null;
   }
 
-  /** The positions of one cluster mean nothing in another. */
+  /** One cluster's positions are meaningless in another cluster. */
   private enterCluster(clusterId: string): void {
     if (clusterId !== this.clusterId) this.taken = new WatchPosition();
     this.clusterId = clusterId;
@@ -389,20 +412,20 @@ function bytesOf({ event }: Item): number {
 
 type Positions = ReadonlyMap<GroupId, PositionMessage>;
 
-/** After so many changes, and one more for each shard, they are folded into a new map. */
+/** After this many changes, plus one per shard, the changes are merged into a new map. */
 const CHANGES_MIN = 64;
 
 interface Change {
   readonly shard: GroupId;
-  /** Null: the shard has left the watch. */
+  /** Null if the shard has left the watch. */
   readonly position: PositionMessage | null;
   readonly before: Change | null;
   readonly count: number;
 }
 
 /**
- * Where a watch is: a position in each shard. Every event has one, so making the next one must be cheap. A `WatchPosition`
- * is therefore a change on top of an earlier one, and becomes text only when the program asks for it.
+ * A watch's position in each shard. Every event has one, so creating the next one must be cheap. A `WatchPosition` is
+ * therefore stored as a change to an earlier one, and is converted to text only on demand.
  */
 class WatchPosition {
   constructor(

@@ -1,9 +1,9 @@
 /**
- * Keeps one call of `Watch` open, at one node after the other, and hands on each shard's changes without a gap or a repeat
- * (docs/decisions/0048-watch.md).
+ * Keeps one `Watch` call open, moving between nodes as needed, and passes on each shard's changes without gaps or
+ * duplicates (docs/decisions/0048-watch.md).
  *
- * Every two seconds it sends a probe. A node that has said nothing of some shard by the next one may be cut off from the
- * others, and is left for the next node.
+ * It sends a probe every two seconds. If a node has reported nothing for some shard by the next probe, it may be
+ * partitioned from the others, so the stream moves to the next node.
  */
 import { QuorateError, type GroupId, type MonoMs } from '../../base/index.js';
 import {
@@ -21,7 +21,10 @@ import { backoffMs } from '../connections/backoff.js';
 const PROBE_MS = 2000;
 const REOPEN_MS_MIN = 50;
 const REOPEN_MS_MAX = 1000;
-/** The watch ends after more of these than there are nodes. A single one may be of a login that has just ended. */
+/**
+ * The watch fails once it has received more of these errors than there are nodes. A single one may come from a login
+ * that just expired.
+ */
 const FINAL_REASONS: readonly string[] = ['INVALID_ARGUMENT', 'PERMISSION_DENIED', 'UNAUTHENTICATED'];
 
 export interface WatchedKeys {
@@ -30,39 +33,45 @@ export interface WatchedKeys {
   readonly withValues: boolean;
   /** Default: only database 0. */
   readonly allDatabases?: boolean;
-  /** Where shards without a position begin. */
+  /** Whether shards without a position start at their oldest retained change, instead of now. */
   readonly fromOldest: boolean;
 }
 
 export interface WatchStreamOwner {
   /**
-   * `completeAt` is a time of this client's monotonic clock: with these changes the owner has all of the shard that were
-   * acknowledged before it. Null if the node didn't say.
+   * `completeAt` is a time on this client's monotonic clock. With these changes, the owner has all of the shard's
+   * changes that were acknowledged before that time. It is null if the node didn't report one.
    */
   onChanges(changes: ShardChangesMessage, completeAt: MonoMs | null): void;
-  /** The same for all watched keys, in whichever shard they are. */
+  /** Like `completeAt` in `onChanges`, but for all watched keys in all shards. */
   onComplete?(completeAt: MonoMs): void;
-  /** The stream has ended for good. */
+  /** The stream has failed permanently. */
   onFailure(error: QuorateError): void;
 }
 
 export class WatchStream {
-  /** What went wrong last, for error messages. */
-  lastFailure = 'no node has answered yet';
+  /** The most recent failure, for error messages. */
+  lastFailure = 'no node has responded yet';
   private stream: ClientStream | null = null;
   private cancelTimer: CancelTimer | null = null;
   private address = '';
   private turn: number;
-  /** Streams that were lost since the last response, and those of them that had one of `FINAL_REASONS`. */
+  /**
+   * The number of streams lost since the last response. `refusals` counts those that failed with one of
+   * `FINAL_REASONS`.
+   */
   private failures = 0;
   private refusals = 0;
-  /** The shards that were not heard of since the last regular probe. */
+  /** The shards that haven't reported since the last regular probe. */
   private silent = new Set<GroupId>();
-  /** The cluster of the positions, and the shards whose owner is yet to be told that the cluster was replaced. */
+  /**
+   * The cluster that the positions belong to. `lost` holds the shards for which the owner hasn't yet been notified of a
+   * cluster replacement.
+   */
   private clusterId = '';
   private lost = new Set<GroupId>();
 
-  /** `positions` says where to begin, and belongs to the stream from now on. */
+  /** `positions` is where to start. The stream takes ownership of the map. */
   constructor(
     private readonly deps: ClientDeps,
     private readonly watched: WatchedKeys,
@@ -72,7 +81,7 @@ export class WatchStream {
     this.turn = deps.entropy.u32();
   }
 
-  /** The shards that have watched keys; none while the shard map is unknown. */
+  /** The shards that have watched keys. Empty until the shard map arrives. */
   private get shards(): GroupId[] {
     const { routes } = this.deps.dispatcher;
     if (this.watched.prefixes.length > 0 || !routes.isKnown) return routes.shards.map(({ id }) => id);
@@ -84,7 +93,7 @@ export class WatchStream {
     return this.clusterId !== '' && this.clusterId !== this.deps.dispatcher.routes.clusterId;
   }
 
-  /** Begins, or goes on after `close`. `address`: by default that of the node which sent the shard map. */
+  /** Starts the stream, or resumes it after `close`. `address` defaults to the node that sent the shard map. */
   open(address = this.deps.dispatcher.mapAddress): void {
     if (this.deps.waits.isClosed) return;
     const addresses = this.deps.dispatcher.addresses();
@@ -110,15 +119,15 @@ export class WatchStream {
     this.probeRegularly();
   }
 
-  /** Asks for a `completeAt` of these shards; of all if the list is empty. Returns that time. */
+  /** Requests a `completeAt` for these shards, or for all shards if the list is empty. Returns that time. */
   probe(shards: readonly GroupId[]): MonoMs {
-    // The number is the time, so nothing has to be remembered. It must not be 0.
+    // The probe's number encodes the time, so nothing has to be stored. It must not be 0.
     const probe = Math.floor(this.deps.clock.monoMs()) + 1;
     this.stream?.write(WATCH_REQUEST.encode({ probe, probeShards: shards }));
     return probe - 1;
   }
 
-  /** The owner is not called any more, except for the other shards of a hand-over that it is being told of. */
+  /** The owner gets no more calls, except for the remaining shards of a hand-over that is being delivered. */
   close(): void {
     this.cancelTimer?.();
     this.cancelTimer = null;
@@ -132,7 +141,7 @@ export class WatchStream {
     this.cancelTimer = this.deps.waits.after(PROBE_MS, () => {
       const [shard] = this.silent;
       if (shard === undefined) return this.probeRegularly();
-      this.onLost({ code: 'UNAVAILABLE', message: `shard ${shard} did not answer within ${PROBE_MS} ms` });
+      this.onLost({ code: 'UNAVAILABLE', message: `shard ${shard} did not respond within ${PROBE_MS} ms` });
     });
   }
 
@@ -157,7 +166,7 @@ export class WatchStream {
       this.owner.onChanges(told, changes.probe === 0 ? null : changes.probe - 1);
     }
     if (response.probe === 0 || stream !== this.stream) return;
-    // The node may know of other shards than this client does.
+    // The node's list of shards may differ from this client's.
     this.silent.clear();
     this.owner.onComplete?.(response.probe - 1);
   }
