@@ -79,7 +79,7 @@ export class ClientEvents {
   /** Returns a function that removes the listener. Throws INVALID_ARGUMENT. */
   on<Name extends EventName>(name: Name, listener: (event: ClientEventMap[Name]) => void): () => void {
     if (!Object.hasOwn(LINES, name))
-      throw invalidArgument('event', name, `any of ${Object.keys(LINES).join(', ')}`);
+      throw invalidArgument('event', name, `one of ${Object.keys(LINES).join(', ')}`);
     checkFunction('listener', listener);
     const listeners = this.listeners.get(name) ?? new Set();
     this.listeners.set(name, listeners.add(listener));

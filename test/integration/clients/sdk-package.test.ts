@@ -167,7 +167,7 @@ describe('@quorate/client', () => {
 
   it('is imported, as its README shows', async () => {
     const [{ program = '', out = '' } = {}] = recipesOf('packages/client/README.md');
-    const text = program.replace("['127.0.0.1:7600']", "[process.env.ENDPOINT], deadline: '60s'");
+    const text = program.replace('127.0.0.1:7600', `${cluster?.endpoints[0]}?deadline=60s`);
     expect(out).not.toBe('');
     expect(await runFile(withClient, 'readme.mjs', text)).toEqual({ code: 0, out, err: '' });
   });

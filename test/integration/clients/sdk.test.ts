@@ -226,7 +226,7 @@ describe('a node that is killed under load', () => {
     const wrong = keys.filter((key, i) => values[i] !== tally.written.get(key));
     expect(wrong).toEqual([]);
     for (let counter = 0; counter < COUNTERS; counter++) {
-      const sum = Number(await cache.get(`counter:${counter}`, { as: 'string' }));
+      const sum = (await cache.get<number>(`counter:${counter}`)) ?? 0;
       const acked = tally.acked[counter] ?? 0;
       expect(sum).toBeGreaterThanOrEqual(acked);
       expect(sum).toBeLessThanOrEqual(acked + (tally.unknown[counter] ?? 0));

@@ -263,7 +263,7 @@ describe('explain', () => {
     );
     await cache.invalidateTag('a', { soft: true });
     expect(await out('explain rows:1')).toMatch(/^state +invalidated \(soft\) by tag a:/m);
-    expect(await run('get rows:1')).toEqual({ code: 0, out: '"row"', err: 'this value is stale\n' });
+    expect(await run('get rows:1')).toEqual({ code: 0, out: 'row', err: 'this value is stale\n' });
     await cache.invalidateTag('b');
     // This makes the marker anew.
     await cache.namespace('rows').set('{rows:1}', 'other', { tags: ['b'] });

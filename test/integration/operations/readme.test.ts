@@ -140,10 +140,10 @@ it('README.md works from top to bottom, and the cluster starts again after Ctrl-
 
 describe('the recipes of docs/guides/sdk.md', () => {
   const recipes = [
-    ...readFileSync('docs/guides/sdk.md', 'utf8').matchAll(/^### (.+)\n[^]*?^```js\n([^]*?)^```$/gm),
+    ...readFileSync('docs/guides/sdk.md', 'utf8').matchAll(/^#+ (.+)\n(?:(?!#).*\n)*?```js\n([^]*?)^```$/gm),
   ].map(([, title = '', program = '']) => [title, program] as const);
 
-  it('are all found', () => expect(recipes).toHaveLength(7));
+  it('are all found', () => expect(recipes).toHaveLength(11));
 
   it.for(recipes)('%s', async ([, program], context) => {
     if (missingFor(program) !== undefined)

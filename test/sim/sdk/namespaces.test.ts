@@ -151,14 +151,16 @@ describe('a namespace', () => {
       };
       for (const [name, value] of Object.entries(wrong))
         expect(() => cache.namespace('n', { [name]: value })).toThrow(`${name}: `);
-      expect(() => cache.namespace('n', { tll: 1 } as never)).toThrow('"tll" is not accepted');
+      expect(() => cache.namespace('n', { tll: 1 } as never)).toThrow(
+        /^options: expected one of .*, got "tll"$/,
+      );
       expect(() => cache.namespace('n', { ttl: '1s', refreshAhead: '1s' })).toThrow('refreshAhead');
       for (const name of ['', 'quorate', 'quorate:tag'])
         expect(() => cache.namespace(name)).toThrow('name: ');
 
       const rows = cache.namespace('rows', { ttl: '1m' });
       expect(cache.namespace('rows', { ttl: 60_000 })).toBe(rows);
-      expect(() => cache.namespace('rows', { ttl: '2m' })).toThrow('exists with other options');
+      expect(() => cache.namespace('rows', { ttl: '2m' })).toThrow('is already open with different options');
       for (const key of [null, NaN, {}, '\ud800'])
         await expect(rows.get(key as never)).rejects.toMatchObject(INVALID);
       await expect(rows.getOrLoad(1, 'loader' as never)).rejects.toMatchObject(INVALID);

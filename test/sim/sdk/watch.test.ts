@@ -298,7 +298,7 @@ test(
       );
     }
     world.killAllBut(1);
-    await expect(cache.watch().ready()).rejects.toThrow(/not ready within 5000 ms \(.+\)/);
+    await expect(cache.watch().ready()).rejects.toThrow(/did not become ready within 5000 ms \(.+\)/);
   }),
 );
 

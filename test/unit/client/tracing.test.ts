@@ -86,8 +86,10 @@ it('listeners hear of calls, reads and loads, and one that throws disturbs no ca
     const rows = cache.namespace('rows', { near: true });
     for (let i = 0; i < 3; i++) expect(await rows.getOrLoad(1, () => 1)).toBe(1);
     expect(heard).toEqual(['set true', 'rows miss', 'rows hit', 'rows near']);
-    expect(lines).toEqual([expect.stringMatching(/^quorate: a listener of load threw: .*broken listener/)]);
-    expect(() => cache.on('error' as never, () => undefined)).toThrow('event: "error" is not accepted');
+    expect(lines).toEqual([expect.stringMatching(/^quorate: the load listener threw: .*broken listener/)]);
+    expect(() => cache.on('error' as never, () => undefined)).toThrow(
+      /^event: expected one of .*, got "error"$/,
+    );
   });
 });
 

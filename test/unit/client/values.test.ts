@@ -63,7 +63,7 @@ describe('values', () => {
     ).catch((e: unknown) => e);
     expect(QuorateError.is(error)).toBe(true);
     expect(error).toMatchObject({ code: 'INVALID_ARGUMENT', details: { argument: 'value' } });
-    expect(String(error)).toContain('give a Uint8Array');
+    expect(String(error)).toContain('expected a Uint8Array');
   });
 
   it('are copies that keep no message alive', async () => {
@@ -107,7 +107,7 @@ describe('times to live', () => {
     ).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
     await expect(after(world, client.set('k', 'v', { ttl: 5, keepTtl: true }))).rejects.toMatchObject({
       code: 'INVALID_ARGUMENT',
-      message: 'options: "ttl with keepTtl" is not accepted; give only one of ttl, expireAt and keepTtl',
+      message: 'options: expected only one of ttl, expireAt and keepTtl, got "ttl with keepTtl"',
     });
   });
 });
@@ -162,7 +162,7 @@ describe('arguments', () => {
   it('no endpoint at all is answered with how many there must be', async () => {
     const outcome = new ClientWorld().connect({ endpoints: [] });
     await new Promise((resolve) => setImmediate(resolve));
-    expect(String(outcome.error)).toContain('endpoints: an empty array is not accepted; give at least one');
+    expect(String(outcome.error)).toMatch(/endpoints: expected at least one address.*, got an empty array/);
   });
 });
 
