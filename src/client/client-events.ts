@@ -55,7 +55,7 @@ const LINES: { readonly [Name in EventName]: ((event: ClientEventMap[Name]) => L
     `cluster ${clusterId} has replaced ${previousClusterId}`,
   ],
   unavailable: ({ error }) => ['warn', error.message],
-  available: ({ shard }) => ['info', `${shard < 0 ? 'the cluster' : `shard ${shard}`} answers again`],
+  available: ({ shard }) => ['info', `${shard < 0 ? 'the cluster' : `shard ${shard}`} is responding again`],
   call: null,
   read: null,
   load: ({ namespace, error }) => (error === undefined ? null : warning(namespace, 'a loader failed', error)),

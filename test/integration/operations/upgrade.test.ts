@@ -133,7 +133,7 @@ it(
     isOver = true;
     await Promise.all(counting);
     for (const { key, acknowledged, unknown } of counters) {
-      const sum = Number(await cache.get(key, { as: 'string' }));
+      const sum = (await cache.get<number>(key)) ?? 0;
       expect(sum).toBeGreaterThanOrEqual(acknowledged);
       expect(sum).toBeLessThanOrEqual(acknowledged + unknown);
     }

@@ -28,7 +28,7 @@ test.for([0, 1])(
       for (const machine of killed) world.cluster.start(machine);
       await world.sleep(6000);
       expect([away.size, await cache.get('a', { as: 'string' })]).toEqual([0, '1']);
-      expect(lines.join('\n')).toMatch(/does not answer[^]*answers again/);
+      expect(lines.join('\n')).toMatch(/isn't responding[^]*is responding again/);
       expect(lines.length).toBeLessThan(10);
     })(),
 );
@@ -50,7 +50,7 @@ test(
         keys.map((key) => [key, '1']),
         { deadline: '8s' },
       ),
-    ).rejects.toThrow('refused with OUT_OF_MEMORY');
+    ).rejects.toThrow('retrying after OUT_OF_MEMORY');
     expect(events).toEqual([]);
 
     // A loader's value is not worth waiting for memory.
@@ -144,7 +144,7 @@ test('a lazy client is there before its cluster, and its calls wait for it', asy
       code: 'DEADLINE_EXCEEDED',
       cause: { message: expect.stringContaining('the stream broke') },
     });
-    await expect(cache.get('k')).rejects.toThrow(/the cluster does not answer \(.*: .+\)/);
+    await expect(cache.get('k')).rejects.toThrow(/the cluster isn't responding \(.*: .+\)/);
     await expect(cache.clear({ locks: true })).rejects.toThrow('no cluster was found');
 
     for (const machine of killed) world.cluster.start(machine);
