@@ -104,7 +104,7 @@ it('the database refuses a holder of the lock after a later one has read the row
     const refusal = await database.update('teapot', { stock: 0 }, 1).catch((error) => error.message);
     process.stdout.write(refusal + ', ' + (await database.select('teapot')).stock, () => process.exit());`;
   const { out } = await new Running(spawn(process.execPath, ['--input-type=module', '-e', program])).ended;
-  expect(out).toBe('another process has the lock of teapot now, 3');
+  expect(out).toBe('another process now holds the lock on teapot, 3');
 });
 
 it('a shop with a fault of each kind is found out', async () => {

@@ -72,7 +72,7 @@ describe('get, set and del', () => {
     expect(await run('set a 1 --if-present')).toEqual({
       code: 1,
       out: '',
-      err: 'nothing was written: a is absent\n',
+      err: 'nothing was written: a does not exist\n',
     });
     const { version } = (await json('set a 1 --if-absent --ttl 1d')) as { version: number };
     expect(await json('set a 2 --if-absent')).toEqual({ key: 'a', applied: false, version });
