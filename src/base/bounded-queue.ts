@@ -1,6 +1,6 @@
 /**
- * A first-in, first-out queue with a limit, since every queue of a node is bounded. It grows by doubling, so that an
- * idle queue takes little memory. At the limit `push` refuses, which the caller turns into backpressure.
+ * A FIFO queue with a size limit, because every queue in a node must be bounded. It grows by doubling, so an idle queue
+ * uses little memory. When it is full, `push` fails, and the caller applies backpressure.
  */
 export class BoundedQueue<T> {
   private items: (T | undefined)[] = new Array<T | undefined>(16);
@@ -13,7 +13,7 @@ export class BoundedQueue<T> {
     return this.count;
   }
 
-  /** False, and nothing changed, when the queue is full. */
+  /** Returns false, without adding the item, if the queue is full. */
   push(item: T): boolean {
     if (this.count >= this.limit) return false;
     if (this.count === this.items.length) this.grow();

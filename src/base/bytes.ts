@@ -1,8 +1,8 @@
 /**
- * A growable writer and a bounds-checked reader of bytes, big-endian, over plain `Uint8Array`s.
+ * A growable byte writer and a bounds-checked byte reader. Both are big-endian and work on plain `Uint8Array`s.
  *
- * The writer is meant to be reused (`reset`), so that hot paths allocate nothing for each command. The reader never
- * reads past its end: it throws `ShortBytesError`, which decoders turn into "malformed".
+ * Reuse a writer with `reset`, so that hot paths don't allocate per command. The reader never reads past its end. It
+ * throws `ShortBytesError` instead, which decoders report as malformed input.
  */
 
 export class ShortBytesError extends Error {
@@ -11,7 +11,7 @@ export class ShortBytesError extends Error {
 
 export const EMPTY_BYTES = new Uint8Array(0);
 
-/** Up to this length bytes are copied in a loop: `set(subarray)` allocates a view, which costs more. */
+/** Up to this length, a loop copies faster than `set(subarray)`, which has to allocate a view. */
 const LOOP_COPY_MAX = 64;
 
 /** Copies `source[start, end)` to `target` at `at`. The two ranges must not overlap. */
@@ -42,19 +42,19 @@ export function copyInto(
   while (i < end) target[to++] = source[i++] as number;
 }
 
-/** A copy of `source[start, end)`. Not `slice`: Node's Buffer overrides that to share memory. */
+/** Returns a copy of `source[start, end)`. `slice` won't do, because Node's Buffer overrides it to share memory. */
 export function copyBytes(source: Uint8Array, start = 0, end = source.length): Uint8Array {
   const copy = new Uint8Array(end - start);
   copyInto(copy, 0, source, start, end);
   return copy;
 }
 
-/** A copy keeps its whole slab alive, so a slab is small. */
+/** Slabs are small, because a single live copy keeps its whole slab in memory. */
 const SLAB_BYTES = 4 * 1024;
 
 /**
- * Makes small copies that share their memory, since allocating a buffer costs as much as a small command. Use one for copies that
- * become garbage at about the same time.
+ * Allocates small copies from a shared buffer, because allocating a buffer costs as much as running a small command.
+ * Use one slab for copies that become garbage at about the same time.
  */
 export class Slab {
   private bytes = EMPTY_BYTES;
@@ -75,14 +75,14 @@ export class Slab {
   }
 }
 
-/** FNV-1a of `source[start, end)`: quick, but anyone can make bytes with the same hash. */
+/** The FNV-1a hash of `source[start, end)`. It is fast, but not collision-resistant. */
 export function hashBytes(source: Uint8Array, start = 0, end = source.length): number {
   let hash = 0x811c9dc5;
   for (let i = start; i < end; i++) hash = Math.imul(hash ^ (source[i] as number), 0x01000193);
   return hash;
 }
 
-/** After such a large field only small ones follow, which fit into this much more space. */
+/** A field this large is assumed to be followed only by small fields, which fit in this much extra space. */
 const LARGE_FIELD_BYTES = 256 * 1024;
 
 export class ByteWriter {
@@ -98,12 +98,12 @@ export class ByteWriter {
     this.length = 0;
   }
 
-  /** Makes room for `count` more bytes. */
+  /** Ensures capacity for `count` more bytes. */
   reserve(count: number): void {
     const needed = this.length + count;
     if (needed <= this.buffer.length) return;
     let capacity = this.buffer.length * 2;
-    // For one large field: new memory is filled with zeros, so twice as much would take twice the time.
+    // Don't double the buffer for one large field. New memory is zero-filled, so that would take twice as long.
     if (capacity < needed && count >= LARGE_FIELD_BYTES) capacity = needed + LARGE_FIELD_BYTES;
     while (capacity < needed) capacity *= 2;
     const grown = new Uint8Array(capacity);
@@ -192,7 +192,7 @@ export class ByteWriter {
     this.buffer[at + 1] = count;
   }
 
-  /** Overwrites four bytes at `position`, which must be written already. */
+  /** Overwrites the four bytes at `position`, which must have been written already. */
   putU32(position: number, value: number): void {
     const b = this.buffer;
     b[position] = value >>> 24;
@@ -255,13 +255,13 @@ export class ByteReader {
     return readU32(this.buffer, this.need(4));
   }
 
-  /** Throws `ShortBytesError` for a value above 2^53 - 1: such bytes are malformed here. */
+  /** Throws `ShortBytesError` for a value above 2^53 - 1, which counts as malformed. */
   u64(): number {
     const at = this.need(8);
     const high = readU32(this.buffer, at);
     if (high > 0x1fffff) throw new ShortBytesError(`integer above 2^53 at ${at}`);
     const low = readU32(this.buffer, at + 4);
-    // V8 would box the sum, however small, and then store every field that it reaches as a double.
+    // V8 would box even a small sum, and then store every field that the value is assigned to as a double.
     return high === 0 ? low : high * 4294967296 + low;
   }
 
@@ -271,7 +271,7 @@ export class ByteReader {
     return BigInt.asIntN(64, unsigned);
   }
 
-  /** As `i64`, but a number when it is a safe integer, so that most values create no BigInt. */
+  /** Like `i64`, but returns a number for a safe integer, so that most values don't allocate a BigInt. */
   safeI64(): number | bigint {
     const at = this.need(8);
     const high = readU32(this.buffer, at) | 0;
@@ -392,13 +392,13 @@ export function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
 }
 
 /**
- * A buffer that is reused for one result after the other. New memory costs many times as much as filling it, since it has to
- * be mapped first.
+ * A buffer that is reused for successive results. New memory has to be mapped first, which costs many times as much as
+ * filling it.
  */
 export class Scratch {
   private kept = new Uint8Array(0);
 
-  /** Larger results get a buffer of their own, which isn't kept. */
+  /** A result larger than `keptBytesMax` gets a separate buffer that isn't reused. */
   constructor(private readonly keptBytesMax: number) {}
 
   /** Returns `count` bytes, not zeroed, which are valid until the next call. */
@@ -409,12 +409,12 @@ export class Scratch {
   }
 }
 
-/** The caller has checked that the text consists of pairs of hexadecimal digits. */
+/** The caller must ensure that the text consists of pairs of hexadecimal digits. */
 export function fromHex(text: string): Uint8Array {
   return Uint8Array.from(text.match(/../g) ?? [], (pair) => Number.parseInt(pair, 16));
 }
 
-/** Unlike `instanceof`, this is also true for a Uint8Array or a Buffer of another realm, as Node's are under Jest. */
+/** Unlike `instanceof`, this also accepts a Uint8Array or Buffer from another realm, such as Node's own under Jest. */
 export function isBytes(value: unknown): value is Uint8Array {
   return (
     value instanceof Uint8Array ||

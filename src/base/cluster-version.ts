@@ -1,15 +1,15 @@
 /**
- * The cluster versions that this build knows (docs/decisions/0015-cluster-version.md). A cluster version decides what
- * logs, snapshots and frames may contain. A change of meaning raises the maximum by one, and the older behavior is
- * kept until the minimum is raised.
+ * The cluster versions that this build supports (docs/decisions/0015-cluster-version.md). The cluster version
+ * determines what logs, snapshots and frames may contain. Any change in their meaning raises the maximum by one, and
+ * the old behavior must be kept until the minimum is raised.
  */
 
-/** The first version of the current format. Lower ones were never released (docs/decisions/0087-format-3.md). */
+/** The first version of the current format. Earlier versions were never released (docs/decisions/0087-format-3.md). */
 export const FIRST_CLUSTER_VERSION = 7;
 
-/** The newest version. The upgrade test makes a newer build by raising it. */
+/** The newest supported version. The upgrade test raises it to create a newer build. */
 const CLUSTER_VERSION_MAX = 7;
-/** The oldest version with which this build can run. */
+/** The oldest supported version. */
 const CLUSTER_VERSION_MIN = FIRST_CLUSTER_VERSION;
 
 /** Both inclusive. */
@@ -24,12 +24,12 @@ export function knowsVersion(range: VersionRange, version: number): boolean {
   return range.min <= version && version <= range.max;
 }
 
-/** `1 to 2`, or `1` alone. */
+/** Formats a range as `1 to 2`, or as `1` if it has only one version. */
 export function describeVersions({ min, max }: VersionRange): string {
   return min === max ? String(min) : `${min} to ${max}`;
 }
 
-/** The `UnknownVersionError` that caused this error; null if there is none. */
+/** Returns the `UnknownVersionError` in this error's chain of causes, or null if there is none. */
 export function unknownVersionIn(error: unknown): UnknownVersionError | null {
   for (let cause = error; cause instanceof Error; cause = cause.cause) {
     if (cause instanceof UnknownVersionError) return cause;
@@ -37,20 +37,21 @@ export function unknownVersionIn(error: unknown): UnknownVersionError | null {
   return null;
 }
 
-/** Data was written with a cluster version that this build doesn't know. It isn't damaged, but must not be read. */
+/** Data was written with a cluster version that this build doesn't support. It isn't corrupt, but must not be read. */
 export class UnknownVersionError extends Error {
   override readonly name = 'UnknownVersionError';
   readonly code = 'UNSUPPORTED_VERSION';
 
   constructor(what: string, version: number, known: VersionRange) {
-    const next = version > known.max ? 'start a newer one' : 'upgrade through a build that knows both';
+    const next =
+      version > known.max ? 'run a newer build' : 'upgrade through a build that supports both versions';
     super(
-      `${what} is of cluster version ${version}, and this build knows ${describeVersions(known)}: ${next}`,
+      `${what} has cluster version ${version}, but this build supports ${describeVersions(known)}: ${next}`,
     );
   }
 }
 
-/** A snapshot has a format that only a newer build writes. It isn't damaged. */
+/** A snapshot was written in a newer format than this build supports. It isn't corrupt. */
 export class UnknownSnapshotFormat extends RangeError {
   constructor(format: number) {
     super(`snapshot: format version ${format} is unknown`);

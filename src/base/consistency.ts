@@ -1,25 +1,22 @@
-/**
- * What a caller asks of a read: how fresh its answer must be (docs/decisions/0007-reads.md). The numbers are those of the
- * public protocol.
- */
+/** Read consistency levels (docs/decisions/0007-reads.md). The numbers match the public gRPC API. */
 export const Consistency = {
-  /** The answer shows every write acknowledged before the read. The node's setting `reads` says what ensures it. */
+  /** The read sees every write acknowledged before it. The node's `reads` setting selects how that is ensured. */
   linearizable: 0,
-  /** As `linearizable`, under a lease of the leader where the setting allows leases. */
+  /** Like `linearizable`, but uses the leader's lease if the `reads` setting allows it. */
   lease: 1,
-  /** Any replica may answer, with what was there at most a given time ago. */
+  /** Any replica may serve the read, with data that is at most a given age. */
   stale: 2,
-  /** As `linearizable`, but any replica may answer: it asks the leader for an index. */
+  /** Like `linearizable`, but any replica may serve the read after getting a read index from the leader. */
   follower: 3,
-  /** As `linearizable`, and the leader asks a quorum whatever the setting says. */
+  /** Like `linearizable`, but the leader always contacts a quorum, regardless of the `reads` setting. */
   quorum: 4,
 } as const;
 export type Consistency = (typeof Consistency)[keyof typeof Consistency];
 
-/** Whether a replica that does not lead may answer. */
+/** Whether a follower may serve the read. */
 export function isForAnyReplica(consistency: Consistency): boolean {
   return consistency === Consistency.follower || consistency === Consistency.stale;
 }
 
-/** As the bound of a `stale` read: any age will do. A replica then answers by what it has applied, also without a leader. */
+/** The staleness bound that accepts any age. A replica then serves its applied state, even without a leader. */
 export const ANY_STALENESS_MS = 0xffff_ffff;

@@ -1,12 +1,15 @@
-/** The ids by which the lines of one request are found on all nodes (docs/decisions/0070-correlation-ids.md). They are W3C trace ids. */
+/**
+ * Correlation IDs identify one request's log lines across all nodes (docs/decisions/0070-correlation-ids.md). They are
+ * W3C trace IDs.
+ */
 import { Prng } from './prng.js';
 
-/** Later versions than 00 may have more fields. */
+/** Versions after 00 may have more fields. */
 const TRACE_PARENT =
   /^(?!ff)([0-9a-f]{2})-(?!0{32})([0-9a-f]{32})-(?!0{16})([0-9a-f]{16})-([0-9a-f]{2})(-|$)/;
 const CORRELATION_ID = Symbol('correlationId');
 
-/** A request whose id may be made only when it is asked for. */
+/** A request with a correlation ID, which may be generated lazily. */
 export interface Correlated {
   readonly correlationId: string;
 }
@@ -14,12 +17,12 @@ export interface Correlated {
 export class CorrelationIds {
   private readonly prng: Prng;
 
-  /** `nonce`: 16 hexadecimal digits that were drawn for this start of the node. */
+  /** `nonce` is 16 random hexadecimal digits, generated each time the node starts. */
   constructor(private readonly nonce: string) {
     this.prng = new Prng(parseInt(nonce.slice(0, 8), 16));
   }
 
-  /** The trace id of a valid `traceparent`, and else a new id. */
+  /** Returns the trace ID of `traceParent` if it is valid, and otherwise a new ID. */
   of(traceParent = ''): string {
     return parseTraceParent(traceParent)?.traceId ?? this.nonce + this.drawDigits() + this.drawDigits();
   }
@@ -29,7 +32,7 @@ export class CorrelationIds {
   }
 }
 
-/** Returns null if the text is not valid: the standard says to begin a new trace then. */
+/** Returns null for invalid text. The standard requires starting a new trace in that case. */
 export function parseTraceParent(
   text: string,
 ): { traceId: string; spanId: string; isSampled: boolean } | null {
@@ -39,17 +42,17 @@ export function parseTraceParent(
   return { traceId, spanId, isSampled: (parseInt(flags, 16) & 1) === 1 };
 }
 
-/** A `traceparent` that carries only this id: it names no real span, and asks for no sampling. */
+/** Builds a `traceparent` that carries only this ID. It has no real span and doesn't request sampling. */
 export function traceParentFor(correlationId: string): string {
   return `00-${correlationId}-0000000000000001-00`;
 }
 
-/** The request of a control call with its id. A copy by `...` keeps the id, and no encoding sees it. */
+/** Attaches the ID to a control call's request. The ID survives an object spread, and encoders ignore it. */
 export function withCorrelationId<T extends object>(request: T, id: string | undefined): T {
   return id === undefined ? request : { ...request, [CORRELATION_ID]: id };
 }
 
-/** Undefined for a call that a node makes by itself. */
+/** Returns undefined for a call that a node initiated itself. */
 export function correlationIdOf(request: object): string | undefined {
   return (request as { readonly [CORRELATION_ID]?: string })[CORRELATION_ID];
 }

@@ -1,6 +1,7 @@
 /**
- * The portable form of a collection, which every kind of copy uses (docs/decisions/0108-copies-of-collections.md). It is a
- * sequence of elements, each of which is a few byte strings. Numbers and stream ids are decimal text.
+ * The portable form of a collection, used whenever a collection is copied
+ * (docs/decisions/0108-copies-of-collections.md). It is a sequence of elements, each consisting of a few byte strings.
+ * Numbers and stream IDs are decimal text.
  *
  *   list: value        set: member        hash: field, value        zset: member, score
  *   stream, where a group comes before its consumers, and a consumer before its pending entries:
@@ -10,33 +11,33 @@
  *     "consumer", group, name, time last seen
  *     "pending", group, consumer, id, time of delivery, deliveries
  *
- * Elements travel in pieces of bounded size:
+ * Elements are transferred in pieces of bounded size:
  *
  *   piece:   u8 type | (length count | (length | bytes)…)…        length: u8 below 255, else u8 255 | u32
  */
 import { ByteReader, ByteWriter, decodeUtf8, encodeUtf8, ShortBytesError } from './bytes.js';
 
-/** As TYPE names them. A piece has its type's position in this list, counted from 1. */
+/** The names that TYPE returns. A piece stores its type as a 1-based index into this list. */
 export const COLLECTION_TYPES = ['list', 'hash', 'set', 'zset', 'stream'] as const;
 export type CollectionType = (typeof COLLECTION_TYPES)[number];
 
 export type Element = readonly Uint8Array[];
 
-/** Where a piece stands in its collection. */
+/** A piece's position in its collection. */
 export interface PiecePosition {
   readonly isFirst: boolean;
   readonly isLast: boolean;
 }
 
-/** What a write says about its value (`piece_kinds` in proto/quorate/v1/cache.proto). */
+/** Whether a write's value is a piece of a collection (`piece_kinds` in proto/quorate/v1/cache.proto). */
 export const PieceKind = { none: 0, last: 1, earlier: 2 } as const;
-/** The result of a piece whose staging key is gone, or has another version. The copy has to begin again. */
+/** The result of writing a piece when the staging key is missing or has a different version. The copy must restart. */
 export const STAGING_LOST = -1;
 
-/** Only a piece with a single element is larger. */
+/** A piece can exceed this size only if it has a single element. */
 const PIECE_BYTES_MAX = 128 * 1024;
 const PIECE_ELEMENTS_MAX = 4096;
-/** As many as a command has arguments, so every stream entry fits. */
+/** The same as the limit on a command's arguments, so that every stream entry fits. */
 export const ELEMENT_STRINGS_MAX = 256 * 1024;
 const LONG_LENGTH = 255;
 const SCORE_BYTES_MAX = 255;
@@ -49,9 +50,9 @@ export function bytesOfElement(element: Element): number {
   return element.reduce((sum, { length }) => sum + length, 0);
 }
 
-/** Cuts the elements of one collection into pieces. */
+/** Splits one collection's elements into pieces. */
 export class PieceWriter {
-  /** The elements in the unfinished piece. */
+  /** The number of elements in the current piece. */
   count = 0;
   private isFirst = true;
   private readonly w = new ByteWriter();
@@ -60,7 +61,7 @@ export class PieceWriter {
     this.w.u8(COLLECTION_TYPES.indexOf(type) + 1);
   }
 
-  /** Whether the element belongs in the unfinished piece. If not, call `take` before `add`. */
+  /** Whether the element fits in the current piece. If not, call `take` before `add`. */
   fits(element: Element): boolean {
     const bytes = this.w.length + 5 * (1 + element.length) + bytesOfElement(element);
     return this.count === 0 || (this.count < PIECE_ELEMENTS_MAX && bytes <= PIECE_BYTES_MAX);
@@ -75,7 +76,7 @@ export class PieceWriter {
     }
   }
 
-  /** Finishes the piece, and begins the next one. */
+  /** Finishes the current piece and starts the next one. */
   take(isLast: boolean): { value: Uint8Array; piece: PiecePosition } {
     const taken = { value: this.w.take(), piece: { isFirst: this.isFirst, isLast } };
     this.isFirst = false;
@@ -93,7 +94,7 @@ export class PieceWriter {
 /** @throws ShortBytesError */
 export function typeOfPiece(piece: Uint8Array): CollectionType {
   const type = COLLECTION_TYPES[(piece[0] ?? 0) - 1];
-  if (type === undefined) throw new ShortBytesError('a piece of an unknown type');
+  if (type === undefined) throw new ShortBytesError('unknown piece type');
   return type;
 }
 
@@ -109,14 +110,14 @@ export function* elementsOfPiece(piece: Uint8Array): Generator<Element> {
   };
   while (reader.remaining > 0) {
     const count = readLength();
-    if (count > ELEMENT_STRINGS_MAX) throw new ShortBytesError(`an element of ${count} strings`);
+    if (count > ELEMENT_STRINGS_MAX) throw new ShortBytesError(`too many strings in an element: ${count}`);
     const element: Uint8Array[] = [];
     while (element.length < count) element.push(reader.view(readLength()));
     yield element;
   }
 }
 
-/** What the piece adds to the length of its collection. In a stream only entries count. */
+/** How much the piece adds to its collection's length. For a stream, only entries count. */
 export function sizeOfPiece(piece: Uint8Array): number {
   const isStream = typeOfPiece(piece) === 'stream';
   let size = 0;
@@ -124,7 +125,7 @@ export function sizeOfPiece(piece: Uint8Array): number {
   return size;
 }
 
-/** A short string of an element, such as a number, as text. Empty if it is missing or too long for that. */
+/** Decodes one of an element's short strings, such as a number. Returns '' if the string is missing or too long. */
 export function wordOf(string: Uint8Array | undefined): string {
   return string === undefined || string.length > SCORE_BYTES_MAX ? '' : decodeUtf8(string);
 }
@@ -134,7 +135,7 @@ export function printScore(score: number): Uint8Array {
   return encodeUtf8(String(score).replace('Infinity', 'inf'));
 }
 
-/** NaN unless the string is a decimal number or an infinity. */
+/** Returns NaN unless the string is a decimal number or an infinity. */
 export function parseScore(string: Uint8Array | undefined): number {
   const text = wordOf(string);
   if (/^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i.test(text)) return Number(text);

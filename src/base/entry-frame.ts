@@ -16,10 +16,10 @@ export const ENTRY_HEADER_BYTES = 13;
  * This limit and the next one stay below the frame limit of the links between nodes.
  */
 export const ENCODED_COMMAND_BYTES_MAX = 70 * 1024 * 1024;
-/** The largest entry that a leader appends. It leaves room for the session and the headers around one command. */
+/** The largest entry that a leader appends. It allows for the largest command plus its session fields and headers. */
 export const APPENDED_ENTRY_BYTES_MAX = 72 * 1024 * 1024;
 
-/** Begins an entry in an empty writer; `finishEntry` fills in timestamp and count. */
+/** Starts an entry in an empty writer. `finishEntry` fills in the timestamp and count later. */
 export function beginEntry(w: ByteWriter): void {
   w.u8(ENTRY_VERSION);
   w.u64(0);
@@ -32,7 +32,7 @@ export function appendCommand(w: ByteWriter, command: Uint8Array, start: number,
   w.bytes(command, start, end);
 }
 
-/** Fills in timestamp and count of the entry in the writer. */
+/** Fills in the timestamp and count of the entry in the writer. */
 export function finishEntry(w: ByteWriter, timestampMs: number, count: number): void {
   const high = Math.floor(timestampMs / 4294967296);
   w.putU32(1, high);
@@ -40,7 +40,7 @@ export function finishEntry(w: ByteWriter, timestampMs: number, count: number): 
   w.putU32(9, count);
 }
 
-/** A copy of the entry that tells every replica how far the log clock is ahead of the wall clock. */
+/** Returns a copy of the entry that also records how far the log clock is ahead of the wall clock. */
 export function withWallClock(data: Uint8Array, aheadOfWallMs: number): Uint8Array {
   const w = new ByteWriter(data.length + 8);
   w.bytes(data);
@@ -55,7 +55,7 @@ export function stampEntry(data: Uint8Array, timestampMs: number): void {
   writeU32(data, 5, timestampMs - high * 4294967296);
 }
 
-/** The timestamp of an encoded entry; 0 for an empty one. */
+/** Returns an encoded entry's timestamp, or 0 for an empty entry. */
 export function entryStampMs(data: Uint8Array): number {
   return data.length < ENTRY_HEADER_BYTES ? 0 : readU32(data, 1) * 4294967296 + readU32(data, 5);
 }

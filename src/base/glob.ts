@@ -1,12 +1,12 @@
 /**
- * Matches bytes against Redis' glob patterns: `*`, `?`, `[a-z]`, `[^…]`, and a backslash before a byte that has no
- * special meaning. A class without a closing bracket ends with the pattern. In a class an escaped byte doesn't begin
- * a range.
+ * Matches bytes against Redis glob patterns: `*`, `?`, `[a-z]`, `[^…]`, and a backslash to escape the next byte. A
+ * character class without a closing bracket extends to the end of the pattern. In a class, an escaped byte doesn't
+ * start a range.
  *
- * Stars split a pattern into segments. The first and the last segment are compared in place, and each one between them
- * is found in a single pass over the text, without backtracking. A match therefore takes about one step per text byte
- * for every 32 elements of the longest segment, plus at most 256 steps per pattern byte. Callers that match many texts or
- * many patterns bound their work by `steps`, which depends only on the pattern and the texts.
+ * Stars split a pattern into segments. The first and last segments are compared in place. Each segment in between is
+ * found in a single pass over the text, without backtracking. A match therefore takes about one step per text byte for
+ * every 32 elements of the longest segment, plus at most 256 steps per pattern byte. Callers that match many texts or
+ * patterns limit their work with `steps`, which depends only on the pattern and the texts.
  */
 const STAR = 0x2a;
 const QUESTION = 0x3f;
@@ -18,19 +18,22 @@ const DASH = 0x2d;
 
 const BYTE_VALUES = 256;
 const WORD_BITS = 32;
-/** What it costs to set up the search for a segment. */
+/** The cost of setting up the search for a segment. */
 const SEARCH_STEPS = 8;
 
 // Scratch space for `Glob.find`, shared by all patterns. Nothing in it outlives a call.
-/** A row of bits for each byte value: bit i is set if element i of the segment matches that byte. One more row is the state. */
+/**
+ * One row of bits per byte value, where bit i is set if the segment's element i matches that byte. An extra row holds
+ * the state.
+ */
 let rows = new Int32Array(BYTE_VALUES + 1);
 const hasRow = new Uint8Array(BYTE_VALUES);
 
 export class Glob {
-  /** Comparisons made so far, by all calls of `matches`. */
+  /** The number of comparisons made by all calls to `matches` so far. */
   steps = 0;
 
-  /** The pattern is `pattern[start, end)`, which must not change. `ignoreCase` is for ASCII letters. */
+  /** The pattern is `pattern[start, end)`, which must not change. `ignoreCase` applies only to ASCII letters. */
   constructor(
     private readonly pattern: Uint8Array,
     private readonly start = 0,
@@ -64,7 +67,7 @@ export class Glob {
     }
   }
 
-  /** Whether the elements from `segment` on match `text[start, end)`, one byte each. */
+  /** Whether the elements starting at `segment` match `text[start, end)`, one byte each. */
   private matchesAt(segment: number, text: Uint8Array, start: number, end: number): boolean {
     let pi = segment;
     for (let ti = start; ti < end && pi >= 0; ti++) pi = this.matchOne(pi, text[ti] as number);
@@ -123,7 +126,7 @@ export class Glob {
     return this.fold(c) === byte ? pi + 1 : -(pi + 1);
   }
 
-  /** The same as `matchOne` for a class, from the position after the bracket. */
+  /** Like `matchOne`, but for a character class. `from` is the position after the opening bracket. */
   private matchClass(from: number, byte: number): number {
     const { pattern: p, end } = this;
     const negated = from < end && p[from] === CARET;
@@ -157,10 +160,13 @@ export class Glob {
   }
 }
 
-/** Steps of pattern matching for one request: a few tens of milliseconds. Scripts depend on it, so all replicas must agree. */
+/**
+ * The pattern matching budget of one request, worth a few tens of milliseconds. It affects the results of scripts, so
+ * it must be the same on all replicas.
+ */
 export const MATCH_STEPS_MAX = 4_000_000;
 
-/** Bounds the pattern matching of one request that has many texts or many patterns. */
+/** Limits the pattern matching work of one request that has many texts or many patterns. */
 export class MatchBudget {
   /** Steps used since the last `reset`. */
   steps = 0;
@@ -180,7 +186,7 @@ export class MatchBudget {
     const before = glob.steps;
     const isMatch = glob.matches(text, start, end);
     this.steps += glob.steps - before;
-    // A pattern that lives long would otherwise count past the range of small integers.
+    // Otherwise a long-lived pattern's counter would outgrow V8's small integer range.
     glob.steps = before;
     return isMatch;
   }

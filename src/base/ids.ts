@@ -1,8 +1,8 @@
 /**
- * Types for integers with a meaning, the slot of a key, and limits for the numbers that peers send.
+ * Distinct types for IDs and other integers, the hash slot of a key, and limits on the numbers that peers send.
  *
- * At run time each type is a plain `number`, but the compiler refuses a term where an index is expected. Number
- * literals are accepted without a cast. All are safe integers, which the decoders check.
+ * At run time each type is a plain `number`, but the compiler rejects a term where an index is expected. Number
+ * literals are accepted without a cast. All values are safe integers, which the decoders enforce.
  */
 
 declare const flavor: unique symbol;
@@ -12,36 +12,35 @@ export type Flavored<Name extends string> = number & { readonly [flavor]?: Name 
 export type LogIndex = Flavored<'LogIndex'>;
 /** Raft term. 0 means "none yet". */
 export type Term = Flavored<'Term'>;
-/** A node: 1, 2, 3… in the order of joining; never reused. */
+/** A node ID. IDs are assigned from 1 in the order that nodes join, and are never reused. */
 export type NodeId = Flavored<'NodeId'>;
 /** A Raft group. The meta group has number 0, and shard N has number N. */
 export type GroupId = Flavored<'GroupId'>;
-/** A member of a group; unique for the group's whole life. 0 means "none". */
+/** Identifies a member of a group, and is never reused within that group. 0 means "none". */
 export type ReplicaId = Flavored<'ReplicaId'>;
 /** 0..16383. */
 export type Slot = Flavored<'Slot'>;
-/** Number of a Ready, of a storage batch: grows by one. */
+/** Consecutive numbers for each `Ready` and for each storage batch. */
 export type ReadyNumber = Flavored<'ReadyNumber'>;
 export type BatchNumber = Flavored<'BatchNumber'>;
-/** Version of the shard map; only grows. */
+/** The shard map's version, which only increases. */
 export type MapVersion = Flavored<'MapVersion'>;
 /** Milliseconds since the Unix epoch. */
 export type WallMs = Flavored<'WallMs'>;
-/** Milliseconds of a monotonic clock with an arbitrary start. */
+/** Milliseconds on a monotonic clock with an arbitrary origin. */
 export type MonoMs = Flavored<'MonoMs'>;
 
 export const META_GROUP: GroupId = 0;
 export const SLOT_COUNT = 16384;
 
-// The slot of a key: `crc16(tag or key) mod 16384`, as in Redis Cluster, so that its clients compute the same one.
+// A key's slot is `crc16(tag or key) mod 16384`. This matches Redis Cluster, so its clients compute the same slot.
 //
-// If the key has a `{`, and after it a `}` with at least one byte in between, only those bytes count (a hash tag), so
-// that a client can keep keys together. The first `{` and the first `}` after it decide. With nothing between them
-// the whole key counts.
+// A hash tag lets a client keep keys together. The tag is the text between the key's first `{` and the first `}` after
+// it. If there is no tag or it is empty, the whole key is hashed.
 
 const OPEN_BRACE = 0x7b;
 const CLOSE_BRACE = 0x7d;
-/** CRC-16/XMODEM: this polynomial, initial value 0, nothing reflected. */
+/** The polynomial of CRC-16/XMODEM, which has the initial value 0 and no reflection. */
 const POLYNOMIAL = 0x1021;
 
 const TABLE = buildTable();
@@ -83,26 +82,26 @@ function slotOfKeyWithBrace(bytes: Uint8Array, start: number, open: number, end:
   return (hasTag ? crc16(bytes, open + 1, close) : crc16(bytes, start, end)) & (SLOT_COUNT - 1);
 }
 
-// Limits for terms, versions, indexes and ids that a peer claims. These numbers only grow, and are stored. If a node
-// accepted one near the end of the range, no higher one could ever follow. So a node refuses a number that correct
-// nodes can't have reached since it last heard from them. docs/decisions/0035-terms-that-leap.md has the reasons for
-// each limit.
+// Limits on the terms, versions, indexes and IDs that a peer reports. These numbers are persisted and only increase, so
+// accepting one near the end of the range would leave no space for later ones. A node therefore rejects any number that
+// correct peers couldn't have reached since it was last in contact with them. docs/decisions/0035-terms-that-leap.md
+// explains each limit.
 
 const LEAP_MAX = 2 ** 32;
 const INDEX_LEAP_MAX = 2 ** 45;
 const ID_LEAP_MAX = 2 ** 20;
-/** No higher term or version is accepted: this leaves 2^32 further ones. */
+/** The highest term or version that is accepted. It leaves space for 2^32 more. */
 const HIGHEST_PLAUSIBLE = Number.MAX_SAFE_INTEGER - LEAP_MAX;
 
-/** For terms and versions. A node that knows none yet (0) accepts any number up to the limit. */
-export function isImplausible(known: number, told: number): boolean {
-  return told > HIGHEST_PLAUSIBLE || (known > 0 && told - known > LEAP_MAX);
+/** Checks a term or version. If the node has none yet (`known` is 0), any number up to the limit is plausible. */
+export function isImplausible(known: number, reported: number): boolean {
+  return reported > HIGHEST_PLAUSIBLE || (known > 0 && reported - known > LEAP_MAX);
 }
 
-export function isImplausibleIndex(known: LogIndex, told: LogIndex): boolean {
-  return told - known > INDEX_LEAP_MAX;
+export function isImplausibleIndex(known: LogIndex, reported: LogIndex): boolean {
+  return reported - known > INDEX_LEAP_MAX;
 }
 
-export function isImplausibleId(highestKnown: ReplicaId, told: ReplicaId): boolean {
-  return highestKnown > 0 && told - highestKnown > ID_LEAP_MAX;
+export function isImplausibleId(highestKnown: ReplicaId, reported: ReplicaId): boolean {
+  return highestKnown > 0 && reported - highestKnown > ID_LEAP_MAX;
 }

@@ -1,4 +1,7 @@
-/** Level 0: what everything may use, and what uses nothing. Pure: no clock, no randomness, no I/O. */
+/**
+ * Level 0. Any module may use this code, and it depends on no other module. It is pure, with no clock, randomness or
+ * I/O.
+ */
 export * from './addresses/index.js';
 export * from './assert.js';
 export * from './bounded-queue.js';

@@ -1,52 +1,55 @@
 /**
- * One memory budget for all incomplete input of clients: commands and messages of which only a part has arrived, over
- * all connections and protocols. Without it a few clients that send 55 of 56 MiB each, and then nothing, take all
- * memory.
+ * A single memory budget for partially received commands and messages, shared by all connections and protocols. Without
+ * it, a few clients that each send 55 of 56 MiB and then stall could use up all memory.
  *
- * When the budget is used up, connections stop reading and wait. Those that hold the least are resumed first. One
- * sender has priority: it always reads on, even beyond the budget, until its command is complete, so that commands of
- * any size get through. It is the one whose command began first, or the newest one after a slow one was refused.
- * While others wait, a sender that sends less than `SENDER_BYTES_MIN` in `CHECK_MS` is refused.
+ * When the budget is exhausted, connections stop reading and wait. Those that hold the least memory resume first. One
+ * sender has priority and keeps reading, even beyond the budget, until its command is complete. This lets commands of
+ * any size get through. Priority goes to the sender whose command started first, or to the newest sender if a slow one
+ * was just rejected. While other senders are waiting, a sender that sends less than `SENDER_BYTES_MIN` in `CHECK_MS` is
+ * rejected.
  *
- * Invariant: the total is at most `bytesMax`, one command of the largest size, and one read of each connection.
+ * Invariant: the total is at most `bytesMax`, plus one command of the maximum size, plus one read per connection.
  */
 
 /**
- * Less than this isn't counted: it is the usual rest of a pipeline, and small compared to the cost of a connection.
+ * Smaller amounts aren't counted. They are normal at the end of a pipeline, and small compared to a connection's
+ * overhead.
  */
 export const SMALL_INPUT_BYTES = 16 * 1024;
 const CHECK_MS = 1_000;
 const SENDER_BYTES_MIN = 32 * 1024;
-/** Bytes that a resumed connection is expected to read before it asks again. */
+/** How many bytes a resumed connection is expected to read before it calls `hold` again. */
 const READ_BYTES = 64 * 1024;
 
 /** A connection or call with an incomplete command. */
 export interface PartialInput {
-  /** All bytes that this sender ever sent, to measure its speed. */
+  /** The total bytes received from this sender, used to measure its speed. */
   readonly receivedBytes: number;
-  /** The sender waits for something else in the node: the client isn't slow, and others get the priority. */
+  /**
+   * True if the node itself is holding up the sender. The client then doesn't count as slow, and gives up its priority.
+   */
   readonly isBlockedByNode: boolean;
-  /** Goes on reading. Never called from inside `hold` or `release` of the same sender. */
+  /** Resumes reading. Never called from inside the same sender's `hold` or `release`. */
   resumeInput(): void;
-  /** Drops the incomplete command and reports an error to the client. The sender has been released. */
+  /** Drops the incomplete command and reports an error to the client. The sender has already been released. */
   refuseInput(): void;
 }
 
 interface Holding {
   bytes: number;
   isWaiting: boolean;
-  /** `receivedBytes` at the last check of its speed; -1: not checked since it was resumed. */
+  /** The sender's `receivedBytes` at the last speed check, or -1 if it hasn't been checked since it resumed. */
   receivedBytes: number;
 }
 
 export class InputBudget {
-  /** In the order in which the commands began. */
+  /** Ordered by when the commands started. */
   private readonly holdings = new Map<PartialInput, Holding>();
   private heldBytes = 0;
   private waitingCount = 0;
   private isChecking = false;
   /** The sender that has priority. */
-  private prioritised: PartialInput | null = null;
+  private prioritized: PartialInput | null = null;
 
   constructor(
     private readonly bytesMax: number,
@@ -59,8 +62,8 @@ export class InputBudget {
   }
 
   /**
-   * Sets how many bytes of an incomplete command the sender holds. Returns false when it must not read on until
-   * `resumeInput`.
+   * Records how many bytes of an incomplete command the sender holds. Returns false if the sender must stop reading
+   * until `resumeInput` is called.
    */
   hold(sender: PartialInput, bytes: number): boolean {
     let holding = this.holdings.get(sender);
@@ -70,7 +73,7 @@ export class InputBudget {
     }
     this.heldBytes += bytes - holding.bytes;
     holding.bytes = bytes;
-    if (this.heldBytes <= this.bytesMax || this.isPrioritised(sender)) return true;
+    if (this.heldBytes <= this.bytesMax || this.isPrioritized(sender)) return true;
     if (!holding.isWaiting) {
       holding.isWaiting = true;
       this.waitingCount++;
@@ -79,34 +82,37 @@ export class InputBudget {
     return false;
   }
 
-  /** The command is complete, or was given up. */
+  /** Call this when the sender's command is complete or has been abandoned. */
   release(sender: PartialInput): void {
     const holding = this.holdings.get(sender);
     if (holding === undefined) return;
     this.holdings.delete(sender);
-    if (this.prioritised === sender) this.prioritised = null;
+    if (this.prioritized === sender) this.prioritized = null;
     this.heldBytes -= holding.bytes;
     if (holding.isWaiting) this.waitingCount--;
     if (this.waitingCount > 0) this.resumeWaiting();
   }
 
-  /** Counts memory of complete commands that wait for others, as in a transaction. Returns false when there is none. */
+  /**
+   * Reserves memory for complete commands that are queued, as in a transaction. Returns false if the budget is
+   * exhausted.
+   */
   take(bytes: number): boolean {
     if (this.heldBytes + bytes > this.bytesMax) return false;
     this.heldBytes += bytes;
     return true;
   }
 
-  /** Gives back what `take` counted. */
+  /** Releases memory that `take` reserved. */
   give(bytes: number): void {
     this.heldBytes -= bytes;
     if (this.waitingCount > 0) this.resumeWaiting();
   }
 
-  private isPrioritised(sender: PartialInput): boolean {
-    const { prioritised } = this;
-    if (prioritised === null || prioritised.isBlockedByNode) this.prioritised = this.oldest();
-    return this.prioritised === sender;
+  private isPrioritized(sender: PartialInput): boolean {
+    const { prioritized } = this;
+    if (prioritized === null || prioritized.isBlockedByNode) this.prioritized = this.oldest();
+    return this.prioritized === sender;
   }
 
   private oldest(): PartialInput | null {
@@ -116,7 +122,7 @@ export class InputBudget {
 
   private resumeWaiting(): void {
     const waiting = [...this.holdings].filter(([, { isWaiting }]) => isWaiting);
-    const first = waiting.find(([sender]) => this.isPrioritised(sender));
+    const first = waiting.find(([sender]) => this.isPrioritized(sender));
     if (first !== undefined) this.resume(...first);
     let room = this.bytesMax - this.heldBytes;
     waiting.sort(([, a], [, b]) => a.bytes - b.bytes);
@@ -156,9 +162,9 @@ export class InputBudget {
       if (before >= 0 && sender.receivedBytes - before < SENDER_BYTES_MIN) slow.push(sender);
     }
     for (const sender of slow) {
-      // Earlier senders may be just as slow. So the newest one is next, or an honest client would have to wait for
+      // Older senders may be just as slow. Prioritize the newest one, or a well-behaved client would have to wait for
       // all of them.
-      if (this.prioritised === sender) this.prioritised = this.newestWaiting();
+      if (this.prioritized === sender) this.prioritized = this.newestWaiting();
       this.release(sender);
       sender.refuseInput();
     }

@@ -1,6 +1,6 @@
 /**
- * Key placements: "this database lives in one slot" and "this prefix lives in one slot"
- * (docs/decisions/0105-key-placement.md). Nodes, shards and the SDK all find a key's slot here.
+ * Key placements pin a whole database, or all keys with a prefix, to one slot (docs/decisions/0105-key-placement.md).
+ * Nodes, shards and the SDK all use this module to find a key's slot.
  *
  *   table:  u8 count | (u8 database, or 255 | string16 prefix | u16 slot | u8 isQueue)…
  */
@@ -14,9 +14,9 @@ import {
 } from './bytes.js';
 import { slotOfKey, type Slot } from './ids.js';
 
-/** Each prefix is compared with every key. */
+/** Kept small, because every key is compared with every prefix. */
 export const PLACEMENTS_MAX = 64;
-/** A database for `slotOf`: the key only stands for its hash slot, so no placement applies. */
+/** Pass this as the database to `slotOf` to get the key's hash slot, ignoring all placements. */
 export const UNPLACED = -1;
 /** A slot that no shard owns. */
 export const NO_HOME: Slot = 0xffff;
@@ -34,7 +34,10 @@ export interface PlacedKeys {
 
 export interface KeyPlacement extends PlacedKeys {
   readonly slot: Slot;
-  /** The database's keys are never evicted, and its pops are redelivered. A prefix gets both from its rule. */
+  /**
+   * If true, the database's keys are never evicted, and its undelivered pops are redelivered. For a prefix, its rule
+   * controls both.
+   */
   readonly isQueue: boolean;
 }
 
@@ -43,15 +46,16 @@ export function areSameKeys(a: PlacedKeys, b: PlacedKeys): boolean {
 }
 
 /**
- * An immutable table of placements. Where several match a key, the widest wins: a database before a prefix, and a short prefix
- * before a long one. So a later placement never takes keys out of an earlier one. Any placement wins over a hash tag.
+ * An immutable table of placements. If several match a key, the widest wins. That means a database beats a prefix, and
+ * a short prefix beats a long one, so a later placement never takes keys out of an earlier one. Any placement overrides
+ * a hash tag.
  */
 export class KeyPlacements {
   /** Databases in ascending order, then prefixes from short to long. */
   readonly list: readonly KeyPlacement[];
   readonly isEmpty: boolean;
   readonly hasQueues: boolean;
-  /** 32 bits that tell tables with different slots apart; 0 for the empty one. */
+  /** A 32-bit hash of the placements and their slots. It is 0 for the empty table. */
   readonly digest: number;
   private readonly ofDatabases: (KeyPlacement | undefined)[] = new Array<undefined>(DATABASES).fill(
     undefined,
@@ -78,7 +82,7 @@ export class KeyPlacements {
     return this.match(database, bytes, start, end)?.slot ?? slotOfKey(bytes, start, end);
   }
 
-  /** The placement that decides the slot of this key, and of every key that begins with it. */
+  /** Returns the placement that determines the slot of this key and of every key that starts with it. */
   match(database: number, bytes: Uint8Array, start = 0, end = bytes.length): KeyPlacement | undefined {
     if (this.isEmpty || database === UNPLACED) return undefined;
     const ofDatabase = this.ofDatabases[database];
@@ -111,7 +115,7 @@ export class KeyPlacements {
     return this.list.find((each) => areSameKeys(each, keys));
   }
 
-  /** The shorter placed prefix that decides the slot of these keys, if they are a prefix and there is one. */
+  /** If the keys are given by a prefix, returns the shorter placed prefix that covers them, if any. */
   findWider({ prefix }: PlacedKeys): KeyPlacement | undefined {
     return this.ofPrefixes.find((each) => prefix !== each.prefix && prefix.startsWith(each.prefix));
   }
@@ -130,7 +134,7 @@ export class KeyPlacements {
     return this.ofDatabases.every((_, database) => this.hasSlotsIn(database, other));
   }
 
-  /** The same for the keys of one database. */
+  /** Like `hasSlotsOf`, but only for the keys of one database. */
   hasSlotsIn(database: number, other: KeyPlacements): boolean {
     const [own, others] = [this.ofDatabase(database), other.ofDatabase(database)];
     if (own !== undefined || others !== undefined) return own?.slot === others?.slot;
@@ -177,19 +181,19 @@ export function readPlacements(r: ByteReader): KeyPlacements {
         ? prefix !== '' && prefix.length <= PREFIX_BYTES_MAX && flag === 0
         : number < DATABASES && prefix === '' && flag <= 1;
     if (!isValid || list.length === PLACEMENTS_MAX || list.some((other) => areSameKeys(other, placement)))
-      throw new ShortBytesError('a table of placements');
+      throw new ShortBytesError('invalid placement table');
     list.push(placement);
   }
   return new KeyPlacements(list);
 }
 
-// Words for people.
+// Describes the keys for use in a message.
 
 export function describePlaced({ database, prefix }: PlacedKeys): string {
   return database === undefined ? `prefix ${prefix}` : `database ${database}`;
 }
 
-/** What `quorate place NAME` places: the keys that each job queue uses by default. */
+/** The presets of `quorate place NAME`, which are the keys that each job queue library uses by default. */
 export const PLACEMENT_PRESETS: Readonly<Record<string, PlacedKeys & { readonly title: string }>> = {
   bullmq: { title: 'BullMQ', prefix: 'bull:' },
   bull: { title: 'Bull', prefix: 'bull:' },
@@ -202,15 +206,18 @@ export const PLACEMENT_PRESETS: Readonly<Record<string, PlacedKeys & { readonly 
 /** The SDK keeps keys with this prefix in specific shards. */
 const SDK_PREFIX = 'quorate:';
 
-/** Why the keys can't be placed; null if they can. The characters of a prefix are checked as for a rule. */
+/**
+ * Returns why the keys can't be placed, or null if they can. A prefix's characters are validated separately, as for a
+ * rule.
+ */
 export function placementProblem({ database, prefix }: PlacedKeys): string | null {
   if (database !== undefined) {
-    if (prefix !== '') return 'a placement has either a database or a prefix';
-    return database < DATABASES ? null : `a database has a number from 0 to ${DATABASES - 1}`;
+    if (prefix !== '') return 'specify either a database or a prefix, not both';
+    return database < DATABASES ? null : `the database must be a number from 0 to ${DATABASES - 1}`;
   }
   if (prefix === '') return 'a placement needs a database or a prefix';
   if (prefix.startsWith('{'))
-    return "a prefix can't begin with a brace; keys with the same hash tag are in one shard already";
+    return "a prefix can't begin with a brace; keys with the same hash tag are already in one shard";
   if (prefix.startsWith(SDK_PREFIX) || SDK_PREFIX.startsWith(prefix))
     return `a prefix can't overlap "${SDK_PREFIX}", which the SDK uses for keys in specific shards`;
   return null;
@@ -218,14 +225,17 @@ export function placementProblem({ database, prefix }: PlacedKeys): string | nul
 
 /** The longest prefix that a hint suggests. */
 const HINT_BYTES_MAX = 48;
-/** Later keys don't change the hint. */
+/** Only this many keys are considered for a hint. */
 const HINT_KEYS_MAX = 1024;
-/** The first segment of a key, if a shell needs no quotes for it. */
+/** Matches a key's first segment, if it needs no quoting in a shell. */
 const FIRST_SEGMENT = /^\w[\w.@/-]*:/;
 
-/** Finds the `quorate place` command that puts some keys into one shard. Scripts can see its text, so it is part of the state. */
+/**
+ * Suggests a `quorate place` command that would put a set of keys in one shard. Scripts can see the text, so it must be
+ * identical on all replicas.
+ */
 export class PlacementHint {
-  /** The beginning that all keys so far have in common, one character for each byte; null before the first. */
+  /** The first segment that all keys so far share, with one character per byte. Null before the first key. */
   private common: string | null = null;
   private keysLeft = HINT_KEYS_MAX;
 
@@ -237,14 +247,14 @@ export class PlacementHint {
     return this;
   }
 
-  /** The end of an error message. */
+  /** Returns a sentence to append to an error message. */
   text(database: number): string {
     const command = placeCommandOf(this.common ?? '', database);
     return `Give the keys a common hash tag, as in {user1}:a and {user1}:b, or keep them in one shard with: ${command}`;
   }
 }
 
-/** The command that places the prefix if that is possible, and otherwise the database. */
+/** Returns the command that places the prefix or, if the prefix can't be placed, the database. */
 export function placeCommandOf(prefix: string, database: number): string {
   if (placementProblem({ prefix }) !== null) return `quorate place database ${database}`;
   const preset = Object.keys(PLACEMENT_PRESETS).find((name) => PLACEMENT_PRESETS[name]?.prefix === prefix);

@@ -1,6 +1,7 @@
 /**
- * Linked keys: keys that one atomic request has used together although they are in different slots. A split would slow down or
- * break such requests (docs/decisions/0114-balancing.md). They are known by database and prefix, since the next request will have other keys.
+ * Linked keys are keys in different slots that one atomic request has used together. A split could slow down or break
+ * such requests (docs/decisions/0114-balancing.md). Links are tracked by database and prefix, because the next request
+ * will use different keys.
  *
  *   list:  u8 count | (u16 databases | string16 prefix | u64 usedMs)…
  */
@@ -9,21 +10,21 @@ import type { GroupId, Slot } from './ids.js';
 import { type KeyPlacements, placeCommandOf } from './key-placements.js';
 import { hasSlot, hasSlots, type SlotRange } from './ownership.js';
 
-/** Long enough for a weekly job. It decides results, so it belongs to the cluster version. */
+/** Long enough to cover a weekly job. It affects results, so changing it requires a new cluster version. */
 export const LINK_KEPT_MS = 8 * 24 * 3_600_000;
 export const LINK_PREFIX_BYTES_MAX = 48;
-/** Further prefixes count as their whole database. */
+/** Beyond this limit, a link is recorded for the whole database instead of a prefix. */
 export const LINKED_PREFIXES_MAX = 32;
 const DATABASES = 16;
-/** Only characters that need no quotes in a shell, and can't control a terminal. */
+/** Allows only characters that need no quoting in a shell and aren't terminal control codes. */
 const PREFIX = /^(\w[\w.@/:-]*:)?$/;
 
 export interface LinkedKeys {
   /** One bit for each database. */
   readonly databases: number;
-  /** What all the keys begin with, up to a colon; empty if they have nothing in common. */
+  /** The keys' common prefix, ending in a colon. Empty if they have none. */
   readonly prefix: string;
-  /** The log time of their last use together, up to an hour early. */
+  /** The log time when the keys were last used together. It can be up to an hour too early. */
   readonly usedMs: number;
 }
 
@@ -39,16 +40,17 @@ export function putLinks(w: ByteWriter, links: readonly LinkedKeys[]): void {
 /** @throws ShortBytesError */
 export function readLinks(r: ByteReader): LinkedKeys[] {
   const count = r.u8();
-  if (count > LINKED_PREFIXES_MAX + DATABASES) throw new ShortBytesError(`${count} linked prefixes`);
+  if (count > LINKED_PREFIXES_MAX + DATABASES)
+    throw new ShortBytesError(`too many linked prefixes: ${count}`);
   return Array.from({ length: count }, () => {
     const link = { databases: r.u16(), prefix: r.string16(), usedMs: r.u64() };
     if (link.databases === 0 || link.prefix.length > LINK_PREFIX_BYTES_MAX || !PREFIX.test(link.prefix))
-      throw new ShortBytesError('linked keys');
+      throw new ShortBytesError('invalid linked keys');
     return link;
   });
 }
 
-/** The links that still count: they are recent, and no placement has put their keys into one slot since. */
+/** Returns the links that are recent and whose keys haven't since been placed in a single slot. */
 export function activeLinks(
   links: readonly LinkedKeys[],
   placements: KeyPlacements,
@@ -57,7 +59,7 @@ export function activeLinks(
   return links.filter((link) => nowMs - link.usedMs < LINK_KEPT_MS && slotsOf(link, placements)?.size !== 1);
 }
 
-/** Those of a shard's active links that are cut if it keeps only the slots `kept`. */
+/** Returns the active links that would be broken if their shard kept only the slots in `kept`. */
 export function separatedLinks(
   links: readonly LinkedKeys[],
   placements: KeyPlacements,
@@ -70,7 +72,7 @@ export function separatedLinks(
   });
 }
 
-/** Null if the keys may be in any slot. */
+/** Returns null if the keys can be in any slot. */
 function slotsOf(link: LinkedKeys, placements: KeyPlacements): Set<Slot> | null {
   const slots = databasesOf(link).map(
     (database) => placements.match(database, encodeUtf8(link.prefix))?.slot,
@@ -87,9 +89,7 @@ export function segmentOf(prefix: string): string {
   return prefix.slice(0, prefix.indexOf(':') + 1);
 }
 
-// Words for people.
-
-/** The link to name first: a whole database before a prefix, since placing the database also places its prefixes. */
+/** Returns the link to report first. A whole database is preferred, because placing it also places its prefixes. */
 export function widestLink(links: readonly LinkedKeys[]): LinkedKeys | undefined {
   return links.find(({ prefix }) => prefix === '') ?? links[0];
 }
@@ -100,7 +100,7 @@ export function describeLink(link: LinkedKeys): string {
   return `keys of database${databases.length > 1 ? 's' : ''} ${databases.join(', ')}`;
 }
 
-/** The commands that keep the linked keys together, whatever is split. */
+/** Returns the commands that keep the linked keys together through any split. */
 export function placeCommandsOf(link: LinkedKeys): string[] {
   return [...new Set(databasesOf(link).map((database) => placeCommandOf(segmentOf(link.prefix), database)))];
 }
@@ -108,16 +108,16 @@ export function placeCommandsOf(link: LinkedKeys): string[] {
 const SEPARATION =
   /^transactions or scripts have been using keys with the prefix (\S+) together in shard (\d+),/;
 
-/** Why a hand-over from this shard is refused. */
+/** Returns the message that explains why a hand-over from this shard is rejected. */
 export function separationText(link: LinkedKeys, shard: GroupId): string {
   return separationWith(describeLink(link), shard, ` with: ${placeCommandsOf(link).join('; ')}`);
 }
 
-/** Takes the prefix out of a `separationText`, unless it may be shown. Any other text is returned as it is. */
+/** Redacts the prefix in a `separationText`, unless `mayShow` allows it. Any other text is returned unchanged. */
 export function hideLinkedPrefix(text: string, mayShow: (prefix: string) => boolean): string {
   const [, prefix, shard] = SEPARATION.exec(text) ?? [];
   if (prefix === undefined || mayShow(prefix)) return text;
-  return separationWith('keys that you may not read', Number(shard), ' with quorate place');
+  return separationWith("keys that you don't have permission to read", Number(shard), ' with quorate place');
 }
 
 function separationWith(keys: string, shard: GroupId, how: string): string {

@@ -1,18 +1,17 @@
 /**
- * Metrics as plain numbers, which hot paths increment, and which are read only when they are scraped. An adapter
- * turns a registry into Prometheus text; the simulator reads the numbers directly. Names are without the prefix
- * `quorate_`.
+ * Metrics are plain numbers that hot paths increment and that are read only during a scrape. An adapter renders a
+ * registry as Prometheus text, and the simulator reads the numbers directly. Names here omit the `quorate_` prefix.
  */
-/** Help text of `fenced_total`, which several parts count. */
+/** The help text of `fenced_total`, which several components increment. */
 export const FENCED_HELP =
-  'Peers, replicas, coordinators and orders kept out: removed, out of date, or of another cluster';
+  'Peers, replicas, coordinators and coordinator orders rejected because they were removed, outdated or from another cluster';
 
-/** Help text of `overloaded_total`, which every part counts that refuses commands. */
-export const OVERLOADED_HELP = 'Commands refused for want of room';
+/** The help text of `overloaded_total`, which every component that rejects commands increments. */
+export const OVERLOADED_HELP = 'Commands rejected because a queue or buffer was full';
 
-/** Help text of `janitor_removed_total`, which several parts count. */
+/** The help text of `janitor_removed_total`, which several components increment. */
 export const JANITOR_HELP =
-  'What was left over and has been removed: learners that no plan knows, removed replicas, half-received snapshots';
+  'Leftovers that were cleaned up: learners that belong to no plan, removed replicas and partially received snapshots';
 
 export type Labels = Readonly<Record<string, string>>;
 
@@ -29,8 +28,8 @@ export const LATENCY_BUCKETS_SECONDS: readonly number[] = [
 ];
 
 /**
- * A quantile, from 0 to 1, of latencies that were counted in these buckets; null if there are none. It interpolates within a
- * bucket, as Prometheus does, and rounds to microseconds.
+ * Estimates a quantile (0 to 1) from counts in `LATENCY_BUCKETS_SECONDS`. Returns null if all counts are zero. It
+ * interpolates within a bucket, as Prometheus does, and rounds to microseconds.
  */
 export function latencyQuantileMs(counts: readonly number[], quantile: number): number | null {
   let rank = quantile * counts.reduce((sum, count) => sum + count, 0);
@@ -86,7 +85,7 @@ export class MetricsRegistry {
   private readonly families = new Map<string, Family>();
   private readonly sharedGauges = new Map<string, Map<string, { labels: Labels; read: () => number }>>();
 
-  /** The counter with these labels; the same cell for the same name and labels. */
+  /** Returns the counter with this name and these labels, creating it on first use. */
   counter(name: string, help: string, labels: Labels = {}): Counter {
     return this.cell(name, help, 'counter', labels, () => new Counter()) as Counter;
   }
@@ -103,12 +102,14 @@ export class MetricsRegistry {
     return this.cell(name, help, 'histogram', labels, () => new Histogram(bounds)) as Histogram;
   }
 
-  /** A value that is read when scraped. A second registration of a name replaces the first. */
+  /** Registers a gauge that is read at scrape time. Registering a name again replaces the gauge. */
   gauge(name: string, help: string, read: () => readonly GaugeRow[]): void {
     this.families.set(name, { name, help, kind: 'gauge', cells: [], read });
   }
 
-  /** One row of a gauge that several parts share. The same name and labels again replace the row. */
+  /**
+   * Registers one row of a gauge that several components share. Using the same name and labels again replaces the row.
+   */
   gaugeRow(name: string, help: string, labels: Labels, read: () => number): void {
     let rows = this.sharedGauges.get(name);
     if (rows === undefined) {
@@ -127,7 +128,7 @@ export class MetricsRegistry {
     this.gauge(name, help, () => [{ labels: {}, value: read() }]);
   }
 
-  /** The sum of a counter over all its labels; 0 when it was never registered. */
+  /** Returns a counter's sum over all label sets, or 0 if it was never registered. */
   sum(name: string): number {
     let sum = 0;
     for (const { cell } of this.families.get(name)?.cells ?? [])
@@ -135,7 +136,7 @@ export class MetricsRegistry {
     return sum;
   }
 
-  /** The values of a gauge for all its labels; none when it was never registered. */
+  /** Returns a gauge's values for all label sets, or an empty list if it was never registered. */
   gaugeValues(name: string): number[] {
     return (this.families.get(name)?.read?.() ?? []).map(({ value }) => value);
   }

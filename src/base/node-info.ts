@@ -1,6 +1,6 @@
-/** What a node reports about itself at each start. */
+/** The information that a node reports about itself each time it starts. */
 
-/** Version of the program; a test holds it equal to package.json's. */
+/** Quorate's version. A test checks that it matches package.json. */
 export const VERSION = '0.1.0';
 
 /** One HOST:PORT for each of a node's listeners. */
@@ -8,19 +8,19 @@ export interface NodeAddresses {
   readonly grpc: string;
   readonly peer: string;
   readonly resp: string;
-  /** RESP listener that redirects as Redis Cluster does; empty: the node has none. */
+  /** The RESP listener that redirects as Redis Cluster does, or empty if the node has none. */
   readonly respMoved: string;
   readonly http: string;
 }
 
 export interface StartProfile {
-  /** Share of replicas relative to other nodes, in hundredths. */
+  /** The node's share of replicas relative to other nodes, in percent. */
   readonly weight: number;
-  /** Failure domains, the widest first: `zone=a`, `host=h1`. */
+  /** Failure domains, largest first. For example: `zone=a`, `host=h1`. */
   readonly labels: readonly string[];
-  /** Grows with every start. A lower one than before means that the data directory is an old copy. */
+  /** Increases with every start. If it goes down, the data directory is an old copy. */
   readonly bootNumber: number;
-  /** Drawn at every start. The same boot number with another nonce means that there are two copies of the data directory. */
+  /** Random for every start. Seeing one boot number with two nonces means that the data directory was copied. */
   readonly nonce: string;
 }
 
@@ -28,20 +28,26 @@ export const DEFAULT_WEIGHT = 100;
 export const LABELS_MAX = 8;
 
 /**
- * The instance id of a node with `--storage memory` begins with this, and so does the id of its cluster
+ * The prefix of the instance ID and cluster ID when a node runs with `--storage memory`
  * (docs/decisions/0061-storage-in-memory.md).
  */
 export const IN_MEMORY_PREFIX = 'memory-';
 
-/** Whether the node or the cluster with this instance id or cluster id keeps nothing on disk. */
+/** Whether this instance ID or cluster ID belongs to a node or cluster that stores nothing on disk. */
 export function isInMemory(id: string): boolean {
   return id.startsWith(IN_MEMORY_PREFIX);
 }
 
-/** The processes of one server have a label that begins with this. They never hold two replicas of a group (docs/decisions/0053-processes.md). */
+/**
+ * All processes of one server share a label with this prefix. Together they hold at most one replica of each group
+ * (docs/decisions/0053-processes.md).
+ */
 export const MACHINE_LABEL = 'quorate.machine=';
 
-/** What nodes on one machine have in common. A node without the label is a machine of its own, and `own` stands for it. */
+/**
+ * Returns a key that identifies the node's machine. A node without the label counts as a separate machine, with the key
+ * `own`.
+ */
 export function machineOf<T>(labels: readonly string[] | undefined, own: T): string | T {
   return labels?.find((label) => label.startsWith(MACHINE_LABEL)) ?? own;
 }

@@ -15,7 +15,7 @@ export interface SlotRange {
   readonly lastSlot: Slot;
 }
 
-/** The only empty range: that of a shard before its split commits, and after it was merged. */
+/** The only valid empty range. A shard has it before its split commits and after it has been merged away. */
 export const NO_SLOTS: SlotRange = { firstSlot: 1, lastSlot: 0 };
 
 export const ALL_SLOTS: SlotRange = { firstSlot: 0, lastSlot: SLOT_COUNT - 1 };
@@ -46,7 +46,7 @@ export function putSlots(w: ByteWriter, { firstSlot, lastSlot }: SlotRange): voi
   w.u16(lastSlot);
 }
 
-/** Whether it has only slots that exist, or is `NO_SLOTS`. */
+/** Whether the range contains only valid slots or is `NO_SLOTS`. */
 export function isSlotRange(range: SlotRange): boolean {
   return hasSlots(range)
     ? range.firstSlot >= 0 && range.lastSlot < SLOT_COUNT
@@ -56,28 +56,32 @@ export function isSlotRange(range: SlotRange): boolean {
 /** @throws ShortBytesError */
 export function readSlots(r: ByteReader): SlotRange {
   const range = { firstSlot: r.u16(), lastSlot: r.u16() };
-  if (!isSlotRange(range)) throw new ShortBytesError(`slots ${range.firstSlot} to ${range.lastSlot}`);
+  if (!isSlotRange(range))
+    throw new ShortBytesError(`invalid slot range ${range.firstSlot} to ${range.lastSlot}`);
   return range;
 }
 
-/** What a scan has left to read of these slots: the keys from this hash on. All shards give a key the same hash. */
+/**
+ * The part of a slot range that a scan still has to read, namely the keys from `hash` onward. A key has the same hash
+ * in every shard.
+ */
 export interface ScanRange extends SlotRange {
   readonly hash: number;
 }
 
-/** The keys that these placements give one of these slots. */
+/** The keys whose slot, according to `placements`, is in this range. */
 export interface OwnedKeys extends SlotRange {
   readonly placements: KeyPlacements;
 }
 
 export interface Ownership extends OwnedKeys {
-  /** The map version at which this record began; 0 for the one that the shard was created with. */
+  /** The map version at which this ownership took effect, or 0 for the shard's initial ownership. */
   readonly epoch: MapVersion;
-  /** What the shard owns if the attempt with this epoch commits. Null unless the shard takes part in one. */
+  /** What the shard will own if the hand-over attempt with this epoch commits. Null if it isn't part of an attempt. */
   readonly next: OwnedKeys | null;
 }
 
-export function foundingOwnership({ firstSlot, lastSlot }: SlotRange): Ownership {
+export function initialOwnership({ firstSlot, lastSlot }: SlotRange): Ownership {
   return { epoch: 0, firstSlot, lastSlot, placements: NO_PLACEMENTS, next: null };
 }
 
@@ -91,13 +95,13 @@ export function hasKey(
   return hasSlot(keys, keys.placements.slotOf(database, bytes, start, end));
 }
 
-/** False if `inner` may have a key that `outer` doesn't have. */
+/** Returns false if `inner` may contain a key that `outer` doesn't. */
 export function containsKeys(outer: OwnedKeys, inner: OwnedKeys): boolean {
   if (!hasSlots(inner) || slotCountOf(outer) === SLOT_COUNT) return true;
   if (!containsSlots(outer, inner)) return false;
   const isIn = (table: KeyPlacements, other: KeyPlacements, test: (slot: Slot) => boolean): boolean =>
     table.list.every((each) => other.find(each)?.slot === each.slot || test(each.slot));
-  // A key's slot differs only through a placement that one table has and the other doesn't.
+  // A key's slot can differ only because of a placement that is in one table but not the other.
   return (
     isIn(outer.placements, inner.placements, (slot) => hasSlot(outer, slot)) &&
     isIn(inner.placements, outer.placements, (slot) => !hasSlot(inner, slot))

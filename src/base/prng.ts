@@ -1,8 +1,9 @@
 /**
- * Seeded pseudo-random numbers: xoshiro128** (Blackman and Vigna, 2018), seeded by splitmix32. Not for secrets.
+ * Seeded pseudorandom numbers, using xoshiro128** (Blackman and Vigna, 2018) seeded by splitmix32. Not
+ * cryptographically secure.
  *
- * Named streams: `prng.stream('network')` depends only on the seed and the name. So a new draw in one component
- * doesn't change the numbers of another.
+ * A named stream such as `prng.stream('network')` depends only on the seed and the name, so drawing an extra number in
+ * one component doesn't change the numbers in another.
  */
 export class Prng {
   private a: number;
@@ -25,7 +26,7 @@ export class Prng {
     this.d = next() | 1; // never the all-zero state
   }
 
-  /** An independent generator for a component, the same for the same seed and name. */
+  /** Returns an independent generator for a component. The same seed and name always produce the same numbers. */
   stream(name: string): Prng {
     let h = this.seed ^ 0x811c9dc5;
     for (let i = 0; i < name.length; i++) h = Math.imul(h ^ name.charCodeAt(i), 0x01000193);

@@ -1,6 +1,6 @@
 /**
- * Tracks sequence numbers that are issued in ascending order and completed in any order, to find the lowest one that
- * is open. The span from the lowest open number to the highest is limited; the arrays grow as needed.
+ * Tracks sequence numbers that are issued in ascending order and completed in any order, in order to find the lowest
+ * open one. The arrays grow as needed, up to a limit on the span from the lowest open number to the highest.
  */
 const PLACES_MIN = 16;
 
@@ -8,7 +8,7 @@ export class SequenceWindow {
   private sequences = new Float64Array(PLACES_MIN);
   private completed = new Uint8Array(PLACES_MIN);
   private head = 0;
-  /** Numbers from the lowest open one to the last, including completed ones in between. */
+  /** How many numbers there are from the lowest open one to the last one added, including completed ones. */
   private count = 0;
 
   /** `limit` is a power of two, at least 16. */
@@ -18,12 +18,12 @@ export class SequenceWindow {
     return this.count >= this.limit;
   }
 
-  /** The lowest open number, or `next`, the number that is added next, when there is none. */
+  /** Returns the lowest open number. If none is open, returns `next`, which should be the next number to be added. */
   lowest(next: number): number {
     return this.count === 0 ? next : (this.sequences[this.head] as number);
   }
 
-  /** Adds a number above all earlier ones. There must be space (`isFull`). */
+  /** Adds a number that is higher than all earlier ones. The window must not be full. */
   add(sequence: number): void {
     if (this.count === this.sequences.length) this.grow();
     const at = (this.head + this.count++) & (this.sequences.length - 1);
@@ -31,7 +31,7 @@ export class SequenceWindow {
     this.completed[at] = 0;
   }
 
-  /** Marks a number as completed. Does nothing when it already is. */
+  /** Marks a number as completed. Does nothing if it is already completed. */
   complete(sequence: number): void {
     const mask = this.sequences.length - 1;
     let low = 0;

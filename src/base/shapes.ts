@@ -3,11 +3,12 @@
 const samples: object[] = [];
 
 /**
- * Keeps a sample of a short-lived class alive, so that the first commands after a pause are as fast as the others.
+ * Keeps one instance of a short-lived class alive, so that commands don't slow down after an idle period.
  *
- * The garbage collection of an idle node drops the hidden class ("shape") of objects that don't exist at the moment, and V8 then
- * discards all optimized code that uses it. A field that will hold fractions must start as a double, such as `-Infinity`, or real
- * objects get another shape than the sample. Object literals keep their shape, unless they have a spread.
+ * On an idle node, garbage collection drops the hidden class ("shape") of any class without live instances, and V8 then
+ * discards all optimized code that uses it. A field that will hold fractions must start as a double, such as
+ * `-Infinity`, or real objects will get a different shape from the sample. Object literals keep their shape unless they
+ * use a spread.
  */
 export function keepShape(sample: object): void {
   samples.push(sample);

@@ -1,6 +1,6 @@
 /**
- * Sends commands to the leaders of their shards, to the replica here or through the forwarder, and holds them back while a
- * shard's leader changes. When a command may leave is decided by `ShardRoute`.
+ * Sends commands to their shards' leaders, either to the local replica or through the forwarder, and holds commands
+ * back during a leader change. `ShardRoute` decides when a command may be sent.
  */
 import { Consistency, copyBytes, type GroupId, type MonoMs, type NodeId } from '../base/index.js';
 import { CommandFlag, hasFlag, isInLog, type CommandSink, type Replica } from '../group/index.js';
@@ -35,7 +35,7 @@ export interface CommandRouterDeps {
   readonly spans: CommandSpans | null;
   readonly forwarder: ShardForwarder;
   readonly sessionWrites: SessionWrites;
-  /** Gets the results of the replicas here. */
+  /** Receives the results from local replicas. */
   readonly sink: CommandSink;
   /** Whether the shard has been retired. */
   readonly isGone: (shard: GroupId) => boolean;
@@ -44,7 +44,7 @@ export interface CommandRouterDeps {
 export class CommandRouter {
   private readonly routes = new Map<GroupId, ShardRoute>();
   private readonly rerouting = new Set<ShardRoute>();
-  /** A command asks for its route several times in a row. */
+  /** A cache, because each command looks up its route several times in a row. */
   private lastRoute: ShardRoute | null = null;
   private lastLane = 0;
   private isStepScheduled = false;
@@ -64,7 +64,7 @@ export class CommandRouter {
 
   // ---- sending -------------------------------------------------------------------------------------------------
 
-  /** Sends a new command to its shard's leader, as soon as that may be. */
+  /** Sends a new command to its shard's leader as soon as the route allows it. */
   submit(handle: number, bytes: Uint8Array, start: number, end: number, flags: number): void {
     const { table } = this.deps;
     const row = table.rowOf(handle);
@@ -75,8 +75,8 @@ export class CommandRouter {
   }
 
   /**
-   * Hands a read that any replica may answer to the replica on this node. Returns false when there is no such replica, or it
-   * can't answer, or it leads the shard: a leader's reads keep their place among its other commands.
+   * Submits a follower or stale read to the local replica. Returns false if there is no local replica, if it can't
+   * serve the read, or if it is the leader. Reads on the leader must stay in order with its other commands.
    */
   readHere(handle: number, bytes: Uint8Array, start: number, end: number, flags: number): boolean {
     const { table, host, nodeId, sink } = this.deps;
@@ -89,7 +89,7 @@ export class CommandRouter {
     return true;
   }
 
-  /** The replica here could not answer a read of `readHere`: it goes to the leader as any other read. */
+  /** Sends a read to the leader after the local replica failed to serve it (see `readHere`). */
   sendToLeader(row: number, command: Uint8Array, start: number, end: number): void {
     const { table } = this.deps;
     const handle = table.handleOf(row);
@@ -102,7 +102,7 @@ export class CommandRouter {
     this.reroute(route);
   }
 
-  /** A command that was sent did not run: it is sent again. `suggested`: see `ShardRoute.onRefused`. */
+  /** Resends a command that was sent but didn't run. For `suggested`, see `ShardRoute.onRefused`. */
   sendAgain(row: number, suggested: NodeId | null, command: Uint8Array, start: number, end: number): void {
     const { table } = this.deps;
     const route = this.takeBack(row, suggested);
@@ -110,7 +110,7 @@ export class CommandRouter {
     this.stepSoon(route);
   }
 
-  /** A write that was sent is in doubt: the next leader is asked for its outcome. */
+  /** Queues a write that is in doubt, so that its outcome is requested from the next leader. */
   resolveLater(row: number, suggested: NodeId): void {
     const route = this.takeBack(row, suggested);
     route.holdInDoubt(this.deps.table.handleOf(row));
@@ -126,7 +126,7 @@ export class CommandRouter {
     return route;
   }
 
-  /** Sends the command to the leader of the shard. Returns false when the command has to wait. */
+  /** Sends the command to its shard's leader. Returns false if the command has to wait. */
   private trySend(
     route: ShardRoute,
     handle: number,
@@ -188,7 +188,7 @@ export class CommandRouter {
     return (this.lastLane = (this.lastLane % (LANE_COUNT - 1)) + 1);
   }
 
-  /** The node that leads the shard, as far as this one knows; 0: unknown. */
+  /** Returns the node that this node believes to be the shard's leader, or 0 if unknown. */
   private leaderOf(route: ShardRoute): NodeId {
     const { nodeId, host, hints, clock } = this.deps;
     const replica = host.replica(route.shard);
@@ -210,13 +210,13 @@ export class CommandRouter {
     if (!table.isOldestOfSink(row)) this.onMayHaveRun(row);
   }
 
-  /** It is unknown whether the command ran, so earlier commands of its connection must not run any more. */
+  /** The command ran or may have run, so its connection's earlier commands must no longer run. */
   onMayHaveRun(row: number): void {
     const { table } = this.deps;
     this.routeOf(table.shardOf(row)).onMayHaveRun(table.sinkOf(row), table.sequenceOf(row));
   }
 
-  /** A command that was sent leaves the table. */
+  /** Called when a command that was sent is removed from the table. */
   onSettled(row: number): void {
     const route = this.routeOf(this.deps.table.shardOf(row));
     route.onSettled();
@@ -230,12 +230,12 @@ export class CommandRouter {
     this.rerouting.add(route);
   }
 
-  /** Sends the commands that waited for a leader or for old answers, once they needn't wait any more. */
+  /** Sends the commands that were waiting for a leader or for earlier responses, if they can now be sent. */
   poll(): void {
     for (const route of this.rerouting) this.step(route);
   }
 
-  /** Begins a reroute for each shard that has another leader now, while the old one still has commands to answer. */
+  /** Starts a reroute for each shard whose leader has changed while commands are still in flight to the old leader. */
   followLeaders(): void {
     for (const route of this.routes.values()) {
       if (route.unanswered === 0 || route.target === this.deps.nodeId) continue;
@@ -243,7 +243,7 @@ export class CommandRouter {
     }
   }
 
-  /** Begins to empty the routes of retired shards. */
+  /** Starts draining the routes of retired shards. */
   followMap(): void {
     for (const route of this.routes.values()) if (this.deps.isGone(route.shard)) this.reroute(route);
   }
@@ -280,11 +280,11 @@ export class CommandRouter {
     }
   }
 
-  /** The shard has been retired, with its sessions. So nobody can resolve a write in doubt. */
+  /** Closes a retired shard's route. The shard's sessions are gone too, so writes in doubt can't be resolved. */
   private close(route: ShardRoute, nowMs: MonoMs): void {
     const { answers, sink } = this.deps;
     for (const handle of route.takeInDoubt(0, 0, nowMs))
-      answers.fail(handle, 'OUTCOME_UNKNOWN', 'its answer was lost, and its shard has been merged');
+      answers.fail(handle, 'OUTCOME_UNKNOWN', 'the reply was lost, and the shard has since been merged');
     const waiting = route.resume((command) => this.isStillWanted(route, command, nowMs));
     this.rerouting.delete(route);
     this.routes.delete(route.shard);
@@ -294,13 +294,16 @@ export class CommandRouter {
 
   private nextStep(route: ShardRoute, nowMs: MonoMs): RouteStep {
     const target = this.leaderOf(route);
-    // The replica here learns what became of its entries as soon as it hears from a leader.
+    // The local replica finds out what happened to its entries as soon as a leader contacts it.
     const { nodeId } = this.deps;
     if (route.target === nodeId && (target === 0 || target === nodeId)) route.restartGrace(nowMs);
     return route.step(target, this.viaOf(target), nowMs);
   }
 
-  /** Asks the leader for the outcomes of the writes in doubt. Returns whether other commands have to wait for the answers. */
+  /**
+   * Requests the outcomes of the writes in doubt from the leader. Returns whether other commands must wait for the
+   * responses.
+   */
   private sendResolves(route: ShardRoute, nowMs: MonoMs): boolean {
     if (!route.hasWritesInDoubt) return false;
     const { table, sessionWrites } = this.deps;
@@ -317,7 +320,7 @@ export class CommandRouter {
     return mustWait;
   }
 
-  /** Whether the command may still be sent. If not, this call has answered it. */
+  /** Returns whether the command may still be sent. If not, the command is failed here. */
   private isStillWanted(route: ShardRoute, { handle, sequence }: HeldCommand, nowMs: MonoMs): boolean {
     const { table, answers } = this.deps;
     const row = table.rowOf(handle);
@@ -325,7 +328,7 @@ export class CommandRouter {
     const isSuperseded = route.isSuperseded(table.sinkOf(row), sequence);
     if (!isSuperseded && nowMs < table.deadlineOf(row)) return true;
     if (!isSuperseded || table.has(row, Mark.waitsForRoom)) answers.failUnsent(row);
-    else answers.fail(handle, 'UNAVAILABLE', 'the shard changed its leader, the command was not run');
+    else answers.fail(handle, 'UNAVAILABLE', "the shard's leader changed, and the command was not run");
     return false;
   }
 
@@ -338,7 +341,8 @@ export class CommandRouter {
   }
 
   /**
-   * The target is silent. Its unanswered writes are resolved if they are in the node's session; the outcome of others is unknown.
+   * Stops waiting for an unresponsive target. Its pending writes are resolved if they are in the node's session. The
+   * outcome of any other write is unknown.
    */
   private giveUp(route: ShardRoute): void {
     const { table, answers, forwarder, sessionWrites } = this.deps;
@@ -357,78 +361,80 @@ export class CommandRouter {
       answers.fail(
         table.handleOf(row),
         isWrite ? 'OUTCOME_UNKNOWN' : 'UNAVAILABLE',
-        'the leader went silent',
+        "the shard's leader stopped responding",
       );
     }
     route.onGivenUp();
   }
 
-  /** Counts a command that another node did not answer in time. */
+  /** Counts a timeout if the command was forwarded to another node. */
   countTimeout(row: number): void {
     const { table, nodeId, metrics } = this.deps;
     if (table.targetOf(row) !== nodeId) metrics.forwardTimeouts.inc();
   }
 }
 
-/** How long to wait for the answers of an old target. */
+/** How long to wait for responses from a previous target. */
 const REROUTE_GRACE_MS = 1000;
-/** A target that refused is not asked again for this long, unless another node is known to lead. */
+/** After a target rejects a command, it is avoided for this long, unless another node is known to be the leader. */
 const AVOID_MS = 25;
 /**
- * How many times in a row refused commands are sent again at once, when all answers have arrived. After that they wait for the
- * gateway's timer: two nodes may each take the other one for the leader.
+ * How many times in a row rejected commands are resent immediately once all responses have arrived. After that they
+ * wait for the gateway's timer, because two nodes may each believe that the other is the leader.
  */
 const QUICK_REROUTES_MAX = 3;
 
-/** A command that waits, with a copy of its bytes. */
+/** A waiting command, with a copy of its bytes. */
 export interface HeldCommand {
   readonly handle: number;
   readonly sequence: number;
   readonly bytes: Uint8Array;
 }
 
-/** `give_up`: the target is silent, so don't wait for its answers any more. `resume`: the waiting commands may be sent. */
+/** `give_up` means to stop waiting for an unresponsive target. `resume` means that the waiting commands may be sent. */
 export type RouteStep = 'wait' | 'give_up' | 'resume';
 
 /**
- * Decides when the commands of one shard may leave this node. A pure state machine: calls tell it what happened, and when, and
- * return what is to be done. It knows no timer, no link and no replica.
+ * Decides when one shard's commands may be sent. This is a pure state machine without timers, links or replicas.
+ * Callers pass in events and the time, and it returns what to do.
  *
- *   steady --a command is refused, or another node leads--> rerouting --all answers are there, and a leader is known--> steady
+ *   steady --a command is rejected, or the leader changes--> rerouting --all responses are in, a leader is known-->
+ *   steady
  *
- * Order (docs/decisions/0001-order-and-batching.md):
- * - Commands are sent in the order in which they came, to one target at a time, on one way there.
- * - While the route changes, no new command is sent. When everything that was sent is answered, the refused commands are sent
- *   first, in their old order, and then the commands that came meanwhile. A target that stays silent is given up after
- *   `REROUTE_GRACE_MS`.
- * - Before that, the writes in doubt are resolved (session-writes.ts): each is then answered, or is one of the refused commands.
- * - A refused command is superseded when a later command of its connection ran, or may have run: it is not sent again.
+ * Ordering rules (docs/decisions/0001-order-and-batching.md):
+ * - Commands are sent in arrival order, to one target at a time, over one path.
+ * - No new command is sent while the route changes. Once every command in flight has a response, the rejected commands
+ *   are resent in their original order, followed by the commands that arrived in the meantime. An unresponsive target
+ *   is abandoned after `REROUTE_GRACE_MS`.
+ * - Before that, the writes in doubt are resolved (session-writes.ts). Each one then either has its result or counts as
+ *   rejected.
+ * - A rejected command is superseded, and isn't resent, if a later command from its connection ran or may have run.
  */
 export class ShardRoute {
   /** Where commands are sent; 0 while unknown. */
   target: NodeId = 0;
-  /** The node that passes them on to the target (relays.ts); 0: they are sent directly. */
+  /** The node that relays commands to the target (relays.ts), or 0 if they are sent directly. */
   via: NodeId = 0;
   isRerouting = false;
-  /** Commands sent and not answered. */
+  /** The number of commands in flight. */
   unanswered = 0;
-  /** The target was asked for the outcomes of writes in doubt, during the present reroute. */
+  /** True if the outcomes of writes in doubt were requested from the target during the current reroute. */
   private isResolving = false;
   private reroutingSinceMs: MonoMs = 0;
-  /** Reroutes since a command ran. */
+  /** The number of reroutes since a command last ran. */
   private reroutesInRow = 0;
-  /** The target that refused a command last. */
+  /** The target that most recently rejected a command. */
   private avoided: NodeId = 0;
   private avoidedUntilMs: MonoMs = 0;
-  /** The leader that `avoided` named; 0: it named none. */
+  /** The leader that `avoided` suggested, or 0 if it suggested none. */
   private suggestedLeader: NodeId = 0;
   private refused: HeldCommand[] = [];
   private held: HeldCommand[] = [];
   /** Handles of the writes that wait to be resolved. */
   private inDoubt: number[] = [];
   /**
-   * The last command that ran, or may have run, of each connection that has other commands pending. Weak, because connections
-   * end.
+   * For each connection with other pending commands, the last command that ran or may have run. The map is weak because
+   * connections close.
    */
   private lastRun = new WeakMap<PendingCounts, number>();
   /** Whether `lastRun` has any elements. */
@@ -436,7 +442,7 @@ export class ShardRoute {
 
   constructor(readonly shard: GroupId) {}
 
-  /** Commands that wait here. */
+  /** The number of waiting commands. */
   get waiting(): number {
     return this.refused.length + this.held.length + this.inDoubt.length;
   }
@@ -450,13 +456,16 @@ export class ShardRoute {
     return leader === this.avoided;
   }
 
-  /** The node to send to when `leader` is known to lead. While `leader` is avoided: the node that it named instead, or 0. */
+  /**
+   * Returns the node to send to, given the known leader. While that leader is avoided, returns the node that it
+   * suggested, or 0.
+   */
   targetFor(leader: NodeId, nowMs: MonoMs): NodeId {
     if (leader !== this.avoided || nowMs >= this.avoidedUntilMs) return leader;
     return this.suggestedLeader === this.avoided ? 0 : this.suggestedLeader;
   }
 
-  /** Sends commands to this target from now on. Returns false when they must not be sent there yet. */
+  /** Switches to this target. Returns false if commands must not be sent there yet. */
   turnTo(target: NodeId, via: NodeId): boolean {
     if (this.isRerouting || target === 0) return false;
     if (target === this.target && via === this.via) return true;
@@ -470,15 +479,18 @@ export class ShardRoute {
     this.unanswered++;
   }
 
-  /** A command that was sent is answered, or its answer is not needed any more. */
+  /** A command in flight got its response, or the response is no longer needed. */
   onSettled(): void {
     if (this.unanswered > 0) this.unanswered--;
     if (this.unanswered === 0 && !this.isRerouting) this.forgetLastRun();
   }
 
-  /** The target did not run a command. `suggested`: the leader that it named; 0: none; null: it leads, and may be asked again. */
+  /**
+   * The target didn't run a command. `suggested` is the leader that it suggested, or 0 for none. It is null if the
+   * target is the leader and may be tried again.
+   */
   onRefused(suggested: NodeId | null, nowMs: MonoMs): void {
-    this.beginReroute(nowMs); // first: `onSettled` would forget which commands ran
+    this.beginReroute(nowMs); // must come first, or `onSettled` would forget which commands ran
     this.onSettled();
     if (suggested === null) return this.onRan();
     this.avoided = this.target;
@@ -491,7 +503,7 @@ export class ShardRoute {
     this.reroutesInRow = 0;
   }
 
-  /** A command ran or may have run, and so supersedes the earlier ones of its connection. */
+  /** A command ran or may have run, so it supersedes its connection's earlier commands. */
   onMayHaveRun(sink: ResultSink, sequence: number): void {
     // The connection has no other command on this shard, so this one can't supersede any.
     const { unanswered } = sink;
@@ -517,7 +529,7 @@ export class ShardRoute {
     this.held.push({ handle, sequence, bytes: copyBytes(bytes, start, end) });
   }
 
-  /** Keeps a command that was sent and did not run. */
+  /** Keeps a command that was sent but didn't run. */
   holdRefused(handle: number, sequence: number, bytes: Uint8Array, start: number, end: number): void {
     this.refused.push({ handle, sequence, bytes: copyBytes(bytes, start, end) });
   }
@@ -526,7 +538,7 @@ export class ShardRoute {
     this.inDoubt.push(handle);
   }
 
-  /** Turns to this target, without ending the reroute, and returns the writes that it is to resolve. */
+  /** Switches to this target without ending the reroute, and returns the writes that it should resolve. */
   takeInDoubt(target: NodeId, via: NodeId, nowMs: MonoMs): readonly number[] {
     this.target = target;
     this.via = via;
@@ -536,7 +548,7 @@ export class ShardRoute {
     return this.inDoubt.splice(0);
   }
 
-  /** The target gets another `REROUTE_GRACE_MS` for its answers. */
+  /** Gives the target another `REROUTE_GRACE_MS` to respond. */
   restartGrace(nowMs: MonoMs): void {
     this.reroutingSinceMs = nowMs;
   }
@@ -548,41 +560,44 @@ export class ShardRoute {
     this.reroutingSinceMs = nowMs;
   }
 
-  /** Whether to call `step` at once, and not at the next tick of the gateway's timer. */
+  /** Whether to call `step` immediately instead of at the gateway's next timer tick. */
   get isStepDue(): boolean {
     const isReady = this.isRerouting && this.unanswered === 0 && this.waiting > 0;
     return isReady && this.reroutesInRow <= QUICK_REROUTES_MAX;
   }
 
-  /** What to do while the route changes. `target` and `via`: where commands would be sent now; 0: no leader is known. */
+  /**
+   * Returns what to do during a reroute. `target` and `via` are where commands would be sent now. `target` is 0 if no
+   * leader is known.
+   */
   step(target: NodeId, via: NodeId, nowMs: MonoMs): RouteStep {
     if (this.unanswered === 0) return this.waiting > 0 && target === 0 ? 'wait' : 'resume';
-    // A slow leader would be no faster if it were asked again.
+    // Sending the request again wouldn't make a slow leader any faster.
     if (this.isResolving && target === this.target) return 'wait';
-    // The target is the same node, reached on another way. It will answer the commands that went the old way, and no command
-    // may overtake them on the new way.
-    const isOnlyWayNew = target === this.target && via !== this.via;
-    return isOnlyWayNew || nowMs - this.reroutingSinceMs < REROUTE_GRACE_MS ? 'wait' : 'give_up';
+    // The target is the same node, but the path has changed. It will still respond to the commands on the old path, and
+    // commands on the new path must not overtake them.
+    const isOnlyPathNew = target === this.target && via !== this.via;
+    return isOnlyPathNew || nowMs - this.reroutingSinceMs < REROUTE_GRACE_MS ? 'wait' : 'give_up';
   }
 
-  /** Whether `leader` leads the shard now, while another node still has commands to answer. */
+  /** Whether `leader` now leads the shard while commands are still in flight to another node. */
   hasLostLeadershipTo(leader: NodeId): boolean {
     return this.unanswered > 0 && !this.isRerouting && leader !== 0 && leader !== this.target;
   }
 
-  /** The caller no longer waits for answers of the target. */
+  /** The caller has stopped waiting for the target's responses. */
   onGivenUp(): void {
     this.unanswered = 0;
   }
 
-  /** Ends the reroute. Returns the commands that waited, in the order in which they are to be sent. */
+  /** Ends the reroute. Returns the waiting commands in the order in which they must be sent. */
   resume(isStillWanted: (command: HeldCommand) => boolean): readonly HeldCommand[] {
     const waiting = this.refused.sort((a, b) => a.sequence - b.sequence).concat(this.held);
     this.refused = [];
     this.held = [];
     const wanted = waiting.filter(isStillWanted);
-    // `isStillWanted` answers the commands that are not sent again. Their connections may then have sent the next command,
-    // which was added to `held`.
+    // `isStillWanted` fails the commands that won't be resent. In response, their connections may have submitted more
+    // commands, which were added to `held`.
     const all = wanted.concat(this.held);
     this.held = [];
     this.isRerouting = this.isResolving = false;
@@ -590,7 +605,7 @@ export class ShardRoute {
     return all;
   }
 
-  /** Puts back commands that could not be sent after all, in front of the commands that came meanwhile. */
+  /** Requeues commands that couldn't be sent after all, ahead of the commands that arrived in the meantime. */
   putBack(commands: readonly HeldCommand[]): void {
     this.held = [...commands, ...this.held];
   }

@@ -1,6 +1,7 @@
 /**
- * Routes an encoded request again, by its own keys and a newer shard map. If the keys are in several shards by now, the request is
- * divided into pieces as its front end would have divided it, and their results are joined into the one that the front end expects.
+ * Reroutes an encoded request according to its keys and a newer shard map. If the keys are now in multiple shards, the
+ * request is divided into pieces, just as its front end would have done. The pieces' results are joined into the single
+ * result that the front end expects.
  */
 import {
   areSameSlots,
@@ -55,19 +56,22 @@ import {
 import type { ShardMap } from '../topology/index.js';
 import type { ResultSink } from './pending-commands.js';
 
-/** Tag and count of an array or a table. */
+/** The size of an array's or table's tag and count. */
 const ARRAY_HEAD_BYTES = 5;
-/** Each piece of an XREAD repeats its options. This is enough for the 4,096 streams that a new one may read across shards. */
+/**
+ * Each piece of an XREAD repeats the command's options. This limit allows the 4,096 streams that a new cross-shard
+ * XREAD may read.
+ */
 const STREAM_ARGUMENTS_MAX = 4 * 4096;
 
-/** How a request was routed before. */
+/** How a request was originally routed. */
 export interface Origin {
   readonly shard: GroupId;
-  /** What that shard owned. */
+  /** The keys that the shard owned at the time. */
   readonly keys: OwnedKeys;
   readonly slot: Slot;
   readonly sink: Pick<ResultSink, 'divides' | 'scriptOf'>;
-  /** See `CommandGateway.submitAtomic`. They are valid in a map with `routingVersion`. */
+  /** See `CommandGateway.submitAtomic`. The slots are valid only in a map with this `routingVersion`. */
   readonly slots?: readonly Slot[] | undefined;
   readonly routingVersion?: number;
 }
@@ -79,13 +83,14 @@ export interface Piece {
 
 export interface Division {
   readonly pieces: readonly Piece[];
-  /** Gets a result for each piece, none of them an error. Null if the only piece is the whole request. */
+  /** Joins one result per piece, none of which is an error. Null if the only piece is the whole request. */
   readonly join: ((results: readonly Uint8Array[]) => Uint8Array) | null;
 }
 
 /**
- * `severalShards`: the request must run in one shard, and its keys no longer are in one. `otherKeys`: it concerns all keys of its
- * shard, and no shards have exactly these now.
+ * Why a request can't be divided:
+ * - `severalShards`: it must run in one shard, but its keys are now in multiple shards.
+ * - `otherKeys`: it applies to all of its shard's keys, and no set of shards has exactly those keys anymore.
  */
 export type Indivisible = 'severalShards' | 'otherKeys';
 
@@ -99,10 +104,10 @@ export interface Key {
 /** A call, a script or a transaction without a session. */
 export interface Parsed {
   readonly request: Uint8Array;
-  /** The declared keys; for a transaction the watched ones, and its writer. */
+  /** The declared keys. For a transaction, these are its watched keys and its writer. */
   readonly keys: readonly Key[];
   readonly command?: Command | undefined;
-  /** The arguments of a call, or those of a script after its keys. */
+  /** A call's arguments, or a script's arguments after its keys. */
   readonly args: readonly Uint8Array[];
   readonly nested?: readonly Parsed[];
 }
@@ -110,7 +115,7 @@ export interface Parsed {
 export function divide(request: Uint8Array, origin: Origin, map: ShardMap): Division | Indivisible {
   const parsed = parse(request);
   if (parsed.nested !== undefined) return divideTransaction(parsed, parsed.nested, origin, map);
-  // The front end has asked other shards too, so only it can tell what is left to do.
+  // The front end also sent this command to other shards, so only the front end can work out what remains to be done.
   if (isOnAllKeys(parsed)) return hasSameKeys(origin, map) ? whole(origin.slot, request) : 'otherKeys';
   const division = divideCommand(parsed, origin, map);
   if (division === 'severalShards' && parsed.command?.name === 'xread' && origin.sink.divides !== undefined)
@@ -121,8 +126,8 @@ export function divide(request: Uint8Array, origin: Origin, map: ShardMap): Divi
 }
 
 /**
- * What a sealed shard that is about to own `next` does with the request. `unknown`: that depends on keys which
- * the request doesn't declare.
+ * Predicts how a sealed shard that is about to own `next` will handle the request. Returns `unknown` if that depends on
+ * keys that the request doesn't declare.
  */
 export function sealVerdictOf(request: Uint8Array, next: OwnedKeys): 'served' | 'refused' | 'unknown' {
   const parsed = parse(request);
@@ -193,7 +198,10 @@ export function divideCommand(parsed: Parsed, origin: Origin, map: ShardMap): Di
   };
 }
 
-/** Divides an XREAD or XREADGROUP into a piece for each stream. If its options are invalid, there is no piece, and the result is the error. */
+/**
+ * Divides an XREAD or XREADGROUP into one piece per stream. If its options are invalid, there are no pieces, and the
+ * result is the error.
+ */
 export function divideStreamRead(
   { request, keys, args }: Parsed,
   command: Command,
@@ -228,7 +236,9 @@ export function divideStreamRead(
   return { pieces, join };
 }
 
-/** A script without keys runs where its database, or the first argument with a placed prefix, is placed. */
+/**
+ * A script without keys runs where its database is placed, or else where its first argument with a placed prefix is.
+ */
 function slotWithoutKeys({ request, args }: Parsed, { slot }: Origin, { placements }: ShardMap): Slot {
   if (!isScript(request[0] as number)) return slot;
   for (const arg of [EMPTY_BYTES, ...args]) {
@@ -238,7 +248,10 @@ function slotWithoutKeys({ request, args }: Parsed, { slot }: Origin, { placemen
   return 0;
 }
 
-/** Sends a command on all keys of a shard to the shards that have these keys now, if they have no others. */
+/**
+ * Divides a command on all of a shard's keys among the shards that now own those keys, provided that they own no other
+ * keys.
+ */
 function cover({ request, command }: Parsed, { keys }: Origin, map: ShardMap): Division | Indivisible {
   const shards = map.shards.filter(
     (each) => each.firstSlot <= keys.lastSlot && each.lastSlot >= keys.firstSlot,
@@ -296,7 +309,7 @@ export function divideTransaction(
   };
 }
 
-/** `givenSlot`: see `Origin.slots`. */
+/** For `givenSlot`, see `Origin.slots`. */
 function divideNested(
   parsed: Parsed,
   givenSlot: Slot | undefined,
@@ -307,11 +320,11 @@ function divideNested(
   if (givenSlot !== undefined && keys.length === 0 && command?.keys.length === 0)
     return origin.routingVersion === map.routingVersion ? whole(givenSlot, request) : 'otherKeys';
   if (isOnAllKeys(parsed)) return cover(parsed, origin, map);
-  // A command without keys was meant for the whole shard, whichever slot the transaction was sent by.
+  // A command without keys was meant for the whole shard, whichever slot the transaction was routed by.
   return divideCommand(parsed, keys.length === 0 ? { ...origin, slot: origin.keys.firstSlot } : origin, map);
 }
 
-/** For each shard of the keys, a transaction that only compares their versions. */
+/** Returns one transaction per shard that only compares the watched keys' versions. */
 export function piecesOfWatches(watched: readonly Key[], map: ShardMap): Piece[] {
   const keys = watched.filter(({ database }) => database !== WRITER_DATABASE);
   const { groupOf, groupSlots } = groupByShard(slotsOf(keys, map), map);
@@ -320,7 +333,9 @@ export function piecesOfWatches(watched: readonly Key[], map: ShardMap): Piece[]
   return groups.map((group, at) => transactionOf(groupSlots[at] as Slot, group, [], null));
 }
 
-/** With an origin, the first use of each script gets its text, which then serves the whole transaction. */
+/**
+ * If `origin` is given, the first use of each script includes its text, which then applies to the whole transaction.
+ */
 export function transactionOf(
   slot: Slot,
   watched: readonly Key[],
@@ -348,7 +363,10 @@ function digestOf(script: Uint8Array): string {
   return readDigest(new ByteReader(script, COMMAND_HEADER_BYTES));
 }
 
-/** Another shard may not have stored the script. If this node has lost it too, the client gets NOSCRIPT and sends it again. */
+/**
+ * Adds a script's text to the request, because another shard may not have the script. If this node doesn't have it
+ * either, the client gets NOSCRIPT and resends it.
+ */
 export function withText(request: Uint8Array, { sink }: Origin): Uint8Array {
   if (!isScript(request[0] as number)) return request;
   const reader = new ByteReader(request, COMMAND_HEADER_BYTES);
@@ -363,7 +381,7 @@ export function withText(request: Uint8Array, { sink }: Origin): Uint8Array {
   return w.view();
 }
 
-/** `resultOfElement`: for an array, which result has each of its elements. */
+/** For an array, `resultOfElement` gives the index of the result that holds each element. */
 function joinResults(
   join: Join,
   results: readonly Uint8Array[],
@@ -389,7 +407,7 @@ function elementsInOrder(arrays: readonly Uint8Array[], arrayOfElement: readonly
   return arrayOfElement.map((index) => elements[index]?.next().value as Uint8Array);
 }
 
-/** The results in an array, as views of it. */
+/** Returns views of the results in an array. */
 export function elementsOf(array: Uint8Array): Uint8Array[] {
   const elements: Uint8Array[] = [];
   for (const reader = new ByteReader(array, ARRAY_HEAD_BYTES); reader.remaining > 0;) {
@@ -400,7 +418,7 @@ export function elementsOf(array: Uint8Array): Uint8Array[] {
   return elements;
 }
 
-/** A malformed request has no keys. Its shard will say what is wrong with it. */
+/** A malformed request is treated as having no keys. Its shard will report the error. */
 export function parse(request: Uint8Array): Parsed {
   try {
     const reader = new ByteReader(request);
@@ -429,7 +447,7 @@ function parseCall(request: Uint8Array, reader: ByteReader, op: number): Parsed 
   return { request, keys, command, args };
 }
 
-/** Empty keys don't count, unless there is no other: BullMQ passes them for unused ones. */
+/** Empty keys are ignored unless all keys are empty, because BullMQ passes empty strings for unused keys. */
 function parseScript(request: Uint8Array, reader: ByteReader): Parsed {
   reader.skip(keyCountOfScriptAt(request, reader.position, request.length) - reader.position);
   const [keyCount, argumentCount] = [reader.u32(), reader.u32()];

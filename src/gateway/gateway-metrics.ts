@@ -25,25 +25,22 @@ export function createGatewayMetrics(registry: MetricsRegistry): GatewayMetrics 
   const attempts = (outcome: AttemptOutcome): Counter =>
     registry.counter(
       'cross_shard_attempts_total',
-      'Attempts of transactions across shards that this node has driven',
+      'Cross-shard transaction attempts coordinated by this node',
       { outcome },
     );
   return {
-    forwards: registry.counter('forward_total', 'Commands sent to the node that leads their shard'),
-    forwardSuccess: registry.counter('forward_success_total', 'Forwarded commands that were answered'),
+    forwards: registry.counter('forward_total', 'Commands forwarded to the node that leads their shard'),
+    forwardSuccess: registry.counter('forward_success_total', 'Forwarded commands that received a response'),
     forwardFailures: (reason) =>
-      registry.counter('forward_failures_total', 'Forwarded commands that were refused or lost', { reason }),
-    forwardTimeouts: registry.counter(
-      'forward_timeouts_total',
-      'Forwarded commands without an answer in time',
-    ),
+      registry.counter('forward_failures_total', 'Forwarded commands that were rejected or lost', { reason }),
+    forwardTimeouts: registry.counter('forward_timeouts_total', 'Forwarded commands that timed out'),
     forwardsRepeated: registry.counter(
       'forward_repeated_total',
-      'Writes whose answer was lost, and whose outcome this node looked up in its session',
+      'Writes whose reply was lost, so this node had to look up their outcome in its session',
     ),
     rerouted: registry.counter(
       'commands_rerouted_total',
-      'Commands that a shard refused during a hand-over of keys, and that this node routed again',
+      'Commands that this node rerouted because a shard rejected them while keys were moving',
     ),
     transactions: Object.fromEntries(
       ATTEMPT_OUTCOMES.map((outcome) => [outcome, attempts(outcome)]),
@@ -51,7 +48,7 @@ export function createGatewayMetrics(registry: MetricsRegistry): GatewayMetrics 
     transactionsResolved: (outcome) =>
       registry.counter(
         'cross_shard_resolved_total',
-        'Parts of transactions across shards that a leader ended without their driver',
+        'Parts of cross-shard transactions that a shard leader resolved because the node that started them did not finish them',
         { outcome },
       ),
     popsPutBack: registry.counter(
@@ -60,14 +57,14 @@ export function createGatewayMetrics(registry: MetricsRegistry): GatewayMetrics 
     ),
     forwardsPassedOn: registry.counter(
       'forward_passed_on_total',
-      'Frames of commands and answers that went by way of this node, between two that have no link',
+      'Frames of commands and responses that this node relayed between two nodes without a direct link',
     ),
     forwardLatency: registry.histogram(
       'forward_latency_seconds',
-      'From sending a command to another node to its answer',
+      'Time from forwarding a command to receiving its response',
     ),
     overloaded: (reason) => registry.counter('overloaded_total', OVERLOADED_HELP, { reason }),
     registerForwardPending: (read) =>
-      registry.gaugeValue('forward_pending', 'Forwarded commands waiting for an answer', read),
+      registry.gaugeValue('forward_pending', 'Forwarded commands waiting for a response', read),
   };
 }

@@ -1,4 +1,6 @@
-/** What the front ends (RESP and gRPC) know of the gateway and the cluster, and their common limits. */
+/**
+ * The interfaces through which the front ends (RESP and gRPC) use the gateway and the cluster, and their shared limits.
+ */
 import type { GroupId, KeyPlacements, MonoMs, NodeId, Slot, Term } from '../base/index.js';
 import { CommandFlag } from '../group/index.js';
 import type { Span } from '../ports/index.js';
@@ -9,26 +11,31 @@ import type { ResultSink } from './pending-commands.js';
 export interface ShardRange {
   readonly shard: number;
   readonly firstSlot: Slot;
-  /** Included. */
+  /** Inclusive. */
   readonly lastSlot: Slot;
 }
 
 /**
- * The flag for a write whose caller awaits its outcome through any outage. Its deadline only limits how long it may be sent. It
- * gets its result or a definite failure, and `OUTCOME_UNKNOWN` only if the node stops or its session ends first.
+ * Marks a write whose caller waits for its outcome through any outage. Its deadline only limits how long it may be
+ * sent. The write gets its result or a definite failure. It gets `OUTCOME_UNKNOWN` only if the node stops or its
+ * session expires first.
  */
 export const AWAITS_OUTCOME = CommandFlag.write;
 
 export interface CommandGateway {
   /**
-   * Runs one encoded command (kv/encoding/command-encoding.ts; `bytes[start, end)`, copied before the call returns) on the shard that
-   * owns `slot`. Exactly one `sink.onResult(token, …)` follows, never from inside this call, by `deadline` at the
-   * latest. Commands of one sink on one shard take effect in the order of the calls. `flags` of a write may be `AWAITS_OUTCOME`. Those of a read are those of
-   * `readFlags`; a read that any replica may answer sees the writes called before it, and may see some that were called
-   * after it. `span` is that of the client's request, if it is traced.
+   * Runs one encoded command (kv/encoding/command-encoding.ts) on the shard that owns `slot`. `bytes[start, end)` is
+   * copied before this call returns. `sink.onResult(token, …)` is called exactly once, no later than `deadline`, and
+   * never from inside this call. One sink's commands on one shard take effect in the order in which they were
+   * submitted.
    *
-   * During a hand-over the command waits, and follows its keys, or without keys its slot. The exception is a command on all keys of
-   * a shard, such as DBSIZE. It runs on exactly the keys that the map gives the shard now, or gets `STALE_MAP` once the map has changed.
+   * During a hand-over, the command waits and then follows its keys, or its slot if it has no keys. The exception is a
+   * command on all of a shard's keys, such as DBSIZE. It either runs on exactly the keys that the current map assigns
+   * to the shard, or fails with `STALE_MAP` if the map changes.
+   *
+   * @param flags For a write, 0 or `AWAITS_OUTCOME`. For a read, the result of `readFlags`. A follower or stale read
+   *   sees the writes submitted before it, and may also see writes submitted after it.
+   * @param span The span of the client's request, if it is traced.
    */
   submit(
     slot: Slot,
@@ -42,8 +49,8 @@ export interface CommandGateway {
     span?: Span | null,
   ): void;
   /**
-   * Like `submit`, but the command runs in this shard or not at all: the sink gets its `STALE_MAP`. The shard may have no slots.
-   * This is for clients with sessions, which only the shard of the first attempt knows.
+   * Like `submit`, but the command runs in the given shard or fails with `STALE_MAP`. The shard may have no slots. This
+   * is for clients with sessions, because only the shard that got the first attempt can recognize a retry.
    */
   submitToShard(
     shard: GroupId,
@@ -57,12 +64,13 @@ export interface CommandGateway {
     span?: Span | null,
   ): void;
   /**
-   * Runs a call, a script or a transaction whose keys may be in any shards, as one strictly serializable transaction
-   * (docs/decisions/0116-transactions-across-shards.md). The request has no flags, and is copied. Its result is the one that a single shard
-   * would give. It runs after the sink's earlier commands, and before its later ones.
+   * Runs a call, script or transaction whose keys may be in any shards, as one strictly serializable transaction
+   * (docs/decisions/0116-transactions-across-shards.md). The request must have no flags, and is copied. The result is
+   * the same as a single shard would return. The request runs after the sink's earlier commands and before its later
+   * ones.
    *
-   * @param slots For a transaction: where each of its commands runs if it has no keys. A command on all keys of a shard fails with
-   *   `STALE_MAP` if keys move first.
+   * @param slots For a transaction, the slot in which each command runs if it has no keys. A command on all of a
+   *   shard's keys fails with `STALE_MAP` if keys move first.
    */
   submitAtomic(
     request: Uint8Array,
@@ -73,33 +81,38 @@ export interface CommandGateway {
     flags?: number,
     span?: Span | null,
   ): void;
-  /** The sink's connection is closed: its results are dropped, and what its pops under way take is put back. */
+  /**
+   * Call this when the sink's connection closes. Its results are dropped, and anything that its in-flight pops take is
+   * put back.
+   */
   forget(sink: ResultSink): void;
-  /** Gives each key its slot, by the present shard map. */
+  /** The current shard map's placements, which determine each key's slot. */
   readonly placements: KeyPlacements;
-  /** Shard of a slot, to split commands with several keys. -1 while the shard map is unknown. */
+  /** Returns the slot's shard, for splitting multi-key commands. Returns -1 while the shard map is unknown. */
   shardOf(slot: Slot): number;
-  /** Every shard; empty while the shard map is unknown. */
+  /** Returns all shards, or an empty list while the shard map is unknown. */
   shards(): readonly ShardRange[];
-  /** Whether the gateway accepts more commands. If not, don't read from clients until `onRoom`. */
+  /**
+   * Whether the gateway accepts more commands. If not, stop reading from clients until the `onRoom` listener is called.
+   */
   readonly hasRoom: boolean;
   onRoom(listener: () => void): void;
 }
 
-/** Leaders of shards and addresses of nodes: for redirects, hints, and the shard maps that clients get. */
+/** Shard leaders and node addresses, for redirects, leader hints and the shard maps sent to clients. */
 export interface ClusterDirectory {
   readonly nodeId: NodeId;
   clusterId(): string;
   map(): ShardMap;
-  /** The node that leads a shard, as far as this node knows; 0: unknown. This node only while its replica serves. */
+  /** Returns the shard's known leader, or 0 if unknown. Returns this node only while its replica is serving. */
   leaderOf(shard: GroupId): NodeId;
-  /** Whether this node has a replica that can answer the shard's `follower` and `stale` reads. */
+  /** Whether this node has a replica that can serve the shard's `follower` and `stale` reads. */
   servesAnyReads(shard: GroupId): boolean;
-  /** The term in which that node leads; 0: unknown. */
+  /** Returns the leader's term, or 0 if unknown. */
   leaderTermOf(shard: GroupId): Term;
-  /** `listener` is called after each change of the map or of a leader. */
+  /** Calls `listener` whenever the map or a leader changes. */
   onChange(listener: () => void): void;
 }
 
-/** A scratch buffer above this size is given back after the turn that needed it. */
+/** A scratch buffer above this size is released after the turn that needed it. */
 export const SCRATCH_BYTES_KEPT_MAX = 1024 * 1024;

@@ -1,13 +1,18 @@
 /**
- * Every client command of this node passes here on its way to the leader of its shard, and its answer on the way back.
+ * The gateway routes every client command on this node to its shard's leader, and routes the response back.
  *
- *   front end -> gateway -> command-router -> replica here, or forwarder -> leader's node
+ *   front end -> gateway -> command-router -> local replica, or forwarder -> leader's node
  *   front end <- CommandAnswers <- gateway <-----------------------------------'
  *
- * Invariants: each command gets exactly one answer, by its deadline unless it awaits its outcome, and never from inside `submit`.
- * A command is sent again only when its last attempt can never be applied. A write whose result is lost is looked up in the
- * node's session (session-writes.ts), or else is OUTCOME_UNKNOWN. Order within a shard: command-router.ts.
- * Commands whose keys move to another shard: rerouting/rerouter.ts.
+ * Invariants:
+ * - Each command gets exactly one response, never from inside `submit`. The response arrives by the deadline, unless
+ *   the command has `AWAITS_OUTCOME`.
+ * - A command is resent only if its last attempt can never be applied.
+ * - If a write's result is lost, it is looked up in the node's session (session-writes.ts). If that isn't possible, the
+ *   result is OUTCOME_UNKNOWN.
+ *
+ * See command-router.ts for ordering within a shard, and rerouting/rerouter.ts for commands whose keys move to another
+ * shard.
  */
 import {
   ANY_STALENESS_MS,
@@ -76,11 +81,11 @@ import { StrandedPops } from './stranded-pops.js';
 import { TransactionDriver, type SubmitStep } from './transactions/driver.js';
 import { TransactionResolver } from './transactions/resolver.js';
 
-/** How often routes are checked; only while commands wait for an answer. */
+/** How often routes are checked while any commands are pending. */
 const POLL_MS = 10;
 /** How often deadlines are checked. */
 const SWEEP_MS = 20;
-/** The deadline of the writes that settle and undo pops. They are repeated after it. */
+/** The timeout of the writes that settle and undo pops. They are retried when it expires. */
 const OWN_WRITE_MS = 2000;
 
 export interface GatewayDeps {
@@ -91,26 +96,32 @@ export interface GatewayDeps {
   readonly relays: Relays;
   readonly hints: LeaderHints;
   readonly map: () => ShardMap;
-  /** What a shard of that map has to own. */
+  /** Returns what a shard should own according to that map. */
   readonly ownershipOf: (shard: GroupId) => Ownership;
   readonly metrics: GatewayMetrics;
-  /** Drawn at random at every start, so that no answer to an earlier process of this node is taken for one to this process. */
+  /**
+   * Random for every start, so that a response to this node's previous process isn't mistaken for a response to this
+   * one.
+   */
   readonly firstBatch: number;
-  /** Drawn at random at every start: see `TransactionId.driver`. */
+  /** Random for every start. See `TransactionId.driver`. */
   readonly driverId: number;
-  /** Bytes of commands without an answer; past it `hasRoom` is false. */
+  /** The limit on the bytes of pending commands. Beyond it, `hasRoom` is false. */
   readonly inflightBytesMax: number;
-  /** Why client writes are refused now (the disk is nearly full), or null. */
+  /** Why client writes are currently rejected (the disk is nearly full), or null. */
   readonly writeRefusal: () => ErrorReason | null;
-  /** Why the cluster is read-only, or null. The shards enforce it; the gateway keeps refused writes out of their logs. */
+  /**
+   * Why the cluster is read-only, or null. The shards enforce this. The gateway only keeps rejected writes out of their
+   * logs.
+   */
   readonly readOnlyReason: () => string | null;
-  /** Whether the cluster is being restored, and so refuses all commands. */
+  /** Whether the cluster is being restored, in which case all commands are rejected. */
   readonly isRestoring: () => boolean;
   /** Grants the node's own sessions. */
   readonly sessions: SessionGrants;
 }
 
-/** What a command keeps when the rerouter sends it. */
+/** The properties that a command keeps when the rerouter resends it. */
 interface Rerouted {
   readonly sequence: number;
   readonly marks: number;
@@ -118,9 +129,9 @@ interface Rerouted {
 
 export class Gateway implements CommandGateway, CommandSink {
   readonly reroutes = true;
-  /** To be polled by the node. */
+  /** The node must poll this. */
   readonly strandedPops: StrandedPops;
-  /** To be polled by the node. */
+  /** The node must poll this. */
   readonly transactions: TransactionResolver;
   private readonly table = new PendingTable();
   private readonly answers: CommandAnswers;
@@ -131,7 +142,7 @@ export class Gateway implements CommandGateway, CommandSink {
   private readonly router: CommandRouter;
   private readonly rerouter: Rerouter;
   private readonly spans: CommandSpans | null;
-  /** Numbers the commands in the order in which they came. */
+  /** Numbers the commands in arrival order. */
   private lastSequence = 0;
   private lastSweepMs: MonoMs = 0;
   private isPolling = false;
@@ -250,7 +261,7 @@ export class Gateway implements CommandGateway, CommandSink {
     metrics.registerForwardPending(() => this.forwarder.pending);
   }
 
-  /** Whether elements are on their way back to a shard, or would be redelivered if the node stopped now. */
+  /** Whether any popped elements are being put back, or would be redelivered if the node stopped now. */
   get hasUnsettledPops(): boolean {
     return this.pops.isBusy || this.sessions.hasPopsToSettle;
   }
@@ -329,7 +340,7 @@ export class Gateway implements CommandGateway, CommandSink {
     this.rerouter.holdAtomic(row, request, slots);
   }
 
-  /** Runs a command of the coordinator in a shard, whatever slots it has. `done` gets a copy of the result. */
+  /** Runs a coordinator command in the given shard, whichever slots it has. `done` receives a copy of the result. */
   askShard(
     shard: GroupId,
     command: Uint8Array,
@@ -343,7 +354,7 @@ export class Gateway implements CommandGateway, CommandSink {
     this.submitToShard(shard, command, 0, command.length, this.deps.clock.monoMs() + waitMs, sink, 0);
   }
 
-  /** Enters a new command into the table. Returns its row, or -1 if it is refused. */
+  /** Adds a new command to the table. Returns its row, or -1 if the command is rejected. */
   private addRow(
     shard: GroupId,
     bytes: Uint8Array,
@@ -372,11 +383,15 @@ export class Gateway implements CommandGateway, CommandSink {
     } else if (span !== null) this.spans?.add(handle, span.child('route', shardAttributes(shard)));
     if (!this.isPolling) this.startPolling();
     if (shard < 0) {
-      answers.failSoon(handle, 'NOT_INITIALISED', 'this node does not know the shard map yet');
+      answers.failSoon(handle, 'NOT_INITIALISED', 'this node has not received the shard map yet');
       return -1;
     }
     if (end - start > ENCODED_COMMAND_BYTES_MAX) {
-      answers.failSoon(handle, 'TOO_LARGE', `it is over ${ENCODED_COMMAND_BYTES_MAX} bytes when encoded`);
+      answers.failSoon(
+        handle,
+        'TOO_LARGE',
+        `the encoded command is larger than ${ENCODED_COMMAND_BYTES_MAX} bytes`,
+      );
       return -1;
     }
     if (this.deps.isRestoring() && !isCoordinatorOp(bytes[start] as number)) {
@@ -385,7 +400,7 @@ export class Gateway implements CommandGateway, CommandSink {
     }
     const refusal = isWrite && !completesWrites(bytes[start] as number) ? this.deps.writeRefusal() : null;
     if (refusal !== null && !isStepOfRead(bytes, start, end)) {
-      answers.failSoon(handle, refusal, 'this node is short of disk space');
+      answers.failSoon(handle, refusal, 'this node is low on disk space');
       return -1;
     }
     const readOnlyReason = isWrite ? this.deps.readOnlyReason() : null;
@@ -394,7 +409,7 @@ export class Gateway implements CommandGateway, CommandSink {
       return -1;
     }
     if (this.isStopped) {
-      answers.failSoon(handle, 'UNAVAILABLE', 'the node is stopping');
+      answers.failSoon(handle, 'UNAVAILABLE', 'the node is shutting down');
       return -1;
     }
     if (isWrite && mayGetSession(bytes, start, end))
@@ -419,25 +434,26 @@ export class Gateway implements CommandGateway, CommandSink {
   ): void {
     const { table, router } = this;
     const asked = isWriteOp(bytes[start] as number) ? CommandFlag.write : givenFlags;
-    // A read that takes any age doesn't wait behind writes: they may be waiting for a leader.
-    const isOfAnyAge = maxStalenessMsOf(asked) >= ANY_STALENESS_MS;
-    const flags = isOfAnyAge ? asked : sink.unanswered.withOrder(asked, shard);
+    // A read that accepts any staleness doesn't queue behind writes, because they may be waiting for a leader.
+    const allowsAnyStaleness = maxStalenessMsOf(asked) >= ANY_STALENESS_MS;
+    const flags = allowsAnyStaleness ? asked : sink.unanswered.withOrder(asked, shard);
     const row = this.addRow(shard, bytes, start, end, deadline, sink, token, givenFlags, span, rerouted);
     if (row < 0) return;
     const handle = table.handleOf(row);
-    // A read behind writes of its own connection goes through the log, whatever it asks for: so it sees them.
+    // A read that follows its own connection's writes always goes through the log, so that it sees them.
     const mayBeHere = !isInLog(flags) && isForAnyReplica(consistencyOf(flags));
     if (view !== null) {
       const { heldFrom } = sink.unanswered;
       table.setRouting(row, view, slot);
-      // A read for any replica needs no tag, and so no leader. It only waits behind commands of its connection.
-      const mayPass = mayBeHere && (isOfAnyAge || heldFrom === NEVER);
+      // A follower or stale read needs no route tag, and therefore no leader. It waits only for its own connection's
+      // commands.
+      const mayPass = mayBeHere && (allowsAnyStaleness || heldFrom === NEVER);
       if (view.openedAt >= heldFrom && rerouted === null && !mayPass)
         return this.rerouter.hold(row, bytes, start, end);
     }
     if (mayBeHere && router.readHere(handle, bytes, start, end, flags)) return;
     if (view === null || mayBeHere) return router.submit(handle, bytes, start, end, flags);
-    // The router copies the bytes, so the caller's can carry the tag for a moment.
+    // The router copies the bytes, so the tag can be written temporarily into the caller's buffer.
     putRouteTag(bytes, start, view.tag);
     router.submit(handle, bytes, start, end, flags);
     putRouteTag(bytes, start, 0);
@@ -473,7 +489,7 @@ export class Gateway implements CommandGateway, CommandSink {
     }
   }
 
-  /** The node has a new map: commands that wait for it go on at once. */
+  /** Call this when the node has a new shard map. Commands that were waiting for it resume immediately. */
   onMap(): void {
     this.rerouter.follow(this.deps.map());
     this.router.followMap();
@@ -489,7 +505,7 @@ export class Gateway implements CommandGateway, CommandSink {
     this.answers.announceRoom();
   }
 
-  /** Frees all that the command holds. */
+  /** Frees everything that the command holds. */
   private release(row: number): void {
     if (this.table.has(row, Mark.inDoubt)) this.router.onMayHaveRun(row);
     if (this.table.stateOf(row) === PendingState.sent) this.router.onSettled(row);
@@ -531,12 +547,14 @@ export class Gateway implements CommandGateway, CommandSink {
     if (table.targetOf(row) !== this.deps.nodeId) this.deps.metrics.forwardFailures(reason).inc();
     if (reason === 'STALE_MAP' && table.viewOf(row) !== null && !table.has(row, Mark.inDoubt))
       return this.reroute(row, command, start, end);
-    // A caller that has named the shard handles STALE_MAP itself.
+    // A caller that specified the shard handles STALE_MAP itself.
     const mayRepeat =
       reason !== 'STALE_MAP' && (ERROR_REASONS[reason].retry === 'redirect' || reason === 'UNAVAILABLE');
     if (table.has(row, Mark.inDoubt)) {
-      const goesOn = mayRepeat ? sessionWrites.onLost(row, leaderNode) : sessionWrites.onResolveRefused(row);
-      if (!goesOn) this.answers.fail(handle, 'OUTCOME_UNKNOWN', 'its answer was lost', leaderNode);
+      const isStillResolving = mayRepeat
+        ? sessionWrites.onLost(row, leaderNode)
+        : sessionWrites.onResolveRefused(row);
+      if (!isStillResolving) this.answers.fail(handle, 'OUTCOME_UNKNOWN', 'the reply was lost', leaderNode);
     } else if (!mayRepeat || !sessionWrites.mayRepeat(row)) {
       this.answers.fail(handle, isStopped ? 'UNAVAILABLE' : reason, 'the command was not run', leaderNode);
     } else if (table.stateOf(row) === PendingState.local) {
@@ -551,7 +569,7 @@ export class Gateway implements CommandGateway, CommandSink {
     }
   }
 
-  /** The command's shard doesn't serve its keys, or has changed since the command was routed. */
+  /** Reroutes a command whose shard doesn't serve its keys or has changed since the command was routed. */
   private reroute(row: number, command: Uint8Array, start: number, end: number): void {
     const { table, sessionWrites, rerouter } = this;
     if (!sessionWrites.mayRepeat(row)) return rerouter.failOverdue(row);
@@ -563,7 +581,7 @@ export class Gateway implements CommandGateway, CommandSink {
     rerouter.onRefused(row, plain, 0, plain.length);
   }
 
-  /** The link broke with the command on it. */
+  /** The link broke while the command was in flight. */
   private onLost(handle: number, command: Uint8Array, start: number, end: number): void {
     const { table, router } = this;
     const row = table.rowOf(handle);
@@ -578,13 +596,13 @@ export class Gateway implements CommandGateway, CommandSink {
     if (this.sessionWrites.onLost(row)) return;
     router.reroute(router.routeOf(table.shardOf(row)));
     router.onMayHaveRun(row);
-    const message = 'the link to the leader broke with the command in flight';
+    const message = "the connection to the shard's leader broke while the command was in flight";
     this.answers.fail(handle, 'OUTCOME_UNKNOWN', message);
   }
 
   // ---- events of peers -----------------------------------------------------------------------------------------
 
-  /** A peer answered a command that was forwarded to it. */
+  /** Handles a peer's response to a forwarded command. */
   onResponse(from: NodeId, id: number, bytes: Uint8Array, start: number, end: number): void {
     this.forwarder.onResponse(from, id, bytes, start, end);
   }
@@ -593,7 +611,7 @@ export class Gateway implements CommandGateway, CommandSink {
     this.forwarder.onLinkDown(node);
   }
 
-  /** The node `via` could not pass a batch on to the node `to`. */
+  /** The node `via` couldn't relay a batch to the node `to`. */
   onUndelivered(to: NodeId, via: NodeId, batch: number): void {
     this.deps.relays.onUndelivered(to, via);
     this.forwarder.onUndelivered(to, via, batch);
@@ -611,7 +629,7 @@ export class Gateway implements CommandGateway, CommandSink {
     });
   }
 
-  /** Checks routes and deadlines. Also to be called when this node learns of another leader. */
+  /** Checks routes and deadlines. Also call this when a leader changes. */
   poll(): void {
     const nowMs = this.deps.clock.monoMs();
     this.router.poll();
@@ -642,7 +660,11 @@ export class Gateway implements CommandGateway, CommandSink {
       const isUnknown = state === PendingState.sent && table.isWrite(row);
       if (state === PendingState.sent) router.countTimeout(row);
       if (isUnknown) router.onMayHaveRun(row);
-      answers.fail(handle, isUnknown ? 'OUTCOME_UNKNOWN' : 'DEADLINE_EXCEEDED', 'no answer by the deadline');
+      answers.fail(
+        handle,
+        isUnknown ? 'OUTCOME_UNKNOWN' : 'DEADLINE_EXCEEDED',
+        'timed out waiting for a reply',
+      );
     }
   }
 
@@ -655,17 +677,17 @@ export class Gateway implements CommandGateway, CommandSink {
       if (state === PendingState.free) continue;
       const isUnknown = state === PendingState.sent && table.isWrite(row);
       const reason = isUnknown ? 'OUTCOME_UNKNOWN' : 'UNAVAILABLE';
-      this.answers.fail(table.handleOf(row), reason, 'the node is stopping');
+      this.answers.fail(table.handleOf(row), reason, 'the node is shutting down');
     }
     this.forwarder.stopped = true;
   }
 }
 
-/** A write in a client's session must stay with the shard that knows the session. */
+/** A write in a client's session must stay with the shard that has the session's record. */
 function isReroutable(bytes: Uint8Array, start: number, end: number): boolean {
   const op = bytes[start] as number;
-  const isOfClient = isCall(op) || isScript(op) || isTransaction(op);
-  return isOfClient && end - start >= COMMAND_HEADER_BYTES && !hasSession(bytes, start);
+  const isClientCommand = isCall(op) || isScript(op) || isTransaction(op);
+  return isClientCommand && end - start >= COMMAND_HEADER_BYTES && !hasSession(bytes, start);
 }
 
 function marksOf(taking: Taking, flags: number): number {

@@ -1,4 +1,4 @@
-/** Routes a client's command to the leader of its shard, in order, and brings the result back. */
+/** Routes each client command to its shard's leader, in order, and returns the result. */
 export {
   AWAITS_OUTCOME,
   SCRATCH_BYTES_KEPT_MAX,

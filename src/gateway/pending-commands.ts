@@ -1,6 +1,6 @@
 /**
- * The gateway's unanswered commands. `PendingTable` stores them, `PendingCounts` counts them by connection, `CommandSpans`
- * traces the sampled ones, and `CommandAnswers` answers each exactly once.
+ * The gateway's pending commands. `PendingTable` stores them, `PendingCounts` counts them per connection,
+ * `CommandSpans` traces the sampled ones, and `CommandAnswers` responds to each exactly once.
  */
 import {
   assert,
@@ -35,66 +35,72 @@ const ROWS_MAX = 1 << ROW_BITS;
 const ROWS_RESERVED = 1 << 16;
 
 /**
- * `local`: the read was handed to the replica here, which does not lead; the shard's route does not count it. `rerouted`: the
- * command waits in rerouting/rerouter.ts, and is in no route.
+ * `local` means that a read was submitted to a local follower, so the shard's route doesn't count it. `rerouted` means
+ * that the command is waiting in rerouting/rerouter.ts, outside of any route.
  */
 export const PendingState = { free: 0, held: 1, sent: 2, local: 3, rerouted: 4 } as const;
 export type PendingState = (typeof PendingState)[keyof typeof PendingState];
 
-/** What is known of a write, as bits. */
+/** Bit flags for a write. */
 export const Mark = {
-  /** It is never sent without a session. */
+  /** The write is never sent without a session. */
   needsSession: 1,
-  /** It is a plain pop, which can be undone. */
+  /** The write is a plain pop, which can be undone. */
   pop: 2,
   /** See `AWAITS_OUTCOME`. */
   awaitsOutcome: 4,
-  /** An attempt may have run, and its answer was lost. No refusal of `resolve` says that the write had no effect. */
+  /**
+   * An attempt may have run, but its response was lost. A rejected `resolve` doesn't prove that the write had no
+   * effect.
+   */
   inDoubt: 8,
-  /** Its deadline has passed, or its caller is gone. Its outcome is still wanted, but it isn't sent again. */
+  /** The deadline has passed or the caller is gone. The outcome is still needed, but the write isn't resent. */
   late: 16,
-  /** Its last attempt was refused because the shard had no room for its session or its reply. */
+  /** The last attempt was rejected because the shard couldn't store its session or its reply. */
   waitsForRoom: 32,
-  /** It was sent to a sealed shard, and may use a key that is moving. Reads get this mark too. */
+  /** The command was sent to a sealed shard, and may use a key that is moving. Reads get this mark too. */
   mayMeetSeal: 64,
 } as const;
 
 /** For `ShardView.openedAt` and `PendingCounts.heldFrom`. A small integer, which V8 compares fastest. */
 export const NEVER = 2 ** 30 - 1;
 
-/** What the gateway knows of a shard for as long as the shard serves the same keys (rerouting/rerouter.ts). */
+/** The gateway's view of a shard. It is valid as long as the shard serves the same keys (rerouting/rerouter.ts). */
 export class ShardView {
-  /** The shard's route tag; 0 until the shard has reported one that goes with `keys`. */
+  /** The shard's route tag. It is 0 until the shard has reported a tag that matches `keys`. */
   tag = 0;
-  /** Numbers the views in the order in which they were found to be neither sealed nor at odds with the map. */
+  /**
+   * Numbers the views in the order in which they were confirmed to be open, meaning unsealed and consistent with the
+   * map.
+   */
   openedAt = NEVER;
   /** What the shard is about to own, if it is sealed. */
   next: OwnedKeys | null = null;
   /** The epoch that the shard has reported. */
   epoch: MapVersion = 0;
-  /** False once another view has replaced it. */
+  /** False once another view has replaced this one. */
   isCurrent = true;
   isAsking = false;
   askAtMs: MonoMs = -Infinity;
 
   constructor(
     readonly shard: GroupId,
-    /** By this node's map. */
+    /** The shard's keys according to this node's map. */
     readonly keys: OwnedKeys,
   ) {}
 }
 
-/** A session of the node (forwarding/sessions.ts), as far as the table is concerned. */
+/** The part of a node session (forwarding/sessions.ts) that the table needs. */
 interface WriteSession {
-  /** No answer to that write is expected any more. */
+  /** Marks the write as no longer awaiting a response. */
   end(sequence: number): void;
 }
 
 /**
- * The gateway's commands without an answer, one row each, as parallel arrays: a command costs no object.
+ * The gateway's pending commands, one per row. The table uses parallel arrays, so a command needs no object.
  *
- * A handle is row + generation * 2^20, and the generation grows each time the row is freed. So an answer that comes after the
- * deadline finds no command under its handle, and is dropped.
+ * A handle is row + generation * 2^20, and the generation increases each time the row is freed. A response that arrives
+ * after the deadline therefore has an outdated handle, and is dropped.
  */
 export class PendingTable {
   private capacity = 1024;
@@ -102,37 +108,42 @@ export class PendingTable {
   private tokens = new Float64Array(this.capacity);
   private shards = new Int32Array(this.capacity);
   private states = new Uint8Array(this.capacity);
-  /** `write`, or what was asked of a read; and `readInLog` once the read was sent through the log (commands.ts). */
+  /** `write`, or a read's requested flags. `readInLog` is added once a read is sent through the log (commands.ts). */
   private flags = new Float64Array(this.capacity);
   private deadlines = new Float64Array(this.capacity);
   private sequences = new Float64Array(this.capacity);
   private generations = new Float64Array(this.capacity);
   private sizes = new Float64Array(this.capacity);
   private targets = new Int32Array(this.capacity);
-  /** Sequences in the node's own session; 0: none. */
+  /** Each write's sequence in the node's own session, or 0 if it has none. */
   private sessionSequences = new Float64Array(this.capacity);
   private sessions: (WriteSession | null)[] = [];
-  /** Copies of writes in the node's session that may have to be sent again or undone, without the session's fields. */
+  /** Copies, without session fields, of the writes in the node's session that may have to be resent or undone. */
   private commands: (Uint8Array | null)[] = [];
   private marks = new Uint8Array(this.capacity);
-  /** What the command was routed by. Without a view it is never rerouted. */
+  /** The view and slot by which each command was routed. A command without a view is never rerouted. */
   private views: (ShardView | null)[] = [];
   private slots = new Int32Array(this.capacity);
-  /** The rows of each sink are a list, whose first row the sink knows: so a closed connection's commands are found at once. */
+  /**
+   * Each sink's rows form a linked list whose head is in the sink, so a closed connection's commands are found without
+   * a scan.
+   */
   private nextOfSink = new Int32Array(this.capacity);
   private previousOfSink = new Int32Array(this.capacity);
   private readonly freeRows: number[] = [];
   private used = 0;
-  /** Commands without an answer, and their bytes. */
+  /** The number of pending commands, and their total size. */
   count = 0;
   bytes = 0;
 
-  /** No row is free: a command must be refused. */
+  /** True if no row is free, so new commands must be rejected. */
   get full(): boolean {
     return this.count >= ROWS_MAX;
   }
 
-  /** Front ends should send no new commands: the rows that are left are for further parts of commands under way. */
+  /**
+   * True if front ends should stop submitting. The remaining rows are reserved for more parts of commands in progress.
+   */
   get nearlyFull(): boolean {
     return this.count >= ROWS_MAX - ROWS_RESERVED;
   }
@@ -171,9 +182,9 @@ export class PendingTable {
     return row + (this.generations[row] as number) * ROWS_MAX;
   }
 
-  /** The row of a handle, or -1 when the command was answered already. */
+  /** Returns the handle's row, or -1 if the command has already finished. */
   rowOf(handle: number): number {
-    // Not `%`, which is a slow library call for numbers above 2^31.
+    // Avoid `%`, which is a slow library call for numbers above 2^31.
     const row = handle & (ROWS_MAX - 1);
     return this.handleOf(row) === handle && this.states[row] !== PendingState.free ? row : -1;
   }
@@ -195,12 +206,12 @@ export class PendingTable {
     this.freeRows.push(row);
   }
 
-  /** Answers under the row's present handle are dropped from now on. */
+  /** Gives the row a new handle, so that responses for the old handle are dropped. */
   renewHandle(row: number): void {
     this.generations[row] = ((this.generations[row] as number) + 1) >>> 0;
   }
 
-  /** The write's result goes to another sink. */
+  /** Redirects the write's result to another sink. */
   moveTo(row: number, sink: ResultSink): void {
     const former = this.sinkOf(row);
     former.unanswered.remove(this.shardOf(row), true);
@@ -210,7 +221,10 @@ export class PendingTable {
     sink.unanswered.add(this.shardOf(row), true);
   }
 
-  /** The read goes through the log: what its connection sends after it must wait for it as for a write. */
+  /**
+   * Marks a read as going through the log. Its connection's later commands must then wait for it as they would for a
+   * write.
+   */
   setReadInLog(row: number): void {
     const flags = this.flagsOf(row);
     if (isInLog(flags)) return;
@@ -234,7 +248,7 @@ export class PendingTable {
     return this.flags[row] as number;
   }
 
-  /** Only the leader may answer the read from now on. */
+  /** From now on, only the leader may serve the read. */
   setLinearizable(row: number): void {
     this.flags[row] = Consistency.linearizable;
   }
@@ -260,7 +274,7 @@ export class PendingTable {
     return this.slots[row] as number;
   }
 
-  /** The write's sequence in the node's own session; 0: it has none. */
+  /** Returns the write's sequence in the node's own session, or 0 if it has none. */
   sessionSequenceOf(row: number): number {
     return this.sessionSequences[row] as number;
   }
@@ -295,12 +309,12 @@ export class PendingTable {
     this.marks[row] = (this.marks[row] as number) & ~marks;
   }
 
-  /** Whether no earlier command of the same sink is unanswered. */
+  /** Whether the same sink has no earlier pending command. */
   isOldestOfSink(row: number): boolean {
     return (this.nextOfSink[row] as number) < 0;
   }
 
-  /** The row that the same sink got before this one; -1: none. */
+  /** Returns the row of the same sink's previous command, or -1 if there is none. */
   olderOfSink(row: number): number {
     return this.nextOfSink[row] as number;
   }
@@ -397,18 +411,18 @@ export class PendingTable {
   }
 }
 
-/** Front ends that had to stop go on when no more than this part of the limit is in use. */
-const ROOM_AGAIN = 0.8;
+/** Paused front ends resume when usage drops to this fraction of the limit. */
+const RESUME_RATIO = 0.8;
 
 export interface CommandAnswersDeps {
   readonly table: PendingTable;
   readonly spans: CommandSpans | null;
   readonly timers: Timers;
-  /** Counts commands that found no row in the table. */
+  /** Counts the commands that were rejected because the table was full. */
   readonly overloaded: () => Counter;
-  /** Bytes of commands without an answer; past it `hasRoom` is false. */
+  /** The limit on the bytes of pending commands. Beyond it, `hasRoom` is false. */
   readonly pendingBytesMax: number;
-  /** Frees the command's row, and its places in its route and in the node's session. */
+  /** Frees the command's row, and removes the command from its route and from the node's session. */
   readonly release: (row: number) => void;
 }
 
@@ -419,13 +433,14 @@ interface Failure {
 }
 
 /**
- * Gives each command its one answer, and tells front ends when the gateway has room for more commands.
+ * Delivers exactly one response per command, and notifies front ends when the gateway can accept more commands.
  *
- * An answer never comes from inside `submit`. A command in doubt (an earlier attempt may have run) is never called refused.
+ * A response is never delivered from inside `submit`. A command in doubt (an earlier attempt may have run) never gets a
+ * definite failure.
  */
 export class CommandAnswers {
   private readonly scratch = new ByteWriter(256);
-  /** To be answered at the end of the turn. */
+  /** The failures to deliver at the end of the turn. */
   private failures: Failure[] = [];
   private readonly roomListeners: (() => void)[] = [];
   private hadRoom = true;
@@ -443,10 +458,10 @@ export class CommandAnswers {
     this.roomListeners.push(listener);
   }
 
-  /** Calls the `onRoom` listeners after `hasRoom` was false, once there is enough room again. */
+  /** If `hasRoom` was false and enough capacity is free again, calls the `onRoom` listeners. */
   announceRoom(): void {
     const { table, pendingBytesMax } = this.deps;
-    if (this.hadRoom || table.bytes > pendingBytesMax * ROOM_AGAIN) return;
+    if (this.hadRoom || table.bytes > pendingBytesMax * RESUME_RATIO) return;
     this.hadRoom = true;
     for (const listener of this.roomListeners) listener();
   }
@@ -461,7 +476,7 @@ export class CommandAnswers {
     this.announceRoom();
   }
 
-  /** Does nothing when the command was answered already. `leaderNode`: who leads the shard, if that is known. */
+  /** Does nothing if the command has already finished. `leaderNode` is the shard's leader, if known. */
   fail(handle: number, reason: ErrorReason, message: string, leaderNode: NodeId = 0): void {
     const { table } = this.deps;
     const row = table.rowOf(handle);
@@ -472,16 +487,16 @@ export class CommandAnswers {
     this.answer(row, this.scratch.buffer, 0, this.scratch.length);
   }
 
-  /** Fails a command that waited in vain to be sent. */
+  /** Fails a command that couldn't be sent in time. */
   failUnsent(row: number): void {
     const { table } = this.deps;
     const handle = table.handleOf(row);
     if (table.has(row, Mark.waitsForRoom))
-      this.fail(handle, 'SESSIONS_FULL', 'too many replies are undelivered');
+      this.fail(handle, 'SESSIONS_FULL', 'the shard has too many undelivered replies');
     else this.fail(handle, 'SHARD_LEADER_UNKNOWN', `shard ${table.shardOf(row)} has no leader`);
   }
 
-  /** Answers that a pop's outcome is unknown, and leaves the pop to `newSink`. */
+  /** Responds that a pop's outcome is unknown, and transfers the pop to `newSink`. */
   abandon(row: number, newSink: ResultSink): void {
     const { table, spans } = this.deps;
     const sink = table.sinkOf(row);
@@ -491,13 +506,13 @@ export class CommandAnswers {
     putFailed(
       this.scratch,
       'OUTCOME_UNKNOWN',
-      'no answer in time; anything that it popped will be put back',
+      'timed out waiting for a reply; any popped elements will be put back',
       0,
     );
     sink.onResult(table.tokenOf(row), this.scratch.buffer, 0, this.scratch.length);
   }
 
-  /** As `fail`, for calls from inside `submit`. */
+  /** Like `fail`, but safe to call from inside `submit`. */
   failSoon(handle: number, reason: ErrorReason, message: string): void {
     this.failures.push({ handle, reason, message });
     if (this.failures.length > 1) return;
@@ -508,34 +523,43 @@ export class CommandAnswers {
     });
   }
 
-  /** Refuses a command for which the table has no free row. Only a flood of commands in many parts fills the table. */
+  /** Rejects a command because the table is full. That happens only under a flood of commands with many parts. */
   refuseSoon(sink: ResultSink, token: number): void {
     this.deps.overloaded().inc();
     this.deps.timers.soon(() => {
       this.scratch.reset();
-      putFailed(this.scratch, 'OVERLOADED', 'too many commands wait for an answer here', 0);
+      putFailed(this.scratch, 'OVERLOADED', 'this node has too many pending commands', 0);
       sink.onResult(token, this.scratch.buffer, 0, this.scratch.length);
     });
   }
 }
 
-/** Gets the results of submitted commands. `bytes[start, end)` is one result (kv/encoding/result.ts), valid during the call. */
+/**
+ * Receives the results of submitted commands. `bytes[start, end)` is one result (kv/encoding/result.ts), and is valid
+ * only during the call.
+ */
 export interface ResultSink {
-  /** Counts the submitted commands without an answer. The gateway keeps it. */
+  /** Counts the sink's pending commands. The gateway maintains it. */
   readonly unanswered: PendingCounts;
-  /** The sink gets a `Pop` with each result of a plain pop that took something. For other sinks a result counts as delivered. */
+  /**
+   * If set, the sink receives a `Pop` whenever a plain pop took something. For other sinks, a result counts as
+   * delivered immediately.
+   */
   readonly settlesPops?: true;
   /**
-   * What may be divided if a hand-over puts its keys into several shards: commands such as MSET, or also transactions without
-   * watched keys. Anything else then gets `KvError.severalShards`. With `atomic`, every request becomes a transaction across shards.
+   * Which requests may be divided if a hand-over spreads their keys over multiple shards:
+   * - `commands`: commands such as MSET.
+   * - `transactions`: those commands, and also transactions without watched keys.
+   * - `atomic`: every request, by running it as a cross-shard transaction.
+   * Any other request fails with `KvError.severalShards`.
    */
   readonly divides?: 'commands' | 'transactions' | 'atomic' | undefined;
-  /** For a script that was submitted without its text, and is rerouted to another shard. */
+  /** Looks up a script that was submitted without its text and is being rerouted to another shard. */
   scriptOf?(digest: string): Script | undefined;
   onResult(token: number, bytes: Uint8Array, start: number, end: number, pop?: Pop): void;
 }
 
-/** Elements that a plain pop took. One of the methods must be called; later calls do nothing. */
+/** The elements that a plain pop took. One of the two methods must be called, and later calls do nothing. */
 export interface Pop {
   /** The reply has been written to the client's socket. */
   settle(): void;
@@ -543,7 +567,7 @@ export interface Pop {
   putBack(): void;
 }
 
-/** Whether the result says that the cluster certainly did not apply the command. */
+/** Whether the result guarantees that the cluster didn't apply the command. */
 export function isDefiniteFailure(bytes: Uint8Array, start: number): boolean {
   return bytes[start] === Tag.failed && ERROR_REASONS[reasonFromNumber(bytes[start + 1] as number)].definite;
 }
@@ -553,22 +577,29 @@ const BUCKETS = 32;
 export const LANE_COUNT = 65_536;
 
 /**
- * Counts the commands of one connection (or stream) that have no answer yet, by shard. The counts decide what its next command
- * on a shard must wait for (docs/decisions/0001-order-and-batching.md).
+ * Counts one connection's (or stream's) pending commands per shard. The counts determine what its next command on a
+ * shard must wait for (docs/decisions/0001-order-and-batching.md).
  *
- * Shards share 32 counters of each kind. When two shards use the same counter, a read may go through the log without need.
+ * All shards share 32 counters of each kind. If two shards use the same counter, a read may go through the log
+ * unnecessarily.
  */
 export class PendingCounts {
-  /** Over all shards. `ordered` commands go through the log. */
+  /** Totals for all shards. `ordered` counts the commands that go through the log. */
   reads = 0;
   ordered = 0;
-  /** Row of the newest one in the gateway's table, which keeps it; -1: none. */
+  /** The newest command's row, or -1 if there is none. The gateway's table maintains it. */
   firstRow = -1;
   /** New commands are held unless their shard's `openedAt` is below this. */
   heldFrom = NEVER;
-  /** Tells leaders which commands must stay behind one that waits for a lock. Connections may share one. 0 until the first is sent. */
+  /**
+   * Lets leaders identify the commands that must stay behind one that is waiting for a lock. Connections may share a
+   * lane. It is 0 until the first command is sent.
+   */
   lane = 0;
-  /** For each bucket the reads and the ordered commands. Made with the first command, so that idle connections are cheap. */
+  /**
+   * Each bucket's counts of reads and ordered commands. Allocated with the first command, so that idle connections are
+   * cheap.
+   */
   private counters: Uint32Array | null = null;
 
   get total(): number {
@@ -583,7 +614,10 @@ export class PendingCounts {
     return this.counters === null ? 0 : (this.counters[indexOf(shard) + 1] as number);
   }
 
-  /** Adds to the flags of the connection's next command on the shard what its unanswered commands require. */
+  /**
+   * Returns the flags for the connection's next command on the shard, adding any ordering that its pending commands
+   * require.
+   */
   withOrder(flags: number, shard: GroupId): number {
     const isWrite = hasFlag(flags, CommandFlag.write);
     const ordered = this.orderedOf(shard);
@@ -616,19 +650,20 @@ function indexOf(shard: GroupId): number {
 
 // ---- command spans ----------------------------------------------------------------------------------------------
 //
-// The spans of sampled commands between a front end and a replica: `route` for the whole time in the gateway, `forward` for
-// each attempt at another node, and there `forwarded`. The stages below them come from group/writes/command-stages.ts.
+// The spans of sampled commands between a front end and a replica. `route` covers the whole time in the gateway,
+// `forward` covers each attempt on another node, and `forwarded` is its counterpart on that node. Their child spans
+// come from group/writes/command-stages.ts.
 //
-// Invariant: a command is kept here only while its gateway or its forward server waits for its answer.
+// Invariant: a command is tracked here only while its gateway or forward server is waiting for its response.
 
 interface TracedCommand {
   readonly span: Span;
-  /** The present attempt is at most one of these two. */
+  /** At most one of these two is set, and represents the current attempt. */
   forward: Span | null;
   local: FollowedCommand | null;
 }
 
-/** The traced commands of one sink, by their tokens. All methods but `add` ignore other commands. */
+/** One sink's traced commands, keyed by token. All methods except `add` ignore commands that aren't traced. */
 export class CommandSpans {
   private readonly commands = new Map<number, TracedCommand>();
 
@@ -649,7 +684,10 @@ export class CommandSpans {
       command.local = this.stages.follow(replica, this.sink, token, isInLog(flags), command.span);
   }
 
-  /** The command is being sent to another node. Returns the context to send with it; empty if it has none. */
+  /**
+   * Call this when the command is sent to another node. Returns the trace context to send with it, or '' if it has
+   * none.
+   */
   onForwarded(token: number, node: NodeId, via: NodeId): string {
     const command = this.beginAttempt(token);
     if (command === undefined) return '';
@@ -658,13 +696,13 @@ export class CommandSpans {
     return command.forward?.traceParent ?? '';
   }
 
-  /** The present attempt has failed. Another one may follow. */
+  /** The current attempt has failed. Another one may follow. */
   onAttemptFailed(token: number, reason: ErrorReason): void {
     const command = this.find(token);
     if (command !== undefined) this.endAttempt(command, reason);
   }
 
-  /** The command has another token from now on. */
+  /** Changes the command's token. */
   rename(token: number, newToken: number): void {
     const command = this.find(token);
     if (command === undefined) return;
@@ -677,14 +715,14 @@ export class CommandSpans {
     return this.commands.get(token)?.span ?? null;
   }
 
-  /** Stops following the command, and returns its span, which is still open. */
+  /** Stops tracking the command, and returns its span, which is still open. */
   take(token: number): Span | null {
     const span = this.beginAttempt(token)?.span ?? null;
     this.commands.delete(token);
     return span;
   }
 
-  /** The command has its answer, which begins at `bytes[start]`. */
+  /** Ends the command's span, given the result that starts at `bytes[start]`. */
   onAnswer(token: number, bytes: Uint8Array, start: number): void {
     if (this.commands.size === 0) return;
     this.end(token, bytes[start] === Tag.failed ? reasonFromNumber(bytes[start + 1] as number) : null);
@@ -703,7 +741,7 @@ export class CommandSpans {
   }
 
   private beginAttempt(token: number): TracedCommand | undefined {
-    // An attempt that is still open was given up without an answer.
+    // If an attempt is still open, it was abandoned without a response.
     this.onAttemptFailed(token, 'OUTCOME_UNKNOWN');
     return this.find(token);
   }

@@ -1,6 +1,6 @@
 /**
- * Popped elements between their shard and their client's socket (docs/decisions/0106-kept-replies.md). A pop ends in one of two
- * ways: it is settled once its reply has been written, or its elements are put back.
+ * Tracks popped elements between their shard and their client's socket (docs/decisions/0106-kept-replies.md). Every pop
+ * is either settled once its reply has been written, or undone by putting its elements back.
  */
 import { ByteWriter, EMPTY_BYTES, Slab, type Counter, type GroupId, type MonoMs } from '../base/index.js';
 import {
@@ -25,10 +25,10 @@ import {
   type ResultSink,
 } from './pending-commands.js';
 
-/** A put-back waits at most this long for its connection's other pops, whose elements have to return first. */
+/** How long a put-back waits for its connection's other pops, whose elements have to be put back first. */
 const ORDER_WAIT_MS_MAX = 1000;
 const RETRY_MS = 20;
-/** A `putBack` with several pops is at most about this long. */
+/** The approximate size limit of a `putBack` command that contains several pops. */
 export const PUT_BACK_BYTES = 1024 * 1024;
 
 export interface PopsDeps {
@@ -41,7 +41,7 @@ export interface PopsDeps {
   readonly isStopped: () => boolean;
 }
 
-/** The shard to which a pop's elements return. */
+/** Returns the shard to which a pop's elements must be put back. */
 export function ownerOfUndo(map: ShardMap, undo: Uint8Array): GroupId {
   const { database, key } = keyOfUndo(undo);
   return map.shardIdOfSlot(map.placements.slotOf(database, key));
@@ -54,11 +54,11 @@ class TakenPop implements Pop {
     private readonly pops: Pops,
     readonly session: NodeSession,
     readonly sequence: number,
-    /** Its place among the commands of its shard. */
+    /** The pop's position in the order of its shard's commands. */
     readonly order: number,
     readonly sink: ResultSink,
     readonly command: Uint8Array,
-    /** Null if the shard has recorded the pop as unsettled, and so knows how to undo it. */
+    /** Null if the shard has recorded the pop as unsettled, in which case the shard can undo it without the result. */
     readonly result: Uint8Array | null,
   ) {}
 
@@ -74,7 +74,7 @@ class TakenPop implements Pop {
 }
 
 export class Pops {
-  /** Takes over the pops whose callers no longer wait, and puts back what they bring. */
+  /** Takes over the pops whose callers have stopped waiting, and puts back whatever they return. */
   readonly abandoned: ResultSink = {
     unanswered: new PendingCounts(),
     settlesPops: true,
@@ -85,12 +85,12 @@ export class Pops {
 
   constructor(private readonly deps: PopsDeps) {}
 
-  /** Whether elements are, or may be, on their way back. */
+  /** Whether any elements are being put back, or may have to be. */
   get isBusy(): boolean {
     return this.abandoned.unanswered.total > 0 || [...this.queues.values()].some(({ isBusy }) => isBusy);
   }
 
-  /** The pop in this row has its result. Returns what its sink has to settle, if anything. */
+  /** Handles the result of the pop in this row. Returns the `Pop` that its sink has to settle, if any. */
   onResult(row: number, bytes: Uint8Array, start: number, end: number): Pop | undefined {
     const { table } = this.deps;
     const isUnsettled = bytes[start] === Tag.unsettled;
@@ -122,8 +122,8 @@ export class Pops {
 }
 
 /**
- * The pops of one shard that are to be undone. One command is in flight at a time, and is repeated until a shard has applied it.
- * A pop that the shard has recorded returns to that shard, and any other to the present owner of its key.
+ * One shard's pops that have to be undone. One command is in flight at a time, and is retried until a shard has applied
+ * it. A pop that the shard has recorded goes back to that shard. Any other pop goes to its key's current owner.
  */
 class PutBackQueue implements ResultSink {
   readonly unanswered = new PendingCounts();
@@ -188,11 +188,11 @@ class PutBackQueue implements ResultSink {
     this.sent = [];
     const counts = readPutBackResult(bytes, start, end, sent.length);
     if (counts !== null) deps.putBack.inc(counts.undoneCount);
-    // The outcome is unknown only after the session has ended. The shard then redelivers what it has recorded.
+    // The outcome is unknown only if the session has expired. The shard then redelivers the pops that it has recorded.
     const doneCount =
       counts?.doneCount ??
       (isDefiniteFailure(bytes, start) || isLockedResult(bytes, start) ? 0 : sent.length);
-    // A shard is retired only when it has no recorded pop left.
+    // A shard is retired only after all of its recorded pops are gone.
     const isRetired = deps.map().shard(this.shard) === null;
     for (const [i, pop] of sent.entries()) {
       const isRecorded = pop.result === null;

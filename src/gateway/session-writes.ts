@@ -1,17 +1,17 @@
 /**
- * Sends writes under the node's own sessions, and finds out what became of those whose answers were lost
+ * Sends writes in the node's own sessions, and looks up the outcome of writes whose responses were lost
  * (docs/decisions/0106-kept-replies.md).
  *
- *   sent --answered--> done
- *     |\--refused--> sent again, with a new sequence
- *      \--answer lost--> in doubt --`resolve` returns the kept reply--> done
- *                                \--`resolve` returns `notApplied`--> refused
+ *   sent --response--> done
+ *     |\--rejected--> resent with a new sequence
+ *      \--response lost--> in doubt --`resolve` returns the stored reply--> done
+ *                                  \--`resolve` returns `notApplied`--> rejected
  *
- * A write in doubt is never sent again. So it can't come after a later write, and what follows a failover is only a list of
- * refused commands, which the route sends in their old order.
+ * A write in doubt is never resent, so it can't be applied after a later write. After a failover, the route only has to
+ * resend a list of rejected commands in their original order.
  *
- * Every forwarded write gets a session. In a shard that this node leads, the replica's own log tells the outcome, so only
- * writes that must not lose their replies pay for one.
+ * Every forwarded write uses a session. If this node leads the shard, the replica's own log shows the outcome, so only
+ * writes that must not lose their replies pay for a session.
  */
 import {
   ByteReader,
@@ -34,12 +34,12 @@ import {
   type ResultSink,
 } from './pending-commands.js';
 
-/** How long each further attempt may take to resolve a write whose deadline has passed. */
+/** The timeout of each additional attempt to resolve a write whose deadline has passed. */
 const LATE_ATTEMPT_MS = 5000;
 const WRAPPED_BYTES_KEPT_MAX = 64 * 1024;
 const RESOLVE = Uint8Array.of(Op.resolve, 0, 0, 0);
 
-/** What is needed of `CommandRouter`. */
+/** The part of `CommandRouter` that this module needs. */
 interface WriteRouter {
   sendAgain(row: number, suggested: NodeId | null, command: Uint8Array, start: number, end: number): void;
   resolveLater(row: number, suggested: NodeId): void;
@@ -60,19 +60,22 @@ export interface SessionWritesDeps {
 }
 
 export class SessionWrites {
-  /** A command with its session, valid until the next call of `wrap` or `wrapResolve`. */
+  /** A command with its session fields. Valid until the next call to `wrap` or `wrapResolve`. */
   wrapped = new ByteWriter(256);
   private readonly slab = new Slab();
 
   constructor(private readonly deps: SessionWritesDeps) {}
 
-  /** Whether the write can't be sent before earlier ones are answered. */
+  /** Whether the write must wait for earlier writes to finish because the session is full. */
   mustWait(row: number): boolean {
     const { table, sessions } = this.deps;
     return table.has(row, Mark.needsSession) && sessions.of(table.shardOf(row)).isFull;
   }
 
-  /** Writes the command with a place in the node's session to `wrapped`. Returns false when it is to be sent as it is. */
+  /**
+   * Adds the command to the node's session and encodes it into `wrapped`. Returns false if the command should be sent
+   * unchanged.
+   */
   wrap(row: number, isLocal: boolean, bytes: Uint8Array, start: number, end: number): boolean {
     const { table, sessions } = this.deps;
     const isNeeded = table.has(row, Mark.needsSession);
@@ -81,14 +84,14 @@ export class SessionWrites {
     if (!isNeeded && (session.isFull || session.isRefused)) return false;
     table.setSession(row, session, session.begin());
     table.unmark(row, Mark.waitsForRoom);
-    // The forwarder has the bytes of other commands until their deadlines.
+    // For other commands, the forwarder keeps the bytes until the deadline.
     const mustKeep = isLocal || table.has(row, Mark.pop | Mark.awaitsOutcome);
     if (mustKeep && table.commandOf(row) === null) table.setCommand(row, this.slab.copy(bytes, start, end));
     this.wrapInSession(row, bytes, start, end);
     return true;
   }
 
-  /** Writes the command that asks for the outcome of a write in doubt to `wrapped`. */
+  /** Encodes the `resolve` command for a write in doubt into `wrapped`. */
   wrapResolve(row: number): void {
     this.wrapInSession(row, RESOLVE, 0, RESOLVE.length);
   }
@@ -106,7 +109,7 @@ export class SessionWrites {
     );
   }
 
-  /** An attempt with these bytes has failed. Keeps the write, if it is in the node's session, since it may be sent again. */
+  /** Call this when an attempt fails. If the write is in the node's session, this keeps a copy in case it is resent. */
   keep(row: number, sent: Uint8Array, start: number, end: number): void {
     const { table } = this.deps;
     if (table.sessionOf(row) === null || table.commandOf(row) !== null) return;
@@ -115,7 +118,7 @@ export class SessionWrites {
     table.setCommand(row, plain.view());
   }
 
-  /** The write needs its place in the session no more. */
+  /** Removes the write from its session. */
   leaveSession(row: number): void {
     const { table } = this.deps;
     const session = table.sessionOf(row);
@@ -124,7 +127,9 @@ export class SessionWrites {
     table.setSession(row, null, 0);
   }
 
-  /** A write in the node's session has a result. Returns false when that is its answer. */
+  /**
+   * Handles the result of a write in the node's session. Returns false if the result should be delivered to the caller.
+   */
   onResult(row: number, bytes: Uint8Array, start: number, end: number): boolean {
     const { table, sessions, answers, router } = this.deps;
     const session = table.sessionOf(row) as NodeSession;
@@ -146,30 +151,34 @@ export class SessionWrites {
     }
     if (table.has(row, Mark.inDoubt)) {
       if (error === KvError.sessionExpired || !this.onResolveRefused(row))
-        answers.fail(table.handleOf(row), 'OUTCOME_UNKNOWN', 'the session of the node ended');
+        answers.fail(
+          table.handleOf(row),
+          'OUTCOME_UNKNOWN',
+          "the reply was lost, and the node's session has expired",
+        );
     } else if (this.mayRepeat(row)) {
       const command = table.commandOf(row) as Uint8Array;
       this.leaveSession(row);
-      // A shard without room is left alone for a moment.
+      // If the shard was full, avoid it briefly.
       router().sendAgain(row, error === KvError.notApplied ? null : 0, command, 0, command.length);
     } else answers.failUnsent(row);
     return true;
   }
 
-  /** Whether a command that was certainly not applied may be sent again. */
+  /** Whether a command that definitely wasn't applied may be resent. */
   mayRepeat(row: number): boolean {
     const { table, isStopped, now } = this.deps;
     return !isStopped() && !table.has(row, Mark.late) && now() < table.deadlineOf(row);
   }
 
-  /** The answer to the last attempt won't come. Returns false when the outcome can't be found out. */
+  /** The response to the last attempt is lost. Returns false if the outcome can't be determined. */
   onLost(row: number, suggested: NodeId = 0): boolean {
     const { table, spans, router, isStopped, now } = this.deps;
     if (table.sessionOf(row) === null || isStopped()) return false;
     if (now() >= table.deadlineOf(row) && !this.outlastDeadline(row)) return false;
     if (!table.has(row, Mark.inDoubt)) this.deps.repeated.inc();
     table.mark(row, Mark.inDoubt);
-    // A late answer to that attempt must not be taken for one to the next.
+    // A late response to that attempt must not be mistaken for a response to the next one.
     const former = table.handleOf(row);
     spans?.onAttemptFailed(former, 'OUTCOME_UNKNOWN');
     table.renewHandle(row);
@@ -178,12 +187,15 @@ export class SessionWrites {
     return true;
   }
 
-  /** The shard is overloaded, or refused `resolve` for another reason that may last. Returns false when the write is given up. */
+  /**
+   * The shard rejected `resolve` because of overload or another lasting condition. Returns false if the write is
+   * abandoned.
+   */
   onResolveRefused(row: number): boolean {
     return this.outlastDeadline(row) && this.onLost(row);
   }
 
-  /** The write's deadline has passed. Returns false when it is to fail. */
+  /** The write's deadline has passed. Returns false if the write should fail. */
   onOverdue(row: number): boolean {
     const { table } = this.deps;
     if (table.sessionOf(row) === null) return false;
@@ -191,7 +203,7 @@ export class SessionWrites {
     return this.outlastDeadline(row) && (!isLost || this.onLost(row));
   }
 
-  /** The write's caller is gone. Returns false when the write is to be dropped. */
+  /** The write's caller is gone. Returns false if the write should be dropped. */
   onForgotten(row: number): boolean {
     const { table, spans, abandoned } = this.deps;
     if (table.sessionOf(row) === null || !table.has(row, Mark.pop)) return false;
@@ -202,8 +214,8 @@ export class SessionWrites {
   }
 
   /**
-   * Goes on looking for the outcome of a pop, or of a write whose caller awaits it. A pop's caller is told that the outcome is
-   * unknown, and the elements will be put back. Returns false for other writes.
+   * Keeps looking up the outcome of a pop, or of a write with `AWAITS_OUTCOME`, past its deadline. A pop's caller gets
+   * OUTCOME_UNKNOWN, and the elements will be put back. Returns false for all other writes.
    */
   private outlastDeadline(row: number): boolean {
     const { table, answers, router, abandoned, now } = this.deps;
@@ -217,7 +229,7 @@ export class SessionWrites {
   }
 }
 
-/** A malformed command is sent as it is, and `settle` can be repeated without a session. */
+/** A malformed command is sent unchanged, and `settle` is safe to retry without a session. */
 export function mayGetSession(bytes: Uint8Array, start: number, end: number): boolean {
   return end - start >= COMMAND_HEADER_BYTES && !hasSession(bytes, start) && bytes[start] !== Op.settle;
 }

@@ -1,8 +1,10 @@
 /**
- * Takes the stranded pops of the shards that this node leads to their keys' owners
+ * A pop is stranded if it must be put back after its key has moved to another shard. For the shards that this node
+ * leads, this module sends stranded pops to their keys' new owners
  * (docs/decisions/0113-feeds-and-pops-across-hand-overs.md).
  *
- * Invariant: a pop is settled in its old shard only after the owner has committed its elements. So they arrive at least once.
+ * Invariant: a pop is settled in its old shard only after the new owner has committed its elements, so they arrive at
+ * least once.
  */
 import { ByteWriter, type GroupId } from '../base/index.js';
 import type { Replica } from '../group/index.js';
@@ -30,7 +32,7 @@ export interface StrandedPopsDeps {
   readonly submit: SubmitOwnWrite;
 }
 
-/** Pops of one session whose elements have arrived. */
+/** One session's pops whose elements have reached their new owner. */
 interface Arrived {
   readonly session: number;
   readonly sequences: readonly number[];
@@ -39,12 +41,12 @@ interface Arrived {
 export class StrandedPops {
   /** The shards for which a command is in flight. */
   private readonly busy = new Set<GroupId>();
-  /** By shard, what is still to be settled. */
+  /** The pops that still have to be settled, by shard. */
   private readonly arrived = new Map<GroupId, Arrived>();
 
   constructor(private readonly deps: StrandedPopsDeps) {}
 
-  /** Also repeats what has failed. */
+  /** Also retries failed commands. */
   poll(): void {
     for (const shard of this.arrived.keys()) this.settle(shard, null);
     for (const replica of this.deps.replicas()) this.sendNext(replica);
@@ -79,7 +81,7 @@ export class StrandedPops {
     });
   }
 
-  /** `replica`: where to look for more pops afterwards. */
+  /** If `replica` is given, it is checked for more stranded pops afterward. */
   private settle(shard: GroupId, replica: Leader | null): void {
     if (this.busy.has(shard)) return;
     const { session, sequences } = this.arrived.get(shard) as Arrived;

@@ -29,13 +29,13 @@ export interface User {
   readonly cost: number;
   readonly passwordHashes: readonly string[];
   readonly tokens: readonly Token[];
-  /** Subjects of certificates that log in as this user, such as `CN=alice`. */
+  /** The subjects of the client certificates that authenticate as this user, such as `CN=alice`. */
   readonly subjects: readonly string[];
   readonly rules: readonly string[];
-  /** Additional rule lists, each separated by spaces. */
+  /** Additional rule lists. Within a list, the rules are separated by spaces. */
   readonly selectors: readonly string[];
   readonly roles: readonly string[];
-  /** Quotas per node; 0: no limit. */
+  /** Quotas per node, where 0 means no limit. */
   readonly connectionsMax: number;
   readonly requestsPerSecondMax: number;
   readonly bytesPerSecondMax: number;

@@ -1,9 +1,9 @@
 /**
- * The reasons why a request can fail: one closed list for RESP, gRPC, SDK, CLI and the links between nodes.
+ * The reasons why a request can fail. RESP, gRPC, the SDK, the CLI and the links between nodes all use this one list.
  *
- * A `definite` reason was decided before the command was appended to any log: it certainly has no effect, now or
- * later. Everything else is `OUTCOME_UNKNOWN`. Codes are API, messages are not. The numbers are sent between nodes,
- * and must never be reused.
+ * A `definite` reason guarantees that the command had no effect and never will. If that isn't certain, the reason is
+ * `OUTCOME_UNKNOWN` (or `INTERNAL`). Reason codes are part of the API, but messages are not. The numbers are sent
+ * between nodes, and must never be reused.
  */
 export const ERROR_REASONS = {
   OUTCOME_UNKNOWN: {
@@ -78,9 +78,9 @@ export const ERROR_REASONS = {
   NOT_A_NUMBER: { number: 22, retry: 'never', definite: true, grpc: 'FAILED_PRECONDITION', resp: 'ERR' },
   OVERFLOW: { number: 23, retry: 'never', definite: true, grpc: 'OUT_OF_RANGE', resp: 'ERR' },
   WRONG_TYPE: { number: 24, retry: 'never', definite: true, grpc: 'FAILED_PRECONDITION', resp: 'WRONGTYPE' },
-  /** A read with a limit for its age, at a replica that can't meet it and can't reach its leader. */
+  /** The replica is too far behind for the read's staleness bound, and can't reach its leader. */
   TOO_STALE: { number: 30, retry: 'backoff', definite: true, grpc: 'UNAVAILABLE', resp: 'TRYAGAIN' },
-  /** The build doesn't know the cluster's version, or a node of the cluster doesn't know the wanted one. */
+  /** This build doesn't support the cluster's version, or some node doesn't support the requested version. */
   UNSUPPORTED_VERSION: {
     number: 31,
     retry: 'never',
@@ -88,9 +88,9 @@ export const ERROR_REASONS = {
     grpc: 'FAILED_PRECONDITION',
     resp: 'CLUSTERDOWN',
   },
-  /** An administrator's request that isn't possible now; the message says why. */
+  /** An admin request isn't allowed in the cluster's current state. The message explains why. */
   REFUSED: { number: 32, retry: 'never', definite: true, grpc: 'FAILED_PRECONDITION', resp: 'ERR' },
-  /** The node was removed from its cluster, for good. */
+  /** The node was permanently removed from its cluster. */
   NODE_REMOVED: {
     number: 33,
     retry: 'never',
@@ -98,13 +98,11 @@ export const ERROR_REASONS = {
     grpc: 'FAILED_PRECONDITION',
     resp: 'CLUSTERDOWN',
   },
-  /**
-   * A replica that is to become a voter is too far behind, or a leader transfer would take too long: try again later.
-   */
+  /** A replica is too far behind to become a voter, or a leader transfer would take too long. Retry later. */
   TARGET_TOO_SLOW: { number: 34, retry: 'backoff', definite: true, grpc: 'UNAVAILABLE', resp: 'TRYAGAIN' },
-  /** The key's prefix has reached the memory limit of its rule. The write was in the log, and changed nothing. */
+  /** The key's prefix has reached its rule's memory limit. The write was logged, but changed nothing. */
   PREFIX_FULL: { number: 40, retry: 'backoff', definite: true, grpc: 'RESOURCE_EXHAUSTED', resp: 'OOM' },
-  /** The client has not logged in, or its password or token is not accepted. */
+  /** The client hasn't authenticated, or its password or token was rejected. */
   UNAUTHENTICATED: { number: 45, retry: 'never', definite: true, grpc: 'UNAUTHENTICATED', resp: 'NOAUTH' },
   PERMISSION_DENIED: {
     number: 46,
@@ -113,7 +111,7 @@ export const ERROR_REASONS = {
     grpc: 'PERMISSION_DENIED',
     resp: 'NOPERM',
   },
-  /** A user has too many connections, requests or bytes, or an address too many failed logins. */
+  /** A user exceeded a connection, request or byte quota, or an address had too many failed logins. */
   QUOTA_EXCEEDED: {
     number: 47,
     retry: 'backoff',
@@ -121,7 +119,7 @@ export const ERROR_REASONS = {
     grpc: 'RESOURCE_EXHAUSTED',
     resp: 'TRYAGAIN',
   },
-  /** The shard has no room for the write's session, or for its reply. The same write without a session would be accepted. */
+  /** The shard can't store another session or reply. It would accept the same write without a session. */
   SESSIONS_FULL: {
     number: 48,
     retry: 'backoff',
@@ -129,25 +127,25 @@ export const ERROR_REASONS = {
     grpc: 'RESOURCE_EXHAUSTED',
     resp: 'TRYAGAIN',
   },
-  /** The answer to `resolve`: no attempt of the write was applied, and none with its sequence will be. */
+  /** The response to `resolve` when no attempt of the write was applied. That sequence will never be applied. */
   NOT_APPLIED: { number: 49, retry: 'backoff', definite: true, grpc: 'ABORTED', resp: 'TRYAGAIN' },
-  /** The write has a session, and keys in several shards. This attempt did not run; it can be sent without a session. */
+  /** A write in a session has keys in multiple shards. This attempt didn't run, and can be resent without a session. */
   SEVERAL_SHARDS: { number: 50, retry: 'never', definite: true, grpc: 'FAILED_PRECONDITION', resp: 'ERR' },
-  /** The cluster is being restored from a backup, and has only some of its keys. */
+  /** The cluster is being restored from a backup, and doesn't have all of its keys yet. */
   RESTORING: { number: 55, retry: 'backoff', definite: true, grpc: 'UNAVAILABLE', resp: 'LOADING' },
-  /** Only from the command line: a file of a backup is missing or damaged. */
+  /** A backup file is missing or corrupt. Only the CLI reports this reason. */
   BAD_BACKUP: { number: 56, retry: 'never', definite: true, grpc: 'FAILED_PRECONDITION', resp: 'ERR' },
-  /** The cluster setting `readOnly` is on; the message says why. Nothing was changed. */
+  /** The cluster's `readOnly` setting is on, so nothing was changed. The message explains why. */
   READ_ONLY: { number: 57, retry: 'never', definite: true, grpc: 'FAILED_PRECONDITION', resp: 'READONLY' },
 } as const satisfies Record<string, ErrorRow>;
 
 /** One row of the table. All fields are required for every reason. */
 interface ErrorRow {
-  /** Sent between nodes, and as `Reason` of proto/quorate/v1/cache.proto. Must never be reused. */
+  /** Sent between nodes, and to clients as `Reason` (proto/quorate/v1/cache.proto). Must never be reused. */
   readonly number: number;
   readonly retry: RetryClass;
   readonly definite: boolean;
-  /** The gRPC status for clients that know nothing else. */
+  /** The closest gRPC status, for clients that don't read the reason. */
   readonly grpc: GrpcStatus;
   /** First word of the RESP error. */
   readonly resp: string;
@@ -168,7 +166,13 @@ export type GrpcStatus =
   | 'INTERNAL'
   | 'UNAVAILABLE';
 
-/** What a client may do: nothing, follow the hint, wait and repeat, or first find out whether it took effect. */
+/**
+ * How a client should handle an error:
+ * - `never`: don't retry.
+ * - `redirect`: retry on the node in the leader hint.
+ * - `backoff`: wait, then retry.
+ * - `unknown_outcome`: check whether the write took effect before retrying.
+ */
 export type RetryClass = 'never' | 'redirect' | 'backoff' | 'unknown_outcome';
 export type ErrorReason = keyof typeof ERROR_REASONS;
 
@@ -176,14 +180,14 @@ const BY_NUMBER = new Map<number, ErrorReason>(
   (Object.keys(ERROR_REASONS) as ErrorReason[]).map((reason) => [ERROR_REASONS[reason].number, reason]),
 );
 
-/** The reason with this number; `INTERNAL` for one that this version doesn't know. */
+/** Returns the reason with this number, or `INTERNAL` if this build doesn't recognize the number. */
 export function reasonFromNumber(number: number): ErrorReason {
   return BY_NUMBER.get(number) ?? 'INTERNAL';
 }
 
 /**
- * Has `instanceof` recognise errors of this class that another copy of the SDK has made: its ES module and its CommonJS build, or
- * `quorate` and `@quorate/client`, may be loaded side by side. Subclasses are not affected.
+ * Makes `instanceof` recognize errors of this class that were created by another copy of the SDK. Its ES module and
+ * CommonJS builds, or `quorate` and `@quorate/client`, may be loaded side by side. Subclasses aren't affected.
  */
 export function recogniseInAllCopies(
   kind: abstract new (...parameters: never[]) => Error,
@@ -199,12 +203,17 @@ export function recogniseInAllCopies(
   });
 }
 
-/** Unlike `instanceof Error`, this is also true for the errors of Node.js when the code runs in another realm, as under Jest. */
+/**
+ * Unlike `instanceof Error`, this also accepts Node's own errors when the code runs in another realm, as under Jest.
+ */
 export function isError(value: unknown): value is Error {
   return value instanceof Error || Object.prototype.toString.call(value) === '[object Error]';
 }
 
-/** The error class of all public and asynchronous interfaces. `details` names what the error is about. */
+/**
+ * The error that all public and asynchronous APIs throw. `code` is the stable reason to match on, `retry` indicates
+ * whether to retry, and `details` identifies what the error concerns.
+ */
 export class QuorateError extends Error {
   override readonly name = 'QuorateError';
 
@@ -221,7 +230,7 @@ export class QuorateError extends Error {
     return ERROR_REASONS[this.code].retry;
   }
 
-  /** The same as `instanceof`: both also recognise errors of another copy of this package. */
+  /** Equivalent to `instanceof`. Both also recognize errors from another copy of this package. */
   static is(value: unknown): value is QuorateError {
     return value instanceof QuorateError;
   }

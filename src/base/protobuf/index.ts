@@ -1,4 +1,4 @@
-/** A second entry of `base`: protobuf's wire format, and support for the code that is generated from proto/. */
+/** A separate entry point of `base` for the protobuf wire format and the runtime of the code generated from proto/. */
 export { EMPTY_BYTES } from '../bytes.js';
 export * from './json-schema.js';
 export * from './message.js';

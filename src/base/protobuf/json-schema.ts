@@ -3,9 +3,9 @@ import { LIST_ITEMS_MAX } from './wire-reader.js';
 
 /** The part of OpenAPI 3.0's schemas that the HTTP API needs. */
 export interface JsonSchema {
-  /** Absent: any value. */
+  /** If absent, any value is allowed. */
   readonly type?: 'integer' | 'number' | 'boolean' | 'string' | 'array' | 'object';
-  /** `byte`: bytes in Base64. `binary`: bytes as they are, percent-encoded where they stand in a URL. */
+  /** `byte` means Base64. `binary` means raw bytes, which are percent-encoded in a URL. */
   readonly format?: 'byte' | 'binary' | 'int64';
   readonly description?: string;
   readonly nullable?: boolean;
@@ -18,7 +18,7 @@ export interface JsonSchema {
   readonly required?: readonly string[];
 }
 
-/** A request may leave out fields that are zero. A response has them all. */
+/** A request may omit fields that are zero, but a response includes them. */
 export type SchemaUse = 'request' | 'response';
 
 export const SCALAR_SCHEMAS = {

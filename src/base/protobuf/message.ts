@@ -1,10 +1,10 @@
 /**
- * Support for the code that `npm run proto` generates from proto/: what every message can do, and how each kind of field is
- * read and written.
+ * The runtime for the code that `npm run proto` generates from proto/. It defines the methods of a message type, and
+ * how each kind of field is read and written.
  *
- * The rules are proto3's. A field with its zero value isn't written, and an unset field decodes as zero. If a field occurs
- * twice, the last scalar wins, messages merge and lists continue. Unknown fields are skipped. Fields are written in the order of
- * their numbers, so equal values always have equal bytes.
+ * It follows the proto3 rules. A field with its zero value isn't written, and an unset field decodes as zero. If a
+ * field occurs twice, the last scalar wins, messages are merged and lists are concatenated. Unknown fields are skipped.
+ * Fields are written in field number order, so equal values always encode to equal bytes.
  */
 import type { JsonSchema, SchemaUse } from './json-schema.js';
 import { LIST_ITEMS_MAX, MalformedMessage, WireReader } from './wire-reader.js';
@@ -17,13 +17,13 @@ export type Draft<T> = {
 
 /** The generated part of a message type. */
 interface MessageFields<T> {
-  /** A message without one of these fields is rejected. */
+  /** A message that lacks any of these fields is rejected. */
   readonly required?: readonly string[];
   /** An object with every field at zero. */
   create(): T;
   /** Reads or skips one field, whose tag was just read. */
   readField(target: T, r: WireReader, tag: number): void;
-  /** Writes the fields, without a length before them. Missing fields are zero. */
+  /** Writes the fields without a length prefix. Missing fields count as zero. */
   writeFields(w: WireWriter, value: Readonly<Partial<T>>): void;
 }
 
@@ -96,7 +96,7 @@ export function writeMessages<T>(
   for (const value of values) writeMessage(w, field, type, value, true);
 }
 
-/** Rejects a number without a word, and also 0 unless `unset` is its word. */
+/** Rejects a number that has no name. Zero is rejected too, unless `unset` provides a name for it. */
 export function readEnum<Word extends string>(
   r: WireReader,
   tag: number,
@@ -105,7 +105,7 @@ export function readEnum<Word extends string>(
 ): Word {
   const number = r.expect(tag, WireType.varint).uint32();
   const word = number === 0 ? unset : (Object.keys(numbers) as Word[]).find((key) => numbers[key] === number);
-  if (word === undefined) throw new MalformedMessage(`unknown value ${number} of an enum`);
+  if (word === undefined) throw new MalformedMessage(`unknown enum value ${number}`);
   return word;
 }
 

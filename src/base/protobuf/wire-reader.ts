@@ -1,20 +1,23 @@
 /**
- * Reads protobuf's encoding from untrusted bytes. The reader is meant to be reused.
+ * Decodes the protobuf wire format from untrusted bytes. A reader is meant to be reused.
  *
- * Invariants: nothing is read past `end`. Every read moves forward, so that a loop over a message ends. No length is
- * used for an allocation before the bytes are known to be there. Every refusal is a `MalformedMessage`. Unknown
- * fields are skipped without looking inside, and groups are refused, so that nesting is no deeper than in known
- * messages.
+ * Invariants:
+ * - Nothing is read past `end`.
+ * - Every read advances, so a loop over a message always terminates.
+ * - A length is never used for an allocation until that many bytes are known to be present.
+ * - Invalid input always throws `MalformedMessage`.
+ * - Unknown fields are skipped without being parsed and groups are rejected, so nesting is never deeper than in the
+ *   known message types.
  */
 import { decodeUtf8, EMPTY_BYTES } from '../bytes.js';
 import { WireType } from './wire-writer.js';
 
-/** A longer list is rejected: each item costs an object, which may be larger than its bytes. */
+/** Longer lists are rejected, because each item needs an object that may be larger than its encoded bytes. */
 export const LIST_ITEMS_MAX = 65_536;
 
 /**
- * Thrown by all protobuf decoders: the bytes aren't a valid message, or exceed a limit (docs/internals/formats-wire.md). The sender is at
- * fault, and loses its call or stream.
+ * Thrown by all protobuf decoders if the bytes aren't a valid message or exceed a limit
+ * (docs/internals/formats-wire.md). This is the sender's fault, and its call or stream fails.
  */
 export class MalformedMessage extends Error {
   override readonly name = 'MalformedMessage';
@@ -24,9 +27,9 @@ export class WireReader {
   bytes: Uint8Array = EMPTY_BYTES;
   /** Position of the next byte; at most `end`. */
   position = 0;
-  /** End of the present message; `enter` and `leave` change it. */
+  /** The end of the current message. `enter` and `leave` change it. */
   end = 0;
-  /** The halves of the last varint. */
+  /** The low and high 32 bits of the last varint. */
   private low = 0;
   private high = 0;
 
@@ -44,25 +47,27 @@ export class WireReader {
   /** Field number times 8 plus wire type. */
   tag(): number {
     const tag = this.uint32();
-    if (tag < 8) throw new MalformedMessage(`field 0 at ${this.position}`);
+    if (tag < 8) throw new MalformedMessage(`invalid field number 0 at byte ${this.position}`);
     return tag;
   }
 
   /** Rejects a known field with the wrong wire type. Skipping it would silently read it as zero. */
   expect(tag: number, wireType: number): this {
     if ((tag & 7) !== wireType)
-      throw new MalformedMessage(`wire type ${tag & 7} before ${this.position}, not ${wireType}`);
+      throw new MalformedMessage(
+        `expected wire type ${wireType} but got ${tag & 7} before byte ${this.position}`,
+      );
     return this;
   }
 
-  /** Refuses values above 2^32 - 1. */
+  /** Rejects values above 2^32 - 1. */
   uint32(): number {
     const value = this.uint64();
-    if (value > 0xffffffff) throw new MalformedMessage(`integer above 2^32 - 1 before ${this.position}`);
+    if (value > 0xffffffff) throw new MalformedMessage(`integer above 2^32 - 1 before byte ${this.position}`);
     return value;
   }
 
-  /** Refuses values above 2^53 - 1. */
+  /** Rejects values above 2^53 - 1. */
   uint64(): number {
     const bytes = this.bytes;
     const at = this.position;
@@ -93,7 +98,8 @@ export class WireReader {
       }
     }
     this.varint();
-    if (this.high > 0x1fffff) throw new MalformedMessage(`integer above 2^53 - 1 before ${this.position}`);
+    if (this.high > 0x1fffff)
+      throw new MalformedMessage(`integer above 2^53 - 1 before byte ${this.position}`);
     return this.high * 4294967296 + this.low;
   }
 
@@ -105,7 +111,7 @@ export class WireReader {
     return this.low !== 0 || this.high !== 0;
   }
 
-  /** Returns a number where that is exact, else a bigint, so that each value has one form. */
+  /** Returns a number for a safe integer and a bigint otherwise, so that each value has exactly one representation. */
   sint64(): number | bigint {
     this.varint();
     const flip = -(this.low & 1);
@@ -120,11 +126,13 @@ export class WireReader {
     return new DataView(this.bytes.buffer, this.bytes.byteOffset).getFloat64(this.position - 8, true);
   }
 
-  /** Reads the length of the bytes that follow, and checks that they are there. */
+  /** Reads a length prefix, and checks that the message has that many bytes left. */
   byteCount(): number {
     const count = this.uint32();
     if (count > this.end - this.position) {
-      throw new MalformedMessage(`${count} bytes announced, ${this.end - this.position} are there`);
+      throw new MalformedMessage(
+        `a field has a length of ${count} bytes, but only ${this.end - this.position} remain`,
+      );
     }
     return count;
   }
@@ -142,7 +150,7 @@ export class WireReader {
     this.end = outerEnd;
   }
 
-  /** Bytes of a length-delimited field; they share memory with the message. */
+  /** Returns a length-delimited field's bytes, which share memory with the message. */
   view(): Uint8Array {
     const count = this.byteCount();
     const at = this.position;
@@ -158,7 +166,7 @@ export class WireReader {
     return decodeUtf8(this.bytes, at, at + count);
   }
 
-  /** Moves past the value of a field of this tag. */
+  /** Skips the value of the field with this tag. */
   skip(tag: number): void {
     switch (tag & 7) {
       case WireType.varint:
@@ -174,16 +182,17 @@ export class WireReader {
         this.skipBytes(4);
         return;
       default:
-        throw new MalformedMessage(`wire type ${tag & 7} of field ${tag >>> 3}`);
+        throw new MalformedMessage(`unsupported wire type ${tag & 7} for field ${tag >>> 3}`);
     }
   }
 
   /**
-   * Skips a field that the caller doesn't read. If it is a known one (numbers up to `fieldMax`) it has a wrong wire
-   * type, and is refused: skipping it would mean to read it as zero.
+   * Skips a field that the caller didn't handle. A known field (numbered up to `fieldMax`) can get here only with the
+   * wrong wire type. It is rejected, because skipping it would silently read it as zero.
    */
   skipUnknown(tag: number, fieldMax: number): void {
-    if (tag >>> 3 <= fieldMax) throw new MalformedMessage(`wire type ${tag & 7} of field ${tag >>> 3}`);
+    if (tag >>> 3 <= fieldMax)
+      throw new MalformedMessage(`wrong wire type ${tag & 7} for field ${tag >>> 3}`);
     this.skip(tag);
   }
 
@@ -194,21 +203,21 @@ export class WireReader {
     this.position += count;
   }
 
-  /** Any varint of at most 64 bits, into `low` and `high`. */
+  /** Reads a varint of up to 64 bits into `low` and `high`. */
   private varint(): void {
     const bytes = this.bytes;
     let at = this.position;
     let low = 0;
     let high = 0;
     for (let shift = 0; ; shift += 7) {
-      if (at >= this.end) throw new MalformedMessage(`varint cut off at ${at}`);
+      if (at >= this.end) throw new MalformedMessage(`truncated varint at byte ${at}`);
       const byte = bytes[at++] as number;
       if (shift < 28) low |= (byte & 127) << shift;
       else if (shift === 28) {
         low |= (byte & 15) << 28;
         high = (byte & 127) >>> 4;
       } else {
-        if (shift === 63 && byte > 1) throw new MalformedMessage(`varint above 64 bits at ${at}`);
+        if (shift === 63 && byte > 1) throw new MalformedMessage(`varint above 64 bits at byte ${at}`);
         high |= (byte & 127) << (shift - 32);
       }
       if (byte < 128) break;

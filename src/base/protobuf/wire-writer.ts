@@ -1,29 +1,29 @@
 /**
- * Writes protobuf's encoding: tags, varints, zigzag, length-delimited fields. The writer is meant to be reused.
+ * Encodes the protobuf wire format: tags, varints, zigzag and length-delimited fields. A writer is meant to be reused.
  *
- * There are two ways. The methods of `WireWriter` reserve space by themselves, and fill in the lengths of nested
- * messages afterwards. The functions `put…` write at a position where the caller has reserved space, by adding up the
- * functions `…Bytes`: hot paths use these. Values out of range are bugs of the caller, and fail an assertion, so that
- * everything written here can be decoded.
+ * There are two APIs. The `WireWriter` methods reserve space as needed, and fill in the lengths of nested messages
+ * afterward. Hot paths use the `put…` functions instead, which write to space that the caller has sized with the
+ * `…Bytes` functions. An out-of-range value is a bug in the caller and fails an assertion, so everything written here
+ * can be decoded.
  */
 import { assert } from '../assert.js';
 import { ByteWriter } from '../bytes.js';
 import { keepShape } from '../shapes.js';
 
-/** Encodings of a field's value. Groups are refused. */
+/** The supported wire types. Groups aren't supported. */
 export const WireType = { varint: 0, fixed64: 1, bytes: 2, fixed32: 5 } as const;
 
 const CAPACITY_BYTES = 4096;
 /**
- * A larger message takes the writer's buffer along instead of being copied. So it is copied once less, and no large
- * buffer is kept.
+ * A larger message takes over the writer's buffer instead of being copied. That saves a copy, and the writer doesn't
+ * hold on to a large buffer.
  */
 const COPIED_BYTES_MAX = 64 * 1024;
 /** Up to this length a loop is faster than a call into the engine. */
 const LOOP_COPY_MAX = 32;
 const VARINT_BYTES_MAX = 10;
 
-/** Bytes of a varint; `value` is a safe integer from 0. */
+/** The encoded size of a varint. `value` must be a non-negative safe integer. */
 export function varintBytes(value: number): number {
   if (value < 128) return 1;
   if (value < 16384) return 2;
@@ -34,7 +34,7 @@ export function varintBytes(value: number): number {
   return count;
 }
 
-/** Bytes of a text as UTF-8; a lone surrogate counts as the U+FFFD that is written for it. */
+/** The text's size in UTF-8. A lone surrogate counts as U+FFFD, which is what gets written. */
 export function textBytes(text: string): number {
   let count = text.length;
   for (let i = 0; i < text.length; i++) {
@@ -49,22 +49,22 @@ export function textBytes(text: string): number {
   return count;
 }
 
-/** Bytes of an integer field of a one-byte tag; 0 for zero, which is not written. */
+/** The encoded size of an integer field with a one-byte tag. Zero isn't written, so its size is 0. */
 export function integerFieldBytes(value: number): number {
   return value === 0 ? 0 : 1 + varintBytes(value);
 }
 
-/** Bytes of a bytes field of a one-byte tag, of `count` bytes; 0 for none. */
+/** The encoded size of a field of `count` bytes with a one-byte tag. An empty field has size 0. */
 export function bytesFieldBytes(count: number): number {
   return count === 0 ? 0 : 1 + varintBytes(count) + count;
 }
 
-/** Bytes of a bool field of a one-byte tag. */
+/** The encoded size of a bool field with a one-byte tag. */
 export function flagFieldBytes(on: boolean): number {
   return on ? 2 : 0;
 }
 
-/** Bytes of a signed integer field of a one-byte tag. */
+/** The encoded size of a signed integer field with a one-byte tag. */
 export function sint64FieldBytes(value: number | bigint): number {
   if (Number(value) === 0) return 0;
   const zigzag = shortZigzag(value);
@@ -74,7 +74,9 @@ export function sint64FieldBytes(value: number | bigint): number {
   return count;
 }
 
-/** Writes a safe integer from 0, without checking it. Like all of these functions it returns the position after it. */
+/**
+ * Writes a non-negative safe integer without validating it. Like all `put…` functions, it returns the next position.
+ */
 export function putVarint(target: Uint8Array, position: number, value: number): number {
   let at = position;
   let rest = value;
@@ -90,16 +92,16 @@ export function putVarint(target: Uint8Array, position: number, value: number): 
   return at;
 }
 
-/** A safe integer from 0; 0 is not written. */
+/** Writes a non-negative safe integer, unless it is 0. */
 export function putIntegerField(target: Uint8Array, at: number, tag: number, value: number): number {
   if (value === 0) return at;
-  if (!(Number.isSafeInteger(value) && value > 0)) assert(false, `${value} is no safe uint64`);
+  if (!(Number.isSafeInteger(value) && value > 0)) assert(false, `${value} is not a safe uint64`);
   target[at] = tag;
   return putVarint(target, at + 1, value);
 }
 
 export function putUint32Field(target: Uint8Array, at: number, tag: number, value: number): number {
-  if (value > 0xffffffff) assert(false, `${value} is no uint32`);
+  if (value > 0xffffffff) assert(false, `${value} is not a uint32`);
   return putIntegerField(target, at, tag, value);
 }
 
@@ -110,7 +112,7 @@ export function putFlagField(target: Uint8Array, at: number, tag: number, on: bo
   return at + 2;
 }
 
-/** Tag, length and bytes of `source[start, end)`; nothing for no bytes. */
+/** Writes the tag, length and bytes of `source[start, end)`, unless the range is empty. */
 export function putBytesField(
   target: Uint8Array,
   position: number,
@@ -131,7 +133,7 @@ export function putBytesField(
   return at + count;
 }
 
-/** A safe integer, or any signed 64-bit one as bigint; 0 is not written. */
+/** Writes a safe integer or a signed 64-bit bigint, unless it is 0. */
 export function putSint64Field(target: Uint8Array, at: number, tag: number, value: number | bigint): number {
   if (Number(value) === 0) return at;
   target[at] = tag;
@@ -149,19 +151,19 @@ function putSint64(target: Uint8Array, position: number, value: number | bigint)
 }
 
 /**
- * Moves the sign to the lowest bit, so that small negative numbers stay short. Returns -1 when the result isn't exact
- * as a number.
+ * Moves the sign to the lowest bit, so that small negative numbers stay short. Returns -1 if the result can't be
+ * represented exactly as a number.
  */
 function shortZigzag(value: number | bigint): number {
   if (typeof value !== 'number') return -1;
-  if (!Number.isSafeInteger(value)) assert(false, `${value} is no safe sint64`);
+  if (!Number.isSafeInteger(value)) assert(false, `${value} is not a safe sint64`);
   if (value >= 2 ** 52 || value <= -(2 ** 52)) return -1;
   return value < 0 ? -2 * value - 1 : 2 * value;
 }
 
 function longZigzag(value: number | bigint): bigint {
   const exact = BigInt(value);
-  if (BigInt.asIntN(64, exact) !== exact) assert(false, `${exact} is no sint64`);
+  if (BigInt.asIntN(64, exact) !== exact) assert(false, `${exact} is not a sint64`);
   return BigInt.asUintN(64, (exact << 1n) ^ (exact >> 63n));
 }
 
@@ -180,17 +182,17 @@ export class WireWriter extends ByteWriter {
 
   uint32(value: number): void {
     if (!(Number.isInteger(value) && value >= 0 && value <= 0xffffffff))
-      assert(false, `${value} is no uint32`);
+      assert(false, `${value} is not a uint32`);
     this.varint(value);
   }
 
-  /** A safe integer from 0. */
+  /** Writes a non-negative safe integer. */
   uint64(value: number): void {
-    if (!(Number.isSafeInteger(value) && value >= 0)) assert(false, `${value} is no safe uint64`);
+    if (!(Number.isSafeInteger(value) && value >= 0)) assert(false, `${value} is not a safe uint64`);
     this.varint(value);
   }
 
-  /** A safe integer, or any signed 64-bit one as bigint. */
+  /** Writes a safe integer or a signed 64-bit bigint. */
   sint64(value: number | bigint): void {
     this.reserve(VARINT_BYTES_MAX);
     this.length = putSint64(this.buffer, this.length, value);
@@ -201,13 +203,13 @@ export class WireWriter extends ByteWriter {
     this.bytes(doubleBytes);
   }
 
-  /** Length and bytes. */
+  /** Writes the length, then the bytes. */
   delimited(source: Uint8Array): void {
     this.varint(source.length);
     this.bytes(source);
   }
 
-  /** Length and UTF-8 bytes. */
+  /** Writes the length, then the UTF-8 bytes. */
   text(text: string): void {
     this.varint(textBytes(text));
     this.utf8(text);
@@ -229,7 +231,7 @@ export class WireWriter extends ByteWriter {
     this.length += extra;
   }
 
-  /** Returns the message as bytes that the writer doesn't keep; the writer is empty afterwards. */
+  /** Returns the message as bytes that the caller then owns, and empties the writer. */
   handOver(): Uint8Array {
     const length = this.length;
     if (length <= COPIED_BYTES_MAX) {
@@ -242,7 +244,7 @@ export class WireWriter extends ByteWriter {
     return whole;
   }
 
-  /** A safe integer from 0, not checked. */
+  /** Writes a non-negative safe integer without validating it. */
   private varint(value: number): void {
     this.reserve(VARINT_BYTES_MAX);
     this.length = putVarint(this.buffer, this.length, value);

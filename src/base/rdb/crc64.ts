@@ -1,11 +1,11 @@
 /**
- * The checksum of DUMP and of RDB files: CRC-64 with the polynomial of D. T. Jones, reflected, beginning with 0. The two halves of the 64 bits
- * are computed side by side, since a bigint for each byte would take a hundred times as long.
+ * The checksum of DUMP payloads and RDB files. It is a reflected CRC-64 with D. T. Jones' polynomial and the initial
+ * value 0. The two 32-bit halves are computed separately, because using a bigint per byte would be 100 times slower.
  */
 const POLYNOMIAL_HIGH = 0x95ac9329;
 const POLYNOMIAL_LOW = 0xac4bc9b5;
 
-/** Four tables: the n-th is for a byte that is followed by n more. */
+/** Four lookup tables, where table n is for a byte that is followed by n more bytes. */
 const HIGH = new Int32Array(4 * 256);
 const LOW = new Int32Array(4 * 256);
 for (let byte = 0; byte < 256; byte++) {
@@ -28,7 +28,7 @@ for (let i = 256; i < HIGH.length; i++) {
   HIGH[i] = (high >>> 8) ^ (HIGH[low & 0xff] as number);
 }
 
-/** The checksum of bytes that come in pieces. */
+/** Computes the checksum incrementally. */
 export class Crc64 {
   private high = 0;
   private low = 0;
@@ -54,7 +54,7 @@ export class Crc64 {
     return this;
   }
 
-  /** Writes 8 bytes, the lowest first. */
+  /** Writes the checksum as 8 little-endian bytes. */
   writeTo(into: Uint8Array, at: number): void {
     for (let i = 0; i < 4; i++) {
       into[at + i] = this.low >>> (8 * i);

@@ -1,4 +1,6 @@
-/** Redis' format for files and for DUMP, called RDB. It is an entry of its own, since few parts need it. */
+/**
+ * RDB, the format of Redis snapshot files and DUMP payloads. It is a separate entry point because few modules need it.
+ */
 export { Crc64, writeCrc64 } from './crc64.js';
 export { decompressLzfInPieces } from './lzf.js';
 export { isElement, ValueState, WHOLE_STRING } from './rdb-layout.js';

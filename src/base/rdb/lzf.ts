@@ -1,18 +1,18 @@
 /**
- * Decompresses LZF, with which Redis compresses longer values in a DUMP or an RDB file:
+ * Decompresses LZF, which Redis uses for longer values in DUMP payloads and RDB files:
  *
- *   000lllll                    l + 1 bytes follow as they are
- *   lllooooo oooooooo           l + 2 bytes (l from 1 to 6) are repeated from o + 1 bytes before
- *   111ooooo llllllll oooooooo  the same for l + 9 bytes
+ *   000lllll                    l + 1 literal bytes follow
+ *   lllooooo oooooooo           copy l + 2 bytes (l from 1 to 6) from o + 1 bytes back
+ *   111ooooo llllllll oooooooo  copy l + 9 bytes from o + 1 bytes back
  */
 
-/** Three bytes become 264 at most. */
+/** Three input bytes expand to at most 264 output bytes. */
 const EXPANSION_MAX = 88;
 
-/** The output between two yields. */
+/** How much output is produced between two yields. */
 const PIECE_BYTES = 256 * 1024;
 
-/** Decompresses `bytes[start, end)`, which should become `length` bytes. Returns null if it doesn't. */
+/** Decompresses `bytes[start, end)`. Returns null unless the result is exactly `length` bytes. */
 export function decompressLzf(
   bytes: Uint8Array,
   start: number,
@@ -26,7 +26,7 @@ export function decompressLzf(
   }
 }
 
-/** As `decompressLzf`, but yields after each piece of output. */
+/** Like `decompressLzf`, but yields after each piece of output. */
 export function* decompressLzfInPieces(
   bytes: Uint8Array,
   start: number,
@@ -45,7 +45,7 @@ export function* decompressLzfInPieces(
     if (control < 32) {
       const count = control + 1;
       if (at + count > end || to + count > length) return null;
-      // A view for each run would cost far more than copying its 32 bytes at most.
+      // A run has at most 32 bytes, so copying it in a loop is far cheaper than creating a view.
       for (let left = count; left > 0; left--) out[to++] = bytes[at++] as number;
       continue;
     }
@@ -54,7 +54,7 @@ export function* decompressLzfInPieces(
     if (at >= end) return null;
     let from = to - ((control & 31) << 8) - (bytes[at++] as number) - 1;
     if (from < 0 || to + count > length) return null;
-    // The bytes may overlap, and then repeat what was just written.
+    // The source and target may overlap, in which case the copy repeats bytes that it just wrote.
     for (let left = count; left > 0; left--) out[to++] = out[from++] as number;
   }
   return to === length ? out : null;

@@ -1,29 +1,29 @@
 /**
- * How the layouts of RDB are described. A value may be larger than memory, and RESTORE must be able to pause. So a layout is a
- * generator of small steps, which its driver (rdb-reader.ts, or RESTORE) runs one at a time. It also yields the elements that it
- * has decoded (base/elements.ts). They may be views of the driver's strings.
+ * Building blocks for describing RDB layouts. A value may be larger than memory, and RESTORE must be able to pause. A
+ * layout is therefore a generator of small steps, which its driver (rdb-reader.ts or RESTORE) runs one at a time. The
+ * layout also yields the elements that it decodes (base/elements.ts), which may be views of the driver's strings.
  */
 import { EMPTY_BYTES, type ByteReader } from '../bytes.js';
 import type { Element } from '../elements.js';
 import { readLength, readStringHead } from './rdb-strings.js';
 
 /**
- * Reads a few bytes and returns a number, which the layout gets. With `skips` that is a number of bytes to skip. If bytes are
- * missing, it is run again later.
+ * A step reads a few bytes and returns a number, which is passed back to the layout. With `skips`, the number is how
+ * many bytes to skip. If the input is incomplete, the step is run again later.
  */
 export interface Step {
   readonly read: (reader: ByteReader) => number;
   readonly skips?: true;
 }
 
-/** It throws `MalformedRdb` or `ShortBytesError` for a damaged value. */
+/** A layout throws `MalformedRdb` or `ShortBytesError` if the value is corrupt. */
 export type Layout<Result = void> = Generator<Step | Element, Result, number>;
 
-/** What a value's layout and its driver share. */
+/** The state that a value's layout shares with its driver. */
 export class ValueState {
   /** The result of the last `WHOLE_STRING`. */
   string: Uint8Array = EMPTY_BYTES;
-  /** Why the value can't be copied although it is intact; null if it can. The layout still runs to its end. */
+  /** Why an otherwise valid value can't be copied, or null if it can. The layout runs to its end either way. */
   problem: string | null = null;
 }
 
@@ -32,9 +32,12 @@ export const TOO_LARGE = 'the value is too large';
 export const LENGTH: Step = { read: readLength };
 /** Skips a string. */
 export const STRING: Step = { read: readStringHead, skips: true };
-/** The driver reads this string itself, into `ValueState.string`. If it is too long, it sets `problem` and skips it. */
+/**
+ * Makes the driver read a string into `ValueState.string`. If the string is too long, the driver skips it and sets
+ * `problem`.
+ */
 export const WHOLE_STRING: Step = { ...STRING };
-/** Reads nothing. It lets the driver count work, and pause. */
+/** Reads nothing, but gives the driver a chance to count work and pause. */
 export const TICK: Step = { read: () => 0 };
 export const skipped = (byteCount: number): Step => ({ read: () => byteCount, skips: true });
 
@@ -58,7 +61,7 @@ export function* sequence(...steps: readonly Step[]): Layout {
   for (const step of steps) yield step;
 }
 
-/** A count, and as many times the steps. */
+/** Reads a count, then runs the steps that many times. */
 export function* repeated(...steps: readonly Step[]): Layout {
   for (let left = yield LENGTH; left > 0; left--) for (const step of steps) yield step;
 }

@@ -9,21 +9,21 @@
  *   intset:   u32 bytes of each number | u32 count | number…
  *   zipmap:   u8 count | (length | field | length | u8 padding | value | padding)… | u8 255        length: u8, or 254 u32
  *
- * The readers throw `MalformedRdb` or `ShortBytesError`, which here both mean that the bytes are damaged.
+ * The readers throw `MalformedRdb` or `ShortBytesError`, which here both mean that the bytes are corrupt.
  */
 import { ByteReader, ByteWriter, encodeUtf8 } from '../bytes.js';
 import { MalformedRdb, putLittleEndian, readLength, readLittleEndian, readSigned } from './rdb-strings.js';
 
-/** A view of a string, or an integer that stands for its decimal text. */
+/** Either a view of a string, or an integer that represents its decimal text. */
 export type PackedItem = Uint8Array | number | bigint;
 export type PackedItems = Generator<PackedItem, void>;
 
 const END = 255;
 const LONG_LENGTH = 254;
-/** The header's count if there are too many items for it. */
+/** The count stored in the header when the real count doesn't fit. */
 const UNKNOWN_COUNT = 0xffff;
 const LISTPACK_STRING_32 = 240;
-/** The bytes of an integer, by its first byte. */
+/** An integer's size in bytes, indexed by its first byte. */
 const LISTPACK_INTEGERS: Readonly<Record<number, number>> = { 241: 2, 242: 3, 243: 4, 244: 8 };
 const ZIPLIST_INTEGERS: Readonly<Record<number, number>> = { 254: 1, 192: 2, 240: 3, 208: 4, 224: 8 };
 const ZIPLIST_ZERO = 241;
@@ -32,24 +32,27 @@ export function stringOf(item: PackedItem): Uint8Array {
   return typeof item === 'object' ? item : encodeUtf8(String(item));
 }
 
-export function damaged(what: string): never {
-  throw new MalformedRdb(`${what} is damaged`);
+export function corrupt(what: string): never {
+  throw new MalformedRdb(`${what} is corrupt`);
 }
 
-/** The frame that listpacks and ziplists share. `readItem` gets the reader behind the item's first byte. */
+/**
+ * Parses the framing that listpacks and ziplists share. `readItem` gets the reader positioned after the item's first
+ * byte.
+ */
 function* itemsOf(
   bytes: Uint8Array,
   tailBytes: number,
   readItem: (reader: ByteReader, first: number) => PackedItem,
 ): PackedItems {
   const reader = new ByteReader(bytes);
-  if (readLittleEndian(reader, 4) !== bytes.length) damaged('the length of a packed value');
+  if (readLittleEndian(reader, 4) !== bytes.length) corrupt('the length of a packed value');
   reader.skip(tailBytes);
   const expected = readLittleEndian(reader, 2);
   let count = 0;
   for (let first = reader.u8(); first !== END; first = reader.u8(), count++) yield readItem(reader, first);
   if (reader.remaining > 0 || (expected !== UNKNOWN_COUNT && expected !== count))
-    damaged('the count of a packed value');
+    corrupt('the count of a packed value');
 }
 
 export function listpackItems(bytes: Uint8Array): PackedItems {
@@ -58,10 +61,10 @@ export function listpackItems(bytes: Uint8Array): PackedItems {
     const item = readListpackItem(reader, first);
     const length = reader.position - start;
     let repeated = 0;
-    // Writers differ in whether they put a group of zeros first.
+    // Some writers emit a leading group of zeros, and others don't.
     for (let groups = 0; repeated < length && groups < 5; groups++)
       repeated = 128 * repeated + (reader.u8() & 127);
-    return repeated === length ? item : damaged('an item of a listpack');
+    return repeated === length ? item : corrupt('an item of a listpack');
   });
 }
 
@@ -71,7 +74,7 @@ function readListpackItem(reader: ByteReader, first: number): PackedItem {
   if (first < 0xe0) return ((((first & 31) << 8) | reader.u8()) << 19) >> 19;
   if (first < LISTPACK_STRING_32) return reader.view(((first & 15) << 8) | reader.u8());
   if (first === LISTPACK_STRING_32) return reader.view(readLittleEndian(reader, 4));
-  return readSigned(reader, LISTPACK_INTEGERS[first] ?? damaged('an item of a listpack'));
+  return readSigned(reader, LISTPACK_INTEGERS[first] ?? corrupt('an item of a listpack'));
 }
 
 export function ziplistItems(bytes: Uint8Array): PackedItems {
@@ -83,7 +86,7 @@ export function ziplistItems(bytes: Uint8Array): PackedItems {
       return reader.view(readLength(reader));
     }
     if (first >= ZIPLIST_ZERO && first < LONG_LENGTH) return first - ZIPLIST_ZERO;
-    return readSigned(reader, ZIPLIST_INTEGERS[first] ?? damaged('an item of a ziplist'));
+    return readSigned(reader, ZIPLIST_INTEGERS[first] ?? corrupt('an item of a ziplist'));
   });
 }
 
@@ -91,7 +94,7 @@ export function* intsetItems(bytes: Uint8Array): PackedItems {
   const reader = new ByteReader(bytes);
   const width = readLittleEndian(reader, 4);
   if (![2, 4, 8].includes(width) || readLittleEndian(reader, 4) * width !== reader.remaining)
-    damaged('a set of integers');
+    corrupt('a set of integers');
   while (reader.remaining > 0) yield readSigned(reader, width);
 }
 
@@ -106,7 +109,7 @@ export function* zipmapItems(bytes: Uint8Array): PackedItems {
     yield reader.view(length);
     reader.skip(padding);
   }
-  if (reader.remaining > 0) damaged('a zipmap');
+  if (reader.remaining > 0) corrupt('a zipmap');
 }
 
 /** Integers are taken modulo 2^64. */
@@ -118,7 +121,8 @@ export function encodeListpack(items: readonly PackedItem[]): Uint8Array {
     const start = w.length;
     putListpackItem(w, item);
     const length = w.length - start;
-    // Redis 7.0 takes one more group where all bits of two or more would be set. Later servers don't, and no form suits both.
+    // Redis 7.0 uses an extra group when two or more groups would have all bits set. Later versions don't, and no
+    // encoding works for both.
     let groups = 1;
     while (length >= 128 ** groups - (groups === 1 ? 0 : 1)) groups++;
     for (let i = groups - 1; i >= 0; i--) w.u8(((length >>> (7 * i)) & 127) | (i === groups - 1 ? 0 : 128));

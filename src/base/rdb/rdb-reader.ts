@@ -1,11 +1,12 @@
 /**
- * Reads an RDB file of Redis or Valkey that comes in pieces of any size. It keeps one string at most, and hands out collections
- * in portable pieces (base/elements.ts).
+ * Parses a Redis or Valkey RDB file that arrives in chunks of any size. It buffers at most one string, and returns
+ * collections as portable pieces (base/elements.ts).
  *
- *   "REDIS" and 4 digits, or "VALKEY" and 3 | (u8 opcode | operands, or u8 type | key | value)… | u8 255 | u64 CRC-64, or 0
+ *   "REDIS" and 4 digits, or "VALKEY" and 3 | (u8 opcode | operands, or u8 type | key | value)… | u8 255 | u64 CRC-64,
+ *   or 0
  *
- * A newer version is read as far as its types are known. The checksum is compared at the end, so entries may come before the
- * file turns out to be damaged.
+ * A file with a newer version is accepted as long as it uses only known types. The checksum is verified at the end, so
+ * entries may be returned before the file turns out to be corrupt.
  */
 import { ByteReader, ByteWriter, copyBytes, EMPTY_BYTES, equalBytes, ShortBytesError } from '../bytes.js';
 import {
@@ -41,7 +42,7 @@ import {
 } from './rdb-values.js';
 
 const Opcode = {
-  /** Redis: what modules keep beside a key. Valkey: slots that are being moved to the server. */
+  /** In Redis, module metadata for a key. In Valkey, slots that are being imported. */
   keyMetaOrSlotImport: 243,
   slotInfo: 244,
   functions: 245,
@@ -65,50 +66,53 @@ const BYTE: Step = { read: (reader) => reader.u8() };
 const EXPIRY_MS: Step = { read: (reader) => readLittleEndian(reader, 8) };
 const EXPIRY_SECONDS: Step = { read: (reader) => readLittleEndian(reader, 4) };
 
-/** Entries are handed out once they have this many bytes. A few bytes of a file can stand for very many. */
+/** A batch of entries is returned once it reaches this size, because a few bytes of input can expand enormously. */
 const BATCH_BYTES = 4 * 1024 * 1024;
 
 interface RdbKey {
   readonly database: number;
   readonly key: Uint8Array;
-  /** In milliseconds since the epoch; 0: never. */
+  /** In milliseconds since the epoch, or 0 if the key never expires. */
   readonly expiresAtMs: number;
 }
 
 /** A key with its value. A collection has one entry for each of its pieces. */
 export interface RdbEntry extends RdbKey {
-  /** As TYPE names it. */
+  /** The name that TYPE returns. */
   readonly type: string;
-  /** A string, or a piece. Null if Quorate doesn't have the type, or if there is a `problem`. */
+  /** A string or a piece of a collection. Null if Quorate doesn't support the type, or if there is a `problem`. */
   readonly value: Uint8Array | null;
   /** Only for a collection. */
   readonly piece?: PiecePosition;
-  /** Why the value is left out. It may turn up only after some pieces, which are then void. */
+  /**
+   * Why the value is skipped. This may be discovered only after some pieces were returned, which must then be
+   * discarded.
+   */
   readonly problem?: string;
 }
 
 export class RdbReader {
   isDone = false;
-  /** False for a file that was written without a checksum. Known when `isDone`. */
+  /** False if the file was written without a checksum. Valid once `isDone` is true. */
   hasChecksum = false;
-  /** Libraries of functions, which are no keys. */
+  /** The number of function libraries in the file. They aren't returned as entries. */
   functionLibraries = 0;
-  /** Whether the file has records that only a node of a cluster writes. */
+  /** Whether the file has records that only a Redis Cluster node writes. */
   isOfCluster = false;
-  /** Whether the file is the base of an append-only file, whose later writes are elsewhere. */
+  /** Whether the file is the base of an append-only file, in which case later writes are stored elsewhere. */
   isAofBase = false;
-  /** The database that is selected where the replication stream continues. */
+  /** The database that is selected at the point where the replication stream resumes. */
   streamDatabase = 0;
 
-  /** Bytes that have come, and are not read yet. */
+  /** Bytes that have been received but not parsed yet. */
   private readonly pending = new ByteWriter(4096);
   private readonly reader = new ByteReader(EMPTY_BYTES);
   private readonly crc = new Crc64();
   private layout = this.file();
-  /** Null before the first one. */
+  /** Null before the first step. */
   private step: Step | Element | null = null;
   private skipBytes = 0;
-  /** Bytes of the file before `pending`. */
+  /** The file offset at which `pending` starts. */
   private offset = 0;
   private entries: RdbEntry[] = [];
   private entryBytes = 0;
@@ -124,7 +128,7 @@ export class RdbReader {
 
   constructor(private readonly stringBytesMax: number) {}
 
-  /** The entries of a key whose value DUMP has returned. Throws `MalformedRdb`. */
+  /** Returns the entries for a key, given its DUMP payload. Throws `MalformedRdb`. */
   static entriesOfPayload(payload: Uint8Array, key: RdbKey, stringBytesMax: number): RdbEntry[] {
     const reader = new RdbReader(stringBytesMax);
     reader.dialect = dialectOfPayload(payload);
@@ -134,7 +138,7 @@ export class RdbReader {
     return entries;
   }
 
-  /** Yields the entries that are complete with these bytes, in one or more batches. Throws `MalformedRdb`. */
+  /** Adds input, and yields the entries that are now complete in one or more batches. Throws `MalformedRdb`. */
   *push(bytes: Uint8Array): Generator<RdbEntry[]> {
     const { pending, reader } = this;
     pending.bytes(bytes);
@@ -154,7 +158,7 @@ export class RdbReader {
       return false;
     } catch (error) {
       if (!(error instanceof MalformedRdb || error instanceof ShortBytesError)) throw error;
-      const problem = error instanceof MalformedRdb ? error.message : 'a packed value is damaged';
+      const problem = error instanceof MalformedRdb ? error.message : 'a packed value is corrupt';
       throw new MalformedRdb(`${problem}, near byte ${this.offset + this.reader.position}`);
     }
   }
@@ -169,10 +173,10 @@ export class RdbReader {
     this.entryBytes += entry.value?.length ?? 0;
   }
 
-  /** What has come behind the end of the file. Throws `MalformedRdb` if the end has not come. */
+  /** Returns any bytes received after the end of the file. Throws `MalformedRdb` if the file is incomplete. */
   finish(): Uint8Array {
     if (this.isDone) return this.pending.view();
-    throw new MalformedRdb(`it is cut off after ${this.offset + this.pending.length} bytes`);
+    throw new MalformedRdb(`the data is truncated after ${this.offset + this.pending.length} bytes`);
   }
 
   /** Returns false if it needs more bytes. */
@@ -213,7 +217,7 @@ export class RdbReader {
   private addElement(element: Element): void {
     if (this.collection === null || this.value.problem !== null) return;
     const { entry, pieces } = this.collection;
-    // A stream entry can repeat long fields that its block has only once.
+    // Stream entries can repeat long field names that their block stores only once.
     if (bytesOfElement(element) > this.stringBytesMax) return void (this.value.problem = TOO_LARGE);
     if (!pieces.fits(element)) this.addEntry({ ...entry, ...pieces.take(false) });
     pieces.add(element);
@@ -250,7 +254,7 @@ export class RdbReader {
 
   private checkType(code: number, details: string): void {
     if (code !== STRING_TYPE && valueTypeOf(code, this.dialect) === undefined)
-      throw new MalformedRdb(`it has the unknown type ${code}${details}`);
+      throw new MalformedRdb(`unknown value type ${code}${details}`);
   }
 
   private *valueOf(code: number, { database, key, expiresAtMs }: RdbKey): Layout {
@@ -284,8 +288,7 @@ export class RdbReader {
     } else if (opcode === Opcode.moduleAux) {
       yield LENGTH; // the module's id
       yield* moduleData();
-    } else if (opcode !== Opcode.keyMetaOrSlotImport)
-      throw new MalformedRdb(`it has the unknown opcode ${opcode}`);
+    } else if (opcode !== Opcode.keyMetaOrSlotImport) throw new MalformedRdb(`unknown opcode ${opcode}`);
     else if (this.dialect === 'valkey') {
       yield STRING;
       yield* repeated(LENGTH, LENGTH);
@@ -315,7 +318,7 @@ export class RdbReader {
     reader.skip(HEADER_BYTES);
     const header = String.fromCharCode(...reader.buffer.subarray(0, HEADER_BYTES));
     const [, name, version] = /^(REDIS|VALKEY)(\d+)$/.exec(header) ?? [];
-    if (name === undefined) throw new MalformedRdb('it does not begin as an RDB file does');
+    if (name === undefined) throw new MalformedRdb('the RDB header is missing');
     this.dialect = name === 'VALKEY' ? 'valkey' : 'redis';
     return Number(version);
   }
@@ -333,17 +336,17 @@ export class RdbReader {
     const computed = new Uint8Array(CHECKSUM_BYTES);
     this.crc.add(reader.buffer, 0, at).writeTo(computed, 0);
     this.hasChecksum = stored.some((byte) => byte !== 0);
-    if (this.hasChecksum && !equalBytes(stored, computed)) throw new MalformedRdb('its checksum is wrong');
+    if (this.hasChecksum && !equalBytes(stored, computed)) throw new MalformedRdb('checksum mismatch');
     return 0;
   }
 }
 
-/** The time is a signed number, and one before the epoch has passed. */
+/** The time is a signed number. A time before the epoch means that the key has expired. */
 function expiryOf(unsigned: number): number {
   return unsigned > 2 ** 63 ? 1 : Math.max(1, unsigned);
 }
 
-/** A module's id is a length of 64 bits: nine characters of 6 bits each, and 10 bits of a version. */
+/** A module ID is encoded as a 64-bit length. It has nine 6-bit characters followed by a 10-bit version. */
 function readModuleName(reader: ByteReader): string {
   reader.skip(1);
   const id = reader.i64();

@@ -1,8 +1,8 @@
 /**
- * Streams in RDB, to and from their portable form (base/elements.ts). `n` is a length, a time is 8 bytes with the lowest first,
- * and a raw id is two big-endian u64. The digits are the first version that has a field.
+ * Converts streams between RDB and their portable form (base/elements.ts). Below, `n` is a length, a time is 8
+ * little-endian bytes, and a raw id is two big-endian u64s. A superscript is the first version that has the field.
  *
- *   stream:    n | (string raw id | string block)… | n entries | id last | ² id first | ² id highest deleted | ² n added
+ *   stream: n | (string raw id | string block)… | n entries | id last | ² id first | ² id highest deleted | ² n added
  *              | n | group… | ⁴ idempotent producers
  *   id:        n milliseconds | n sequence
  *   group:     string name | id | ² n entries read | n | (raw id | time delivered | n deliveries)… | n | consumer…
@@ -11,8 +11,8 @@
  *   block:     a listpack of  live | deleted | count | shared field… | 0 | entry…
  *   entry:     flags | milliseconds | sequence | (value… or count | (field | value)…) | items in this entry
  *
- * An entry's id is relative to its block's. Redis 7.0, whose commands Quorate has, lacks the times at which consumers were
- * active, and idempotent producers. So both are dropped.
+ * An entry's ID is relative to its block's ID. Quorate implements the commands of Redis 7.0, which has neither consumer
+ * active times nor idempotent producers, so both are dropped.
  */
 import { ByteReader, ByteWriter, copyBytes, EMPTY_BYTES, encodeUtf8, equalBytes } from '../bytes.js';
 import { bytesOfElement, ELEMENT_STRINGS_MAX, wordOf, type Element } from '../elements.js';
@@ -29,7 +29,7 @@ import {
   type Layout,
   type ValueState,
 } from './rdb-layout.js';
-import { damaged, encodeListpack, listpackItems, stringOf, type PackedItem } from './rdb-packed.js';
+import { corrupt, encodeListpack, listpackItems, stringOf, type PackedItem } from './rdb-packed.js';
 import {
   beginCount,
   putExactLength,
@@ -73,10 +73,10 @@ export function* streamLayout(value: ValueState, version: number): Layout {
     const base = value.string;
     yield WHOLE_STRING;
     if (value.problem !== null) continue;
-    if (base.length !== RAW_ID_BYTES) damaged("the id of a stream's block");
+    if (base.length !== RAW_ID_BYTES) corrupt("the id of a stream's block");
     entries += yield* blockLayout(value, readRawId(new ByteReader(base)));
   }
-  if ((yield LENGTH) !== entries && value.problem === null) damaged('the length of a stream');
+  if ((yield LENGTH) !== entries && value.problem === null) corrupt('the length of a stream');
   const lastId = yield* take(readId);
   if (version >= 2) yield* take(readId);
   const deletedId = version >= 2 ? yield* take(readId) : ZERO_ID;
@@ -95,14 +95,14 @@ export function* streamLayout(value: ValueState, version: number): Layout {
 /** Returns the number of live entries. */
 function* blockLayout(value: ValueState, [baseMs, baseSequence]: Id): Layout<number> {
   const items = listpackItems(value.string);
-  const next = (): PackedItem => items.next().value ?? damaged("a stream's block");
+  const next = (): PackedItem => items.next().value ?? corrupt("a stream's block");
   const nextInteger = (): bigint => {
     const item = next();
-    return typeof item === 'object' ? damaged("a stream's block") : BigInt(item);
+    return typeof item === 'object' ? corrupt("a stream's block") : BigInt(item);
   };
   const nextCount = (): number => {
     const count = Number(nextInteger());
-    return count < 0 ? damaged("a stream's block") : count;
+    return count < 0 ? corrupt("a stream's block") : count;
   };
   const isTooLarge = (fields: number): boolean => {
     if (2 + 2 * fields > ELEMENT_STRINGS_MAX) value.problem = TOO_LARGE;
@@ -112,7 +112,7 @@ function* blockLayout(value: ValueState, [baseMs, baseSequence]: Id): Layout<num
   if (isTooLarge(sharedCount)) return 0;
   const shared: Uint8Array[] = [];
   for (; shared.length < sharedCount; yield TICK) shared.push(stringOf(next()));
-  if (nextCount() !== 0) damaged("a stream's block");
+  if (nextCount() !== 0) corrupt("a stream's block");
   let found = 0;
   for (let left = live + deleted; left > 0; left--, yield TICK) {
     const flags = nextCount();
@@ -127,7 +127,7 @@ function* blockLayout(value: ValueState, [baseMs, baseSequence]: Id): Layout<num
     found++;
     yield element;
   }
-  return found === live && items.next().done === true ? live : damaged("a stream's block");
+  return found === live && items.next().done === true ? live : corrupt("a stream's block");
 }
 
 function* groupLayout(value: ValueState, version: number): Layout {
@@ -136,7 +136,7 @@ function* groupLayout(value: ValueState, version: number): Layout {
   const lastId = yield* take(readId);
   const entriesRead = version >= 2 ? BigInt.asIntN(64, yield* take(readExactLength)) : -1;
   yield [GROUP, group, printId(lastId), stringOf(entriesRead)];
-  // The group has the deliveries, and only its consumers say whose they are.
+  // The group lists the deliveries, but their owners are recorded only in its consumers.
   const deliveries = new ByteWriter();
   for (let left = yield LENGTH; left > 0; left--) {
     deliveries.bytes(yield* take((reader) => reader.bytes(RAW_ID_BYTES)));
@@ -166,11 +166,11 @@ function* groupLayout(value: ValueState, version: number): Layout {
     if (version >= 3) yield skipped(8);
     yield* pendingLayout(name, yield LENGTH);
   }
-  // Entries that XNACK gave back go to a consumer without a name, from which any other can claim them.
+  // Entries released by XNACK go to a consumer with an empty name, from which any other consumer can claim them.
   const givenBack = version >= 5 ? yield LENGTH : 0;
   if (givenBack > 0 && !hasNameless) yield [CONSUMER, group, EMPTY_BYTES, stringOf(0)];
   yield* pendingLayout(EMPTY_BYTES, givenBack);
-  if (unowned !== 0) damaged('the list of pending entries');
+  if (unowned !== 0) corrupt('the list of pending entries');
 }
 
 /** Redis writes the deliveries in the order of their ids. */
@@ -184,10 +184,10 @@ function findDelivery({ buffer, length }: ByteWriter, id: Uint8Array): ByteReade
     if ((buffer[at + same] as number) < (id[same] as number)) low = middle + 1;
     else high = middle;
   }
-  return damaged('the list of pending entries');
+  return corrupt('the list of pending entries');
 }
 
-// Encoding, in version 2.
+// Encoding, which always uses version 2.
 
 function putId(w: ByteWriter, id: Id): void {
   for (const half of id) putExactLength(w, half);
@@ -199,7 +199,10 @@ function putRawId(w: ByteWriter, id: Id): void {
 
 const integerOf = (string: Uint8Array | undefined): bigint => BigInt(wordOf(string));
 
-/** Yields after each element. The elements must be those of a stored stream: each group's pending entries are in order. */
+/**
+ * Yields after each element. The elements must come from a stored stream, so that each group's pending entries are in
+ * order.
+ */
 export function* putStream(w: ByteWriter, elements: Iterator<Element, void>): Generator<undefined, void> {
   let element = elements.next().value ?? [];
   const isAt = (tag: Uint8Array): boolean => equalBytes(element[0] ?? EMPTY_BYTES, tag);
@@ -266,7 +269,7 @@ export function* putStream(w: ByteWriter, elements: Iterator<Element, void>): Ge
   }
 }
 
-/** A key for maps. */
+/** Converts bytes to a string that can be used as a Map key. */
 function nameOf(bytes: Uint8Array): string {
   let name = '';
   for (let at = 0; at < bytes.length; at += 4096)

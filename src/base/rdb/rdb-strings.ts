@@ -1,14 +1,14 @@
 /**
- * Lengths and strings, of which all of RDB is made.
+ * Lengths and strings, the primitives of RDB.
  *
  *   length: 00llllll                              6 bits
  *           01llllll llllllll                     14 bits
  *           10000000 u32, 10000001 u64
  *   string: length | bytes
- *           11000000 i8, 11000001 i16, 11000010 i32   the number as decimal text, lowest byte first
+ *           11000000 i8, 11000001 i16, 11000010 i32   a little-endian integer that represents its decimal text
  *           11000011                              compressed length | length | bytes (lzf.ts)
  *
- * The readers throw `ShortBytesError` where more bytes would help, and `MalformedRdb` where they would not.
+ * The readers throw `ShortBytesError` if the input is incomplete, and `MalformedRdb` if it is invalid.
  */
 import { encodeUtf8, type ByteReader, type ByteWriter } from '../bytes.js';
 import { decompressLzf } from './lzf.js';
@@ -30,7 +30,7 @@ export function putLength(w: ByteWriter, length: number): void {
   w.u32(length);
 }
 
-/** Any 64 bits. A negative number is written in two's complement. */
+/** Writes any 64-bit value as a length. A negative number is written in two's complement. */
 export function putExactLength(w: ByteWriter, number: bigint): void {
   if (number >= 0 && number < 2 ** 32) return putLength(w, Number(number));
   w.u8(U64_LENGTH);
@@ -59,7 +59,9 @@ export function readExactLength(reader: ByteReader): bigint {
   return BigInt(readLength(reader));
 }
 
-/** A signed number of 1 to 4 bytes, or of 8, the lowest first. It is a bigint only if a number would not be exact. */
+/**
+ * Reads a signed little-endian integer of 1 to 4 bytes or 8 bytes. Returns a bigint only if it isn't a safe integer.
+ */
 export function readSigned(reader: ByteReader, byteCount: number): number | bigint {
   const unused = 32 - 8 * byteCount;
   if (unused >= 0) return (readLittleEndian(reader, byteCount) << unused) >> unused;
@@ -68,17 +70,17 @@ export function readSigned(reader: ByteReader, byteCount: number): number | bigi
   return Number.isSafeInteger(number) ? number : (BigInt(high) << 32n) + BigInt(low);
 }
 
-/** A number above 2^53 is rounded. Only ids are that large. */
+/** Rounds values above 2^53. Only IDs get that large. */
 export function readLength(reader: ByteReader): number {
   const first = reader.u8();
   if (first < SIX_BITS) return first;
   if (first < U32_LENGTH) return ((first & 0x3f) << 8) | reader.u8();
   if (first === U32_LENGTH) return reader.u32();
   if (first === U64_LENGTH) return reader.u32() * 2 ** 32 + reader.u32();
-  throw new MalformedRdb(`a length begins with the byte ${first}`);
+  throw new MalformedRdb(`a length starts with the invalid byte ${first}`);
 }
 
-/** An unsigned number of so many bytes, the lowest first. */
+/** Reads an unsigned little-endian integer of `byteCount` bytes. */
 export function readLittleEndian(reader: ByteReader, byteCount: number): number {
   let number = 0;
   for (let i = 0; i < byteCount; i++) number += reader.u8() * 256 ** i;
@@ -99,17 +101,17 @@ export function readString(reader: ByteReader, bytesMax: number): Uint8Array | n
     reader.position = start;
     return null;
   }
-  // LZF adds at most one byte to each byte.
-  if (storedLength > 2 * length) throw new MalformedRdb('a compressed string is longer than it can be');
+  // LZF at most doubles the size of its input.
+  if (storedLength > 2 * length) throw new MalformedRdb('a compressed string has an impossible length');
   const at = reader.position;
   reader.skip(storedLength);
   if (!isCompressed) return reader.buffer.subarray(at, reader.position);
   const plain = decompressLzf(reader.buffer, at, reader.position, length);
-  if (plain === null) throw new MalformedRdb('a compressed string is damaged');
+  if (plain === null) throw new MalformedRdb('a compressed string is corrupt');
   return plain;
 }
 
-/** Reads the head of a string, and returns the number of bytes that follow it. */
+/** Reads a string's header, and returns the number of bytes that follow it. */
 export function readStringHead(reader: ByteReader): number {
   const first = reader.u8();
   const integerBytes = integerBytesOf(first);

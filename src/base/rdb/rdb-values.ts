@@ -1,8 +1,8 @@
 /**
- * The types of values in RDB, to and from their portable form (base/elements.ts). It knows those of Redis up to 8.8 (RDB 14) and
- * of Valkey up to 9.1 (RDB 80). Types that Quorate doesn't have are only skipped.
+ * Converts RDB values to and from their portable form (base/elements.ts). It parses the types of Redis up to 8.8 (RDB
+ * 14) and Valkey up to 9.1 (RDB 80). Types that Quorate doesn't support are skipped.
  *
- * Nothing here notices a repeated member or an inconsistent stream. The collection that gets the elements does.
+ * This module doesn't detect duplicate members or inconsistent streams. The collection that receives the elements does.
  */
 import type { ByteReader, ByteWriter } from '../bytes.js';
 import { parseScore, printScore, wordOf, type CollectionType, type Element } from '../elements.js';
@@ -17,7 +17,7 @@ import {
   type ValueState,
 } from './rdb-layout.js';
 import {
-  damaged,
+  corrupt,
   intsetItems,
   listpackItems,
   stringOf,
@@ -28,18 +28,18 @@ import {
 import { putStream, streamLayout } from './rdb-streams.js';
 import { beginCount, MalformedRdb, putString, readSigned } from './rdb-strings.js';
 
-/** The two have given some numbers different meanings. */
+/** Redis and Valkey use some of the same numbers for different things. */
 export type Dialect = 'redis' | 'valkey';
 
 export const STRING_TYPE = 0;
 export const MODULE_TYPE = 7;
-/** Valkey numbers its own versions from here on. */
+/** Valkey's own RDB versions start at this number. */
 const VALKEY_VERSION_MIN = 80;
-/** Copying such a hash without its expiries would keep fields forever that are meant to vanish. */
+/** Copying such a hash without its expiration times would keep fields forever that are meant to expire. */
 const FIELD_EXPIRIES = 'a hash with field expiries';
 
 const BYTES_8 = skipped(8);
-/** The three highest lengths of a score's text stand for these. */
+/** In a text score, the three highest length values represent these special scores. */
 const SPECIAL_SCORES: Readonly<Record<number, number>> = { 253: NaN, 254: Infinity, 255: -Infinity };
 const NodeKind = { plain: 1, packed: 2 } as const;
 /** What follows each of the tags 1 to 5 in a module's data. The tag 0 ends it. */
@@ -62,14 +62,14 @@ function readTextScore(reader: ByteReader): Uint8Array {
   return special === undefined ? reader.bytes(length) : printScore(special);
 }
 
-/** A count, and as many times `each`. */
+/** Reads a count, then runs `each` that many times. */
 function counted(each: ValueLayout): ValueLayout {
   return function* (value) {
     for (let left = yield LENGTH; left > 0; left--) yield* each(value);
   };
 }
 
-/** `layout`, after the earliest expiry of the fields. */
+/** Skips the earliest field expiration time, then runs `layout`. */
 function afterExpiry(layout: ValueLayout): ValueLayout {
   return function* (value) {
     yield BYTES_8;
@@ -106,7 +106,9 @@ function* pairAndExpiry(value: ValueState): Layout {
   if ((yield* take((reader) => readSigned(reader, 8))) !== -1) value.problem = FIELD_EXPIRIES;
 }
 
-/** One string, of which every `width` items are an element. A third item is the field's expiry. */
+/**
+ * Reads one packed string in which every `width` items form an element. A third item is the field's expiration time.
+ */
 function packed(itemsOf: (bytes: Uint8Array) => PackedItems, width: 1 | 2 | 3): ValueLayout {
   return function* (value) {
     yield WHOLE_STRING;
@@ -118,7 +120,7 @@ function packed(itemsOf: (bytes: Uint8Array) => PackedItems, width: 1 | 2 | 3): 
       yield element;
       element = [];
     }
-    if (element.length > 0) damaged('the count of a packed value');
+    if (element.length > 0) corrupt('the count of a packed value');
   };
 }
 
@@ -126,7 +128,7 @@ const packedValues = packed(listpackItems, 1);
 
 function* listNode(value: ValueState): Layout {
   const kind = yield LENGTH;
-  if (kind !== NodeKind.plain && kind !== NodeKind.packed) damaged('a node of a list');
+  if (kind !== NodeKind.plain && kind !== NodeKind.packed) corrupt('a node of a list');
   yield* kind === NodeKind.plain ? single(value) : packedValues(value);
 }
 
@@ -149,7 +151,7 @@ function stepOf(step: Step | undefined, tag: number): Step {
   return step;
 }
 
-/** The name is the one that TYPE gives. */
+/** `name` is what TYPE returns. */
 type ValueType = readonly [name: string, layout: ValueLayout];
 
 const stream = (version: number): ValueType => ['stream', (value) => streamLayout(value, version)];
@@ -190,17 +192,17 @@ const TYPES: Readonly<Record<Dialect, Readonly<Record<number, ValueType>>>> = {
   valkey: { ...COMMON_TYPES, 22: ['hash', counted(pairAndExpiry)] },
 };
 
-/** Undefined for strings, and for types that are unknown. The layout of a module's value begins behind the module's id. */
+/** Returns undefined for strings and unknown types. The layout of a module value starts after the module's ID. */
 export function valueTypeOf(type: number, dialect: Dialect): ValueType | undefined {
   return TYPES[dialect][type];
 }
 
-/** The dialect of the DUMP payload that ends at `end`, by the version in its footer. */
+/** Detects the dialect of the DUMP payload that ends at `end`, using the version in its footer. */
 export function dialectOfPayload(bytes: Uint8Array, end = bytes.length): Dialect {
   return (bytes[end - 10] ?? 0) >= VALKEY_VERSION_MIN ? 'valkey' : 'redis';
 }
 
-/** The plainest encodings that Redis 7.0 and all later servers read. */
+/** The simplest encodings that Redis 7.0 and all later versions can read. */
 const WRITTEN_TYPES: Readonly<Record<CollectionType, number>> = {
   list: 1,
   set: 2,
@@ -209,7 +211,10 @@ const WRITTEN_TYPES: Readonly<Record<CollectionType, number>> = {
   stream: 19,
 };
 
-/** Writes the type and the value of a stored collection. It yields after each element, and then keeps no view of it. */
+/**
+ * Writes a stored collection's type and value. It yields after each element, and keeps no view of an element across a
+ * yield.
+ */
 export function* putCollection(
   w: ByteWriter,
   type: CollectionType,

@@ -1,9 +1,9 @@
 /**
- * The cluster bus: small messages from this node to others, which nobody repeats when they are lost. Messages to one node
- * arrive in order and at most once (docs/decisions/0043-messages-between-clients.md).
+ * The cluster bus carries small, best-effort messages between nodes. Messages to one node arrive in order and at most
+ * once, and lost messages aren't resent (docs/decisions/0043-messages-between-clients.md).
  *
- * The messages of a turn of the event loop go out in one frame per node. Frames are numbered, so that a receiver learns that
- * it has missed some: the link broke, its queue was full, or the sender started again. Then `onGap` is called.
+ * All messages from one event loop turn go out in one frame per node. Frames are numbered, so a receiver can detect
+ * that it missed some because the link broke, a queue was full or the sender restarted. It then calls `onGap`.
  */
 import {
   ByteReader,
@@ -16,7 +16,7 @@ import {
 import { BusFrameWriter } from '../../codec/index.js';
 import type { CancelTimer, PeerNetwork, Timers } from '../../ports/index.js';
 
-/** What messages are about. Numbers are sent on the wire, and must never be reused. */
+/** Message topics. The numbers are sent on the wire, and must never be reused. */
 export const BusTopic = {
   // `Interests`
   interests: 1,
@@ -53,26 +53,29 @@ export const BusTopic = {
 } as const;
 export type BusTopic = (typeof BusTopic)[keyof typeof BusTopic];
 
-/** A larger frame is sent before the end of the turn. */
+/** A frame that reaches this size is sent without waiting for the end of the turn. */
 const FRAME_BYTES_ENOUGH = 64 * 1024;
-/** The first numbers of two starts are far apart: multiples of an odd number fill the whole range. */
+/**
+ * Multiplied by the boot number, so that frame numbers are far apart after a restart. It is odd, so its multiples cover
+ * the whole range.
+ */
 const NUMBERS_PER_START = 0x9e3779b1;
 
-/** A part of the node that gets the messages of some topics. */
+/** A component that receives the messages of some topics. */
 export interface BusListener {
   /** `bytes[start, end)` is valid during the call. */
   onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void;
-  /** Messages of this node to here were lost, or may have been. */
+  /** Messages from the given node were, or may have been, lost. */
   onGap?(from: NodeId): void;
-  /** Messages to this node were dropped, because its link is full or down. */
+  /** Messages to the given node were dropped, because its link is full or down. */
   onDropped?(to: NodeId): void;
-  /** Messages can be sent to this node from now on. What it was sent before may be lost. */
+  /** Messages can now be sent to the given node. Earlier messages may have been lost. */
   onLinkUp?(node: NodeId): void;
-  /** Nothing can be sent to this node for now. `onGap` was called before. */
+  /** The given node is unreachable for now. `onGap` has already been called. */
   onLinkDown?(node: NodeId): void;
 }
 
-/** What the users of the bus need of it. */
+/** The part of the bus that other components use. */
 export type MessageBus = Pick<ClusterBus, 'listen' | 'linked' | 'isUp' | 'send'>;
 
 export interface ClusterBusDeps {
@@ -80,28 +83,28 @@ export interface ClusterBusDeps {
   readonly timers: Timers;
   /** All other nodes of the cluster. */
   readonly nodes: () => readonly NodeId[];
-  /** Grows with every start of this node. */
+  /** Increases each time this node starts. */
   readonly bootNumber: number;
   readonly metrics: MetricsRegistry;
 }
 
-/** What is to be sent to one node. */
+/** The outgoing messages for one node. */
 interface Outbox {
   readonly writer: BusFrameWriter;
   /** Number of the next frame. */
   number: number;
   isOpen: boolean;
-  /** A frame was dropped, and no later one has told the node so. */
-  hasUntoldLoss: boolean;
+  /** A frame was dropped, and no later frame has revealed the gap to the receiver yet. */
+  hasUnreportedLoss: boolean;
 }
 
 export class ClusterBus {
   private readonly listeners = new Set<BusListener>();
-  /** A newer build may send topics that this one doesn't know; they have no listener. */
+  /** A newer build may send topics that this build doesn't recognize. Those have no listener. */
   private readonly byTopic = new Map<number, BusListener>();
   private readonly outboxes = new Map<NodeId, Outbox>();
   private readonly up = new Set<NodeId>();
-  /** By sender, the number that its next frame should have. */
+  /** The expected number of each sender's next frame. */
   private readonly expected = new Map<NodeId, number>();
   private isFlushScheduled = false;
   private isStopped = false;
@@ -117,21 +120,21 @@ export class ClusterBus {
     );
     this.dropped = metrics.counter(
       'bus_messages_dropped_total',
-      'Messages of the cluster bus dropped, because the link to a node was full or down',
+      'Cluster bus messages dropped because the link to a node was full or down',
     );
     this.gaps = metrics.counter(
       'bus_gaps_total',
-      'Times that messages of another node were lost on the cluster bus, or may have been',
+      'Times that cluster bus messages from another node were lost or may have been lost',
     );
   }
 
-  /** From now on `listener` gets the messages of these topics. Each topic has one listener. */
+  /** Subscribes `listener` to these topics. Each topic has one listener. */
   listen(topics: readonly BusTopic[], listener: BusListener): void {
     this.listeners.add(listener);
     for (const topic of topics) this.byTopic.set(topic, listener);
   }
 
-  /** Whether messages can be sent to this node. */
+  /** Whether messages can be sent to the given node. */
   isUp(node: NodeId): boolean {
     return this.up.has(node);
   }
@@ -141,7 +144,7 @@ export class ClusterBus {
     return this.deps.nodes().filter((node) => this.isUp(node));
   }
 
-  /** Sends `bytes[start, end)`, which are copied. The message is lost if the node can't be reached, or reads too slowly. */
+  /** Sends a copy of `bytes[start, end)`. The message is lost if the node is unreachable or reads too slowly. */
   send(to: NodeId, topic: BusTopic, bytes: Uint8Array, start = 0, end = bytes.length): void {
     if (this.isStopped) return;
     const outbox = this.outboxOf(to);
@@ -159,7 +162,7 @@ export class ClusterBus {
     for (const node of this.deps.nodes()) this.send(node, topic, bytes, start, end);
   }
 
-  // Frames of other nodes.
+  // Incoming frames.
 
   onFrame(from: NodeId, number: number): void {
     const expected = this.expected.get(from);
@@ -171,13 +174,13 @@ export class ClusterBus {
     this.byTopic.get(topic)?.onMessage(from, topic, bytes, start, end);
   }
 
-  // Events of the node.
+  // Link events.
 
   onLinkUp(node: NodeId): void {
     this.up.add(node);
-    // The node learns whether it has missed something.
-    this.outboxOf(node).hasUntoldLoss = true;
-    this.tellLosses();
+    // Send a frame right away, so that the node can detect whether it missed any.
+    this.outboxOf(node).hasUnreportedLoss = true;
+    this.reportLosses();
     for (const listener of this.listeners) listener.onLinkUp?.(node);
   }
 
@@ -187,7 +190,7 @@ export class ClusterBus {
     for (const listener of this.listeners) listener.onLinkDown?.(node);
   }
 
-  /** Forgets nodes that left the cluster, and tells the others what they have missed. */
+  /** Drops the state of nodes that left the cluster, and lets the remaining nodes detect any dropped frames. */
   poll(): void {
     const nodes = new Set(this.deps.nodes());
     for (const node of this.outboxes.keys()) {
@@ -195,7 +198,7 @@ export class ClusterBus {
       this.outboxes.delete(node);
       this.expected.delete(node);
     }
-    this.tellLosses();
+    this.reportLosses();
   }
 
   stop(): void {
@@ -207,10 +210,10 @@ export class ClusterBus {
     for (const listener of this.listeners) listener.onGap?.(node);
   }
 
-  private tellLosses(): void {
+  private reportLosses(): void {
     if (this.isStopped) return;
     for (const [node, outbox] of this.outboxes) {
-      if (!outbox.hasUntoldLoss || outbox.isOpen || !this.up.has(node)) continue;
+      if (!outbox.hasUnreportedLoss || outbox.isOpen || !this.up.has(node)) continue;
       outbox.writer.begin(outbox.number);
       this.flushOutbox(node, outbox);
     }
@@ -219,9 +222,9 @@ export class ClusterBus {
   private outboxOf(node: NodeId): Outbox {
     let outbox = this.outboxes.get(node);
     if (outbox === undefined) {
-      // The frames of two starts must not be taken for one sequence.
+      // Frames from before and after a restart must not look like one continuous sequence.
       const number = Math.imul(this.deps.bootNumber, NUMBERS_PER_START) >>> 0;
-      outbox = { writer: new BusFrameWriter(), number, isOpen: false, hasUntoldLoss: false };
+      outbox = { writer: new BusFrameWriter(), number, isOpen: false, hasUnreportedLoss: false };
       this.outboxes.set(node, outbox);
     }
     return outbox;
@@ -241,7 +244,7 @@ export class ClusterBus {
     const { count } = outbox.writer;
     const isSent = !this.isStopped && this.deps.peers.send(node, 'forward', outbox.writer.finish());
     outbox.number = (outbox.number + 1) >>> 0;
-    outbox.hasUntoldLoss = !isSent;
+    outbox.hasUnreportedLoss = !isSent;
     (isSent ? this.sent : this.dropped).inc(count);
     if (!isSent && count > 0) for (const listener of this.listeners) listener.onDropped?.(node);
   }
@@ -249,9 +252,9 @@ export class ClusterBus {
 
 /** Bits of a byte that is sent on the wire. */
 export const Interest = {
-  /** What clients publish. */
+  /** Messages that clients publish. */
   messages: 1,
-  /** The keys that change in any shard. */
+  /** Key changes in any shard. */
   keyChanges: 2,
   /** The commands of all Redis clients, for MONITOR. */
   commands: 4,
@@ -259,7 +262,7 @@ export const Interest = {
 export type Interest = (typeof Interest)[keyof typeof Interest];
 
 const RETRY_MS = 250;
-/** A client waits no longer than this for a node that doesn't answer. */
+/** A client stops waiting for an unresponsive node after this many retries. */
 const WAIT_TRIES_MAX = 4;
 
 interface Waiter {
@@ -268,25 +271,25 @@ interface Waiter {
 }
 
 /**
- * Which messages each node wants. A node without subscribers isn't sent what clients publish, and the leader of a shard
- * follows its changes only while somebody wants to hear of them.
+ * Tracks which messages each node wants. Published messages aren't sent to a node without subscribers, and a shard's
+ * leader reads its change feed only while some node is interested.
  *
- *   interests        u32 number | u8 interests      from a node to all others, whenever its interests change
- *   interestsKnown   u32 number                     the answer
+ *   interests        u32 number | u8 interests      sent to all other nodes whenever a node's interests change
+ *   interestsKnown   u32 number                     the acknowledgment
  *
- * A node tells every other until it has its answer. So a client that is told "subscribed" can rely on it: all nodes that can
- * be reached know by then that there is somebody who listens.
+ * A node keeps resending its interests until every other node has acknowledged them. So once a client's subscription is
+ * confirmed, all reachable nodes are already sending to it.
  */
 export class Interests implements BusListener {
   private own = 0;
   private number = 0;
   private readonly interestsOf = new Map<NodeId, number>();
-  /** By node, the number of the last interests that it knows. */
+  /** The number of the latest update that each node has acknowledged. */
   private readonly knownBy = new Map<NodeId, number>();
   private waiters: Waiter[] = [];
   private cancelRetry: CancelTimer | null = null;
   private readonly changeListeners: (() => void)[] = [];
-  /** The nodes that want something, by interest; computed again after each change. */
+  /** Caches which nodes have each interest. Cleared after every change. */
   private readonly wantedBy = new Map<Interest, readonly NodeId[]>();
   private readonly w = new ByteWriter(8);
   private readonly reader = new ByteReader(EMPTY_BYTES);
@@ -298,12 +301,12 @@ export class Interests implements BusListener {
     bus.listen([BusTopic.interests, BusTopic.interestsKnown], this);
   }
 
-  /** `listener` is called when other interests of this or another node are known, and before that is confirmed. */
+  /** Calls `listener` whenever any node's interests change, before the change is acknowledged. */
   onChange(listener: () => void): void {
     this.changeListeners.push(listener);
   }
 
-  /** The other nodes that want this, and can be reached. */
+  /** The other reachable nodes that have this interest. */
   nodesWanting(interest: Interest): readonly NodeId[] {
     let nodes = this.wantedBy.get(interest);
     if (nodes === undefined) {
@@ -317,12 +320,15 @@ export class Interests implements BusListener {
     return (this.own & interest) !== 0;
   }
 
-  /** Whether this node wants this, and all others that can be reached know so. */
+  /** Whether this node has the interest, and all other reachable nodes have acknowledged it. */
   isKnown(interest: Interest): boolean {
     return this.has(interest) && this.isKnownByAll;
   }
 
-  /** From now on this node wants this. Returns true if all others know it; else `done` is called once they do. */
+  /**
+   * Adds an interest. Returns true if all other nodes have already acknowledged it. Otherwise calls `done` once they
+   * have.
+   */
   add(interest: Interest, done: () => void): boolean {
     if (!this.has(interest)) this.change(this.own | interest);
     if (this.isKnown(interest)) return true;
@@ -351,7 +357,7 @@ export class Interests implements BusListener {
 
   onLinkUp(node: NodeId): void {
     this.knownBy.delete(node);
-    this.tell(node);
+    this.sendInterests(node);
     this.changed();
   }
 
@@ -364,7 +370,7 @@ export class Interests implements BusListener {
     this.own = own;
     this.number = (this.number + 1) >>> 0;
     this.changed();
-    for (const node of this.bus.linked()) this.tell(node);
+    for (const node of this.bus.linked()) this.sendInterests(node);
   }
 
   private changed(): void {
@@ -372,7 +378,7 @@ export class Interests implements BusListener {
     for (const listener of this.changeListeners) listener();
   }
 
-  private tell(node: NodeId): void {
+  private sendInterests(node: NodeId): void {
     this.w.reset();
     this.w.u32(this.number);
     this.w.u8(this.own);
@@ -382,7 +388,7 @@ export class Interests implements BusListener {
 
   private retry(): void {
     this.cancelRetry = null;
-    for (const node of this.bus.linked()) if (!this.isKnownBy(node)) this.tell(node);
+    for (const node of this.bus.linked()) if (!this.isKnownBy(node)) this.sendInterests(node);
     for (const waiter of this.waiters) waiter.tries++;
     this.settle();
   }
@@ -395,7 +401,7 @@ export class Interests implements BusListener {
     return this.knownBy.get(node) === this.number;
   }
 
-  /** Calls those who need not wait any more. */
+  /** Calls the waiters that are finished or have timed out. */
   private settle(): void {
     if (this.waiters.length === 0) return;
     const isKnown = this.isKnownByAll;

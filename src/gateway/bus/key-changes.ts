@@ -1,6 +1,6 @@
 /**
- * Key changes on the cluster bus. `KeyChangeStreams` sends those of the shards that this node leads, and
- * `KeyChanges` receives those of all shards.
+ * Key changes on the cluster bus. `KeyChangeStreams` sends the changes of the shards that this node leads, and
+ * `KeyChanges` receives the changes of all shards.
  */
 import {
   ByteReader,
@@ -17,7 +17,7 @@ import type { ClusterDirectory } from '../gateway-port.js';
 import { BusTopic, Interest, type BusListener, type Interests, type MessageBus } from './cluster-bus.js';
 
 const CHECK_MS = 1_000;
-/** So many checks after the last user has gone, the leaders are told that nothing is wanted any more. */
+/** The node withdraws its interest this many checks after its last user is gone. */
 const IDLE_CHECKS = 10;
 
 export interface KeyChangeListener {
@@ -30,7 +30,7 @@ export interface KeyChangeListener {
     end: number,
     name: EventName,
   ): void;
-  /** The changes of a turn, all of this shard, have been told. `isLedHere`: they came from a leader on this node. */
+  /** Marks the end of one shard's batch of changes. `isLedHere` is true if the shard's leader is on this node. */
   onKeyChangesEnd?(shard: GroupId, isLedHere: boolean): void;
   /** Changes were missed, or may have been. */
   onChangesLost?(): void;
@@ -41,27 +41,31 @@ export interface KeyChangesDeps {
   readonly interests: Interests;
   readonly directory: Pick<ClusterDirectory, 'nodeId' | 'map' | 'leaderOf'>;
   readonly timers: Timers;
-  /** Whether anything has come from this node lately. */
+  /** Whether anything has been received from the given node recently. */
   readonly isHeard: (node: NodeId) => boolean;
 }
 
 /**
- * Tells this node which keys change, in all shards of the cluster: for keyspace notifications, near caches and watches.
- * The leaders of the shards send them (`KeyChangeStreams`), as long as this node says that it wants them.
+ * Receives the key changes of all shards, for keyspace notifications, near caches and watches. Each shard's leader
+ * sends them (`KeyChangeStreams`) for as long as this node is interested.
  *
- *   keyChangesFrom   u32 shard | u64 from | u64 newest    a leader begins: the changes after version `from` follow
+ *   keyChangesFrom   u32 shard | u64 from | u64 newest    starts a stream: the changes after version `from` follow
  *   keyChanges       u32 shard | u64 from | (u8 kind | u8 name | u8 database | u16 length | key)…
  *
- * The key of a hand-over is its u64 version, which may jump; listeners don't see it. Otherwise the changes of a shard have
- * versions without gaps, the same on every replica. So a change that comes from two leaders is reported
- * once, and one that is missing is noticed. Then `onChangesLost` is called: any key may have changed.
+ * A shard's changes have consecutive versions that are the same on every replica. A change that arrives from two
+ * leaders is therefore reported only once, and a missing change is detected. In that case `onChangesLost` is called,
+ * and any key may have changed. Only a hand-over event can make the version jump. Its key field holds its u64 version,
+ * and listeners don't see it.
  */
 export class KeyChanges implements BusListener {
   private readonly listeners: KeyChangeListener[] = [];
   private readonly users = new Set<KeyChangeListener>();
-  /** By shard, the version of the last change that was told. */
+  /** The version of the last change that was reported for each shard. */
   private readonly versions = new Map<GroupId, number>();
-  /** The highest id of a shard with slots when this node began to listen. Later shards are followed from their first change. */
+  /**
+   * The highest ID of a shard with slots when this node started listening. Newer shards are followed from their first
+   * change.
+   */
   private lastOldShard = Infinity;
   private readonly reader = new ByteReader(EMPTY_BYTES);
   private cancelCheck: CancelTimer | null = null;
@@ -71,14 +75,14 @@ export class KeyChanges implements BusListener {
     deps.bus.listen([BusTopic.keyChangesFrom, BusTopic.keyChanges], this);
   }
 
-  /** `listener` hears of changes while anybody wants them. */
+  /** Registers a listener. It receives changes only while some user has called `want`. */
   listen(listener: KeyChangeListener): void {
     this.listeners.push(listener);
   }
 
   /**
-   * From now on `user` wants to hear of changes. Returns true if all leaders that can be reached know so; else `done` is called
-   * once they do.
+   * Registers `user`'s interest in changes. Returns true if all reachable leaders have already acknowledged the
+   * interest. Otherwise calls `done` once they have.
    */
   want(user: KeyChangeListener, done: () => void): boolean {
     const { shards } = this.deps.directory.map();
@@ -98,7 +102,7 @@ export class KeyChanges implements BusListener {
     this.take(topic, bytes, start, end, false);
   }
 
-  /** A message of a leader, on this or another node. */
+  /** Handles a message from a shard's leader, which may be on this node. */
   take(topic: number, bytes: Uint8Array, start: number, end: number, isLedHere = true): void {
     if (!this.deps.interests.has(Interest.keyChanges)) return;
     const r = this.reader.reset(bytes, start, end);
@@ -108,9 +112,9 @@ export class KeyChanges implements BusListener {
     else this.onChanges(shard, from, r, isLedHere);
   }
 
-  /** Messages of a node were lost, and perhaps changes of the shards that it leads. */
+  /** Messages from a node were lost, possibly including changes of the shards that it leads. */
   onGap(): void {
-    this.lose();
+    this.reportLoss();
   }
 
   private lastVersionOf(shard: GroupId): number | undefined {
@@ -120,15 +124,15 @@ export class KeyChanges implements BusListener {
   private onStart(shard: GroupId, from: number, newest: number): void {
     const last = this.lastVersionOf(shard);
     if (last !== undefined && from <= last && last <= newest) return;
-    // Changes before `newest` are none of this node's business if it has just begun to listen. A shard that has fewer changes
-    // than were told before was recovered without its last ones.
+    // If this node has just started listening, it doesn't need the changes before `newest`. If the shard has fewer
+    // changes than were already reported, it was recovered and lost its latest changes.
     this.versions.set(shard, last === undefined ? newest : from);
-    this.lose();
+    this.reportLoss();
   }
 
   private onChanges(shard: GroupId, from: number, r: ByteReader, isLedHere: boolean): void {
     const last = this.lastVersionOf(shard) ?? -1;
-    if (last < from) this.lose();
+    if (last < from) this.reportLoss();
     let version = from;
     while (r.remaining > 0) {
       const kind = r.u8() as EventKind;
@@ -148,7 +152,7 @@ export class KeyChanges implements BusListener {
     for (const listener of this.listeners) listener.onKeyChangesEnd?.(shard, isLedHere);
   }
 
-  private lose(): void {
+  private reportLoss(): void {
     if (!this.deps.interests.has(Interest.keyChanges)) return;
     for (const listener of this.listeners) listener.onChangesLost?.();
   }
@@ -162,17 +166,17 @@ export class KeyChanges implements BusListener {
       this.versions.clear();
       return;
     }
-    // Commands find a way around a broken link, and changes don't. A node that stands still leaves its links open.
-    if (this.users.size > 0 && this.isBlind) this.lose();
+    // Unlike commands, changes aren't relayed around a broken link. Also, a stalled node keeps its links open.
+    if (this.users.size > 0 && this.mayMissChanges) this.reportLoss();
     this.cancelCheck = timers.after(CHECK_MS, () => this.check());
   }
 
-  /** Whether some shard has no leader that is known here, or one that can't send its changes: it may have lost its last ones. */
-  private get isBlind(): boolean {
+  /** Whether some shard's latest changes may be missing, because its leader is unknown or can't reach this node. */
+  private get mayMissChanges(): boolean {
     const { bus, directory, isHeard } = this.deps;
     return directory.map().allShards.some((shard) => {
       const { id } = shard;
-      // A new shard has had no changes, but a merged one may not have sent its last ones.
+      // A new shard has no changes yet, but a merged shard may not have sent its last changes.
       if (!hasSlots(shard) && (this.versions.get(id) ?? 0) === 0) return false;
       const leader = directory.leaderOf(id);
       return leader === 0 || (leader !== directory.nodeId && !(bus.isUp(leader) && isHeard(leader)));
@@ -181,16 +185,16 @@ export class KeyChanges implements BusListener {
 }
 
 const VERSION_BYTES = 8;
-/** Changes with which a new leader begins. */
+/** How many recent changes a new leader resends. */
 const REPEATED_MAX = 1_000;
-/** What is read of one shard before it is the turn of others. */
+/** How much is read from one shard before other shards get a turn. */
 const READ_BYTES_MAX = 64 * 1024;
 
 export interface KeyChangeStreamsDeps {
   readonly bus: MessageBus;
   readonly interests: Interests;
   readonly timers: Timers;
-  /** Gets the changes that this node itself wants. */
+  /** Receives the changes that this node wants itself. */
   readonly changes: Pick<KeyChanges, 'take'>;
   readonly replicas: () => Iterable<Pick<Replica, 'group' | 'serves' | 'feed'>>;
 }
@@ -199,21 +203,22 @@ interface Stream {
   readonly group: GroupId;
   readonly reader: FeedReader;
   position: FeedPosition;
-  /** There may be changes behind the position. */
+  /** True if there may be changes after `position`. */
   isDue: boolean;
 }
 
 /**
- * Sends the changes of the shards that this node leads to the nodes that want them. While nobody does, the
- * shards' change feeds are not read.
+ * Sends the changes of the shards that this node leads to the nodes that want them. If no node does, the shards' change
+ * feeds aren't read.
  *
- * A new leader begins with changes that the leader before it has probably sent already. Their receivers know them by their
- * versions. So nothing is lost when a leadership moves, or its node is killed, unless very much has changed just before.
+ * A new leader starts by resending changes that the previous leader has probably sent already, and receivers drop the
+ * duplicates by version. Nothing is lost when leadership moves or a leader is killed, unless a very large number of
+ * keys changed just before.
  */
 export class KeyChangeStreams {
   private readonly streams = new Map<GroupId, Stream>();
-  /** The nodes that were told where each stream begins; 0 stands for this node. */
-  private told = new Set<NodeId>();
+  /** The nodes that have been sent each stream's starting position. 0 stands for this node. */
+  private receivers = new Set<NodeId>();
   private isScheduled = false;
   private isStopped = false;
   private readonly events = new FeedEvents();
@@ -224,12 +229,12 @@ export class KeyChangeStreams {
     deps.interests.onChange(() => this.update());
   }
 
-  /** Shards whose changes are being read. */
+  /** The number of shards whose changes are being read. */
   get openCount(): number {
     return this.streams.size;
   }
 
-  /** Other nodes want changes, or this one leads other shards. */
+  /** Call this when the set of interested nodes or the set of shards that this node leads has changed. */
   update(): void {
     if (this.isStopped) return;
     const { interests, replicas } = this.deps;
@@ -242,12 +247,12 @@ export class KeyChangeStreams {
       }
     }
     for (const stream of this.streams.values()) if (!led.has(stream.group)) this.close(stream);
-    const { told } = this;
-    this.told = wanting;
+    const { receivers } = this;
+    this.receivers = wanting;
     for (const node of wanting) {
-      if (told.has(node)) continue;
+      if (receivers.has(node)) continue;
       for (const stream of this.streams.values()) {
-        this.tellStart(stream, stream.reader.newest?.version ?? stream.position.version, [node]);
+        this.sendStart(stream, stream.reader.newest?.version ?? stream.position.version, [node]);
       }
     }
   }
@@ -273,7 +278,7 @@ export class KeyChangeStreams {
     }
     const stream = { group, reader, position, isDue: true };
     this.streams.set(group, stream);
-    this.tellStart(stream, newest.version, this.told);
+    this.sendStart(stream, newest.version, this.receivers);
     this.schedule();
     return true;
   }
@@ -316,18 +321,18 @@ export class KeyChangeStreams {
         return;
       case 'too_old':
       case 'other_history':
-        // The receivers notice that changes are missing.
+        // The receivers will detect that changes are missing.
         stream.position = answer.newest;
         stream.isDue = true;
         this.schedule();
-        return this.tellStart(stream, answer.newest.version, this.told);
+        return this.sendStart(stream, answer.newest.version, this.receivers);
       case 'ahead':
       case 'unavailable':
     }
   }
 
-  /** Tells nodes that the changes behind the stream's position follow. */
-  private tellStart(stream: Stream, newest: number, nodes: Iterable<NodeId>): void {
+  /** Notifies the nodes that the changes after the stream's position will follow. */
+  private sendStart(stream: Stream, newest: number, nodes: Iterable<NodeId>): void {
     this.w.reset();
     this.w.u32(stream.group);
     this.w.u64(stream.position.version);
@@ -353,7 +358,7 @@ export class KeyChangeStreams {
       w.u16(events.keyEnd - events.keyStart);
       w.bytes(events.keyBytes, events.keyStart, events.keyEnd);
     }
-    this.send(BusTopic.keyChanges, this.told);
+    this.send(BusTopic.keyChanges, this.receivers);
   }
 
   private send(topic: BusTopic, nodes: Iterable<NodeId>): void {

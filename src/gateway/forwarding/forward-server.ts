@@ -1,9 +1,9 @@
 /**
- * Runs commands that other nodes forward to this one, for shards that it leads. It never forwards a command again, or commands
- * could go round in circles: when another node leads, the command is refused, with that node's id.
+ * Runs the commands that other nodes forward to this node's shard leaders. It never forwards a command again, which
+ * could cause loops. If another node is the leader, the command is rejected with that node's ID.
  *
- * The answers of one turn share a frame. Frames that find the link full are kept, up to a limit, until it has room. Answers go
- * back through the relay that the commands came through, if there was one (relays.ts).
+ * All responses from one turn share a frame. If the link is full, frames are buffered up to a limit until it drains. If
+ * the commands came through a relay, the responses go back through the same relay (relays.ts).
  */
 import {
   ByteWriter,
@@ -25,16 +25,22 @@ import { decodeHops, hopCountOf } from './shard-forwarder.js';
 import { firstHop, type Relays } from './relays.js';
 import { LANE_COUNT } from '../pending-commands.js';
 
-/** A request that was passed on more often than this is refused. */
+/** A request that has been forwarded more often than this is rejected. */
 const HOPS_MAX = 3;
-/** Bytes of peers' commands without an answer; past it they are refused as OVERLOADED. */
+/** The limit on a peer's pending commands. Beyond it, commands are rejected with OVERLOADED. */
 const PENDING_BYTES_MAX = 64 * 1024 * 1024;
 const FRAME_BYTES_MAX = 4 * 1024 * 1024;
-/** Answers that found a node's link full. From half of the limit on its commands are refused; past it answers are lost, and counted. */
+/**
+ * The limit on responses buffered for a full link. At half the limit, the node's commands are rejected. Beyond the
+ * limit, responses are dropped and counted.
+ */
 const HELD_BYTES_MAX = 64 * 1024 * 1024;
-/** Pending commands are counted in units of this many bytes, at least two units each: a command costs more than its bytes. */
+/** Pending commands are counted in units of this size. Each takes at least two units to account for its overhead. */
 const UNIT_BYTES = 64;
-/** A token is the request's id plus this factor times the command's units: so the answer tells how many units become free. */
+/**
+ * A token is the request's ID plus this factor times the command's units, so a response identifies how many units to
+ * free.
+ */
 const UNIT_FACTOR = 4294967296;
 
 export interface ForwardServerDeps {
@@ -43,23 +49,26 @@ export interface ForwardServerDeps {
   readonly metrics: GatewayMetrics;
   readonly tracer?: Tracer | undefined;
   readonly mapVersion: () => number;
-  /** The leader of a group as far as this node knows, or 0. */
+  /** Returns the group's known leader, or 0. */
   readonly leaderOf: (group: GroupId) => NodeId;
   readonly writeRefusal: () => ErrorReason | null;
-  /** The node that sent a command may not know of the restore yet. */
+  /** The node that forwarded a command may not be aware of the restore yet. */
   readonly isRestoring: () => boolean;
 }
 
-/** The answers to one node, through one relay or directly. */
+/** The responses to one node, sent either directly or through one relay. */
 class PeerAnswers implements CommandSink {
   private readonly writer = new ForwardResponseWriter();
   private readonly scratch = new ByteWriter(128);
   private open = false;
   pendingUnits = 0;
-  /** Frames that found the link full, oldest first, and their bytes. */
+  /** The frames that are waiting for the link to drain, oldest first, and their total size. */
   private held: Uint8Array[] = [];
   heldBytes = 0;
-  /** The link broke: a new process of the node may use the same ids for other commands, so they are not sent any more. */
+  /**
+   * True once the link has broken. Responses are then dropped, because the node may have restarted and reused their
+   * IDs.
+   */
   dead = false;
   readonly spans: CommandSpans | null;
 
@@ -90,7 +99,7 @@ class PeerAnswers implements CommandSink {
     return units * UNIT_FACTOR + id;
   }
 
-  /** The command is answered. Returns the id of its request. */
+  /** Frees a finished command's units, and returns its request ID. */
   private settle(token: number): number {
     const id = token >>> 0;
     this.pendingUnits -= (token - id) / UNIT_FACTOR;
@@ -108,12 +117,12 @@ class PeerAnswers implements CommandSink {
     this.open = false;
     const frame = this.writer.finish();
     if (this.held.length === 0 && this.server.send(this.node, this.via, frame)) return;
-    // A copy, since the writer uses its buffer again.
+    // Keep a copy, because the writer reuses its buffer.
     if (this.heldBytes + frame.length > HELD_BYTES_MAX) this.server.onAnswersLost(this.writer.count);
     else this.hold(copyBytes(frame));
   }
 
-  /** The link has room again: sends the frames that were held, as many as it takes. */
+  /** Sends as many buffered frames as the link accepts. */
   onDrain(): void {
     let sent = 0;
     for (const frame of this.held) {
@@ -141,18 +150,18 @@ class PeerAnswers implements CommandSink {
   }
 }
 
-/** Makes one key from two node ids. They are counted up from 1, and never get so high that the key is inexact. */
+/** Combines two node IDs into one key. IDs count up from 1, and never get high enough to make the key inexact. */
 const VIA_FACTOR = 2 ** 32;
 
 export class ForwardServer {
-  /** By node, plus `VIA_FACTOR` times the relay. */
+  /** Keyed by the node's ID plus `VIA_FACTOR` times the relay's ID. */
   private readonly answers = new Map<number, PeerAnswers>();
   private flushScheduled = false;
   private stopped = false;
 
   constructor(private readonly deps: ForwardServerDeps) {}
 
-  /** `via`: the relay that passed the request on; 0: it came directly. `context` and the witness: see forward-frame.ts. */
+  /** `via` is the relay, or 0 if the request came directly. For `context` and the witness, see forward-frame.ts. */
   onRequest(
     from: NodeId,
     via: NodeId,
@@ -211,7 +220,7 @@ export class ForwardServer {
     if (!replica.accepts) return 'NOT_LEADER';
     if (this.deps.isRestoring() && !isCoordinatorOp(bytes[start] as number)) return 'RESTORING';
     const isBehind = answers.heldBytes > HELD_BYTES_MAX / 2;
-    // One command may be larger than the limit, when nothing else waits.
+    // A single command may exceed the limit if nothing else is pending.
     const isFull =
       answers.pendingUnits > 0 && answers.pendingUnits * UNIT_BYTES + (end - start) > PENDING_BYTES_MAX;
     if (isBehind || isFull) {
@@ -246,17 +255,17 @@ export class ForwardServer {
     return relays.send(node, via === 0 ? relays.viaOf(node) : via, 0, frame);
   }
 
-  /** The callers get no answer: their deadlines end in OUTCOME_UNKNOWN. */
+  /** The callers get no response, so their commands time out with OUTCOME_UNKNOWN. */
   onAnswersLost(count: number): void {
     this.deps.metrics.overloaded('forward_answers').inc(count);
   }
 
-  /** A link is open, or has room again. */
+  /** A link has opened or drained. */
   onDrain(): void {
     for (const answers of this.answers.values()) answers.onDrain();
   }
 
-  /** Answers for a broken link are never sent on the next one. */
+  /** Responses for a broken link are never sent on its replacement. */
   onLinkDown(node: NodeId): void {
     for (const [key, answers] of this.answers) {
       if (firstHop(answers.node, answers.via) !== node) continue;
@@ -265,7 +274,7 @@ export class ForwardServer {
     }
   }
 
-  /** Whether a node still waits for an answer. */
+  /** Whether any node is still waiting for a response. */
   get hasUnanswered(): boolean {
     for (const answers of this.answers.values())
       if (answers.pendingUnits > 0 || answers.heldBytes > 0) return true;

@@ -1,21 +1,21 @@
 /**
- * Sends forwarded commands and their answers through a third node, the relay, when the link between two nodes is broken
- * (docs/decisions/0023-around-a-broken-connection.md). Also passes such frames on for other nodes.
+ * When the link between two nodes is broken, sends forwarded commands and their responses through a third node, the
+ * relay (docs/decisions/0023-around-a-broken-connection.md). Also acts as a relay for other nodes.
  *
- * Invariants: a frame passes through one relay at most. Only commands and their answers are relayed. No relay is used while the
- * direct link is open, nor in the first second after it broke.
+ * Invariants: a frame passes through at most one relay. Only commands and their responses are relayed. No relay is used
+ * while the direct link is open, or during the first second after it breaks.
  */
 import { ByteWriter, type MonoMs, type NodeId } from '../../base/index.js';
 import { encodeRelayed, encodeUndelivered } from '../../codec/index.js';
 import type { Logger, PeerNetwork } from '../../ports/index.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
 
-/** If the node's process has ended, other nodes lead its shards by then, and no relay is needed. */
+/** If the node's process has exited, other nodes lead its shards after this delay, and no relay is needed. */
 const RELAY_AFTER_MS = 1000;
-/** A node that could not pass a frame on is not used as relay for this long. */
+/** After a node fails to relay a frame, it isn't used as a relay for this long. */
 const UNABLE_MS = 1000;
 
-/** The node whose link is used: the relay `via`, or `node` itself when that is 0. */
+/** Returns the node whose link carries the frame. That is the relay `via`, or `node` itself if `via` is 0. */
 export const firstHop = (node: NodeId, via: NodeId): NodeId => (via === 0 ? node : via);
 
 export interface RelaysDeps {
@@ -28,7 +28,7 @@ export interface RelaysDeps {
   readonly logger: Logger;
 }
 
-/** The relay to a node, and when each candidate last failed to pass a frame on. */
+/** The current relay to a node, and when each candidate last failed to relay a frame. */
 interface RelayChoice {
   relay: NodeId;
   readonly unableSince: Map<NodeId, MonoMs>;
@@ -42,7 +42,7 @@ export class Relays {
 
   constructor(private readonly deps: RelaysDeps) {}
 
-  /** The relay on the way to this node; 0: frames are sent directly. */
+  /** Returns the relay for the given node, or 0 if frames are sent directly. */
   viaOf(to: NodeId): NodeId {
     if (this.downSince.size === 0) return 0;
     const sinceMs = this.downSince.get(to);
@@ -56,13 +56,19 @@ export class Relays {
     for (const relay of this.up) {
       if (!this.isAble(choice, relay, to)) continue;
       choice.relay = relay;
-      this.deps.logger.warn('no link to a node: its commands go by way of another', { node: to, via: relay });
+      this.deps.logger.warn('lost the link to a node; relaying its commands through another node', {
+        node: to,
+        via: relay,
+      });
       return relay;
     }
     return 0;
   }
 
-  /** Queues a frame; false: it was not, as with `PeerNetwork.send`. `batch`: the number for `onUndelivered`, or 0. */
+  /**
+   * Queues a frame. Like `PeerNetwork.send`, returns false if it can't. `batch` is the number for `onUndelivered`, or
+   * 0.
+   */
   send(to: NodeId, via: NodeId, batch: number, frame: Uint8Array): boolean {
     const { peers, nodeId } = this.deps;
     if (via !== 0) {
@@ -71,12 +77,12 @@ export class Relays {
       return false;
     }
     if (peers.send(to, 'forward', frame)) return true;
-    // The link is full or down. No event reports the end of a link that was never open.
+    // The link is full or down. A link that was never open triggers no link-down event.
     if (!this.up.has(to) && !this.downSince.has(to)) this.downSince.set(to, this.deps.now());
     return false;
   }
 
-  /** This node is the relay. `frame`: the whole relayed frame, which `peer` sent. */
+  /** Relays a frame for another node. `frame` is the whole relayed frame as `peer` sent it. */
   passOn(peer: NodeId, to: NodeId, batch: number, frame: Uint8Array): void {
     const { peers, metrics } = this.deps;
     if (peers.send(to, 'forward', frame)) metrics.forwardsPassedOn.inc();
@@ -84,7 +90,7 @@ export class Relays {
     else metrics.overloaded('passed_on_answers').inc();
   }
 
-  /** `via` could not pass a frame on. */
+  /** Called when `via` couldn't relay a frame. */
   onUndelivered(to: NodeId, via: NodeId): void {
     this.choices.get(to)?.unableSince.set(via, this.deps.now());
   }
@@ -92,10 +98,10 @@ export class Relays {
   onLinkUp(node: NodeId): void {
     this.up.add(node);
     this.downSince.delete(node);
-    if (this.choices.delete(node)) this.deps.logger.info('the link to a node is back', { node });
+    if (this.choices.delete(node)) this.deps.logger.info('the direct link to a node is restored', { node });
   }
 
-  /** Also called for links that were never open, after each failed attempt. Returns whether this one was open. */
+  /** Also called after each failed attempt to open a link. Returns whether the link was open. */
   onLinkDown(node: NodeId): boolean {
     const wasUp = this.up.delete(node);
     if (wasUp || !this.downSince.has(node)) this.downSince.set(node, this.deps.now());

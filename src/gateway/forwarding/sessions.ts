@@ -1,6 +1,6 @@
 /**
- * Sessions let a shard apply a write at most once and keep its reply (docs/decisions/0012-sessions.md). This file grants them,
- * and holds the node's own sessions, for the writes of clients that have none.
+ * Sessions let a shard apply a write at most once and store its reply (docs/decisions/0012-sessions.md). This file
+ * grants sessions. It also holds the node's own sessions, which cover the writes of clients that don't use sessions.
  */
 import {
   ByteWriter,
@@ -24,33 +24,33 @@ import type { Clock, Entropy, Timers } from '../../ports/index.js';
 import { PendingCounts, type ResultSink } from '../pending-commands.js';
 
 /**
- * Much longer than any deadline; short enough that shards do not keep much for clients that are gone. A node refuses writes
- * whose session claims a longer lifetime.
+ * Much longer than any deadline, but short enough that shards don't retain much for clients that are gone. A node
+ * rejects writes whose session claims a longer lifetime.
  */
 export const SESSION_LIFETIME_MS = 600_000;
 
 const NODES = 65_536;
-const DRAWN_HIGH = 32;
+const RANDOM_HIGH = 32;
 const TWO_32 = 4294967296;
 
 /**
- * Grants sessions to this node's clients, and to the node itself. It needs no other node and keeps nothing: a shard learns of a
- * session from the first write under it (kv/sessions.ts).
+ * Grants sessions to this node's clients and to the node itself. This is stateless and involves no other node, because
+ * a shard creates a session's record on its first write (kv/sessions.ts).
  *
- * A session's number has the node's id and a random part, and the millisecond of the grant belongs to its identity. So no two
- * sessions are the same.
+ * A session is identified by its number, which combines the node's ID with random bits, and by the millisecond when it
+ * was granted. That makes every session unique.
  */
 export class SessionGrants {
   constructor(
     private readonly nodeId: NodeId,
     private readonly entropy: Entropy,
-    /** The node's wall clock, corrected where most other nodes disagree. */
+    /** The node's wall clock, corrected if it disagrees with most other nodes. */
     private readonly wallMs: () => WallMs,
   ) {}
 
   grant(): SessionGrant {
-    const drawn = (this.entropy.u32() % DRAWN_HIGH) * TWO_32 + this.entropy.u32();
-    const session = (this.nodeId % NODES) * (DRAWN_HIGH * TWO_32) + drawn;
+    const random = (this.entropy.u32() % RANDOM_HIGH) * TWO_32 + this.entropy.u32();
+    const session = (this.nodeId % NODES) * (RANDOM_HIGH * TWO_32) + random;
     return {
       session: Math.max(1, session),
       grantedMs: Math.floor(this.wallMs()),
@@ -59,16 +59,25 @@ export class SessionGrants {
   }
 }
 
-/** After a shard had no room for the session, writes that don't need one go without for this long. */
-const WITHOUT_MS = 1_000;
-/** How often sessions look whether they have something to settle, while any may have. */
+/**
+ * After a shard rejects the session because it is full, writes that don't need a session are sent without one for this
+ * long.
+ */
+const WITHOUT_SESSION_MS = 1_000;
+/** How often watched sessions check whether they have something to settle. */
 const SETTLE_MS = 20;
-/** While a pop is unsettled, the shard hears this often that the node is alive. Well below `REDELIVER_AFTER_MS`. */
+/**
+ * While a pop is unsettled, the node sends the shard a keepalive at this interval. It is well below
+ * `REDELIVER_AFTER_MS`.
+ */
 const ALIVE_MS = 2_000;
-/** What a kept reply costs a shard besides its bytes. */
+/** A shard's memory overhead for each stored reply. */
 const REPLY_OVERHEAD_BYTES = 64;
 
-/** Submits a write of the node itself. The sink gets its result or a definite failure, if the write gets a session. */
+/**
+ * Submits one of the node's own writes. If the write gets a session, the sink receives either its result or a definite
+ * failure.
+ */
 export type SubmitOwnWrite = (shard: GroupId, command: ByteWriter, sink: ResultSink) => void;
 
 export interface NodeSessionsDeps {
@@ -79,7 +88,10 @@ export interface NodeSessionsDeps {
   readonly isStopped: () => boolean;
 }
 
-/** The node's own sessions: one for each shard, which is replaced at half of its lifetime. Writes that were sent keep the old one. */
+/**
+ * The node's own sessions, one per shard. Each is replaced halfway through its lifetime. Writes in flight keep using
+ * the old session.
+ */
 export class NodeSessions {
   private readonly current = new Map<GroupId, NodeSession>();
   /** Sessions that have, or soon may have, something to settle. */
@@ -88,7 +100,7 @@ export class NodeSessions {
 
   constructor(readonly deps: NodeSessionsDeps) {}
 
-  /** Whether shards still have to learn of pops that were written to their clients. */
+  /** Whether any pops were delivered to their clients, but haven't been reported to their shards yet. */
   get hasPopsToSettle(): boolean {
     for (const session of this.unsettled) if (session.hasPopsToSettle) return true;
     return false;
@@ -99,7 +111,10 @@ export class NodeSessions {
     return session !== undefined && this.ageMs < session.renewAtMs ? session : this.renew(shard, null);
   }
 
-  /** The shard takes the session for ended. `shardMs`: a time of grant that it would accept, however far off its clock is. */
+  /**
+   * The shard considers the session expired. `shardMs` is a grant time that the shard would accept, however far off its
+   * clock is.
+   */
   onExpired(session: NodeSession, shardMs: WallMs | null): void {
     if (this.current.get(session.shard) === session) this.renew(session.shard, shardMs);
   }
@@ -110,12 +125,12 @@ export class NodeSessions {
     for (const session of this.unsettled) if (isGone(session.shard)) this.unsettled.delete(session);
   }
 
-  /** A write is about to be sent to the shard: settling its pops now costs no entry of its own. */
+  /** Call this before sending a write to the shard. Settling pops at that point needs no extra log entry. */
   beforeWrite(shard: GroupId): void {
     if (this.unsettled.size > 0) this.current.get(shard)?.settlePops();
   }
 
-  /** Calls `tick` of the session until it returns false. */
+  /** Calls the session's `tick` until it returns false. */
   watch(session: NodeSession): void {
     this.unsettled.add(session);
     if (this.isTimerSet) return;
@@ -137,7 +152,7 @@ export class NodeSessions {
 
   private renew(shard: GroupId, shardMs: WallMs | null): NodeSession {
     const grant = this.deps.grants.grant();
-    // What the shard last said of its time holds for later sessions too.
+    // The shard's last reported clock offset also applies to later sessions.
     const aheadMs = shardMs === null ? (this.current.get(shard)?.aheadMs ?? 0) : shardMs - grant.grantedMs;
     const dated = { ...grant, grantedMs: Math.max(0, grant.grantedMs + aheadMs) };
     const session = new NodeSession(this, shard, dated, aheadMs, this.ageMs + grant.lifetimeMs / 2);
@@ -147,23 +162,24 @@ export class NodeSessions {
 }
 
 /**
- * A session of this node in one shard. Each write tells the shard which replies it may drop. The op `settle` does so when no
- * write follows, and also names the unsettled pops whose replies have been written to their clients.
+ * This node's session in one shard. Each write also reports which stored replies the shard may drop. If no write
+ * follows, a `settle` operation reports that instead. `settle` also lists the unsettled pops whose replies have been
+ * written to their clients.
  */
 export class NodeSession implements ResultSink {
-  /** Counts `settle`, of which at most one is in flight. */
+  /** Counts `settle` operations. At most one is in flight. */
   readonly unanswered = new PendingCounts();
   private readonly fields = new SessionFieldsSlot();
   private readonly window = new SequenceWindow(NODE_SESSION_WINDOW);
   private lastSequence = 0;
   private refusedUntilMs: MonoMs = 0;
-  /** At least what the shard keeps for writes that are answered. */
+  /** An upper bound on the bytes that the shard stores for completed writes. */
   private keptBytes = 0;
   private wasUsed = false;
   private isWatched = false;
-  /** Pops that the shard has recorded, and that are neither written to their clients nor put back. */
+  /** The number of pops that the shard has recorded, but that haven't been written to their clients or put back. */
   private openPops = 0;
-  /** The sequences of those that were written: for the next `settle`, and in the one in flight. */
+  /** The sequences of delivered pops, for the next `settle` and for the one in flight. */
   private written: number[] = [];
   private settling: number[] | null = null;
   private settledAtMs: MonoMs = 0;
@@ -189,7 +205,7 @@ export class NodeSession implements ResultSink {
     return this.window.isFull;
   }
 
-  /** Whether the shard had no room for the session a moment ago. */
+  /** Whether the shard recently rejected the session because it was full. */
   get isRefused(): boolean {
     return this.refusedUntilMs !== 0 && this.nowMs < this.refusedUntilMs;
   }
@@ -199,7 +215,7 @@ export class NodeSession implements ResultSink {
   }
 
   onRefused(): void {
-    this.refusedUntilMs = this.nowMs + WITHOUT_MS;
+    this.refusedUntilMs = this.nowMs + WITHOUT_SESSION_MS;
   }
 
   /** Returns the sequence of a new write. The session must not be full. */
@@ -210,7 +226,7 @@ export class NodeSession implements ResultSink {
     return this.lastSequence;
   }
 
-  /** Appends the command with its place in this session. */
+  /** Appends the command together with its session fields. */
   append(w: ByteWriter, sequence: number, bytes: Uint8Array, start: number, end: number): void {
     const { fields } = this;
     fields.sequence = sequence;
@@ -218,12 +234,12 @@ export class NodeSession implements ResultSink {
     appendWithSession(w, bytes, start, end, fields, HeaderFlag.nodeSession);
   }
 
-  /** No answer to that write is expected any more. */
+  /** Marks the write as no longer awaiting a response. */
   end(sequence: number): void {
     this.window.complete(sequence);
   }
 
-  /** The shard keeps a reply of this length. */
+  /** Records that the shard stores a reply of this length. */
   onReply(bytes: number): void {
     if (this.keptBytes >= SESSION_SHARE_BYTES) return;
     this.keptBytes += REPLY_OVERHEAD_BYTES + bytes;
@@ -236,7 +252,7 @@ export class NodeSession implements ResultSink {
     this.watch();
   }
 
-  /** `sequence`: that of the pop if its reply was written; 0 if it was put back. */
+  /** `sequence` is the pop's sequence if its reply was written, or 0 if the pop was put back. */
   onPopEnded(sequence: number): void {
     this.openPops--;
     if (sequence !== 0) this.written.push(sequence);
@@ -246,7 +262,7 @@ export class NodeSession implements ResultSink {
     if (this.written.length > 0 && this.settling === null) this.settle();
   }
 
-  /** Sends `settle` if it is due. Returns false when it won't be until something else happens. */
+  /** Sends `settle` if it is due. Returns false if it can't become due until something else happens. */
   tick(): boolean {
     const keepsMuch = this.keptBytes >= SESSION_SHARE_BYTES;
     const isDue =
@@ -258,7 +274,7 @@ export class NodeSession implements ResultSink {
     return (this.isWatched = keepsMuch || this.openPops > 0 || this.settling !== null);
   }
 
-  /** The result of `settle`. After a failure the next tick sends it again. */
+  /** Handles the result of `settle`. After a failure, the next tick resends it. */
   onResult(_token: number, bytes: Uint8Array, start: number): void {
     const sequences = this.settling ?? [];
     this.settling = null;
@@ -283,7 +299,7 @@ export class NodeSession implements ResultSink {
     this.isWatched = true;
   }
 
-  /** Whether no write is unanswered. */
+  /** Whether no writes are pending. */
   private get isIdle(): boolean {
     return this.window.lowest(0) === 0;
   }

@@ -1,9 +1,9 @@
 /**
- * Sends commands to the nodes that lead their shards, in one frame per node and turn of the host.
+ * Forwards commands to the nodes that lead their shards, using one frame per node and host turn.
  *
- * Each frame is kept until all its commands are answered: so a command that was refused can be sent elsewhere without a copy of
- * its own. The forwarder sends nothing again by itself. When a link breaks it reports the commands that were on it (`onLost`).
- * Where there is no link to a node, a relay passes the frames on (relays.ts).
+ * Each frame is kept until all of its commands have responses, so a rejected command can be sent elsewhere without a
+ * separate copy. The forwarder never resends anything itself. When a link breaks, it reports the commands that were in
+ * flight to `onLost`. If there is no link to a node, frames go through a relay (relays.ts).
  */
 import {
   ByteReader,
@@ -24,17 +24,20 @@ import { isWriteOp, KvError, Tag } from '../../kv/index.js';
 import { COPIED_FRAME_BYTES_MAX, type Timers } from '../../ports/index.js';
 import { firstHop, type Relays } from './relays.js';
 
-/** Commands in one frame. A request's id is the number of its batch times this, plus its position. */
+/** The maximum number of commands per frame. A request's ID is its batch number times this value, plus its position. */
 const BATCH_COMMANDS_MAX = 4096;
-/** Only a frame with a single command is larger, so commands that fit a link one by one never exceed its limit together. */
+/**
+ * Only a frame with a single command can be larger. So if each command fits the link's limit, batching never exceeds
+ * it.
+ */
 const BATCH_BYTES_MAX = 8 * 1024 * 1024;
 const BATCH_NUMBERS = 1 << 20;
-/** A batch is forgotten this long after its last deadline. */
+/** A batch is dropped this long after its last deadline. */
 const BATCH_GRACE_MS = 2000;
 
 /** The commands of one frame. */
 class Batch {
-  /** The handle of each command, by its position in the frame; -1 once it is answered. */
+  /** Each command's handle, indexed by its position in the frame. Set to -1 once the command has a response. */
   readonly handles: number[] = [];
   /** Start and end of each command in the frame. */
   readonly commands: number[] = [];
@@ -49,14 +52,14 @@ class Batch {
     readonly node: NodeId,
     /** The relay, or 0. */
     readonly via: NodeId,
-    /** The time that commands have left is counted from here. A frame is sent in the turn in which it was opened. */
+    /** The commands' remaining time is measured from this point. A frame is sent in the same turn that opened it. */
     readonly openedAtMs: MonoMs,
   ) {}
 }
 
 keepShape(new Batch(0, 0, 0, -Infinity));
 
-/** The frame for one node that is being written. */
+/** The frame that is being built for one node. */
 interface Outbox {
   readonly writer: ForwardRequestWriter;
   batch: Batch | null;
@@ -68,17 +71,17 @@ export interface ShardForwarderDeps {
   readonly host: Pick<Host, 'atTurnEnd' | 'replica'>;
   readonly mapVersion: () => number;
   readonly now: () => MonoMs;
-  /** Seconds from sending to an answer. */
+  /** The time from sending a command to its response, in seconds. */
   readonly latency: Histogram;
   /** The first batch gets the number after this one. */
   readonly firstBatch: number;
-  /** Called for each command that is sent: returns the context of its request, or ''. Absent: no command has one. */
+  /** Returns a command's trace context, or '' if it has none. If this function is absent, no command has a context. */
   readonly contextOf?: ((handle: number, node: NodeId, via: NodeId) => string) | undefined;
-  /** Gets results and refusals by handle. */
+  /** Receives results and rejections by handle. */
   readonly sink: CommandSink;
-  /** The link broke before the command was answered. */
+  /** Called if the link broke before the command's response arrived. */
   readonly onLost: (handle: number, command: Uint8Array, start: number, end: number) => void;
-  /** The command's result follows, and says that it may have to be sent again. */
+  /** Called just before a result which indicates that the command may have to be resent. */
   readonly keep: (handle: number, command: Uint8Array, start: number, end: number) => void;
 }
 
@@ -95,14 +98,14 @@ export class ShardForwarder {
     this.nextNumber = deps.firstBatch % BATCH_NUMBERS;
   }
 
-  /** Commands without an answer, those of unsent frames included. */
+  /** The number of commands without a response, including those in unsent frames. */
   get pending(): number {
     let count = 0;
     for (const batch of this.batches.values()) count += batch.unanswered;
     return count;
   }
 
-  /** Adds a command to this turn's frame for the node. `via`: the relay, or 0. */
+  /** Adds a command to this turn's frame for the node. `via` is the relay, or 0. */
   send(
     node: NodeId,
     via: NodeId,
@@ -182,13 +185,16 @@ export class ShardForwarder {
     }
   }
 
-  /** The relay could not pass the batch on: none of its commands ran. */
+  /** The relay couldn't deliver the batch, so none of its commands ran. */
   onUndelivered(node: NodeId, via: NodeId, number: number): void {
     const batch = this.batches.get(number - 1);
     if (batch?.node === node && batch.via === via && batch.frame !== null) this.refuse(batch);
   }
 
-  /** Calls `take` with every command that the node has not answered. When it returns true, a later answer is dropped. */
+  /**
+   * Calls `take` with every command that the node hasn't responded to. If `take` returns true, a later response is
+   * dropped.
+   */
   recall(
     node: NodeId,
     take: (handle: number, command: Uint8Array, start: number, end: number) => boolean,
@@ -216,7 +222,7 @@ export class ShardForwarder {
     return receiver(handle, batch.frame as Uint8Array, start, end);
   }
 
-  /** Forgets batches whose deadlines are all long over: the gateway has answered their commands. */
+  /** Drops batches whose deadlines passed long ago. The gateway has already responded to their commands. */
   sweep(nowMs: MonoMs): void {
     for (const batch of this.batches.values()) {
       if (batch.frame !== null && nowMs > batch.lastDeadlineMs + BATCH_GRACE_MS)
@@ -281,7 +287,7 @@ export class ShardForwarder {
     batch.frame = frame;
     batch.sentAtMs = this.deps.now();
     if (this.deps.relays.send(batch.node, batch.via, batch.number + 1, frame)) return;
-    // Not now: a full frame is flushed from inside `submit`, and commands are never answered there.
+    // Defer this, because a full frame is flushed from inside `submit`, which must never deliver a result.
     this.deps.timers.soon(() => this.refuse(batch));
   }
 
@@ -305,7 +311,7 @@ export class ShardForwarder {
   }
 }
 
-/** Whether the result comes from the command's session, and says that the command was not applied. */
+/** Whether the result is a session error which means that the command wasn't applied. */
 export function isSessionRefusal(bytes: Uint8Array, start: number): boolean {
   if (bytes[start] !== Tag.error) return false;
   const error = bytes[start + 1];
@@ -319,16 +325,16 @@ export function isSessionRefusal(bytes: Uint8Array, start: number): boolean {
 
 // ---- hop flags --------------------------------------------------------------------------------------------------
 //
-// A command's flags on the wire between two nodes, in the bits above the hop count. The leader's node needs them, because it
-// does not see the client's connection, nor the other commands that the connection has pending.
+// A forwarded command's flags are sent in the bits above the hop count. The leader needs them because it can't see the
+// client's connection or that connection's other pending commands.
 //
-// One bit has two meanings (`CommandFlag`): a read with it goes through the log, and a write with it is the only command of its
-// connection.
+// One bit has two meanings (see `CommandFlag`). On a read, it means that the read goes through the log. On a write, it
+// means that the write is its connection's only pending command.
 
 const HopFlag = { quorum: 0x20, readInLog: 0x40, alone: 0x40, afterReads: 0x80 } as const;
 const HOP_COUNT_MASK = 0x1f;
 
-/** For a command that leaves the node of its connection: it has made one hop when it arrives. */
+/** Encodes the flags of a command that leaves its connection's node, with a hop count of 1. */
 export function encodeHops(flags: number): number {
   return (
     1 |
@@ -343,7 +349,7 @@ export function hopCountOf(hops: number): number {
   return hops & HOP_COUNT_MASK;
 }
 
-/** The command's flags for the replica that runs it. */
+/** Returns the command's flags for the replica that runs it. */
 export function decodeHops(hops: number, isWrite: boolean): number {
   const order = (hops & HopFlag.afterReads) !== 0 ? CommandFlag.afterReads : 0;
   if (isWrite) {

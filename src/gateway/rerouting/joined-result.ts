@@ -4,9 +4,9 @@ import { isWriteOp, KvError, putFailed, Tag, worseFailure, type Script } from '.
 import type { PendingCounts, ResultSink } from '../pending-commands.js';
 import type { Division } from '../division.js';
 
-/** The token of a piece is its index. */
+/** Each piece's token is its index. */
 export class JoinedResult implements ResultSink {
-  /** The pieces count as commands of the request's connection, which keeps them in its order. */
+  /** The pieces count as commands of the request's connection, so they stay in order with its other commands. */
   readonly unanswered: PendingCounts;
   readonly divides: ResultSink['divides'];
   private readonly results: Uint8Array[] = [];
@@ -45,14 +45,14 @@ export class JoinedResult implements ResultSink {
     );
     if (hasWritten) {
       const w = new ByteWriter(128);
-      putFailed(w, 'OUTCOME_UNKNOWN', 'a part of the command was applied, another was not', 0);
+      putFailed(w, 'OUTCOME_UNKNOWN', 'only part of the command was applied', 0);
       return w.view();
     }
     return problems.reduce((a, b) => (worseFailure(reasonOf(a), reasonOf(b)) === reasonOf(a) ? a : b));
   }
 }
 
-/** Two errors only say that the reply is missing. */
+/** Two errors mean that the command ran, and only its reply is missing. */
 function hasRun([tag, error]: Uint8Array): boolean {
   if (tag !== Tag.error) return tag !== Tag.failed;
   return error === KvError.replyNotKept || error === KvError.transactionTooLarge;

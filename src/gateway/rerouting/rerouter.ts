@@ -2,15 +2,17 @@
  * Holds commands whose keys are moving between shards, and sends them to their new shards in order
  * (docs/decisions/0111-rerouting.md).
  *
- * A command carries its shard's route tag, which changes whenever the shard begins or ceases to serve some keys. So once a
- * shard has refused a command for that reason, it also refuses all that were sent behind it. Their connection then takes a detour:
- * it waits for the answers to all of them, and sends the refused ones again before any newer ones.
+ * A command carries its shard's route tag, which changes whenever the shard starts or stops serving some keys. So once
+ * a shard has rejected a command because of its tag, it also rejects all commands sent after it. Their connection then
+ * takes a detour, which means that it waits for all responses, and resends the rejected commands before any newer ones.
  *
- * A transaction across shards takes a detour too. It starts when its connection has no other command in flight, and the later ones
- * wait for its answer (docs/decisions/0116-transactions-across-shards.md).
+ * A cross-shard transaction also takes a detour. It starts once its connection has no other command in flight, and
+ * later commands wait for its result (docs/decisions/0116-transactions-across-shards.md).
  *
- * Invariants: a tag is used only after the shard has reported it, together with the keys that this node's map gives the shard. A
- * command that a sealed shard may refuse has nothing of its connection sent behind it.
+ * Invariants:
+ * - A tag is used only after the shard has reported it, together with the same keys that this node's map assigns to the
+ *   shard.
+ * - If a sealed shard might reject a command, none of its connection's later commands are sent until it finishes.
  */
 import {
   ALL_SLOTS,
@@ -66,15 +68,18 @@ import {
 import type { Outcome, TransactionDriver } from '../transactions/driver.js';
 import { planOf, type Round } from '../transactions/plans.js';
 
-/** A shard is asked again after this long if it is behind the map, or didn't answer. */
+/** The delay before querying a shard again if it is behind the map or didn't respond. */
 const RETRY_MS = 10;
-/** The same if it is sealed or ahead of the map. This is only a fallback: the next map ends both. */
+/**
+ * The delay before querying a shard again if it is sealed or ahead of the map. This is only a fallback, because the
+ * next map ends both states.
+ */
 const REFRESH_MS = 500;
-/** For `PendingCounts.heldFrom`, while the connection has a transaction across shards. */
+/** The value of `PendingCounts.heldFrom` while the connection has a cross-shard transaction. */
 const HOLDS_ALL = 0;
 const SEVERAL_SHARDS = Uint8Array.of(Tag.error, KvError.severalShards);
 
-/** A request that takes the place of a held one. */
+/** A request that replaces a held request. */
 export interface Replacement {
   readonly view: ShardView;
   readonly slot: Slot;
@@ -91,9 +96,9 @@ export interface RerouterDeps {
   readonly timers: Timers;
   readonly now: () => MonoMs;
   readonly ownershipOf: (shard: GroupId) => Ownership;
-  /** Sends a request of the node itself to a shard. */
+  /** Sends one of the node's own requests to a shard. */
   readonly submit: (shard: GroupId, request: ByteWriter, sink: ResultSink) => void;
-  /** Frees the row, and sends these requests with its deadline and its place in the order. */
+  /** Frees the row, and sends these requests with the row's deadline and position in the order. */
   readonly replace: (row: number, replacements: readonly Replacement[]) => void;
   readonly driver: Pick<TransactionDriver, 'run'>;
   readonly refusals: Counter;
@@ -104,33 +109,35 @@ interface HeldRequest {
   readonly handle: number;
   readonly sequence: number;
   readonly request: Uint8Array;
-  /** The shard that refused it last, and under which tag; else 0. */
+  /** The shard that last rejected the request, and the tag that it rejected, or 0. */
   refusedBy: GroupId;
   refusedTag: number;
-  /** Set if it is a transaction across shards, or would be one if its keys were in several. */
+  /** Set if the request is a cross-shard transaction, or would become one if its keys were in multiple shards. */
   atomicOrigin: Origin | null;
   /** See `Attempt.isOrdered`. */
   isOrdered: boolean;
-  /** It has failed in a batch. */
+  /** True if the request failed as part of a batch, and must now run by itself. */
   isAlone: boolean;
-  /** The map by which `division` was made. */
+  /** The map that `division` is based on. */
   map: ShardMap | null;
   division: Round | Indivisible;
   /** The shard of each piece. */
   shards: readonly GroupId[];
-  /** The sealed shard that it waits for. This saves parsing it at every poll. */
+  /** The sealed shard that the request is waiting for. This avoids parsing the request on every poll. */
   sealedBy: ShardView | undefined;
 }
 
-/** The commands of one connection that wait. */
+/** One connection's waiting commands. */
 interface Detour {
   readonly counts: PendingCounts;
   held: HeldRequest[];
-  /** Whether `held` is in the order in which the commands came. */
+  /** Whether `held` is in arrival order. */
   isSorted: boolean;
-  /** The first of `held` are a transaction that is under way. */
+  /** True if the first requests in `held` are running as a transaction. */
   isRunning: boolean;
-  /** A pipeline of transactions may take longer than its commands' timeout, which therefore counts from the last one that ended. */
+  /**
+   * A pipeline of transactions may take longer than the command timeout, so the timeout restarts whenever one finishes.
+   */
   progressAtMs: MonoMs;
   timeoutMs: number;
 }
@@ -140,7 +147,7 @@ type Progress = 'done' | 'awaited' | 'skipped' | 'blocked' | 'atomic';
 
 export class Rerouter {
   private map = EMPTY_SHARD_MAP;
-  /** By the shard's id. */
+  /** Indexed by shard ID. */
   private readonly views: (ShardView | undefined)[] = [];
   private openedViews = 0;
   private readonly detours = new Map<PendingCounts, Detour>();
@@ -148,7 +155,7 @@ export class Rerouter {
 
   constructor(private readonly deps: RerouterDeps) {}
 
-  /** The shard must be in the map that `follow` got last. */
+  /** The shard must be in the map that was last passed to `follow`. */
   viewOf(shard: GroupId): ShardView {
     return this.views[shard] ?? this.createFirstView(shard);
   }
@@ -184,7 +191,7 @@ export class Rerouter {
     }));
   }
 
-  /** A shard that has never taken part in a hand-over needn't be asked for its tag. */
+  /** A shard that has never been part of a hand-over still has its first tag, so there is no need to query it. */
   private createFirstView(shard: GroupId): ShardView {
     const view = this.createView(shard);
     if (this.epochOf(shard) !== 0) return view;
@@ -193,7 +200,7 @@ export class Rerouter {
     return view;
   }
 
-  /** Connections with unanswered commands under these views take a detour. */
+  /** Connections that have pending commands under these views take a detour. */
   private replaceViews(views: readonly ShardView[]): void {
     const { table } = this.deps;
     for (const view of views) {
@@ -205,7 +212,10 @@ export class Rerouter {
       if (table.viewOf(row)?.isCurrent === false) this.detourOf(table.sinkOf(row).unanswered);
   }
 
-  /** Brings the shard up to this node's map, so that nothing waits for the coordinator, and reads its tag. */
+  /**
+   * Updates the shard's ownership to match this node's map, so that nothing waits for the coordinator, and reads its
+   * tag.
+   */
   private ask(view: ShardView): void {
     const { now, submit, ownershipOf } = this.deps;
     if (view.isAsking || now() < view.askAtMs) return;
@@ -250,7 +260,7 @@ export class Rerouter {
 
   // ---- detours of connections ----------------------------------------------------------------------------------
 
-  /** Keeps a new command that may not leave yet. */
+  /** Holds a new command that can't be sent yet. */
   hold(
     row: number,
     bytes: Uint8Array,
@@ -300,19 +310,19 @@ export class Rerouter {
     });
   }
 
-  /** Keeps a command that its shard has refused with STALE_MAP, or whose shard is gone. */
+  /** Holds a command whose shard rejected it with STALE_MAP or no longer exists. */
   onRefused(row: number, bytes: Uint8Array, start: number, end: number): void {
     const { table, refusals } = this.deps;
     const view = table.viewOf(row) as ShardView;
     const tag = routeTagOf(bytes, start);
     refusals.inc();
-    // A read without a tag may have met a replica that is behind.
+    // A read without a tag may have reached a lagging replica.
     if (tag === 0 && !isInLog(table.flagsOf(row))) table.setLinearizable(row);
     if (tag !== 0 && view.isCurrent && view.next === null) this.replaceViews([view]);
     this.hold(row, bytes, start, end, tag);
   }
 
-  /** A command of a connection that takes a detour has left the table. */
+  /** Called when a command from a connection on a detour is removed from the table. */
   onReleased(counts: PendingCounts): void {
     this.stepSoon(this.detourOf(counts));
   }
@@ -322,7 +332,7 @@ export class Rerouter {
     if (this.renewDeadline(row) <= this.deps.now()) this.failOverdue(row);
   }
 
-  /** Returns the deadline. */
+  /** Extends the deadline if the detour has made progress, and returns it. */
   private renewDeadline(row: number): MonoMs {
     const { table } = this.deps;
     const detour = this.detours.get(table.sinkOf(row).unanswered);
@@ -338,7 +348,7 @@ export class Rerouter {
       answers.fail(
         table.handleOf(row),
         'DEADLINE_EXCEEDED',
-        'a transaction across shards could not start in time',
+        'timed out waiting to start a cross-shard transaction',
       );
     else if (this.views[table.shardOf(row)]?.isAsking === true && !table.viewOf(row)?.next)
       answers.failUnsent(row);
@@ -363,7 +373,7 @@ export class Rerouter {
           timeoutMs: 0,
         }),
       );
-      // Shards that are open now can't get any key from the commands that are about to wait.
+      // Shards that are open now can't receive any of the keys of the commands that are about to wait.
       counts.heldFrom = this.openedViews + 1;
     }
     return detour;
@@ -388,7 +398,7 @@ export class Rerouter {
     detour.isSorted = true;
     const waitingShards = new Set<GroupId>();
     let keptCount = 0;
-    // A command that is answered here may make its connection submit the next one, which is appended.
+    // Responding to a command here may make its connection submit the next one, which is appended to `held`.
     for (const [index, next] of held.entries()) {
       const progress = this.send(next, waitingShards);
       if (progress === 'atomic') {
@@ -415,7 +425,10 @@ export class Rerouter {
     return false;
   }
 
-  /** Whether a command of the connection is under way that may come back, and would then have to go before the held ones. */
+  /**
+   * Whether the connection has a command in flight that may be rejected, and would then have to go before the held
+   * commands.
+   */
   private mayGetRefusals(counts: PendingCounts): boolean {
     const { table } = this.deps;
     for (let row = counts.firstRow; row >= 0; row = table.olderOfSink(row)) {
@@ -426,9 +439,11 @@ export class Rerouter {
   }
 
   /**
-   * `awaited`: the command was sent, and the next one has to wait for its answer. `skipped`: it waits for a shard's tag, or behind a
-   * command that does, in one of `waitingShards`. That shard may be down, so commands for other shards go on. `atomic`: it is a
-   * transaction across shards, and these are ready for it.
+   * Tries to send a held request. Apart from `done` and `blocked`, it can return:
+   * - `awaited`: the command was sent, and the next one must wait for its response.
+   * - `skipped`: the command is waiting for a shard's tag, or is queued behind such a command in `waitingShards`. That
+   *   shard may be down, so commands for other shards continue.
+   * - `atomic`: the command is a cross-shard transaction, and its shards are ready.
    */
   private send(held: HeldRequest, waitingShards: ReadonlySet<GroupId>): Progress {
     const { table, replace } = this.deps;
@@ -480,7 +495,7 @@ export class Rerouter {
     return verdicts.includes('unknown') ? 'awaited' : 'done';
   }
 
-  /** Divides the request by the present map, unless it has been. */
+  /** Divides the request according to the current map, unless that has already been done. */
   private divideAgain(held: HeldRequest, row: number): void {
     const { map } = this;
     const { table } = this.deps;
@@ -509,7 +524,7 @@ export class Rerouter {
 
   // ---- transactions across shards ------------------------------------------------------------------------------
 
-  /** Starts an attempt for the first held request, and for those behind it that can share its transaction. */
+  /** Starts an attempt for the first held request, and for any following requests that can share its transaction. */
   private runTransaction(detour: Detour): void {
     const { table, driver, now } = this.deps;
     const batch = this.batchOf(detour);
@@ -536,7 +551,7 @@ export class Rerouter {
       deadline,
       flags: isRead ? readFlags(asksQuorum ? Consistency.quorum : Consistency.linearizable) : writeFlags,
     };
-    // Only the driver can tell the outcome from now on.
+    // From here on, only the driver can determine the outcome.
     for (const row of rows) {
       table.setDeadline(row, Infinity);
       if (table.isWrite(row)) table.mark(row, Mark.inDoubt);
@@ -572,7 +587,7 @@ export class Rerouter {
       const { request, division, shards } = next;
       if (typeof division === 'string' || !mayShareTransaction(request, division) || !shards.every(isOpen))
         break;
-      // Commands for one shard join only to let the transactions behind them join.
+      // Single-shard commands are included only if a cross-shard transaction follows them in the batch.
       if (next.atomicOrigin !== null && isAcrossShards(division)) count = at + 1;
     }
     return held.slice(0, count);
@@ -605,7 +620,7 @@ export class Rerouter {
   }
 
   private failStale({ handle }: HeldRequest): 'done' {
-    this.deps.answers.fail(handle, 'STALE_MAP', 'the shard has other keys now');
+    this.deps.answers.fail(handle, 'STALE_MAP', "the shard's keys have changed since the command was routed");
     return 'done';
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Lets the pipelined requests of a connection share one transaction across shards. Otherwise each would wait for the commit of the one
- * before it. If the batch fails, nothing was applied, and its requests run one by one.
+ * Lets a connection's pipelined requests share one cross-shard transaction. Otherwise each would wait for the previous
+ * one to commit. If the batch fails, nothing was applied, and its requests then run one by one.
  */
 import { ByteWriter, readU32 } from '../../base/index.js';
 import { COMMAND_HEADER_BYTES, commandOfCall, isCall, isTransaction, putArray } from '../../kv/index.js';
@@ -14,7 +14,7 @@ export function isAcrossShards({ join, next }: Round): boolean {
   return join !== null || next !== undefined;
 }
 
-/** Not so if it has several rounds, or is likely to fail, or is a pop that may have to be put back. */
+/** Returns false if the request has multiple rounds, is likely to fail, or is a pop that may have to be put back. */
 export function mayShareTransaction(request: Uint8Array, { pieces, next, ifChanged }: Round): boolean {
   const [op = 0, headerFlags] = request;
   if (next !== undefined || ifChanged !== undefined || pieces.length === 0 || headerFlags !== 0) return false;
@@ -23,7 +23,7 @@ export function mayShareTransaction(request: Uint8Array, { pieces, next, ifChang
   return command !== undefined && command.keys.length > 0 && !command.isTaking;
 }
 
-/** The result is an array with that of each plan. */
+/** Combines the plans into one round, whose result is an array of the plans' results. */
 export function combine(plans: readonly Round[]): Round {
   const joinAll = (results: readonly Uint8Array[]): Uint8Array => {
     const w = new ByteWriter(1024);

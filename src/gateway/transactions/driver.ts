@@ -1,9 +1,10 @@
 /**
- * Drives the transactions across shards of this node's clients (docs/decisions/0116-transactions-across-shards.md). It runs one attempt
- * at a time; rerouting/rerouter.ts keeps the connection's order, and starts the next attempt.
+ * Drives the cross-shard transactions of this node's clients (docs/decisions/0116-transactions-across-shards.md). It
+ * runs a single attempt. rerouting/rerouter.ts preserves the connection's order and starts any further attempts. The
+ * shard that records a transaction's outcome is called its home.
  *
- * Invariant: the driver aborts a transaction only before it has sent `decide`, or after the home has definitely not committed. In every
- * other case the participants find out by themselves (resolver.ts).
+ * Invariant: the driver aborts a transaction only before it has sent `decide`, or when the home definitely hasn't
+ * committed. In every other case, the participants determine the outcome themselves (resolver.ts).
  */
 import {
   appendCommand,
@@ -40,9 +41,12 @@ import { elementsOf } from '../division.js';
 import { Latches, type Latch } from './latches.js';
 import type { Round } from './plans.js';
 
-/** The deadline of `finish` and `forget`. After it, the shards' leaders take over. */
+/** The timeout of `finish` and `forget`. After it, the shards' leaders take over. */
 export const FINISH_MS = 2000;
-/** This long after its first lock, an ordered attempt prepares the other shards at once. It must decide before that lock is resolved. */
+/**
+ * This long after taking its first lock, an ordered attempt prepares all remaining shards in parallel. It has to decide
+ * before the resolver releases that lock.
+ */
 const ORDERED_MS_MAX = 750;
 /** How long a transaction waits for this node's earlier transactions on the same keys before it starts anyway. */
 const LATCH_WAIT_MS_MAX = 500;
@@ -51,7 +55,7 @@ const FORGET_MS = 20;
 const BYTES_HEAD_BYTES = 5;
 const TOO_LARGE = Uint8Array.of(Tag.error, KvError.tooLarge);
 
-/** Sends a request to this shard, and never to another one. */
+/** Sends a request to the given shard, without ever rerouting it. */
 export type SubmitStep = (
   shard: GroupId,
   request: Uint8Array,
@@ -73,23 +77,28 @@ export interface DriverDeps {
 
 export interface Attempt {
   readonly plan: Round;
-  /** The one by which the plan was made. */
+  /** The map that the plan is based on. */
   readonly map: ShardMap;
   /** The route tag of each shard of the plan. */
   readonly tags: ReadonlyMap<GroupId, number>;
   readonly isRead: boolean;
-  /** An earlier attempt had a conflict. This one takes locks, in the order of the shards, and waits for them. */
+  /**
+   * True if an earlier attempt had a conflict. This attempt then takes its locks in shard order, and waits for them.
+   */
   readonly isOrdered: boolean;
   readonly deadline: MonoMs;
-  /** As for `CommandGateway.submit`. */
+  /** See `CommandGateway.submit`. */
   readonly flags: number;
-  /** The steps become its children, if the request is traced. */
+  /** The parent span of the steps, if the request is traced. */
   readonly span?: Span | null;
 }
 
 /**
- * `done`: the request's result, which may say that the outcome is unknown. The others mean that nothing was applied. `failed`: this is
- * the reason. `conflict`: it may succeed if it is tried again. `stale`: this shard doesn't serve its keys.
+ * How an attempt ended. With any kind except `done`, nothing was applied.
+ * - `done`: `result` is the request's result, which may be OUTCOME_UNKNOWN.
+ * - `failed`: `result` is the error.
+ * - `conflict`: a retry may succeed.
+ * - `stale`: `shard` no longer serves the request's keys.
  */
 export type Outcome =
   | { readonly kind: 'done' | 'failed'; readonly result: Uint8Array }
@@ -104,10 +113,10 @@ interface Step {
   readonly flags: number;
 }
 
-/** Yields requests that are to be sent at the same time, and gets their results. */
+/** Yields requests to send in parallel, and receives their results. */
 type Steps<T> = Generator<readonly Step[], T, readonly Uint8Array[]>;
 
-/** The pieces of a round that run in one shard, by their indexes. */
+/** The indexes of a round's pieces that run in one shard. */
 interface Part {
   readonly shard: GroupId;
   readonly indexes: number[];
@@ -124,7 +133,7 @@ interface Transaction {
 export class TransactionDriver {
   private readonly latches: Latches;
   private lastSequence = 0;
-  /** By home, the commits that all participants have finished. */
+  /** The commits that all participants have finished, by home shard. */
   private readonly finished = new Map<GroupId, TransactionId[]>();
 
   constructor(private readonly deps: DriverDeps) {
@@ -142,7 +151,7 @@ export class TransactionDriver {
       const steps = attempt.isRead && !attempt.isOrdered ? read(attempt) : this.commit(attempt, latch);
       new StepRunner(steps, attempt, deps.submit, onOutcome).advance([]);
     };
-    // With two shards there is only one `prepare`, which waits for locks instead of being refused.
+    // With two shards there is only one `prepare`, which waits for locks instead of being rejected.
     if (attempt.isRead || attempt.tags.size <= 2) return start(null);
     const waitMsMax = Math.min(LATCH_WAIT_MS_MAX, (attempt.deadline - deps.clock.monoMs()) / 4);
     this.latches.acquire(attempt.plan, attempt.isOrdered ? 0 : waitMsMax, start);
@@ -203,7 +212,7 @@ export class TransactionDriver {
   ): Steps<Outcome> {
     const isRead = (head.flags & PartFlag.read) !== 0;
     const others = [...transaction.locked].filter((shard) => shard !== part.shard);
-    // A read needs no commit record: its locks go, whatever the outcome.
+    // A read needs no commit record, because its locks are released whatever the outcome.
     const [answer] = (yield [
       stepOf(part, round, tags, flags, (w) => beginDecide(w, head, isRead ? [] : others)),
     ]) as [Uint8Array];
@@ -226,7 +235,7 @@ export class TransactionDriver {
     return outcome;
   }
 
-  /** Nobody waits for this. `home` may forget the commit afterwards. */
+  /** Runs in the background. Afterward, `home` may drop its commit record. */
   private finish(
     transaction: Transaction,
     shards: readonly GroupId[],
@@ -320,7 +329,7 @@ function* read({ plan, map, tags, flags }: Attempt): Steps<Outcome> {
   }
 }
 
-/** Ascending by shard. */
+/** Returns the parts in ascending shard order. */
 function partsOf({ pieces }: Round, map: ShardMap): Part[] {
   const parts = new Map<GroupId, Part>();
   pieces.forEach(({ slot }, index) => {
@@ -349,7 +358,7 @@ function stepOf(
   return { shard, request: w.view(), flags };
 }
 
-/** Puts the results of the parts' pieces into `results`. Returns why that isn't possible, or null. */
+/** Stores the results of the parts' pieces in `results`. Returns the failure if there is one, and otherwise null. */
 function collect(
   parts: readonly Part[],
   answers: readonly Uint8Array[],
@@ -370,14 +379,17 @@ function collect(
   return failure ?? (isTooLarge ? { kind: 'failed', result: TOO_LARGE } : null);
 }
 
-/** For an answer of a step that commits nothing. So even if the step's own outcome is unknown, the transaction's isn't. */
+/**
+ * Interprets the response to a step that commits nothing. Even if that step's outcome is unknown, the transaction
+ * definitely didn't commit.
+ */
 function failureOf(answer: Uint8Array, shard: GroupId, round: Round, hasWaited: boolean): Outcome {
   if (hasReason(answer, 'STALE_MAP')) return { kind: 'stale', shard };
   if (answer[0] === Tag.int || (isLockedResult(answer, 0) && !hasWaited)) return CONFLICT;
   if (answer[0] === Tag.nil) return { kind: 'failed', result: round.ifChanged ?? answer };
   if (!mayHaveRun(answer) || hasReason(answer, 'INTERNAL')) return { kind: 'failed', result: answer };
   const w = new ByteWriter(128);
-  putFailed(w, 'UNAVAILABLE', `shard ${shard} did not answer, and the transaction was aborted`, 0);
+  putFailed(w, 'UNAVAILABLE', `shard ${shard} did not respond, so the transaction was aborted`, 0);
   return { kind: 'failed', result: w.view() };
 }
 
@@ -385,7 +397,7 @@ function hasReason([tag, number]: Uint8Array, reason: ErrorReason): boolean {
   return tag === Tag.failed && number === ERROR_REASONS[reason].number;
 }
 
-/** Whether a step with this answer may have changed its shard. */
+/** Whether a step with this response may have changed its shard. */
 function mayHaveRun(answer: Uint8Array): boolean {
   const [tag, error] = answer;
   if (tag === Tag.failed) return !isDefiniteFailure(answer, 0);
@@ -405,7 +417,7 @@ function labelOf(outcome: Outcome, isRead: boolean): AttemptOutcome {
   return outcome.kind === 'failed' ? 'aborted' : outcome.kind === 'stale' ? 'rerouted' : 'conflict';
 }
 
-/** Sends the steps of one attempt. The token of a step is its index. */
+/** Sends the steps of one attempt. Each step's token is its index. */
 class StepRunner implements ResultSink {
   readonly unanswered = new PendingCounts();
   private answers: Uint8Array[] = [];

@@ -1,6 +1,7 @@
 /**
- * Makes the transactions of one node take turns on their keys. A transaction that prepares several shards in parallel is aborted if
- * it meets a lock, and its retry visits the shards one by one. Waiting here, before it has any locks, is much cheaper.
+ * Makes one node's transactions take turns on their keys. A transaction that prepares several shards in parallel is
+ * aborted if it runs into a lock, and its retry has to visit the shards one by one. Waiting here, before taking any
+ * locks, is much cheaper.
  *
  * Latches are only an optimization. The shards' locks provide isolation, so a transaction may stop waiting at any time.
  */
@@ -30,8 +31,9 @@ export class Latches {
   constructor(private readonly timers: Timers) {}
 
   /**
-   * Calls `start` once the earlier transactions on the same keys have released their latches, which may be at once, or after
-   * `waitMsMax`. The limit keeps a transaction that is stuck on an unavailable shard from holding up the others.
+   * Calls `start` as soon as all earlier transactions on the same keys have released their latches, or after
+   * `waitMsMax`. The limit prevents a transaction that is stuck on an unavailable shard from blocking other
+   * transactions.
    */
   acquire({ pieces }: Round, waitMsMax: number, start: (latch: Latch) => void): void {
     const keyHashes = pieces.flatMap(({ request }) => [
@@ -55,7 +57,7 @@ export class Latches {
     else latch.cancelTimer = this.timers.after(waitMsMax, () => startOnce(latch));
   }
 
-  /** Call this once, when the transaction's locks are gone, or are no longer up to this node. */
+  /** Call this once, when the transaction's locks are released or this node is no longer responsible for them. */
   release(latch: Latch): void {
     for (const hash of latch.keyHashes) if (this.tails.get(hash) === latch) this.tails.delete(hash);
     for (const successor of latch.successors) if (--successor.predecessorCount === 0) startOnce(successor);

@@ -1,8 +1,8 @@
 /**
- * Turns a request whose keys are in several shards into the rounds of a transaction
- * (docs/decisions/0116-transactions-across-shards.md). Pure functions of the request and the shard map.
+ * Turns a request with keys in multiple shards into the rounds of a transaction
+ * (docs/decisions/0116-transactions-across-shards.md). All functions depend only on the request and the shard map.
  *
- * Invariant: the first round names every key of the request, so later rounds need no new locks.
+ * Invariant: the first round includes all of the request's keys, so later rounds need no new locks.
  */
 import {
   appendCommand,
@@ -58,7 +58,9 @@ import {
 
 /** A round of a transaction. Each piece is a request that its shard can run alone. */
 export interface Round extends Division {
-  /** Gets a result for each piece, none of them an error, and returns the next round. Absent in the last one, which has `join`. */
+  /**
+   * Returns the next round, given one result per piece, none of which is an error. The last round has `join` instead.
+   */
   readonly next?: (results: readonly Uint8Array[]) => Round;
   /** See `PartFlag.drains`. */
   readonly drains?: true;
@@ -69,12 +71,15 @@ export interface Round extends Division {
 /** The first round reads about this many bytes of values. Larger ones stay where they are, or are read in a second round. */
 const FIRST_READ_BYTES = 256 * 1024;
 const FIRST_READ_KEY_BYTES_MIN = 64;
-/** Each key of a request with guests is read by a call of its own, and the driver can't pause while it builds them. */
+/**
+ * In a request with guests, each key is read by a separate call, and the driver can't pause while it builds those
+ * calls.
+ */
 const GUEST_KEYS_MAX = 32 * 1024;
 const BYTES_HEAD_BYTES = 5;
 
 const WHOLE_SHARDS_TOO =
-  'CROSSSLOT a transaction can not both use all keys, as FLUSHDB or KEYS does, and take values from one shard to another. ' +
+  'CROSSSLOT a transaction cannot both use all keys (as FLUSHDB and KEYS do) and move values between shards.' +
   'Nothing was applied';
 const TOO_LARGE = Uint8Array.of(Tag.error, KvError.tooLargeAcrossShards);
 const WRONG_TYPE = Uint8Array.of(Tag.error, KvError.wrongType);
@@ -94,7 +99,10 @@ function answer(result: Uint8Array): Round {
   return { pieces: [], join: () => result };
 }
 
-/** A round with one piece and no `join` is no transaction: the keys are in one shard. `otherKeys`: see `Indivisible`. */
+/**
+ * A round with one piece and no `join` needs no transaction, because its keys are in one shard. For `otherKeys`, see
+ * `Indivisible`.
+ */
 export function planOf(request: Uint8Array, origin: Origin, map: ShardMap): Round | 'otherKeys' {
   const parsed = parse(request);
   const { nested, command } = parsed;
@@ -116,7 +124,7 @@ export function planOf(request: Uint8Array, origin: Origin, map: ShardMap): Roun
   };
 }
 
-// Commands that can become plain writes, and so work with collections of any size.
+// Plans the commands that can be rewritten as plain writes, and therefore work with collections of any size.
 
 function planWithoutGuests(parsed: Parsed, map: ShardMap): Round | null {
   const { command, args } = parsed;
@@ -148,7 +156,7 @@ function planWithoutGuests(parsed: Parsed, map: ShardMap): Round | null {
   }
 }
 
-/** Makes a piece that runs a command on the request's `keyIndex`-th key. */
+/** Creates a piece that runs a command on the request's key at `keyIndex`. */
 type Call = (name: string, keyIndex: number, ...args: (Uint8Array | string)[]) => Piece;
 
 function callsOf({ keys }: Parsed, map: ShardMap): Call {
@@ -168,7 +176,7 @@ function wordOf(arg: Uint8Array): string {
   return arg.length > 32 ? '' : decodeUtf8(arg, 0, arg.length).toLowerCase();
 }
 
-/** Only the plain forms. For all others the command itself finds out. */
+/** Accepts only the simple forms. Any other form is left for the command itself to validate. */
 function isTimeout(arg: Uint8Array): boolean {
   return /^\d{1,9}(\.\d*)?$/.test(wordOf(arg));
 }
@@ -184,7 +192,7 @@ function isTypeOrNone(result: Uint8Array, type: string): boolean {
   );
 }
 
-/** MSET, if all keys are still absent. */
+/** Runs MSET if none of the keys exist. */
 function planMsetnx({ keys, args }: Parsed, map: ShardMap): Round {
   const { groupOf, groupSlots } = groupByShard(slotsOf(keys, map), map);
   const groups = groupSlots.map(() => ({ watched: [] as Key[], args: [] as Uint8Array[] }));
@@ -239,7 +247,10 @@ function planFirstPop({ command, keys, args }: Parsed, call: Call, map: ShardMap
   return { pieces: keys.map((_, at) => call('exists', at)), join: null, next };
 }
 
-/** Reads each stream in its shard. The first round looks for the group, so that an error names the first stream that lacks it. */
+/**
+ * Reads each stream in its own shard. The first round checks for the group, so that an error reports the first stream
+ * without it.
+ */
 function planGroupRead(parsed: Parsed, command: Command, call: Call, map: ShardMap): Round | null {
   const { request, keys, args } = parsed;
   const reads = divideStreamRead(parsed, command, map);
@@ -262,12 +273,12 @@ function planGroupRead(parsed: Parsed, command: Command, call: Call, map: ShardM
   return { pieces, join: null, next };
 }
 
-/** Only the plain forms, as in `isTimeout`. */
+/** Accepts only the simple forms, like `isTimeout`. */
 function isGroupReadId(arg: Uint8Array): boolean {
   return /^(>|\d{1,19}(-\d{1,19})?)$/.test(wordOf(arg));
 }
 
-// All other requests run in one shard, with the values of the others as guests.
+// All other requests run in a single shard. Keys from other shards are temporarily copied there as guests.
 
 interface Guest extends Key {
   readonly slot: Slot;
@@ -330,7 +341,7 @@ function shardWithMostBytes(keys: readonly Guest[], map: ShardMap): number {
     const shard = map.shardIdOfSlot(slot);
     bytesOf.set(shard, (bytesOf.get(shard) ?? 0) + sizeBytes);
   }
-  // Among equals the lowest, which is not the home. The home's writes can then go with the decision.
+  // On a tie, pick the lowest shard, which isn't the home. The home's writes can then be sent with the decision.
   return [...bytesOf].reduce((a, b) => (b[1] > a[1] || (b[1] === a[1] && b[0] < a[0]) ? b : a))[0];
 }
 

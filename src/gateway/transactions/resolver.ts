@@ -1,6 +1,7 @@
 /**
- * Ends the transactions across shards that their drivers have left, in the shards that this node leads
- * (docs/decisions/0116-transactions-across-shards.md). Time decides only when it asks: a lock goes when the home has answered.
+ * Finishes abandoned cross-shard transactions in the shards that this node leads
+ * (docs/decisions/0116-transactions-across-shards.md). Timeouts only determine when the home shard is queried. A lock
+ * is released only after the home has responded.
  */
 import { ByteWriter, type GroupId, type MapVersion, type MonoMs } from '../../base/index.js';
 import type { Replica } from '../../group/index.js';
@@ -17,10 +18,10 @@ import type { GatewayMetrics } from '../gateway-metrics.js';
 import { PendingCounts } from '../pending-commands.js';
 import { FINISH_MS, type SubmitStep, type TransactionDriver } from './driver.js';
 
-/** A leader leaves a transaction to its driver for this long. */
+/** How long a leader waits for a transaction's driver before it steps in. */
 export const RESOLVE_AFTER_MS = 1500;
 const POLL_MS = 100;
-/** A part that is twice as old has not been resolved at the first try. */
+/** A part that reaches this age wasn't resolved on the first try. */
 const STUCK_AFTER_MS = 2 * RESOLVE_AFTER_MS;
 
 export interface ResolverDeps {
@@ -32,15 +33,15 @@ export interface ResolverDeps {
   readonly metrics: GatewayMetrics;
 }
 
-/** A part whose home hasn't answered. */
+/** A part whose home hasn't responded. */
 export interface StuckPart {
   readonly shard: GroupId;
   readonly part: PreparedPart;
-  /** For how long this leader has seen it. */
+  /** How long this leader has been tracking the part. */
   readonly ageMs: number;
 }
 
-/** A part or a commit record that a leader here has. */
+/** A prepared part or commit record in a shard that this node leads. */
 interface Watched {
   readonly shard: GroupId;
   readonly sinceMs: MonoMs;
@@ -62,14 +63,14 @@ export class TransactionResolver {
     );
   }
 
-  /** How many parts were ended here since the last call. */
+  /** Returns how many parts this node has resolved since the last call. */
   takeResolved(): { readonly committed: number; readonly aborted: number } {
     const { resolved } = this;
     this.resolved = { committed: 0, aborted: 0 };
     return resolved;
   }
 
-  /** Also repeats what has failed. */
+  /** Also retries failed requests. */
   poll(): void {
     const nowMs = this.deps.now();
     if (nowMs - this.polledAtMs < POLL_MS) return;
@@ -89,7 +90,7 @@ export class TransactionResolver {
   ): void {
     const dueOf = (key: string, part: PreparedPart | null): Watched | null => {
       const known = former.get(key);
-      // A new round shows that the driver is alive, so it gets its time again.
+      // A new round shows that the driver is alive, so the timeout restarts.
       const watched = known?.part === part ? known : { shard, sinceMs: nowMs, part, isAsking: false };
       this.watched.set(key, watched);
       return watched.isAsking || nowMs - watched.sinceMs < RESOLVE_AFTER_MS ? null : watched;
@@ -141,7 +142,7 @@ export class TransactionResolver {
     return map.version >= knownAt && map.shard(shard) === null;
   }
 
-  /** Calls `then` if all shards answer with this tag. It gets the last byte of the last answer. */
+  /** If all shards respond with `tag`, calls `then` with the last byte of the last response. */
   private ask(
     watched: Watched,
     shards: readonly GroupId[],

@@ -11,24 +11,27 @@ import { copyBytes, type ByteWriter, type NodeId } from '../../base/index.js';
 import type { Timers } from '../../ports/index.js';
 import type { BusListener, BusTopic, MessageBus } from '../bus/cluster-bus.js';
 
-/** Numbers are sent on the wire, and must never be reused. The leader keeps a ticket only after `parked`. */
+/**
+ * The numbers are sent on the wire, and must never be reused. After any news except `parked`, the leader no longer
+ * holds the ticket.
+ */
 export const TicketNews = {
   parked: 0,
-  /** The key has something to take. */
+  /** The key has elements available. */
   ready: 1,
   /** The key's stream or group is gone. */
   failed: 2,
-  /** The node doesn't lead the shard, or has no room. */
+  /** The node doesn't lead the shard, or can't hold more tickets. */
   refused: 3,
 } as const;
 export type TicketNews = (typeof TicketNews)[keyof typeof TicketNews];
 
-/** A parked ticket is sent again at this interval. */
+/** A parked ticket is renewed at this interval. */
 export const TICKET_RENEWAL_MS = 5000;
-/** A ticket with longer arguments isn't parked, so its client polls. */
+/** A ticket with longer arguments isn't parked, and its client polls instead. */
 export const TICKET_BYTES_MAX = 256 * 1024;
 
-/** The cluster bus, extended to reach this node too. */
+/** A wrapper around the cluster bus that can also send messages to the local node. */
 export class TicketBus {
   private readonly listeners = new Map<BusTopic, BusListener>();
 
@@ -47,7 +50,7 @@ export class TicketBus {
     return node === this.nodeId || this.bus.isUp(node);
   }
 
-  /** The message is copied, and never arrives during the call. */
+  /** Copies the message. It is never delivered during this call. */
   send(to: NodeId, topic: BusTopic, { buffer, length }: ByteWriter): void {
     if (to !== this.nodeId) return this.bus.send(to, topic, buffer, 0, length);
     const bytes = copyBytes(buffer, 0, length);

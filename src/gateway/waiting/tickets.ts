@@ -1,39 +1,40 @@
 /**
- * The tickets of this node's blocked clients. A ticket is a client's place in line for the keys of one shard, and is kept by
- * that shard's leader (wait-queues.ts). Any message may be lost, so a client must not rely on a ticket unless it `isParked`.
+ * The tickets of this node's blocked clients. A ticket is a client's place in line for keys in one shard. Parking a
+ * ticket registers it with that shard's leader (wait-queues.ts). Any message may be lost, so a client must not rely on
+ * a ticket unless `isParked` is true.
  *
  *   idle --park--> asked --the leader confirms--> parked
- *    ^---------------'------------------------------'  woken, refused, another leader, or messages lost
+ *    ^---------------'------------------------------'  woken, rejected, leader changed, or messages lost
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES, type GroupId, type NodeId } from '../../base/index.js';
 import { BusTopic, type BusListener } from '../bus/cluster-bus.js';
 import type { ClusterDirectory } from '../gateway-port.js';
 import { TICKET_BYTES_MAX, TicketNews, type TicketBus } from './ticket-messages.js';
 
-/** The first ids of two starts are far apart, so that a leader doesn't confuse their tickets. */
+/** Keeps ticket IDs far apart after a restart, so that a leader doesn't confuse old tickets with new ones. */
 const IDS_PER_START = 0x9e3779b1;
 
 export interface TicketHolder {
-  /** The ticket's key with this index has something to take or, if `hasFailed`, an error. The ticket is idle again. */
+  /** The key at `keyIndex` has elements available or, with `hasFailed`, an error. The ticket is idle again. */
   onWoken(ticket: Ticket, keyIndex: number, hasFailed: boolean): void;
-  /** The ticket is idle again. `hasNewLeader`: parking it is worth trying right away. */
+  /** The ticket is idle again. With `hasNewLeader`, it is worth trying to park it again immediately. */
   onTicketLost(hasNewLeader: boolean): void;
 }
 
 export class Ticket {
   state: 'idle' | 'asked' | 'parked' = 'idle';
-  /** Kept when the ticket is parked again, also at another leader. */
+  /** The ticket's position in line. It is preserved when the ticket is parked again, even with another leader. */
   rank = 0;
-  /** 0 until it is first parked. */
+  /** 0 until the ticket is first parked. */
   id = 0;
-  /** The shard's leader when it was last parked; 0 if none could be reached. */
+  /** The leader with which the ticket was last parked, or 0 if no leader was reachable. */
   node: NodeId = 0;
 
   constructor(
     readonly holder: TicketHolder,
     readonly shard: GroupId,
     readonly database: number,
-    /** How many elements the client takes at most. */
+    /** The maximum number of elements that the client takes. */
     readonly count: number,
   ) {}
 
@@ -49,9 +50,9 @@ export interface TicketsDeps {
 }
 
 export class Tickets implements BusListener {
-  /** From the oldest to the newest. */
+  /** Oldest first. */
   private readonly tickets = new Map<number, Ticket>();
-  /** The leader of each shard that has had tickets, as last seen. */
+  /** The last known leader of each shard that has had tickets. */
   private readonly leaders = new Map<GroupId, NodeId>();
   private lastId: number;
   private readonly w = new ByteWriter(256);
@@ -63,7 +64,7 @@ export class Tickets implements BusListener {
     deps.directory.onChange(() => this.followLeaders());
   }
 
-  /** Parks or renews the ticket. `conditions` are the encoded arguments of the read `readiness`. */
+  /** Parks or renews the ticket. `conditions` are the encoded arguments of the `readiness` read. */
   park(ticket: Ticket, conditions: Uint8Array): void {
     const { w } = this;
     const { shard } = ticket;
@@ -88,7 +89,7 @@ export class Tickets implements BusListener {
     this.deps.bus.send(node, BusTopic.ticketPark, w);
   }
 
-  /** The client no longer waits. If it was woken, the next one in line gets its turn. */
+  /** The client has stopped waiting. If it had been woken, the next client in line gets its turn. */
   leave(ticket: Ticket): void {
     this.withdraw(ticket);
     this.tickets.delete(ticket.id);

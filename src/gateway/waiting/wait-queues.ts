@@ -1,11 +1,11 @@
 /**
- * Keeps the tickets of blocked clients for the shards that this node leads, and wakes them in order
- * (docs/decisions/0107-blocking-commands.md). Nothing here is replicated, and a wake-up is only a hint: the client's node then
- * sends an ordinary command.
+ * Holds blocked clients' tickets for the shards that this node leads, and wakes the clients in order
+ * (docs/decisions/0107-blocking-commands.md). Nothing here is replicated. A wake-up is only a hint, after which the
+ * client's node sends an ordinary command.
  *
- * A line holds the tickets that wait for the same thing under one key. It is checked against the applied state whenever its key
- * changes or its tickets do, so no order of events loses a wake-up. A woken ticket leaves all lines, and claims its elements
- * until its node reports back or the claim expires.
+ * A line holds the tickets that wait for the same condition on one key. It is checked against the applied state
+ * whenever its key or its tickets change, so a wake-up can't be lost to a race. A woken ticket leaves all of its lines,
+ * and claims its elements until its node reports back or the claim expires.
  */
 import {
   ANY_STALENESS_MS,
@@ -36,23 +36,23 @@ import type { CancelTimer, Clock, Timers } from '../../ports/index.js';
 import { BusTopic, type BusListener } from '../bus/cluster-bus.js';
 import { TICKET_RENEWAL_MS, TicketNews, type TicketBus } from './ticket-messages.js';
 
-/** After this time, the elements of a woken client that hasn't reported back are offered to the next ones. */
+/** If a woken client hasn't reported back after this time, its elements are offered to the next clients. */
 export const CLAIM_MS = 100;
 /** A ticket that isn't renewed is dropped after this time. */
 const TICKET_LIFETIME_MS = 3 * TICKET_RENEWAL_MS;
-/** The memory for all tickets, and what a ticket takes for each key besides its arguments. */
+/** The memory limit for all tickets, and a ticket's overhead per key in addition to its arguments. */
 export const TICKETS_BYTES_MAX = 64 * 1024 * 1024;
 const KEY_OVERHEAD_BYTES = 512;
 const INBOX_BYTES_MAX = 16 * 1024 * 1024;
 const MESSAGE_OVERHEAD_BYTES = 128;
-/** The memory of the tickets that come or go in one turn of the event loop: a few milliseconds of work. */
+/** Limits the tickets added or removed in one event loop turn, by memory size, to a few milliseconds of work. */
 const TURN_BYTES_MAX = 1024 * 1024;
-/** Keeps ranks safe integers, whatever a clock or another node says. */
+/** Keeps ranks within the safe integers, whatever a clock or another node reports. */
 const RANK_MAX = 2 ** 53 - 2;
-/** What one shard does in one turn of the event loop. */
+/** Limits on one shard's work in one event loop turn. */
 const FEED_BYTES_MAX = 256 * 1024;
 const CHECKS_MAX = 256;
-/** The checks read whatever is applied, so they send no message and don't wake a quiesced group. */
+/** The checks read the applied state at any staleness, so they send no messages and don't wake a quiesced group. */
 const APPLIED_STATE = readFlags(Consistency.stale, ANY_STALENESS_MS);
 
 export type LeaderReplica = Pick<Replica, 'leaderNode' | 'feed' | 'submitRead'>;
@@ -78,7 +78,7 @@ interface ParkedTicket {
   readonly count: number;
   readonly bytes: number;
   readonly shard: ShardLines;
-  /** By the index of the key. Empty once the ticket is woken. */
+  /** Indexed like the ticket's keys. Empty once the ticket is woken. */
   lines: Line[];
   claim: { readonly line: Line; readonly cancel: CancelTimer } | null;
   renewedMs: MonoMs;
@@ -87,13 +87,16 @@ interface ParkedTicket {
 interface Line {
   readonly name: string;
   readonly hash: number;
-  /** The encoded read that checks it. */
+  /** The encoded read that checks the line's condition. */
   readonly check: Uint8Array;
-  /** By rank. */
+  /** Sorted by rank. */
   readonly tickets: ParkedTicket[];
-  /** The elements that woken tickets are expected to take. */
+  /** The number of elements that woken tickets are expected to take. */
   claimed: number;
-  /** Claims that expired in a row. Each one wakes one more ticket, so that those of a silent node are soon passed over. */
+  /**
+   * How many claims have expired in a row. Each wakes one extra ticket, to get past an unresponsive node's tickets
+   * quickly.
+   */
   expired: number;
 }
 
@@ -118,7 +121,10 @@ export class WaitQueues implements BusListener {
     return count;
   }
 
-  /** After a leader change all tickets come at once, so messages wait in an inbox. One that finds it full is lost. */
+  /**
+   * After a leader change all tickets arrive at once, so messages are queued in an inbox. If it is full, the message is
+   * dropped.
+   */
   onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
     const size = MESSAGE_OVERHEAD_BYTES + end - start;
     if (this.inboxBytes + size > INBOX_BYTES_MAX) return;
@@ -150,7 +156,7 @@ export class WaitQueues implements BusListener {
     const known = this.byNode.get(from)?.get(id);
     if (topic === BusTopic.ticketPark && known?.claim === null) {
       known.renewedMs = this.deps.clock.monoMs();
-      return this.tell(known, TicketNews.parked);
+      return this.notify(known, TicketNews.parked);
     }
     if (known !== undefined) {
       if (known.claim !== null) known.claim.line.expired = 0;
@@ -163,7 +169,7 @@ export class WaitQueues implements BusListener {
     for (const ticket of this.byNode.get(node)?.values() ?? []) this.remove(ticket);
   }
 
-  /** Sends away the tickets of shards that this node no longer leads, and drops those that weren't renewed. */
+  /** Rejects the tickets of shards that this node no longer leads, and drops tickets that weren't renewed. */
   poll(nowMs: MonoMs): void {
     for (const [group, shard] of this.shards) {
       if (shard.isEmpty || this.ledReplica(group) !== shard.replica) this.close(group, shard);
@@ -192,7 +198,7 @@ export class WaitQueues implements BusListener {
 
   private refuse(ticket: ParkedTicket): void {
     this.remove(ticket);
-    this.tell(ticket, TicketNews.refused);
+    this.notify(ticket, TicketNews.refused);
   }
 
   private park(node: NodeId, id: number, r: ByteReader): void {
@@ -200,14 +206,14 @@ export class WaitQueues implements BusListener {
     const [group, database, givenRank, count] = [r.u32(), r.u8(), r.u64(), r.u32()];
     const args = new EncodedArguments().read(r.buffer, r.position, r.end);
     const keyCount = Math.floor((args.count - 1) / READINESS_STEP);
-    // A line has its arguments twice: in its name and in its read.
+    // A line stores its arguments twice, in its name and in its read.
     const bytes = 2 * r.remaining + KEY_OVERHEAD_BYTES * keyCount;
-    // Ranks follow the clock, so that they still compare with those from the previous leader.
+    // Ranks are based on the clock, so that they are comparable with ranks from the previous leader.
     const rank =
       givenRank || Math.max(this.lastRank + 1, Math.min(Math.floor(clock.wallMs()) * 1000, RANK_MAX));
     this.lastRank = Math.min(Math.max(this.lastRank, rank), RANK_MAX);
     const shard = keyCount > 0 && this.bytes + bytes <= TICKETS_BYTES_MAX ? this.open(group) : null;
-    if (shard === null) return this.tell({ node, id, rank }, TicketNews.refused);
+    if (shard === null) return this.notify({ node, id, rank }, TicketNews.refused);
 
     const ticket: ParkedTicket = {
       node,
@@ -224,7 +230,7 @@ export class WaitQueues implements BusListener {
       ticket.lines.push(shard.join(ticket, database, args, at));
     this.bytes += bytes;
     this.byNode.set(node, (this.byNode.get(node) ?? new Map<number, ParkedTicket>()).set(id, ticket));
-    this.tell(ticket, TicketNews.parked);
+    this.notify(ticket, TicketNews.parked);
   }
 
   private ledReplica(group: GroupId): LeaderReplica | null {
@@ -244,7 +250,7 @@ export class WaitQueues implements BusListener {
     return shard;
   }
 
-  /** Wakes the first tickets of a line that has been checked. */
+  /** Wakes the first tickets in a line that has just been checked. */
   private offer(line: Line, supply: Supply): void {
     const { tickets } = line;
     if (supply === 0) line.expired = 0;
@@ -257,7 +263,7 @@ export class WaitQueues implements BusListener {
   }
 
   private wake(ticket: ParkedTicket, line: Line, news: TicketNews): void {
-    this.tell(ticket, news, ticket.lines.indexOf(line));
+    this.notify(ticket, news, ticket.lines.indexOf(line));
     line.claimed += ticket.count;
     const cancel = this.deps.timers.after(CLAIM_MS, () => {
       line.expired++;
@@ -278,7 +284,7 @@ export class WaitQueues implements BusListener {
     shard.update(claim.line);
   }
 
-  private tell(to: Pick<ParkedTicket, 'node' | 'id' | 'rank'>, news: TicketNews, keyIndex = 0): void {
+  private notify(to: Pick<ParkedTicket, 'node' | 'id' | 'rank'>, news: TicketNews, keyIndex = 0): void {
     const { w } = this;
     w.reset();
     w.u32(to.id);
@@ -289,16 +295,19 @@ export class WaitQueues implements BusListener {
   }
 }
 
-/** The elements that a line could take. `failed`: its clients get an error. `unknown`: this replica can't tell. */
+/**
+ * How many elements are available to a line. `failed` means that its clients get an error, and `unknown` that this
+ * replica can't determine it.
+ */
 type Supply = number | 'failed' | 'unknown';
 
-/** Tag and length of the result's array. */
+/** The size of the result array's tag and length. */
 const ARRAY_HEAD_BYTES = 5;
 
-/** The lines of one shard. It follows the shard's change feed, and checks the lines whose keys change. */
+/** One shard's lines. Follows the shard's change feed, and checks the lines whose keys change. */
 class ShardLines implements CommandSink {
   private readonly byName = new Map<string, Line>();
-  /** By the hash of the key, so that a change of another key allocates nothing. A collision only costs a check. */
+  /** Keyed by the key's hash, so that changes to other keys allocate nothing. A collision only costs an extra check. */
   private readonly byHash = new Map<number, Set<Line>>();
   private readonly due = new Set<Line>();
   private readonly checking = new Map<number, Line>();
@@ -330,7 +339,7 @@ class ShardLines implements CommandSink {
     this.feed = null;
   }
 
-  /** Adds the ticket to the line for the arguments from `at` on. */
+  /** Adds the ticket to the line for the arguments that start at `at`. */
   join(ticket: ParkedTicket, database: number, args: EncodedArguments, at: number): Line {
     const text = (index: number): string => textOf(args, index, Infinity);
     const operand = text(at + 2);
@@ -366,7 +375,7 @@ class ShardLines implements CommandSink {
     ticket.lines = [];
   }
 
-  /** Has the line checked soon, or drops it if it is unused. */
+  /** Schedules a check of the line, or drops the line if it is unused. */
   update(line: Line): void {
     if (line.tickets.length > 0) {
       this.due.add(line);
@@ -400,7 +409,7 @@ class ShardLines implements CommandSink {
     }
   }
 
-  /** Reads until the feed has no more; it then calls back. */
+  /** Reads to the end of the feed, which calls back when it has more. */
   private readFeed(feed: FeedReader): void {
     const { read } = this;
     for (let bytes = 0; bytes < FEED_BYTES_MAX; bytes += read.length + 1) {
@@ -460,7 +469,7 @@ function indexAfter(tickets: readonly ParkedTicket[], rank: number): number {
   return low;
 }
 
-/** FNV-1a, cut to a small integer. */
+/** FNV-1a, truncated to a small integer. */
 function hashOf(database: number, bytes: Uint8Array, start: number, end: number): number {
   let hash = 0x11c9dc5 + database;
   for (let at = start; at < end; at++) hash = Math.imul(hash ^ (bytes[at] as number), 0x01000193);

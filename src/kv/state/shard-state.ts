@@ -8,7 +8,7 @@
 import {
   areSameOwnedKeys,
   containsKeys,
-  foundingOwnership,
+  initialOwnership,
   hasKey,
   hasSlot,
   hasSlots,
@@ -170,7 +170,7 @@ export class ShardState {
     readonly work = new WorkBudget(),
   ) {
     this.hashSeed = seed.hashSeed;
-    this.ownership = foundingOwnership(seed);
+    this.ownership = initialOwnership(seed);
     this.scripts = new ScriptTable(limits);
     this.debt = new WorkDebt(limits);
     this.hasher = new KeyHasher(seed.hashSeed);

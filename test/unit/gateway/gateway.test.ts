@@ -1,6 +1,6 @@
 /** The gateway against replicas and peers that the test plays: one honest answer for each command, in time. */
 import { expect, test } from 'vitest';
-import { ByteWriter, foundingOwnership, NO_SLOTS } from '../../../src/base/index.js';
+import { ByteWriter, initialOwnership, NO_SLOTS } from '../../../src/base/index.js';
 import { encodeSetOwnership, Op, PartFlag } from '../../../src/kv/index.js';
 import { getCommand, RecordingSink, setCommand } from '../../support/loop/commands.js';
 import { GatewayWorld } from '../../support/loop/gateway.js';
@@ -122,7 +122,7 @@ test('with the disk nearly full a hand-over can end, and a merged shard can be r
   w.lead(1, 1, 1);
   node.refusal = 'DISK_FULL';
   const command = new ByteWriter();
-  encodeSetOwnership(command, foundingOwnership(NO_SLOTS));
+  encodeSetOwnership(command, initialOwnership(NO_SLOTS));
   node.gateway.askShard(1, command.view(), () => undefined);
   w.run(5);
   expect(node.replica(1).texts()).toEqual([`op ${Op.setOwnership}`]);

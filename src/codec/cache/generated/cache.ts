@@ -2,32 +2,34 @@
 import * as pb from '../../../base/protobuf/index.js';
 import { EXPIRY, type Expiry } from '../expiry.js';
 
+/** How up to date a read must be. */
 export const Consistency = { linearizable: 0, lease: 1, stale: 2, follower: 3, quorum: 4 } as const;
 export type Consistency = (typeof Consistency)[keyof typeof Consistency];
 
+/** Options that apply to a whole request. All fields are optional. */
 export interface RequestHeader {
-  /** Milliseconds left for this request. 0: the gRPC deadline if there is one, else the server's default. */
+  /** The request's timeout in milliseconds, or 0 for none. The shortest of this timeout, the gRPC deadline and the server's `limits.requestTimeoutMs` applies. */
   readonly deadlineMs: number;
-  /** For writes that apply once however often they are sent: the client's session (0: none), this write's number among the client's, from 1, and the lowest number of a write on the same shard that it still waits for. Batches and the stream give every operation numbers of its own, and leave these two 0. Reads need no session. */
+  /** These three fields make a write safe to retry. Reads don't need them. - `session` is the ID from OpenSession, or 0 for no session. - `sequence` numbers the session's writes, starting at 1. A retry uses the same number. - `lowest_unanswered` is the lowest sequence on the same shard whose result the client is still waiting for. In a batch or a Pipeline, leave the last two at 0 and set them in each Operation instead. */
   readonly session: number;
   readonly sequence: number;
   readonly lowestUnanswered: number;
-  /** A number that is not listed above is refused. */
+  /** Applies to reads. An unknown value is rejected with INVALID_ARGUMENT. */
   readonly consistency: number;
-  /** Version of the shard map that the caller routed by; 0: none. It counts for operations that name their `shard`. */
+  /** The version of the shard map that the client used for routing, or 0. Applies to operations that set `shard`. */
   readonly mapVersion: number;
-  /** W3C Trace Context: the `traceparent` of the caller. */
+  /** The client's W3C Trace Context `traceparent`. */
   readonly traceParent: string;
-  /** With STALE: how old the answer may be. 0: 10 s. Without STALE it has no meaning. 4294967295: any age; the replica answers by what it has applied, also without a leader. */
+  /** The maximum age of a STALE read's result, in milliseconds. Default: 10,000. With 4294967295, any age is accepted, and the replica responds from its current state even if the shard has no leader. Ignored for other reads. */
   readonly maxStalenessMs: number;
-  /** With a session: as they were granted with it. */
+  /** Required with `session`. Copy both from the Session. */
   readonly sessionGrantedMs: number;
   readonly sessionLifetimeMs: number;
-  /** On the stream: the next response is to bring a session. */
+  /** Pipeline only. Requests a session, which arrives in the next response. */
   readonly wantSession: boolean;
-  /** The id in the shard map that the caller uses. A node of another cluster refuses with WRONG_CLUSTER. Empty: any cluster. */
+  /** The cluster ID from the client's shard map. If it is set, a node of any other cluster fails with WRONG_CLUSTER. */
   readonly clusterId: string;
-  /** With a session: as it was granted with it. */
+  /** Required with `session`. Copy it from the Session. */
   readonly sessionRoutingVersion: number;
 }
 export const REQUEST_HEADER: pb.MessageType<RequestHeader> = /* @__PURE__ */ pb.messageType({
@@ -83,13 +85,13 @@ export const OPEN_SESSION_REQUEST: pb.MessageType<OpenSessionRequest> = /* @__PU
   },
 });
 
-/** A session ends `lifetime_ms` after `granted_ms`, by the clock of each shard's log. Ask for the next one in time. */
+/** A session expires `lifetime_ms` after `granted_ms`, measured by each shard's log clock. Writes then fail with SESSION_EXPIRED, so open the next session before that. */
 export interface SessionMessage {
   readonly session: number;
   /** Milliseconds since the Unix epoch. */
   readonly grantedMs: number;
   readonly lifetimeMs: number;
-  /** Changes when keys move to another shard. From then on the session accepts only operations that name their `shard`. */
+  /** Changes when keys move to another shard. After that, the session accepts only operations that set `shard`. */
   readonly routingVersion: number;
 }
 export const SESSION_MESSAGE: pb.MessageType<SessionMessage> = /* @__PURE__ */ pb.messageType({
@@ -115,6 +117,7 @@ export const ExpiryTag = { ttlMs: 8, atMs: 16, fieldMax: 2 } as const;
 export const ExpiryWhen = { none: 0, ttlMs: 1, atMs: 2 } as const;
 export type ExpiryWhen = (typeof ExpiryWhen)[keyof typeof ExpiryWhen];
 
+/** Whether a write depends on the key's existence. IF_ABSENT and IF_PRESENT match NX and XX of the Redis SET command. */
 export const CacheSetCondition = { none: 0, ifAbsent: 1, ifPresent: 2 } as const;
 export type CacheSetCondition = (typeof CacheSetCondition)[keyof typeof CacheSetCondition];
 
@@ -125,11 +128,11 @@ export type OperationKind = (typeof OperationKind)[keyof typeof OperationKind];
 export const GetOperationTag = { withMeta: 8, ttlOnly: 16, fieldMax: 2 } as const;
 
 export interface KeyInfo {
-  /** As Redis' TYPE names it. */
+  /** The data type, as returned by the Redis TYPE command. */
   readonly type: string;
-  /** The length of a string, or what a collection counts against the memory limit. */
+  /** For a string, its length in bytes. For a collection, the bytes that count toward the memory limit. */
   readonly bytes: number;
-  /** The number of elements; 0 for a string. */
+  /** The number of elements in a collection, or 0 for a string. */
   readonly elements: number;
 }
 export const KEY_INFO: pb.MessageType<KeyInfo> = /* @__PURE__ */ pb.messageType({
@@ -163,38 +166,38 @@ export const TouchOperationTag = { expiry: 10, fieldMax: 1 } as const;
 
 export const PersistOperationTag = { fieldMax: 0 } as const;
 
-/** Runs its operations one after the other, with nothing between them, if all comparisons hold; else it runs none. An operation that fails has its error in its result, and the others run all the same. The keys may be in several shards. Such a transaction has no session, no compare-and-set or compare-and-delete and none of the fields for copies, and unless it `is_read` its results have no versions. */
+/** If all comparisons match, runs the operations in order as one atomic step. Otherwise nothing runs. If an operation fails, its result has the error and the remaining operations still run.  The keys may be in multiple shards. Such a transaction can't use a session, compare-and-set, compare-and-delete, or the fields for copying data between clusters. Its results have no versions unless `is_read` is set. */
 export interface TransactionComparisons {
   readonly comparisons: readonly Comparison[];
-  /** The database of all keys, as Redis' SELECT names it: 0 to 15. */
+  /** The Redis database of all the keys, from 0 to 15. */
   readonly database: number;
-  /** The token of a read-only cluster's one writer (setting `readOnly`), as a comparison: the transaction is applied only while the shard is read-only with this writer. It needs the right to change settings, and may be empty. 0: an ordinary transaction. */
+  /** The token of the only writer that a read-only cluster accepts (see the `readOnly` setting), or 0 for an ordinary transaction. It acts as a comparison, so the transaction is applied only while the shard is read-only with this writer. A transaction with a writer may be empty, and requires permission to change settings. */
   readonly writer: number;
-  /** All operations are gets. Then the transaction is a read: it stays out of the log, and a read-only cluster serves it. */
+  /** Declares that all operations are gets. The transaction then bypasses the log, and works on a read-only cluster. */
   readonly isRead: boolean;
-  /** With `is_read`: `ttl_ms` of the results is the time at which the key ends, in milliseconds since the Unix epoch. */
+  /** With `is_read`, makes each result's `ttl_ms` the key's expiration time in milliseconds since the Unix epoch. */
   readonly withExpiryTimes: boolean;
-  /** If not empty, a node of another cluster refuses the transaction with WRONG_CLUSTER. */
+  /** If set, a node of any other cluster rejects the transaction with WRONG_CLUSTER. */
   readonly clusterId: string;
-  /** With `with_expiry_times` and a length above 0: each get reads a key of any type, and needs the right to DUMP it. Its result has a `ValueRange` as its value, the key's `version`, and the length of the whole string or piece as `number`. */
+  /** A byte range to read, used with `with_expiry_times`. If the length isn't 0, each get can read a key of any type and requires permission to DUMP it. In the result, `value` is an encoded `ValueRange`, `version` is the key's version, and `number` is the length of the whole string or piece. */
   readonly rangeOffset: number;
   readonly rangeLength: number;
-  /** Each set appends its value to the key instead, and returns the new length as `number`. Needs the right to change settings. */
+  /** Makes each set append its value to the key and return the new length in `number`. Requires permission to change settings. */
   readonly isAppend: boolean;
-  /** If not empty, each set renames this key to its own key instead. Needs the right to change settings. */
+  /** If set, each set renames this key to the operation's key instead of storing a value. Requires permission to change settings. */
   readonly renameFrom: Uint8Array;
-  /** A range of a collection is one of the piece (docs/internals/formats.md) that begins with this element. */
+  /** A collection is read in pieces (see docs/internals/formats.md). The range refers to the piece that starts at this element. */
   readonly elementIndex: number;
-  /** The leader keeps the version of a collection whose range is read, until its last piece is read or 30 seconds pass without a read. */
+  /** Makes the leader retain this version of the collection until its last piece has been read, or until 30 seconds pass without a read. */
   readonly keepsVersion: boolean;
-  /** Reads this kept version. If the leader doesn't have it, the result is of the current one. */
+  /** The retained version to read. If the leader no longer has it, the current version is read instead. */
   readonly keptVersion: number;
-  /** One byte for each operation: 1 for a set whose value is the last or only piece of a collection, 2 for an earlier piece, and else 0. The result's `number` is -1 if the staging key is lost, and after an earlier piece it is that key's new version. Needs the right to change settings. */
+  /** One byte per operation. For a set whose value is a piece of a collection, 1 marks the last or only piece and 2 marks an earlier piece. All other operations have 0. After an earlier piece, the result's `number` is the staging key's new version. It is -1 if the staging key was lost. Requires permission to change settings. */
   readonly pieceKinds: Uint8Array;
-  /** The key that holds the earlier pieces, and its version: 0 for the first piece. */
+  /** The key that holds the earlier pieces, and its version. The version is 0 for the first piece. */
   readonly stagingKey: Uint8Array;
   readonly stagingVersion: number;
-  /** The keys are in one transaction only to save round trips, so they must be in one shard, and don't keep it from splitting. */
+  /** Declares that the operations are grouped only to save round trips. The keys must be in one shard, and using them together doesn't prevent that shard from being split. */
   readonly isBatch: boolean;
 }
 export const TRANSACTION_COMPARISONS: pb.MessageType<TransactionComparisons> = /* @__PURE__ */ pb.messageType({
@@ -245,9 +248,9 @@ export const TRANSACTION_COMPARISONS: pb.MessageType<TransactionComparisons> = /
 export interface ValueRange {
   readonly content: Uint8Array;
   readonly isCollection: boolean;
-  /** The length of the collection. */
+  /** The number of elements in the collection. */
   readonly size: number;
-  /** The `element_index` of the next piece; 0 after the last one. */
+  /** The `element_index` of the next piece, or 0 after the last piece. */
   readonly nextElementIndex: number;
 }
 export const VALUE_RANGE: pb.MessageType<ValueRange> = /* @__PURE__ */ pb.messageType({
@@ -271,7 +274,7 @@ export const VALUE_RANGE: pb.MessageType<ValueRange> = /* @__PURE__ */ pb.messag
 
 export interface Comparison {
   readonly key: Uint8Array;
-  /** The version that the key must have; 0: it must be absent. */
+  /** The version that the key must have. Use 0 to require that the key doesn't exist. */
   readonly version: number;
 }
 export const COMPARISON: pb.MessageType<Comparison> = /* @__PURE__ */ pb.messageType({
@@ -291,19 +294,19 @@ export const COMPARISON: pb.MessageType<Comparison> = /* @__PURE__ */ pb.message
 
 export const TransactionResultTag = { results: 10, fieldMax: 1 } as const;
 
-/** A page of the keys in a range of slots, in no useful order. It is read from the shard that owns `first_slot`, whatever the operation's key is. docs/reference/grpc.md shows how to go through all keys. */
+/** Returns one page of the keys in a range of slots, in no particular order. The page comes from the shard that owns `first_slot`, and the operation's `key` is ignored. See docs/reference/grpc.md for how to scan all keys. */
 export interface ScanOperation {
   readonly prefix: Uint8Array;
-  /** 0, or that of the page before. It stays valid for the slots of that page, whichever shards own them. */
+  /** 0 for the first page, and then the previous page's cursor. A cursor stays valid for its page's slots, even if they move to another shard. */
   readonly cursor: number;
-  /** Keys to look at, up to 10,000; fewer may have the prefix. 0: 1,000. */
+  /** How many keys to examine, up to 10,000. Default: 1,000. Only the keys with the prefix are returned. */
   readonly count: number;
-  /** 0 to 15. */
+  /** The Redis database, from 0 to 15. */
   readonly database: number;
   readonly firstSlot: number;
-  /** Not included. 0: 16,384. */
+  /** Exclusive. Default: 16,384. */
   readonly endSlot: number;
-  /** The page ends at this cursor at the latest. 0: no such limit. */
+  /** If set, the page doesn't extend past this cursor. */
   readonly endCursor: number;
 }
 export const SCAN_OPERATION: pb.MessageType<ScanOperation> = /* @__PURE__ */ pb.messageType({
@@ -334,13 +337,13 @@ export const SCAN_OPERATION: pb.MessageType<ScanOperation> = /* @__PURE__ */ pb.
 export interface ScanPage {
   readonly keys: readonly Uint8Array[];
   readonly cursor: number;
-  /** The slots from `first_slot` to `end_slot` have no more keys. */
+  /** True if there are no more keys in the slots from `first_slot` to `end_slot`. */
   readonly isLast: boolean;
   /** The node's clock, in milliseconds since the Unix epoch. */
   readonly nowMs: number;
-  /** Where the slots of this page end: before those that were asked for, if another shard owns the rest. */
+  /** The exclusive end of this page's slots. It is lower than requested if another shard owns the remaining slots. */
   readonly endSlot: number;
-  /** Identifies the placements by which the keys have these slots; 0: there are none. */
+  /** Identifies the placements that were used to assign keys to slots, or 0 if there are none. If it changes between pages, restart the scan. */
   readonly placementsDigest: number;
 }
 export const SCAN_PAGE: pb.MessageType<ScanPage> = /* @__PURE__ */ pb.messageType({
@@ -410,21 +413,21 @@ export const PipelineResponseTag = { results: 10, hints: 18, mapVersion: 24, ses
 export const LeaderHintTag = { shard: 8, node: 16, term: 24, fieldMax: 3 } as const;
 
 export interface WatchRequest {
-  /** Fields 1 to 5 count in the first request alone. It has 1 to 64 prefixes and keys; the empty prefix stands for all keys. */
+  /** Fields 1 to 5 are read only from the first request, which must have 1 to 64 prefixes and keys in total. An empty prefix matches all keys. */
   readonly prefixes: readonly Uint8Array[];
   readonly keys: readonly Uint8Array[];
   readonly withValues: boolean;
-  /** Where to go on: the last position that the client had of each shard that has not `ended`, from any node. */
+  /** To resume a watch, pass the last position received for each shard that hasn't `ended`. Positions are valid on every node of the cluster. */
   readonly from: readonly ShardPosition[];
-  /** Shards without a position begin at the oldest change that is kept since their watched keys last moved, and not now. */
+  /** By default, a shard without a position in `from` starts with new changes. With this flag, it starts with the oldest change that it has retained since its watched keys last moved. */
   readonly fromOldest: boolean;
-  /** A number that grows from probe to probe. Each shard returns it, or a later one, once the client has all its changes that were acknowledged before this request was sent. */
+  /** Checks that the client is up to date. Use a higher number for each probe. A shard returns this number, or a later one, after sending all changes that were acknowledged before this request was sent. */
   readonly probe: number;
-  /** The shards that are to return it; none: all. */
+  /** The shards that should return the probe. Default: all shards. */
   readonly probeShards: readonly number[];
-  /** In the first request: the changes of all of Redis' databases, and not only of database 0. */
+  /** First request only. Watch all Redis databases instead of only database 0. */
   readonly allDatabases: boolean;
-  /** In the first request: as in `RequestHeader`. Positions are only valid in the cluster that issued them. */
+  /** First request only. See RequestHeader. Positions are valid only in the cluster that issued them. */
   readonly clusterId: string;
 }
 export const WATCH_REQUEST: pb.MessageType<WatchRequest> = /* @__PURE__ */ pb.messageType({
@@ -456,12 +459,12 @@ export const WATCH_REQUEST: pb.MessageType<WatchRequest> = /* @__PURE__ */ pb.me
   },
 });
 
-/** A place in a shard's changes. Only `version` has a meaning for clients: of an event, it is the version of that change. */
+/** A position in a shard's change feed. Treat it as opaque, except that in an event, `version` is the version of that change. */
 export interface PositionMessage {
   readonly index: number;
   readonly term: number;
   readonly version: number;
-  /** The watch has followed the keys that moved between shards up to this version of the shard map. */
+  /** The shard map version up to which the watch has followed keys that moved between shards. */
   readonly epoch: number;
 }
 export const POSITION_MESSAGE: pb.MessageType<PositionMessage> = /* @__PURE__ */ pb.messageType({
@@ -504,7 +507,7 @@ export const SHARD_POSITION: pb.MessageType<ShardPosition> = /* @__PURE__ */ pb.
 
 export interface WatchResponse {
   readonly shards: readonly ShardChangesMessage[];
-  /** With these changes the client has all that were acknowledged before it sent this probe, in whichever shard. */
+  /** The client now has all changes, from every shard, that were acknowledged before it sent this probe. */
   readonly probe: number;
 }
 export const WATCH_RESPONSE: pb.MessageType<WatchResponse> = /* @__PURE__ */ pb.messageType({
@@ -522,18 +525,18 @@ export const WATCH_RESPONSE: pb.MessageType<WatchResponse> = /* @__PURE__ */ pb.
   },
 });
 
-/** The first of each shard says that the watch has begun there. */
+/** A batch of one shard's changes. The first message for a shard confirms that the watch has started there. */
 export interface ShardChangesMessage {
   readonly shard: number;
   readonly events: readonly EventMessage[];
-  /** Where to go on behind these events. */
+  /** The position from which to resume after these events. */
   readonly position: PositionMessage;
-  /** Changes between these events and `position` are missing: read the shard's keys again. The watch goes on. */
+  /** True if changes between these events and `position` are missing. Read the shard's keys again. The watch continues. */
   readonly resync: boolean;
   readonly probe: number;
-  /** Watched keys moved to or from this shard just before `position`. No change is missing. The shards of one hand-over follow each other in one response; store their positions together. */
+  /** True if watched keys moved to or from this shard just before `position`. No changes are missing. All shards involved in the move appear consecutively in one response. Store their positions together. */
   readonly handedOver: boolean;
-  /** The shard has no watched keys any more. Drop its position. */
+  /** True if the shard no longer has any watched keys. Discard its position. */
   readonly ended: boolean;
 }
 export const SHARD_CHANGES_MESSAGE: pb.MessageType<ShardChangesMessage> = /* @__PURE__ */ pb.messageType({
@@ -564,14 +567,14 @@ export const SHARD_CHANGES_MESSAGE: pb.MessageType<ShardChangesMessage> = /* @__
 export interface EventMessage {
   readonly type: number;
   readonly key: Uint8Array;
-  /** Where to go on behind this event. */
+  /** The position from which to resume after this event. */
   readonly position: PositionMessage;
-  /** With `with_values`, for a string of up to 64 KiB, unless it was changed again (then a later event follows), or the key has moved to another shard since. */
+  /** With `with_values`, the value is included for strings of up to 64 KiB. It is omitted if the key has changed again (a later event follows) or has moved to another shard. */
   readonly hasValue: boolean;
   readonly value: Uint8Array;
-  /** With `all_databases`: that of the key. */
+  /** The key's database. Set only with `all_databases`. */
   readonly database: number;
-  /** The event's name in Redis' keyspace notifications, such as `lpush`, `hdel` or `rename_to`. Empty for writes of strings, and for deletions and expiries. A command that removes the last element of a collection has its name, and the type DELETED. The write of an SDK loader's lease, which is a placeholder rather than a value, has the name `lease`. */
+  /** The event's name in Redis keyspace notifications, such as `lpush`, `hdel` or `rename_to`. Empty for string writes, deletions and expirations. When a command removes a collection's last element, the event has that command's name and the type DELETED. Writing an SDK loader's lease, which is a placeholder rather than a value, has the name `lease`. */
   readonly name: string;
 }
 export const EVENT_MESSAGE: pb.MessageType<EventMessage> = /* @__PURE__ */ pb.messageType({
@@ -605,6 +608,7 @@ export type EventType = (typeof EventType)[keyof typeof EventType];
 export interface GetRequest {
   readonly header: RequestHeader;
   readonly key: Uint8Array;
+  /** Also return the key's version and remaining TTL. */
   readonly withMeta: boolean;
 }
 export const GET_REQUEST: pb.MessageType<GetRequest> = /* @__PURE__ */ pb.messageType({
@@ -627,7 +631,9 @@ export const GET_REQUEST: pb.MessageType<GetRequest> = /* @__PURE__ */ pb.messag
 export interface GetResponse {
   readonly found: boolean;
   readonly value: Uint8Array;
+  /** Set only with `with_meta`. 0 if the key doesn't exist. */
   readonly version: number;
+  /** Set only with `with_meta`. The remaining TTL in milliseconds, or 0 if the key never expires. */
   readonly ttlMs: number;
 }
 export const GET_RESPONSE: pb.MessageType<GetResponse> = /* @__PURE__ */ pb.messageType({
@@ -653,8 +659,10 @@ export interface SetRequest {
   readonly header: RequestHeader;
   readonly key: Uint8Array;
   readonly value: Uint8Array;
+  /** If unset, the key never expires, unless `keep_ttl` is set. */
   readonly expiry: Expiry;
   readonly condition: number;
+  /** Keep the key's current TTL. Can't be combined with `expiry`. */
   readonly keepTtl: boolean;
 }
 export const SET_REQUEST: pb.MessageType<SetRequest> = /* @__PURE__ */ pb.messageType({
@@ -681,7 +689,9 @@ export const SET_REQUEST: pb.MessageType<SetRequest> = /* @__PURE__ */ pb.messag
 });
 
 export interface SetResponse {
+  /** False if the condition wasn't met. */
   readonly applied: boolean;
+  /** The key's version after the call. */
   readonly version: number;
 }
 export const SET_RESPONSE: pb.MessageType<SetResponse> = /* @__PURE__ */ pb.messageType({
@@ -719,6 +729,7 @@ export const DELETE_REQUEST: pb.MessageType<DeleteRequest> = /* @__PURE__ */ pb.
 });
 
 export interface DeleteResponse {
+  /** Whether the key existed. */
   readonly found: boolean;
 }
 export const DELETE_RESPONSE: pb.MessageType<DeleteResponse> = /* @__PURE__ */ pb.messageType({
@@ -737,8 +748,10 @@ export const DELETE_RESPONSE: pb.MessageType<DeleteResponse> = /* @__PURE__ */ p
 export interface CompareAndSetRequest {
   readonly header: RequestHeader;
   readonly key: Uint8Array;
+  /** The version that the key must have. Use 0 to require that the key doesn't exist. */
   readonly expectedVersion: number;
   readonly value: Uint8Array;
+  /** See SetRequest for these two fields. */
   readonly expiry: Expiry;
   readonly keepTtl: boolean;
 }
@@ -766,8 +779,9 @@ export const COMPARE_AND_SET_REQUEST: pb.MessageType<CompareAndSetRequest> = /* 
 });
 
 export interface CompareAndSetResponse {
+  /** False if the version didn't match. */
   readonly applied: boolean;
-  /** Of the key now: the new one if applied, else the one that did not match. */
+  /** The key's new version if the write was applied, or else its current version. */
   readonly version: number;
 }
 export const COMPARE_AND_SET_RESPONSE: pb.MessageType<CompareAndSetResponse> = /* @__PURE__ */ pb.messageType({
@@ -808,7 +822,9 @@ export const COMPARE_AND_DELETE_REQUEST: pb.MessageType<CompareAndDeleteRequest>
 });
 
 export interface CompareAndDeleteResponse {
+  /** False if the version didn't match. */
   readonly applied: boolean;
+  /** The key's version after the call, or 0 if the key doesn't exist. */
   readonly version: number;
 }
 export const COMPARE_AND_DELETE_RESPONSE: pb.MessageType<CompareAndDeleteResponse> = /* @__PURE__ */ pb.messageType({
@@ -829,6 +845,7 @@ export const COMPARE_AND_DELETE_RESPONSE: pb.MessageType<CompareAndDeleteRespons
 export interface IncrementRequest {
   readonly header: RequestHeader;
   readonly key: Uint8Array;
+  /** The amount to add. A missing key counts as 0. The key keeps its TTL. */
   readonly delta: number | bigint;
 }
 export const INCREMENT_REQUEST: pb.MessageType<IncrementRequest> = /* @__PURE__ */ pb.messageType({
@@ -849,6 +866,7 @@ export const INCREMENT_REQUEST: pb.MessageType<IncrementRequest> = /* @__PURE__ 
 });
 
 export interface IncrementResponse {
+  /** The new value. */
   readonly number: number | bigint;
   readonly version: number;
 }
@@ -926,7 +944,7 @@ export const PERSIST_REQUEST: pb.MessageType<PersistRequest> = /* @__PURE__ */ p
 
 export interface PersistResponse {
   readonly found: boolean;
-  /** It had a time to live. */
+  /** True if the key had a TTL. */
   readonly applied: boolean;
 }
 export const PERSIST_RESPONSE: pb.MessageType<PersistResponse> = /* @__PURE__ */ pb.messageType({
@@ -946,11 +964,11 @@ export const PERSIST_RESPONSE: pb.MessageType<PersistResponse> = /* @__PURE__ */
 
 export interface CallRequest {
   readonly header: RequestHeader;
-  /** The command's name, in any case. A subcommand is the first of `args`. */
+  /** The command's name (case-insensitive). Pass a subcommand as the first of `args`. */
   readonly command: string;
-  /** At most 65,536. Numbers are decimal text, as in Redis. */
+  /** At most 65,536 arguments. Pass numbers as decimal text, as in Redis. */
   readonly args: readonly Uint8Array[];
-  /** 0 to 15. Any database but 0 needs the right to run SELECT. */
+  /** From 0 to 15. Any database other than 0 requires permission to run SELECT. */
   readonly database: number;
 }
 export const CALL_REQUEST: pb.MessageType<CallRequest> = /* @__PURE__ */ pb.messageType({
@@ -977,6 +995,7 @@ export const CallResponseTag = { reply: 10, fieldMax: 1 } as const;
 export interface BatchGetRequest {
   readonly header: RequestHeader;
   readonly keys: readonly Uint8Array[];
+  /** Also return each key's version and remaining TTL. Without this flag, a key that isn't a string is reported as missing, as with MGET. */
   readonly withMeta: boolean;
 }
 export const BATCH_GET_REQUEST: pb.MessageType<BatchGetRequest> = /* @__PURE__ */ pb.messageType({
@@ -1022,9 +1041,9 @@ export interface MapMessage {
   readonly clusterId: string;
   readonly version: number;
   readonly nodes: readonly MapNode[];
-  /** In the order of their slots. */
+  /** Sorted by slot. */
   readonly shards: readonly MapShardMessage[];
-  /** A key has the slot of the first placement that matches it, and otherwise its hash slot (docs/guides/placement.md). */
+  /** A key belongs to the slot of the first placement that matches it, or else to its hash slot. See docs/guides/placement.md. */
   readonly placements: readonly MapPlacement[];
 }
 export const MAP_MESSAGE: pb.MessageType<MapMessage> = /* @__PURE__ */ pb.messageType({
@@ -1049,7 +1068,7 @@ export const MAP_MESSAGE: pb.MessageType<MapMessage> = /* @__PURE__ */ pb.messag
 });
 
 export interface MapPlacement {
-  /** Either a database, or a prefix, which applies to all databases. */
+  /** A placement has either a database or a prefix. A prefix applies to all databases. */
   readonly database?: number | undefined;
   readonly prefix: string;
   readonly slot: number;
@@ -1073,7 +1092,7 @@ export const MAP_PLACEMENT: pb.MessageType<MapPlacement> = /* @__PURE__ */ pb.me
 
 export interface MapNode {
   readonly id: number;
-  /** HOST:PORT each; empty: it has no such listener. */
+  /** Each address is HOST:PORT, or empty if the node doesn't have that listener. */
   readonly grpc: string;
   readonly resp: string;
   readonly respMoved: string;
@@ -1100,12 +1119,13 @@ export const MAP_NODE: pb.MessageType<MapNode> = /* @__PURE__ */ pb.messageType(
 export interface MapShardMessage {
   readonly id: number;
   readonly firstSlot: number;
-  /** Included. */
+  /** Inclusive. */
   readonly lastSlot: number;
+  /** The IDs of the nodes that have a replica of the shard. */
   readonly nodes: readonly number[];
-  /** 0: not known just now. */
+  /** The leader's node ID, or 0 if the leader is currently unknown. */
   readonly leader: number;
-  /** Raft term of that leadership. */
+  /** The leader's Raft term. */
   readonly term: number;
 }
 export const MAP_SHARD_MESSAGE: pb.MessageType<MapShardMessage> = /* @__PURE__ */ pb.messageType({
@@ -1131,21 +1151,21 @@ export const MAP_SHARD_MESSAGE: pb.MessageType<MapShardMessage> = /* @__PURE__ *
   },
 });
 
-/** Reasons of failure. What a caller may do about each is in docs/reference/grpc.md. */
+/** Why a request failed. See docs/reference/grpc.md for each reason's meaning and whether you can retry. */
 export const Reason = { none: 0, outcomeUnknown: 1, notLeader: 2, shardNotLocal: 3, shardLeaderUnknown: 4, staleMap: 5, overloaded: 6, outOfMemory: 7, diskFull: 8, deadlineExceeded: 9, tooManyHops: 10, invalidArgument: 11, tooLarge: 12, notInitialised: 13, alreadyInitialised: 14, wrongCluster: 15, replicaRemoved: 16, sessionExpired: 17, staleCoordinator: 18, oldDataDirectory: 19, unavailable: 20, internal: 21, notANumber: 22, overflow: 23, wrongType: 24, tooStale: 30, unsupportedVersion: 31, refused: 32, nodeRemoved: 33, targetTooSlow: 34, prefixFull: 40, unauthenticated: 45, permissionDenied: 46, quotaExceeded: 47, sessionsFull: 48, notApplied: 49, severalShards: 50, restoring: 55, badBackup: 56, readOnly: 57 } as const;
 export type Reason = (typeof Reason)[keyof typeof Reason];
 
 export interface ErrorMessage {
   readonly reason: number;
-  /** For people. */
+  /** A human-readable description. The wording may change, so match on `reason` instead. */
   readonly message: string;
   readonly shard: number;
-  /** Who leads the shard, as far as the server knows; 0: unknown. */
+  /** The node that leads the shard, according to this server, or 0 if unknown. */
   readonly leaderNode: number;
-  /** Its gRPC address. */
+  /** The leader's gRPC address. */
   readonly leaderAddress: string;
   readonly mapVersion: number;
-  /** Not before this time; 0: no advice. */
+  /** How many milliseconds to wait before retrying, or 0 if the server has no recommendation. */
   readonly retryAfterMs: number;
 }
 export const ERROR_MESSAGE: pb.MessageType<ErrorMessage> = /* @__PURE__ */ pb.messageType({
@@ -1181,7 +1201,7 @@ export interface StoredEntry {
   /** Empty for a value that was stored as is. */
   readonly codec: string;
   readonly isCompressed: boolean;
-  /** The entry is stale for this last part of its time to live, so the cluster's clock decides rather than a client's. */
+  /** The entry is stale once its remaining TTL drops below this value. This way, staleness depends on the cluster's clock rather than the client's. */
   readonly staleMs: number;
   readonly tags: readonly StoredTag[];
   readonly payload: Uint8Array;
@@ -1230,29 +1250,36 @@ export const STORED_TAG: pb.MessageType<StoredTag> = /* @__PURE__ */ pb.messageT
 });
 
 export const CACHE_SERVICE = {
+  /** Returns a key's value. A missing key isn't an error. Fails with WRONG_TYPE if the key isn't a string. */
   get: { path: '/quorate.v1.Cache/Get', request: GET_REQUEST, response: GET_RESPONSE },
+  /** Stores a string value, replacing any existing value of any type. */
   set: { path: '/quorate.v1.Cache/Set', request: SET_REQUEST, response: SET_RESPONSE },
+  /** Deletes a key of any type. A missing key isn't an error. */
   delete: { path: '/quorate.v1.Cache/Delete', request: DELETE_REQUEST, response: DELETE_RESPONSE },
+  /** Stores a value only if the key has the expected version. A mismatch isn't an error, so check `applied`. */
   compareAndSet: { path: '/quorate.v1.Cache/CompareAndSet', request: COMPARE_AND_SET_REQUEST, response: COMPARE_AND_SET_RESPONSE },
+  /** Deletes a key only if it has the expected version. A mismatch isn't an error, so check `applied`. */
   compareAndDelete: { path: '/quorate.v1.Cache/CompareAndDelete', request: COMPARE_AND_DELETE_REQUEST, response: COMPARE_AND_DELETE_RESPONSE },
+  /** Adds to a signed 64-bit integer that is stored as decimal text. Fails with NOT_A_NUMBER, OVERFLOW or WRONG_TYPE. */
   increment: { path: '/quorate.v1.Cache/Increment', request: INCREMENT_REQUEST, response: INCREMENT_RESPONSE },
-  /** Gives a key a new time to live; its value stays. */
+  /** Sets a key's TTL without changing its value. */
   touch: { path: '/quorate.v1.Cache/Touch', request: TOUCH_REQUEST, response: TOUCH_RESPONSE },
-  /** Takes a key's time to live away. */
+  /** Removes a key's TTL, so that the key never expires. */
   persist: { path: '/quorate.v1.Cache/Persist', request: PERSIST_REQUEST, response: PERSIST_RESPONSE },
-  /** Runs any Redis data command, atomically also if its keys are in several shards. */
+  /** Runs any Redis data command that has keys. The command is atomic, even if its keys are in different shards. */
   call: { path: '/quorate.v1.Cache/Call', request: CALL_REQUEST },
-  /** Keys of one shard are read at one moment; keys of several shards are not, nor are any with `with_meta`. */
+  /** Reads up to 4,096 keys. Keys in the same shard are read atomically, unless `with_meta` is set. Reads of different shards aren't atomic. */
   batchGet: { path: '/quorate.v1.Cache/BatchGet', request: BATCH_GET_REQUEST },
-  /** Operations take effect in their order for each shard; across shards nothing is promised. */
+  /** Runs up to 4,096 writes. Writes to the same shard are applied in order. There is no ordering between shards, and the batch isn't atomic. */
   batchWrite: { path: '/quorate.v1.Cache/BatchWrite' },
+  /** Returns the nodes, the shards with their slots and leaders, and the key placements. */
   getShardMap: { path: '/quorate.v1.Cache/GetShardMap', request: GET_SHARD_MAP_REQUEST, response: MAP_MESSAGE },
-  /** The map now, and again after each change of it or of a leader. */
+  /** Sends the current shard map, and a new one whenever the map or a shard's leader changes. */
   watchShardMap: { path: '/quorate.v1.Cache/WatchShardMap', request: GET_SHARD_MAP_REQUEST, response: MAP_MESSAGE },
-  /** A session, under which writes may be sent again without being applied again. */
+  /** Opens a session. A write in a session can be retried without being applied twice. */
   openSession: { path: '/quorate.v1.Cache/OpenSession', request: OPEN_SESSION_REQUEST, response: SESSION_MESSAGE },
-  /** Operations in, results out, as they are ready: a result names its operation by `id`. Operations of one stream on one shard take effect in the order sent (FOLLOWER and STALE reads: see there). One with keys in several shards has no order. */
+  /** Streams operations to the node and returns each result as soon as it is ready. Match results to operations by `id`. Operations on the same shard are applied in the order they were sent, except for FOLLOWER and STALE reads (see Consistency). An operation with keys in multiple shards isn't ordered with other operations. */
   pipeline: { path: '/quorate.v1.Cache/Pipeline' },
-  /** Changes of keys, from all shards, for as long as the call lasts. The first request says which keys, and from where on. Each shard's changes come in their order, without a gap or a repeat unless `resync` says so. */
+  /** Streams key changes from all shards until the call ends. The first request selects the keys and the starting positions. Each shard's changes arrive in order, without gaps or duplicates, unless `resync` is set. */
   watch: { path: '/quorate.v1.Cache/Watch', request: WATCH_REQUEST, response: WATCH_RESPONSE },
 } as const;

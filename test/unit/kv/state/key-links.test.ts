@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import {
   activeLinks,
-  foundingOwnership,
+  initialOwnership,
   KeyPlacements,
   LINK_KEPT_MS,
   LINKED_PREFIXES_MAX,
@@ -16,7 +16,7 @@ import { applyTo, call, chunksOf, cmd, KvDriver, loadedFrom } from '../kv-driver
 import { encoded } from '../rules/rule-driver.js';
 
 const OPTIONS = { scripts: scriptRunner };
-const ALL_SLOTS = foundingOwnership({ firstSlot: 0, lastSlot: 16383 });
+const ALL_SLOTS = initialOwnership({ firstSlot: 0, lastSlot: 16383 });
 const BULL = NO_PLACEMENTS.with({ prefix: 'bull:', slot: 7, isQueue: false });
 const multi = (...keys: string[]): Uint8Array => cmd.transaction(keys.map((key) => cmd.set(key, 'v')));
 const shown = (d: KvDriver): string[] => d.kv.links.map(({ databases, prefix }) => `${databases} ${prefix}`);
