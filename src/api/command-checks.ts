@@ -1,6 +1,6 @@
 /**
- * What the Redis front end and the generic call of gRPC and HTTP both do with a command of the registry before it runs: size
- * and shard checks, error texts, and the records of who ran it.
+ * Steps that the Redis front end and the generic gRPC and HTTP call share before a command runs: size and shard checks,
+ * error texts, and recording who ran the command.
  */
 import type { AccessControl, AuditTrail, Login } from '../access/index.js';
 import { decodeUtf8, PlacementHint, SLOT_COUNT, type MonoMs, type Slot } from '../base/index.js';
@@ -17,16 +17,16 @@ import {
   type KeySpec,
 } from '../kv/index.js';
 
-/** Every argument may have this length, so that names and keys pass however small `limits.valueBytesMax` is. */
+/** An argument can always be this long, so that names and keys are accepted however small `limits.valueBytesMax` is. */
 const ARGUMENT_BYTES_FLOOR = 64 * 1024;
-/** The payload of DUMP may be longer than its value by this: type, length, version and checksum. */
+/** How much longer a DUMP payload can be than its value, for the type, length, version and checksum. */
 export const DUMP_OVERHEAD_BYTES = 16;
 
 export function argumentBytesMaxOf(valueBytesMax: number): number {
   return Math.max(valueBytesMax + DUMP_OVERHEAD_BYTES, ARGUMENT_BYTES_FLOOR);
 }
 
-/** Stands for the slot of a request whose keys are in several shards. It goes to `CommandGateway.submitAtomic`. */
+/** The pseudo-slot of a request with keys in multiple shards. Such a request goes to `CommandGateway.submitAtomic`. */
 export const ACROSS_SHARDS: Slot = SLOT_COUNT;
 
 export function slotAt(gateway: CommandGateway, database: number, args: Arguments, keyAt: number): Slot {
@@ -40,7 +40,7 @@ export function countKeys(command: Command, args: Arguments): number {
   return keys;
 }
 
-/** The number of the command's keys if they are all in the shard of `slot`; else -1. */
+/** Returns the number of the command's keys if they are all in the shard of `slot`, and otherwise -1. */
 export function countKeysInShard(
   gateway: CommandGateway,
   database: number,
@@ -57,7 +57,7 @@ export function countKeysInShard(
   return keys;
 }
 
-/** Whether the command, a MOVE or a COPY, writes to a database in which its target is in another shard than its source. */
+/** Whether the command is a MOVE or COPY whose target database puts the key in a different shard than the source. */
 export function writesToOtherShard(
   gateway: CommandGateway,
   database: number,
@@ -76,7 +76,7 @@ export const SEVERAL_SHARDS = 'CROSSSLOT the keys of this command are in several
 /** Redis Cluster's text. */
 export const SEVERAL_SLOTS = "CROSSSLOT Keys in request don't hash to the same slot";
 
-/** `error`, followed by how to get the command's keys into one shard. */
+/** Appends a hint on how to put the command's keys in one shard. */
 export function withPlacementHint(
   error: string,
   command: Command,
@@ -101,9 +101,9 @@ export const ACL_TOO_MUCH_WORK =
 /** Redis quotes this much of an unknown command's arguments. */
 const QUOTED_BYTES_MAX = 128;
 
-/** For a command that the cluster has only once its upgrade is finished. */
+/** The error for a command that is available only after a cluster upgrade is finished. */
 export function notServedYetText(name: string): string {
-  return `ERR '${name}' is served once the upgrade of the cluster is finished (quorate upgrade finish)`;
+  return `ERR '${name}' is not available until the cluster upgrade is finished (quorate upgrade finish)`;
 }
 
 export function unknownCommandText(args: Arguments): string {
@@ -129,13 +129,13 @@ export function noPermissionText(command: Command, verdict: number): string {
     : `NOPERM this user has no permissions to access one of the ${reason}s used as arguments`;
 }
 
-// Records.
+// Audit and deletion records.
 
-/** More than fit into a line of the audit trail, so that the line says that there are more. */
+/** More keys than fit in an audit trail line, so that the line shows that it was truncated. */
 const AUDITED_KEYS_MAX = 2049;
 const DETAIL_BYTES_MAX = 256;
 
-/** An argument as the audit trail shows it. */
+/** Formats an argument for the audit trail. */
 export function detailOf(args: Arguments, at: number, bytesMax = DETAIL_BYTES_MAX): string {
   return decodeUtf8(args.bytes, args.start(at), Math.min(args.end(at), args.start(at) + bytesMax));
 }
@@ -157,7 +157,7 @@ export function sampledKeysOf(
   return sampled;
 }
 
-/** Remembers who sent a deleting command. Only database 0 counts, because `quorate explain` knows no other. */
+/** Records who sent a deleting command. Only database 0 is tracked, because `quorate explain` supports no other. */
 export function noteDeletion(
   { deletions }: AccessControl,
   login: Login,

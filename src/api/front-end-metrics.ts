@@ -1,22 +1,22 @@
 /**
- * Metrics that every front end counts for the operations that it answers: requests and their duration by operation, and the
- * cache's hits, misses, puts and deletes. The cells of an operation and outcome are looked up once, when they are first needed.
+ * The metrics that all front ends share: request counts and durations per operation, and cache hits, misses, puts and
+ * deletes. The cells for an operation and outcome are looked up once, on first use.
  */
 import type { Counter, ErrorReason, Histogram, MetricsRegistry } from '../base/index.js';
 import { Outcome } from '../kv/index.js';
 
 const MS_A_SECOND = 1000;
 
-/** Values of the label `outcome`, by number. */
+/** The values of the `outcome` label, by number. */
 const OUTCOME_NAMES: readonly string[] = ['ok', 'error', 'failed', 'unknown'];
 
-/** Which of the cache's metrics an operation counts for. */
+/** Which cache metrics an operation counts toward. */
 export type CacheUse = 'get' | 'put' | 'delete' | 'none';
 
-/** What was counted for one operation since the start. */
+/** The totals for one operation since the node started. */
 export interface OperationTotals {
   readonly durations: Histogram;
-  /** Answers with another outcome than `ok`. */
+  /** The number of responses with any outcome other than `ok`. */
   readonly failures: number;
 }
 
@@ -25,7 +25,7 @@ export class FrontEndMetrics {
   readonly bytesOut: Counter;
   readonly hits: Counter;
   readonly misses: Counter;
-  /** By row and outcome. One flat array would be so sparse that V8 makes a hash table of it. */
+  /** Indexed by row and outcome. A flat array would be so sparse that V8 would turn it into a hash table. */
   private readonly requests: (Counter | undefined)[][] = [];
   private readonly durations: (Histogram | undefined)[] = [];
   private readonly gets: Counter;
@@ -38,22 +38,30 @@ export class FrontEndMetrics {
   constructor(
     protected readonly registry: MetricsRegistry,
     private readonly protocol: string,
-    /** The label `operation` of each row; rows are numbered from 0. */
+    /** Returns a row's `operation` label. Rows are numbered from 0. */
     private readonly nameOf: (row: number) => string,
   ) {
     this.bytesIn = registry.counter('bytes_in_total', 'Bytes received from clients');
     this.bytesOut = registry.counter('bytes_out_total', 'Bytes sent to clients');
     this.gets = registry.counter('cache_get_total', 'Keys read');
-    this.hits = registry.counter('cache_get_hits_total', 'Keys read that were there');
-    this.misses = registry.counter('cache_get_misses_total', 'Keys read that were not there');
-    this.puts = registry.counter('cache_put_total', 'Keys whose write was answered, with whatever outcome');
-    this.putSuccesses = registry.counter('cache_put_success_total', 'Keys whose write did not fail');
-    this.deletes = registry.counter('cache_delete_total', 'Keys named in answered deletes');
-    this.getSeconds = registry.histogram('cache_get_latency_seconds', 'Time to answer a read');
-    this.putSeconds = registry.histogram('cache_put_latency_seconds', 'Time to answer a write');
+    this.hits = registry.counter('cache_get_hits_total', 'Key reads that found the key (cache hits)');
+    this.misses = registry.counter(
+      'cache_get_misses_total',
+      'Key reads that did not find the key (cache misses)',
+    );
+    this.puts = registry.counter(
+      'cache_put_total',
+      'Key writes that completed, whether or not they succeeded',
+    );
+    this.putSuccesses = registry.counter('cache_put_success_total', 'Key writes that succeeded');
+    this.deletes = registry.counter('cache_delete_total', 'Keys in completed delete commands');
+    this.getSeconds = registry.histogram('cache_get_latency_seconds', 'Latency of reads');
+    this.putSeconds = registry.histogram('cache_put_latency_seconds', 'Latency of writes');
   }
 
-  /** `hits` and `misses` count for successful reads, `reason` for writes that failed or are of unknown outcome. */
+  /**
+   * `hits` and `misses` apply to successful reads. `reason` applies to writes that failed or whose outcome is unknown.
+   */
   protected count(
     row: number,
     outcome: Outcome,
@@ -84,12 +92,12 @@ export class FrontEndMetrics {
     }
   }
 
-  /** All operations that were answered. */
+  /** The total number of completed operations. */
   get answeredCount(): number {
     return this.durations.reduce((sum, durations) => sum + (durations?.count ?? 0), 0);
   }
 
-  /** Null when no operation of this row was answered. */
+  /** Returns null if no operation of this row has completed. */
   protected totalsOf(row: number): OperationTotals | null {
     const durations = this.durations[row];
     if (durations === undefined) return null;
@@ -100,7 +108,7 @@ export class FrontEndMetrics {
     return { durations, failures };
   }
 
-  /** Keys were read by commands of a transaction. */
+  /** Counts the keys that a transaction's commands read. */
   countReads(hits: number, misses: number): void {
     this.gets.inc(hits + misses);
     this.hits.inc(hits);
@@ -109,13 +117,13 @@ export class FrontEndMetrics {
 
   private putFailed(reason: ErrorReason | 'refused', keys: number): void {
     this.registry
-      .counter('cache_put_failures_total', 'Keys whose write failed', { reason: reason.toLowerCase() })
+      .counter('cache_put_failures_total', 'Key writes that failed', { reason: reason.toLowerCase() })
       .inc(keys);
   }
 
   private requestCell(row: number, outcome: Outcome): Counter {
     const ofRow = (this.requests[row] ??= []);
-    return (ofRow[outcome] ??= this.registry.counter('requests_total', 'Commands answered', {
+    return (ofRow[outcome] ??= this.registry.counter('requests_total', 'Commands completed', {
       operation: this.nameOf(row),
       protocol: this.protocol,
       outcome: OUTCOME_NAMES[outcome] as string,
@@ -125,7 +133,7 @@ export class FrontEndMetrics {
   private durationCell(row: number): Histogram {
     return (this.durations[row] ??= this.registry.histogram(
       'request_duration_seconds',
-      'Time from reading a command to its answer',
+      'Time from receiving a command to its response',
       { operation: this.nameOf(row), protocol: this.protocol },
     ));
   }

@@ -1,4 +1,4 @@
-/** The front ends: Redis' protocol, gRPC and HTTP. They use no sockets; bytes come and go through ports. */
+/** The front ends: the Redis protocol, gRPC and HTTP. They use no sockets, and do all I/O through ports. */
 export { OUTPUT_SOFT_MS } from './stream-flow-control.js';
 export * from './grpc/index.js';
 export * from './http/index.js';

@@ -1,30 +1,29 @@
 /**
- * Flow control of one client's stream: a RESP connection, or a gRPC stream of operations.
+ * Flow control for one client stream, which is either a RESP connection or a gRPC Pipeline.
  *
- * Reading from the client stops while too many of its commands have no reply, while it has left too many replies
- * unread, or while the gateway has no room. It goes on by itself, at half of the limits, so that it does not stop and
- * go with each reply.
+ * Reading from the client pauses while it has too many pending commands, while it has too many unread replies, or while
+ * the gateway is full. Reading resumes automatically at half of the limits, so that it doesn't pause and resume with
+ * every reply.
  *
- * A client that asks and does not read the replies must not fill the node's memory. `checkOutput` finds out when more
- * is unsent than `outputBytesMax`, or more than `outputSoftBytesMax` for ten seconds in which the client read nothing.
+ * A client that sends commands without reading the replies must not fill the node's memory. `checkOutput` detects when
+ * the unsent bytes exceed `outputBytesMax`, or exceed `outputSoftBytesMax` for ten seconds in which the client reads
+ * nothing. The stream's owner also buffers replies before it writes them, and passes in their size.
  *
- * The owner keeps replies, too, before it writes them, and passes their number of bytes.
- *
- * The protocols differ in what happens to a reply that finds no room, and so that is not decided here. A gRPC client gets
- * an error for that operation alone, and asks again (grpc/pipeline.ts). Redis clients do not do that, so RESP drops the
- * reply and reads the value again later (resp/reply-queue.ts).
+ * What happens to a reply that doesn't fit depends on the protocol, so it isn't decided here. A gRPC client gets an
+ * error for just that operation, and retries it (grpc/pipeline.ts). Redis clients don't retry, so RESP drops the reply
+ * and reads the value again later (resp/reply-queue.ts).
  */
 import type { MonoMs } from '../base/index.js';
 import type { CommandGateway } from '../gateway/index.js';
 import type { Clock, Timers } from '../ports/index.js';
 
-/** Commands of one stream without a reply; at this number reading stops. */
+/** Reading pauses when a stream has this many pending commands. */
 export const PENDING_COMMANDS_MAX = 10_000;
-/** Bytes of those commands. One command above it is still taken when nothing else is pending. */
+/** The limit on the size of those commands. A single larger command is accepted if nothing else is pending. */
 export const PENDING_BYTES_MAX = 4 * 1024 * 1024;
-/** Bytes of replies that the client has not read; above it nothing more is read from the client. */
+/** Reading pauses when the client has more than this many bytes of unread replies. */
 export const UNSENT_BYTES_PAUSE = 1024 * 1024;
-/** A client above the soft output limit is too slow when it has read nothing for this long. */
+/** A client above the soft output limit is too slow if it reads nothing for this long. */
 export const OUTPUT_SOFT_MS = 10_000;
 
 /** What the streams of both protocols have in common (ports/listeners.ts, ports/cache-calls.ts). */
@@ -42,7 +41,7 @@ export interface OutputLimits {
 
 export interface FlowControlDeps {
   readonly stream: ClientStream;
-  /** Who reads from the stream, and gets a turn when reading can go on. */
+  /** The reader of the stream, which gets a turn when reading can resume. */
   readonly owner: TurnTaker;
   readonly turns: StreamTurns;
   readonly gateway: CommandGateway;
@@ -50,18 +49,19 @@ export interface FlowControlDeps {
 }
 
 /**
- * `slow`: the client is above the soft limit, as `checkOutput` says once; from then on `checkSlowClient` is to be asked
- * from time to time, until it says something else. `tooSlow` and `tooMuch`: the stream should be closed.
+ * `checkOutput` returns `slow` once, when the client goes above the soft limit. The owner must then call
+ * `checkSlowClient` periodically until it returns something else. After `tooSlow` or `tooMuch`, the stream should be
+ * closed.
  */
 export type OutputState = 'fits' | 'slow' | 'tooSlow' | 'tooMuch';
 
 export class StreamFlowControl {
   isReading = true;
-  /** The stream refused more bytes, and will call `onDrain`. */
+  /** True if the stream's buffer is full. The stream will call `onDrain`. */
   isFull = false;
-  /** What the stream held after the last write; by now it may be less. */
+  /** The stream's buffered bytes after the last write. The real number may be lower by now. */
   private streamBytes = 0;
-  /** When the client last read something while above the soft output limit; Infinity below the limit. */
+  /** When the client last read something while above the soft output limit. Infinity while it is below the limit. */
   private slowSinceMs: MonoMs = Infinity;
 
   constructor(
@@ -71,7 +71,7 @@ export class StreamFlowControl {
 
   // Input.
 
-  /** Whether reading has to stop. `keptBytes`: replies that the owner has not written yet. */
+  /** Whether reading has to pause. `keptBytes` is the size of the replies that the owner hasn't written yet. */
   mustPause(pendingCount: number, pendingBytes: number, keptBytes: number): boolean {
     return (
       pendingCount >= PENDING_COMMANDS_MAX ||
@@ -81,7 +81,7 @@ export class StreamFlowControl {
     );
   }
 
-  /** Whether reading that stopped may go on. */
+  /** Whether paused reading may resume. */
   mayResume(pendingCount: number, pendingBytes: number, keptBytes: number): boolean {
     return (
       pendingCount <= PENDING_COMMANDS_MAX / 2 &&
@@ -92,7 +92,7 @@ export class StreamFlowControl {
   }
 
   hasTooMuchUnsent(keptBytes: number): boolean {
-    // Only a stream that is full calls `onDrain`. Waiting for another one could last for ever.
+    // Only a full stream calls `onDrain`, so waiting for any other stream to drain could take forever.
     const streamBytes = this.isFull ? this.deps.stream.bufferedBytes() : 0;
     return keptBytes + streamBytes > UNSENT_BYTES_PAUSE;
   }
@@ -102,7 +102,7 @@ export class StreamFlowControl {
     if (this.isReading) stream.pause();
     this.isReading = false;
     turns.onPaused(owner);
-    // If only replies that are about to be written are in the way, reading goes on in the next turn.
+    // If the only obstacle is replies that are about to be written, reading resumes in the next turn.
     turns.schedule(owner);
   }
 
@@ -119,25 +119,25 @@ export class StreamFlowControl {
     const { stream } = this.deps;
     const hasRoom = stream.write(bytes);
     this.streamBytes = stream.bufferedBytes();
-    // A stream that passed everything on at once takes more, however long the bytes were.
+    // A stream that has passed everything on immediately can accept more, however large the write was.
     this.isFull = !hasRoom && this.streamBytes > 0;
   }
 
-  /** The client has read what the stream held. */
+  /** Called when the client has read the stream's buffered bytes. */
   onDrain(): void {
     this.isFull = false;
     if (this.slowSinceMs !== Infinity) this.slowSinceMs = this.deps.clock.monoMs();
     this.deps.turns.schedule(this.deps.owner);
   }
 
-  /** Replies that the client has not read; may be too high, as the stream is not asked. */
+  /** An upper bound on the size of the unread replies. It uses the cached size of the stream's buffer. */
   unsentBytes(keptBytes: number): number {
     return keptBytes + this.streamBytes;
   }
 
   /**
-   * To be called after more was kept or written. `readyBytes`: the replies that wait for nothing but the
-   * client, and so count for the soft limit.
+   * Call this after buffering or writing more replies. `readyBytes` is the size of the replies that are waiting only
+   * for the client, and therefore count toward the soft limit.
    */
   checkOutput(keptBytes: number, readyBytes: number): OutputState {
     const { outputBytesMax, outputSoftBytesMax } = this.limits;
@@ -161,18 +161,21 @@ export class StreamFlowControl {
 }
 
 /**
- * Work that all streams together may do between two turns: a command counts with its bytes and the second figure. That
- * is some 10 ms; the rest waits for the next turn, so that a flood of commands delays neither votes nor heartbeats.
+ * The work budget of all streams in one turn, where each command costs its size plus `COMMAND_WORK_BYTES`. That is
+ * about 10 ms. The rest waits for the next turn, so that a flood of commands delays neither votes nor heartbeats.
  */
 const TURN_WORK_BYTES = 1024 * 1024;
 const COMMAND_WORK_BYTES = 1024;
-/** The same for work that is cheaper than a whole command: one step of EXEC, or one operation in a gRPC message. */
+/**
+ * The fixed cost of work that is cheaper than a whole command, such as one step of EXEC or one operation in a gRPC
+ * message.
+ */
 const STEP_WORK_BYTES = 64;
 /** Some commands cost much more than their size suggests, such as INFO or RESTORE. So the elapsed time counts, too. */
 export const TURN_WORK_MS = 10;
 
 export interface TurnTaker {
-  /** Kept by `StreamTurns`. */
+  /** Maintained by `StreamTurns`. */
   isTurnScheduled: boolean;
   turn(): void;
 }
@@ -186,23 +189,26 @@ export interface StreamTurnsDeps {
 }
 
 /**
- * Gives each client stream of a front end that has something to do one turn per turn of the event loop. So all replies of a
- * turn leave in one write per stream, and no client holds up the others. Results from shards may start early turns in between,
- * which share the same work budget.
+ * Gives each client stream that has work to do one turn per event loop turn. That way, a stream's replies are sent in
+ * one write per turn, and no client holds up the rest. Results from shards may trigger early turns in between, which
+ * share the same work budget.
  *
- * Streams that stopped reading get a turn when the gateway has room again, in the order in which they stopped, so that none
+ * When the gateway has capacity again, paused streams get turns in the order in which they paused, so that none
  * starves.
  */
 export class StreamTurns {
-  /** The present turn comes right after one event. Others that have happened already, such as a client's close, are yet to be seen. */
+  /**
+   * True if this turn directly follows one event. Other events that have already happened, such as a disconnect,
+   * haven't been seen yet.
+   */
   isEarlyTurn = false;
-  /** Streams that get a turn next, and those that are getting one now: two lists that change places. */
+  /** The streams for the next turn and for the current turn. The two lists are swapped. */
   private scheduled: TurnTaker[] = [];
   private running: TurnTaker[] = [];
   private isTurnScheduled = false;
   private isEarlyTurnScheduled = false;
   private isRunning = false;
-  /** Streams that have stopped reading, the longest wait first. */
+  /** The paused streams, with the longest-waiting stream first. */
   private readonly paused = new Set<TurnTaker>();
   private workBytes = 0;
   private workMs = 0;
@@ -231,8 +237,8 @@ export class StreamTurns {
   }
 
   /**
-   * As `schedule`, for a stream that got a result from a shard. Its turn comes right after the event that brought the result, and
-   * counts toward the work of the present turn of the event loop.
+   * Like `schedule`, but for a stream that received a result from a shard. Its turn comes right after the event that
+   * delivered the result, and counts toward the work of the current event loop turn.
    */
   scheduleAfterResult(stream: TurnTaker): void {
     const { timers } = this.deps;
@@ -244,18 +250,18 @@ export class StreamTurns {
     this.isEarlyTurnScheduled = true;
   }
 
-  /** The stream stopped reading, or stopped again after some commands. */
+  /** Called when the stream pauses, including when it pauses again after a few commands. */
   onPaused(stream: TurnTaker): void {
     this.paused.delete(stream);
     this.paused.add(stream);
   }
 
-  /** The stream reads again, or is closed. */
+  /** Called when the stream resumes reading or is closed. */
   onResumed(stream: TurnTaker): void {
     this.paused.delete(stream);
   }
 
-  /** A command of `bytes` bytes is about to run. */
+  /** Counts a command of this size that is about to run. */
   addWork(bytes: number): void {
     if (this.workBytes === 0) this.scheduleTurn();
     this.workBytes += COMMAND_WORK_BYTES + bytes;
@@ -273,13 +279,13 @@ export class StreamTurns {
     this.timedUpToMs = nowMs;
   }
 
-  /** A step of `bytes` bytes has run. Counts its time, too. */
+  /** Counts a finished step of this size, and its time. */
   addStep(bytes: number): void {
     this.addQuickStep(bytes);
     this.addTime();
   }
 
-  /** The same without reading the clock. The next `addTime` counts its time. */
+  /** Like `addStep`, but doesn't read the clock. The next `addTime` counts the step's time. */
   addQuickStep(bytes: number): void {
     if (this.workBytes === 0) this.scheduleTurn();
     this.workBytes += STEP_WORK_BYTES + bytes;
@@ -306,7 +312,7 @@ export class StreamTurns {
     this.isRunning = true;
     const running = this.scheduled;
     this.scheduled = this.running;
-    // Each time another stream is the first, since the first may use up the work of the turn.
+    // Rotate the starting stream, because the first one may use up the turn's budget.
     const first = running.length > 0 ? this.turnCount++ % running.length : 0;
     for (let i = 0; i < running.length; i++) {
       const stream = running[(first + i) % running.length] as TurnTaker;

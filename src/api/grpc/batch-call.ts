@@ -1,9 +1,10 @@
 /**
- * BatchGet and BatchWrite: many operations in one call, with a result for each in the same order. The results are kept
- * as bytes in one buffer until the last one is there.
+ * BatchGet and BatchWrite run many operations in one call, and return their results in the same order. The results are
+ * buffered until the last one arrives.
  *
- * Invariants. No operation is submitted before the whole request was read and found well-formed. The response fits into
- * one message: values that do not fit are answered with `TOO_LARGE`, one by one.
+ * Invariants:
+ * - No operation is submitted until the whole request has been parsed successfully.
+ * - The response fits in one message. Each value that doesn't fit gets a `TOO_LARGE` error instead.
  */
 import type { Span } from '../../ports/index.js';
 import type { AuditEvent } from '../../access/index.js';
@@ -37,16 +38,16 @@ import type { OperationGuard } from './operation-guard.js';
 
 export type BatchMethod = 'BatchGet' | 'BatchWrite';
 
-const SHARD_IN_BATCH = invalid('only Pipeline serves operations with shard or resolve');
+const SHARD_IN_BATCH = invalid('shard and resolve are supported only in Pipeline');
 const GET_IN_WRITE: Refusal = {
   reason: 'INVALID_ARGUMENT',
   message: 'BatchWrite does not accept get: use BatchGet',
 };
 const RESPONSE_TOO_LARGE: Refusal = {
   reason: 'TOO_LARGE',
-  message: 'the results do not fit into one message: ask for fewer keys at once',
+  message: 'the results do not fit in one message: request fewer keys at a time',
 };
-/** What a result takes in the response besides its value: id, version, time to live, lengths. */
+/** A result's size in the response apart from its value: ID, version, TTL and length prefixes. */
 const RESULT_BYTES = 64;
 
 /** One operation of the batch. */
@@ -57,7 +58,7 @@ interface Item {
   shard: number;
   refusal: Refusal | null;
   audited: AuditEvent | null;
-  /** Its result is `results[start, end)`; -1 before it is there. */
+  /** The operation's result is `results[start, end)`. Both are -1 until it arrives. */
   start: number;
   end: number;
 }
@@ -70,13 +71,13 @@ export class BatchCall implements ResultSink {
   readonly unanswered = new PendingCounts();
   readonly divides = 'commands';
   private items: Item[] = [];
-  /** Commands without a result: by token the items that the result is for, in its order. */
+  /** The pending commands. Maps each command's token to the items that its result covers, in order. */
   private commands = new Map<number, readonly Item[]>();
   private readonly results = new ByteWriter(256);
   private startedMs: MonoMs = 0;
   private deadline: MonoMs = 0;
   private readFlags = 0;
-  /** That of the call's metadata, unless the request's header has one. */
+  /** Taken from the call's metadata, unless the request header has a `traceparent`. */
   traceParent = '';
   private span: Span | null = null;
   private knownId = '';
@@ -87,7 +88,7 @@ export class BatchCall implements ResultSink {
     private readonly guard: OperationGuard,
     private readonly method: BatchMethod,
     private readonly reply: Answer,
-    /** Called once, when the call is over. */
+    /** Called once, when the call finishes. */
     private readonly onOver: (call: BatchCall) => void,
   ) {}
 
@@ -99,7 +100,7 @@ export class BatchCall implements ResultSink {
     return this.commands.size;
   }
 
-  /** Throws `MalformedMessage`, and then has submitted nothing. */
+  /** Throws `MalformedMessage`, in which case nothing has been submitted. */
   start(bytes: Uint8Array, callMs: number): void {
     this.startedMs = this.deps.clock.monoMs();
     if (this.method === 'BatchGet') this.startGet(bytes, callMs);
@@ -136,7 +137,7 @@ export class BatchCall implements ResultSink {
     for (const group of byShard.values()) this.submitGet(group.keys, group.items, false);
   }
 
-  /** Sends one command for keys of one shard, so that they are read at the same moment. */
+  /** Reads keys of one shard with a single command, so that they are read atomically. */
   private submitGet(keys: readonly Uint8Array[], items: readonly Item[], withMeta: boolean): void {
     const [first] = keys;
     if (first === undefined) return;
@@ -150,7 +151,7 @@ export class BatchCall implements ResultSink {
   private startWrite(bytes: Uint8Array, callMs: number): void {
     const reader = new PipelineRequestReader().reset(bytes);
     if (!this.begin(reader.header, reader.count, callMs)) return;
-    while (reader.next()); // a malformed operation is found before the first one is submitted
+    while (reader.next()); // detect any malformed operation before submitting the first one
     reader.reset(bytes);
     const { scratch, gateway, limits, sessionFields } = this.deps;
     while (reader.next()) {
@@ -172,7 +173,7 @@ export class BatchCall implements ResultSink {
     }
   }
 
-  /** Checks the call as a whole; false when it was refused. */
+  /** Validates the call as a whole. Returns false if it was rejected. */
   private begin(header: RequestHeader, count: number, callMs: number): boolean {
     const { deps } = this;
     this.traceParent = header.traceParent || this.traceParent;
@@ -183,12 +184,12 @@ export class BatchCall implements ResultSink {
     this.readFlags = readFlagsOf(header);
     const refusal = refusalOfCluster(header.clusterId, deps.directory) ?? refusalOfHeader(header, true);
     if (refusal !== null) this.fail(refusal.reason, refusal.message);
-    else if (callMs <= 0) this.fail('DEADLINE_EXCEEDED', 'the call came after its deadline');
+    else if (callMs <= 0) this.fail('DEADLINE_EXCEEDED', 'the call arrived after its deadline');
     else if (!deps.gateway.hasRoom) {
       deps.metrics.refusedForRoom(count);
-      this.fail('OVERLOADED', 'the node holds too many unanswered commands');
+      this.fail('OVERLOADED', 'the node has too many pending commands');
     } else if (count > BATCH_OPERATIONS_MAX) {
-      this.fail('TOO_LARGE', `a batch has at most ${BATCH_OPERATIONS_MAX} operations`);
+      this.fail('TOO_LARGE', `a batch can have at most ${BATCH_OPERATIONS_MAX} operations`);
     }
     return !this.isOver;
   }
@@ -273,7 +274,7 @@ export class BatchCall implements ResultSink {
     this.span?.endWithReply(null);
   }
 
-  /** The client cancelled the call. Writes that were submitted may still take effect; their results are dropped. */
+  /** Handles cancellation by the client. Submitted writes may still take effect, but their results are dropped. */
   cancel(): void {
     if (this.isOver) return;
     for (const { audited } of this.items) this.guard.record(audited, 'OUTCOME_UNKNOWN');

@@ -1,4 +1,4 @@
-/** What calls and streams get from their server: collaborators, limits, and objects that all of them share. */
+/** The dependencies, limits and shared objects that the server provides to its calls and streams. */
 import type { Login } from '../../access/index.js';
 import type { ByteWriter, ErrorReason, MonoMs } from '../../base/index.js';
 import type { RequestHeader } from '../../codec/cache/index.js';
@@ -8,35 +8,38 @@ import type { Clock, Tracer } from '../../ports/index.js';
 import type { GrpcMetrics } from './metrics.js';
 import type { OperationOutcome, OutcomeEncoder } from './operation-outcome.js';
 
-// Limits that are not settings. Those on unread results and pending operations are in stream-flow-control.ts.
+// Fixed limits. The limits on unread results and pending operations are in stream-flow-control.ts.
 
-/** A response of a stream that has become this large is sent at once, and not at the end of the turn. */
+/** A stream's response is sent as soon as it reaches this size, without waiting for the end of the turn. */
 export const RESPONSE_BYTES_FLUSH = 256 * 1024;
-/** Keys or operations of one batch call: few enough that a failure for each of them fits into the smallest message. */
+/**
+ * The most keys or operations in a batch. Even if all of them fail, the errors fit within the smallest message size
+ * limit.
+ */
 export const BATCH_OPERATIONS_MAX = 4096;
-/** What a message needs besides one value that fills it. */
+/** The overhead of a message that carries one large value. */
 export const MESSAGE_MARGIN_BYTES = 1024;
-/** The shard map is sent to its watchers this long after a change, together with other changes that come meanwhile. */
+/** Changes to the shard map are collected for this long before the map is sent to its watchers. */
 export const MAP_CHANGE_DELAY_MS = 50;
-/** When a watcher has not read the map before, the new one is tried again after this time. */
+/** If a watcher hasn't read the previous map yet, sending the new map is retried after this delay. */
 export const MAP_RETRY_MS = 500;
 
 export interface GrpcLimits {
   readonly valueBytesMax: number;
-  /** The largest transaction. */
+  /** The size limit of a transaction. */
   readonly commandBytesMax: number;
-  /** Results that the client of a stream may leave unread; above it the stream ends. */
+  /** How many bytes of results a stream's client may leave unread before the stream is closed. */
   readonly outputBytesMax: number;
-  /** Default and maximum of a request's deadline. */
+  /** The default and maximum request timeout. */
   readonly requestTimeoutMs: number;
-  /** The largest message. A result that does not fit is answered with `TOO_LARGE`. */
+  /** The message size limit. A result that doesn't fit is replaced by a `TOO_LARGE` error. */
   readonly grpcMessageBytesMax: number;
 }
 
 /** The node's slow log. */
 export interface SlowOperationLog {
   isSlow(durationMs: number): boolean;
-  /** Whether the key of an operation that begins now should be kept, as long as operations are slow. */
+  /** Whether to keep the key of an operation that starts now. Keys are kept only while operations are slow. */
   remembersKeys(nowMs: MonoMs): boolean;
   /** `key` is null if it was not kept. */
   onSlowOperation(name: string, key: Uint8Array | null, durationMs: number, login: Login): void;
@@ -51,18 +54,18 @@ export interface CallDeps {
   readonly tracer: Tracer | null;
   readonly metrics: GrpcMetrics;
   readonly encoder: OutcomeEncoder;
-  /** Where the next command is encoded; valid until the next operation. */
+  /** The buffer for encoding the next command. Valid until the next operation. */
   readonly scratch: ByteWriter;
-  /** The session of the operation at hand; valid until the next one. */
+  /** The current operation's session fields. Valid until the next operation. */
   readonly sessionFields: SessionFieldsSlot;
-  /** The outcome read last; valid until the next one. */
+  /** The most recently decoded outcome. Valid until the next one is decoded. */
   readonly outcome: OperationOutcome;
   clusterVersion(): number;
   /** Writes one line to the debug log. */
   logFailure(call: string, reason: ErrorReason, message: string, correlationId: string): void;
 }
 
-/** When a request has to be answered. `callMs` is the time that is left by gRPC's own deadline, Infinity without one. */
+/** Returns a request's deadline. `callMs` is the time left until the gRPC deadline, or Infinity if there is none. */
 export function deadlineOf(deps: CallDeps, header: RequestHeader, nowMs: MonoMs, callMs: number): MonoMs {
   const askedMs = header.deadlineMs === 0 ? Infinity : header.deadlineMs;
   return nowMs + Math.min(askedMs, callMs, deps.limits.requestTimeoutMs);

@@ -1,6 +1,7 @@
 /**
- * The generic call: any data command of the registry that has keys (docs/decisions/0097-generic-call.md). It is
- * checked like a command of a Redis client, and its result becomes a `Reply`. Nothing here knows a particular command.
+ * The generic call, which runs any registered data command that has keys (docs/decisions/0097-generic-call.md). The
+ * command gets the same checks as one from a Redis client, and its result is converted to a `Reply`. Nothing here is
+ * specific to a particular command.
  */
 import type { AuditEvent } from '../../access/index.js';
 import {
@@ -65,7 +66,7 @@ import type { OperationGuard } from './operation-guard.js';
 import { COMMAND_ERRORS, KV_REFUSALS, SEQUENCE_REUSED, UnexpectedResult } from './operation-outcome.js';
 import { invalid, SESSION_ACROSS_SHARDS, type Refusal } from './operation.js';
 
-/** Longer than any command's name, and as much as an error quotes. */
+/** Longer than any command name, and equal to the length that an error message quotes. */
 const NAME_LENGTH_MAX = 128;
 const EXACT_DIGITS_MAX = 15;
 const REPLY_LOST = kvErrorText(KvError.replyNotKept, '');
@@ -74,13 +75,13 @@ const REPLY_LOST = kvErrorText(KvError.replyNotKept, '');
 export class CommandCall implements CallCounts {
   /** What the audit trail records once the call has its result. */
   readonly audited: AuditEvent[] = [];
-  /** The command's name, once it is known to be one. */
+  /** The command's name, once the command has been recognized. */
   name = 'call';
-  /** The first key, and its index among the arguments; empty and 0 without one. */
+  /** The first key and its index in the arguments. Empty and 0 if there is no key. */
   key: Uint8Array = EMPTY_BYTES;
   keyAt = 0;
   isWrite = false;
-  /** The client has routed the operation by something else than `key`, so it must not be submitted. */
+  /** True if the client routed the operation by something other than `key`. It must then not be submitted. */
   isMisrouted = false;
   /** The slot of the first key, or `ACROSS_SHARDS`. */
   slot: Slot = 0;
@@ -95,11 +96,11 @@ export class CommandCall implements CallCounts {
     private readonly deps: CallDeps,
     private readonly guard: OperationGuard,
     private readonly request: Correlated,
-    /** False leaves it to the shard to refuse keys of other shards. */
+    /** If false, it is left to the shard to reject keys that belong to other shards. */
     private readonly checksShards = true,
   ) {}
 
-  /** Like `encodeCommand`, for the operation that a stream's reader holds. Check `isMisrouted` afterwards. */
+  /** Like `encodeCommand`, but for the stream reader's current operation. Check `isMisrouted` afterward. */
   encode(w: ByteWriter, op: PipelineRequestReader, headerFlags: number, nowMs: MonoMs): Refusal | null {
     const isRouted = op.sequence !== 0 || op.keyEnd > op.keyStart;
     try {
@@ -112,7 +113,10 @@ export class CommandCall implements CallCounts {
     }
   }
 
-  /** Writes the command to the empty `w`, and returns null if it may be submitted. `headerFlags` count only for a write. */
+  /**
+   * Encodes the command into `w`, which must be empty. Returns null if it may be submitted. `headerFlags` apply only to
+   * writes.
+   */
   encodeCommand(
     w: ByteWriter,
     call: CallOperation,
@@ -174,7 +178,10 @@ export class CommandCall implements CallCounts {
     return tooLarge(limitErrorOf(command, args, deps.limits.valueBytesMax));
   }
 
-  /** Puts the result `bytes[start, end)` into `deps.outcome`: a `Reply`, or a failure if the cluster didn't run the command. */
+  /**
+   * Decodes the result `bytes[start, end)` into `deps.outcome`, as a `Reply` or as a failure if the cluster didn't run
+   * the command.
+   */
   readResult(bytes: Uint8Array, start: number, end: number): void {
     const { outcome } = this.deps;
     const tag = bytes[start];
@@ -185,14 +192,16 @@ export class CommandCall implements CallCounts {
       if (tag === Tag.error) this.putError(w, errorTextOf(new ByteReader(bytes, start + 1, end)));
       else this.putReply(w, new ByteReader(bytes, start, end));
     } catch (error) {
-      // A client that uses a sequence twice gets the first write's result, which may be a script's.
+      // A client that reuses a sequence gets the first write's result, which may come from a script.
       if (!(error instanceof UnexpectedResult) || !this.isWrite) throw error;
       return outcome.refuse(SEQUENCE_REUSED);
     }
     outcome.succeed(this.isWrite && this.error === null, w.view());
   }
 
-  /** Replaces the reply of a write, which is too large to send. A failure would say that the write had no effect. */
+  /**
+   * Replaces a write's reply that is too large to send. Returning a failure would imply that the write had no effect.
+   */
   dropReply(): void {
     const w = new WireWriter(128);
     this.putError(w, REPLY_LOST);
@@ -225,7 +234,7 @@ export class CommandCall implements CallCounts {
         w.u8(ReplyTag.real);
         return w.double(readDouble(r));
       case Tag.bytes: {
-        // A view of each element would stall the node on a long reply.
+        // Creating a view of each element would stall the node on a long reply.
         const length = r.u32();
         r.skip(length);
         this.hits++;
@@ -277,7 +286,7 @@ export class CommandCall implements CallCounts {
   }
 }
 
-/** The reader is after the tag of a double. Most scores are integers, which need no string. */
+/** Reads a double, starting after its tag. Most scores are integers, which can be parsed without creating a string. */
 function readDouble(r: ByteReader): number {
   const length = r.u8();
   const digits = length <= EXACT_DIGITS_MAX ? parseDigits(r.buffer, r.position, r.position + length) : -1;
@@ -299,7 +308,7 @@ function argumentsOf({ command, args }: CallOperation, bytes: number): Arguments
   return argumentsFrom(new EncodedArguments().read(w.buffer, 0, w.length), 1);
 }
 
-/** Null for the empty text. */
+/** Returns null if the message is empty. */
 function tooLarge(message: string): Refusal | null {
   return message === '' ? null : { reason: 'TOO_LARGE', message };
 }
@@ -314,19 +323,24 @@ function notCallableText({ name, id, categories }: Command): string {
   return `ERR the generic call runs only data commands with keys; for '${name}' ${alternative}`;
 }
 
-/** Whether the error is the command's own reply. The others are about the cluster, and clients may retry after some. */
+/**
+ * Whether the error is the command's own reply. Other errors concern the cluster, and clients may retry some of them.
+ */
 function isReply(error: KvError): boolean {
-  // As a failure, a lost reply would make the SDK retry until its deadline.
+  // If a lost reply were reported as a failure, the SDK would retry until its deadline.
   return error === KvError.replyNotKept || COMMAND_ERRORS.has(KV_REFUSALS[error]?.reason);
 }
 
-/** The reader is after the tag of an error. */
+/** Reads an error, starting after its tag. */
 function errorTextOf(r: ByteReader): string {
   const error = r.u8();
   return error === KvError.other ? fromByteText(readErrorText(r)) : kvErrorText(error, '');
 }
 
-/** Error texts quote arguments with one character per byte, and protobuf strings are UTF-8. Like Redis, it drops line breaks. */
+/**
+ * Converts an error text from one character per byte to the UTF-8 that protobuf requires. Like Redis, it replaces line
+ * breaks.
+ */
 function fromByteText(text: string): string {
   return decodeUtf8(Uint8Array.from(text, (character) => character.charCodeAt(0))).replace(/[\r\n]/g, ' ');
 }

@@ -1,4 +1,7 @@
-/** The gRPC front end: single calls, batches, streams of operations, the shard map. Sockets are in adapters/grpc. */
+/**
+ * The gRPC front end, which serves unary calls, batches, pipelines, watches and the shard map. Networking is in
+ * adapters/grpc.
+ */
 export type { GrpcLimits } from './call-deps.js';
 export { OperationGuard } from './operation-guard.js';
 export {

@@ -1,4 +1,4 @@
-/** Metrics of the gRPC front end: the metrics that every front end has, and the number of operations without an answer. */
+/** The gRPC front end's metrics, which are those common to all front ends plus the number of pending operations. */
 import { OVERLOADED_HELP, type ErrorReason, type MetricsRegistry } from '../../base/index.js';
 import { OperationKind } from '../../codec/cache/index.js';
 import { Outcome, outcomeOf } from '../../kv/index.js';
@@ -7,7 +7,7 @@ import { COMMAND_ERRORS } from './operation-outcome.js';
 
 const PROTOCOL = 'grpc';
 
-/** Values of the label `operation`, by kind. */
+/** The values of the `operation` label, by kind. */
 export const OPERATION_NAMES: Readonly<Record<OperationKind, string>> = {
   [OperationKind.none]: 'unknown',
   [OperationKind.get]: 'get',
@@ -24,7 +24,7 @@ export const OPERATION_NAMES: Readonly<Record<OperationKind, string>> = {
   [OperationKind.call]: 'call',
 };
 
-/** A generic call counts as its command's definition says. */
+/** For a generic call, the command's definition determines this. */
 const CACHE_USES: Readonly<Partial<Record<OperationKind, CacheUse>>> = {
   [OperationKind.get]: 'get',
   [OperationKind.set]: 'put',
@@ -45,24 +45,24 @@ export class GrpcMetrics extends FrontEndMetrics {
     super(registry, PROTOCOL, (kind) => OPERATION_NAMES[kind as OperationKind]);
     registry.gaugeRow(
       'requests_pending',
-      'Operations taken from clients and not answered yet',
+      'Operations received from clients that are still waiting for a response',
       { protocol: PROTOCOL },
       pendingOperations,
     );
   }
 
-  /** A call was refused since the gateway has no room. */
+  /** Counts a call that was rejected because the gateway was full. */
   refusedForRoom(operations: number): void {
     this.registry.counter('overloaded_total', OVERLOADED_HELP, { reason: 'pending' }).inc(operations);
   }
 
-  /** An operation was answered; `failure` is null when it succeeded. `found` counts for reads only. */
+  /** Counts a completed operation. `failure` is null if it succeeded. `found` applies only to reads. */
   answered(kind: OperationKind, failure: ErrorReason | null, found: boolean, durationMs: number): void {
     const hits = found ? 1 : 0;
     this.count(kind, outcomeFor(failure), CACHE_USES[kind] ?? 'none', 1, hits, 1 - hits, failure, durationMs);
   }
 
-  /** A generic call was answered. `failure` is also set for an error reply. */
+  /** Counts a completed generic call. `failure` is also set for an error reply. */
   answeredCall(
     { use, keyCount, hits, misses }: CallCounts,
     failure: ErrorReason | null,

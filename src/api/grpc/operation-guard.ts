@@ -1,4 +1,7 @@
-/** Checks the operations of one login of a gRPC client: rights, then quotas. It also records them in the audit trail. */
+/**
+ * Checks the operations of one authenticated gRPC client, first against its permissions and then against its quotas.
+ * Also records them in the audit trail.
+ */
 import type { AccessControl, Act, AuditEvent, Login } from '../../access/index.js';
 import {
   decodeUtf8,
@@ -23,37 +26,37 @@ import { invalid, type KeyOperation, type Refusal } from './operation.js';
 
 const KEY_BYTES_SHOWN_MAX = 256;
 const KEY_BYTES_LOGGED_MAX = 128;
-const NO_SUCH_DATABASE = invalid(`databases have the numbers 0 to ${DATABASE_COUNT - 1}`);
+const NO_SUCH_DATABASE = invalid(`the database must be a number from 0 to ${DATABASE_COUNT - 1}`);
 const TOO_MUCH_WORK: Refusal = {
   reason: 'TOO_LARGE',
   message:
     "checking the request against the user's key patterns takes too much work: send fewer or shorter keys",
 };
 
-/** The rights of the command with one key and no options. */
-function rightsOf(name: string): { readonly command: Command; readonly uses: number } {
+/** Returns the permissions that the command needs when it has one key and no options. */
+function permissionsOf(name: string): { readonly command: Command; readonly uses: number } {
   const command = commandNamed(name);
   return { command, uses: command.usesOf(command.keys[0] as KeySpec, new EncodedArguments()) };
 }
 
-/** Each operation on one key counts as the Redis command that does the same. */
-const RIGHTS = {
-  [OperationKind.get]: rightsOf('get'),
-  [OperationKind.set]: rightsOf('set'),
-  [OperationKind.compareAndSet]: rightsOf('set'),
-  [OperationKind.delete]: rightsOf('del'),
-  [OperationKind.compareAndDelete]: rightsOf('del'),
-  [OperationKind.increment]: rightsOf('incrby'),
-  [OperationKind.touch]: rightsOf('pexpire'),
-  [OperationKind.persist]: rightsOf('persist'),
+/** Each single-key operation needs the same permissions as the equivalent Redis command. */
+const PERMISSIONS = {
+  [OperationKind.get]: permissionsOf('get'),
+  [OperationKind.set]: permissionsOf('set'),
+  [OperationKind.compareAndSet]: permissionsOf('set'),
+  [OperationKind.delete]: permissionsOf('del'),
+  [OperationKind.compareAndDelete]: permissionsOf('del'),
+  [OperationKind.increment]: permissionsOf('incrby'),
+  [OperationKind.touch]: permissionsOf('pexpire'),
+  [OperationKind.persist]: permissionsOf('persist'),
 };
-/** Other kinds never get here: they are invalid, or have checks of their own. */
-type KeyKind = keyof typeof RIGHTS;
+/** Other kinds never get here, because they are either invalid or checked separately. */
+type KeyKind = keyof typeof PERMISSIONS;
 
 export class OperationGuard {
-  /** Why nothing is served any more; null while the login lasts. */
+  /** Why the login is no longer valid, or null while it is. */
   ended: Refusal | null = null;
-  /** Each open stream has a function here that ends it. */
+  /** One callback per open stream, which closes that stream. */
   readonly streams = new Set<(refusal: Refusal) => void>();
   private readonly budget = new MatchBudget();
 
@@ -62,23 +65,26 @@ export class OperationGuard {
     readonly login: Login,
   ) {}
 
-  /** The trace id of a valid `traceparent`, and else a new id. */
+  /** Returns the trace ID of `traceParent` if it is valid, and otherwise a new ID. */
   correlationIdOf(traceParent: string): string {
     return this.access.correlationIds.of(traceParent);
   }
 
-  /** Call this before the checks of a unary call, a watch or an operation of a stream. They share one work budget. */
+  /** Call this before checking a unary call, a watch or a pipelined operation. Its checks share one work budget. */
   beginChecks(): void {
     this.budget.reset();
   }
 
-  /** The login is over. */
+  /** Invalidates the login, and closes its streams. */
   end(why: string, reason: ErrorReason = 'UNAUTHENTICATED'): void {
     this.ended = { reason, message: why };
     for (const endStream of [...this.streams]) endStream(this.ended);
   }
 
-  /** Null: the operation may run, and was counted. Its key is in `bytes`. */
+  /**
+   * Checks an operation whose key is in `bytes`. Returns null if it may run, in which case it has been charged to the
+   * quota.
+   */
   admit(request: Correlated, op: KeyOperation, bytes: Uint8Array, nowMs: MonoMs): Refusal | null {
     const { kind, keyStart, keyEnd } = op;
     const refusal =
@@ -86,13 +92,13 @@ export class OperationGuard {
         ? this.ended
         : (this.check(request, op, bytes) ??
           this.charge(keyEnd - keyStart + op.valueEnd - op.valueStart, nowMs));
-    const { command } = RIGHTS[kind as KeyKind];
+    const { command } = PERMISSIONS[kind as KeyKind];
     if (refusal === null && command.isDeleting)
       this.access.deletions.addKey(this.login, command.name, bytes, keyStart, keyEnd, nowMs);
     return refusal;
   }
 
-  /** Checks the rights for a generic call, as the Redis front end does. */
+  /** Checks the permissions for a generic call, as the Redis front end does. */
   checkCommand(request: Correlated, command: Command, args: Arguments): Refusal | null {
     const { isChecked, permissions } = this.login.principal;
     if (this.ended !== null || !isChecked) return this.ended;
@@ -104,7 +110,9 @@ export class OperationGuard {
     return { reason: 'PERMISSION_DENIED', message: noPermissionText(command, verdict) };
   }
 
-  /** Notes a generic call that is about to be submitted. Returns the event to `record`, if the audit trail wants one. */
+  /**
+   * Call this just before submitting a generic call. Returns the event to `record`, or null if the call isn't audited.
+   */
   onCommand(
     request: Correlated,
     command: Command,
@@ -135,17 +143,17 @@ export class OperationGuard {
     return refusal;
   }
 
-  /** Null: the user has the right. */
+  /** Returns null if the user has permission. */
   check(request: Correlated, { kind, keyStart, keyEnd }: KeyOperation, bytes: Uint8Array): Refusal | null {
     const { isChecked, permissions } = this.login.principal;
-    const { command, uses } = RIGHTS[kind as KeyKind];
+    const { command, uses } = PERMISSIONS[kind as KeyKind];
     if (!isChecked || permissions.allowsOnKey(command, uses, bytes, keyStart, keyEnd, this.budget))
       return null;
     if (this.budget.isSpent) return TOO_MUCH_WORK;
     return this.deny(request, command, bytes.subarray(keyStart, keyEnd), 'this key');
   }
 
-  /** For an act without keys. */
+  /** Checks an action that has no keys. */
   checkAct(request: Correlated, act: Act): Refusal | null {
     const { isChecked, permissions } = this.login.principal;
     if (!isChecked || permissions.grantsFor(act).length > 0) return null;
@@ -170,7 +178,7 @@ export class OperationGuard {
     );
   }
 
-  /** Counts a request of so many bytes. Null: the user's quota allows it. */
+  /** Charges a request of this size to the user's quota. Returns null if the quota allows it. */
   charge(bytes: number, nowMs: MonoMs): Refusal | null {
     const { principal } = this.login;
     const message = principal.isChecked ? principal.chargeRequest(bytes, nowMs) : '';
@@ -183,14 +191,14 @@ export class OperationGuard {
     this.login.principal.chargeReply(bytes);
   }
 
-  /** The event to `record` once the operation has its result; null if the audit trail doesn't want it. */
+  /** Returns the event to `record` once the operation has its result, or null if the operation isn't audited. */
   sample(
     request: Correlated,
     { kind, keyStart, keyEnd }: KeyOperation,
     bytes: Uint8Array,
   ): AuditEvent | null {
     if (!this.isSampled(bytes, keyStart, keyEnd)) return null;
-    return this.eventOf(request, RIGHTS[kind as KeyKind].command, bytes.subarray(keyStart, keyEnd));
+    return this.eventOf(request, PERMISSIONS[kind as KeyKind].command, bytes.subarray(keyStart, keyEnd));
   }
 
   samplePrefix(request: Correlated, act: Act, prefix: Uint8Array): AuditEvent | null {
@@ -223,7 +231,7 @@ export class OperationGuard {
 
   private deny(request: Correlated, act: Act, key: Uint8Array, what: string): Refusal {
     this.recordDenial(request, act, key);
-    const message = `user ${this.login.principal.name} may not run '${act.name}' on ${what}`;
+    const message = `user ${this.login.principal.name} has no permission to run '${act.name}' on ${what}`;
     return { reason: 'PERMISSION_DENIED', message };
   }
 
@@ -232,12 +240,14 @@ export class OperationGuard {
     const { name: user, permissions } = login.principal;
     access.refusals.permission.inc();
     access.audit.record('access', this.eventOf(request, act, key), 'PERMISSION_DENIED');
-    const isOfKey = permissions.allows(act);
+    const isKeyDenial = permissions.allows(act);
     access.aclLog.add({
-      reason: isOfKey ? 'key' : 'command',
+      reason: isKeyDenial ? 'key' : 'command',
       context: 'toplevel',
       object:
-        isOfKey && key.length > 0 ? String.fromCharCode(...key.subarray(0, KEY_BYTES_LOGGED_MAX)) : act.name,
+        isKeyDenial && key.length > 0
+          ? String.fromCharCode(...key.subarray(0, KEY_BYTES_LOGGED_MAX))
+          : act.name,
       user,
       clientInfo: `addr=${login.client.address} name=(${login.client.protocol}) user=${user}`,
     });

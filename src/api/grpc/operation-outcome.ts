@@ -1,4 +1,4 @@
-/** The outcome of an operation: how it is read from the state machine's result, and how clients get it. */
+/** Decodes an operation's outcome from the state machine's result, and encodes it for the client. */
 import {
   assert,
   ByteReader,
@@ -19,13 +19,13 @@ import { KvError, readErrorText, Tag } from '../../kv/index.js';
 import type { CacheFailure } from '../../ports/index.js';
 import { invalid, ResultFlag, type Refusal } from './operation.js';
 
-/** Errors of the state machine as clients get them. */
+/** Maps the state machine's errors to the errors that clients receive. */
 export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
   [KvError.notInteger]: { reason: 'NOT_A_NUMBER', message: 'the value is not a 64-bit integer' },
-  [KvError.overflow]: { reason: 'OVERFLOW', message: 'the number would not fit into 64 bits' },
+  [KvError.overflow]: { reason: 'OVERFLOW', message: 'the result would overflow a 64-bit integer' },
   [KvError.wrongType]: {
     reason: 'WRONG_TYPE',
-    message: 'the key holds another type of value, such as a list or a hash',
+    message: 'the key holds a different type of value, such as a list or a hash',
   },
   [KvError.malformed]: { reason: 'INVALID_ARGUMENT', message: 'the command is malformed' },
   [KvError.tooLarge]: {
@@ -37,20 +37,23 @@ export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
     reason: 'TOO_LARGE',
     message: 'the value would be larger than this server allows',
   },
-  [KvError.keyExists]: { reason: 'INVALID_ARGUMENT', message: 'the key exists' },
+  [KvError.keyExists]: { reason: 'INVALID_ARGUMENT', message: 'the key already exists' },
   [KvError.notFloat]: { reason: 'NOT_A_NUMBER', message: 'the value is not a decimal number' },
-  [KvError.infinite]: { reason: 'OVERFLOW', message: 'the sum would not be finite' },
+  [KvError.infinite]: { reason: 'OVERFLOW', message: 'the result would be NaN or infinite' },
   [KvError.notServedYet]: {
     reason: 'UNSUPPORTED_VERSION',
-    message: 'the cluster is being upgraded, and does not serve this command yet',
+    message: 'this command is not available until the cluster upgrade is finished (quorate upgrade finish)',
   },
   [KvError.noSuchKey]: { reason: 'INVALID_ARGUMENT', message: 'the key does not exist' },
-  [KvError.outOfMemory]: { reason: 'OUT_OF_MEMORY', message: 'the memory of the shard is full' },
+  [KvError.outOfMemory]: { reason: 'OUT_OF_MEMORY', message: 'the shard is out of memory' },
   [KvError.prefixFull]: {
     reason: 'PREFIX_FULL',
-    message: 'the prefix of the key has reached its memory limit (see quorate rules list)',
+    message: "the key's prefix has reached its memory limit (see quorate rules list)",
   },
-  [KvError.readOnly]: { reason: 'READ_ONLY', message: 'the cluster is read-only; quorate status says why' },
+  [KvError.readOnly]: {
+    reason: 'READ_ONLY',
+    message: 'the cluster is read-only; run quorate status to see why',
+  },
   [KvError.tooMuchWork]: { reason: 'TOO_LARGE', message: 'the request exceeded its work budget' },
   [KvError.tooMuchMemory]: { reason: 'TOO_LARGE', message: 'the request exceeded its memory budget' },
   [KvError.shardBusy]: {
@@ -65,28 +68,28 @@ export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
   },
   [KvError.transactionTooLarge]: {
     reason: 'TOO_LARGE',
-    message: 'the results of the transaction are longer than this server allows; its writes were applied',
+    message: "the transaction's writes were applied, but its results are larger than this server allows",
   },
   [KvError.idleTimeNotMeasured]: {
     reason: 'INVALID_ARGUMENT',
-    message: 'nobody measures when a key was used last',
+    message: 'the idle time of keys is not tracked',
   },
   [KvError.frequencyNotCounted]: {
     reason: 'INVALID_ARGUMENT',
-    message: 'the eviction policy does not count how often keys are used',
+    message: 'the eviction policy does not track how often keys are used',
   },
   [KvError.sessionExpired]: {
     reason: 'SESSION_EXPIRED',
-    message: 'the session has ended: ask for another one',
+    message: 'the session has expired: open a new session',
   },
   [KvError.sessionsFull]: {
     reason: 'SESSIONS_FULL',
-    message: 'the shard has no room for more writes in sessions now: send the write without one, or later',
+    message: "the shard's session table is full: retry later, or send the write without a session",
   },
-  // Not SESSIONS_FULL, after which the SDK would send the write without a session.
+  // This isn't SESSIONS_FULL, because the SDK would then resend the write without a session.
   [KvError.repliesFull]: {
     reason: 'OVERLOADED',
-    message: 'the shard has no room to keep the reply; try again',
+    message: 'the shard cannot store any more replies; try again',
   },
   [KvError.notApplied]: { reason: 'NOT_APPLIED', message: 'the write was not applied' },
   [KvError.severalShards]: {
@@ -95,24 +98,25 @@ export const KV_REFUSALS: Readonly<Record<KvError, Refusal>> = {
   },
   [KvError.locked]: {
     reason: 'OVERLOADED',
-    message: 'a key is locked by a transaction across shards; nothing was applied',
+    message: 'a key is locked by a cross-shard transaction; nothing was applied',
   },
   [KvError.tooLargeAcrossShards]: {
     reason: 'TOO_LARGE',
     message:
-      'CROSSSLOT the keys are in several shards, and are too many or too large for that; nothing was applied',
+      'CROSSSLOT the keys are too many or too large for a cross-shard transaction; nothing was applied',
   },
   [KvError.sequenceAnswered]: {
     reason: 'OUTCOME_UNKNOWN',
-    message: 'the session has said that it needs no answer to this write',
+    message:
+      "the write's sequence is below the session's lowest_unanswered, so its result is no longer stored",
   },
   [KvError.replyNotKept]: {
     reason: 'OUTCOME_UNKNOWN',
-    message: 'the write was applied before, and there was no room to keep its result',
+    message: 'the write was already applied, but the shard could not store its result',
   },
 };
 
-/** The reasons for which the state machine rejects a command itself. Retrying doesn't help, and the cluster is healthy. */
+/** The reasons that indicate a problem with the command itself. The cluster is healthy, and retrying doesn't help. */
 export const COMMAND_ERRORS: ReadonlySet<ErrorReason> = new Set<ErrorReason>([
   'NOT_A_NUMBER',
   'OVERFLOW',
@@ -123,39 +127,43 @@ export const COMMAND_ERRORS: ReadonlySet<ErrorReason> = new Set<ErrorReason>([
 
 export const SEQUENCE_REUSED: Refusal = {
   reason: 'INVALID_ARGUMENT',
-  message: 'the sequence was used for another kind of write in this session: give each write its own',
+  message:
+    'this sequence was already used for a different kind of write in this session: use a new sequence for each write',
 };
 
-/** The time to live that the state machine gives for an absent key. For a key without an expiry it gives -1. */
+/** The TTL that the state machine returns for a missing key. For a key that never expires, it returns -1. */
 const TTL_OF_ABSENT = -2;
 
-/** The result is not that of this kind of operation. */
+/** Thrown if a result doesn't match the kind of operation. */
 export class UnexpectedResult extends Error {}
 
 /**
- * Reads the result of an operation from the bytes that the state machine made (kv/encoding/result.ts). One object serves all
- * calls of a server: it holds the outcome that was read last, and the value as a position in the result's bytes.
+ * Decodes an operation's outcome from the state machine's result (kv/encoding/result.ts). All of a server's calls share
+ * one instance, which holds the most recently decoded outcome. The value is stored as a position in the result's bytes.
  */
 export class OperationOutcome {
-  /** Null when the operation succeeded. Then the fields below are valid, except `message` and `suggestedLeader`. */
+  /** Null if the operation succeeded. The fields below are then valid, except for `message` and `suggestedLeader`. */
   failure: ErrorReason | null = null;
   message = '';
-  /** After a failure the node to try instead; 0 when it is not known. */
+  /** After a failure, the node to try instead, or 0 if unknown. */
   suggestedLeader: NodeId = 0;
   found = false;
   applied = false;
-  /** The value is `bytes[valueStart, valueEnd)`, valid as long as the result's bytes; null without a value. */
+  /**
+   * The value is `bytes[valueStart, valueEnd)`, and is valid as long as the result's bytes are. Null if there is no
+   * value.
+   */
   bytes: Uint8Array | null = null;
   valueStart = 0;
   valueEnd = 0;
   version = 0;
-  /** The number after an increment: a bigint where a number would not be exact. */
+  /** The result of an increment. It is a bigint if it isn't a safe integer. */
   number: number | bigint = 0;
   ttlMs = 0;
 
   private readonly reader = new ByteReader(EMPTY_BYTES);
 
-  /** Reads the result `bytes[start, end)` of an operation of this kind. `flags`: `resultFlags` of the operation. */
+  /** Decodes the result `bytes[start, end)` of an operation of this kind. `flags` come from `resultFlags`. */
   read(kind: OperationKind, flags: number, bytes: Uint8Array, start: number, end: number): void {
     this.clear();
     const reader = this.reader.reset(bytes, start, end);
@@ -167,12 +175,12 @@ export class OperationOutcome {
     } else if (tag === Tag.error) {
       const error = reader.u8() as KvError;
       const refusal = error === KvError.other ? invalid(readErrorText(reader)) : KV_REFUSALS[error];
-      this.refuse(refusal ?? { reason: 'INTERNAL', message: 'refused for an unknown reason' });
+      this.refuse(refusal ?? { reason: 'INTERNAL', message: 'the shard returned an unknown error' });
     } else {
       try {
         this.readAnswer(kind, flags, tag, reader);
       } catch (error) {
-        // A session answers a write with the first result under its sequence, and the client chooses the sequence.
+        // The client chooses sequences, and if it reuses one, the session returns the first result stored for it.
         if (!(error instanceof UnexpectedResult) || kind === OperationKind.get) throw error;
         this.refuse(SEQUENCE_REUSED);
         return;
@@ -189,7 +197,7 @@ export class OperationOutcome {
     this.message = message;
   }
 
-  /** Sets the outcome of an operation on a whole shard. `body` is the message that is its result. */
+  /** Sets the outcome of a transaction, scan, clear or generic call. `body` is its encoded result message. */
   succeed(applied: boolean, body: Uint8Array | null): void {
     this.clear();
     this.applied = applied;
@@ -236,7 +244,7 @@ export class OperationOutcome {
         expectPair(tag, reader, 2);
         this.applied = this.readNumber(reader) === 1;
         this.version = this.readNumber(reader);
-        // Whether the key was there when the versions were compared.
+        // Whether the key existed when the versions were compared.
         this.found = this.applied ? (flags & ResultFlag.expectsAbsent) === 0 : this.version !== 0;
         return;
       case OperationKind.delete:
@@ -273,7 +281,7 @@ export class OperationOutcome {
     this.readTtl(expectSafeInt(reader.u8(), reader, TTL_OF_ABSENT));
   }
 
-  /** Clients get 0 for an absent key, and for one without an expiry. */
+  /** Clients get 0 both for a missing key and for a key that never expires. */
   private readTtl(ttlMs: number): void {
     this.found = ttlMs !== TTL_OF_ABSENT;
     this.ttlMs = ttlMs < 0 ? 0 : Math.max(1, ttlMs);
@@ -300,7 +308,7 @@ function expectPair(tag: number, reader: ByteReader, count: number): void {
     throw new UnexpectedResult(`tag ${tag} with ${found} parts where ${count} were expected`);
 }
 
-/** Begins a result with its version. Returns the tag of the result. */
+/** Reads the header of a (result, version) pair, and returns the result's tag. */
 function enterPair(tag: number, reader: ByteReader): number {
   expectPair(tag, reader, 2);
   return reader.u8();
@@ -312,20 +320,20 @@ function expectOkOrNil(tag: number): number {
   return tag;
 }
 
-/** Reads the integer behind its tag. */
+/** Reads the integer that follows the tag. */
 function expectInt(tag: number, reader: ByteReader): number | bigint {
   if (tag !== Tag.int) throw new UnexpectedResult(`tag ${tag} where an int was expected`);
   return reader.safeI64();
 }
 
-/** With a sequence that is used again, any number that the client has counted to can stand in this place. */
+/** If a sequence is reused, this can be any number that the client's earlier increment returned. */
 function expectSafeInt(tag: number, reader: ByteReader, min: number): number {
   const value = Number(expectInt(tag, reader));
   if (!Number.isSafeInteger(value) || value < min) throw new UnexpectedResult(`${value} is out of range`);
   return value;
 }
 
-/** Where waiting helps, but the usual time would be too short. */
+/** The retry delays for errors where the default would be too short. */
 const RETRY_AFTER: Readonly<Partial<Record<ErrorReason, number>>> = {
   OUT_OF_MEMORY: 200,
   PREFIX_FULL: 200,
@@ -336,18 +344,18 @@ const RETRY_AFTER: Readonly<Partial<Record<ErrorReason, number>>> = {
 };
 const RETRY_AFTER_MS = 50;
 
-/** How long a client should wait before it tries again; 0 when waiting does not help. */
+/** How long a client should wait before retrying, or 0 if waiting doesn't help. */
 function retryAfterMs(reason: ErrorReason): number {
   if (ERROR_REASONS[reason].retry !== 'backoff') return 0;
   return RETRY_AFTER[reason] ?? RETRY_AFTER_MS;
 }
 
-/** Stands for the shard of an operation that was not submitted, or for which the shard map was not known. */
+/** The shard of an operation that wasn't submitted, or that arrived before the shard map was known. */
 export const NO_SHARD = -1;
 
 /**
- * Encodes outcomes and failures for clients. A failure says why, which node leads the shard, and how
- * long to wait before the next attempt; it is the same in the result of an operation and in the status of a call.
+ * Encodes outcomes and failures for clients. A failure includes the reason, the shard's leader and how long to wait
+ * before retrying. It has the same form in an operation's result and in a call's status.
  */
 export class OutcomeEncoder {
   /** `directory` is null while the node is not a member of a cluster. */

@@ -1,6 +1,6 @@
 /**
- * Encodes operations of the public protocol as commands of the state machine, and refuses those that are not valid. What
- * depends on the key's value is decided by the state machine.
+ * Validates the public API's operations, and encodes them as state machine commands. Anything that depends on a key's
+ * value is left to the state machine.
  */
 import type { ByteWriter, ErrorReason } from '../../base/index.js';
 import {
@@ -29,7 +29,7 @@ import {
 } from '../../kv/index.js';
 import { SESSION_LIFETIME_MS, type ClusterDirectory } from '../../gateway/index.js';
 
-/** One operation. Its key and value are positions in bytes that the caller has; `PipelineRequestReader` has this form. */
+/** One operation. Its key and value are positions in the caller's bytes. `PipelineRequestReader` implements this. */
 export interface OperationFields {
   readonly kind: OperationKind;
   readonly keyStart: number;
@@ -46,7 +46,7 @@ export interface OperationFields {
   readonly delta: number | bigint;
 }
 
-/** An operation as far as rights and quotas look at it. */
+/** The part of an operation that permission and quota checks need. */
 export type KeyOperation = Pick<OperationFields, 'kind' | 'keyStart' | 'keyEnd' | 'valueStart' | 'valueEnd'>;
 
 /** A `get` of the key. */
@@ -54,7 +54,7 @@ export function readOf(key: Uint8Array): KeyOperation {
   return { kind: OperationKind.get, keyStart: 0, keyEnd: key.length, valueStart: 0, valueEnd: 0 };
 }
 
-/** Why an operation is not submitted. */
+/** Why an operation is rejected. */
 export interface Refusal {
   readonly reason: ErrorReason;
   readonly message: string;
@@ -64,7 +64,7 @@ export function invalid(message: string): Refusal {
   return { reason: 'INVALID_ARGUMENT', message };
 }
 
-/** The age of a read with `stale` consistency that gives no bound. */
+/** The default staleness bound of a `stale` read. */
 const STALENESS_MS_DEFAULT = 10_000;
 
 const GET = commandNamed('get');
@@ -86,39 +86,46 @@ const CONDITIONS: Readonly<Record<number, string>> = {
   [CacheSetCondition.ifPresent]: 'xx',
 };
 
-const NO_KIND = invalid('the operation has no kind, or this server does not know it');
+const NO_KIND = invalid("the operation's kind is missing or not supported by this server");
 const ONLY_ON_STREAM = invalid(
-  'transaction, scan, clear and call are served by Pipeline, and not inside a transaction',
+  'transaction, scan, clear and call are supported only in Pipeline, and cannot be nested in a transaction',
 );
 export const KEY_TOO_LARGE: Refusal = {
   reason: 'TOO_LARGE',
-  message: `a key has at most ${KEY_BYTES_MAX} bytes`,
+  message: `a key can be at most ${KEY_BYTES_MAX} bytes long`,
 };
 export const RESULT_TOO_LARGE: Refusal = {
   reason: 'TOO_LARGE',
-  message: 'the value does not fit into a message of limits.grpcMessageBytesMax',
+  message: 'the value does not fit in a message (limits.grpcMessageBytesMax)',
 };
 const VALUE_TOO_LARGE: Refusal = {
   reason: 'TOO_LARGE',
   message: 'the value is larger than limits.valueBytesMax allows',
 };
-const BAD_EXPIRY = invalid(`an expiry is from 1 to ${EXPIRY_MS_MAX} ms`);
-const TWO_EXPIRIES = invalid('keep_ttl and an expiry exclude each other');
-const NO_EXPIRY = invalid('touch needs an expiry; use persist to remove the time to live');
-const BAD_CONDITION = invalid('this server does not know the condition');
+const BAD_EXPIRY = invalid(`the expiry must be from 1 to ${EXPIRY_MS_MAX} ms`);
+const TWO_EXPIRIES = invalid('keep_ttl cannot be combined with an expiry');
+const NO_EXPIRY = invalid('touch needs an expiry; use persist to remove the TTL');
+const BAD_CONDITION = invalid('unknown set condition');
 const NO_GRANT = invalid('session, session_granted_ms and session_lifetime_ms must be given together');
-const NOT_GRANTED = invalid('no session is granted for so long: copy session_lifetime_ms from OpenSession');
-const NO_SEQUENCE = invalid('a session needs a sequence, and a lowest_unanswered that is not above it');
-const NO_SESSION = invalid('the operation has a sequence, and the header has no session');
-const BAD_SEQUENCE = invalid('lowest_unanswered is above the sequence');
-const SEQUENCE_IN_HEADER = invalid('the sequence belongs to each operation here, not to the header');
-const BAD_CONSISTENCY = invalid('this server does not know the consistency');
+const NOT_GRANTED = invalid('session_lifetime_ms is too long: copy it from the OpenSession response');
+const NO_SEQUENCE = invalid(
+  'a write in a session needs a sequence, and lowest_unanswered must not exceed it',
+);
+const NO_SESSION = invalid('the operation has a sequence, but the header has no session');
+const BAD_SEQUENCE = invalid('lowest_unanswered must not exceed the sequence');
+const SEQUENCE_IN_HEADER = invalid(
+  'in a batch or a Pipeline, set the sequence in each operation instead of the header',
+);
+const BAD_CONSISTENCY = invalid('unknown consistency level');
 
 /**
- * Why no operation under this header may run; null when they may. A client that sends only some fields of a session
- * wants its writes applied at most once, which needs all of them; and a consistency that this version does not know may
- * be stricter than those that it knows. To ignore either would break a promise. `hasSequences`: each operation has a
- * sequence of its own.
+ * Validates a request header. Returns why its operations are rejected, or null if they may run.
+ *
+ * Ignoring an invalid header would break a guarantee. A client that sends only some session fields expects its writes
+ * to be applied at most once, which requires all of them. An unknown consistency level may be stricter than the known
+ * ones.
+ *
+ * @param hasSequences True if each operation has its own sequence.
  */
 export function refusalOfHeader(header: RequestHeader, hasSequences: boolean): Refusal | null {
   const { session, sequence, lowestUnanswered, sessionGrantedMs, sessionLifetimeMs } = header;
@@ -140,7 +147,9 @@ export function refusalOfHeader(header: RequestHeader, hasSequences: boolean): R
   }
 }
 
-/** Only the shard that applied a write recognizes its repetition, and a transaction across shards has no such shard. */
+/**
+ * Only the shard that applied a write can recognize a retry, and a cross-shard transaction has no single such shard.
+ */
 export const SESSION_ACROSS_SHARDS: Refusal = {
   reason: 'SEVERAL_SHARDS',
   message: 'the keys are in several shards: send this write without a session',
@@ -149,36 +158,36 @@ export const SESSION_ACROSS_SHARDS: Refusal = {
 const SESSION_OF_OTHER_ROUTING: Refusal = {
   reason: 'SESSION_EXPIRED',
   message:
-    'keys have moved to another shard since the session was granted, or the header lacks its session_routing_version: ask for another session',
+    'keys have moved to another shard since the session was opened, or session_routing_version is missing from the header: open a new session',
 };
 
 /**
- * For writes in a session that don't name their shard. Only the shard that applied a write recognizes its repetition, so all
- * attempts must be routed alike.
+ * Checks a session write that doesn't specify its shard. Only the shard that applied a write can recognize a retry, so
+ * all attempts must be routed the same way.
  */
 export function refusalOfRouting(header: RequestHeader, directory: ClusterDirectory): Refusal | null {
   return header.sessionRoutingVersion === directory.map().routingVersion ? null : SESSION_OF_OTHER_ROUTING;
 }
 
-/** Refuses a request that names another cluster than this node's. */
+/** Rejects a request that is meant for a different cluster. */
 export function refusalOfCluster(wanted: string, directory: ClusterDirectory): Refusal | null {
   if (wanted === '') return null;
   const own = directory.clusterId();
   if (own === wanted) return null;
-  if (own === '') return { reason: 'NOT_INITIALISED', message: 'the node is in no cluster yet' };
+  if (own === '') return { reason: 'NOT_INITIALISED', message: 'the node has not joined a cluster yet' };
   return {
     reason: 'WRONG_CLUSTER',
-    message: `the node belongs to cluster ${own} now, and the request was for another one`,
+    message: `the node now belongs to cluster ${own}, but the request was for a different cluster`,
   };
 }
 
-/** The flags of the request's reads, for the gateway. The header was accepted by `refusalOfHeader`. */
+/** Returns the gateway flags for the request's reads. The header must have passed `refusalOfHeader`. */
 export function readFlagsOf({ consistency, maxStalenessMs }: RequestHeader): number {
   const isStale = consistency === Consistency.stale;
   return readFlags(consistency as Consistency, isStale ? maxStalenessMs || STALENESS_MS_DEFAULT : 0);
 }
 
-/** What `OperationOutcome.read` needs to know of the operation. */
+/** The properties of an operation that `OperationOutcome.read` needs. */
 export const ResultFlag = { withMeta: 1, expectsAbsent: 2, ttlOnly: 4, nested: 8 } as const;
 
 export function resultFlags(op: OperationFields): number {
@@ -186,7 +195,7 @@ export function resultFlags(op: OperationFields): number {
   return (op.withMeta ? ResultFlag.withMeta : 0) | (op.expectedVersion === 0 ? ResultFlag.expectsAbsent : 0);
 }
 
-/** Appends the command of the operation. Returns a refusal, and writes nothing, when the operation is not valid. */
+/** Appends the operation's command. If the operation is invalid, writes nothing and returns the reason. */
 export function encodeOperation(
   w: ByteWriter,
   op: OperationFields,
@@ -194,8 +203,8 @@ export function encodeOperation(
   valueSource: Uint8Array,
   valueBytesMax: number,
   /**
-   * `inSession`, for writes, leaves room for the session's fields, which the caller puts in. A `nested` command is part of a
-   * transaction, and has no version in its result.
+   * For a write, `inSession` reserves space for the session fields, which the caller fills in. A `nested` command is
+   * part of a transaction, and its result has no version.
    */
   form: 'plain' | 'inSession' | 'nested',
 ): Refusal | null {
@@ -256,8 +265,8 @@ export function encodeOperation(
 }
 
 /**
- * Writes the command of the operation that the reader holds to the empty scratch buffer, with its place in the header's
- * session. `encodeOwn` encodes an operation that `encodeOperation` doesn't know.
+ * Encodes the reader's current operation and its session fields into `scratch`, which must be empty. `encodeOwn`
+ * encodes the operations that `encodeOperation` doesn't support.
  */
 export function encodeWithSession(
   scratch: ByteWriter,
@@ -274,7 +283,7 @@ export function encodeWithSession(
     encodeOwn === null
       ? encodeOperation(scratch, reader, bytes, bytes, valueBytesMax, inSession ? 'inSession' : 'plain')
       : encodeOwn(inSession ? HeaderFlag.session : 0);
-  // A generic call leaves no room for the session if its command is a read, and is empty if it won't be submitted.
+  // A generic call reserves no space for the session if its command is a read, and is empty if it won't be submitted.
   if (refusal !== null || !inSession || scratch.length === 0 || !hasSession(scratch.buffer, 0))
     return refusal;
   sessionFields.session = header.session;

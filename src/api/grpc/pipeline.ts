@@ -1,17 +1,19 @@
 /**
- * One stream of operations: messages with operations come in, commands go to the gateway, results leave when they are
+ * One Pipeline stream. It reads messages of operations, submits them to the gateway, and sends each result when it is
  * ready.
  *
- *   open --client sends no more--> open, reading nothing --all answered--> ended --> closed
- *     |\--node closes idle streams--> open ---a moment with none to answer--> ended
- *     |\--node stops---------------> stopping ----------------all answered--> ended
- *     |\--malformed message, too many results left unread-------------------> ended
- *      \--cancelled, expired, broken----------------------------------------> closed
+ *   open --client half-closes-------> open, not reading --all responded--> ended --> closed
+ *     |\--node closes idle streams--> open ------------nothing pending---> ended
+ *     |\--node shuts down-----------> stopping ----------all responded---> ended
+ *     |\--malformed message, or too many unread results------------------> ended
+ *      \--canceled, expired or broken------------------------------------> closed
  *
- * Invariants. Every operation that was read is answered once, unless the stream ends before. The stream sends one message per
- * turn of the event loop, and another one only when it has become large. It stops reading while too many of its operations have
- * no answer, too many results are unread, or the gateway has no space (stream-flow-control.ts), and resumes by itself. A closed
- * stream holds no memory.
+ * Invariants:
+ * - Every operation that was read gets exactly one result, unless the stream ends first.
+ * - The stream sends one message per event loop turn, and more only if a message gets large.
+ * - It stops reading while too many operations are pending, too many results are unread, or the gateway is full
+ *   (stream-flow-control.ts). It resumes automatically.
+ * - A closed stream holds no memory.
  */
 import type { AuditEvent } from '../../access/index.js';
 import { assert, copyBytes, type ErrorReason, type MonoMs } from '../../base/index.js';
@@ -53,70 +55,72 @@ import {
 import { ShardOperation } from './shard-operations.js';
 
 const CALL = 'Pipeline';
-const STOPPING: Refusal = { reason: 'UNAVAILABLE', message: 'the node is stopping' };
+const STOPPING: Refusal = { reason: 'UNAVAILABLE', message: 'the node is shutting down' };
 const OLD_MAP: Refusal = {
   reason: 'STALE_MAP',
-  message: 'keys have moved to another shard: get the new shard map',
+  message: 'keys have moved to another shard: fetch the new shard map',
 };
 const UNKNOWN_SHARD: Refusal = { reason: 'STALE_MAP', message: "the shard is not in this node's shard map" };
 const RETIRED_SHARD: Refusal = {
   reason: 'SESSION_EXPIRED',
-  message: 'the shard was merged into another one, and its sessions have ended',
+  message: 'the shard was merged into another shard, and its sessions no longer exist',
 };
-const NOTHING_TO_RESOLVE = invalid('resolve needs a shard, and a write with a sequence');
+const NOTHING_TO_RESOLVE = invalid('resolve requires a shard and a write with a sequence');
 const TOO_MUCH_UNREAD: Refusal = {
   reason: 'OVERLOADED',
-  message: 'the client has too many results to read first: ask again for this one',
+  message: 'the client has too many unread results: read them, then retry this operation',
 };
 
-/** What a stream needs of its server, besides what every call needs. */
+/** What a stream needs from its server in addition to `CallDeps`. */
 export interface PipelineDeps extends CallDeps {
   readonly turns: StreamTurns;
-  /** Null while the cluster is at a version without sessions. */
+  /** Returns null if the cluster version doesn't support sessions. */
   grantSession(): SessionMessage | null;
   onClosed(pipeline: Pipeline): void;
 }
 
-/** In the place of the token of an operation that was not submitted. */
+/** The token of an operation that wasn't submitted. */
 const NO_TOKEN = -1;
 
-/** Reading the clock costs a good part of a small operation, so such operations are timed together. */
+/** Reading the clock is expensive compared to a small operation, so small operations are timed in groups. */
 const QUICK_OPERATIONS_PER_TIMING = 32;
 const QUICK_BYTES_MAX = 4096;
 
 type Phase = 'open' | 'stopping' | 'ended' | 'closed';
 
 export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
-  /** Kept by the gateway: operations of this stream without a result. They decide what has to wait for what. */
+  /** This stream's pending operations, which determine the ordering of new ones. The gateway maintains the counts. */
   readonly unanswered = new PendingCounts();
   readonly divides = 'atomic';
   isTurnScheduled = false;
 
   private phase: Phase = 'open';
   private closesWhenIdle = false;
-  /** The client sends no more. */
+  /** True once the client has finished sending. */
   private isHalfClosed = false;
   private readonly flow: StreamFlowControl;
   private readonly reader = new PipelineRequestReader();
   private readonly responses = new PipelineResponseWriter();
   private operations = new PendingOperations();
-  /** Messages behind the one that is being read: one or two, since a paused stream brings no more. */
+  /**
+   * The messages queued after the current one. There are at most one or two, because a paused stream delivers no more.
+   */
   private inbox: Uint8Array[] = [];
-  /** Reading stopped only because the work of the turn was done. */
+  /** True if reading stopped only because the turn's work budget was used up. */
   private waitsForTurn = false;
   private isInMessage = false;
   private nowMs: MonoMs = 0;
   /** Operations that the audit trail records once they have their results, by token. */
   private readonly audited = new Map<number, readonly AuditEvent[]>();
-  /** Transactions, scans, clears and generic calls without a result, by token. */
+  /** The pending transactions, scans, clears and generic calls, by token. */
   private readonly shardOperations = new Map<number, ShardOperation | CommandCall>();
-  /** The sinks of the unanswered operations with keys in several shards. */
+  /** The sinks of the pending cross-shard operations. */
   private readonly atomicSinks = new Set<ResultSink>();
-  /** The keys of some unanswered operations, by token, while the slow log asks for them. */
+  /** The keys of pending operations, by token. They are kept only while the slow log needs them. */
   private readonly slowKeys = new Map<number, Uint8Array>();
   /** The spans of the operations that are traced, by token. */
   private readonly spans = new Map<number, Span>();
-  /** The same for operations without a span whose message has a `traceparent`. */
+  /** The `traceparent` of operations that have one but aren't traced, by token. */
   private readonly traceParents = new Map<number, string>();
   /** See `MessageStream.span`. */
   private readonly requestSpan: Span | null | undefined;
@@ -127,15 +131,15 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   private refusal: Refusal | null = null;
   private readFlags = 0;
 
-  // The span of the operation that the reader holds, and its correlation id once a line has needed that.
+  // The current operation's span, and its correlation ID once a log line has needed it.
   private span: Span | null = null;
   private knownId = '';
 
-  // For the next response.
+  // True if the next response should include a session.
   private wantsSession = false;
-  /** Shards that other nodes lead, and for which this stream had operations. The response names their leaders. */
+  /** The shards whose operations had to be forwarded to other nodes. The next response lists their leaders. */
   private readonly forwardedShards = new Set<number>();
-  /** The shard of the last operation since the last response. The SDK sends the operations of a shard together. */
+  /** The shard of the latest operation since the last response. The SDK sends each shard's operations together. */
   private lastShard = NO_SHARD;
 
   constructor(
@@ -153,12 +157,12 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     this.responses.begin();
   }
 
-  /** Operations without a result. */
+  /** The number of pending operations. */
   get pendingCount(): number {
     return this.operations.count;
   }
 
-  /** That of the operation that the reader holds. */
+  /** The current operation's correlation ID. */
   get correlationId(): string {
     return (this.knownId ||= this.idFor(this.span?.traceParent ?? this.reader.header.traceParent));
   }
@@ -173,7 +177,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     return this.audited.get(token)?.[0]?.correlationId ?? this.idFor(traceParent);
   }
 
-  // Events of the stream.
+  // Stream events.
 
   onMessage(bytes: Uint8Array): void {
     if (this.phase !== 'open') return;
@@ -199,9 +203,9 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     this.deps.onClosed(this);
   }
 
-  // Calls of the server.
+  // Called by the server.
 
-  /** Sends what is ready, reads on if that is possible again, and ends the stream if nothing is left to do. */
+  /** Sends the results that are ready, resumes reading if possible, and ends the stream if nothing is left to do. */
   turn(): void {
     this.flush();
     const mayRead = this.waitsForTurn || this.mayReadAgain();
@@ -218,13 +222,13 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     }
   }
 
-  /** Goes on serving, and ends the stream at the first moment at which no operation is unanswered. */
+  /** Keeps serving, but ends the stream as soon as no operations are pending. */
   closeWhenIdle(): void {
     this.closesWhenIdle = true;
     this.deps.turns.schedule(this);
   }
 
-  /** Reads no further operation, and ends the stream once all were answered. */
+  /** Stops reading operations, and ends the stream once the pending ones have finished. */
   quit(): void {
     if (this.phase !== 'open') return;
     this.phase = 'stopping';
@@ -263,7 +267,9 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     }
   }
 
-  /** Whether the reader holds an operation that takes next to no time: one on a single key, small, and without ACL checks. */
+  /**
+   * Whether the current operation is very cheap, meaning that it is small, has a single key and needs no ACL checks.
+   */
   private get isQuick(): boolean {
     const { kind, keyStart, keyEnd, valueStart, valueEnd } = this.reader;
     const isSmall = keyEnd - keyStart + valueEnd - valueStart <= QUICK_BYTES_MAX;
@@ -284,7 +290,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     this.deps.turns.schedule(this);
   }
 
-  /** Sends the operation that the reader holds to its shard, or refuses it. */
+  /** Submits the current operation to its shard, or rejects it. */
   private runOperation(): void {
     const { reader, deps } = this;
     const { scratch, gateway, outcome } = deps;
@@ -348,8 +354,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   }
 
   /**
-   * Gives the operation a sink of its own. The gateway would hold back all later operations of the stream until it is answered, and
-   * a stream serves all callers of an SDK client.
+   * Gives the operation its own sink. Otherwise the gateway would hold back the stream's later operations until it
+   * finishes, and one stream serves all callers of an SDK client.
    */
   private submitAtomic(token: number, span: Span | null | undefined): void {
     const { gateway, scratch } = this.deps;
@@ -364,7 +370,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     gateway.submitAtomic(scratch.view(), null, this.deadline, sink, token, this.readFlags, span);
   }
 
-  /** Whether this node's map can tell if the keys of the operation are in one shard. If not, the shard decides. */
+  /** Whether this node's map can determine if the operation's keys are in one shard. If not, the shard decides. */
   private get isRoutedAlike(): boolean {
     const { shard, isResolve, header } = this.reader;
     const { version, routingVersion } = this.deps.directory.map();
@@ -372,25 +378,25 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     return !isResolve && (shard === 0 || header.mapVersion === 0 || isSameRouting);
   }
 
-  /** Why the operation that was encoded can't go to a shard; null if it can. */
+  /** Returns why the encoded operation can't be sent to a shard, or null if it can. */
   private refusalOfShard(operation: ShardOperation | CommandCall | null): Refusal | null {
     const { shard, isResolve, sequence, header } = this.reader;
     const { directory, scratch } = this.deps;
     const isInSession = sequence !== 0 && scratch.length > 0 && hasSession(scratch.buffer, 0);
-    // A misrouted call is empty, and is answered as its first attempt was.
+    // A misrouted call is empty, and gets the same result as its first attempt.
     if (isResolve && scratch.length > 0 && (shard === 0 || !isInSession)) return NOTHING_TO_RESOLVE;
     if (shard === 0) return isInSession ? refusalOfRouting(header, directory) : null;
     const map = directory.map();
     if (map.shard(shard) === null)
       return isResolve && header.mapVersion <= map.version ? RETIRED_SHARD : UNKNOWN_SHARD;
-    // No key would show the shard that the client has missed a change.
+    // Without a key, the shard couldn't detect that the client's map is outdated.
     const isOnAllKeys = !isResolve && operation instanceof ShardOperation && operation.isOnAllKeys;
     return isOnAllKeys && header.mapVersion !== 0 && header.mapVersion < map.routingVersion ? OLD_MAP : null;
   }
 
   /**
-   * Replaces the encoded write by the question for its outcome. The write has passed all checks, so the client learns no more than
-   * by repeating it.
+   * Replaces the encoded write with a request for its outcome. The write has passed all checks, so this reveals no more
+   * to the client than a retry would.
    */
   private encodeResolve(): void {
     const { scratch, sessionFields } = this.deps;
@@ -471,7 +477,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     this.spans.delete(token);
   }
 
-  /** Adds the outcome at hand (`deps.outcome`) to the response. */
+  /** Adds the current outcome (`deps.outcome`) to the response. */
   private answer(
     id: number,
     token: number,
@@ -485,14 +491,14 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     const { outcome } = deps;
     const valueBytes = outcome.valueEnd - outcome.valueStart;
     const isTooLarge = valueBytes + MESSAGE_MARGIN_BYTES > deps.limits.grpcMessageBytesMax;
-    // A short reply takes no more room than the error that would replace it.
+    // A short reply takes no more space than the error that would replace it.
     const isShortReply = call !== null && valueBytes <= MESSAGE_MARGIN_BYTES;
     if (isTooLarge || (!isShortReply && this.hasNoRoomFor(valueBytes))) {
-      // A refusal would say that the write had no effect.
+      // Returning an error would imply that the write had no effect.
       if (call?.isWrite === true) call.dropReply();
       else if (outcome.applied) outcome.succeed(true, null);
       else outcome.refuse(isTooLarge ? RESULT_TOO_LARGE : TOO_MUCH_UNREAD);
-    } else if (valueBytes > RESPONSE_BYTES_FLUSH) this.flush(); // a large value goes alone: two may not fit one message
+    } else if (valueBytes > RESPONSE_BYTES_FLUSH) this.flush(); // send a large value by itself, because two may not fit in a message
     if (isShardKind(kind) && outcome.bytes !== null)
       responses.resultOfShard(id, kind, outcome.applied, outcome.bytes);
     else deps.encoder.writeOutcome(responses, id, outcome, shard);
@@ -514,8 +520,9 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
   }
 
   /**
-   * The size of values is known only after they were read. By then thousands of them may arrive in one turn, faster than any
-   * client reads them. Values beyond the limit are refused one by one, so that the stream and its other operations go on.
+   * A value's size is known only after it has been read. By then, thousands of values may arrive in one turn, faster
+   * than any client can read them. Values beyond the limit are rejected individually, so that the stream and its other
+   * operations continue.
    */
   private hasNoRoomFor(valueBytes: number): boolean {
     if (valueBytes === 0) return false;
@@ -523,7 +530,7 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     return unsentBytes > UNSENT_BYTES_PAUSE && unsentBytes + valueBytes > this.deps.limits.outputBytesMax / 2;
   }
 
-  // The stream.
+  // Output.
 
   private flush(): void {
     if (this.phase === 'closed' || this.phase === 'ended') return;
@@ -544,13 +551,13 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
     deps.metrics.bytesOut.inc(bytes.length);
     this.flow.write(bytes);
     if (this.flow.checkOutput(0, 0) === 'tooMuch') {
-      this.fail('OVERLOADED', 'the client leaves too many results unread');
+      this.fail('OVERLOADED', 'the client has left too many results unread');
     }
   }
 
-  /** Ends the stream. The outcome of operations without a result is unknown to the client. */
+  /** Ends the stream with an error. The client can't know the outcome of the pending operations. */
   private fail(reason: ErrorReason, message: string): void {
-    assert(this.phase === 'open' || this.phase === 'stopping', 'a stream ends once');
+    assert(this.phase === 'open' || this.phase === 'stopping', 'the stream has already ended');
     this.phase = 'ended';
     this.deps.logFailure(CALL, reason, message, this.idFor(this.stream.traceParent));
     this.stream.end(this.deps.encoder.callFailure(reason, message));
@@ -578,8 +585,8 @@ export class Pipeline implements MessageStreamHandler, ResultSink, TurnTaker {
 const CAPACITY_INITIAL = 16;
 
 /**
- * The operations of one stream that have no result yet, in parallel arrays, so that an operation costs no object. A
- * token is an index in them; it is used again after its operation was answered.
+ * One stream's pending operations, stored in parallel arrays so that an operation needs no object. A token is an index
+ * into the arrays, and is reused after its operation finishes.
  */
 class PendingOperations {
   private capacity = 0;
@@ -591,7 +598,7 @@ class PendingOperations {
   private startedMs = new Float64Array(0);
   private free = new Int32Array(0);
   private freeCount = 0;
-  /** Operations without a result, and the bytes of their commands. */
+  /** The number of pending operations, and the total size of their commands. */
   count = 0;
   bytes = 0;
 

@@ -1,4 +1,4 @@
-/** The gRPC front end of a node: creates a handler for each call and stream, and holds what they share. */
+/** A node's gRPC front end. It creates a handler for each call and stream, and holds their shared state. */
 import { assert, ByteWriter, copyBytes, type ErrorReason, type MetricsRegistry } from '../../base/index.js';
 import { MalformedMessage, type SessionMessage, UNARY_RESPONSES } from '../../codec/cache/index.js';
 import {
@@ -49,20 +49,20 @@ export interface CacheServerDeps {
 export interface CacheServer {
   /** Serves the calls of one login. */
   handlerFor(guard: OperationGuard): CacheHandler;
-  /** Accepts no new stream, and ends each one at the first moment at which no operation of it is unanswered. Calls go on. */
+  /** Stops accepting streams, and ends each open stream as soon as it is idle. Unary calls are still served. */
   closeWhenIdle(): void;
   /**
-   * Accepts no new call or operation, answers the others, and ends the streams. Calls `done` when all streams are
-   * closed.
+   * Stops accepting calls and operations, finishes the pending ones, and ends the streams. Calls `done` when all
+   * streams are closed.
    */
   close(done: () => void): void;
-  /** Open streams of operations. */
+  /** The number of open Pipeline streams. */
   readonly streamCount: number;
-  /** Operations without an answer. */
+  /** The number of pending operations. */
   readonly pendingCount: number;
 }
 
-/** `close` waits this long for clients that do not read their last results; then the adapter cuts their streams off. */
+/** How long `close` waits for clients to read their last results. After that, the adapter drops their streams. */
 const CLOSE_WAIT_MS = 5_000;
 
 export function createCacheServer(deps: CacheServerDeps): CacheServer {
@@ -161,7 +161,7 @@ class Server implements CacheServer, PipelineDeps {
   ): () => void {
     this.metrics.bytesIn.inc(request.length);
     if (this.onAllClosed !== null) {
-      answer(this.encoder.callFailure('UNAVAILABLE', 'the node is stopping'), null);
+      answer(this.encoder.callFailure('UNAVAILABLE', 'the node is shutting down'), null);
       return ignore;
     }
     if (method === 'GetShardMap') {
@@ -195,7 +195,7 @@ class Server implements CacheServer, PipelineDeps {
 
   private pipeline(guard: OperationGuard, stream: MessageStream): MessageStreamHandler {
     if (!this.acceptsStreams) {
-      stream.end(this.encoder.callFailure('UNAVAILABLE', 'the node is stopping'));
+      stream.end(this.encoder.callFailure('UNAVAILABLE', 'the node is shutting down'));
       return CLOSED_STREAM;
     }
     const pipeline = new Pipeline(stream, this, guard);
@@ -234,7 +234,7 @@ class Server implements CacheServer, PipelineDeps {
   }
 
   close(done: () => void): void {
-    assert(this.onAllClosed === null, 'the cache server is closed twice');
+    assert(this.onAllClosed === null, 'the cache server was closed twice');
     this.acceptsStreams = false;
     this.onAllClosed = done;
     this.maps.stop();
@@ -250,7 +250,7 @@ class Server implements CacheServer, PipelineDeps {
     done?.();
   }
 
-  // For calls and streams.
+  // Called by calls and streams.
 
   clusterVersion(): number {
     return this.deps.clusterVersion();
@@ -292,13 +292,13 @@ const CLOSED_STREAM: MessageStreamHandler = {
   onClose: ignore,
 };
 
-/** Serves clients of a node that is not a member of a cluster yet: every call fails. */
+/** Returns the handler for a node that hasn't joined a cluster yet. It fails every call. */
 export function refuseUninitialised(): CacheHandler {
   const message = 'this node is not a member of a cluster yet: run `quorate init`, or start it with --join';
   return refuseCalls(callFailure('NOT_INITIALISED', message));
 }
 
-/** The failure of a whole call. It says nothing of the cluster. */
+/** Builds the failure of a whole call, without any shard or leader information. */
 export function callFailure(reason: ErrorReason, message: string): CacheFailure {
   return new OutcomeEncoder(null).callFailure(reason, message);
 }
@@ -319,9 +319,9 @@ export function refuseCalls(failure: CacheFailure): CacheHandler {
   };
 }
 
-/** A request up to this size is cheap, and starts at once. */
+/** A request up to this size is cheap, and starts immediately. */
 const SMALL_CALL_BYTES_MAX = 1024;
-/** Memory for waiting requests. A single request may be larger. */
+/** The memory limit for queued requests. A single request may exceed it. */
 const WAITING_BYTES_MAX = 64 * 1024 * 1024;
 
 type Cancel = () => void;
@@ -334,8 +334,8 @@ interface WaitingCall {
 }
 
 /**
- * Starts large unary calls, such as batches, within the work allowance of a turn. Calls that exceed it wait for the next
- * turns, in order.
+ * Starts large unary calls, such as batches, within each turn's work budget. Calls that exceed it are queued for later
+ * turns.
  */
 class LargeCalls implements TurnTaker {
   isTurnScheduled = false;
@@ -347,7 +347,7 @@ class LargeCalls implements TurnTaker {
     private readonly clock: Clock,
   ) {}
 
-  /** Starts the call now or later. Returns null if there is no memory for it to wait. */
+  /** Starts or queues the call. Returns null if the queue is full. */
   add(request: Uint8Array, start: Start): Cancel | null {
     if (this.waiting.size === 0 && !this.turns.isWorkDone) return this.run(request, start, 0);
     if (this.waiting.size > 0 && this.waitingBytes + request.length > WAITING_BYTES_MAX) return null;

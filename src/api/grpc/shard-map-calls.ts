@@ -1,8 +1,8 @@
 /**
- * Gives the shard map to clients: once (GetShardMap), or now and after each change (WatchShardMap). Changes that come close
- * together are sent as one, unless keys have moved, and a watcher that reads slowly gets only the newest map.
+ * Sends the shard map to clients, either once (GetShardMap) or after every change (WatchShardMap). Changes in quick
+ * succession are combined, unless keys have moved. A slow watcher gets only the latest map.
  *
- * Invariants. At most one map waits in the stream of a watcher. The map is encoded once per change, for all watchers.
+ * Invariants: at most one map is buffered in a watcher's stream. The map is encoded once per change, for all watchers.
  */
 import { encodeMapMessage, MalformedMessage, UNARY_REQUESTS } from '../../codec/cache/index.js';
 import type { CacheFailure, MessageStream, MessageStreamHandler, Timers } from '../../ports/index.js';
@@ -10,7 +10,7 @@ import type { ClusterDirectory } from '../../gateway/index.js';
 import { MAP_CHANGE_DELAY_MS, MAP_RETRY_MS } from './call-deps.js';
 import type { OutcomeEncoder } from './operation-outcome.js';
 
-/** The map for clients: nodes that were not removed, and shards in the order of slots with the leaders that are known. */
+/** Encodes the map for clients. It omits removed nodes, and lists the shards in slot order with their known leaders. */
 export function encodeDirectory(directory: ClusterDirectory): Uint8Array {
   const map = directory.map();
   return encodeMapMessage({
@@ -44,7 +44,7 @@ export interface ShardMapDeps {
 
 export class ShardMapCalls {
   private readonly watchers = new Set<Watcher>();
-  /** Null after a change, until the map is asked for. */
+  /** Cleared by a change, and encoded again on demand. */
   private encoded: Uint8Array | null = null;
   private routingVersion = 0;
   private isSendScheduled = false;
@@ -58,7 +58,7 @@ export class ShardMapCalls {
     return this.watchers.size;
   }
 
-  /** The present map, encoded. The bytes must not be changed. */
+  /** Returns the current map in encoded form. The bytes must not be modified. */
   current(): Uint8Array {
     return (this.encoded ??= encodeDirectory(this.deps.directory));
   }
@@ -66,7 +66,7 @@ export class ShardMapCalls {
   watch(request: Uint8Array, stream: MessageStream): MessageStreamHandler {
     const watcher = new Watcher(stream, this, (gone) => this.watchers.delete(gone));
     const refusal = refusalOf(request);
-    if (this.isStopped) stream.end(this.deps.encoder.callFailure('UNAVAILABLE', 'the node is stopping'));
+    if (this.isStopped) stream.end(this.deps.encoder.callFailure('UNAVAILABLE', 'the node is shutting down'));
     else if (refusal !== null) stream.end(this.deps.encoder.callFailure('INVALID_ARGUMENT', refusal));
     else {
       this.watchers.add(watcher);
@@ -77,7 +77,7 @@ export class ShardMapCalls {
 
   stop(): void {
     this.isStopped = true;
-    const failure = this.deps.encoder.callFailure('UNAVAILABLE', 'the node is stopping');
+    const failure = this.deps.encoder.callFailure('UNAVAILABLE', 'the node is shutting down');
     for (const watcher of this.watchers) watcher.end(failure);
     this.watchers.clear();
   }
@@ -117,7 +117,7 @@ function refusalOf(request: Uint8Array): string | null {
 }
 
 class Watcher implements MessageStreamHandler {
-  /** Whether the map has changed since it was sent last. */
+  /** Whether the map has changed since it was last sent. */
   isStale = true;
   private hasSent = false;
 
@@ -128,11 +128,12 @@ class Watcher implements MessageStreamHandler {
   ) {}
 
   /**
-   * Sends the map if it has changed. Returns false when the client has not read the last map yet: the caller tries again later.
+   * Sends the map if it has changed. Returns false if the client hasn't read the previous map yet, so the caller must
+   * retry.
    */
   sendNewest(): boolean {
     if (!this.isStale) return true;
-    // The first map is sent at once: it is tried again only after a change.
+    // Always send the first map immediately, because it wouldn't be retried until the next change.
     if (this.hasSent && this.stream.bufferedBytes() > 0) return false;
     this.hasSent = true;
     this.isStale = false;
@@ -145,15 +146,15 @@ class Watcher implements MessageStreamHandler {
   }
 
   onMessage(): void {
-    // The client sends one message only, which opened the call.
+    // The client's only message is the request that opened the call.
   }
 
   onDrain(): void {
-    // `sendNewest` looks at what waits in the stream.
+    // `sendNewest` checks the stream's buffer instead.
   }
 
   onHalfClose(): void {
-    // The client sends no more, and still wants the map.
+    // The client has finished sending, but still wants the map.
   }
 
   onClose(): void {

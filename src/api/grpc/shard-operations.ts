@@ -1,6 +1,6 @@
 /**
- * The operations of a stream that concern more than one key: transactions, pages of a scan, and clearing. This
- * file checks them, encodes their commands, and turns the results into the messages that clients get.
+ * The pipelined operations that involve more than one key: transactions, scans and clears. This file validates them,
+ * encodes their commands, and converts their results into client messages.
  */
 import { ACTS, KeyUse, type AuditEvent } from '../../access/index.js';
 import {
@@ -83,17 +83,17 @@ const GLOB_CHARACTERS = [...'*?[]\\'].map((character) => character.charCodeAt(0)
 const BACKSLASH = 0x5c;
 const STAR = 0x2a;
 
-/** Rights and quotas are checked for each key, so a transaction without keys would pass them all. */
+/** Permissions and quotas are checked per key, so a transaction without keys would bypass them. */
 const EMPTY_TRANSACTION = invalid('a transaction needs an operation or a comparison');
 const EMPTY_SCAN = invalid(`a scan needs first_slot < end_slot <= ${SLOT_COUNT}, and cursor < end_cursor`);
-const NO_READ = invalid('a transaction with is_read has only gets, and no writer');
+const NO_READ = invalid('a transaction with is_read can contain only gets, and cannot have a writer');
 const VERSIONS_ACROSS_SHARDS = invalid(
-  'a transaction with keys in several shards has no compare_and_set or compare_and_delete: use its comparisons',
+  'a cross-shard transaction cannot contain compare_and_set or compare_and_delete: use its comparisons instead',
 );
-const NO_STAGING_KEY = invalid('a piece that is not the last needs a staging_key');
+const NO_STAGING_KEY = invalid('every piece except the last needs a staging_key');
 const TOO_MANY_STEPS: Refusal = {
   reason: 'TOO_LARGE',
-  message: `a transaction has at most ${TRANSACTION_COMMANDS_MAX} operations, and as many comparisons`,
+  message: `a transaction can have at most ${TRANSACTION_COMMANDS_MAX} operations and ${TRANSACTION_COMMANDS_MAX} comparisons`,
 };
 const TRANSACTION_TOO_LARGE: Refusal = {
   reason: 'TOO_LARGE',
@@ -101,33 +101,36 @@ const TRANSACTION_TOO_LARGE: Refusal = {
 };
 const PREFIX_TOO_LARGE: Refusal = {
   reason: 'TOO_LARGE',
-  message: `the prefix of a scan has fewer than ${PATTERN_BYTES_MAX} bytes; each of *?[]\\ counts twice`,
+  message: `a scan's prefix must be shorter than ${PATTERN_BYTES_MAX} bytes; each of *?[]\\ counts twice`,
 };
 
-/** An operation inside a transaction, as far as its result needs it. */
+/** The part of a transaction's operation that is needed to decode its result. */
 interface Step {
   readonly id: number;
   readonly kind: OperationKind;
   readonly flags: number;
 }
 
-/** One such operation, from its request to its result. */
+/** One transaction, scan or clear, from its request to its result. */
 export class ShardOperation {
   /** What the audit trail records once the operation has its result. */
   readonly audited: AuditEvent[] = [];
-  /** A slot of the shard that it is for, or `ACROSS_SHARDS`. */
+  /** A slot of the target shard, or `ACROSS_SHARDS`. */
   slot: Slot = 0;
-  /** It stands for all keys of its shard: a clear, or a transaction that only compares the writer. */
+  /**
+   * True if the operation applies to all of its shard's keys. That means a clear, or a transaction that only checks the
+   * writer.
+   */
   isOnAllKeys = false;
   private database = 0;
-  /** The key that a transaction is sent by, and all keys that it uses. */
+  /** The transaction's routing key, followed by all keys that it uses. */
   private readonly keys: Uint8Array[] = [];
-  /** The results of this write have versions. */
+  /** True if this is a write whose results include versions. */
   private hasVersions = false;
   private readonly steps: Step[] = [];
-  /** Each step is followed by a command that reads the expiry of its key. */
+  /** True if each step is followed by a command that reads its key's expiration time. */
   private withExpiryTimes = false;
-  /** Each step reads a range of a value of any type. */
+  /** True if each step reads a byte range from a value of any type. */
   private isRangeRead = false;
 
   constructor(
@@ -135,14 +138,14 @@ export class ShardOperation {
     private readonly deps: CallDeps,
     private readonly guard: OperationGuard,
     private readonly request: Correlated,
-    /** False leaves it to the shard to refuse keys of other shards. */
+    /** If false, it is left to the shard to reject keys that belong to other shards. */
     private readonly checksShards: boolean,
   ) {}
 
-  /** Appends the command of the operation that the reader holds. Returns null if it may be submitted. */
+  /** Appends the command for the reader's current operation. Returns null if it may be submitted. */
   encode(w: ByteWriter, op: PipelineRequestReader, headerFlags: number, nowMs: MonoMs): Refusal | null {
     const body = op.bytes.subarray(op.valueStart, op.valueEnd);
-    // Without keys of its own, an operation names its shard by a made-up key.
+    // An operation without keys identifies its shard with a dummy key.
     this.slot = slotOfKey(op.bytes, op.keyStart, op.keyEnd);
     try {
       if (this.kind === OperationKind.scan) return this.encodeScan(w, body, nowMs);
@@ -154,13 +157,13 @@ export class ShardOperation {
     }
   }
 
-  /** Puts the result `bytes[start, end)` into `deps.outcome`. */
+  /** Decodes the result `bytes[start, end)` into `deps.outcome`. */
   readResult(bytes: Uint8Array, start: number, end: number): void {
     const { outcome } = this.deps;
     const reader = new ByteReader(bytes, start, end);
     const tag = reader.u8();
     const isTransaction = this.kind === OperationKind.transaction;
-    // Only a transaction that ran has a result that is too long for its session to keep.
+    // If the result was too large for the session to store, the transaction must have run.
     if (isTransaction && tag === Tag.error && bytes[reader.position] === KvError.replyNotKept) {
       return outcome.succeed(true, null);
     }
@@ -232,7 +235,7 @@ export class ShardOperation {
     const { comparisons, database, writer, isRead, withExpiryTimes, clusterId } = fields;
     const { rangeLength, isAppend, renameFrom, pieceKinds, stagingKey } = fields;
     if (clusterId !== '' && clusterId !== deps.directory.clusterId()) {
-      const message = `the node belongs to cluster ${deps.directory.clusterId()} now, and the request was for another one`;
+      const message = `the node now belongs to cluster ${deps.directory.clusterId()}, but the request was for a different cluster`;
       return { reason: 'WRONG_CLUSTER', message };
     }
     this.withExpiryTimes = isRead && withExpiryTimes;
@@ -324,8 +327,8 @@ export class ShardOperation {
     if (isRead && (writer !== 0 || this.steps.some(({ kind }) => kind !== OperationKind.get))) return NO_READ;
     const otherKey = this.checksShards ? this.findKeyOfOtherShard() : undefined;
     if (otherKey !== undefined) {
-      const isOfCopy = isPrivileged || fields.isBatch || stagingKey.length > 0 || this.isRangeRead;
-      if (isOfCopy) {
+      const isForCopy = isPrivileged || fields.isBatch || stagingKey.length > 0 || this.isRangeRead;
+      if (isForCopy) {
         const hint = new PlacementHint().add(routedBy).add(otherKey).text(database);
         return invalid(`the keys of this kind of transaction must be in one shard. ${hint}`);
       }
@@ -353,13 +356,14 @@ export class ShardOperation {
     return refusal;
   }
 
-  /** The reader is behind the tag of the transaction's array. Returns a `TransactionResult`. */
+  /** Converts the transaction's result array, starting after its tag, to a `TransactionResult`. */
   private resultsOf(reader: ByteReader): Uint8Array {
-    if (reader.u32() !== this.commandCount) throw new UnexpectedResult('another number of results');
+    if (reader.u32() !== this.commandCount) throw new UnexpectedResult('unexpected number of results');
     const outcome = new OperationOutcome();
     const results = new PipelineResponseWriter();
     results.begin();
-    // Across shards, results come from a trial run, whose versions the keys don't get. A hand-over may have just separated the keys.
+    // Cross-shard results come from a trial run, so their versions aren't the keys' real ones. This also applies if a
+    // hand-over has just separated the keys.
     const hidesVersions =
       this.hasVersions && (this.slot === ACROSS_SHARDS || this.findKeyOfOtherShard() !== undefined);
     for (const { id, kind, flags } of this.steps) {
@@ -416,7 +420,7 @@ function encodePiece(
   });
 }
 
-/** The reader is at the result of `encodeReadRange` for a key that exists. */
+/** Decodes the result of `encodeReadRange` for a key that exists. */
 function readRange(reader: ByteReader, outcome: OperationOutcome): void {
   const nextNumber = (): number => (reader.skip(1), Number(reader.i64()));
   reader.skip(5); // the array's tag and count
@@ -432,7 +436,7 @@ function readRange(reader: ByteReader, outcome: OperationOutcome): void {
   outcome.number = length;
 }
 
-/** The reader is behind the first tag of a result of `scan`. Returns a `ScanPage`. */
+/** Converts a `scan` result, starting after its first tag, to a `ScanPage`. */
 function pageOf(reader: ByteReader, nowMs: number): Uint8Array {
   reader.position--;
   const { nextHash, lastSlot, placementsDigest, keyCount } = readPageHead(reader);

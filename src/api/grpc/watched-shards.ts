@@ -1,12 +1,16 @@
 /**
- * The shards of one `Watch` call, and how the call follows its keys from shard to shard
- * (docs/decisions/0113-feeds-and-pops-across-hand-overs.md). It decides which shards to read and what to tell the client.
+ * Tracks the shards of one `Watch` call, and follows its keys as they move between shards
+ * (docs/decisions/0113-feeds-and-pops-across-hand-overs.md). It decides which shards to read and what to send to the
+ * client.
  *
- * A read stops before a hand-over of watched keys. Once every shard has stopped, or has no hand-over ahead, the participants of the
- * earliest one pass it together. So a key's events in its old shard come before those in its new one.
+ * A read stops just before a hand-over of watched keys. Once every shard has either stopped or has no hand-over ahead,
+ * the participants in the earliest hand-over pass it together. That way, a key's events from its old shard come before
+ * those from its new shard.
  *
- * Invariants: every position is after its shard's hand-overs with attempts below `epoch`, and before all others. `epoch` is at most
- * the map's routing version. A shard that may have keys with missing events gets `resync` before its next event.
+ * Invariants:
+ * - Every position is after its shard's hand-overs whose attempt is below `epoch`, and before all other hand-overs.
+ * - `epoch` is at most the map's routing version.
+ * - If a shard may have keys with missing events, it gets `resync` before its next event.
  */
 import { NO_PLACEMENTS, SLOT_COUNT, type GroupId, type MapVersion } from '../../base/index.js';
 import {
@@ -32,24 +36,24 @@ import type { ShardMap } from '../../topology/index.js';
 
 export class WatchedShard {
   /**
-   * `candidate`: it is asked whether it has gained watched keys in the next hand-over. `lost`: its events are gone, perhaps with
-   * hand-overs, so it waits until the other shards have caught up with the map.
+   * A `candidate` is being queried to see whether it gains watched keys in the next hand-over. A `lost` shard's events
+   * are gone, possibly including hand-overs, so it waits until the other shards have caught up with the map.
    */
   state: 'member' | 'candidate' | 'lost' = 'member';
-  /** The hand-over before which it has stopped. */
+  /** The hand-over at which reading has stopped. */
   handOver: WatchedHandOver | null = null;
   /** The shard's epoch at the last read that reached the end of its feed. */
   epochAtEnd: MapVersion = 0;
-  /** The client has missed changes before the next position. */
+  /** True if the client has missed changes before the next position. */
   hasGap = false;
-  /** The client has a position of this shard from this call. */
+  /** True once this call has sent the client a position for this shard. */
   isAnnounced = false;
-  /** The probe to return with the next read that reaches the end; 0: none. */
+  /** The probe to return with the next read that reaches the end of the feed, or 0. */
   probe = 0;
-  /** The probe that the read under way may return; null without such a read. */
+  /** The probe that the read in flight may return, or null if no read is in flight. */
   probeOfRead: number | null = null;
   returnedProbe = 0;
-  /** A probe that waits for the writes that were prepared up to this time of the log. */
+  /** A probe that is waiting for the writes that were prepared up to the log time `untilMs`. */
   private withheld: { readonly probe: number; readonly untilMs: number } | null = null;
 
   constructor(
@@ -58,8 +62,9 @@ export class WatchedShard {
   ) {}
 
   /**
-   * The probe that a read which has reached the end may return; 0: none. A transaction across shards is acknowledged before all its
-   * shards have applied it. So a probe waits for the writes that were prepared when it came, but not for later ones.
+   * Returns the probe that a read may return after reaching the end of the feed, or 0. A cross-shard transaction is
+   * acknowledged before all of its shards have applied it. A probe therefore waits for the writes that were prepared
+   * when it arrived, but not for later ones.
    */
   probeAtEnd(probe: number, prepared: Changes['prepared']): number {
     const { withheld } = this;
@@ -73,7 +78,7 @@ export class WatchedShard {
 export interface WatchedShardsDeps {
   readonly map: () => ShardMap;
   readonly readSoon: (shard: GroupId) => void;
-  /** The shard, or this node's map, has to catch up first. */
+  /** Schedules a later read, because the shard or this node's map has to catch up first. */
   readonly readLater: (shard: WatchedShard) => void;
 }
 
@@ -82,13 +87,13 @@ const ALL_KEYS = { firstSlot: 0, lastSlot: SLOT_COUNT - 1, placements: NO_PLACEM
 export class WatchedShards {
   readonly byId = new Map<GroupId, WatchedShard>();
   private epoch: MapVersion;
-  /** The attempt for which candidates were asked last. */
+  /** The attempt for which candidates were last queried. */
   private askedAttempt: MapVersion = -1;
   private lastProbe = 0;
-  /** The highest probe that was returned for all shards together, and whether that may have risen. */
+  /** The highest probe that all shards have returned, and whether it may have increased. */
   private returnedProbe = 0;
   private hasNewProbes = false;
-  /** Shards without watched keys, whose positions the client still has. */
+  /** Shards that no longer have watched keys, but whose positions the client still holds. */
   private readonly leaving = new Map<GroupId, WatchedShard>();
   private messages: ShardChangesMessage[] = [];
 
@@ -123,7 +128,7 @@ export class WatchedShards {
     return shard.state === 'candidate' ? this.askedAttempt : this.epoch;
   }
 
-  /** `ids`: the shards that are to return the probe; none: all. */
+  /** `ids` are the shards that should return the probe. If it is empty, all shards do. */
   probe(probe: number, ids: readonly GroupId[]): void {
     this.lastProbe = probe;
     for (const id of ids.length > 0 ? ids : this.byId.keys()) {
@@ -134,11 +139,11 @@ export class WatchedShards {
     }
   }
 
-  /** What the client is to be sent; null if there is nothing. */
+  /** Returns the next response for the client, or null if there is nothing to send. */
   takeResponse(): WatchResponse | null {
-    // A client without any position would resume at the newest ones, and miss changes.
+    // A client without any position would resume from the latest changes, and miss some.
     if (this.leaving.size > 0 && [...this.byId.values()].some(({ isAnnounced }) => isAnnounced))
-      for (const shard of this.leaving.values()) this.tell(shard, { ended: true });
+      for (const shard of this.leaving.values()) this.addMessage(shard, { ended: true });
     const shards = this.messages;
     let probe = 0;
     if (this.hasNewProbes && !this.isBehindMap) {
@@ -151,7 +156,7 @@ export class WatchedShards {
     return { shards, probe };
   }
 
-  /** A readable shard has answered a read that was submitted after `probe` came. */
+  /** Handles a readable shard's response to a read that was submitted after `probe` arrived. */
   onResult(shard: WatchedShard, result: Changes, probe: number): void {
     const { status, position, handOver, changes } = result;
     const map = this.deps.map();
@@ -167,7 +172,11 @@ export class WatchedShards {
     shard.handOver = handOver;
     shard.hasGap = false;
     if (isNews)
-      this.tell(shard, { events: changes.map((change) => this.eventOf(change)), resync, probe: returned });
+      this.addMessage(shard, {
+        events: changes.map((change) => this.eventOf(change)),
+        resync,
+        probe: returned,
+      });
     if (returned !== 0) {
       shard.returnedProbe = returned;
       this.hasNewProbes = true;
@@ -188,9 +197,12 @@ export class WatchedShards {
     }
   }
 
-  /** Whether the shard's first position fits those of the others. If not, this has decided what happens to the shard. */
+  /**
+   * Whether the shard's first position is consistent with the other shards' positions. If not, this method has dealt
+   * with the shard.
+   */
   private acceptsStart(shard: WatchedShard, { epoch, handOver, position }: Changes, map: ShardMap): boolean {
-    // Only the map tells whether a gap hides a hand-over.
+    // Only the map can show whether a gap hides a hand-over.
     if (epoch < (map.shard(shard.id)?.epoch ?? 0) || (shard.hasGap && epoch > map.version)) {
       this.deps.readLater(shard);
     } else if (shard.state === 'candidate') {
@@ -203,19 +215,21 @@ export class WatchedShards {
     return false;
   }
 
-  /** Whether the map has no hand-over of watched keys that lies ahead of the shard's position. */
+  /** Whether, according to the map, no hand-over of watched keys lies ahead of the shard's position. */
   private isSettled({ id, epochAtEnd, handOver }: WatchedShard, map: ShardMap): boolean {
     const entry = map.shard(id);
     return entry !== null && handOver === null && (entry.epoch ?? 0) <= Math.max(this.epoch, epochAtEnd);
   }
 
-  /** Passes the next hand-over if all shards are ready for it. To be called after results, and after a change of the map. */
+  /**
+   * Passes the next hand-over if all shards are ready for it. Call this after results arrive and after the map changes.
+   */
   followHandOvers(): void {
     if (!this.isBehindMap) return;
     const map = this.deps.map();
     const members: WatchedShard[] = [];
     for (const shard of this.byId.values()) {
-      // A shard that the map doesn't have was retired.
+      // A shard that isn't in the map has been retired.
       if (map.shard(shard.id) !== null) {
         if (shard.state === 'member') members.push(shard);
       } else if (shard.state === 'candidate') this.byId.delete(shard.id);
@@ -230,7 +244,7 @@ export class WatchedShards {
     else this.matchMap(map, 'newest', true);
   }
 
-  /** Returns false while candidates are being asked. */
+  /** Returns false while candidates are still being queried. */
   private passHandOver(attempt: MapVersion, members: readonly WatchedShard[], map: ShardMap): boolean {
     const participants = members.flatMap((shard) =>
       shard.handOver?.attempt === attempt ? [{ shard, ...shard.handOver }] : [],
@@ -239,7 +253,7 @@ export class WatchedShards {
     if (leavingShare > 0 && this.asksCandidates(attempt, map)) return false;
     for (const { id, state } of this.byId.values()) if (state === 'candidate') this.byId.delete(id);
 
-    // If the members don't have all watched keys, the keys that arrive may have events that nobody has read.
+    // If the members don't cover all watched keys, the incoming keys may have events that were never read.
     const share = sum(members.map(({ id, handOver }) => handOver?.shareBefore ?? this.shareOf(id, map)));
     const isComplete = share === watchedShare(this.filter, ALL_KEYS);
     const epoch = Math.min(map.routingVersion, ...participants.map((each) => each.epoch));
@@ -248,14 +262,16 @@ export class WatchedShards {
       shard.position = position;
       shard.handOver = null;
       const resync = !isComplete && shareAfter >= shareBefore;
-      this.tell(shard, { handedOver: true, resync });
+      this.addMessage(shard, { handedOver: true, resync });
       if (shareAfter === 0) this.remove(shard);
       else this.deps.readSoon(shard.id);
     }
     return true;
   }
 
-  /** Looks for the targets among the shards that aren't watched yet. Returns false once all have answered. */
+  /**
+   * Looks for the hand-over's targets among the shards that aren't watched yet. Returns false once all have responded.
+   */
   private asksCandidates(attempt: MapVersion, map: ShardMap): boolean {
     if (this.askedAttempt !== attempt) {
       this.askedAttempt = attempt;
@@ -268,7 +284,7 @@ export class WatchedShards {
     return [...this.byId.values()].some(({ state }) => state === 'candidate');
   }
 
-  /** Makes the watched shards those that the map gives watched keys. Missing and lost ones begin at `start`. */
+  /** Watches exactly the shards that have watched keys according to the map. New and lost shards begin at `start`. */
   private matchMap(map: ShardMap, start: 'newest' | 'oldest', hasGap: boolean): void {
     for (const { id } of map.shards) {
       if (this.byId.get(id)?.state === 'member' || this.shareOf(id, map) === 0) continue;
@@ -296,7 +312,7 @@ export class WatchedShards {
     this.leaving.set(shard.id, shard);
   }
 
-  private tell(shard: WatchedShard, news: Partial<ShardChangesMessage>): void {
+  private addMessage(shard: WatchedShard, news: Partial<ShardChangesMessage>): void {
     const position = typeof shard.position === 'string' ? FEED_START : shard.position;
     shard.isAnnounced = true;
     this.leaving.delete(shard.id);
@@ -312,7 +328,7 @@ export class WatchedShards {
     });
   }
 
-  /** The protocol has the numbers of the feed, except that clients of one database need only one kind of clearing. */
+  /** The API uses the feed's event numbers, except that it has only one event type for clearing. */
   private eventOf({ kind, name, database, key, position, value }: Change): EventMessage {
     const { index, term, version } = position;
     return {

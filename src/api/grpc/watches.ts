@@ -1,4 +1,7 @@
-/** The `Watch` call: when to read a shard's change feed, and how its changes reach the client (docs/decisions/0048-watch.md). */
+/**
+ * The `Watch` call. It decides when to read each shard's change feed, and sends the changes to the client
+ * (docs/decisions/0048-watch.md).
+ */
 import { KeyUse } from '../../access/index.js';
 import {
   ByteWriter,
@@ -38,15 +41,18 @@ import { invalid, readOf, refusalOfCluster, type Refusal } from './operation.js'
 import { WatchedShards, type WatchedShard } from './watched-shards.js';
 
 const WATCHES_MAX = 4096;
-/** After so many changes of a shard all watches read it, so that their positions stay inside the feed's window. */
+/** After this many changes in a shard, all watches read it, so that their positions stay inside the feed's window. */
 const CHANGES_UNREAD_MAX = 512;
 /** Each watch reads each shard at least this often. */
 const READ_ALL_MS = 5000;
-/** Only so many bytes of a prefix decide which watches are woken. */
+/** Only this many bytes of a prefix are used to decide which watches to wake. */
 const HASHED_BYTES_MAX = 64;
 
-const STOPPING: Refusal = { reason: 'UNAVAILABLE', message: 'the node is stopping' };
-const TOO_MANY: Refusal = { reason: 'OVERLOADED', message: `the node has ${WATCHES_MAX} watches already` };
+const STOPPING: Refusal = { reason: 'UNAVAILABLE', message: 'the node is shutting down' };
+const TOO_MANY: Refusal = {
+  reason: 'OVERLOADED',
+  message: `the node has reached its limit of ${WATCHES_MAX} watches`,
+};
 
 export interface WatchesDeps {
   readonly changes: Pick<KeyChanges, 'listen' | 'want' | 'release'>;
@@ -55,16 +61,16 @@ export interface WatchesDeps {
 }
 
 /**
- * All watches of a node. Tells each when a shard is worth reading: when a key has changed that may be one of its own, and
- * whenever such news may have been lost. A needless read costs time, and is never wrong.
+ * All of a node's watches. It wakes a watch to read a shard when a key that may be one of the watch's keys has changed,
+ * and whenever such notifications may have been lost. An unnecessary read costs time, but is never incorrect.
  */
 export class Watches implements WatchCallOwner, KeyChangeListener {
   private readonly calls = new Set<WatchCall>();
-  /** The calls by the hashes of their prefixes and keys. */
+  /** The calls, indexed by the hashes of their prefixes and keys. */
   private readonly byHash = new Map<number, Set<WatchCall>>();
-  /** By length, how many prefixes and keys have it. */
+  /** How many watched prefixes and keys there are of each length. */
   private readonly lengthCounts = new Uint32Array(HASHED_BYTES_MAX + 1);
-  /** The calls to wake at the end of the changes at hand, which are all of one shard. */
+  /** The calls to wake after the current batch of changes, which all come from one shard. */
   private readonly concerned = new Set<Set<WatchCall>>();
   private changeCount = 0;
   private readonly unreadCounts = new Map<GroupId, number>();
@@ -83,7 +89,7 @@ export class Watches implements WatchCallOwner, KeyChangeListener {
     });
     deps.metrics.gaugeRow(
       'watches',
-      'Open calls of Watch, for watchers and near caches',
+      'Open Watch calls, from watchers and near caches',
       {},
       () => this.calls.size,
     );
@@ -108,7 +114,7 @@ export class Watches implements WatchCallOwner, KeyChangeListener {
       this.byHash.set(hash, (this.byHash.get(hash) ?? new Set<WatchCall>()).add(call));
       this.lengthCounts[bytes.length] = (this.lengthCounts[bytes.length] as number) + 1;
     }
-    // Changes from before the leaders knew of this node's interest are found by another read.
+    // Read again once the leaders have acknowledged this node's interest, to catch the changes made before that.
     this.deps.changes.want(this, () => call.wakeAll());
     if (this.cancelTimer === null) this.readAllLater();
   }
@@ -155,7 +161,7 @@ export class Watches implements WatchCallOwner, KeyChangeListener {
     for (const call of this.calls) call.wakeAll();
   }
 
-  /** A position should be of the present term: only then does it outlast a move of an idle shard. */
+  /** Keeps positions in the current term. Only such a position stays valid when an idle shard moves. */
   private followLeaders(): void {
     if (this.byHash.size === 0) return;
     const { gateway, directory } = this.callDeps;
@@ -180,54 +186,56 @@ function hashedOf({ filter }: WatchCall): Uint8Array[] {
   return [...filter.prefixes, ...filter.keys].map((bytes) => bytes.subarray(0, HASHED_BYTES_MAX));
 }
 
-/** The result stays a small integer, which a `Map` finds without allocating. */
+/** The result stays a small integer, which a `Map` can look up without allocating. */
 function mix(hash: number, byte: number): number {
   return (Math.imul(hash, 0x01000193) + byte + 1) & 0x3fffffff;
 }
 
 const READS_MAX = 64;
-/** A read that takes longer is made again. */
+/** A read that takes longer than this is retried. */
 const READ_MS_MAX = 1000;
-/** The wait after a read that failed, or for which the gateway or the user's quota had no room. */
+/** The delay before retrying a read that failed, or that the gateway's limit or the user's quota didn't allow. */
 const RETRY_MS = 100;
 const FILTER_BYTES_MAX = 65_535;
-/** A response that has become this large is sent at once. */
+/** A response is sent as soon as it reaches this size. */
 const RESPONSE_BYTES_FLUSH = 64 * 1024;
 
-/** For the audit trail. The right that a watch needs is that to `get` its keys. */
+/** Used only for the audit trail. A watch requires permission to `get` its keys. */
 const WATCH = { name: 'watch', categories: [] };
 const MAP_TOO_OLD: Refusal = {
   reason: 'UNAVAILABLE',
-  message: "the node's shard map is older than the position",
+  message: "the node's shard map is older than the watch position",
 };
-const NO_FILTER = invalid('a watch needs a prefix or a key; the empty prefix stands for all keys');
+const NO_FILTER = invalid('a watch needs a prefix or a key; use an empty prefix to watch all keys');
 const FILTER_TOO_LARGE: Refusal = {
   reason: 'TOO_LARGE',
-  message: `a watch has at most ${CHANGES_FILTERS_MAX} prefixes and keys, of ${FILTER_BYTES_MAX} bytes together`,
+  message: `a watch can have at most ${CHANGES_FILTERS_MAX} prefixes and keys, totaling at most ${FILTER_BYTES_MAX} bytes`,
 };
 
 interface WatchCallOwner {
-  /** The call knows its keys now. */
+  /** Called once the call has received its prefixes and keys. */
   onStarted(call: WatchCall): void;
   onEnded(call: WatchCall): void;
 }
 
 /**
- * One call of `Watch`: reads the change feeds of its shards, and sends the changes to the client. `Watches` says when a shard is
- * worth reading, and `WatchedShards` which shards there are and what their results mean.
+ * One `Watch` call. It reads its shards' change feeds and sends the changes to the client. `Watches` decides when to
+ * read a shard, and `WatchedShards` tracks the set of shards and interprets their results.
  *
- * Invariants. A shard has one read under way at most, so its events leave in their order. A probe is returned only with a
- * read that was submitted after the probe came. Nothing is read while the client leaves responses unread.
+ * Invariants:
+ * - Each shard has at most one read in flight, so its events are sent in order.
+ * - A probe is returned only by a read that was submitted after the probe arrived.
+ * - Nothing is read while the client has unread responses.
  */
 class WatchCall implements MessageStreamHandler, ResultSink {
   readonly unanswered = new PendingCounts();
-  /** Null until the first message has come. */
+  /** Null until the first message arrives. */
   filter: ChangesFilter | null = null;
 
   private shards: WatchedShards | null = null;
-  /** Shards that are to be read, in the order in which they became due. */
+  /** The shards that need to be read, in the order in which they became due. */
   private readonly due = new Set<WatchedShard>();
-  /** The reads under way, by their tokens. A shard may leave the watch and join it again meanwhile. */
+  /** The reads in flight, by token. A shard may leave and rejoin the watch while its read is in flight. */
   private readonly reads = new Map<number, WatchedShard>();
   private lastToken = 0;
   private responseBytes = 0;
@@ -249,7 +257,7 @@ class WatchCall implements MessageStreamHandler, ResultSink {
     this.correlationId = stream.correlationId ?? guard.correlationIdOf(stream.traceParent ?? '');
   }
 
-  /** The shard may have changes behind the position. */
+  /** Schedules a read, because the shard may have new changes. */
   wake(id: GroupId): void {
     const shard = this.shards?.byId.get(id);
     if (shard === undefined) return;
@@ -272,7 +280,7 @@ class WatchCall implements MessageStreamHandler, ResultSink {
     this.stream.end(this.deps.encoder.callFailure(reason, message));
   };
 
-  // Events of the stream.
+  // Stream events.
 
   onMessage(bytes: Uint8Array): void {
     if (this.isOver) return;
@@ -325,10 +333,10 @@ class WatchCall implements MessageStreamHandler, ResultSink {
     const filterBytes = all.reduce((sum, { length }) => sum + length, 0);
     if (all.length > CHANGES_FILTERS_MAX || filterBytes > FILTER_BYTES_MAX) return FILTER_TOO_LARGE;
     if (gateway.shards().length === 0) return { reason: 'UNAVAILABLE', message: 'the node is starting' };
-    if (from.length > SLOT_COUNT) return invalid('a watch has one position for each shard');
+    if (from.length > SLOT_COUNT) return invalid('a watch can have only one position per shard');
     if (from.some(({ position }) => position.epoch > directory.map().routingVersion)) return MAP_TOO_OLD;
 
-    // Copies, because views would keep the whole request in memory.
+    // Make copies, because views would keep the whole request in memory.
     const copies = (list: readonly Uint8Array[]): Uint8Array[] => list.map((bytes) => copyBytes(bytes));
     const filter = { prefixes: copies(prefixes), keys: copies(keys), withValues, allDatabases };
     const refusal = this.refusalOf(filter);
@@ -439,7 +447,7 @@ class WatchCall implements MessageStreamHandler, ResultSink {
   }
 }
 
-/** Null if the read has failed, or another node has sent a result that is cut off. */
+/** Returns null if the read failed, or if another node sent a truncated result. */
 function changesIn(bytes: Uint8Array, start: number, end: number, allDatabases: boolean): Changes | null {
   if (bytes[start] !== Tag.bytes) return null;
   try {

@@ -1,13 +1,13 @@
-/** Bytes as the HTTP API writes and reads them: as UTF-8 where they are text, in Base64, or percent-encoded. */
+/** Converts bytes to and from the HTTP API's encodings: UTF-8, Base64 and percent-encoding. */
 import { ByteWriter, encodeUtf8 } from '../../base/index.js';
 
 const DIGITS = encodeUtf8('ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/');
-/** Values have megabytes, for which `decodeUtf8` is too slow. */
+/** Values can be megabytes long, and `decodeUtf8` is too slow for that. */
 const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 const PADDING = 0x3d;
 const PERCENT = 0x25;
 
-/** The value of each character; -1 for those that are no digits. */
+/** Each character's value, or -1 if it isn't a Base64 digit. */
 const VALUES = new Int8Array(128).fill(-1);
 DIGITS.forEach((digit, value) => (VALUES[digit] = value));
 VALUES['-'.charCodeAt(0)] = 62;
@@ -22,7 +22,7 @@ export function toBase64(bytes: Uint8Array): string {
   return UTF8.decode(out.fill(PADDING, Math.ceil((bytes.length * 4) / 3)));
 }
 
-/** Takes the alphabet for URLs, too, with or without padding. Null if the text is no Base64. */
+/** Also accepts the URL-safe alphabet, and padding is optional. Returns null if the text isn't Base64. */
 export function fromBase64(text: string): Uint8Array | null {
   const length = text.length - (text.endsWith('==') ? 2 : text.endsWith('=') ? 1 : 0);
   if (length % 4 === 1) return null;
@@ -62,7 +62,7 @@ export function textOf(bytes: Uint8Array): string | null {
   }
 }
 
-/** The field `NAME` if the bytes are UTF-8, and else `NAMEBase64`. */
+/** Returns the field `NAME` if the bytes are UTF-8, and otherwise `NAMEBase64`. */
 export function bytesField(name: 'key' | 'value', bytes: Uint8Array): Record<string, string> {
   const text = textOf(bytes);
   return text !== null ? { [name]: text } : { [`${name}Base64`]: toBase64(bytes) };

@@ -1,6 +1,6 @@
 /**
- * The load of the whole cluster, put together from the samples that each node keeps of itself. Nodes are asked only while a client
- * wants to know, and clients that ask at about the same time share one answer.
+ * The whole cluster's load, aggregated from the samples that each node keeps. Nodes are queried only on demand, and
+ * clients that ask at about the same time share one result.
  */
 import {
   LATENCY_BUCKETS_SECONDS,
@@ -27,32 +27,32 @@ const SPANS = {
 export type LoadSpan = keyof typeof SPANS;
 /** In larger clusters, samples have no per-node values. */
 const PER_NODE_MAX = 16;
-/** The samples of all nodes in one answer: a large cluster has a shorter history. */
+/** The most samples from all nodes in one round of queries. A large cluster therefore has a shorter history. */
 const CLUSTER_SAMPLES_MAX = 15_000;
-/** A large cluster is asked less often. */
+/** A large cluster is queried less often. */
 const INTERVAL_MS_FOR_EACH_NODE = 10;
 
 const latency = (share: string) =>
-  figure(`${share} of the requests took no longer; null without requests.`).nullable();
+  figure(`${share} of requests took at most this long. Null if there were no requests.`).nullable();
 const rateFields = () => ({
-  requestsPerSecond: figure('Commands and operations of clients.'),
-  errorsPerSecond: figure('Those that failed.'),
-  readsPerSecond: figure('Keys read.'),
-  writesPerSecond: figure('Keys written.'),
-  evictedPerSecond: figure('Keys dropped to free memory.'),
-  hitRatio: figure('The share of the keys read that were there; null without reads.').nullable(),
+  requestsPerSecond: figure('Client commands and operations per second.'),
+  errorsPerSecond: figure('Failed commands and operations per second.'),
+  readsPerSecond: figure('Keys read per second.'),
+  writesPerSecond: figure('Keys written per second.'),
+  evictedPerSecond: figure('Keys evicted per second to free memory.'),
+  hitRatio: figure('The fraction of key reads that found the key. Null if there were no reads.').nullable(),
   p50Ms: latency('Half'),
   p90Ms: latency('90 %'),
   p99Ms: latency('99 %'),
   p999Ms: latency('99.9 %'),
-  memoryBytes: integer('The memory of all replicas.'),
+  memoryBytes: integer('The memory used by all replicas.'),
 });
 
 export const loadSchema = () => {
   const { requestsPerSecond, hitRatio, p99Ms, memoryBytes } = rateFields();
   return object({
     samples: list(
-      'The nodes that answer, together. The oldest sample is first.',
+      'Totals for all nodes that responded, oldest sample first.',
       object({
         atMs: integer('Milliseconds since the Unix epoch.'),
         ...rateFields(),
@@ -63,24 +63,27 @@ export const loadSchema = () => {
       }),
     ),
     nodes: list(
-      'The newest sample of each node that answers.',
+      'The latest sample of each node that responded.',
       object({
-        id: integer('The node.'),
+        id: integer('The node ID.'),
         ...rateFields(),
-        memoryLimitBytes: integer('0: there is no limit.'),
-        diskFreeBytes: integer('On the disk of its data directory.'),
-        logBytes: integer('The logs of its replicas.'),
-        connections: integer('Open connections of clients.'),
-        lagEntries: integer('How far the slowest replica is behind a leader on this node.'),
+        memoryLimitBytes: integer("The node's memory limit, or 0 if there is none."),
+        diskFreeBytes: integer("The free space on the disk that holds the node's data directory."),
+        logBytes: integer("The size of the Raft logs of the node's replicas."),
+        connections: integer('Open client connections.'),
+        lagEntries: integer('How many entries the slowest replica lags behind a leader on this node.'),
       }),
     ),
-    silent: list('Nodes that did not answer.', object({ id: integer('The node.'), message: text('Why.') })),
+    silent: list(
+      'The nodes that did not respond.',
+      object({ id: integer('The node ID.'), message: text('The error message.') }),
+    ),
     shards: list(
-      'The shards whose leaders answer.',
+      'The shards whose leaders responded.',
       object({
-        shard: integer('The shard.'),
-        items: integer('Its keys.'),
-        bytes: integer('Its keys and values.'),
+        shard: integer('The shard ID.'),
+        items: integer('The number of keys.'),
+        bytes: integer('The total size of the keys and values.'),
       }),
     ),
   });
@@ -95,7 +98,7 @@ export class ClusterLoad {
 
   constructor(private readonly deps: HttpApiDeps) {}
 
-  /** How often it is worth asking. */
+  /** The shortest useful polling interval. */
   get intervalMs(): number {
     return Math.max(LOAD_SAMPLE_MS, this.deps.members().length * INTERVAL_MS_FOR_EACH_NODE);
   }

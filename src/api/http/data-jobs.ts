@@ -1,4 +1,7 @@
-/** Runs operations for requests of the HTTP API. This file, the operations and the SDK are loaded at the first such request. */
+/**
+ * Runs backups, imports and other operations for the HTTP API. This file, the operations and the SDK are loaded on
+ * first use.
+ */
 import { QuorateError } from '../../base/index.js';
 import { connectWith } from '../../client/index.js';
 import { createBackup, DownloadedArchive, Target, UploadedArchive } from '../../operations/backup.js';
@@ -14,25 +17,28 @@ import { bytesText } from '../../operations/text.js';
 import type { JobAdapters, ScratchFile } from './deps.js';
 import type { HttpJob } from './jobs.js';
 
-/** For one call of the support bundle, which must not wait long for a node that is down. */
+/** The timeout of each call for the support bundle, which must not wait long for a node that is down. */
 const BUNDLE_CALL_MS = 5_000;
 const LOG_PROGRESS_MS = 10_000;
-/** Stands for the backup in the command that `quorate status` suggests for an unfinished restore. */
+/** The placeholder for the backup in the command that `quorate status` suggests for an unfinished restore. */
 const RESTORED = 'UNPACKED_ARCHIVE';
 
 /** Jobs copy bytes, and never encode or decode the values of a namespace. */
 const unused = (): never => {
-  throw new QuorateError('INTERNAL', 'a job has no value formats');
+  throw new QuorateError('INTERNAL', 'jobs do not support value formats');
 };
 const NO_FORMAT = { encode: unused, decode: unused };
 const NO_FORMATS = { structured: NO_FORMAT, msgpack: NO_FORMAT, deflate: unused, inflate: unused };
 
-/** 0: no limit. */
+/** A rate of 0 means no limit. */
 interface Rate {
   readonly bytesPerSecond?: number;
 }
 
-/** By the id of the route, whose schema has checked the fields. Each resolves to the response, unless that is a download. */
+/**
+ * Keyed by route ID. The route's schema has validated the fields. Each job resolves to its response, unless that is a
+ * download.
+ */
 export const DATA_JOBS = {
   async backup(job: HttpJob, { bytesPerSecond = BACKUP_RATE }: Rate, adapters: JobAdapters) {
     const writer = adapters.createTarWriter((bytes) => job.download(bytes));
@@ -121,7 +127,7 @@ export function explain(job: HttpJob, options: ExplainOptions): Promise<Explanat
   return explainKey(adminOf(job, job.caller.deps.limits.requestTimeoutMs), options);
 }
 
-/** A job is never interrupted. When its client leaves, its calls fail, so nothing of it keeps running. */
+/** A job is never interrupted. When its client disconnects, its calls fail, which makes it stop. */
 function adminOf(job: HttpJob, timeoutMs: number): AdminClient {
   const { clock, timers, entropy } = job.caller.deps;
   const ports: AdminPorts = {
@@ -144,7 +150,7 @@ function adminOf(job: HttpJob, timeoutMs: number): AdminClient {
   return new AdminClient(ports, timeoutMs);
 }
 
-/** Writes every note to the node's log, and the status from time to time. */
+/** Logs every note, and periodically logs the progress. */
 function logOf(job: HttpJob): OnProgress {
   const { clock } = job.caller.deps;
   let loggedMs = clock.monoMs();
@@ -165,12 +171,15 @@ function rateOf(given: number): number {
 
 const READ_BYTES = 256 * 1024;
 
-/** The free space is measured only now and then, and the keys of an upload need room, too. */
-const ROOM_RATIO = 2;
+/**
+ * Require twice the upload's size, because free space is measured only periodically and the uploaded keys need space
+ * too.
+ */
+const FREE_SPACE_RATIO = 2;
 
-/** The body of a request, stored on the node's disk so that it can be checked before it is used. */
+/** A request body that is stored on the node's disk, so that it can be verified before it is used. */
 class Upload {
-  /** What has been received. */
+  /** The number of bytes received so far. */
   bytes = 0;
 
   private constructor(
@@ -178,7 +187,7 @@ class Upload {
     private readonly file: ScratchFile,
   ) {}
 
-  /** The file is freed when the work has ended. `openFile` is null at a node without a disk. */
+  /** The file is deleted when the work finishes. `openFile` is null on a node without a disk. */
   static async during<T>(
     job: HttpJob,
     openFile: (() => Promise<ScratchFile>) | null,
@@ -200,7 +209,7 @@ class Upload {
   /** Reads the whole body. Rejects with DISK_FULL. */
   async receive(): Promise<void> {
     const { job, file } = this;
-    if (!job.caller.deps.hasRoomFor(ROOM_RATIO * job.uploadBytes)) throw noRoomFor(job.uploadBytes);
+    if (!job.caller.deps.hasRoomFor(FREE_SPACE_RATIO * job.uploadBytes)) throw noRoomFor(job.uploadBytes);
     for await (const piece of job.upload()) {
       this.bytes += piece.length;
       if (!job.caller.deps.hasRoomFor(this.bytes)) throw noRoomFor(this.bytes);
@@ -211,7 +220,7 @@ class Upload {
     }
   }
 
-  /** The pieces are small, so that the node's other work gets its turns. */
+  /** Reads in small pieces, so that the node's other work isn't delayed. */
   async *read(start = 0, end = this.bytes): AsyncIterable<Uint8Array> {
     for (let at = start; at < Math.min(end, this.bytes); at += READ_BYTES) {
       this.job.throwIfAbandoned();
@@ -223,7 +232,7 @@ class Upload {
 function noRoomFor(bytes: number): QuorateError {
   return new QuorateError(
     'DISK_FULL',
-    `the disk of this node lacks room for twice the ${bytesText(bytes)} of the upload: nothing was changed`,
-    { next: 'ask another node, or use the command line, which stores nothing at a node' },
+    `this node needs free disk space for twice the upload's size (${bytesText(bytes)}): nothing was changed`,
+    { next: 'send the request to another node, or use the CLI, which needs no disk space on a node' },
   );
 }

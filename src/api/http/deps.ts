@@ -1,4 +1,4 @@
-/** What the HTTP API gets from its node. */
+/** The dependencies that a node provides to the HTTP API. */
 import type { Act, Login } from '../../access/index.js';
 import type { NodeId } from '../../base/index.js';
 import type { BackupAdapters, Tar } from '../../operations/backup.js';
@@ -18,42 +18,45 @@ import type {
 } from '../../ports/index.js';
 import type { GrpcLimits } from '../grpc/index.js';
 
-/** A client that is logged in. Its handlers are those of gRPC: they check rights and quotas, and write the audit trail. */
+/** An authenticated client. It uses the gRPC handlers, which check permissions and quotas and write the audit trail. */
 export interface ApiSession {
   readonly login: Login;
-  /** A session serves one request, and all its lines have this id. */
+  /** A session serves one request, and all of that request's log lines have this ID. */
   readonly correlationId: string;
   readonly cache: CacheHandler;
-  /** Makes control calls at this node (0), or at another one. */
+  /** Returns a handler for control calls to the given node, where 0 means this node. */
   control(node: NodeId): ControlHandler;
-  /** Null if the user has the right, and its quota allows another request. */
+  /** Returns null if the user has the permission and is within quota. */
   check(act: Act): ControlFailure | null;
 }
 
 export interface ApiExposure {
-  /** The setting `httpApi`. */
+  /** The `httpApi` setting. */
   readonly mode: 'local' | 'on' | 'off';
-  /** The gRPC listener demands certificates of its clients, and the HTTP listener does not. */
+  /** True if the gRPC listener requires client certificates but the HTTP listener doesn't. */
   readonly lacksCertificates: boolean;
-  /** The host names of this node, in small letters. */
+  /** This node's host names, in lowercase. */
   readonly hosts: readonly string[];
-  /** The entries of `httpHosts`, as `NAME` or `NAME:PORT` in lowercase: where browsers load the console from. */
+  /**
+   * The addresses from which browsers load the console. These are the `httpHosts` entries, as lowercase `NAME` or
+   * `NAME:PORT`.
+   */
   readonly origins: readonly string[];
 }
 
-/** A file that is gone once it is closed, or its process has ended. */
+/** A temporary file that is deleted when it is closed or its process exits. */
 export interface ScratchFile {
   append(bytes: Uint8Array): Promise<void>;
-  /** Returns fewer bytes only at the end. */
+  /** Returns fewer than `length` bytes only at the end of the file. */
   read(offset: number, length: number): Promise<Uint8Array>;
   close(): Promise<void>;
 }
 
 /** What jobs need beyond the node's own ports. */
 export interface JobAdapters extends Tar, Omit<BackupAdapters, 'openStore'> {
-  /** Resolves to a .tar.gz with these texts, by their paths. */
+  /** Resolves to a .tar.gz archive. `files` maps each path to its text. */
   packArchive(files: ReadonlyMap<string, string>): Promise<Uint8Array>;
-  /** Null at a node without a disk. */
+  /** Null on a node without a disk. */
   readonly openScratchFile: (() => Promise<ScratchFile>) | null;
 }
 
@@ -68,7 +71,7 @@ export interface HttpApiDeps {
   readonly http: Pick<HttpListeners, 'readConsoleFile'>;
   readonly limits: GrpcLimits;
   readonly exposure: ApiExposure;
-  /** The trace id of a valid `traceparent`, and else a new id. */
+  /** Returns the trace ID of `traceParent` if it is valid, and otherwise a new ID. */
   correlationIdOf(traceParent: string): string;
   logIn(
     caller: Caller,
@@ -76,20 +79,20 @@ export interface HttpApiDeps {
     correlationId: string,
     done: (session: ApiSession | ControlFailure) => void,
   ): void;
-  /** The right that a control call needs; null for calls that are not for administrators. */
+  /** Returns the permission that a control call requires, or null if the call isn't for administrators. */
   rightFor<M extends ControlMethod>(
     method: M,
     request: ControlMethods[M]['request'],
   ): { readonly act: Act; readonly isChange: boolean } | null;
-  /** Makes calls at any node in the name of this one. No right is checked. */
+  /** Returns a handler that calls the given node on behalf of this node, without any permission checks. */
   controlAt(node: NodeId): ControlHandler;
-  /** 0, and no members, while the node belongs to no cluster. */
+  /** Until the node joins a cluster, its ID is 0 and there are no members. */
   nodeId(): NodeId;
   members(): readonly { readonly id: NodeId; readonly grpc: string }[];
   /** The address that this node advertises for gRPC. */
   grpcAddress(): string;
-  /** The member that advertises this address for gRPC; 0 if there is none. */
+  /** Returns the member that advertises this gRPC address, or 0 if there is none. */
   memberAt(address: string): NodeId;
-  /** Whether the node's disk can take so many more bytes, and keep its reserve. */
+  /** Whether the node's disk can hold this many more bytes without using its reserve. */
   hasRoomFor(bytes: number): boolean;
 }

@@ -1,7 +1,7 @@
 /**
- * Jobs: requests of the HTTP API that run an operation, such as a backup (docs/decisions/0069-data-over-http.md). A
- * job reaches only the cluster, with the caller's rights, and the two bodies of its request. data-jobs.ts has the jobs
- * themselves.
+ * A job is an HTTP request that runs a long operation, such as a backup (docs/decisions/0069-data-over-http.md). It can
+ * access only the cluster, with the caller's permissions, and its own request and response bodies. The jobs themselves
+ * are in data-jobs.ts.
  */
 import type { Act } from '../../access/index.js';
 import { EMPTY_BYTES, QuorateError } from '../../base/index.js';
@@ -22,18 +22,20 @@ import { jsonResponse } from './responses.js';
 
 export interface JobKind {
   readonly name: string;
-  /** These are checked first, so that only such users can occupy the node. Each call of the job is checked, too. */
+  /**
+   * Checked up front, so that only authorized users can tie up the node. Each of the job's calls is checked as well.
+   */
   readonly rights: readonly Act[];
   readonly movesData: boolean;
-  /** Null: the response is JSON. */
+  /** Null if the response is JSON. */
   readonly file: DownloadedFile | null;
 }
 
 export class JobRunner {
-  /** By user, so that no user can block the job of another. */
+  /** Keyed by user, so that one user can't block another user's job. */
   private readonly running = new Map<string, { readonly name: string; readonly sinceMs: number }>();
 
-  /** Resolves to null if the work has answered with a download. */
+  /** Resolves to null if the job responded with a download. */
   async run(
     caller: Caller,
     kind: JobKind,
@@ -43,10 +45,7 @@ export class JobRunner {
     const { name, movesData } = kind;
     for (const act of kind.rights) demand(session, act);
     if (deps.loadJobAdapters === undefined)
-      throw new QuorateError(
-        'REFUSED',
-        'a node inside an application runs no such job: use the command line',
-      );
+      throw new QuorateError('REFUSED', 'an embedded node cannot run this job: use the CLI');
     requireMember(deps);
     const sinceMs = deps.clock.monoMs();
     const { principal, client } = session.login;
@@ -56,18 +55,18 @@ export class JobRunner {
       correlationId: session.correlationId,
       job: name,
     });
-    logger.info('a job begins', { user: principal.name, client: client.address });
+    logger.info('job started', { user: principal.name, client: client.address });
     const job = new HttpJob(caller, logger, kind.file);
     const tookMs = (): number => Math.round(deps.clock.monoMs() - sinceMs);
     try {
       const result = await work(job);
-      logger.info('a job is done', { tookMs: tookMs() });
+      logger.info('job finished', { tookMs: tookMs() });
       job.stream?.end();
       return job.stream === null ? jsonResponse(result) : null;
     } catch (error) {
       job.stream?.abort();
       if (!QuorateError.is(error)) throw error;
-      logger.warn('a job has failed', { reason: error.code, why: error.message, tookMs: tookMs() });
+      logger.warn('job failed', { reason: error.code, why: error.message, tookMs: tookMs() });
       throw error;
     } finally {
       job.close();
@@ -81,39 +80,39 @@ export class JobRunner {
       const seconds = Math.round((nowMs - other.sinceMs) / 1000);
       throw new QuorateError(
         'REFUSED',
-        `this node runs one upload or download at a time for user ${user}, and its ${other.name} began ${seconds} s ago`,
-        { next: 'wait until that has ended, or ask another node' },
+        `this node runs one upload or download at a time per user, and user ${user} started a job (${other.name}) ${seconds} s ago`,
+        { next: 'wait for that job to finish, or send the request to another node' },
       );
     }
     this.running.set(user, { name, sinceMs: nowMs });
   }
 }
 
-/** A client gets this long to read one piece. */
+/** How long a client may take to read one piece of a download. */
 export const STALL_MS_MAX = 60_000;
 const ABANDONED_SLEEP_MS = 10;
 const PIECE_BYTES = 64 * 1024;
-const ABANDONED: ControlFailure = { code: 'REFUSED', message: 'the client has left, or is too slow' };
+const ABANDONED: ControlFailure = { code: 'REFUSED', message: 'the client disconnected or is too slow' };
 
 export interface DownloadedFile {
   readonly contentType: string;
-  /** What a browser calls it. */
+  /** The file name that a browser suggests. */
   readonly name: string;
 }
 
 /**
- * Connects a job with its request and with the cluster.
+ * Connects a job to its request and to the cluster.
  *
- * Invariants: at most one piece of each body is in memory. Once the client has left, nothing new begins, so the job ends with the calls
- * that are under way.
+ * Invariants: at most one piece of each body is in memory. Once the client has disconnected, no new call starts, so the
+ * job stops when its in-flight calls finish.
  */
 export class HttpJob {
-  /** The gRPC address of this node. Like every address in a job, it only names a member, and is never connected to. */
+  /** This node's gRPC address. Like every address in a job, it only identifies a member, and is never connected to. */
   readonly endpoint: string;
   readonly transport: ClientTransport;
-  /** The size that the request has announced for its body; 0 if it has not. */
+  /** The request's Content-Length, or 0 if it has none. */
   readonly uploadBytes: number;
-  /** Null until the first byte of a download: up to then a failure is an ordinary response. */
+  /** Null until a download's first byte is sent. Until then, a failure is returned as an ordinary error response. */
   stream: HttpStream | null = null;
   private isAbandoned = false;
   private readonly listeners: (() => void)[] = [];
@@ -145,7 +144,7 @@ export class HttpJob {
       };
       const cancel = timers.after(deadlineMs, () =>
         finish(
-          { code: 'OUTCOME_UNKNOWN', message: `${address} did not answer in time`, isTimeout: true },
+          { code: 'OUTCOME_UNKNOWN', message: `${address} did not respond in time`, isTimeout: true },
           null,
         ),
       );
@@ -159,17 +158,20 @@ export class HttpJob {
     },
   };
 
-  /** The job's own checkpoint and logs are released in the name of the node, since the login has ended with the client's connection. */
+  /**
+   * The job's checkpoint and logs are released on the node's behalf, because the login ends when the client
+   * disconnects.
+   */
   private handlerAt(address: string, isRelease: boolean): ControlHandler {
     const { deps, session } = this.caller;
     const node = address === this.endpoint ? deps.nodeId() : deps.memberAt(address);
     if (node === 0)
-      return refusing({ code: 'UNAVAILABLE', message: `${address} is no node of this cluster` });
+      return refusing({ code: 'UNAVAILABLE', message: `${address} is not a node of this cluster` });
     if (isRelease) return deps.controlAt(node);
     return this.isAbandoned ? refusing(ABANDONED) : session.control(node === deps.nodeId() ? 0 : node);
   }
 
-  /** The body of the request. It can be read once. */
+  /** The request body, which can be read only once. */
   async *upload(): AsyncIterable<Uint8Array> {
     const { request } = this.caller;
     for (;;) {
@@ -183,7 +185,7 @@ export class HttpJob {
     }
   }
 
-  /** Adds to the response, as slowly as the client reads. The bytes must not change afterwards. */
+  /** Appends to the response, at the speed at which the client reads. The bytes must not be modified afterward. */
   async download(bytes: Uint8Array): Promise<void> {
     for (let at = 0; at < bytes.length; at += PIECE_BYTES) {
       this.throwIfAbandoned();
@@ -207,10 +209,10 @@ export class HttpJob {
   }
 
   note(line: string): void {
-    this.logger.info('a job goes on', { note: line });
+    this.logger.info('job progress', { note: line });
   }
 
-  /** Once the client has left, a pause only keeps a loop from spinning. */
+  /** After the client has disconnected, this sleeps only long enough to keep a loop from spinning. */
   sleep(ms: number): Promise<void> {
     return new Promise((resolve) => {
       const wake = (): void => {
@@ -250,7 +252,7 @@ export class HttpJob {
 
 export function requireMember(deps: HttpApiDeps): void {
   if (deps.nodeId() === 0)
-    throw new QuorateError('NOT_INITIALISED', 'this node is no member of a cluster yet');
+    throw new QuorateError('NOT_INITIALISED', 'this node is not a member of a cluster yet');
 }
 
 function refusing(failure: ControlFailure): ControlHandler {
@@ -258,8 +260,8 @@ function refusing(failure: ControlFailure): ControlHandler {
 }
 
 /**
- * The SDK's connections for a job. Every address leads to this node, which serves every key, with the caller's login.
- * No flow control is needed, because a job waits for the answer to each batch.
+ * The SDK's transport for a job. Every address leads to this node, which serves all keys under the caller's login. No
+ * flow control is needed, because a job waits for the response to each batch.
  */
 function localTransport(caller: Caller): ClientTransport {
   const streams = new Set<CacheStream>();
@@ -272,7 +274,7 @@ function localTransport(caller: Caller): ClientTransport {
       },
       onEnd(failure) {
         streams.delete(stream);
-        handler.onEnd(failure ?? { code: 'UNAVAILABLE', message: 'the node has ended the stream' });
+        handler.onEnd(failure ?? { code: 'UNAVAILABLE', message: 'the node closed the stream' });
       },
     });
     streams.add(stream);

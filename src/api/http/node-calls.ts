@@ -1,6 +1,7 @@
 /**
- * The node's handlers as promises. Each call begins in a turn of its own, so that a broken invariant in a handler ends the node as
- * it does for other protocols, and is not taken for a failed request. All reject with a `QuorateError`.
+ * Promise wrappers for the node's handlers, which all reject with a `QuorateError`. Each call starts outside the
+ * promise chain, so that a broken invariant in a handler crashes the node, as it does for other protocols, instead of
+ * looking like a failed request.
  */
 import type { Act } from '../../access/index.js';
 import { copyBytes, EMPTY_BYTES, QuorateError, reasonFromNumber } from '../../base/index.js';
@@ -24,7 +25,7 @@ import type { RouteCall } from './route.js';
 
 export type Caller = Pick<RouteCall, 'deps' | 'session' | 'request'> & Partial<Pick<RouteCall, 'span'>>;
 
-/** Throws unless the user has the right, and its quota allows another request. */
+/** Throws unless the user has the permission and is within quota. */
 export function demand(session: ApiSession, act: Act): void {
   const failure = session.check(act);
   if (failure !== null) throw new QuorateError(failure.code, failure.message);
@@ -41,7 +42,7 @@ export function callControl<M extends ControlMethod>(
       control(method, request, (failure, response) => {
         if (failure === null && response !== null) resolve(response);
         else
-          reject(new QuorateError(failure?.code ?? 'INTERNAL', failure?.message ?? `${method}: no answer`));
+          reject(new QuorateError(failure?.code ?? 'INTERNAL', failure?.message ?? `${method}: no response`));
       }),
     ),
   );
@@ -59,15 +60,15 @@ export function shardMap({ deps, session }: Caller): Promise<MapMessage> {
 }
 
 export interface StreamListener {
-  /** Returns false if it wants no more messages until `resume`. */
+  /** Returns false to pause messages until `resume` is called. */
   onMessage(bytes: Uint8Array): boolean;
-  /** The node has ended the stream. */
+  /** Called when the node ends the stream. */
   onEnd(failure: CacheFailure | null): void;
 }
 
 export type StreamMethod = 'pipeline' | 'watch' | 'watchShardMap';
 
-/** A stream of the cache's gRPC service, with this API as its client. `message` is its first request. */
+/** An in-process client of one of the Cache service's streams. `message` is its first request. */
 export class CacheStream {
   private handler: MessageStreamHandler | null = null;
   private isClosed = false;
@@ -116,7 +117,7 @@ export class CacheStream {
   }
 }
 
-/** What became of one operation: the fields of `OperationResult` in cache.proto. */
+/** One operation's result, with the fields of `OperationResult` in cache.proto. */
 export interface OperationResult extends Pick<
   PipelineResponseReader,
   'found' | 'applied' | 'version' | 'number' | 'ttlMs'
@@ -125,7 +126,10 @@ export interface OperationResult extends Pick<
   readonly value: Uint8Array;
 }
 
-/** Runs the writer's operations, whose ids count from 0. Values beyond `limits.outputBytesMax` together become `TOO_LARGE`. */
+/**
+ * Runs the writer's operations, whose IDs must count up from 0. Once the values total `limits.outputBytesMax`, further
+ * values fail with `TOO_LARGE`.
+ */
 export function runOperations(caller: Caller, writer: PipelineRequestWriter): Promise<OperationResult[]> {
   const results: OperationResult[] = [];
   let missing = writer.count;
@@ -145,7 +149,7 @@ export function runOperations(caller: Caller, writer: PipelineRequestWriter): Pr
             )
           : new QuorateError(
               'TOO_LARGE',
-              'the values are larger than limits.outputBytesMax allows: ask for fewer',
+              'the values are larger than limits.outputBytesMax allows: request fewer keys',
             ),
       };
     bytesLeft -= valueEnd - valueStart;
@@ -163,9 +167,9 @@ export function runOperations(caller: Caller, writer: PipelineRequestWriter): Pr
         return true;
       },
       onEnd(failure) {
-        // Operations that were answered may have taken effect, so the request as a whole can't be called refused.
+        // Operations that have results may have taken effect, so the request as a whole can't be reported as rejected.
         const code = results.length > 0 || failure === null ? 'OUTCOME_UNKNOWN' : failure.code;
-        reject(new QuorateError(code, failure?.message ?? 'the node is stopping'));
+        reject(new QuorateError(code, failure?.message ?? 'the node is shutting down'));
       },
     });
   });

@@ -1,4 +1,4 @@
-/** Writes the OpenAPI document from the descriptions of the routes. */
+/** Generates the OpenAPI document from the route definitions. */
 import * as z from 'zod';
 
 import type { JsonSchema } from '../../base/protobuf/index.js';
@@ -7,15 +7,15 @@ import { FILE_TYPES, type ResponseDescription, type Route } from './route.js';
 import { replySchema } from './routes/call-route.js';
 
 const DESCRIPTION =
-  'Keys and administration of a Quorate cluster. Any node serves the whole cluster. Where the cluster has users, each request ' +
-  'needs the header Authorization, and the rights that the same act needs by gRPC. Unknown fields and parameters are refused; ' +
-  'responses may get further fields in later releases. Each has the header Quorate-Correlation-Id, by which the logs of all nodes know its request.';
+  'Read and write keys, and administer a Quorate cluster. Any node serves the whole cluster. If the cluster has users, each request' +
+  'needs an Authorization header and the same permissions as the equivalent gRPC call. Unknown fields and parameters are rejected.' +
+  'Later releases may add fields to responses. Every response has a Quorate-Correlation-Id header, which identifies the request in the logs of all nodes.';
 
 const KEY_PARAMETER = {
   name: 'key',
   in: 'path',
   required: true,
-  description: 'The bytes of the key, percent-encoded.',
+  description: 'The key, percent-encoded.',
   schema: { type: 'string' },
 };
 
@@ -36,7 +36,7 @@ export function openApiDocument(routes: readonly Route[]): object {
         password: { type: 'http', scheme: 'basic' },
       },
       schemas: { Failure: published(failureSchema()), Reply: published(replySchema()) },
-      responses: { Failure: { description: 'The request has failed.', content: failure } },
+      responses: { Failure: { description: 'The request failed.', content: failure } },
     },
   };
 }

@@ -1,6 +1,7 @@
 /**
- * Decides which requests may reach the API at all (docs/decisions/0062-http-api.md). The HTTP port is often open for monitoring,
- * and a browser calls it for any page that asks. Each function returns why a request is refused, or ''. Pure.
+ * Decides which requests may reach the API at all (docs/decisions/0062-http-api.md). The HTTP port is often exposed for
+ * monitoring, and any web page can make a browser call it. Each function is pure, and returns why a request is
+ * rejected, or '' if it is allowed.
  */
 import type { Login } from '../../access/index.js';
 import type { HttpRequest } from '../../ports/index.js';
@@ -8,27 +9,28 @@ import { isLoopback, splitAddress } from '../../settings/index.js';
 import type { ApiExposure } from './deps.js';
 
 const PROXY_HEADERS = ['forwarded', 'x-forwarded-for', 'x-forwarded-host', 'x-real-ip', 'via'];
-/** No DNS server decides where these lead. */
+/** Hosts that don't depend on DNS. */
 const FIXED_HOST = /^(localhost|\d+\.\d+\.\d+\.\d+|\[[0-9a-f:.]+\])$/;
 
-/** By the setting `httpApi`. */
+/** Enforces the `httpApi` setting. */
 export function refusalOfClient(request: HttpRequest, { mode, lacksCertificates }: ApiExposure): string {
   if (mode === 'on') return '';
-  if (mode === 'off') return 'the console and the HTTP API are switched off at this node (--http-api off)';
+  if (mode === 'off') return 'the console and the HTTP API are disabled on this node (--http-api off)';
   const host = splitAddress(request.caller.address).host.replace(/^::ffff:/, '');
   if (!isLoopback(host) || PROXY_HEADERS.some((name) => request.header(name) !== ''))
-    return 'this node serves the console and the HTTP API only to its own machine; use an SSH tunnel, or start it with --http-api on';
+    return 'this node serves the console and the HTTP API only to local clients; use an SSH tunnel, or start the node with --http-api on';
   return lacksCertificates
-    ? 'the gRPC port of this node demands certificates of clients, and its HTTP port does not; to serve the console and the HTTP API all the same, start it with --http-api on'
+    ? "this node's gRPC port requires client certificates, but its HTTP port does not; to serve the console and the HTTP API anyway, start the node with --http-api on"
     : '';
 }
 
 /**
- * Against cross-site request forgery: browsers say which page has made a request. Other programs send neither header. Over plain
- * HTTP a browser sends only `Origin`, which differs from `Host` if a reverse proxy has replaced that.
+ * Protects against cross-site request forgery. Browsers report which page made a request, and other clients send
+ * neither header. Over plain HTTP a browser sends only `Origin`, which differs from `Host` if a reverse proxy has
+ * rewritten that header.
  */
 export function refusalOfOrigin(request: HttpRequest, { origins }: ApiExposure): string {
-  const refusal = 'pages of other origins may not call this API';
+  const refusal = 'cross-origin requests to this API are not allowed';
   const site = request.header('sec-fetch-site');
   if (site !== '') return site === 'same-origin' || site === 'none' ? '' : refusal;
   const origin = request
@@ -40,16 +42,16 @@ export function refusalOfOrigin(request: HttpRequest, { origins }: ApiExposure):
 }
 
 /**
- * Against DNS rebinding: a page whose name was pointed at this node counts as its own origin. It knows no password, so only
- * logins that need none are at risk.
+ * Protects against DNS rebinding, where a page whose name now resolves to this node counts as same-origin. Such a page
+ * has no password, so only logins that don't need one are at risk.
  */
 export function refusalOfHost(request: HttpRequest, { proof }: Login, exposure: ApiExposure): string {
   if (proof.kind !== 'none' && proof.kind !== 'recovery') return '';
   if (isOwnHost(request, exposure)) return '';
-  return `without a password or a token, this node is not served under the name "${hostOf(request)}"; use its IP address, or add the name to --http-hosts`;
+  return `requests to the host name "${hostOf(request)}" need a password or a token; use the node's IP address, or add the name to --http-hosts`;
 }
 
-/** Browsers always send a host. */
+/** A request without a Host header is allowed, because browsers always send one. */
 export function isOwnHost(request: HttpRequest, { hosts }: ApiExposure): boolean {
   const host = hostOf(request);
   return request.header('host') === '' || FIXED_HOST.test(host) || hosts.includes(host);

@@ -1,13 +1,21 @@
-/** Checks the JSON and the query of a request against a schema. All functions throw `INVALID_ARGUMENT`, and name the field. */
+/**
+ * Validates a request's JSON body and query against a schema. All functions throw an `INVALID_ARGUMENT` error that
+ * names the field.
+ */
 import * as z from 'zod';
 
 import { QuorateError } from '../../base/index.js';
 import { fromPercentEncoding, textOf } from './bytes-text.js';
 import { unknownField } from './route.js';
 
-/** Several times what the largest batch has. Parsing millions of empty lists would stop the node for a second. */
+/**
+ * Several times as many as the largest batch has. Parsing millions of empty lists would block the node for a second.
+ */
 const JSON_PARTS_MAX = 100_000;
-/** Collecting the issues of a large, wrong body would block the node. The option is internal to zod, so a test pins it. */
+/**
+ * Collecting all issues of a large, invalid body would block the node. The option is internal to zod, so a test covers
+ * it.
+ */
 const FIRST_ISSUE_ONLY: z.core.ParseContextInternal<z.core.$ZodIssue> = { abortEarly: true };
 const [QUOTE, BACKSLASH, COMMA, BRACKET, BRACE] = [0x22, 0x5c, 0x2c, 0x5b, 0x7b];
 
@@ -50,7 +58,7 @@ function parse(bytes: Uint8Array): unknown {
   }
 }
 
-/** Counts the commas, lists and objects outside of strings. */
+/** Counts the commas, arrays and objects outside of strings. */
 function countParts(json: Uint8Array): number {
   let parts = 0;
   let isInString = false;
@@ -76,12 +84,14 @@ export function readQuery(schema: z.ZodObject, query: string): object {
     const before = values.get(name) as unknown[] | undefined;
     if (field instanceof z.ZodArray) values.set(name, [...(before ?? []), parameterOf(field.element, bytes)]);
     else if (before === undefined) values.set(name, parameterOf(field, bytes));
-    else throw invalidArgument(`${name}: expected it only once`);
+    else throw invalidArgument(`${name}: must not be repeated`);
   }
   return validate(schema, Object.fromEntries(values));
 }
 
-/** What the parameter would be in JSON. Text that doesn't fit stays text, and is refused later. */
+/**
+ * Converts a parameter to its JSON equivalent. Text that can't be converted is left as is, and fails validation later.
+ */
 function parameterOf(field: z.core.$ZodType, bytes: Uint8Array): unknown {
   const text = field instanceof z.ZodCustom ? null : textOf(bytes);
   if (text === null) return bytes;

@@ -1,16 +1,16 @@
 /**
- * Responses: JSON, failures with the nearest HTTP status, server-sent events, and large bodies that are built over
- * several turns.
+ * Builds responses: JSON, errors with the closest HTTP status, server-sent events, and large bodies that take several
+ * turns.
  */
 import { ERROR_REASONS, isBytes, type ErrorReason, type QuorateError } from '../../base/index.js';
 import type { CancelTimer, HttpRequest, HttpResponse, HttpStream, Timers } from '../../ports/index.js';
 import { textOf, toBase64 } from './bytes-text.js';
 import { object, oneOf, text } from './route.js';
 
-/** Outcomes that other protocols report as results, and HTTP as failures. */
+/** Outcomes that are normal results in other protocols, but errors in HTTP. */
 const OWN_STATUSES = { NOT_FOUND: 404, METHOD_NOT_ALLOWED: 405, CONDITION_FAILED: 412 } as const;
 
-/** Other reasons have 503 if the request may be repeated, and else 409. */
+/** Any other reason maps to 503 if the request can be retried, and otherwise to 409. */
 const STATUSES: Partial<Record<ErrorReason, number>> = {
   INVALID_ARGUMENT: 400,
   BAD_BACKUP: 400,
@@ -18,7 +18,7 @@ const STATUSES: Partial<Record<ErrorReason, number>> = {
   PERMISSION_DENIED: 403,
   TOO_LARGE: 413,
   QUOTA_EXCEEDED: 429,
-  // Not 502 to 504, after which proxies repeat a request by themselves.
+  // Avoid 502 to 504, which make proxies retry the request automatically.
   OUTCOME_UNKNOWN: 500,
   INTERNAL: 500,
   OUT_OF_MEMORY: 507,
@@ -36,23 +36,23 @@ export const errorSchema = () =>
   object(
     {
       code: text(
-        `A reason as in gRPC and the SDK, such as QUOTA_EXCEEDED, or one of ${Object.keys(OWN_STATUSES).join(', ')}.`,
+        `An error reason as in gRPC and the SDK, such as QUOTA_EXCEEDED, or one of ${Object.keys(OWN_STATUSES).join(', ')}.`,
       ),
-      message: text('For people. It may change from release to release.'),
+      message: text('A human-readable description. It may change between releases.'),
       retry: oneOf(
-        '`backoff`: it had no effect, and may be repeated. `unknown_outcome`: it may have taken effect.',
+        '`backoff` means that the request had no effect and can be retried. `unknown_outcome` means that it may have taken effect.',
         ['never', 'backoff', 'unknown_outcome'],
       ),
     },
     {
       next: text(
-        'What to do, in the words of the command line: `--to-database` is the parameter `toDatabase`.',
+        "A suggested next step. It uses the CLI's option names, so `--to-database` means the `toDatabase` parameter.",
       ),
     },
   );
 export const failureSchema = () => object({ error: errorSchema() });
 
-/** Bytes become Base64. */
+/** Encodes bytes as Base64. */
 export function toJson(value: unknown): string {
   return JSON.stringify(value, function (this: Record<string, unknown>, name, converted: unknown) {
     const original = this[name];
@@ -90,7 +90,7 @@ export function failureResponse(
   const status = isReason(code) ? (STATUSES[code] ?? (isRepeatable ? 503 : 409)) : OWN_STATUSES[code];
   const advice = {
     ...(isRepeatable && { 'retry-after': '1' }),
-    // With `Basic` a browser would put its own dialogue in front of the console's.
+    // With `Basic`, a browser would show its own login dialog instead of the console's.
     ...(status === 401 && { 'www-authenticate': 'Bearer realm="quorate"' }),
   };
   return { ...jsonResponse({ error }, { ...advice, ...headers }), status };
@@ -102,9 +102,9 @@ function isReason(code: string): code is ErrorReason {
 
 const HEARTBEAT_MS = 10_000;
 
-/** A response of server-sent events. While nothing happens it sends comments, so that proxies keep it and clients see that it lives. */
+/** A server-sent events response. While idle, it sends comments as heartbeats for proxies and clients. */
 export class EventStream {
-  /** The client has not read what was sent before. */
+  /** True if the client hasn't read the previous events yet. */
   isFull = false;
   isClosed = false;
   private readonly stream: HttpStream;
@@ -128,7 +128,7 @@ export class EventStream {
     this.cancelHeartbeat = this.beatLater();
   }
 
-  /** A client that connects again sends the last `id` as the header `Last-Event-ID`. */
+  /** A client that reconnects sends the last `id` in the `Last-Event-ID` header. */
   send(event: string, json: string, id?: string): void {
     this.write(`event: ${event}\n${id === undefined ? '' : `id: ${id}\n`}data: ${json}\n\n`);
   }
@@ -152,14 +152,14 @@ export class EventStream {
   }
 }
 
-/** Work for one turn, in bytes or characters. A multiple of three, so that slices of Base64 need no padding. */
+/** The work per turn, in bytes or characters. It is a multiple of three, so that Base64 slices need no padding. */
 const SLICE_LENGTH = 3 * 64 * 1024;
 /** Copying is much faster than encoding. */
 const COPIED_BYTES_PER_TURN = 4 * 1024 * 1024;
 const UTF8 = new TextEncoder();
 
 /**
- * Builds a large response body over many turns of the event loop. A value of megabytes takes too long to encode as JSON in
+ * Builds a large response body over many event loop turns. A multi-megabyte value takes too long to encode as JSON in
  * one turn, and may grow sixfold.
  */
 export class SlicedBody {
@@ -183,8 +183,8 @@ export class SlicedBody {
   }
 
   /**
-   * Adds an object with these fields, and with `value` if the bytes are UTF-8, or else `valueBase64`. Adds nothing and
-   * returns false if the body would exceed its limit.
+   * Adds an object with these fields plus `value`, or `valueBase64` if the bytes aren't UTF-8. If the body would exceed
+   * its limit, adds nothing and returns false.
    */
   async addWithValue(fields: object, value: Uint8Array): Promise<boolean> {
     const [pieceCount, bytes] = [this.pieces.length, this.bytes];
@@ -194,7 +194,7 @@ export class SlicedBody {
     for (let at = 0; at < (text ?? value).length && this.bytes <= this.bytesMax; at += SLICE_LENGTH) {
       if (at > 0) await this.nextTurn();
       const end = at + SLICE_LENGTH;
-      // The halves of a surrogate pair that is cut here are written as escapes, which parsers join again.
+      // If this splits a surrogate pair, its halves are written as escapes, which parsers rejoin.
       this.add(
         text === null ? toBase64(value.subarray(at, end)) : JSON.stringify(text.slice(at, end)).slice(1, -1),
       );
@@ -219,7 +219,7 @@ export class SlicedBody {
     return body;
   }
 
-  /** Waits for the next turn if this one has no room for `length` more bytes. */
+  /** Waits for the next turn if `length` more bytes would exceed this turn's budget. */
   private async pace(length: number): Promise<void> {
     this.encodedInTurn += length;
     if (this.encodedInTurn <= SLICE_LENGTH) return;

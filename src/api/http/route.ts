@@ -6,7 +6,7 @@ import type { HttpRequest, HttpResponse, Span } from '../../ports/index.js';
 import { fromBase64 } from './bytes-text.js';
 import type { ApiSession, HttpApiDeps } from './deps.js';
 
-/** The content types of bodies that are no JSON. */
+/** The content types of bodies that aren't JSON. */
 export const FILE_TYPES = {
   bytes: 'application/octet-stream',
   file: 'application/octet-stream',
@@ -18,27 +18,27 @@ export const FILE_TYPES = {
 
 export interface Route {
   readonly method: 'GET' | 'PUT' | 'POST' | 'PATCH' | 'DELETE';
-  /** It may end with `{key}`, which stands for all the rest of the path. */
+  /** The path may end with `{key}`, which matches the whole rest of the path. */
   readonly path: string;
-  /** The name that generated clients give to it. */
+  /** The OpenAPI operation ID, which generated clients use as the method name. */
   readonly id: string;
   readonly tag: 'Keys' | 'Cluster' | 'Administration' | 'Data';
   readonly summary: string;
   readonly description?: string;
   /** An object with a property for each parameter. */
   readonly query?: z.ZodObject;
-  /** The descriptions of the request's headers, by their names. */
+  /** Descriptions of the request headers, by name. */
   readonly headers?: Readonly<Record<string, string>>;
-  /** `bytes`: a value of a key, whatever its content type. `file`: the route reads it, piece by piece. */
+  /** `bytes` is a key's value, with any content type. `file` is a body that the route streams itself. */
   readonly body?: z.ZodType | 'bytes' | 'file';
   readonly responses: Readonly<Record<number, ResponseDescription>>;
-  /** Resolves to null if it has answered with a stream. Rejects with a `QuorateError`. */
+  /** Resolves to null if the route responded with a stream. Rejects with a `QuorateError`. */
   serve(call: RouteCall): Promise<HttpResponse | null>;
 }
 
 export interface ResponseDescription {
   readonly description: string;
-  /** Absent: the response has no body. Messages of proto/ bring their own `JsonSchema`. */
+  /** Absent if the response has no body. Messages from proto/ provide their own `JsonSchema`. */
   readonly body?: z.ZodType | JsonSchema | Exclude<keyof typeof FILE_TYPES, 'file'>;
   readonly headers?: Readonly<Record<string, string>>;
 }
@@ -53,7 +53,7 @@ export interface RouteCall<Query = unknown, Body = unknown> {
   readonly key: Uint8Array;
   readonly query: Query;
   readonly body: Body;
-  /** Resolves in a later turn of the event loop. A route waits for it between the steps of long work. */
+  /** Resolves in a later event loop turn. A route awaits it between the steps of long-running work. */
   readonly nextTurn: () => Promise<void>;
 }
 
@@ -68,7 +68,7 @@ export function defineRoute<Query extends z.ZodObject, Body extends z.ZodType>(
   return route as Route;
 }
 
-// Building a zod schema takes time, so routes and their schemas are functions that run at the first request.
+// Building a zod schema takes time, so routes and schemas are wrapped in functions that run on the first request.
 export const text = (description: string) => z.string().describe(description);
 export const flag = (description: string) => z.boolean().describe(description);
 export const figure = (description: string) => z.number().describe(description);
@@ -76,7 +76,7 @@ export const oneOf = <const Word extends string>(description: string, words: rea
   z.enum(words).describe(description);
 export const list = <Item extends z.ZodType>(description: string, item: Item) =>
   z.array(item).describe(description);
-/** Bytes as they are, percent-encoded in a query. */
+/** Raw bytes, which are percent-encoded in a query. */
 export const binary = (description: string) => z.instanceof(Uint8Array).meta({ type: 'string', description });
 
 export function integer(description?: string, minimum = 0, maximum = Number.MAX_SAFE_INTEGER) {
@@ -98,7 +98,7 @@ export function base64(description?: string) {
 
 type Shape = Record<string, z.ZodType>;
 
-/** An unknown field is refused: with a misspelled `dryRun`, the request would be carried out. */
+/** Unknown fields are rejected. Otherwise a misspelled `dryRun` would make the request run for real. */
 export function object<Required extends Shape, Optional extends Shape = Record<never, never>>(
   required: Required,
   optional = {} as Optional,
@@ -114,5 +114,5 @@ export function object<Required extends Shape, Optional extends Shape = Record<n
 }
 
 export function unknownField(name: string, shape: object): string {
-  return `${name.slice(0, 100)} is unknown; known: ${Object.keys(shape).join(', ') || 'none'}`;
+  return `unknown field ${name.slice(0, 100)}; allowed fields: ${Object.keys(shape).join(', ') || 'none'}`;
 }

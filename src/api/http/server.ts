@@ -1,11 +1,11 @@
 /**
- * Serves the HTTP API and the console. A request passes these steps, and the first that refuses it answers:
+ * Serves the HTTP API and the console. A request goes through these steps, any of which can reject it:
  *
- *   1. May this client use the API at this port, and has no foreign page made the request (request-guard.ts)?
- *   2. Is there such a route?
- *   3. The login. Only then is the body read.
- *   4. The query and the body are checked against the route's schemas.
- *   5. The route calls the same handlers as gRPC does, which check rights and quotas.
+ * 1. Check that the client may use the API, and that the request isn't cross-origin (request-guard.ts).
+ * 2. Find the route.
+ * 3. Authenticate. The body is read only after this step.
+ * 4. Validate the query and the body against the route's schemas.
+ * 5. Run the route. It calls the same handlers as gRPC, which check permissions and quotas.
  */
 import { EMPTY_BYTES, QuorateError } from '../../base/index.js';
 import type { HttpListeners, HttpRequest, HttpResponse, Logger, Span } from '../../ports/index.js';
@@ -25,10 +25,10 @@ import { batchRoute, scanRoute, singleKeyRoutes } from './routes/key-routes.js';
 import { watchRoute } from './routes/watch-route.js';
 
 const KEY = '{key}';
-/** The JSON of a request that has no values of keys. */
+/** The size limit of a JSON body that doesn't carry values. */
 const SMALL_BODY_BYTES_MAX = 64 * 1024;
 const NO_SUCH_PATH =
-  'there are the console at /, the API that /v1/openapi.json describes, /healthz, /readyz and /metrics';
+  'unknown path; this port serves the console at /, the API described in /v1/openapi.json, /healthz, /readyz and /metrics';
 
 export class HttpApi {
   private builtRoutes: readonly Route[] | undefined;
@@ -37,7 +37,7 @@ export class HttpApi {
   private readonly requestLog: Logger;
   private document: HttpResponse | undefined;
   private lastTurn = Promise.resolve();
-  /** All requests wait in one line, so only one of them does a long step in each turn. */
+  /** All requests share one queue, so only one of them does a long step in each turn. */
   private readonly nextTurn = (): Promise<void> =>
     (this.lastTurn = this.lastTurn.then(() => new Promise((resolve) => this.deps.timers.soon(resolve))));
 
@@ -60,11 +60,11 @@ export class HttpApi {
       (response) => void (response !== null && answer(response)),
       (error: unknown) => {
         if (QuorateError.is(error)) return answer(failureResponse(error));
-        this.deps.logger.error('a request of the HTTP API failed', { correlationId, error: String(error) });
+        this.deps.logger.error('an HTTP API request failed', { correlationId, error: String(error) });
         answer(
           failureResponse({
             code: 'INTERNAL',
-            message: `the request failed; the node's log says why, under ${correlationId}`,
+            message: `the request failed; for details, search the node's log for ${correlationId}`,
           }),
         );
       },
@@ -89,7 +89,10 @@ export class HttpApi {
     const route = atPath.find((other) => other.method === method);
     if (route === undefined || (request.method === 'HEAD' && isStream(route))) {
       const allow = atPath.map((other) => other.method).join(', ');
-      return failureResponse({ code: 'METHOD_NOT_ALLOWED', message: `this path takes ${allow}` }, { allow });
+      return failureResponse(
+        { code: 'METHOD_NOT_ALLOWED', message: `this path supports only ${allow}` },
+        { allow },
+      );
     }
 
     const session = await this.logIn(request, correlationId);
@@ -105,7 +108,7 @@ export class HttpApi {
     }
   }
 
-  /** A request for keys is traced, and the tracer logs it. Streams have no end, and so no span. */
+  /** Requests for keys are traced, and the tracer logs them. Streams are open-ended, so they get no span. */
   private begin(
     route: Route,
     request: HttpRequest,
@@ -161,12 +164,12 @@ export class HttpApi {
     const { limits } = this.deps;
     if (route.body === undefined || route.body === 'file') return {};
     if (route.body === 'bytes') return readBody(request, limits.valueBytesMax, 'limits.valueBytesMax');
-    // No form can send this type, and a script of another origin has to ask first.
+    // An HTML form can't send this content type, and a cross-origin script would need a CORS preflight.
     if (!/^application\/json\s*(;|$)/i.test(request.header('content-type')))
       throw invalidArgument('expected the header Content-Type: application/json');
     const bytes = await (route.id === 'batch' || route.id === 'call'
       ? readBody(request, limits.grpcMessageBytesMax, 'limits.grpcMessageBytesMax')
-      : readBody(request, SMALL_BODY_BYTES_MAX, 'the limit of this route'));
+      : readBody(request, SMALL_BODY_BYTES_MAX, "this route's limit"));
     return bytes.length <= SMALL_BODY_BYTES_MAX
       ? readJson(route.body, bytes)
       : readLargeJson(route.body, bytes, this.nextTurn);
@@ -194,15 +197,15 @@ function readBody(request: HttpRequest, bytesMax: number, limit: string): Promis
   return new Promise((resolve, reject) =>
     request.readBody(bytesMax, (body) => {
       if (body === 'TOO_LARGE')
-        reject(new QuorateError(body, `the body has more than ${bytesMax} bytes (${limit})`));
+        reject(new QuorateError(body, `the body is larger than ${bytesMax} bytes (${limit})`));
       else if (body === 'OVERLOADED')
-        reject(new QuorateError(body, 'the body came too slowly while others waited'));
+        reject(new QuorateError(body, 'the body arrived too slowly while other requests were waiting'));
       else resolve(body);
     }),
   );
 }
 
-/** The page may load its own files and call its own node. No text can become markup or script. */
+/** The page may only load its own files and call its own node. Text can never be turned into markup or script. */
 const POLICY =
   "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; " +
   "form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
@@ -220,13 +223,13 @@ const NOT_BUILT: HttpResponse = {
   body: 'this installation has no dist/console: run `npm run build`\n',
 };
 
-/** The files of the web console. They hold no data, so they need no login. */
+/** Serves the web console's static files. They contain no data, so they need no login. */
 class ConsolePages {
   private readonly read = new Map<string, Promise<Uint8Array | null>>();
 
   constructor(private readonly files: Pick<HttpListeners, 'readConsoleFile'>) {}
 
-  /** Resolves to null if the path is not one of the console's. */
+  /** Resolves to null if the path doesn't belong to the console. */
   async page(path: string): Promise<HttpResponse | null> {
     const file = FILES.get(path);
     if (file === undefined) return null;

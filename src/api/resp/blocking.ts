@@ -1,15 +1,18 @@
 /**
- * Runs a connection's blocking commands, as a loop at the client's node (docs/decisions/0107-blocking-commands.md).
+ * Runs a connection's blocking commands as a loop on the client's node (docs/decisions/0107-blocking-commands.md). The
+ * loop has three kinds of steps:
  *
- *   look   a linearizable read of whether any key is ready
- *   park   a ticket at the leader of each shard, which wakes the client when it is its turn
- *   try    the command itself, which never blocks in a shard
+ *   look   a linearizable read that checks whether any key is ready
+ *   park   register a ticket with each shard's leader, which wakes the client when it is its turn
+ *   try    run the command itself, which never blocks inside a shard
  *
  *   start --> look --nothing--> parked --woken--> try --something--> reply
  *               \--ready--> try    ^---nothing-----'
  *
- * Invariants. At most one round of looks or tries is under way. A try that may take something is awaited, also past the
- * timeout. An outage never causes an error: the client waits, and gets nil at its timeout.
+ * Invariants:
+ * - At most one round of looks or tries is in flight.
+ * - A try that may take elements is always awaited, even past the timeout.
+ * - An outage never causes an error. The client keeps waiting, and gets nil at its timeout.
  */
 import {
   ByteReader,
@@ -66,17 +69,17 @@ import {
 import type { ClientPause } from './cluster-clients.js';
 import { BLOCKED_KEYS_MAX } from './limits.js';
 
-/** A command may take this long to find out whether it has to block, however short its timeout is. */
+/** A command gets at least this long to find out whether it has to block, however short its timeout is. */
 const FIRST_ANSWER_MS = 1000;
-/** A client without a parked ticket looks at this interval, … */
+/** A client without a parked ticket polls at this interval. */
 const POLL_MS = 250;
-/** … or less often if all of a node's blocked clients would otherwise look more often than this. */
+/** The limit on polling by all of a node's blocked clients. The interval is stretched to stay within it. */
 const LOOKS_PER_SECOND_MAX = 2000;
-/** A shard that takes longer to answer a look doesn't hold up the keys of the other shards. */
+/** If a shard takes longer than this to respond to a look, the other shards' keys are handled without it. */
 const SLOW_SHARD_MS = 500;
-/** The memory that a blocked command takes for each key, besides its arguments. */
+/** A blocked command's memory overhead per key, in addition to its arguments. */
 const KEY_OVERHEAD_BYTES = 64;
-/** Tag and length of an array or a table. */
+/** The size of an array's or table's tag and length. */
 const HEAD_BYTES = 5;
 const TOKENS_MAX = 2 ** 29;
 const DOLLAR = 0x24;
@@ -85,9 +88,9 @@ const TIMED_OUT = Uint8Array.of(Tag.nullArray);
 const TOO_LARGE = Uint8Array.of(Tag.error, KvError.tooLarge);
 const UNBLOCKED = 'UNBLOCKED client unblocked via CLIENT UNBLOCK';
 const TOO_MANY_KEYS = `ERR too many keys for a blocking command: the limit is ${BLOCKED_KEYS_MAX}`;
-const NO_MEMORY = 'TRYAGAIN too much memory is held by commands that wait; nothing was applied';
+const NO_MEMORY = 'TRYAGAIN blocked commands are using too much memory; nothing was applied';
 
-/** What the blocking commands of all connections share. */
+/** The dependencies that all connections' blocking commands share. */
 export interface BlockingDeps {
   readonly gateway: CommandGateway;
   readonly tickets: Tickets;
@@ -99,7 +102,7 @@ export interface BlockingDeps {
   readonly blocked: BlockedClients;
 }
 
-/** The clients that have found nothing to take, and wait. */
+/** The clients that found nothing to take and are waiting. */
 export class BlockedClients {
   readonly waiters = new Set<Waiter>();
   /** How many of them have a timeout. */
@@ -122,33 +125,33 @@ export class BlockedClients {
 /** The connection of a blocking command. */
 export interface WaiterOwner {
   readonly routing: { readonly isAtomic: boolean };
-  /** The error if the user may no longer run the command; else ''. */
+  /** Returns the error if the user may no longer run the command, and otherwise ''. */
   denialOf(command: Command, args: Arguments): string;
   /**
-   * Called once, unless the waiter is closed. `result` is null if the command ends without a reply, and the connection with it.
-   * `startMs`: when the command would have begun if it had not waited.
+   * Called once, unless the waiter is closed. A null `result` means that the command gets no reply and the connection
+   * must close. `startMs` is the command's start time, adjusted to exclude the time spent waiting.
    */
   onWaitEnded(result: Uint8Array | null, startMs: MonoMs, pop?: Pop): void;
 }
 
-/** The keys of a command that are in one shard. */
+/** A command's keys in one shard. */
 interface Part {
   readonly slot: Slot;
-  /** Indexes of arguments. */
+  /** The keys' argument indexes. */
   readonly keys: number[];
   readonly ticket: Ticket;
-  /** The encoded read that looks at the keys. */
+  /** The encoded read that checks the keys. */
   look: Uint8Array;
-  /** A look has shown that the keys were empty, even if other shards didn't answer. */
+  /** True if a look has shown that these keys were empty, even if other shards didn't respond. */
   hasSeenNothing: boolean;
 }
 
-/** Requests that are under way together. */
+/** Requests that are in flight together. */
 interface Round {
-  /** The token of the first request. A refusal may still come for a round that was given up. */
+  /** The first request's token. A rejection may still arrive for an abandoned round. */
   readonly firstToken: number;
   readonly kind: 'look' | 'try';
-  /** A try of the whole command, not of some of its keys. */
+  /** True for a try of the whole command rather than of some of its keys. */
   readonly isWhole: boolean;
   readonly startMs: MonoMs;
   readonly results: Uint8Array[];
@@ -157,8 +160,11 @@ interface Round {
 }
 
 /**
- * Null unless the command needs a `Waiter`. It does if it may block, and also for keys in several shards if it is LMPOP or ZMPOP,
- * whose elements a transaction couldn't put back, or XREAD on a listener that isn't atomic.
+ * Returns null unless the command needs a `Waiter`. Any command that may block needs one. So do these commands if their
+ * keys are in multiple shards:
+ * - LMPOP and ZMPOP, because a transaction couldn't put their elements back.
+ * - XREAD on a listener that isn't atomic.
+ *
  * @throws ArgumentError
  */
 export function waitOf(
@@ -185,24 +191,33 @@ function isInOneShard(gateway: CommandGateway, database: number, command: Comman
 /** One blocking command, from its start to its reply. */
 export class Waiter implements ResultSink, TicketHolder {
   readonly settlesPops = true;
-  /** The command has found nothing, or no answer, at least once. */
+  /** True once the command has found nothing, or got no response, at least once. */
   isBlocked = false;
-  /** The first try has taken something, so there may be more. */
+  /** True if the first try took something, so there may be more. */
   hasServedAtOnce = false;
-  /** A look or a try has shown that all keys were empty. Until then the command gets the errors of a new one. */
+  /**
+   * True once a look or try has shown that all keys were empty. Until then, the command reports the same errors as a
+   * new command.
+   */
   private hasSeenNothing = false;
   private isOver = false;
-  /** How the command ends unless the try under way takes something. Undefined while it goes on. */
+  /**
+   * The result with which the command ends, unless the try in flight takes something. Undefined while the command
+   * continues.
+   */
   private ending: Uint8Array | null | undefined = undefined;
 
   private readonly call: Uint8Array;
   private readonly args: EncodedArguments;
-  /** For streams, the ids that `$` stood for, by the index of the key's argument. */
+  /** For streams, the IDs that `$` resolved to, by the key's argument index. */
   private resolvedIds: Map<number, Uint8Array> | null = null;
   private parts: Part[] = [];
-  /** The routing version for which `parts` are right; -1 for none. */
+  /** The routing version for which `parts` is valid, or -1. */
   private routingVersion = -1;
-  /** The look under way only waits until the shards serve the keys again. Their leaders then wake the clients in order. */
+  /**
+   * True if the look in flight only waits until the shards serve the keys again. Their leaders then wake the clients in
+   * order.
+   */
   private isFollowingKeys = false;
   private round: Round | null = null;
   private nextToken = 0;
@@ -215,7 +230,7 @@ export class Waiter implements ResultSink, TicketHolder {
   constructor(
     private readonly deps: BlockingDeps,
     private readonly owner: WaiterOwner,
-    /** The connection's waiters share it, one after the other. */
+    /** Shared by the connection's successive waiters. */
     readonly unanswered: PendingCounts,
     private readonly command: Command,
     args: Arguments,
@@ -232,7 +247,9 @@ export class Waiter implements ResultSink, TicketHolder {
     this.endMs = this.startMs + (wait.timeoutMs || Infinity);
   }
 
-  /** `isBusy`: the connection's last blocking command didn't have to wait, so this one probably won't either. */
+  /**
+   * `isBusy` means that the connection's last blocking command didn't have to wait, so this one probably won't either.
+   */
   start(isBusy: boolean): void {
     const { wait, command, deps } = this;
     const keyCount = wait.endAt - wait.firstAt;
@@ -251,28 +268,31 @@ export class Waiter implements ResultSink, TicketHolder {
     return this.wait.timeoutMs !== null;
   }
 
-  /** Whether a try that may take something is under way. */
+  /** Whether a try that may take elements is in flight. */
   get isTaking(): boolean {
     return this.round?.kind === 'try' && this.command.isWrite;
   }
 
-  /** CLIENT UNBLOCK. Returns whether the client was blocked. A try under way may still bring an element. */
+  /** Implements CLIENT UNBLOCK. Returns whether the client was blocked. A try in flight may still return an element. */
   unblock(withError: boolean): boolean {
     if (!this.isBlocked || this.ending !== undefined) return false;
     this.endWith(withError ? errorOf(UNBLOCKED) : TIMED_OUT);
     return true;
   }
 
-  /** The connection is ending. The command makes no further try, and ends without a reply unless it has one already. */
+  /**
+   * Call this when the connection starts closing. The command makes no more tries, and gets no reply unless it already
+   * has one.
+   */
   stop(): void {
     if (!this.mayBlock) return;
     this.ending = null;
     this.leave();
-    // A read that hasn't had to block yet is answered like any other.
+    // A read that hasn't blocked yet gets its reply like any other command.
     if (!this.isTaking && (this.command.isWrite || this.isBlocked)) this.finish(null);
   }
 
-  /** The connection is closed. What a pop under way takes is put back. */
+  /** Call this when the connection is closed. Anything that an in-flight pop takes is put back. */
   close(): void {
     if (this.isOver) return;
     this.isOver = true;
@@ -304,7 +324,10 @@ export class Waiter implements ResultSink, TicketHolder {
 
   // Keys and shards.
 
-  /** Groups the keys by shard, unless none of them has moved. Returns false if the command has ended, or has to wait. */
+  /**
+   * Groups the keys by shard, unless the existing groups are still valid. Returns false if the command has ended or has
+   * to wait.
+   */
   private plan(): boolean {
     const { gateway, tickets } = this.deps;
     const { args, command, database, wait } = this;
@@ -325,7 +348,7 @@ export class Waiter implements ResultSink, TicketHolder {
     }
     for (const { ticket } of this.parts) tickets.leave(ticket);
     this.parts = [...byShard.values()];
-    // Without a shard map every request fails, and the keys are grouped again.
+    // Without a shard map, every request fails, so the keys must be grouped again later.
     this.routingVersion = byShard.has(-1) ? -1 : this.deps.blocked.routingVersion;
 
     if (this.owner.routing.isAtomic || !this.isTransaction) return true;
@@ -333,7 +356,10 @@ export class Waiter implements ResultSink, TicketHolder {
     return false;
   }
 
-  /** Whether the command uses keys of several shards at once: a move has a second key, and a group read takes from all its streams. */
+  /**
+   * Whether the command uses keys in multiple shards at once. A move has a second key, and a group read takes from all
+   * of its streams.
+   */
   private get isTransaction(): boolean {
     const { args, command, database, deps, wait } = this;
     const usesAllKeys = command.keys.length > 1 || wait.condition === 'group';
@@ -347,7 +373,7 @@ export class Waiter implements ResultSink, TicketHolder {
       gateway.shardOf(slot) === shard &&
       keys.every((at) => gateway.shardOf(slotAt(gateway, this.database, this.args, at)) === shard);
     if (this.routingVersion < 0 || !this.parts.every(isInPlace)) return false;
-    // The second key of a move is in no part.
+    // A move's destination key isn't in any part.
     if (!this.owner.routing.isAtomic && this.isTransaction) return false;
     this.routingVersion = blocked.routingVersion;
     return true;
@@ -357,14 +383,14 @@ export class Waiter implements ResultSink, TicketHolder {
     return this.call.subarray(this.args.start(at), this.args.end(at));
   }
 
-  /** The id to read after; null unless the key is a stream. */
+  /** Returns the ID to read after, or null if the key isn't a stream. */
   private idOf(keyAt: number): Uint8Array | null {
     const { condition, firstAt, endAt } = this.wait;
     if (condition !== 'stream' && condition !== 'group') return null;
     return this.resolvedIds?.get(keyAt) ?? this.argument(keyAt + endAt - firstAt);
   }
 
-  /** Whether some id is still `$`. */
+  /** Whether any ID is still `$`. */
   private get needsIds(): boolean {
     const isDollar = (id: Uint8Array | null): boolean => id?.length === 1 && id[0] === DOLLAR;
     return (
@@ -389,7 +415,7 @@ export class Waiter implements ResultSink, TicketHolder {
 
   // Waiting.
 
-  /** Nothing was found, or a request has failed. Parks the tickets that aren't, and waits. */
+  /** Called when nothing was found or a request failed. Parks any idle tickets, and waits. */
   private block(hasFailed: boolean): void {
     const { blocked, clock } = this.deps;
     if (!this.mayBlock) return this.finish(TIMED_OUT);
@@ -398,7 +424,7 @@ export class Waiter implements ResultSink, TicketHolder {
     if (!this.isBlocked && this.endMs !== Infinity) blocked.timedCount++;
     this.isBlocked = true;
     blocked.waiters.add(this);
-    // After a failure the leader would wake the client again at once.
+    // Don't park after a failure, because the leader would wake the client again immediately.
     if (!hasFailed && !this.park(false)) return;
     this.setTimer();
   }
@@ -422,7 +448,7 @@ export class Waiter implements ResultSink, TicketHolder {
     return this.hasSeenNothing ? this.endMs : Math.max(this.endMs, this.startMs + FIRST_ANSWER_MS);
   }
 
-  /** There is one timer, for whatever comes first: the timeout, the next look, or the renewal of the tickets. */
+  /** A single timer covers whichever comes first: the timeout, the next look or the ticket renewal. */
   private setTimer(isRenewal = false): void {
     const { clock, timers, blocked } = this.deps;
     const pollMs = Math.max(POLL_MS, (1000 * blocked.waiters.size) / LOOKS_PER_SECOND_MAX);
@@ -438,7 +464,7 @@ export class Waiter implements ResultSink, TicketHolder {
     if (round !== null) {
       if (!this.mayBlock || this.ending !== undefined) return;
       const isSlow = round.kind === 'look' && nowMs - round.startMs >= SLOW_SHARD_MS;
-      // A command that gets no answer counts as blocked.
+      // A command that gets no response counts as blocked.
       if (isSlow && this.isPlanCurrent) this.onLooked(round);
       else this.block(true);
     } else if (!this.isParked) {
@@ -447,7 +473,7 @@ export class Waiter implements ResultSink, TicketHolder {
   }
 
   onWoken(ticket: Ticket, keyIndex: number, hasFailed: boolean): void {
-    // The ticket is parked again after a try that brings nothing, and is then woken again.
+    // If the try finds nothing, the ticket is parked again and will be woken again.
     if (this.round?.kind === 'try') return;
     const keyAt = this.parts.find((part) => part.ticket === ticket)?.keys[keyIndex];
     this.deps.gateway.forget(this);
@@ -457,12 +483,15 @@ export class Waiter implements ResultSink, TicketHolder {
 
   onTicketLost(hasNewLeader: boolean): void {
     if (this.isOver || this.round?.kind === 'try') return;
-    // A look under way belongs to the old parts.
+    // A look in flight belongs to the old parts.
     if (this.round !== null && !this.isPlanCurrent) return;
     if (!hasNewLeader || this.park(false)) this.setTimer();
   }
 
-  /** The keys may have moved, or a seal may have ended during which a leader refused the ticket. */
+  /**
+   * Handles a new shard map. The keys may have moved, or a shard that rejected the ticket while it was sealed may be
+   * open again.
+   */
   onMap(): void {
     if (this.isOver || this.ending !== undefined || this.round?.kind === 'try') return;
     if (!this.isPlanCurrent || (this.round === null && !this.isParked)) this.followKeys();
@@ -484,7 +513,7 @@ export class Waiter implements ResultSink, TicketHolder {
     this.setTimer();
   }
 
-  /** Sends the command for each of these keys, or as it is. */
+  /** Sends the command separately for each of these keys, or unchanged if `keys` is null. */
   private try(keys: readonly number[] | null): void {
     const { args, command, database, deps, wait } = this;
     this.round = null;
@@ -532,8 +561,8 @@ export class Waiter implements ResultSink, TicketHolder {
       return this.ending === undefined ? this.followKeys() : this.finish(this.ending);
     const isError = bytes[start] === Tag.failed || bytes[start] === Tag.error;
     const isOnlyTry = round.kind === 'try' && round.missing === 1 && round.results.length === 0;
-    const mayGoOn = isError && round.kind === 'look' && this.mayBlock && isPassing(bytes, start);
-    if (isError && !mayGoOn) return this.onError(bytes.subarray(start, end));
+    const mayContinue = isError && round.kind === 'look' && this.mayBlock && isTransient(bytes, start);
+    if (isError && !mayContinue) return this.onError(bytes.subarray(start, end));
     if (isOnlyTry && !isEmpty(bytes, start)) {
       this.hasServedAtOnce = !this.hasSeenNothing;
       return this.finish(bytes.subarray(start, end), pop);
@@ -552,15 +581,16 @@ export class Waiter implements ResultSink, TicketHolder {
       result[0] === Tag.failed
         ? reasonFromNumber(result[1] as number) === 'OUTCOME_UNKNOWN'
         : result[1] === KvError.replyNotKept;
-    // An error would end many workers. They reconnect after a closed connection, which also means an unknown outcome.
+    // Many workers would exit on an error. They do reconnect after a closed connection, which also signals an unknown
+    // outcome.
     if (isUnknown && this.isTaking && this.mayBlock) return this.finish(null);
-    if (!isPassing(result, 0) || !this.mayBlock) return this.finish(result);
+    if (!isTransient(result, 0) || !this.mayBlock) return this.finish(result);
     this.round = null;
     this.deps.gateway.forget(this);
     this.block(true);
   }
 
-  /** Some shards may have failed, or not answered yet. */
+  /** Handles the results of a look. Some shards may have failed or not responded yet. */
   private onLooked({ results, missing }: Round): void {
     const ready: number[] = [];
     const answered: Part[] = [];
@@ -577,7 +607,7 @@ export class Waiter implements ResultSink, TicketHolder {
           (this.resolvedIds ??= new Map()).set(keyAt, result.subarray(start + HEAD_BYTES, r.position));
           part.look = EMPTY_BYTES;
         } else if (tag === Tag.int) {
-          // The leader serves a parked ticket in its turn.
+          // Leave a parked ticket to the leader, which wakes it in its turn.
           if (
             new ByteReader(result, start + 1, r.position).u64() > 0 &&
             !part.ticket.isParked &&
@@ -600,7 +630,7 @@ export class Waiter implements ResultSink, TicketHolder {
     else this.try(this.command.isWrite ? ready.slice(0, 1) : ready);
   }
 
-  /** The command has taken nothing, or it has read several streams one by one. */
+  /** Handles a try that took nothing, or that read several streams separately. */
   private onTried({ results, isWhole }: Round): void {
     const tables = results.filter((result) => !isEmpty(result, 0));
     if (tables.length > 0) {
@@ -610,7 +640,7 @@ export class Waiter implements ResultSink, TicketHolder {
       return this.finish(w.view());
     }
     this.hasSeenNothing ||= isWhole;
-    // Another client was faster. Nil would be wrong while one of the other keys has elements.
+    // Another client was faster. Replying nil would be wrong if one of the other keys has elements.
     if (this.hasSeenNothing || this.ending !== undefined) this.block(false);
     else this.look();
   }
@@ -620,8 +650,8 @@ function isEmpty(result: Uint8Array, start: number): boolean {
   return result[start] === Tag.nil || result[start] === Tag.nullArray;
 }
 
-/** Whether the error or failure may go away by itself. */
-function isPassing(result: Uint8Array, start: number): boolean {
+/** Whether the error or failure may be transient. */
+function isTransient(result: Uint8Array, start: number): boolean {
   const code = result[start + 1] as number;
   return result[start] === Tag.failed
     ? ERROR_REASONS[reasonFromNumber(code)].retry !== 'never'

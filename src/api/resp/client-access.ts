@@ -1,8 +1,8 @@
 /**
- * The login of one connection, and the checks of its commands: rights, then quotas.
+ * One connection's login, and the permission and quota checks for its commands.
  *
- * A connection is closed when its login ends, as in Redis: libraries then connect and log in again. It is also closed when it
- * gets messages that its user may no longer have.
+ * As in Redis, a connection is closed when its login ends, and client libraries then reconnect and log in again. It is
+ * also closed if it is subscribed to messages that its user may no longer receive.
  */
 import {
   KeyUse,
@@ -27,8 +27,8 @@ import { CommandAudit, isAdministrative } from './command-observer.js';
 
 const NOT_LOGGED_IN = 'NOAUTH Authentication required.';
 const WRONG_PASSWORD = 'WRONGPASS invalid username-password pair or user is disabled.';
-/** No quota refuses these, because the commands behind them would mean something else. */
-const FREE_OF_CHARGE: ReadonlySet<string> = new Set(['multi', 'exec', 'discard', 'unwatch', 'select']);
+/** Quotas never reject these commands, because that would change the meaning of the commands after them. */
+const EXEMPT_FROM_QUOTAS: ReadonlySet<string> = new Set(['multi', 'exec', 'discard', 'unwatch', 'select']);
 
 export interface ClientAccessDeps {
   readonly access: AccessControl;
@@ -37,7 +37,7 @@ export interface ClientAccessDeps {
 export interface AccessOwner {
   readonly id: number;
   readonly client: ClientState;
-  /** Sends no more messages, reads no more commands, and closes the connection. */
+  /** Stops sending messages and reading commands, and closes the connection. */
   expel(): void;
 }
 
@@ -45,11 +45,14 @@ export class ClientAccess implements Client, ConnectionLogin {
   readonly protocol = 'resp';
   readonly audit: CommandAudit;
   private login: Login | null = null;
-  /** The reply to commands while there is no login. */
+  /** The error for commands that are sent without a login. */
   private refusal = NOT_LOGGED_IN;
-  /** The rights under which commands were queued, and messages were asked for. */
+  /** The permissions that were in effect when commands were queued and subscriptions were made. */
   private rights = '';
-  /** The user with a quota whose replies are under way. It pays for them, although the client may have another one by then. */
+  /**
+   * The user with a quota whose replies are pending. That user is charged for them, even if the client has since
+   * switched users.
+   */
   private payer: Principal | null = null;
 
   constructor(
@@ -71,7 +74,7 @@ export class ClientAccess implements Client, ConnectionLogin {
     const { access } = this.deps;
     const previous = this.login;
     this.owner.client.previousUser = previous?.principal ?? null;
-    // The present login must not count against the quota of connections for the new one.
+    // The current login must not count toward the new login's connection quota.
     this.logOut();
     access.logIn(this, credentials, (outcome) => {
       this.owner.client.previousUser = null;
@@ -98,7 +101,7 @@ export class ClientAccess implements Client, ConnectionLogin {
     );
   }
 
-  /** The error for a command that the user may not run; '' for one that it may. */
+  /** Returns the error if the user may not run the command, and otherwise ''. */
   refusalOf(command: Command, args: Arguments): string {
     if (this.login === null) return command.needsLogin ? this.refusal : '';
     const { name: user, permissions } = this.login.principal;
@@ -117,25 +120,25 @@ export class ClientAccess implements Client, ConnectionLogin {
     return noPermissionText(command, verdict);
   }
 
-  /** To be called once, just before an allowed command runs or is queued. Returns the error if a quota is used up. */
+  /** Call this once, just before an allowed command runs or is queued. Returns the error if a quota is exhausted. */
   admit(command: Command, args: RespParser, nowMs: MonoMs): string {
     const { login } = this;
     if (login === null) return '';
     if (login.principal.user.bytesPerSecondMax > 0) this.payer = login.principal;
-    const isFree = !command.needsLogin || FREE_OF_CHARGE.has(command.name);
+    const isFree = !command.needsLogin || EXEMPT_FROM_QUOTAS.has(command.name);
     const problem = isFree ? '' : login.principal.chargeRequest(args.argumentBytes, nowMs);
     if (problem === '') this.audit.begin(login, command, args);
     else this.deps.access.refusals.quota.inc();
     return problem && `TRYAGAIN ${problem}; nothing was applied`;
   }
 
-  /** Remembers who sent a deleting command that was admitted. */
+  /** Records who sent a deleting command that was admitted. */
   noteDeletion(command: Command, args: Arguments, nowMs: MonoMs): void {
     if (this.login !== null)
       noteDeletion(this.deps.access, this.login, command, args, this.owner.client.database, nowMs);
   }
 
-  /** `isLast`: no other reply is under way. */
+  /** `isLast` means that no other reply is pending. */
   chargeReply(bytes: number, isLast: boolean): void {
     (this.payer ?? this.login?.principal)?.chargeReply(bytes);
     if (isLast) this.payer = null;
@@ -152,12 +155,12 @@ export class ClientAccess implements Client, ConnectionLogin {
     if ((permissions?.text ?? '') === this.rights) return;
     this.rights = permissions?.text ?? '';
     if (permissions?.allowsEverything === true) return;
-    // An EXEC under way still needs the queue, so that stays.
+    // Keep the queue, because an EXEC in progress still needs it.
     client.transaction.isFailed = client.transaction.isOpen;
-    if (!this.mayGetItsMessages(permissions)) this.owner.expel();
+    if (!this.mayKeepSubscriptions(permissions)) this.owner.expel();
   }
 
-  private mayGetItsMessages(permissions: Permissions | null): boolean {
+  private mayKeepSubscriptions(permissions: Permissions | null): boolean {
     const { isMonitor, tracking, subscriptions } = this.owner.client;
     const grantsFor = (name: string) => permissions?.grantsFor(commandNamed(name)) ?? [];
     const budget = new MatchBudget();
@@ -168,7 +171,7 @@ export class ClientAccess implements Client, ConnectionLogin {
         grants.some((grant) => grant[test](bytesOfName(name), 0, name.length, budget)),
       );
     };
-    // Which keys a client tracks is not known here. It empties its cache when it loses the connection.
+    // The keys that a client tracks aren't known here, so close the connection, which makes the client clear its cache.
     if (tracking !== null) return false;
     if (isMonitor && !grantsFor('monitor').some((grant) => grant.allowsAllKeys(KeyUse.read))) return false;
     if (subscriptions === null) return true;

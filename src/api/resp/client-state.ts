@@ -1,6 +1,6 @@
 /**
- * What a connection remembers between commands: everything that HELLO, AUTH, SELECT, MULTI, READONLY and CLIENT SETNAME
- * set, and that RESET sets back.
+ * A connection's state between commands. HELLO, AUTH, SELECT, MULTI, READONLY and CLIENT SETNAME change it, and RESET
+ * clears it.
  */
 import { DEFAULT_USER, type Principal } from '../../access/index.js';
 import type { MonoMs, NodeId } from '../../base/index.js';
@@ -10,41 +10,41 @@ import type { TrackingClient } from './pubsub/tracking-client.js';
 import { ClientTransaction } from './transactions/client-transaction.js';
 
 /**
- * Which replies a client wants, as CLIENT REPLY says: `on` and `off` hold until the next change. `skip`: not the one to the
- * command at hand (which is CLIENT REPLY SKIP) and not the next one. `skipLast`: not the one to the command at hand.
+ * The CLIENT REPLY mode. `on` and `off` last until the next change. `skip` suppresses the replies to the current
+ * command (CLIENT REPLY SKIP itself) and to the next command. `skipLast` suppresses only the current command's reply.
  */
 export type WantedReplies = 'on' | 'off' | 'skip' | 'skipLast';
 
 export class ClientState {
-  /** Of the command at hand. Replies that still wait keep theirs. */
+  /** Applies to the current command. Pending replies keep the mode they started with. */
   replyForm: ReplyForm = 2;
   private wanted: WantedReplies = 'on';
-  /** From CLIENT SETNAME; empty for none. */
+  /** Set by CLIENT SETNAME. Empty by default. */
   name = '';
-  /** After READONLY any replica may answer the reads of a client of a `moved` listener. */
+  /** Set by READONLY. On a `moved` listener, any replica may then serve the client's reads. */
   readOnly = false;
-  /** Null while the client is not logged in. api/resp/client-access.ts sets it. */
+  /** Null while the client isn't logged in. Set by client-access.ts. */
   user: Principal | null = null;
-  /** While another password is being checked: the user that the client keeps if it is wrong. Otherwise null. */
+  /** While a new password is being checked, the user that the client keeps if the check fails. Otherwise null. */
   previousUser: Principal | null = null;
-  /** From SELECT. */
+  /** Set by SELECT. */
   database = 0;
   /** The queued commands and watched keys. */
   readonly transaction = new ClientTransaction();
 
-  /** From CLIENT SETINFO; empty for none. */
+  /** Set by CLIENT SETINFO. Empty by default. */
   libraryName = '';
   libraryVersion = '';
-  /** After MONITOR the client gets every command of all clients, and may not send any on keys. */
+  /** Set by MONITOR. The client then receives all clients' commands, and may not access keys. */
   isMonitor = false;
   /** Null until the first SUBSCRIBE. */
   subscriptions: ClientSubscriptions | null = null;
   /** Null unless CLIENT TRACKING is on. */
   tracking: TrackingClient | null = null;
-  /** The connection has ended. Others may still hold its state. */
+  /** True once the connection has closed. Other objects may still reference its state. */
   isClosed = false;
 
-  /** HELLO changes it for the commands that follow. */
+  /** HELLO changes the version for all later commands. */
   get version(): RespVersion {
     return versionIn(this.replyForm);
   }
@@ -62,13 +62,13 @@ export class ClientState {
     this.replyForm = replyForm(this.version, wanted === 'on');
   }
 
-  /** The next command is about to run, after CLIENT REPLY SKIP. */
+  /** Call this just before each command to advance CLIENT REPLY SKIP. */
   endSkip(): void {
     if (this.wanted === 'skip') this.wantedReplies = 'skipLast';
     else if (this.wanted === 'skipLast') this.wantedReplies = 'on';
   }
 
-  /** Whether the client is in the mode of RESP2 in which it gets messages, and may hardly ask for anything else. */
+  /** Whether the client is in RESP2 subscriber mode, in which only a few commands are allowed. */
   get isSubscriber(): boolean {
     return this.version === 2 && this.subscriptions !== null && this.subscriptions.count > 0;
   }
@@ -84,12 +84,12 @@ export class ClientState {
   }
 }
 
-// How the reply to a command is sent: the version of the protocol, and whether the client wants it at all. One integer.
+// How a command's reply is sent. One integer holds the protocol version and whether the client wants the reply at all.
 
 export type ReplyForm = number;
 
 const VERSION_MASK = 3;
-/** Added to the version: the client doesn't want the reply (CLIENT REPLY). */
+/** Added to the version if the client doesn't want the reply (CLIENT REPLY). */
 const MUTED = 8;
 
 export function replyForm(version: RespVersion, isWanted: boolean): ReplyForm {
@@ -104,7 +104,7 @@ export function isMuted(form: ReplyForm): boolean {
   return form >= MUTED;
 }
 
-// What commands may know of other connections, and the ids by which clients name them.
+// Client IDs, and the view that commands have of other connections.
 
 /** Each node has its own range of client ids. */
 const IDS_PER_NODE = 10_000_000_000;
@@ -124,21 +124,21 @@ export interface ClientConnection {
   readonly remoteAddress: string;
   readonly localAddress: string;
   readonly client: ClientState;
-  /** Gets messages that answer no command. */
+  /** Receives push messages, which aren't replies to a command. */
   readonly receiver: PushReceiver;
   readonly connectedMs: MonoMs;
-  /** When bytes of the client were read last. */
+  /** When bytes were last read from the client. */
   readonly activeMs: MonoMs;
-  /** Name of the last command; NULL before the first, as in Redis. */
+  /** The last command's name. As in Redis, it is NULL before the first command. */
   readonly lastCommand: string;
-  /** Commands without a reply. */
+  /** The number of pending commands. */
   readonly pendingCount: number;
-  /** Bytes that were read and are no whole command yet. */
+  /** The bytes that have been read but don't form a complete command yet. */
   readonly inputBytes: number;
   readonly unsentBytes: number;
-  /** Whether commands are read from the client at the moment. */
+  /** Whether commands are currently being read from the client. */
   readonly isReading: boolean;
-  /** The blocking command that is under way. */
+  /** The blocking command in progress. */
   readonly waiter: { readonly isBlocked: boolean; unblock(withError: boolean): boolean } | null;
   /** Closes the connection now. */
   destroy(): void;

@@ -1,6 +1,6 @@
 /**
- * Runs CLIENT LIST, KILL, UNBLOCK, PAUSE and UNPAUSE on all nodes, so that a client behind a shared address sees one server
- * (docs/decisions/0081-one-server-behind-a-shared-address.md).
+ * Runs CLIENT LIST, KILL, UNBLOCK, PAUSE and UNPAUSE on all nodes, so that the cluster looks like one server behind a
+ * shared address (docs/decisions/0081-one-server-behind-a-shared-address.md).
  *
  *   clientsRequest   u32 request | u8 action | u64 milliseconds | (u8 filter kind | u32 length + value)…
  *   clientsAnswer    u32 request | u8 status | u32 clients that matched | their lines, for a list
@@ -24,30 +24,30 @@ export const ClientsAction = {
   unblock: 5,
   unblockWithError: 6,
 } as const;
-/** If nodes answer differently, the highest number counts. */
+/** If nodes return different statuses, the highest number wins. */
 export const ClientsStatus = { ok: 0, unanswered: 1, overloaded: 2, tooLarge: 3 } as const;
 
 const ANSWER_MS_MAX = 2_000;
-/** Memory for the lines of all unfinished lists. */
+/** The memory limit for the lines of all unfinished lists. */
 const HELD_BYTES_MAX = 64 * 1024 * 1024;
-/** The work of testing one filter on a connection, and of describing or closing it. */
+/** The cost of testing one filter on a connection, and the cost of describing or closing a connection. */
 const FILTER_UNITS = 16;
 const MATCH_UNITS = 4096;
 
 export interface ClientsRequest {
   readonly action: number;
   readonly filters?: readonly ClientFilter[];
-  /** No other node needs to be asked. */
+  /** If set, only this node is contacted. */
   readonly onlyNode?: NodeId;
-  /** The length of a pause. */
+  /** The duration of a pause. */
   readonly durationMs?: number;
 }
 
 export interface ClientsResult {
   readonly status: number;
-  /** Clients that matched the filters. */
+  /** The number of clients that matched the filters. */
   readonly count: number;
-  /** The lines of a list, in UTF-8: one piece for each node. */
+  /** A list's lines in UTF-8, with one piece per node. */
   readonly pieces: readonly Uint8Array[];
 }
 
@@ -155,7 +155,7 @@ export class ClusterClients implements BusListener {
     const matches = matcherOf(filters, nowMs);
     const lines = new ByteWriter(256);
     let count = 0;
-    // A copy, so that clients that connect again after they were killed are left alone.
+    // Iterate over a copy, so that clients that reconnect after being killed aren't killed again.
     for (const connection of [...this.deps.clients()]) {
       const isCaller = connection.id === callerId;
       const isMatch = !connection.client.isClosed && !(kills && isCaller) && matches(connection);
@@ -224,11 +224,13 @@ function readRequest(r: ByteReader): ClientsRequest {
 export interface ClientPauseDeps {
   readonly clock: Clock;
   readonly timers: Timers;
-  /** Clients whose commands were held may go on. */
+  /** Called when paused clients may continue. */
   readonly onEnd: () => void;
 }
 
-/** CLIENT PAUSE: for some time no command of a Redis client of this node runs, or none that writes. */
+/**
+ * Implements CLIENT PAUSE, which temporarily holds back all commands, or all writes, from this node's Redis clients.
+ */
 export class ClientPause {
   isActive = false;
   private holdsAll = false;
@@ -237,7 +239,7 @@ export class ClientPause {
 
   constructor(private readonly deps: ClientPauseDeps) {}
 
-  /** Begins a pause, or makes the one that is under way longer, or stricter. */
+  /** Starts a pause, or makes the current pause longer or stricter. */
   begin(durationMs: number, holdsAll: boolean): void {
     if (durationMs === 0) return;
     const endMs = this.deps.clock.monoMs() + durationMs;

@@ -1,9 +1,12 @@
 /**
- * How the front end defines a command that it answers itself, and what the command's function may do: look at its arguments,
- * reply at once, or send an encoded command to a shard. Command functions know nothing of sockets or of the order of replies.
+ * Defines the commands that the front end handles itself. A command function can inspect its arguments, reply
+ * immediately, or send an encoded command to a shard. It doesn't deal with sockets or the order of replies.
  *
- * A command function ends in exactly one of: `beginReply` … `endReply`, one of the `reply…` shorthands, `submit`,
- * `startScan`, or `beginScatterGather` and as many `submitPart` as it has parts.
+ * Every command function must finish in exactly one of these ways:
+ * - `beginReply` followed by `endReply`, or one of the `reply…` shorthands
+ * - `submit`
+ * - `startScan`
+ * - `beginScatterGather` followed by one `submitPart` per part
  */
 import type { AccessControl, Credentials } from '../../access/index.js';
 import type { ByteWriter, ErrorReason, MonoMs, Slot } from '../../base/index.js';
@@ -39,17 +42,20 @@ import type { PushReceiver } from './pubsub/subscriptions.js';
 import type { Tracking } from './pubsub/tracking.js';
 import type { ListenerRouting } from './listener-routing.js';
 
-/** Changes the user of a connection. */
+/** Changes a connection's user. */
 export interface ConnectionLogin {
-  /** `done` gets '', or the text of an error; then the client keeps its user. It may be called before this returns. */
+  /**
+   * Calls `done` with '' on success, or with an error text, in which case the client keeps its user. `done` may be
+   * called before this returns.
+   */
   logIn(credentials: Credentials, done: (error: string) => void): void;
-  /** Goes back to the user that a new connection has. */
+  /** Reverts to the user of a new connection. */
   reset(): void;
 }
 
-/** What command functions may use of the server; the same for all connections. */
+/** The server state that command functions may use. It is shared by all connections. */
 export interface CommandServer {
-  /** By the rows of the registry. */
+  /** Indexed by registry row. */
   readonly commands: readonly CommandSpec[];
   readonly access: AccessControl;
   readonly gateway: CommandGateway;
@@ -59,12 +65,12 @@ export interface CommandServer {
   readonly splitter: KeySplitter;
   readonly messages: ClusterMessages;
   readonly tracking: Tracking;
-  /** Where a command for a shard is encoded; empty when the command function begins. */
+  /** The buffer for encoding a command for a shard. It is empty when the command function starts. */
   readonly scratch: ByteWriter;
   readonly valueBytesMax: number;
   readonly scripts: ScriptStore;
   readonly shardScripts: ShardScripts;
-  /** The cluster version that is in force, as far as this node knows. */
+  /** The cluster version in effect, according to this node. */
   clusterVersion(): number;
   readonly limits: { readonly connectionsMax: number };
   readonly node: NodeOperations;
@@ -77,7 +83,7 @@ export interface CommandServer {
   readonly blocked: BlockedClients;
   readonly clusterClients: ClusterClients;
   readonly redirects: Redirects;
-  /** All connections of Redis clients to this node. */
+  /** All Redis client connections to this node. */
   clients(): Iterable<ClientConnection>;
   client(id: number): ClientConnection | undefined;
   readonly clientCount: number;
@@ -99,14 +105,14 @@ export interface CommandContext {
   replyOk(): void;
   /** `text` begins with the error's code word. */
   replyError(text: string): void;
-  /** As `replyError`, for a text that quotes a client's bytes: each character is written as one byte. */
+  /** Like `replyError`, but for text that quotes a client's bytes. Each character is written as one byte. */
   replyErrorBytes(text: string): void;
   replyFailure(reason: ErrorReason): void;
-  /** Sends the command in `scratch`, which names `keys` keys, to the shard of `slot`, which may be `ACROSS_SHARDS`. */
+  /** Sends the command in `scratch`, which has `keys` keys, to the shard of `slot`. The slot may be `ACROSS_SHARDS`. */
   submit(slot: Slot, keys: number): void;
   /**
-   * Begins a command in `parts` parts whose results are joined into one reply. `partOfKey` gives the part of each key when
-   * the reply is an array in the order of the keys; then the whole command is in `scratch`.
+   * Starts a command with `parts` parts, whose results are joined into one reply. If the reply is an array in key
+   * order, `partOfKey` gives each key's part, and `scratch` must hold the whole command.
    */
   beginScatterGather(join: Join, parts: number, keys: number, partOfKey: Int32Array | null): void;
   /** Sends the command in `scratch` as the next part. */
@@ -114,33 +120,34 @@ export interface CommandContext {
   /** Runs a command that sends one query after another until its reply is complete. */
   startScan(scan: QueryingCommand): void;
   /**
-   * Only in a transaction: notes that the shard of `slot` needs the script. Returns whether an earlier command
-   * for that shard has the text.
+   * Available only in a transaction. Records that the shard of `slot` needs the script, and returns whether an earlier
+   * command for that shard already includes the text.
    */
   sharesScript?(slot: Slot, script: Script): boolean;
-  /** Runs the commands that were queued since MULTI, and replies for them. */
+  /** Runs the commands that were queued since MULTI, and sends their replies. */
   runTransaction(): void;
-  /** From now on the client is told of every command of all clients. */
+  /** Starts sending all clients' commands to this client. */
   startMonitoring(): void;
-  /** Gets messages that answer no command, such as what is published to a channel. */
+  /** Receives push messages, such as those published to a channel. */
   readonly receiver: PushReceiver;
-  /** The client is to get no more of them. */
+  /** Stops all push messages to this client. */
   forgetMessages(): void;
-  /** Whether an earlier write of this connection has no result yet. */
+  /** Whether any of this connection's earlier writes is still pending. */
   hasUnansweredWrites(): boolean;
   /**
-   * The reply comes later, from something else than a shard. `start` is called once all earlier writes of this connection have
-   * their results: now, if `hasUnansweredWrites` says so. It calls `answer` with a result (kv/encoding/result.ts), or with no
-   * bytes for no reply at all; replies to later commands wait for that.
+   * Defers the reply, which will come from something other than a shard. `start` is called once all of this
+   * connection's earlier writes have finished, which is immediately unless `hasUnansweredWrites` is true. It must call
+   * `answer` with a result (kv/encoding/result.ts), or with empty bytes for no reply. Replies to later commands wait
+   * until then.
    */
   replyLater(start: (answer: (result: Uint8Array) => void) => void): void;
-  /** The same, for a command that doesn't wait for writes: the returned function writes the reply, and is to be called once. */
+  /** Like `replyLater`, but doesn't wait for writes. Call the returned function once to write the reply. */
   replyOnceDone(): (write: (w: ByteWriter) => Outcome) => void;
-  /** Reads no further command, and closes the connection once all replies were sent. */
+  /** Stops reading commands, and closes the connection once all replies have been sent. */
   quit(): void;
 }
 
-/** The shorthands of `CommandContext`, in terms of `beginReply` and `endReply`. */
+/** Implements the `CommandContext` shorthands in terms of `beginReply` and `endReply`. */
 export abstract class DirectReplies {
   abstract beginReply(): ByteWriter;
   abstract endReply(outcome: Outcome): void;
@@ -167,42 +174,43 @@ export abstract class DirectReplies {
 }
 
 /**
- * A command that this node answers. Its arity, flags and keys are in the registry (kv/commands/node-commands.ts). It may also
- * replace how a data command is sent to the shards; then it needs no docs.
+ * A command that this node handles itself. Its arity, flags and keys are in the registry
+ * (kv/commands/node-commands.ts). A `NodeCommand` can also override how a data command is sent to the shards, in which
+ * case it needs no docs.
  */
 export interface NodeCommand extends Partial<CommandDocs> {
   readonly name: string;
-  /** May throw `ArgumentError` before it replies. For a container: what runs without a subcommand. */
+  /** May throw `ArgumentError` before it replies. For a container command, it runs if there is no subcommand. */
   readonly run?: (c: CommandContext) => void;
   readonly subcommands?: readonly Subcommand[];
   /** The reply contains values of keys, and so may be large. */
   readonly returnsValues?: true;
-  /** May write, although its flags don't say so (EVAL). */
+  /** The command may write, although its flags don't indicate that (EVAL). */
   readonly mayWrite?: true;
-  /** Runs at once between MULTI and EXEC; all other commands are queued there. */
+  /** The command runs immediately between MULTI and EXEC, instead of being queued. */
   readonly runsInTransaction?: true;
-  /** Changes what the connection's next commands mean, so EXEC runs it in its place (SELECT). */
+  /** The command changes the meaning of later commands, so EXEC runs it in order with them (SELECT). */
   readonly selectsDatabase?: true;
-  /** Reads or changes which scripts the node knows, so EXEC runs it in its place too (SCRIPT). */
+  /** The command reads or changes the node's scripts, so EXEC also runs it in order (SCRIPT). */
   readonly usesScriptStore?: true;
-  /** Runs other commands, which may write (EXEC). */
+  /** The command runs other commands, which may write (EXEC). */
   readonly runsCommands?: true;
-  /** May run while a RESP2 client has subscriptions. */
+  /** The command is allowed while a RESP2 client has subscriptions. */
   readonly runsWhenSubscribed?: true;
   /**
-   * For a command that may have to ask other nodes before it runs. Returns true if it can run now. Otherwise it and the
-   * commands after it wait until `done` is called, which never happens inside this call.
+   * For a command that may have to query other nodes before it runs. Returns true if it can run now. Otherwise this
+   * command and all later ones wait until `done` is called, which never happens inside this call.
    */
   readonly prepare?: (server: CommandServer, args: Arguments, done: () => void) => boolean;
 }
 
 export interface Subcommand {
-  /** In lower case, without the container's name. */
+  /** Lowercase, without the container's name. */
   readonly name: string;
   readonly run: (c: CommandContext) => void;
 }
 
-/** The subcommand HELP. `lines` describe the others. */
+/** Builds the HELP subcommand. `lines` describe the other subcommands. */
 export function helpSubcommand(command: string, lines: readonly string[]): Subcommand {
   const title = `${command.toUpperCase()} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:`;
   const all = [title, ...lines, 'HELP', '    Prints this help.'];
@@ -220,14 +228,14 @@ export function helpSubcommand(command: string, lines: readonly string[]): Subco
 /** How a command uses shards. */
 export const ShardAccess = {
   none: 0,
-  /** The command only reads keys that it names, so it may be sent to their shards again. */
+  /** The command only reads the keys in its arguments, so it may be resent. */
   resendable: 1,
-  /** The command writes, or reads without naming keys, so it must not be sent a second time. */
+  /** The command writes, or reads without specifying keys, so it must not be resent. */
   once: 2,
 } as const;
 export type ShardAccess = (typeof ShardAccess)[keyof typeof ShardAccess];
 
-/** A row of the registry with what the front end derives from it, and with its `NodeCommand` if it has one. */
+/** A registry row, together with the properties that the front end derives from it and its `NodeCommand`, if any. */
 export class CommandSpec {
   readonly name: string;
   readonly flags: readonly string[];
@@ -236,9 +244,9 @@ export class CommandSpec {
   readonly access: ShardAccess;
   readonly cache: CacheUse;
   readonly returnsValues: boolean;
-  /** A reply that is too large to be kept is read and sent in pages (multi-shard/paged-mget.ts). */
+  /** If the reply is too large to buffer, it can be read and sent in pages (multi-shard/paged-mget.ts). */
   readonly canBePaged: boolean;
-  /** The subcommands that are served. */
+  /** The supported subcommands. */
   readonly subcommands: readonly Command[];
 
   constructor(
@@ -263,7 +271,7 @@ export class CommandSpec {
     this.subcommands = subcommands.filter((each) => each.id !== 0 || this.functionOf(each) !== undefined);
   }
 
-  /** The node's function for the command or one of its subcommands; undefined if it has none. */
+  /** Returns the node's function for the command or one of its subcommands, or undefined if there is none. */
   functionOf(command: Command): ((c: CommandContext) => void) | undefined {
     if (command === this.command) return this.node?.run;
     return this.node?.subcommands?.find(({ name }) => name === command.word)?.run;

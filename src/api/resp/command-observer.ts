@@ -1,4 +1,4 @@
-/** Reports a connection's commands: to the slow log, the audit trail, the tracer, and clients that sent MONITOR. */
+/** Reports a connection's commands to the slow log, the audit trail, the tracer and MONITOR clients. */
 import {
   ADMIN_DETAILS_LENGTH_MAX,
   auditedRule,
@@ -21,7 +21,7 @@ import type { RespParser } from './parser.js';
 import type { ReplyListener } from './reply-queue.js';
 import { ARGUMENT_BYTES_SHOWN_MAX, withHiddenBytes } from './statistics.js';
 
-/** Commands whose arguments are remembered for the slow log. */
+/** The most commands whose arguments are kept for the slow log. */
 const REMEMBERED_MAX = 1_000;
 
 export interface ObserverDeps {
@@ -34,14 +34,14 @@ export interface ObserverDeps {
 }
 
 export class CommandObserver implements ReplyListener {
-  /** Arguments of commands without an answer, by sequence, while the slow log asks for them. */
+  /** The arguments of pending commands, by sequence. They are kept only while the slow log needs them. */
   private remembered: Map<number, readonly string[]> | null = null;
-  /** The sequence of the command that was sent last. */
+  /** The sequence of the most recently sent command. */
   private lastSequence = -1;
 
   constructor(private readonly deps: ObserverDeps) {}
 
-  /** The command at hand was sent, and will be answered later. */
+  /** Called when the current command has been sent and will get its reply later. */
   onSent(sequence: number, nowMs: MonoMs): void {
     this.lastSequence = sequence;
     this.deps.audit.onSent(sequence, this.deps.spans?.current ?? null);
@@ -68,8 +68,11 @@ export class CommandObserver implements ReplyListener {
     this.list(spec, durationMs, this.remembered?.get(sequence) ?? (last && shortArguments(last)));
   }
 
-  /** The command at hand was answered at once, and took long all the same. `row`: -1 when it is not in the table. */
-  onLongCommandAtHand(row: number, durationMs: number): void {
+  /**
+   * Called when the current command was slow although its reply didn't have to wait. `row` is -1 for an unknown
+   * command.
+   */
+  onLongCurrentCommand(row: number, durationMs: number): void {
     const { server, args } = this.deps;
     const spec = server.commands[row];
     if (spec !== undefined && server.statistics.onLongCommand(spec, durationMs))
@@ -82,15 +85,18 @@ export class CommandObserver implements ReplyListener {
     server.statistics.listSlowCommand(name, args, durationMs, { protocol: 'resp', ...from });
   }
 
-  /** Administrators' commands are not told, as in Redis. Scripts are: there, `skip_monitor` only means that EVAL tells of itself. */
-  tellMonitors({ flags }: Command): void {
+  /**
+   * As in Redis, admin commands aren't reported. Scripts are, because in Redis `skip_monitor` only means that EVAL
+   * reports itself.
+   */
+  reportToMonitors({ flags }: Command): void {
     const { server, client, source, args } = this.deps;
     if (flags.includes('admin')) return;
     server.monitors.onCommand(`${client.database} ${source.remoteAddress}`, quotedArguments(args));
   }
 }
 
-/** A script can reply with any word, also with a value. Other words than these count as ERR. */
+/** A script's error can start with any word, including a stored value. Words other than these are recorded as ERR. */
 const CODE =
   /^-(OUTCOMEUNKNOWN|TRYAGAIN|CLUSTERDOWN|OOM|MISCONF|NOPERM|NOSCRIPT|EXECABORT|CROSSSLOT|WRONGTYPE) /;
 /** The start of a channel or pattern that may match keyspace notifications. */
@@ -116,12 +122,12 @@ interface OpenEvent extends AuditEvent {
   readonly file: AuditFileName;
 }
 
-/** Records the commands of one connection in the audit trail, each when its reply is known. */
+/** Records one connection's commands in the audit trail, each once its reply is known. */
 export class CommandAudit {
-  private atHand: OpenEvent | null = null;
-  /** Commands without a reply, by sequence. Null until there is one. */
+  private current: OpenEvent | null = null;
+  /** The pending commands, by sequence. Created on first use. */
   private sent: Map<number, OpenEvent> | null = null;
-  /** A queued command was recorded in this file, so the end of its transaction will be, too. */
+  /** The file in which a queued command was recorded. The end of its transaction will be recorded there too. */
   private queuedIn: AuditFileName | null = null;
 
   constructor(
@@ -133,11 +139,11 @@ export class CommandAudit {
     return this.queuedIn !== null;
   }
 
-  /** A command is about to run, or to be queued. */
+  /** Called when a command is about to run or be queued. */
   begin({ principal: { name: user }, client }: Login, command: Command, args: Arguments): void {
     const { name: act } = command;
     if (isAdministrative(command) && (act !== 'acl|log' || isWord(args, args.count - 1, 'reset'))) {
-      this.atHand = {
+      this.current = {
         file: 'admin',
         user,
         client,
@@ -146,51 +152,53 @@ export class CommandAudit {
         correlationId: this.ids.of(),
       };
     } else if (this.queuedIn !== null && (act === 'exec' || act === 'discard' || act === 'reset')) {
-      this.atHand = { file: this.queuedIn, user, client, act, details: [], correlationId: this.ids.of() };
+      this.current = { file: this.queuedIn, user, client, act, details: [], correlationId: this.ids.of() };
       this.queuedIn = null;
     } else if (this.trail.hasRules) {
       const details = this.sampledKeys(user, command, args);
       if (details !== null)
-        this.atHand = { file: 'data', user, client, act, details, correlationId: this.ids.of() };
+        this.current = { file: 'data', user, client, act, details, correlationId: this.ids.of() };
     }
   }
 
-  /** The command at hand waits for EXEC. */
+  /** Called when the current command has been queued for EXEC. */
   onQueued(): void {
-    if (this.atHand === null) return;
-    if (this.queuedIn !== 'admin') this.queuedIn = this.atHand.file;
-    this.trail.record(this.atHand.file, this.atHand, 'queued');
-    this.atHand = null;
+    if (this.current === null) return;
+    if (this.queuedIn !== 'admin') this.queuedIn = this.current.file;
+    this.trail.record(this.current.file, this.current, 'queued');
+    this.current = null;
   }
 
-  /** The command at hand will be answered later. If it has a span, its line gets the id of that trace. */
+  /** Called when the current command will get its reply later. If it has a span, its line gets the trace's ID. */
   onSent(sequence: number, span: Span | null): void {
-    if (this.atHand === null) return;
+    if (this.current === null) return;
     const event =
-      span === null ? this.atHand : { ...this.atHand, correlationId: this.ids.of(span.traceParent) };
+      span === null ? this.current : { ...this.current, correlationId: this.ids.of(span.traceParent) };
     (this.sent ??= new Map()).set(sequence, event);
-    this.atHand = null;
+    this.current = null;
   }
 
-  /** A reply begins at `start`. `sequence`: null for the command at hand. */
+  /** Called with a reply that begins at `start`. `sequence` is null for the current command. */
   onReply(sequence: number | null, bytes: Uint8Array, start: number): void {
-    const event = sequence === null ? this.atHand : this.sent?.get(sequence);
+    const event = sequence === null ? this.current : this.sent?.get(sequence);
     if (event === null || event === undefined) return;
-    if (sequence === null) this.atHand = null;
+    if (sequence === null) this.current = null;
     else this.sent?.delete(sequence);
     const text = decodeUtf8(bytes, start, Math.min(bytes.length, start + CODE_BYTES_MAX));
-    // EXEC answers null when a watched key has changed.
+    // EXEC replies with null if a watched key has changed.
     const success = event.act === 'exec' && /^(\*-1|_)/.test(text) ? 'aborted' : 'ok';
     this.trail.record(event.file, event, bytes[start] === MINUS ? (CODE.exec(text)?.[1] ?? 'ERR') : success);
   }
 
-  /** A client can't hide a command by leaving before the reply. */
+  /** Records the pending commands, so that a client can't hide a command by disconnecting before the reply. */
   close(): void {
     for (const event of this.sent?.values() ?? []) this.trail.record(event.file, event, 'OUTCOMEUNKNOWN');
     this.sent = null;
   }
 
-  /** Null if the command is not to be recorded. Scripts and scans may touch any key, so they fit every prefix. */
+  /**
+   * Returns null if the command shouldn't be recorded. Scripts and scans may touch any key, so they match every prefix.
+   */
   private sampledKeys(user: string, command: Command, args: Arguments): string[] | null {
     const { keys, categories } = command;
     const touchesAny = keys.length > 0 ? categories.includes('scripting') : showsAnyKey(command, args);
@@ -199,7 +207,7 @@ export class CommandAudit {
   }
 }
 
-/** Whether a command without key arguments may show the names or values of keys. */
+/** Whether a command without key arguments can reveal key names or values. */
 function showsAnyKey({ name, categories }: Command, args: Arguments): boolean {
   if (categories.includes('read') || name === 'slowlog|get') return true;
   if (name !== 'client|tracking' && name !== 'subscribe' && name !== 'psubscribe') return false;
@@ -210,7 +218,7 @@ function showsAnyKey({ name, categories }: Command, args: Arguments): boolean {
   return false;
 }
 
-/** The arguments of an administrative command, as many as a line can show. */
+/** Returns as many of an admin command's arguments as fit in a line. */
 function argumentsOf(act: string, args: Arguments): string[] {
   const isSecret = secretsOf(args);
   const details: string[] = [];
@@ -229,14 +237,17 @@ function argumentsOf(act: string, args: Arguments): string[] {
 }
 
 const ERROR = '-'.charCodeAt(0);
-/** The word with which an error begins is never longer. */
+/** The maximum length of an error's first word. */
 const ERROR_WORD_BYTES_MAX = 32;
 
-/** The spans of one connection's commands. Redis' protocol has no place for a client's context, so the node samples them. */
+/**
+ * The spans of one connection's commands. RESP can't carry a client's trace context, so the node decides what to
+ * sample.
+ */
 export class RequestSpans {
-  /** The span of the command that is being sent; null if that is not sampled. */
+  /** The span of the command that is being sent, or null if it isn't sampled. */
   current: Span | null = null;
-  /** By the sequences of the commands. Most connections never have one. */
+  /** The open spans, by command sequence. Most connections never have any. */
   private open: Map<number, Span> | null = null;
 
   constructor(
@@ -252,7 +263,10 @@ export class RequestSpans {
     (this.open ??= new Map<number, Span>()).set(sequence, this.current);
   }
 
-  /** The reply begins at `bytes[start]`. Of an error only the first word is recorded, since the rest may name a key. */
+  /**
+   * Ends a span, given the reply at `bytes[start]`. Only an error's first word is recorded, because the rest may
+   * contain a key.
+   */
   end(sequence: number, bytes: Uint8Array, start: number): void {
     const span = this.open?.get(sequence);
     if (span === undefined) return;
@@ -269,20 +283,20 @@ export class RequestSpans {
   }
 }
 
-// A command's arguments as SLOWLOG and MONITOR show them: without passwords, and in the slow log shortened.
+// Formats a command's arguments for SLOWLOG and MONITOR. Passwords are redacted, and slow log arguments are truncated.
 
 const ARGUMENTS_SHOWN_MAX = 32;
 const LINE_CHARACTERS_MAX = 64 * 1024;
 const HIDDEN = '(redacted)';
 const SECRET_SETTING = /pass|auth/i;
-/** The last argument that is shown, by subcommand of ACL. DRYRUN has a whole command, which may be AUTH. */
+/** The last argument that is shown for each ACL subcommand. DRYRUN contains a whole command, which may be AUTH. */
 const ACL_LAST_SHOWN: ReadonlyMap<string, number> = new Map([
   ['dryrun', 1],
   ['deluser', Infinity],
   ...['help', 'list', 'load', 'save', 'users', 'whoami'].map((name) => [name, 1] as const),
   ...['cat', 'genpass', 'getuser', 'log', 'setuser'].map((name) => [name, 2] as const),
 ]);
-/** Characters that have an escape of their own between quotes. */
+/** The characters that have a special escape sequence inside quotes. */
 const ESCAPES: Readonly<Record<string, string>> = {
   '\\': '\\\\',
   '"': '\\"',
@@ -293,7 +307,9 @@ const ESCAPES: Readonly<Record<string, string>> = {
   '\b': '\\b',
 };
 
-/** At most 32 arguments of at most 128 bytes, each byte as one character; the rest is counted. */
+/**
+ * Returns up to 32 arguments of up to 128 bytes, with one character per byte. Anything omitted is replaced by a count.
+ */
 function shortArguments(args: Arguments): string[] {
   const shown = args.count > ARGUMENTS_SHOWN_MAX ? ARGUMENTS_SHOWN_MAX - 1 : args.count;
   const isSecret = secretsOf(args);
@@ -308,7 +324,7 @@ function shortArguments(args: Arguments): string[] {
   return texts;
 }
 
-/** The arguments between quotes, as a line of MONITOR has them. A very long line is cut off. */
+/** Quotes the arguments for a MONITOR line. A very long line is truncated. */
 function quotedArguments(args: Arguments): string {
   const isSecret = secretsOf(args);
   let line = '';
@@ -325,8 +341,8 @@ function escapeCharacter(character: string): string {
 }
 
 /**
- * Returns which arguments may be passwords. A mistyped command can have its password anywhere, so in a command that takes
- * one, only arguments that are known to be something else are shown.
+ * Returns a test for the arguments that may be passwords. A mistyped command can have its password anywhere, so for
+ * commands that take one, only arguments that are known to be harmless are shown.
  */
 function secretsOf(args: Arguments): (index: number) => boolean {
   if (isWord(args, 0, 'auth')) return (index) => index > 0;
@@ -355,7 +371,7 @@ function secretsOfAcl(args: Arguments): (index: number) => boolean {
   return (index) => index > lastShown || (index > 1 && /(^|[ (])[><#!]/.test(textOf(args, index)));
 }
 
-/** From the first name that suggests a password on, only known settings that aren't passwords are shown. */
+/** Starting at the first name that suggests a password, only known settings that aren't passwords are shown. */
 function secretsOfConfig(args: Arguments): (index: number) => boolean {
   let first = 1;
   while (first < args.count && !SECRET_SETTING.test(textOf(args, first))) first++;
@@ -368,16 +384,16 @@ function secretsOfConfig(args: Arguments): (index: number) => boolean {
   };
 }
 
-// Shows the commands of scripts to MONITOR.
+// Reports the commands that scripts run to MONITOR.
 
-/** The time that formatting a line takes, in steps of the work budget. */
+/** The cost of formatting a line, in steps of the work budget. */
 const LINE_STEPS = 500;
 const STEPS_PER_CHARACTER = 5;
 
 export function createScriptObserver(monitors: MonitorFeed, directory: ClusterDirectory): ScriptObserver {
   return (args, database, slot, isReplicated) => {
     if (!monitors.takesMore) return 0;
-    // Every replica runs a script from the log, and only the leader reports it.
+    // Every replica runs a script from the log, but only the leader reports it.
     if (isReplicated) {
       const shard = directory.map().shardIdOfSlot(slot);
       if (shard < 0 || directory.leaderOf(shard) !== directory.nodeId) return 0;

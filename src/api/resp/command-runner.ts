@@ -1,9 +1,8 @@
 /**
- * Runs the commands of one connection, and collects their replies.
+ * Runs one connection's commands, and collects their replies.
  *
- * A command is found in the registry and checked. Then the node's function for it replies, or it is sent to shards
- * through the gateway; their results come back by token, and `replies` puts the replies in the order of the
- * commands.
+ * Each command is looked up in the registry and validated. Then either a node function replies to it, or it is sent to
+ * shards through the gateway. Results come back by token, and `replies` puts the replies in command order.
  */
 import type { Tracer } from '../../ports/index.js';
 import {
@@ -53,16 +52,16 @@ import { TransactionBuilder, type TransactionPart } from './transactions/transac
 import type { MonitoringClient } from './monitor-feed.js';
 import { WatchedKeys } from './transactions/client-transaction.js';
 
-/** Row of a command that is not in the table. */
+/** The row of an unknown command. */
 const UNKNOWN_ROW = -1;
 const OK_RESULT = Uint8Array.of(Tag.ok);
 
-/** What the server gives to the commands of all its connections. */
+/** The dependencies that the server shares among all connections' commands. */
 export interface CommandRunnerDeps extends TransactionServer, ReplyQueueDeps, BlockingDeps {
   readonly limits: TransactionServer['limits'] & { readonly requestTimeoutMs: number };
   transactions: TransactionBuilder;
   readonly tracer: Tracer | null;
-  /** Memory for commands that are not complete yet, or wait for an EXEC. */
+  /** The memory budget for commands that are incomplete or queued for EXEC. */
   readonly input: InputBudget;
 }
 
@@ -70,19 +69,19 @@ export interface CommandRunnerDeps extends TransactionServer, ReplyQueueDeps, Bl
 export interface CommandSource {
   readonly id: number;
   readonly remoteAddress: string;
-  /** The subject of the client's certificate; empty without one. */
+  /** The subject of the client's certificate, or empty if there is none. */
   readonly subject: string;
-  /** Reads no further command, and closes once all replies were sent. */
+  /** Stops reading commands, and closes the connection once all replies have been sent. */
   quit(): void;
-  /** A reply was added, to be sent now or in its turn. */
+  /** Called when a reply has been added. It may have to wait for earlier replies. */
   onReply(): void;
-  /** The same, for a result from a shard. */
+  /** Like `onReply`, but for a result from a shard. */
   onResult(): void;
-  /** A command that had to wait has popped something. */
+  /** Called when a blocked command has popped something. */
   onUnblocked(): void;
 }
 
-/** A command that waits until earlier writes have their results. */
+/** A command that is waiting for earlier writes to finish. */
 interface Deferred {
   readonly sequence: number;
   readonly start: () => void;
@@ -100,44 +99,46 @@ export class CommandRunner
     WaiterOwner
 {
   readonly client = new ClientState();
-  /** Kept by the gateway: commands of this connection without a result. */
+  /** This connection's pending commands. The gateway maintains the counts. */
   readonly unanswered = new PendingCounts();
   readonly settlesPops = true;
   readonly login: ClientAccess;
   replies: ReplyQueue;
   nowMs: MonoMs = 0;
-  /** The command that ran last only had to be passed on to one shard, so its size says how long that took. */
+  /** True if the last command was simply passed on to one shard, so its size is a good estimate of its cost. */
   wasPassedOn = false;
-  /** The blocking command that is under way. No other command is, and those behind it wait. */
+  /** The blocking command in progress. No other command runs at the same time, and later commands wait for it. */
   waiter: Waiter | null = null;
   private waiterSequence = 0;
   private waiterCounts: PendingCounts | null = null;
-  /** The last blocking command didn't have to wait. */
+  /** True if the last blocking command didn't have to wait. */
   private isBusyWorker = false;
-  /** The command read last was put back, since it may block, and earlier ones have no replies yet. */
+  /** True if the last command was put back because it may block and earlier commands are still pending. */
   private waitsToBlock = false;
-  /** The command read last was put back, since it has to wait for reads before it. */
+  /** True if the last command was put back because it has to wait for earlier reads. */
   private isPutBack = false;
-  /** The command read last was put back until other nodes have answered (`NodeCommand.prepare`). */
+  /** True if the last command was put back until other nodes respond (`NodeCommand.prepare`). */
   private isPreparing = false;
   private isPrepared = false;
-  /** The same, since it has to wait for the end of a CLIENT PAUSE. */
+  /** True if the last command was put back until a CLIENT PAUSE ends. */
   private isPaused = false;
-  /** A command that asks the node, such as CONFIG SET, is under way. Those behind it see what it did, so they wait. */
+  /**
+   * True while a node operation such as CONFIG SET is in progress. Later commands wait, so that they see its effects.
+   */
   private awaitsNode = false;
-  /** The rest of an EXEC that takes more than one turn. */
+  /** The remaining work of an EXEC that takes more than one turn. */
   private continuation: (() => void) | null = null;
   private isClosed = false;
-  /** No message is sent any more. */
+  /** True once the connection is being closed for lack of permission. No more push messages are sent. */
   private isExpelled = false;
   private readonly deferred: Deferred[] = [];
   private readonly observer: CommandObserver;
   private readonly spans: RequestSpans | null;
 
-  // These describe the command that is being run.
+  // These fields describe the current command.
   private row = UNKNOWN_ROW;
   private deadline: MonoMs = 0;
-  /** How a read gets its data (`readFlags`). */
+  /** The current read's consistency (see `readFlags`). */
   private flags = readFlags(Consistency.linearizable);
 
   constructor(
@@ -177,7 +178,7 @@ export class CommandRunner
     return this.server.commands[this.row]?.name ?? 'NULL';
   }
 
-  /** Whether the commands under way have to go on before another one may run. */
+  /** Whether the commands in progress have to advance before another command may run. */
   get isBlocked(): boolean {
     const { replies } = this;
     return (
@@ -194,19 +195,19 @@ export class CommandRunner
     );
   }
 
-  /** Whether the next command that writes, or an EXEC, has to wait for replies to earlier commands. */
+  /** Whether the next write or EXEC has to wait for the replies to earlier commands. */
   private get mustWait(): boolean {
     const { replies, client } = this;
     return replies.mustReadBeforeWrite || (client.transaction.hasLateCommands && replies.count > 0);
   }
 
-  /** To be called before `run` whenever bytes are read: commands are timed from here. */
+  /** Call this before `run` whenever bytes have been read. Commands are timed from this point. */
   startClock(): void {
     this.nowMs = this.server.clock.monoMs();
     this.deadline = this.nowMs + this.server.limits.requestTimeoutMs;
   }
 
-  /** Runs the command whose arguments the parser holds, or puts it back when it has to wait; then `isBlocked` is true. */
+  /** Runs the parser's current command. If the command has to wait, it is put back and `isBlocked` becomes true. */
   run(): void {
     const { args, server, client, replies } = this;
     const wasPrepared = this.isPrepared;
@@ -239,7 +240,8 @@ export class CommandRunner
     this.flags = readFlags(Consistency.linearizable);
     if (this.routing.mode === 'moved') {
       const anyReplica = client.readOnly && command.flags.includes('readonly');
-      // A replica may be behind the leader, which may have sent the client an invalidation already.
+      // A tracking client reads from the leader, because a replica may be behind an invalidation that the client
+      // already has.
       if (anyReplica && client.tracking === null) this.flags = readFlags(Consistency.follower);
       const redirect = this.routing.redirectOf(command, args, client.database, anyReplica);
       if (redirect !== '') return this.refuse(redirect);
@@ -268,11 +270,11 @@ export class CommandRunner
     else if (wait instanceof ArgumentError) this.replyErrorBytes(wait.text);
     else this.startWaiter(command, wait);
     if (client.tracking !== null) endCaching(client, spec);
-    assert(!replies.isWriting, 'a command began a reply and did not end it');
-    if (server.monitors.isActive) this.observer.tellMonitors(command);
+    assert(!replies.isWriting, 'a command began a reply but did not end it');
+    if (server.monitors.isActive) this.observer.reportToMonitors(command);
   }
 
-  /** Replies to a command that the parser skipped. */
+  /** Replies to a command that the parser skipped because it is too large. */
   refuseOversized(): void {
     const { args, server, client } = this;
     client.endSkip();
@@ -282,7 +284,7 @@ export class CommandRunner
     else this.deny(spec, args.excess);
   }
 
-  /** Whether the command can run now. If not, it is put back until it can. */
+  /** Returns whether the command can run now. If not, it is put back until it can. */
   private prepare(node: NodeCommand): boolean {
     const done = (): void => {
       this.isPreparing = false;
@@ -295,7 +297,7 @@ export class CommandRunner
     return false;
   }
 
-  /** Replies that the command will not run. If it belongs to a transaction, none of that will run. */
+  /** Rejects the command. If it is part of a transaction, the whole transaction will fail. */
   private refuse(text: string): void {
     const { transaction } = this.client;
     this.server.statistics.commands.onRejected(this.row);
@@ -307,10 +309,13 @@ export class CommandRunner
     this.replyErrorBytes(text);
   }
 
-  /** Refuses a command for its size, or for the rights or quotas of its user. Commands that rely on it must not run without it. */
+  /**
+   * Rejects a command because of its size, permissions or quotas, and keeps the commands that depend on it from
+   * running.
+   */
   private deny({ name, node }: CommandSpec, text: string): void {
     const { transaction, user } = this.client;
-    // Without a login nothing runs anyway.
+    // Without a login, nothing runs anyway.
     if (user === null) return this.refuse(text);
     if (name === 'multi') transaction.open();
     if (name === 'discard') transaction.end();
@@ -319,7 +324,7 @@ export class CommandRunner
     if (node?.selectsDatabase && !transaction.isOpen) this.quit();
   }
 
-  /** Keeps the command until EXEC. */
+  /** Queues the command for EXEC. */
   private queue({ access }: CommandSpec, command: Command): void {
     const { server, client, args, row } = this;
     const { transaction } = client;
@@ -328,18 +333,18 @@ export class CommandRunner
     transaction.hasLateCommands ||= access === ShardAccess.none;
     transaction.mayWrite ||= access === ShardAccess.once;
     this.login.audit.onQueued();
-    // Nothing was read yet.
+    // Queuing reads no keys.
     server.encoder.values = server.encoder.nulls = 0;
     writeSimple(this.beginReply(), 'QUEUED');
     this.endReply(Outcome.ok);
-    if (server.monitors.isActive) this.observer.tellMonitors(command);
+    if (server.monitors.isActive) this.observer.reportToMonitors(command);
   }
 
   runTransaction(): void {
     const { server } = this;
     const builder = server.transactions;
     const { size, length } = this.client.transaction.commands;
-    // The reply takes its place first, so that invalidations of tracked keys wait behind it.
+    // Reserve the reply's position first, so that invalidations of tracked keys are sent after it.
     const sequence = this.addCommand(length, size);
     this.replies.markNotResendable(sequence);
     builder.begin(this);
@@ -389,15 +394,16 @@ export class CommandRunner
     return () => this.onResult(token, OK_RESULT, 0, OK_RESULT.length);
   }
 
-  /** Replies with an error to bytes that are not a command. */
+  /** Replies with an error to input that isn't a valid command. */
   refuseInput(text: string): void {
     this.row = UNKNOWN_ROW;
     this.replyErrorBytes(text);
   }
 
   /**
-   * To be called in each turn: sends what the commands under way need next, so that the commands of other clients come
-   * in between. Returns false when a reply that was sent in part can't be completed: the connection has to be closed.
+   * Call this in every turn to send the next requests of the commands in progress, which lets other clients' commands
+   * run in between. Returns false if a partially sent reply can't be completed, in which case the connection must be
+   * closed.
    */
   continueCommands(): boolean {
     const { continuation } = this;
@@ -412,7 +418,7 @@ export class CommandRunner
     return !this.replies.isStuck(this.nowMs, this.server.limits.requestTimeoutMs);
   }
 
-  /** Drops all commands under way, and their replies. */
+  /** Drops all commands in progress and their replies. */
   close(): void {
     this.isClosed = true;
     this.continuation = null;
@@ -431,7 +437,7 @@ export class CommandRunner
 
   // Blocking commands.
 
-  /** Null if the command at hand is sent like any other. */
+  /** Returns null if the current command is sent like any other. */
   private waitOf(command: Command): Wait | ArgumentError | null {
     const { args, server, client } = this;
     try {
@@ -462,7 +468,7 @@ export class CommandRunner
     if (pop !== undefined && this.waiter?.isBlocked === true) this.source.onUnblocked();
     this.isBusyWorker = this.waiter?.hasServedAtOnce === true;
     this.waiter = null;
-    // The client has not been idle while it waited.
+    // The time spent blocked doesn't count as idle time.
     this.nowMs = this.server.clock.monoMs();
     replies.setStart(sequence, startMs);
     if (result !== null) return this.onResult(sequence, result, 0, result.length, pop);
@@ -505,7 +511,9 @@ export class CommandRunner
     this.submitPartOf(this.client.database, slot);
   }
 
-  /** The connection may have selected another database since the command began. */
+  /**
+   * Takes the database as a parameter, because the connection may have selected another one since the command started.
+   */
   private submitPartOf(database: number, slot: Slot): void {
     putDatabase(this.server.scratch.buffer, 0, database);
     this.submitScratch(slot, this.replies.addPart());
@@ -530,7 +538,7 @@ export class CommandRunner
   sendMgetPage(mget: PagedMget): void {
     const { gateway, splitter, scratch } = this.server;
     splitter.split(gateway, mget.database, mget, 0, 1);
-    assert(splitter.partCount > 0, 'the shard map was known before, and is not now');
+    assert(splitter.partCount > 0, 'the shard map is no longer known');
     if (this.routing.isAtomic) {
       this.replies.beginPage(mget, 1, new Int32Array(mget.count));
       scratch.reset();
@@ -555,7 +563,7 @@ export class CommandRunner
     replies.sendScanQueries(this);
   }
 
-  /** Each query has the whole time-out, as a scan of many keys has no limit of its own. */
+  /** Each query gets the full timeout, because a scan of many keys has no overall time limit. */
   sendScanQuery(scan: QueryingCommand, cursor: number, token: number): void {
     const { gateway, scratch, clock, limits } = this.server;
     scratch.reset();
@@ -576,7 +584,7 @@ export class CommandRunner
     this.source.onResult();
   }
 
-  // Replies that come from something else than a shard.
+  // Replies that don't come from a shard.
 
   get receiver(): PushReceiver {
     return this;
@@ -620,7 +628,7 @@ export class CommandRunner
     }
   }
 
-  // Replies that are known at once.
+  // Immediate replies.
 
   beginReply(): ByteWriter {
     return this.replies.begin(this.client.replyForm, this.nowMs);
@@ -631,7 +639,7 @@ export class CommandRunner
     const { metrics, clock, encoder, settings } = this.server;
     const durationMs = clock.monoMs() - this.nowMs;
     metrics.answered(this.row, outcome, 0, durationMs, encoder);
-    if (durationMs >= settings.longMs) this.observer.onLongCommandAtHand(this.row, durationMs);
+    if (durationMs >= settings.longMs) this.observer.onLongCurrentCommand(this.row, durationMs);
     this.source.onReply();
   }
 
@@ -655,13 +663,13 @@ export class CommandRunner
     this.source.quit();
   }
 
-  /** The client's user may no longer have this connection. Commands under way get their replies. */
+  /** Closes a connection that its user may no longer use. Commands in progress still get their replies. */
   expel(): void {
     this.isExpelled = true;
     this.quit();
   }
 
-  // Clients that monitor.
+  // MONITOR.
 
   startMonitoring(): void {
     this.client.isMonitor = true;
@@ -669,7 +677,7 @@ export class CommandRunner
   }
 
   sendMonitorLine(line: string): void {
-    // RESET ends it.
+    // RESET ends monitoring.
     if (!this.client.isMonitor || this.isExpelled) return this.server.monitors.remove(this);
     writeSimple(this.replies.begin(this.client.replyForm, this.nowMs), line);
     this.replies.end(Outcome.ok);
@@ -677,14 +685,14 @@ export class CommandRunner
   }
 }
 
-/** CLIENT CACHING counts for the next command, or for the whole of a transaction. */
+/** CLIENT CACHING applies to the next command, or to a whole transaction. */
 function endCaching({ tracking, transaction }: ClientState, { name }: CommandSpec): void {
   if (tracking !== null && !transaction.isOpen && name !== 'client') tracking.caching = null;
 }
 
 /**
- * Whether the command is the first line or a header of an HTTP request: then a website has a browser send commands
- * here. Redis closes such connections, too.
+ * Whether the command is an HTTP request line or header, which means that a website is making a browser send commands
+ * here. Redis also closes such connections.
  */
 function isHttp(args: Arguments): boolean {
   return isWord(args, 0, 'post') || isWord(args, 0, 'host:');

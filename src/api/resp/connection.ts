@@ -1,12 +1,14 @@
 /**
- * One client's connection: reads commands, has them run, and writes the replies.
+ * One client connection. It reads commands, runs them, and writes the replies.
  *
  *   open --QUIT, protocol error, server stops--> draining --all replies are written--> ended --> closed
  *     \------------- client closes, or reads its replies too slowly ---------------------------> closed
  *
- * Invariants. The connection writes at most once per turn (`StreamTurns`). It stops reading while too many of its commands
- * have no reply, too many replies are unread, or the gateway has no space (stream-flow-control.ts), and resumes by
- * itself. A closed connection holds no memory.
+ * Invariants:
+ * - The connection writes at most once per turn (`StreamTurns`).
+ * - It stops reading while too many commands are pending, too many replies are unread, or the gateway is full
+ *   (stream-flow-control.ts). It resumes automatically.
+ * - A closed connection holds no memory.
  */
 import { SMALL_INPUT_BYTES, type MonoMs, type PartialInput } from '../../base/index.js';
 import type { ByteStream, StreamHandler } from '../../ports/index.js';
@@ -21,26 +23,32 @@ import { Parsed, RespParser, type ParserLimits } from './parser.js';
 import type { UnwrittenPops } from './unwritten-pops.js';
 
 const TOO_SLOW =
-  'ERR the command came too slowly: other clients wait for the memory that its first part takes';
+  'ERR the command arrived too slowly while other clients were waiting for the memory that it was using';
 const NEEDS_LOGIN = 'NOAUTH Authentication required before a command of this length.';
 
-/** What a connection needs of its server. */
+/** What a connection needs from its server. */
 export interface ConnectionDeps extends CommandRunnerDeps {
   readonly limits: CommandRunnerDeps['limits'] & ParserLimits & OutputLimits;
-  /** The client reads too slowly: `isStillSlow` has to be called from time to time until it returns false. */
+  /**
+   * Called when the client reads too slowly. The server must then call `isStillSlow` periodically until it returns
+   * false.
+   */
   onSlow(connection: Connection): void;
-  /** The connection holds replies back, or its stream does: `releaseReplies` has to be called soon. */
+  /**
+   * Called when the connection or its stream is holding replies back. The server must then call `releaseReplies` soon.
+   */
   onHolding(connection: Connection): void;
   onEnded(connection: Connection): void;
   onClosed(connection: Connection): void;
 }
 
-/** More replies than this are worth a write of their own. */
+/** Replies aren't held back beyond this size, at which a separate write is worthwhile. */
 const HELD_BYTES_MAX = 16 * 1024;
 
 /**
- * A client that has closed answers any byte with a reset, after which writes fail. One that has closed only its sending side
- * doesn't. These many bytes are sent one by one to tell them apart: enough for a reset to pass a proxy, and fewer than any pop's reply has.
+ * A client that has fully closed its socket responds to any byte with a reset, after which writes fail. A client that
+ * has only half-closed doesn't. To tell them apart, this many bytes are sent one at a time. That is enough for a reset
+ * to get through a proxy, and shorter than any pop's reply.
  */
 const PROBES = 5;
 export const PROBE_MS = 80;
@@ -55,22 +63,25 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
 
   private phase: Phase = 'open';
   private closesWhenIdle = false;
-  /** The pending commands came in one read, and are all reads or all writes, so their results come at about the same time. */
+  /**
+   * True if the pending commands arrived together and are all reads or all writes, so their results will arrive at
+   * about the same time.
+   */
   private mayHoldReplies = false;
   private readonly parser: RespParser;
   private readonly runner: CommandRunner;
   private readonly flow: StreamFlowControl;
-  /** Reading stopped only because the work of the turn was done. */
+  /** True if reading stopped only because the turn's work budget was used up. */
   private waitsForTurn = false;
-  /** The stream is read behind a blocking command, and its commands have yet to run. */
+  /** True if input is being buffered after a blocking command. Those commands haven't run yet. */
   private readsAhead = false;
-  /** The unfinished command counts in the input budget. */
+  /** True if the incomplete command is charged to the input budget. */
   private holdsInput = false;
-  /** Reading stopped because the input budget is used up. */
+  /** True if reading stopped because the input budget is exhausted. */
   private waitsForInput = false;
-  /** Bytes that came after the end of the connection. */
+  /** The number of bytes received after the connection stopped reading commands. */
   private discardedBytes = 0;
-  /** The client may be gone. This many probes have to succeed before a pop's reply is written. */
+  /** If the client may be gone, this many probes must succeed before a pop's reply is written. */
   private probesLeft = 0;
   private awaitsProbe = false;
 
@@ -137,7 +148,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     return this.flow.unsentBytes(this.runner.replies.keptBytes);
   }
 
-  // Events of the stream.
+  // Stream events.
 
   onData(bytes: Uint8Array): void {
     if (this.phase !== 'open') return this.discard(bytes.length);
@@ -146,9 +157,9 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     const { replies, unanswered } = this.runner;
     const wasIdle = replies.count === 0 && replies.output.length === 0;
     this.parser.push(bytes);
-    // One more chunk may come after reading was paused. It waits behind what is unread.
+    // One more chunk may arrive after reading was paused. It is queued after the unread input.
     if (this.flow.isReading) this.readCommands();
-    // If reading has stopped, it isn't known yet what the rest of the pipeline holds.
+    // If reading has stopped, the rest of the pipeline isn't known yet.
     if (wasIdle && this.flow.isReading)
       this.mayHoldReplies = unanswered.reads === 0 || unanswered.ordered === 0;
     else this.releaseReplies();
@@ -158,13 +169,13 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     this.flow.onDrain();
   }
 
-  /** The client still gets the replies to its commands, but no longer counts as a subscriber, and can't block. */
+  /** Handles a half-close. The client still gets its replies, but no longer counts as a subscriber, and can't block. */
   onEnd(): void {
     if (this.phase === 'closed') return;
     const { replies } = this.runner;
     replies.hasInputEnded = true;
     this.probesLeft = PROBES;
-    // Only closing keeps a try that waits for a leader from being sent.
+    // If a try is waiting for a leader, closing is the only way to keep it from being sent.
     if (this.waiter?.isTaking === true && replies.output.length === 0) return this.destroy();
     if (this.flow.isReading) this.runner.forgetMessages();
     this.closeWhenIdle();
@@ -180,9 +191,11 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     this.deps.onClosed(this);
   }
 
-  // Calls of the server.
+  // Called by the server.
 
-  /** Writes what is ready, reads on if that is possible again, and ends the connection if nothing is left to do. */
+  /**
+   * Writes the replies that are ready, resumes reading if possible, and ends the connection if nothing is left to do.
+   */
   turn(): void {
     if (!this.holdsReplies()) this.flush();
     if (this.phase === 'closed') return;
@@ -197,14 +210,14 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     if (this.phase === 'draining') this.end();
   }
 
-  /** Goes on serving, and ends the connection at the first moment at which no command is unanswered, or one would block. */
+  /** Keeps serving, but ends the connection as soon as no commands are pending or a command would block. */
   closeWhenIdle(): void {
     this.closesWhenIdle = true;
     this.waiter?.stop();
     this.deps.turns.schedule(this);
   }
 
-  /** Reads no further command, and ends the connection once all replies were written. */
+  /** Stops reading commands, and ends the connection once all replies have been written. */
   quit(): void {
     if (this.phase !== 'open') return;
     this.phase = 'draining';
@@ -212,19 +225,19 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     this.deps.turns.schedule(this);
   }
 
-  /** Closes the connection now; unsent replies are lost. */
+  /** Closes the connection immediately. Unsent replies are lost. */
   destroy(): void {
     if (this.phase === 'closed') return;
     this.onClose();
     this.stream.destroy();
   }
 
-  /** Some time after the end: closes the connection if the client has read everything. */
+  /** Called some time after the connection has ended. Closes it if the client has read everything. */
   closeIfFlushed(): void {
     if (this.stream.bufferedBytes() === 0) this.destroy();
   }
 
-  /** Whether the client still reads too slowly. Closes the connection when that has lasted too long. */
+  /** Returns whether the client is still reading too slowly. Closes the connection if that has lasted too long. */
   isStillSlow(): boolean {
     if (this.phase === 'closed') return false;
     const state = this.flow.checkSlowClient(this.readyBytes);
@@ -262,7 +275,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     }
   }
 
-  /** A paused stream wouldn't report that the client has closed. */
+  /** Keeps reading while a command is blocked, because a paused stream wouldn't report that the client has closed. */
   private readAhead(): void {
     if (this.closesWhenIdle) this.waiter?.stop();
     this.readsAhead = true;
@@ -292,7 +305,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     if (this.discardedBytes > this.deps.limits.commandBytesMax) this.destroy();
   }
 
-  // The budget for commands that came in part.
+  // The memory budget for incomplete commands.
 
   private waitForMore(): void {
     const bytes = this.parser.heldBytes;
@@ -315,7 +328,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   }
 
   get isBlockedByNode(): boolean {
-    // A connection that may read again does so in the next turn.
+    // A connection that may resume reading will do so in the next turn.
     if (this.flow.isReading || this.waitsForInput || this.mayReadAgain()) return false;
     return !this.flow.hasTooMuchUnsent(this.runner.replies.keptBytes);
   }
@@ -345,12 +358,14 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     if (this.phase !== 'closed') this.deps.turns.scheduleAfterResult(this);
   }
 
-  /** A paused stream doesn't report that its client has closed, and that may have been long ago. */
+  /** A paused stream doesn't report that its client has closed, which may have happened long ago. */
   onUnblocked(): void {
     if (!this.flow.isReading) this.probesLeft = PROBES;
   }
 
-  /** Replies to a pipeline leave in one write, as in Redis, although its shards answer one after the other. */
+  /**
+   * As in Redis, the replies to a pipeline are sent in one write, even though its shards respond at different times.
+   */
   private holdsReplies(): boolean {
     const { replies, unanswered } = this.runner;
     if (!this.mayHoldReplies || unanswered.total === 0 || !this.flow.isReading) return false;
@@ -366,7 +381,10 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     this.settlePops();
   }
 
-  /** Settles the pops whose replies the stream has passed on to the operating system. No event tells when it has. */
+  /**
+   * Settles the pops whose replies the stream has passed to the operating system. There is no event for that, so this
+   * is polled.
+   */
   private settlePops(): void {
     const { pops, output } = this.runner.replies;
     if (pops === null || !pops.hasUpTo(output.takenBytes)) return;
@@ -374,7 +392,10 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     if (pops.hasUpTo(output.takenBytes)) this.deps.onHolding(this);
   }
 
-  /** Writes until the stream is full; the rest waits in the reply queue. The last replies of all are left to the stream. */
+  /**
+   * Writes until the stream is full, and leaves the rest in the reply queue. The connection's final replies are written
+   * regardless.
+   */
   private flush(): void {
     const { output, count, pops } = this.runner.replies;
     if (output.length === 0 || this.phase === 'closed') return;
@@ -390,7 +411,7 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     this.checkOutput();
   }
 
-  /** Returns false if the connection was closed, since the stream dropped the bytes and there are pops to put back. */
+  /** Returns false if it closed the connection because the stream dropped the bytes and pops have to be put back. */
   private write(bytes: Uint8Array): boolean {
     const { output, count, pops } = this.runner.replies;
     this.deps.metrics.bytesOut.inc(bytes.length);
@@ -417,8 +438,8 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
   }
 
   /**
-   * Replies that wait for nothing but the client. Dropped ones count, too: else the size of the kernel's buffers would decide
-   * whether a client that reads nothing is ever closed.
+   * The size of the replies that are waiting only for the client. Dropped replies count too. Otherwise the size of the
+   * kernel's buffers would determine whether a client that reads nothing is ever disconnected.
    */
   private get readyBytes(): number {
     const { output, droppedBytes } = this.runner.replies;
@@ -435,8 +456,8 @@ export class Connection implements StreamHandler, CommandSource, ClientConnectio
     this.phase = 'ended';
     this.releaseInput();
     this.parser.release();
-    // What the client still sends is read and thrown away. Unread, it would have the socket reset the connection,
-    // and the client could lose the last replies.
+    // Read and discard any further input. Unread input would make the socket reset the connection, and the client could
+    // lose its last replies.
     if (!this.flow.isReading) this.stream.resume();
     this.stream.end();
     this.deps.onEnded(this);

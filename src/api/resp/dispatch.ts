@@ -1,6 +1,6 @@
 /**
- * Checks a command, and runs it. A data command is sent to the shards that it concerns, as its definition says: the shard of
- * its keys, or every shard. With keys in several shards it runs atomically, or on a `fast` listener in one part for each shard.
+ * Validates and dispatches a command. Depending on its definition, a data command is sent to its keys' shard or to
+ * every shard. If its keys are in multiple shards, it runs atomically, or as one part per shard on a `fast` listener.
  */
 import { copyBytes, type ByteWriter } from '../../base/index.js';
 import type { Command } from '../../kv/index.js';
@@ -36,16 +36,18 @@ import { ShardAccess, type CommandContext } from './command-context.js';
 import { AllShardsCommand } from './multi-shard/all-shards-command.js';
 import type { KeySplitter } from './multi-shard/scatter-gather.js';
 
-// Checks. A command that fails one was not sent to any shard. Most clients send the commands after MULTI without waiting for
-// its reply, so those must not run as if nothing had been asked.
+// Validation. A command that fails it isn't sent to any shard. Most clients pipeline the commands after MULTI without
+// waiting for its reply, so those commands must not run as if there were no transaction.
 
-/** Redis treats a client that monitors like one of its replicas. */
+/** Redis treats a MONITOR client like a replica. */
 const IS_MONITOR = "ERR Replica can't interact with the keyspace";
 const NOT_IN_TRANSACTION = 'ERR Command not allowed inside a transaction';
 const SCRIPTS_DISABLED =
   'ERR scripts are disabled in this cluster; enable them with: quorate config set scripts.enabled true';
 
-/** The error for a command that may not run now; '' for one that may. `command` is the row's, or its subcommand. */
+/**
+ * Returns the error if the command may not run now, and otherwise ''. `command` is the row's command or its subcommand.
+ */
 export function refusalOf(spec: CommandSpec, command: Command, args: Arguments, client: ClientState): string {
   if (client.isMonitor && spec.access !== ShardAccess.none && !spec.node?.runsCommands) return IS_MONITOR;
   if (!command.fitsArity(args.count)) return wrongArityText(command.name);
@@ -56,7 +58,7 @@ export function refusalOf(spec: CommandSpec, command: Command, args: Arguments, 
   return client.subscriptions === null ? '' : subscriberRefusalOf(spec, client);
 }
 
-/** The error for a command that loads or runs a script while the setting `scripts.enabled` is false; else ''. */
+/** Returns an error if the command loads or runs a script while `scripts.enabled` is false, and otherwise ''. */
 export function scriptRefusalOf(
   spec: CommandSpec,
   args: Arguments,
@@ -66,7 +68,10 @@ export function scriptRefusalOf(
   return spec.name !== 'script' || isWord(args, 1, 'load') ? SCRIPTS_DISABLED : '';
 }
 
-/** A subscriber of RESP2 couldn't tell replies from messages, so it may only ask what is answered in their form. */
+/**
+ * A RESP2 subscriber can't distinguish replies from messages, so it may only run commands whose replies look like
+ * messages.
+ */
 function subscriberRefusalOf({ name, node }: CommandSpec, client: ClientState): string {
   if (node?.runsWhenSubscribed === true || !client.isSubscriber) return '';
   return (
@@ -75,13 +80,13 @@ function subscriberRefusalOf({ name, node }: CommandSpec, client: ClientState): 
   );
 }
 
-/** The commands of a transaction are checked when they are queued, so its user must stay the same. */
+/** A transaction's commands are checked when they are queued, so its user must not change. */
 function isLogin({ name }: CommandSpec, args: Arguments): boolean {
   if (name === 'hello') for (let at = 2; at < args.count; at++) if (isWord(args, at, 'auth')) return true;
   return name === 'auth';
 }
 
-/** `command` is the row's command, or its subcommand that the arguments name. */
+/** `command` is the row's command, or the subcommand given in the arguments. */
 export function dispatch(c: CommandContext, spec: CommandSpec, command: Command): void {
   const run = spec.node === undefined ? undefined : spec.functionOf(command);
   c.server.scratch.reset();
@@ -117,7 +122,7 @@ function sendToShards(c: CommandContext, command: Command): void {
   else sendToAllShards(c, command, acrossShards);
 }
 
-/** For a command that can't be divided. Without keys it runs in the shard of slot 0. */
+/** Sends a command that can't be divided. Without keys, it runs in the shard of slot 0. */
 function sendWhole(c: CommandContext, command: Command): void {
   const { args } = c;
   const { gateway } = c.server;
@@ -150,7 +155,7 @@ function sendInParts(c: CommandContext, command: Command, join: Join): void {
   }
 }
 
-/** Encodes one part of the command that was split last. Its keys are the arguments from `first` on. */
+/** Encodes one part of the most recently split command. Its keys start at argument `first`. */
 export function encodePart(
   w: ByteWriter,
   command: Command,
@@ -179,7 +184,7 @@ function sendToAllShards(c: CommandContext, command: Command, join: Join): void 
   for (const shard of shards) c.submitPart(shard.firstSlot);
 }
 
-/** When the shard map is known, a keyspace without shards is an empty one. */
+/** If the shard map is known, a keyspace without shards is simply empty. */
 function replyForNoShard(c: CommandContext, join: Join): void {
   if (c.server.gateway.shards().length === 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');
   if (join !== 'sum') return c.replyOk();

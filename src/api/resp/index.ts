@@ -1,4 +1,4 @@
-/** The RESP front end, for Redis clients. Sockets are in adapters/tcp; their streams come through `accept`. */
+/** The RESP front end for Redis clients. Networking is in adapters/tcp, which passes streams to `accept`. */
 export type * from './node-operations.js';
 export { ScriptStore } from './script-store.js';
 export {

@@ -1,12 +1,13 @@
 /**
- * The two kinds of RESP listeners (setting `routing`), and what differs between them for a command.
+ * The two kinds of RESP listeners (the `routing` setting), and how they handle commands differently.
  *
- * A `forward` listener takes every command, and the gateway passes it to the shard's leader. A `moved` listener behaves
- * like a node of Redis Cluster: a command whose slot another node leads is answered with `MOVED`, and "all keys" are
- * those of the shards that this node leads, since such clients ask each node for its keys.
+ * A `forward` listener accepts every command, and the gateway forwards it to the shard's leader. A `moved` listener
+ * behaves like a Redis Cluster node. It replies with `MOVED` if another node leads the command's slot. Commands on all
+ * keys cover only the shards that this node leads, because cluster clients send them to each node.
  *
- * While a shard changes its leader, no node can be named. Redis refuses commands then, and many clients pass the error on
- * to their caller. Here the command is taken, and waits for the leader as it would on a `forward` listener.
+ * During a leader change, there is no node to redirect to. Redis rejects commands in that situation, and many clients
+ * pass the error on to the application. Here the command is accepted, and waits for the leader as it would on a
+ * `forward` listener.
  */
 import { slotOfKey, UNPLACED, type GroupId, type MonoMs, type NodeId, type Slot } from '../../base/index.js';
 import type { Command } from '../../kv/index.js';
@@ -19,19 +20,20 @@ import { SEVERAL_SLOTS, withPlacementHint } from '../command-checks.js';
 
 export const SLOT_DOWN_TEXT = 'CLUSTERDOWN Hash slot not served';
 
-/** Whose clients a command covers. */
+/** Whether a command covers the clients of the whole cluster or only those of this node. */
 export type Scope = 'cluster' | 'node';
 
-/** After a slot has changed its shard, every node knows of that well within this time. */
+/** When a slot moves to another shard, every node has the new map well within this time. */
 const MAP_SPREAD_MS = 1000;
 
 export class ListenerRouting {
   /**
-   * A request with keys in several shards runs as one transaction across them (docs/decisions/0116-transactions-across-shards.md).
-   * Otherwise each shard runs its part by itself, and a request that can't be divided is refused.
+   * If true, a request with keys in multiple shards runs as one cross-shard transaction
+   * (docs/decisions/0116-transactions-across-shards.md). Otherwise each shard runs its part independently, and a
+   * request that can't be divided is rejected.
    */
   readonly isAtomic: boolean;
-  /** The slots that have moved lately are those with another shard in one of these maps. */
+  /** Recent maps. A slot has just moved if one of them assigns it to a different shard. */
   private formerMaps: { readonly map: ShardMap; readonly untilMs: MonoMs }[] = [];
   private map: ShardMap;
 
@@ -40,7 +42,7 @@ export class ListenerRouting {
     private readonly gateway: CommandGateway,
     private readonly directory: ClusterDirectory,
     private readonly clock: Pick<Clock, 'monoMs'>,
-    /** The listener has `transactions=fast`. */
+    /** True if the listener has `transactions=fast`. */
     readonly isFast = false,
   ) {
     this.isAtomic = mode === 'forward' && !isFast;
@@ -65,7 +67,9 @@ export class ListenerRouting {
     );
   }
 
-  /** A `forward` listener acts as one server. Cluster clients ask each node, and add up the answers. */
+  /**
+   * A `forward` listener acts as a single server. Cluster clients query each node, and combine the replies themselves.
+   */
   get scope(): Scope {
     return this.mode === 'forward' ? 'cluster' : 'node';
   }
@@ -81,14 +85,14 @@ export class ListenerRouting {
   }
 
   /**
-   * The error with which a `moved` listener sends a client elsewhere; '' when the command may run here. `anyReplica`: it is
-   * a read that a replica on this node may answer.
+   * Returns the error with which a `moved` listener redirects a client, or '' if the command may run here. `anyReplica`
+   * means that the command is a read that a local follower may serve.
    */
   redirectOf(command: Command, args: Arguments, database: number, anyReplica: boolean): string {
     const { directory } = this;
     const { placements } = this.gateway;
     const { keySpecs, keys, categories } = command;
-    // The names of shard channels have slots too, but no placement.
+    // Shard channel names have slots too, but placements don't apply to them.
     const placedIn = keys.length > 0 ? database : UNPLACED;
     let slot = -1;
     let isPlaced = false;
@@ -105,7 +109,8 @@ export class ListenerRouting {
         isPlaced ||= placement !== undefined;
       }
     }
-    // A client computes the hash slot of a placed key, so it would come back here after a MOVED. The gateway forwards it instead.
+    // A client computes a placed key's ordinary hash slot, so after a MOVED it would come back here. Let the gateway
+    // forward the command.
     if (slot < 0 || isPlaced) return '';
     const shard = directory.map().shardIdOfSlot(slot);
     if (shard < 0) return SLOT_DOWN_TEXT;
@@ -119,7 +124,7 @@ export class ListenerRouting {
   }
 }
 
-/** Where clients reach a node's listener of this kind; null when the node has none, or advertises no address of it. */
+/** Returns the address of a node's listener of this kind, or null if the node doesn't have or doesn't advertise one. */
 export function respAddressOf(
   directory: ClusterDirectory,
   node: NodeId,

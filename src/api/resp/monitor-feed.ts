@@ -1,5 +1,5 @@
 /**
- * Shows every command to the clients that sent MONITOR, on this and other nodes
+ * Sends every command to the MONITOR clients on this and other nodes
  * (docs/decisions/0081-one-server-behind-a-shared-address.md).
  *
  *   monitorLine   the line, as UTF-8
@@ -17,19 +17,19 @@ import {
 import type { Scope } from './listener-routing.js';
 
 const MICROSECOND_DIGITS = 6;
-/** More lines are not sent to other nodes, since they share a link with commands. */
+/** Lines beyond this rate aren't sent to other nodes, because they share a link with commands. */
 const SENT_BYTES_PER_SECOND = 8 * 1024 * 1024;
-/** Lines that may wait for the next turn. */
+/** The limit on the lines that are queued for the next turn. */
 const WAITING_BYTES_MAX = 4 * 1024 * 1024;
 
-/** A client that monitors. If it reads too slowly, it is disconnected like any other. */
+/** A MONITOR client. If it reads too slowly, it is disconnected like any other client. */
 export interface MonitoringClient {
   readonly routing: { readonly scope: Scope };
   sendMonitorLine(line: string): void;
 }
 
 export class MonitorFeed implements BusListener {
-  /** Whether any client monitors this node: if not, nothing is to be done for a command. */
+  /** Whether any client is monitoring this node. If not, commands needn't be reported. */
   isActive = false;
   private readonly clients = new Set<MonitoringClient>();
   private readonly allowance = new TokenBucket(1);
@@ -47,7 +47,10 @@ export class MonitorFeed implements BusListener {
     interests.onChange(() => this.updateActive());
   }
 
-  /** Asks the other nodes for their lines. Returns true if all of them know; else `done` is called once they do. */
+  /**
+   * Subscribes to the other nodes' lines. Returns true if they have all acknowledged already. Otherwise calls `done`
+   * once they have.
+   */
   announce(done: () => void): boolean {
     return this.interests.add(Interest.commands, done);
   }
@@ -63,7 +66,7 @@ export class MonitorFeed implements BusListener {
     this.withdrawIfUnused();
   }
 
-  /** `origin`: the database and the address of the client that sent the command. `args`: between quotes. */
+  /** `origin` is the database and address of the client that sent the command, and `args` are the quoted arguments. */
   onCommand(origin: string, args: string): void {
     this.flush();
     this.send(this.lineOf(origin, args));
@@ -74,7 +77,10 @@ export class MonitorFeed implements BusListener {
     return this.isActive && this.waitingBytes < WAITING_BYTES_MAX;
   }
 
-  /** As `onCommand`, but the line is sent later: sending may close connections, which must not happen inside apply. */
+  /**
+   * Like `onCommand`, but sends the line later. Sending may close connections, which must not happen while an entry is
+   * being applied.
+   */
   onCommandInApply(origin: string, args: string): void {
     const line = this.lineOf(origin, args);
     if (this.waiting.push(line) === 1) this.timers.soon(() => this.flush());

@@ -1,11 +1,14 @@
-/** The node's state as INFO, CONFIG, BGSAVE and the like see it: what they ask of the node, and the settings they change. */
+/**
+ * The interface through which INFO, CONFIG, BGSAVE and similar commands query and control the node, and the settings
+ * that they change.
+ */
 import type { Permissions, UserChange } from '../../access/index.js';
 import type { QuorateError, WallMs } from '../../base/index.js';
 import type { Advice, ProcessFigures, SlowCommandInfo } from '../../ports/index.js';
 
 /** A section of INFO: `# Name`, then `key:value` lines. */
 export interface InfoSection {
-  /** As shown; clients may ask for it in any case. */
+  /** The displayed name. Clients may request it in upper or lower case. */
   readonly name: string;
   readonly rows: readonly InfoRow[];
 }
@@ -13,35 +16,35 @@ export interface InfoSection {
 export type InfoRow = readonly [key: string, value: string | number];
 
 export interface MemoryFacts {
-  /** What the node may give to its tables; 0: no limit. */
+  /** The memory limit for the node's tables, or 0 for no limit. */
   readonly bytesMax: number;
-  /** What the tables take now, and at most since the start. */
+  /** The tables' current size, and their peak size since the node started. */
   readonly tableBytes: number;
   readonly tableBytesMax: number;
-  /** The part of it that is keys and values. */
+  /** The part of `tableBytes` that holds keys and values. */
   readonly dataBytes: number;
-  /** The eviction policy, as Redis names it. */
+  /** The Redis name of the eviction policy. */
   readonly policy: string;
 }
 
-/** Checkpoints take the place of Redis' saved files. The log on disk has every acknowledged write anyway. */
+/** Checkpoints take the place of Redis' RDB saves. The log on disk has every acknowledged write even without them. */
 export interface CheckpointFacts {
   readonly isLoading: boolean;
   readonly isWriting: boolean;
   readonly written: number;
-  /** When the last one was written, or the node was started. */
+  /** When the last checkpoint was written, or when the node started. */
   readonly lastAtMs: WallMs;
-  /** Log entries behind the newest checkpoints. */
+  /** The number of log entries after the latest checkpoints. */
   readonly newerEntries: number;
 }
 
-/** A database that has keys, as far as this node's replicas show. */
+/** A database that has keys, according to this node's replicas. */
 export interface DatabaseFacts {
   readonly database: number;
   readonly keys: number;
-  /** Keys that have a time to live. */
+  /** The number of keys that have a TTL. */
   readonly expires: number;
-  /** Their average time to live; 0 when it isn't known. */
+  /** Their average TTL, or 0 if unknown. */
   readonly averageTtlMs: number;
 }
 
@@ -53,9 +56,9 @@ export interface NodeFacts {
   readonly processFigures: ProcessFigures;
   readonly memory: MemoryFacts;
   readonly checkpoints: CheckpointFacts;
-  /** The node writes nothing to disk. Default: it does. */
+  /** True if the node writes nothing to disk. Default: false. */
   readonly isInMemory?: boolean;
-  /** Items that this node dropped because their time was over, or to make room. */
+  /** The number of keys that expired on this node, and the number that were evicted. */
   readonly expiredKeys: number;
   readonly evictedKeys: number;
   readonly databases: readonly DatabaseFacts[];
@@ -65,40 +68,43 @@ export interface NodeFacts {
 
 export type ConfigRow = readonly [name: string, value: string];
 
-/** `problem` is '' when all went well; else it says what didn't, without an error's code word. */
+/** `problem` is '' on success. Otherwise it describes the error, without an error code. */
 export type OperationDone = (problem: string) => void;
 
 export interface NodeOperations {
   facts(): NodeFacts;
-  /** Counts the keys of each database in the whole cluster. If that takes time, it returns null, and `done` is called later. */
+  /**
+   * Counts each database's keys across the cluster. If the counts aren't available yet, returns null and calls `done`
+   * later.
+   */
   countKeys(done: (databases: readonly DatabaseFacts[]) => void): readonly DatabaseFacts[] | null;
-  /** What CONFIG GET shows of the settings of node and cluster, by Redis' names. */
+  /** The node and cluster settings that CONFIG GET shows, under their Redis names. */
   config(): readonly ConfigRow[];
-  /** Changes a setting of the cluster, for all nodes. An empty value restores the default. */
+  /** Changes a cluster setting on all nodes. An empty value restores the default. */
   changeClusterSetting(name: string, value: string, done: OperationDone): void;
-  /** Changes the users of the cluster. */
+  /** Changes the cluster's users. */
   changeUsers(change: UserChange, done: (error: QuorateError | null) => void): void;
-  /** The newest slow commands of all nodes that answer. */
+  /** Gets the latest slow commands from all nodes that respond. */
   slowCommands(limit: number, done: (commands: readonly SlowCommandInfo[]) => void): void;
-  /** The cluster's advice, without the prefixes that this user may not read. */
+  /** Gets the cluster's recommendations, without the prefixes that this user may not read. */
   advice(user: Permissions, done: (advice: readonly Advice[]) => void): void;
-  /** Has all replicas on this node write a checkpoint. */
+  /** Makes all replicas on this node write a checkpoint. */
   writeCheckpoints(done: OperationDone): void;
 }
 
 const MICROSECONDS_A_MS = 1_000;
 
 /**
- * Settings of the RESP front end of this node that CONFIG SET changes while it runs. They are not stored: after a start the
- * node's own settings hold again.
+ * The settings of this node's RESP front end that CONFIG SET changes at run time. They aren't persisted, so a restart
+ * restores the configured values.
  */
 export class RuntimeSettings {
   slowLogEntriesMax = 128;
-  /** A client that sends nothing for this long is disconnected; 0: never. */
+  /** A client that sends nothing for this long is disconnected. 0 disables the timeout. */
   idleSecondsMax = 0;
-  /** Settings that clients may change though they mean nothing here, by Redis' name. */
+  /** The parameters that clients may set although they have no effect, by Redis name. */
   readonly withoutEffect = new Map<string, string>();
-  /** Commands that took less are neither in the slow log nor among the samples of LATENCY. */
+  /** Commands that take less time than this are recorded in neither the slow log nor the LATENCY samples. */
   longMs = 0;
   private slowMicros = 10_000;
   private latencyMs = 0;
@@ -107,7 +113,7 @@ export class RuntimeSettings {
     this.updateLongMs();
   }
 
-  /** Commands that took at least this long are in the slow log; negative: none are. */
+  /** Commands that take at least this long are added to the slow log. A negative value disables the slow log. */
   get slowLogMicros(): number {
     return this.slowMicros;
   }
@@ -117,7 +123,7 @@ export class RuntimeSettings {
     this.updateLongMs();
   }
 
-  /** Times from this on are samples for LATENCY; 0: none are. */
+  /** Commands that take at least this long are recorded as LATENCY samples. 0 disables sampling. */
   get latencyThresholdMs(): number {
     return this.latencyMs;
   }

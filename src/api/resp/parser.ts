@@ -1,14 +1,17 @@
 /**
- * Parses commands from the bytes of a client as they come. The arguments of a command are positions in those bytes,
- * which are copied only when a command comes in several chunks.
+ * Incrementally parses commands from a client's bytes. A command's arguments are positions in those bytes, which are
+ * copied only if the command spans multiple chunks.
  *
- *   bytes:   [ done ... | base: command being read ... | position: next byte to look at ... | filled )
+ *   bytes:   [ done ... | base: command being read ... | position: next byte to parse ... | filled )
  *
- * Invariants. The commands depend on the bytes alone, never on how they were cut into chunks. The work per byte is
- * constant, however small the chunks are: an unfinished command is read on, not again from its start. Memory grows with
- * the bytes that came, never with a length that was announced. After an error nothing more is parsed, and the
- * connection is closed. A command that is well-formed but exceeds a limit is no such error: its bytes are dropped as they
- * come, because other requests may share the connection.
+ * Invariants:
+ * - The commands depend only on the bytes, never on how they were split into chunks.
+ * - The work per byte is constant, however small the chunks are, because an incomplete command is resumed rather than
+ *   reparsed.
+ * - Memory grows with the bytes received, never with an announced length.
+ * - After an error, nothing more is parsed, and the connection is closed.
+ * - A well-formed command that exceeds a limit isn't such an error, because other requests may share the connection.
+ *   Its bytes are discarded as they arrive.
  */
 import { assert, ByteWriter, copyBytes } from '../../base/index.js';
 import { ARGUMENTS_MAX, parseInteger, type Arguments } from '../../kv/index.js';
@@ -33,45 +36,48 @@ const LF = 10;
 const DOLLAR = 36;
 const STAR = 42;
 const POSITIONS_INITIAL = 32;
-/** An array of more positions is given back after the command. */
+/** A larger positions array is released after the command. */
 const POSITIONS_KEPT_MAX = 2048;
 /** Longer than the name of any command. */
 const NAME_BYTES_KEPT = 64;
 const NO_BYTES = new Uint8Array(0);
 
 export class RespParser implements Arguments, WordSink {
-  /** The bytes in which the arguments of the present command are. */
+  /** The bytes that contain the current command's arguments. */
   bytes: Uint8Array = NO_BYTES;
   count = 0;
-  /** Without the leading '-'; set when `next` returned `error`. */
+  /** Set when `next` returns `error`. It doesn't include the leading '-'. */
   error = '';
-  /** The error for the command for which `next` returned `oversized`. Its name is its only argument then. */
+  /** The error text after `next` returns `oversized`. The command's name is then its only argument. */
   excess = '';
 
   private buffer: Uint8Array = NO_BYTES;
-  /** Whether the parser made `buffer`, and may write to it. A chunk must not be changed. */
+  /** Whether the parser allocated `buffer` and may write to it. A caller's chunk must not be modified. */
   private owned = false;
-  /** Start of the command that is being read. Positions are relative to it, so they stay valid when its bytes are moved. */
+  /**
+   * The start of the command that is being read. Positions are relative to it, so they stay valid when its bytes are
+   * moved.
+   */
   private base = 0;
   private position = 0;
   private filled = 0;
-  /** What is added to a position: `base`, or 0 for an inline command. */
+  /** The offset that is added to positions. It is `base`, or 0 for an inline command. */
   private origin = 0;
   private positions = new Int32Array(POSITIONS_INITIAL);
-  /** Arguments still to come; 0 between commands. */
+  /** The number of arguments still expected, or 0 between commands. */
   private missing = 0;
-  /** Length of the argument that is being read; -1 before its header is complete. */
+  /** The length of the argument that is being read, or -1 until its header is complete. */
   private bulkLength = -1;
-  /** Announced length of all arguments of this command so far. */
+  /** The total announced length of this command's arguments so far. */
   private commandBytes = 0;
-  /** The line that is being read has no end before this position. So each byte is searched once. */
+  /** How far the current line has been searched for its end, so that each byte is searched only once. */
   private searched = 0;
   private inline: ByteWriter | null = null;
-  /** Arguments of the command that was parsed last; 0 once their positions are overwritten. */
+  /** The last parsed command's argument count, or 0 once its positions have been overwritten. */
   private lastCount = 0;
-  /** The name of the command that is being skipped; null if there is none. */
+  /** The name of the command that is being skipped, or null. */
   private skippedName: Uint8Array | null = null;
-  /** What is left of the argument that is being skipped, with its line end. */
+  /** The remaining bytes of the argument that is being skipped, including its CRLF. */
   private bytesToSkip = 0;
   private readonly bulkBytesMax: number;
 
@@ -79,7 +85,7 @@ export class RespParser implements Arguments, WordSink {
     this.bulkBytesMax = argumentBytesMaxOf(limits.valueBytesMax);
   }
 
-  /** Bytes behind the last command. */
+  /** The number of bytes after the last complete command. */
   get buffered(): number {
     return this.filled - this.base;
   }
@@ -93,17 +99,17 @@ export class RespParser implements Arguments, WordSink {
     return this.skippedName !== null;
   }
 
-  /** Memory that the unfinished command takes. */
+  /** The memory that the incomplete command uses. */
   get heldBytes(): number {
     return this.owned ? this.buffer.length : this.buffered;
   }
 
-  /** Bytes of the present command, from its first argument to the last. */
+  /** The current command's size, from its first argument to its last. */
   get argumentBytes(): number {
     return this.end(this.count - 1) - this.start(0);
   }
 
-  /** The command that was parsed last, while its arguments are still here; else null. */
+  /** The last parsed command, or null if its arguments are no longer available. */
   get lastCommand(): Arguments | null {
     if (this.lastCount === 0) return null;
     return {
@@ -122,7 +128,7 @@ export class RespParser implements Arguments, WordSink {
     return this.origin + (this.positions[2 * index + 1] as number);
   }
 
-  /** Adds a chunk, which must not be changed afterwards. */
+  /** Adds a chunk, which must not be modified afterward. */
   push(chunk: Uint8Array): void {
     if (this.missing === 0) this.base = this.position;
     const rest = this.filled - this.base;
@@ -139,7 +145,10 @@ export class RespParser implements Arguments, WordSink {
     this.filled += chunk.length;
   }
 
-  /** Parses the next command. After `command` its arguments are in this object. Empty commands are skipped, as in Redis. */
+  /**
+   * Parses the next command. If it returns `command`, this object holds the arguments. As in Redis, empty commands are
+   * skipped.
+   */
   next(): Parsed {
     if (this.error !== '') return Parsed.error;
     const parsed = this.readCommand();
@@ -173,13 +182,13 @@ export class RespParser implements Arguments, WordSink {
     }
   }
 
-  /** Has `next` return the last command again. */
+  /** Makes `next` return the last command again. */
   putBack(): void {
     this.position = this.searched = this.base;
     this.count = 0;
   }
 
-  /** Gives all memory back, when the connection is closed. */
+  /** Releases all memory when the connection closes. */
   release(): void {
     this.buffer = this.bytes = NO_BYTES;
     this.base = this.position = this.filled = 0;
@@ -226,7 +235,7 @@ export class RespParser implements Arguments, WordSink {
         if (excess !== '') return this.beginSkipping(excess, length);
         this.bulkLength = length;
       }
-      // The two bytes behind an argument are skipped without a check, as in Redis.
+      // As in Redis, the two bytes after an argument are skipped without being checked.
       if (this.filled - this.position < this.bulkLength + 2) return Parsed.more;
       const start = this.position - this.base;
       this.addArgument(start, start + this.bulkLength);
@@ -237,7 +246,7 @@ export class RespParser implements Arguments, WordSink {
     return Parsed.command;
   }
 
-  /** `$LENGTH\r\n`. Returns -1 while it is incomplete, and when it is malformed (then `error` is set). */
+  /** Parses `$LENGTH\r\n`. Returns -1 if it is incomplete, or if it is malformed, in which case `error` is set. */
   private readBulkLength(): number {
     if (this.searched < this.position) this.searched = this.position;
     const cr = this.findLineEnd(CR, 'too big bulk count string');
@@ -257,7 +266,7 @@ export class RespParser implements Arguments, WordSink {
     return length;
   }
 
-  /** The error if the command exceeds a limit with its next argument; else ''. */
+  /** Returns an error if the next argument makes the command exceed a limit, and otherwise ''. */
   private excessOf(length: number): string {
     const { valueBytesMax, commandBytesMax } = this.limits;
     if (length > this.bulkBytesMax) return `ERR value is longer than ${valueBytesMax} bytes`;
@@ -312,9 +321,10 @@ export class RespParser implements Arguments, WordSink {
   }
 
   /**
-   * Where the line at `position` ends; -1 while it is incomplete, and when it is too long (then `error` is set). A line
-   * is too long whether or not its end is there, so that chunks make no difference. A CR ends a line only when one more
-   * byte is there: Redis skips both without looking at the second.
+   * Returns the end of the line at `position`. Returns -1 if the line is incomplete, or if it is too long, in which
+   * case `error` is set. The length check doesn't depend on whether the end has arrived, so chunking makes no
+   * difference. A CR ends a line only once the next byte has arrived, because Redis skips both without checking the
+   * second.
    */
   private findLineEnd(terminator: number, tooLong: string): number {
     const buffer = this.buffer;
@@ -344,7 +354,7 @@ export class RespParser implements Arguments, WordSink {
     return Parsed.error;
   }
 
-  /** All bytes were parsed: drops the chunk, and buffers that have become large. */
+  /** Once all bytes have been parsed, drops the chunk and any buffers that have grown large. */
   private dropConsumed(): void {
     if (!this.owned || this.buffer.length > IDLE_BUFFER_BYTES_MAX) {
       this.buffer = NO_BYTES;
@@ -355,8 +365,8 @@ export class RespParser implements Arguments, WordSink {
   }
 
   /**
-   * Copies a short rest out of a long chunk. Otherwise the chunk would stay in memory until a slow client has sent the
-   * whole command. That happens at most once per chunk.
+   * Copies a short remainder out of a long chunk, which would otherwise stay in memory until a slow client has sent the
+   * whole command. This happens at most once per chunk.
    */
   private keepRest(): void {
     const rest = this.filled - this.base;
@@ -364,15 +374,16 @@ export class RespParser implements Arguments, WordSink {
     this.moveTo(new Uint8Array(roundUp(rest)), rest);
   }
 
-  /** Moves the unfinished command to the front of an own buffer with room for `more` bytes. */
+  /** Moves the incomplete command to the start of a parser-owned buffer with space for `more` bytes. */
   private makeRoom(rest: number, more: number): void {
     const fits = this.owned && rest + more <= this.buffer.length;
     this.moveTo(fits ? this.buffer : new Uint8Array(this.capacityFor(rest + more)), rest);
   }
 
   /**
-   * Grows to the next power of two, but not beyond the end of the argument that is being read and one more line. An end just
-   * behind that power is taken at once: a value of 8 MiB would else be copied again for the few bytes before it.
+   * Grows to the next power of two, but not past the end of the current argument plus one line. If that end is only
+   * slightly past the power of two, grows to it right away. Otherwise an 8 MiB value would be copied again because of
+   * the few bytes before it.
    */
   private capacityFor(bytes: number): number {
     if (this.bulkLength < 0) return roundUp(bytes);
@@ -393,16 +404,16 @@ export class RespParser implements Arguments, WordSink {
   }
 }
 
-/** The next power of two. So a command that comes in many small chunks is copied only a few times. */
+/** Rounds up to a power of two, so that a command that arrives in many small chunks is copied only a few times. */
 function roundUp(bytes: number): number {
   let capacity = 256;
   while (capacity < bytes) capacity *= 2;
   return capacity;
 }
 
-// Parses inline commands: a line of words, as typed into telnet. Words are separated by blanks. Between double quotes
-// \xHH, \n, \r, \t, \b and \a are escapes, and a backslash before any other character stands for that character;
-// between single quotes only \' is an escape. A closing quote must be followed by a blank.
+// Parses inline commands, which are lines of whitespace-separated words as typed into telnet. Inside double quotes,
+// \xHH, \n, \r, \t, \b and \a are escapes, and a backslash before any other character yields that character. Inside
+// single quotes, only \' is an escape. A closing quote must be followed by whitespace.
 
 const TAB = 9;
 const SPACE = 32;
@@ -411,15 +422,15 @@ const SINGLE_QUOTE = 39;
 const BACKSLASH = 92;
 const LOWER_X = 120;
 
-/** Takes the words in their order. */
+/** Receives the words in order. */
 export interface WordSink {
   /** A word was written to `bytes[start, end)` of the writer. */
   word(start: number, end: number): void;
 }
 
 /**
- * Splits `line[start, end)` into words, which are written to `out` without their quotes. Returns false when a quote is
- * not closed.
+ * Splits `line[start, end)` into words, and writes them to `out` without their quotes. Returns false if a quote isn't
+ * closed.
  */
 function splitInline(
   line: Uint8Array,
@@ -457,7 +468,7 @@ function splitInline(
   }
 }
 
-/** Writes the character that is escaped at `at`, behind a backslash. Returns its last position. */
+/** Writes the escaped character at `at`, which follows a backslash. Returns the escape's last position. */
 function unescape(line: Uint8Array, at: number, end: number, out: ByteWriter): number {
   const c = line[at] as number;
   if (c === LOWER_X && at + 2 < end) {
@@ -481,12 +492,12 @@ const ESCAPES: ReadonlyMap<number, number> = new Map([
   [97, 7],
 ]);
 
-/** Fewer characters than `isBlank`, as in Redis: a vertical tab or a form feed does not end a word. */
+/** Matches fewer characters than `isBlank`. As in Redis, a vertical tab or form feed doesn't end a word. */
 function endsWord(c: number): boolean {
   return c === SPACE || c === TAB || c === LF || c === CR;
 }
 
-/** The blanks of isspace in C: TAB to CR, and the space. */
+/** Matches C's isspace, which covers TAB through CR and the space. */
 function isBlank(c: number): boolean {
   return c === SPACE || (c >= TAB && c <= CR);
 }

@@ -1,22 +1,22 @@
 /**
- * The commands of one connection whose replies were not sent, in their order. Results come in any order, since one
- * shard is faster than another; a reply that comes before its turn is encoded and kept.
+ * One connection's commands whose replies haven't been sent yet, in order. Results arrive in any order, because some
+ * shards are faster than others. A reply that is ready before its turn is called early, and is encoded and buffered.
  *
  *   sequence:  head (the next reply to be sent) ... tail (the next command)
- *   slot:      sequence & (capacity - 1), an index in parallel typed arrays, so that a command costs no object
- *   early:     the bytes of all early replies; a slot has start and end of its own
+ *   slot:      sequence & (capacity - 1), an index into parallel typed arrays, so that a command needs no object
+ *   early:     the bytes of all early replies; each slot has its own start and end
  *
- * If there is no space for the reply to a read, the read is postponed: the reply is dropped, and the command is sent
- * again when there is space (docs/decisions/0029-replies-that-wait.md). That is allowed only while it makes no difference
- * that the read takes place later. So behind a postponed read there is no write, and no other read whose reply is kept.
+ * If there is no space for a read's reply, the read is postponed. Its reply is dropped, and the command is resent when
+ * there is space (docs/decisions/0029-replies-that-wait.md). That is allowed only while running the read later makes no
+ * difference. So a postponed read is never followed by a write, or by another read whose reply is kept.
  *
- *   waiting --result, and its turn has come--> sent
- *     | ^ \--result before its turn--> early --its turn has come--> sent
+ *   waiting --result in its turn--> sent
+ *     | ^ \--result before its turn--> early --its turn comes--> sent
  *     v |                               |
- *   postponed <--a read before it is postponed
+ *   postponed <--an earlier read is postponed
  *
- * Sequences wrap around at 2^29. So the JavaScript engine stores them as small integers, and none of them equals the
- * token of a part of a command that uses several shards (`PendingParts`).
+ * Sequences wrap around at 2^29. That keeps them within V8's small integers, and distinct from the tokens of the parts
+ * of multi-shard commands (`PendingParts`).
  */
 import { assert, ByteWriter, type ByteReader, type Slot } from '../../base/index.js';
 import type { RespVersion } from '../../kv/index.js';
@@ -24,15 +24,15 @@ import { isMuted, versionIn, type ReplyForm } from './client-state.js';
 import { IDLE_BUFFER_BYTES_MAX } from './limits.js';
 import type { MultiShardCommand, PartedCommand, QueryingCommand } from './multi-shard/multi-shard-command.js';
 
-/** Tokens from here on stand for parts; those below are the sequences of commands with one result. */
+/** Tokens from this value up identify parts. Lower tokens are the sequences of commands with a single result. */
 export const FIRST_PART_TOKEN = 2 ** 29;
 const SEQUENCE_MASK = FIRST_PART_TOKEN - 1;
 
 const CAPACITY_INITIAL = 16;
 const EARLY_BYTES_INITIAL = 16;
-/** More slots than this are given back when no command is left. */
+/** Any slots beyond this number are released when no commands are pending. */
 const CAPACITY_KEPT_MAX = 1024;
-/** From this size on the bytes of early replies are compacted, when more than half of them were sent. */
+/** Above this size, the buffer of early replies is compacted once more than half of it has been sent. */
 const COMPACT_BYTES_MIN = 64 * 1024;
 
 const WAITING = 1;
@@ -41,36 +41,36 @@ const POSTPONED = 3;
 
 const NONE = -1;
 
-/** Sends a read again. `bytes` are valid during the call. */
+/** Resends a read. `bytes` are valid only during the call. */
 export interface CommandResender {
   resend(sequence: number, keySlot: Slot, bytes: Uint8Array, start: number, end: number): void;
 }
 
 export class PendingReplies {
-  /** Early replies, encoded. Only to be written to between `beginEarlyReply` and `endEarlyReply`. */
+  /** The encoded early replies. Write to it only between `beginEarlyReply` and `endEarlyReply`. */
   early = new ByteWriter(EARLY_BYTES_INITIAL);
-  /** How many bytes of `early` belong to replies that were not sent. */
+  /** How many bytes of `early` belong to unsent replies. */
   earlyBytes = 0;
-  /** Bytes of all commands whose replies were not sent. */
+  /** The total size of the commands whose replies are unsent. */
   commandBytes = 0;
-  /** Commands that wait for a result. */
+  /** The number of commands that are waiting for a result. */
   unansweredCount = 0;
-  /** The keys whose values they read. */
+  /** The number of values that those commands read. */
   unansweredValues = 0;
-  /** Reads that are to be sent again. */
+  /** The number of reads that have to be resent. */
   postponedCount = 0;
-  /** Bytes that the dropped results of all postponed reads had. */
+  /** The total size of the postponed reads' dropped results. */
   droppedBytes = 0;
 
   private head = 0;
   private tail = 0;
-  /** The first postponed read; NONE while there is none. */
+  /** The first postponed read, or NONE. */
   private firstPostponed = NONE;
-  /** The newest command that can't be sent again. Its reply may have been sent since. */
+  /** The latest command that can't be resent. Its reply may already have been sent. */
   private lastNotResendable = NONE;
   private readonly resendBuffer = new ResendBuffer();
   private slots = new Slots(0);
-  /** The last slot holds messages that answer no command. */
+  /** True if the last slot holds push messages. */
   private endsWithPush = false;
 
   /** The sequence that the next command gets. */
@@ -82,7 +82,7 @@ export class PendingReplies {
     return (this.tail - this.head) & SEQUENCE_MASK;
   }
 
-  /** Adds a command; returns its sequence. */
+  /** Adds a command, and returns its sequence. */
   push(row: number, form: ReplyForm, keys: number, bytes: number, startMs: number): number {
     if (this.count === this.slots.capacity) {
       this.resize(Math.max(CAPACITY_INITIAL, this.slots.capacity * 2));
@@ -106,13 +106,13 @@ export class PendingReplies {
     return sequence;
   }
 
-  /** The command reads the values of `keys` keys. */
+  /** Records that the command reads `keys` values. */
   expectValues(sequence: number, keys: number): void {
     this.slots.values[this.waitingSlot(sequence)] = keys;
     this.unansweredValues += keys;
   }
 
-  /** The command is a read that may be sent again: `bytes[start, end)`, to the shard of `keySlot`. */
+  /** Keeps the read `bytes[start, end)`, so that it can be resent to the shard of `keySlot`. */
   retainCommand(sequence: number, keySlot: Slot, bytes: Uint8Array, start: number, end: number): void {
     const slot = this.waitingSlot(sequence);
     this.slots.keySlot[slot] = keySlot;
@@ -120,12 +120,12 @@ export class PendingReplies {
     this.slots.commandBytes[slot] = end - start;
   }
 
-  /** The command must not be sent twice, and so no read before it can be sent again. */
+  /** Records that the command must not be resent, which also means that no earlier read can be. */
   markNotResendable(sequence: number): void {
     this.lastNotResendable = sequence;
   }
 
-  /** Whether the command is a read, and every command behind it is one, too. */
+  /** Whether this command and all later ones are resendable reads. */
   canResend(sequence: number): boolean {
     if (this.slots.commandBytes[this.waitingSlot(sequence)] === 0) return false;
     const fixedAt = this.distanceFromHead(this.lastNotResendable);
@@ -134,7 +134,7 @@ export class PendingReplies {
     );
   }
 
-  /** Whether the command was sent a second time. */
+  /** Whether the command has been resent. */
   wasResent(sequence: number): boolean {
     return this.slots.resent[this.waitingSlot(sequence)] === 1;
   }
@@ -147,8 +147,8 @@ export class PendingReplies {
   }
 
   /**
-   * Postpones a read that can be sent again. Its result had `bytes` bytes. Early replies to reads behind it are
-   * dropped, and those reads postponed, too: else they would show an earlier state than this one.
+   * Postpones a resendable read whose result had `bytes` bytes. Later reads with early replies are postponed too,
+   * because they would otherwise show an older state than this one.
    */
   postpone(sequence: number, bytes: number): void {
     const slot = this.waitingSlot(sequence);
@@ -166,21 +166,21 @@ export class PendingReplies {
     }
   }
 
-  /** Bytes that the result of the first postponed read had; 0 when none is postponed. */
+  /** The size of the first postponed read's result, or 0 if no read is postponed. */
   get postponedBytes(): number {
     return this.firstPostponed === NONE
       ? 0
       : (this.slots.earlyEnd[this.firstPostponed & (this.slots.capacity - 1)] as number);
   }
 
-  /** Row of the first postponed read; -1 when none is postponed. */
+  /** The first postponed read's row, or -1 if no read is postponed. */
   get postponedRow(): number {
     return this.firstPostponed === NONE
       ? NONE
       : (this.slots.row[this.firstPostponed & (this.slots.capacity - 1)] as number);
   }
 
-  /** Sends the first postponed read again. */
+  /** Resends the first postponed read. */
   resendNext(resender: CommandResender): void {
     const { slots, resendBuffer, firstPostponed: sequence } = this;
     const slot = sequence & (slots.capacity - 1);
@@ -205,12 +205,12 @@ export class PendingReplies {
     return versionIn(this.slots.form[this.waitingSlot(sequence)] as number);
   }
 
-  /** Whether the client doesn't want the reply. */
+  /** Whether the client has turned off this reply with CLIENT REPLY. */
   isMuted(sequence: number): boolean {
     return isMuted(this.slots.form[this.waitingSlot(sequence)] as number);
   }
 
-  /** How many keys the command names. */
+  /** The number of keys in the command. */
   keysOf(sequence: number): number {
     return this.slots.keys[this.waitingSlot(sequence)] as number;
   }
@@ -227,13 +227,13 @@ export class PendingReplies {
     return sequence === this.head;
   }
 
-  /** The reply to the first command was written to the output. */
+  /** Call this after writing the first command's reply to the output. */
   completeFirst(): void {
     this.countAnswered(this.waitingSlot(this.head));
     this.dropFirst();
   }
 
-  /** Where the reply to a command that is not the first is to be written. */
+  /** Returns the writer for the reply to a command that isn't first. */
   beginEarlyReply(sequence: number): ByteWriter {
     const slot = this.waitingSlot(sequence);
     this.slots.earlyStart[slot] = this.early.length;
@@ -250,8 +250,8 @@ export class PendingReplies {
   }
 
   /**
-   * Where bytes are to be written that answer no command, behind the replies to all commands so far. Followed by `endPush`.
-   * However many messages come while a command waits, they take one slot.
+   * Returns the writer for a push message, which goes after the replies to all commands so far. Call `endPush`
+   * afterward. All messages that arrive while a command is waiting share one slot.
    */
   beginPush(): ByteWriter {
     const last = (this.tail - 1) & (this.slots.capacity - 1);
@@ -270,7 +270,9 @@ export class PendingReplies {
     this.slots.earlyEnd[last] = this.early.length;
   }
 
-  /** The first command from `sequence` on that waits for a result; `end` if there is none before that. */
+  /**
+   * Returns the first command from `sequence` onward that is waiting for a result, or `end` if there is none before it.
+   */
   nextWaiting(sequence: number, end: number): number {
     const { slots } = this;
     const isBehind = this.distanceFromHead(sequence) > this.distanceFromHead(end);
@@ -330,7 +332,7 @@ export class PendingReplies {
   }
 
   /**
-   * The slot of a command that waits for a result. It runs several times per command, so messages are made only for a
+   * Returns a waiting command's slot. This runs several times per command, so assertion messages are built only on
    * failure.
    */
   private waitingSlot(sequence: number): number {
@@ -338,7 +340,7 @@ export class PendingReplies {
       assert(false, `sequence ${sequence} is not within ${this.head}..${this.tail}`);
     }
     const slot = sequence & (this.slots.capacity - 1);
-    if (this.slots.state[slot] !== WAITING) assert(false, `sequence ${sequence} was answered before`);
+    if (this.slots.state[slot] !== WAITING) assert(false, `sequence ${sequence} already has its result`);
     return slot;
   }
 
@@ -352,7 +354,7 @@ export class PendingReplies {
     }
   }
 
-  /** Copies the early replies that were not sent. Since the last time at least as many bytes were sent as are copied now. */
+  /** Compacts the unsent early replies. This never copies more bytes than have been sent since the last compaction. */
   private compact(): void {
     const fresh = new ByteWriter(this.earlyBytes * 2);
     for (let s = this.head; s !== this.tail; s = (s + 1) & SEQUENCE_MASK) {
@@ -376,7 +378,7 @@ export class PendingReplies {
   }
 }
 
-/** The columns, with an element for each slot. */
+/** Parallel arrays with one element per slot. */
 class Slots {
   readonly state: Uint8Array;
   readonly form: Uint8Array;
@@ -385,15 +387,15 @@ class Slots {
   readonly bytes: Uint32Array;
   readonly startMs: Float64Array;
   readonly earlyStart: Uint32Array;
-  /** For a postponed read: the bytes that its result had. */
+  /** For a postponed read, this holds the size of its result instead. */
   readonly earlyEnd: Uint32Array;
-  /** Keys whose values the command reads. */
+  /** The number of values that the command reads. */
   readonly values: Uint32Array;
-  /** The encoded command in the resend buffer; it has no bytes unless the command may be sent again. */
+  /** The encoded command's position and size in the resend buffer. The size is 0 unless the command is resendable. */
   readonly commandAt: Float64Array;
   readonly commandBytes: Uint32Array;
   readonly keySlot: Uint16Array;
-  /** 1 for a read that was sent a second time. */
+  /** 1 if the read has been resent. */
   readonly resent: Uint8Array;
 
   constructor(readonly capacity: number) {
@@ -432,14 +434,14 @@ class Slots {
 const BYTES_INITIAL = 64;
 
 /**
- * The encoded reads of one connection that may have to be sent again, first in, first out. They share one array of
- * bytes, so that a command costs a copy of its key and no object.
+ * A FIFO buffer of one connection's encoded reads that may have to be resent. They share one byte array, so a command
+ * costs only a copy of its key, and no object.
  *
- * A position counts bytes since the beginning. So it stays valid when the bytes of dropped commands are used again.
+ * A position counts all bytes ever added, so it stays valid when the space of dropped commands is reused.
  */
 class ResendBuffer {
   private writer = new ByteWriter(BYTES_INITIAL);
-  /** Position of the writer's first byte. */
+  /** The position of the writer's first byte. */
   private base = 0;
   /** Everything before this position was dropped. */
   private firstKept = 0;
@@ -450,16 +452,16 @@ class ResendBuffer {
 
   /** Where the command at `position` begins in `bytes`. Valid until the next `add`. */
   offsetOf(position: number): number {
-    assert(position >= this.firstKept, 'a command that was dropped');
+    assert(position >= this.firstKept, 'the command has already been dropped');
     return (position - this.base) | 0;
   }
 
-  /** Copies a command; returns its position. */
+  /** Copies a command into the buffer, and returns its position. */
   add(source: Uint8Array, start: number, end: number): number {
     const { writer } = this;
-    // Positions are doubles. One that reached `writer.length` would make V8 recompile all code that uses a `ByteWriter`.
+    // Positions are doubles. Storing one in `writer.length` would make V8 recompile all code that uses a `ByteWriter`.
     const droppedBytes = (this.firstKept - this.base) | 0;
-    // At least as many bytes were dropped as are moved.
+    // Compact only if that moves fewer bytes than were dropped.
     if (droppedBytes > writer.length / 2 && writer.length + end - start > writer.buffer.length) {
       writer.buffer.copyWithin(0, droppedBytes, writer.length);
       writer.length -= droppedBytes;
@@ -479,19 +481,19 @@ class ResendBuffer {
   }
 }
 
-/** Sends the next query of a scan's cursor; the result comes with `token`. */
+/** Sends the next query of a scan's cursor. The result comes back with `token`. */
 export interface ScanQuerySender {
   sendScanQuery(scan: QueryingCommand, cursor: number, token: number): void;
 }
 
 /**
- * The commands of one connection that need results of several shards, or several results of one. Each query to a shard is a
- * part, and has a small number in its token, which is used again after the result.
+ * One connection's commands that need results from multiple shards, or multiple results from one shard. Each query to a
+ * shard is a part. Its token contains a small index, which is reused once the result has arrived.
  */
 export class PendingParts {
-  /** Parts without a result. */
+  /** The number of parts without a result. */
   count = 0;
-  /** Bytes of results that wait for other parts of their command. */
+  /** The size of the results that are waiting for their command's other parts. */
   keptBytes = 0;
   private readonly commands: (MultiShardCommand | null)[] = [];
   private readonly parts: number[] = [];
@@ -499,14 +501,14 @@ export class PendingParts {
   /** The command whose parts are being submitted. */
   private parted: PartedCommand | null = null;
   private scan: QueryingCommand | null = null;
-  /** The command behind which all others have to wait. */
+  /** The command that all later commands have to wait for. */
   private blocking: MultiShardCommand | null = null;
-  /** Cursors of the scan whose next query is to be sent. */
+  /** The scan's cursors that have a query to send. */
   private cursorsToQuery: number[] = [];
 
   /**
-   * Whether a command is not complete behind which all others have to wait. That is a scan, because a shard that it reads
-   * last must not have applied them before; or a transaction that decides what later commands mean.
+   * Whether later commands have to wait for an incomplete command. That command is either a scan, which must not see
+   * their effects in the shards that it reads last, or a transaction that determines what they mean.
    */
   get isBlocked(): boolean {
     return this.blocking !== null;
@@ -525,13 +527,13 @@ export class PendingParts {
     for (const cursor of cursorsToQuery) sender.sendScanQuery(scan, cursor, this.add(scan, cursor));
   }
 
-  /** `isBlocking`: the commands behind it have to wait. */
+  /** With `isBlocking`, later commands have to wait for this one. */
   beginParts(command: PartedCommand, isBlocking = false): void {
     this.parted = command;
     if (isBlocking) this.blocking = command;
   }
 
-  /** The token of the next part of the command that began last. */
+  /** Adds a part to the most recently started command, and returns its token. */
   addPart(): number {
     const command = this.parted;
     assert(command, 'a part without a command');
@@ -548,11 +550,11 @@ export class PendingParts {
 
   commandOf(token: number): MultiShardCommand {
     const command = this.commands[token - FIRST_PART_TOKEN];
-    assert(command, `part ${token} has no command, or had its result before`);
+    assert(command, `part ${token} has no command, or already has its result`);
     return command;
   }
 
-  /** Gives the result of a part to its command; `isComplete` of the command says whether it was the last one. */
+  /** Passes a part's result to its command. The command's `isComplete` then shows whether it was the last one. */
   takeResult(token: number, reader: ByteReader, bytesMax: number): void {
     const command = this.commandOf(token);
     const index = token - FIRST_PART_TOKEN;

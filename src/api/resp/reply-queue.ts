@@ -1,11 +1,11 @@
 /**
- * Puts the replies of one connection in the order of its commands. Results come by token, in any order; a reply whose
- * turn has come goes straight to `output`, an earlier one is kept.
+ * Puts one connection's replies in command order. Results arrive by token, in any order. A reply whose turn has come
+ * goes straight to `output`, and any other reply is buffered.
  *
- * The replies that are kept for a client are bounded, however much it asks for at once. A reply for which there is no
- * space is dropped, and its read is sent again when the client has received the replies before it
- * (docs/decisions/0029-replies-that-wait.md). An MGET that is too large for that is read in pages, and each page is sent
- * before the next is read.
+ * The replies buffered for a client are bounded, however much it requests at once. If there is no space for a reply, it
+ * is dropped, and its read is resent once the client has received the earlier replies
+ * (docs/decisions/0029-replies-that-wait.md). An MGET that is too large even for that is read in pages, and each page
+ * is sent before the next one is read.
  */
 import {
   assert,
@@ -61,10 +61,10 @@ import { UnwrittenPops } from './unwritten-pops.js';
 const POP_TOO_LARGE =
   'ERR the reply is too large for the setting limits.outputBytesMax; the popped elements were put back';
 const NOT_WRITING = -1;
-/** Stands for the size of a result that the shard refused to make because it was too large. */
+/** The placeholder size of a result that the shard didn't produce because it was too large. */
 const UNKNOWN_BYTES = 2 ** 32 - 1;
 
-/** What the queue needs of its server. */
+/** What the queue needs from its server. */
 export interface ReplyQueueDeps {
   readonly encoder: ResultEncoder;
   readonly metrics: RespMetrics;
@@ -75,15 +75,15 @@ export interface ReplyQueueDeps {
 }
 
 export interface ReplyListener {
-  /** A command took `settings.longMs` or more to be answered. */
+  /** Called when a command took at least `settings.longMs`. */
   onLongCommand(row: number, sequence: number, durationMs: number): void;
-  /** A reply was written, from `start` on. `sequence`: null for the command at hand. */
+  /** Called when a reply has been written at `start`. `sequence` is null for the current command. */
   onReply(sequence: number | null, bytes: Uint8Array, start: number): void;
 }
 
-/** Sends reads again whose replies found no room. */
+/** Resends reads whose replies didn't fit. */
 export interface ReadResender extends CommandResender {
-  /** Sends the next page in parts, after a call of `beginPage`. */
+  /** Calls `beginPage`, and sends the next page's parts. */
   sendMgetPage(mget: PagedMget): void;
 }
 
@@ -91,19 +91,19 @@ export class ReplyQueue {
   readonly output = new ReplyOutput();
   /** Null until a pop has taken something. */
   pops: UnwrittenPops | null = null;
-  /** The client will send nothing more. It may be gone. */
+  /** True once the client has finished sending. It may have disconnected. */
   hasInputEnded = false;
   private onOutput: ((sequence: number) => void) | null = null;
   private readonly pending = new PendingReplies();
   private readonly parts = new PendingParts();
   private readonly budget: ReplyBudget;
-  /** The sequence of an immediate reply that is being written before its turn; else NOT_WRITING. */
+  /** The sequence of an immediate reply that is being written before its turn, or NOT_WRITING. */
   private writingSequence = NOT_WRITING;
   /** Where the reply that is being written begins. */
   private replyStart = 0;
-  /** Whether its client doesn't want it. */
+  /** Whether the client has turned off that reply. */
   private isReplyMuted = false;
-  /** All writes before this command have their results. */
+  /** All writes before this sequence have their results. */
   private writesAnsweredTo = 0;
   /** The MGET that is being read page by page. */
   private pagedMget: PagedMget | null = null;
@@ -115,61 +115,61 @@ export class ReplyQueue {
     this.budget = new ReplyBudget(deps.limits.outputBytesMax);
   }
 
-  /** Commands whose reply was not sent. */
+  /** The number of commands whose replies are unsent. */
   get count(): number {
     return this.pending.count;
   }
 
-  /** The same, with the parts of commands that several shards answer. */
+  /** Like `count`, but includes the parts of multi-shard commands. */
   get inFlight(): number {
     return this.pending.count + this.parts.count;
   }
 
-  /** Bytes of the commands that `count` counts. */
+  /** The total size of the commands in `count`. */
   get commandBytes(): number {
     return this.pending.commandBytes;
   }
 
-  /** Bytes of all replies that are kept here: ready, early, or in parts. */
+  /** The size of all buffered replies, whether ready, early or incomplete. */
   get keptBytes(): number {
     return this.output.length + this.pending.earlyBytes + this.parts.keptBytes;
   }
 
-  /** Bytes of the replies that were dropped, and are read again when the client has made room. */
+  /** The size of the dropped replies, which are read again once the client has caught up. */
   get droppedBytes(): number {
     return this.pending.droppedBytes;
   }
 
-  /** Whether more values are being read than there is probably room for. */
+  /** Whether the values that are being read probably exceed the buffer limit. */
   get expectsTooMuch(): boolean {
     return this.budget.isExceededBy(this.pending.unansweredValues);
   }
 
-  /** Whether some reads may have to be sent again, so that a write must not be sent before they are answered. */
+  /** Whether some reads may have to be resent, in which case no write may be sent until they finish. */
   get mustReadBeforeWrite(): boolean {
     return this.budget.mayBeExceededBy(this.pending.unansweredValues);
   }
 
-  /** Whether reads have to be sent again. Commands behind them have to wait. */
+  /** Whether any reads have to be resent. Later commands have to wait. */
   get hasReadsToResend(): boolean {
     return this.pending.postponedCount > 0 || this.pagedMget !== null;
   }
 
-  /** Whether the commands behind one that is under way have to wait. */
+  /** Whether later commands have to wait for a command in progress. */
   get isBlocked(): boolean {
     return this.parts.isBlocked;
   }
 
-  // Replies that are known at once.
+  // Immediate replies.
 
-  /** Whether `begin` was called for a reply before its turn, and `end` was not. */
+  /** True between `begin` and `end` for a reply that is written before its turn. */
   get isWriting(): boolean {
     return this.writingSequence !== NOT_WRITING;
   }
 
-  /** Where the reply to the command at hand is to be written; it is sent in its turn. */
+  /** Returns the writer for the current command's reply, which is sent in its turn. */
   begin(form: ReplyForm, nowMs: MonoMs): ByteWriter {
-    assert(!this.isWriting, 'a reply within a reply');
+    assert(!this.isWriting, 'a reply was begun inside another reply');
     this.isReplyMuted = isMuted(form);
     if (this.pending.count === 0) return this.startReply(this.output.writer);
     this.writingSequence = this.pending.push(0, form, 0, 0, nowMs);
@@ -195,9 +195,11 @@ export class ReplyQueue {
   }
 
   /**
-   * Adds a message that answers no command: `bytes[0, end)`, an array in RESP2, whose first byte is another in RESP3. It comes
-   * behind the replies to all commands so far, and never within a reply. If it `isUrgent`, it also comes at once, unless a reply
-   * has been sent in part. If the client `isWaiting` in a blocking command, it comes before that one's reply.
+   * Adds a push message. `bytes[0, end)` is a RESP2 array, whose first byte is replaced for RESP3. The message is sent
+   * after the replies to all commands so far, and never in the middle of a reply.
+   *
+   * @param isUrgent Also send the message immediately, unless a reply has been partially sent.
+   * @param isWaiting The client is in a blocking command, so the message goes before that command's reply.
    */
   push(version: RespVersion, bytes: Uint8Array, end: number, isUrgent: boolean, isWaiting = false): void {
     const { pending, output } = this;
@@ -217,7 +219,7 @@ export class ReplyQueue {
     return sequence;
   }
 
-  /** Whether a write has no result yet; with `sequence`, only writes before that command count. */
+  /** Whether any write is still waiting for its result. With `sequence`, only the writes before that command count. */
   hasUnansweredWrite(sequence = this.pending.next): boolean {
     const { pending, deps } = this;
     for (;;) {
@@ -229,12 +231,12 @@ export class ReplyQueue {
     }
   }
 
-  /** The command's duration counts from this time. */
+  /** Sets the time from which the command's duration is measured. */
   setStart(sequence: number, startMs: MonoMs): void {
     this.pending.setStart(sequence, startMs);
   }
 
-  /** A command gets no reply: it only held back those behind it. */
+  /** Finishes a command that has no reply, and only served to hold back later replies. */
   endWithoutReply(sequence: number): void {
     const { pending } = this;
     this.listener.onReply(sequence, EMPTY_BYTES, 0);
@@ -245,7 +247,7 @@ export class ReplyQueue {
     this.completeFirst(sequence);
   }
 
-  /** Keeps the encoded command in `w`, for the shard of `slot`, if it is a read that may be sent again. */
+  /** If the encoded command in `w` is a resendable read, keeps it together with its `slot`. */
   keepCommand(sequence: number, slot: Slot, w: ByteWriter): void {
     const { pending } = this;
     if (this.deps.commands[pending.rowOf(sequence)]?.access === ShardAccess.resendable) {
@@ -255,7 +257,7 @@ export class ReplyQueue {
     this.budget.onWritten(w.length / Math.max(1, pending.keysOf(sequence)));
   }
 
-  /** The command is sent in `parts` parts; `addPart` gives the token of each. */
+  /** Starts a command that is sent in `parts` parts. `addPart` returns each part's token. */
   beginScatterGather(sequence: number, join: Join, parts: number, partOfKey: Int32Array | null): void {
     const isWrite = this.spec(this.pending.rowOf(sequence)).isWrite;
     this.parts.beginParts(new ScatterGather(sequence, join, isWrite, parts, partOfKey));
@@ -266,12 +268,15 @@ export class ReplyQueue {
     return this.parts.addPart();
   }
 
-  /** For a command that is sent in a later turn: no read before it may be postponed meanwhile, or it would see that command. */
+  /**
+   * Call this for a command that will be sent in a later turn. An earlier read must not be postponed, or it would see
+   * that command's effects.
+   */
   markNotResendable(sequence: number): void {
     this.pending.markNotResendable(sequence);
   }
 
-  /** After `markNotResendable`: the transaction is sent in parts; `addPart` gives the token of each. */
+  /** Starts a transaction's parts, after `markNotResendable`. `addPart` returns each part's token. */
   beginTransaction(sequence: number, reply: TransactionReply, isBlocking: boolean): void {
     reply.sequence = sequence;
     this.parts.beginParts(reply, isBlocking);
@@ -289,7 +294,7 @@ export class ReplyQueue {
 
   // Results.
 
-  /** Takes one result (kv/encoding/result.ts). */
+  /** Handles one result (kv/encoding/result.ts). */
   onResult(token: number, bytes: Uint8Array, start: number, end: number, nowMs: MonoMs): void {
     if (token >= FIRST_PART_TOKEN) return this.onPart(token, new ByteReader(bytes, start, end), nowMs);
     const { pending, deps, budget } = this;
@@ -309,7 +314,7 @@ export class ReplyQueue {
     this.endReply(token, outcome, nowMs);
   }
 
-  /** As `onResult`, for a plain pop that took something. */
+  /** Like `onResult`, but for a plain pop that took something. */
   onPopResult(
     sequence: number,
     bytes: Uint8Array,
@@ -360,7 +365,7 @@ export class ReplyQueue {
     this.endReply(sequence, outcome, nowMs);
   }
 
-  /** How many bytes may be kept for a command in parts. */
+  /** How many bytes may be buffered for a multi-part command. */
   private roomFor({ sequence, keptBytes }: MultiShardCommand): number {
     const otherBytes = this.keptBytes - keptBytes;
     const isAlone = otherBytes <= this.budget.readyBytesEnough;
@@ -377,7 +382,7 @@ export class ReplyQueue {
     );
   }
 
-  /** Answers a command for which `addCommand` was called, and that needed no shard. */
+  /** Replies to a command that was added with `addCommand`, but needed no shard. */
   answer(sequence: number, write: (w: ByteWriter) => Outcome, nowMs: MonoMs): void {
     this.endReply(sequence, write(this.beginReply(sequence)), nowMs);
   }
@@ -416,9 +421,11 @@ export class ReplyQueue {
     this.pending.moveReadyInto(this.output.writer, this.onOutput);
   }
 
-  // Reads that are sent again.
+  // Resending reads.
 
-  /** Whether a result is dropped, and its read sent again later. `needsPages`: the result is too large for one reply. */
+  /**
+   * Whether to drop a result and resend its read later. `needsPages` means that the result is too large for one reply.
+   */
   private mustPostpone(sequence: number, bytes: number, needsPages: boolean): boolean {
     const { pending } = this;
     const fits = !needsPages && this.hasRoomFor(sequence, bytes);
@@ -432,20 +439,20 @@ export class ReplyQueue {
   }
 
   /**
-   * Whether a failed read is sent again, once. When a client asks for very much at once, the link to a leader may lose
-   * some of the results; alone, or with few others, the read succeeds.
+   * Whether to resend a failed read, which is done only once. If a client requests a lot at once, the link to a leader
+   * may drop some results, and the read then succeeds when it is sent with fewer others.
    */
   private isWorthResending(sequence: number, failure: ErrorReason | null): boolean {
     if (failure !== 'UNAVAILABLE' && failure !== 'OVERLOADED') return false;
     return this.pending.canResend(sequence) && !this.pending.wasResent(sequence);
   }
 
-  /** Sends as many postponed reads again as there is room for. To be called in every turn while there are any. */
+  /** Resends as many postponed reads as there is space for. Call this in every turn while there are any. */
   resendReads(resender: ReadResender): void {
     const { pending, budget } = this;
     if (this.parts.count > 0 || this.output.length > budget.readyBytesEnough) return;
     if (this.pagedMget !== null) return resender.sendMgetPage(this.pagedMget);
-    // A result that is still to come may show an earlier state than one of a read that is sent now.
+    // Wait for pending results, which may show an older state than a read that is sent now.
     if (pending.unansweredCount > 0) return;
     let room = budget.keptBytesMax;
     while (pending.postponedCount > 0) {
@@ -463,7 +470,7 @@ export class ReplyQueue {
 
   private beginPages(resender: ReadResender, command: Command, resultBytes: number): void {
     const { keptBytesMax } = this.budget;
-    // If the whole reply can be kept, one page is enough, and it is as atomic as the first attempt.
+    // If the whole reply can be buffered, one page is enough, and it is as atomic as the first attempt.
     const pageBytes = resultBytes <= keptBytesMax ? keptBytesMax : Math.min(PAGE_BYTES, keptBytesMax / 2);
     let mget: PagedMget | null = null;
     this.pending.resendNext({
@@ -476,7 +483,7 @@ export class ReplyQueue {
     resender.sendMgetPage(mget);
   }
 
-  /** The next page is sent in `parts` parts. */
+  /** Starts the next page, which is sent in `parts` parts. */
   beginPage(mget: PagedMget, parts: number, partOfKey: Int32Array): void {
     this.parts.beginParts(new ScatterGather(mget.sequence, 'array', false, parts, partOfKey));
   }
@@ -499,7 +506,7 @@ export class ReplyQueue {
     this.endReply(sequence, outcome, nowMs);
   }
 
-  /** Whether a reply that was sent in part can't be completed, since shards have failed for longer than `timeoutMs`. */
+  /** Whether a partially sent reply can't be completed because shards have been failing for longer than `timeoutMs`. */
   isStuck(nowMs: MonoMs, timeoutMs: number): boolean {
     return this.pagedMget !== null && this.pagedMget.isStuck(nowMs, timeoutMs);
   }
@@ -509,22 +516,22 @@ export class ReplyQueue {
   }
 }
 
-/** With each value that is smaller than the estimate, the estimate falls by this part of the difference. */
+/** Each value that is smaller than the estimate lowers the estimate by this fraction of the difference. */
 const ESTIMATE_DECAY = 1 / 16;
 
 /**
- * Decides how many replies may be kept for one client, as parts of `limits.outputBytesMax`, and how many values may be
- * read for it at a time.
+ * Limits one client's buffered replies to fractions of `limits.outputBytesMax`, and limits how many values may be read
+ * for it at a time.
  *
- * The size of a reply is known only when the shard has sent it. So the size of the next values is estimated from the
- * values that the client read and wrote lately.
+ * A reply's size is known only once the shard has sent it, so the size of upcoming values is estimated from the values
+ * that the client has recently read and written.
  */
 class ReplyBudget {
-  /** All replies that are kept. */
+  /** The limit for all buffered replies. */
   readonly keptBytesMax: number;
-  /** A single reply. */
+  /** The limit for a single reply. */
   readonly replyBytesMax: number;
-  /** With fewer bytes than this ready to be sent, the client soon needs more. */
+  /** If fewer bytes than this are ready to send, the client will soon need more. */
   readonly readyBytesEnough: number;
   private valueBytes = 0;
 
@@ -534,24 +541,27 @@ class ReplyBudget {
     this.readyBytesEnough = Math.min(UNSENT_BYTES_PAUSE, this.keptBytesMax / 2);
   }
 
-  /** `keys` values were read, with `bytes` bytes in all. */
+  /** Records that `keys` values with a total of `bytes` bytes were read. */
   onRead(bytes: number, keys: number): void {
     const each = bytes / keys;
     if (each > this.valueBytes) this.valueBytes = each;
     else this.valueBytes -= (this.valueBytes - each) * ESTIMATE_DECAY;
   }
 
-  /** A value of `bytes` bytes was written: the client may soon read it many times. */
+  /** Records that a value of this size was written, because the client may soon read it many times. */
   onWritten(bytes: number): void {
     if (bytes > this.valueBytes) this.valueBytes = bytes;
   }
 
-  /** Whether `valueCount` values, which are being read, are probably more than may be kept. */
+  /** Whether `valueCount` values will probably exceed the buffer limit. */
   isExceededBy(valueCount: number): boolean {
     return valueCount * this.valueBytes > this.keptBytesMax;
   }
 
-  /** Whether `valueCount` values may be more than may be kept. Then some are read again, and no write may come between. */
+  /**
+   * Whether `valueCount` values might exceed the buffer limit. Some would then be read again, so no write may come in
+   * between.
+   */
   mayBeExceededBy(valueCount: number): boolean {
     return valueCount * ASSUMED_VALUE_BYTES > this.keptBytesMax;
   }
@@ -560,23 +570,26 @@ class ReplyBudget {
 const BYTES_INITIAL = 128;
 
 /**
- * The replies whose turn has come, as bytes for the stream. They are handed out in pieces, the next one when the client
- * has read the one before.
+ * The replies that are ready to send, as bytes for the stream. They are taken in pieces, each after the client has read
+ * the previous one.
  */
 class ReplyOutput {
   /** Where the next replies are written. */
   writer = new ByteWriter(BYTES_INITIAL);
-  /** Replies that are being handed out, and how many bytes of them were handed out already. */
+  /** The replies that are being taken, and how many of their bytes have been taken so far. */
   private sending: Uint8Array = EMPTY_BYTES;
   private sentBytes = 0;
-  /** All bytes that were ever handed out. */
+  /** The total number of bytes ever taken. */
   takenBytes = 0;
 
   get length(): number {
     return this.writer.length + this.sending.length - this.sentBytes;
   }
 
-  /** The next piece. It must be written to the stream at once: the next reply overwrites a short one, which the stream copies. */
+  /**
+   * Returns the next piece. Write it to the stream immediately, because the next reply overwrites a short piece. The
+   * stream copies short pieces.
+   */
   take(bytesMax = OUTPUT_PIECE_BYTES): Uint8Array {
     if (this.sending.length === 0) {
       if (this.writer.length < COPIED_WRITE_BYTES && this.writer.length <= bytesMax) {

@@ -1,11 +1,11 @@
 /**
- * The scripts that clients may name by their SHA-1 digest (EVALSHA), at this node. Shards have their own copies
- * (`ShardScripts`), so no shard depends on this.
+ * This node's cache of the scripts that clients can run by SHA-1 digest (EVALSHA). Shards have their own copies
+ * (`ShardScripts`), so no shard depends on it.
  *
- * A script that was loaded or run at one node is known to the others soon: it is sent over the cluster bus. Messages there
- * may be lost, or come later than a client does. So before a client is told that a script is unknown, the other nodes are
- * asked. A node that connects is sent the most recently used scripts, so that they survive a rolling restart: some libraries,
- * such as bee-queue, load their scripts only once.
+ * A script that is loaded or run on one node is sent to the other nodes over the cluster bus. Those messages may be
+ * lost, or may arrive after the client does, so the other nodes are queried before a client gets NOSCRIPT. When a node
+ * connects, it is sent the most recently used scripts, so that they survive a rolling restart. That matters because
+ * some libraries, such as bee-queue, load their scripts only once.
  */
 import {
   ByteReader,
@@ -39,21 +39,21 @@ import {
 } from '../../kv/index.js';
 import type { CancelTimer, Clock, CreateSha1, Timers } from '../../ports/index.js';
 
-/** Scripts beyond these limits are forgotten, the one that was used longest ago first. */
+/** Beyond these limits, the least recently used scripts are evicted. */
 const SCRIPTS_MAX = 10_000;
 const SCRIPTS_BYTES_MAX = 16 * 1024 * 1024;
 /** How much script text is sent to a node that connects. */
 const SHARED_BYTES_MAX = 1024 * 1024;
-/** How long other nodes have to answer. */
+/** How long to wait for other nodes to respond. */
 const ANSWER_MS = 300;
 const DIGEST_LENGTH = 40;
 
 export interface StoredScript extends Script {
   /** The digest as clients write it: 40 hexadecimal digits. */
   readonly name: string;
-  /** It has declared that it writes nothing, so it may run as a read. */
+  /** True if the script declares that it doesn't write, so it may run as a read. */
   readonly writesNothing: boolean;
-  /** It has declared that it may write. */
+  /** True if the script declares that it may write. */
   readonly mayWrite: boolean;
 }
 
@@ -63,7 +63,7 @@ export interface ScriptStoreDeps {
   readonly timers: Timers;
 }
 
-/** A script that other nodes were asked for. */
+/** A pending request to other nodes for a script. */
 interface Search {
   readonly asked: Set<NodeId>;
   readonly callbacks: (() => void)[];
@@ -71,15 +71,15 @@ interface Search {
 }
 
 export class ScriptStore implements BusListener {
-  /** By their digests; the one that was used longest ago is first. */
+  /** Keyed by digest, with the least recently used script first. */
   private readonly scripts = new Map<string, StoredScript>();
-  /** The same scripts by a hash of their text, to recognise one without computing its digest. */
+  /** The same scripts keyed by a cheap hash of their text, to recognize a script without computing its digest. */
   private readonly byHash = new Map<number, StoredScript>();
-  /** The last one of `scripts`, which needn't be moved when it is used again. */
+  /** The last entry in `scripts`, which doesn't need to be moved when it is used again. */
   private newest: StoredScript | null = null;
   private bytes = 0;
   private readonly searches = new Map<string, Search>();
-  /** Why the last script was refused. */
+  /** Why the last script was rejected. */
   error = '';
 
   constructor(private readonly deps: ScriptStoreDeps) {
@@ -94,18 +94,21 @@ export class ScriptStore implements BusListener {
     return { count: this.scripts.size, bytes: this.bytes };
   }
 
-  /** The script with this digest, in any case. It counts as used. */
+  /** Finds the script with this digest (case-insensitive), and marks it as used. */
   find(digest: string): StoredScript | undefined {
     const script = this.scripts.get(digest.toLowerCase());
     return script && this.markUsed(script);
   }
 
-  /** As `find`, for `Script.digest`. */
+  /** Like `find`, but takes a `Script.digest`. */
   findByDigest(digest: string): StoredScript | undefined {
     return this.find(Array.from(digest, (byte) => byte.charCodeAt(0).toString(16).padStart(2, '0')).join(''));
   }
 
-  /** The script `bytes[start, end)`, which is stored if it is new. Undefined if it can't be compiled; see `error`. */
+  /**
+   * Returns the script `bytes[start, end)`, storing it if it is new. If it can't be compiled, returns undefined and
+   * sets `error`.
+   */
   learn(bytes: Uint8Array, start: number, end: number): StoredScript | undefined {
     if (end - start > SCRIPT_BYTES_MAX) {
       this.error = `ERR the script is longer than ${SCRIPT_BYTES_MAX} bytes`;
@@ -121,12 +124,15 @@ export class ScriptStore implements BusListener {
     return script;
   }
 
-  /** Whether there are other nodes to ask. */
+  /** Whether there are other nodes to query. */
   get canSearch(): boolean {
     return this.deps.bus.linked().length > 0;
   }
 
-  /** Asks the other nodes for a script, and calls `done` when it is stored, or none of them knows it. */
+  /**
+   * Requests a script from the other nodes. Calls `done` once it is stored, or once it is clear that none of them has
+   * it.
+   */
   search(digest: string, done: () => void): void {
     const name = digest.toLowerCase();
     const under = this.searches.get(name);
@@ -138,7 +144,7 @@ export class ScriptStore implements BusListener {
     for (const node of asked) bus.send(node, BusTopic.scriptWanted, encodeUtf8(name));
   }
 
-  /** Forgets all scripts, at all nodes. */
+  /** Removes all scripts from all nodes. */
   flush(): void {
     this.clear();
     this.sendToAll(BusTopic.scriptsFlushed, EMPTY_BYTES);
@@ -147,7 +153,8 @@ export class ScriptStore implements BusListener {
   onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
     if (topic === BusTopic.scriptsFlushed) return this.clear();
     if (topic === BusTopic.script) {
-      // The sender has checked that it compiles. A node that never runs it needn't pay for that.
+      // The sender has already checked that the script compiles, so a node that never runs it doesn't have to compile
+      // it.
       const script = scriptOf(copyBytes(bytes, start, end), this.deps.compiled.createSha1);
       this.add(script, hashBytes(bytes, start, end));
       return this.endSearch(script.name);
@@ -232,7 +239,7 @@ function scriptOf(text: Uint8Array, createSha1: CreateSha1): StoredScript {
   return { name, digest, text, writesNothing, mayWrite: isDeclared && !writesNothing };
 }
 
-/** The first line with its end, as text. */
+/** Returns the first line, including its newline. */
 function firstLineOf(text: Uint8Array): string {
   const lineEnd = text.indexOf(10);
   const end = Math.min(lineEnd < 0 ? text.length : lineEnd + 1, 1024);
@@ -245,7 +252,7 @@ function isEqual(text: Uint8Array, bytes: Uint8Array, start: number, end: number
   return true;
 }
 
-// The first line of a script may say how it is to be run: `#!lua flags=no-writes`.
+// A script's first line can declare options, as in `#!lua flags=no-writes`.
 
 /** Redis' flags. Only `no-writes` makes a difference here, and `no-cluster` for clients that use Redis Cluster. */
 const FLAGS = ['no-writes', 'allow-oom', 'allow-stale', 'no-cluster', 'allow-cross-slot-keys'];
@@ -253,7 +260,7 @@ const FLAGS = ['no-writes', 'allow-oom', 'allow-stale', 'no-cluster', 'allow-cro
 export interface ScriptOptions {
   /** Empty if the options are valid. */
   readonly error: string;
-  /** There is such a line. */
+  /** True if the script has a shebang line. */
   readonly isDeclared: boolean;
   readonly writesNothing: boolean;
 }
@@ -287,7 +294,7 @@ function refuse(error: string): ScriptOptions {
 /** How long a confirmation is trusted. The rest of `SCRIPT_KEPT_MS` covers delays and differences between clocks. */
 const TRUSTED_MS = SCRIPT_KEPT_MS / 5;
 const RENEW_MS = TRUSTED_MS / 2;
-/** After a shard had no room for a script, or did not answer. */
+/** The delay before retrying after a shard couldn't store a script or didn't respond. */
 const RETRY_MS = 5000;
 const DEADLINE_MS = 5000;
 
@@ -298,11 +305,14 @@ export interface ShardScriptsDeps {
 }
 
 interface Lease {
-  /** The shard has the script until then. */
+  /** The shard is guaranteed to have the script until this time. */
   trustedUntilMs: MonoMs;
-  /** The next use from then on sends `storeScript`. */
+  /** The first use after this time sends `storeScript`. */
   storeAtMs: MonoMs;
-  /** The term of the shard's leader at that time. Another leader may have lost it, after a recovery from a lost majority. */
+  /**
+   * The shard leader's term when the lease was created. After a recovery from a lost quorum, a new leader may not have
+   * the script.
+   */
   readonly term: Term;
 }
 
@@ -310,16 +320,17 @@ interface Lease {
  * Tracks which shards store which scripts, so that commands can carry a digest instead of the text
  * (docs/decisions/0041-scripts.md).
  *
- * When a script is used on a shard for the second time, this node asks the shard to store it. Once the shard has confirmed,
- * the node leaves the text out, for a fraction of the time that the shard keeps it, and renews the script while it is in use.
- * No client waits for any of this: until the confirmation, and whenever in doubt, commands carry the text.
+ * The second time that a script is used on a shard, this node asks the shard to store it. Once the shard has confirmed,
+ * the node omits the text for a fraction of the time that the shard keeps the script, and renews the script while it is
+ * in use. No client waits for any of this. Until the confirmation, and whenever there is doubt, commands include the
+ * text.
  */
 export class ShardScripts {
   private leases = new WeakMap<Script, Map<GroupId, Lease>>();
 
   constructor(private readonly deps: ShardScriptsDeps) {}
 
-  /** Notes a use of the script on the shard of `slot`. Returns whether that shard has it. */
+  /** Records a use of the script on the shard of `slot`. Returns whether that shard has it. */
   use(script: Script, slot: Slot, nowMs: MonoMs): boolean {
     const { gateway, directory } = this.deps;
     const shard = gateway.shardOf(slot);
@@ -337,7 +348,7 @@ export class ShardScripts {
     return isStored;
   }
 
-  /** A shard lacked a script that it had confirmed, as after a large jump of its clock. */
+  /** Call this if a shard is missing a script that it had confirmed, for example after its clock jumped. */
   forgetAll(): void {
     this.leases = new WeakMap();
   }

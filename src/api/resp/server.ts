@@ -1,4 +1,4 @@
-/** The RESP front end of a node: accepts streams, and holds what their connections share. */
+/** A node's RESP front end. It accepts streams, and holds the state that their connections share. */
 import type { AccessControl } from '../../access/index.js';
 import {
   assert,
@@ -46,9 +46,11 @@ export interface RespLimits {
   readonly valueBytesMax: number;
   readonly commandBytesMax: number;
   readonly connectionsMax: number;
-  /** Replies that a client has not read: above it the connection is closed at once. */
+  /** A connection is closed immediately if its unread replies exceed this size. */
   readonly outputBytesMax: number;
-  /** The same, but closed only after ten seconds above it in which the client read nothing. */
+  /**
+   * A connection is closed if its unread replies exceed this size for ten seconds in which the client reads nothing.
+   */
   readonly outputSoftBytesMax: number;
   readonly requestTimeoutMs: number;
 }
@@ -69,54 +71,53 @@ export interface RespServerDeps {
   /** Carries messages between clients of different nodes. */
   readonly bus: MessageBus;
   readonly interests: Interests;
-  /** Tells which keys change in the cluster. */
+  /** Reports key changes from the whole cluster. */
   readonly changes: KeyChanges;
   /** Wakes blocked clients. */
   readonly tickets: Tickets;
-  /** The setting `notify.keyspaceEvents`. */
+  /** The `notify.keyspaceEvents` setting. */
   readonly keyspaceEvents: () => string;
-  /** The setting `scripts.enabled`. */
+  /** The `scripts.enabled` setting. */
   readonly scriptsEnabled: () => boolean;
-  /** The cluster version that is in force, as far as this node knows. */
+  /** The cluster version in effect, according to this node. */
   readonly clusterVersion: () => number;
   readonly node: NodeOperations;
 }
 
 export interface RespServer {
-  /** Serves a new client of a listener of this kind. `isFast`: the listener has `transactions=fast`. */
+  /** Serves a new client on a listener of this kind. `isFast` is true if the listener has `transactions=fast`. */
   accept(stream: ByteStream, routing: RespRouting, isFast?: boolean): StreamHandler;
-  /** Accepts no new connection, and closes each one at the first moment at which no command of it is unanswered. */
+  /** Stops accepting connections, and closes each open connection as soon as it has no pending commands. */
   closeWhenIdle(): void;
   /**
-   * Accepts no new connection, reads no new command, sends the replies to the others, and closes. Calls `done` at the
-   * end.
+   * Stops accepting connections and commands, sends the pending replies, and closes all connections. Then calls `done`.
    */
   close(done: () => void): void;
   readonly connectionCount: number;
   clients(): Iterable<ClientConnection>;
-  /** Has the node's slow log, to which the other front ends add. */
+  /** Includes the node's slow log, which the other front ends also add to. */
   readonly statistics: ServerStatistics;
-  /** For the node's script runner, so that MONITOR shows the commands of scripts. */
+  /** Passed to the node's script runner, so that MONITOR shows the commands that scripts run. */
   readonly scriptObserver: ScriptObserver;
 }
 
-/** Redis' reply to a client beyond the limit. */
+/** Redis' reply to a client that exceeds the connection limit. */
 export const TOO_MANY_CLIENTS = encodeUtf8('-ERR max number of clients reached\r\n');
-/** How long replies wait at most for the rest of their pipeline. */
+/** The longest that replies wait for the rest of their pipeline. */
 const HOLD_MS_MAX = 10;
 const RUN_ID_BYTES = 20;
-/** How often traffic is sampled, and idle clients are looked for. */
+/** How often to sample traffic and check for idle clients. */
 const SAMPLE_MS = 1_000;
-/** A client that has not logged in after this time is closed, so that it keeps no place from others. */
+/** A client that hasn't logged in by this time is disconnected, so that it doesn't use up a connection slot. */
 const LOGIN_MS_MAX = 30_000;
-/** How often the unsent replies of clients above the soft output limit are looked at. */
+/** How often to check the unsent replies of clients above the soft output limit. */
 const SLOW_CHECK_MS = 1_000;
-/** A connection that has ended is closed after this time, though the client has not read its last replies. */
+/** A connection that has ended is closed after this time, even if the client hasn't read its last replies. */
 const LINGER_MS = 5_000;
 /**
- * After a client has read its last replies, it has this long to close its side; what it sends meanwhile is thrown away.
- * If the socket were closed with unread bytes in it, TCP would reset the connection, and the client could lose the last
- * reply.
+ * After a client has read its last replies, it has this long to close its side, and anything that it sends is
+ * discarded. If the socket were closed with unread bytes, TCP would reset the connection, and the client could lose the
+ * last reply.
  */
 const DISCARD_MS = 500;
 
@@ -165,7 +166,7 @@ class Server implements RespServer, ConnectionDeps {
   private readonly holding = new Set<Connection>();
   private acceptsClients = true;
   private onAllClosed: (() => void) | null = null;
-  private drawnRunId: string | null = null;
+  private cachedRunId: string | null = null;
   private connectionsAccepted = 0;
   private connectionsRejected = 0;
 
@@ -187,7 +188,7 @@ class Server implements RespServer, ConnectionDeps {
     this.metrics = new RespMetrics(deps.metrics, this.commands, () => this.connections.size);
     deps.metrics.gaugeValue(
       'blocked_clients',
-      'Redis clients that wait in a blocking command',
+      'Redis clients waiting in a blocking command',
       () => this.blocked.waiters.size,
     );
     this.settings = new RuntimeSettings(deps.limits.connectionsMax);
@@ -246,12 +247,12 @@ class Server implements RespServer, ConnectionDeps {
   }
 
   close(done: () => void): void {
-    assert(this.onAllClosed === null, 'the RESP server is closed twice');
+    assert(this.onAllClosed === null, 'the RESP server was closed twice');
     this.acceptsClients = false;
     this.onAllClosed = done;
     for (const connection of this.connections.values()) connection.quit();
     if (this.connections.size === 0) return this.deps.timers.soon(done);
-    // Every command has its reply by its deadline. Clients that have not read it some time later are cut off.
+    // Every command gets its reply by its deadline. Clients that still haven't read it a while later are disconnected.
     this.deps.timers.after(this.limits.requestTimeoutMs + LINGER_MS, () => {
       for (const connection of [...this.connections.values()]) connection.destroy();
     });
@@ -261,7 +262,7 @@ class Server implements RespServer, ConnectionDeps {
     return this.connections.size;
   }
 
-  // For commands.
+  // Called by commands.
 
   get clientCount(): number {
     return this.connections.size;
@@ -280,8 +281,8 @@ class Server implements RespServer, ConnectionDeps {
   }
 
   get runId(): string {
-    this.drawnRunId ??= toHex(this.entropy.bytes(RUN_ID_BYTES));
-    return this.drawnRunId;
+    this.cachedRunId ??= toHex(this.entropy.bytes(RUN_ID_BYTES));
+    return this.cachedRunId;
   }
 
   clients(): Iterable<ClientConnection> {
@@ -292,7 +293,7 @@ class Server implements RespServer, ConnectionDeps {
     return this.connections.get(id);
   }
 
-  // For connections.
+  // Called by connections.
 
   onSlow(connection: Connection): void {
     if (this.slow.size === 0) this.deps.timers.after(SLOW_CHECK_MS, this.runSlowCheck);
@@ -346,7 +347,7 @@ class Server implements RespServer, ConnectionDeps {
     const nowMs = this.clock.monoMs();
     for (const connection of [...this.connections.values()]) {
       const isIdle = connection.pendingCount === 0 && nowMs - connection.activeMs > idleMsMax;
-      // Clients that wait for messages may be silent, as in Redis.
+      // As in Redis, clients that are waiting for messages are allowed to be idle.
       const waitsForMessages = connection.client.isMonitor || clientTypeOf(connection.client) === 'pubsub';
       if (isIdle && !waitsForMessages) connection.destroy();
     }
@@ -388,7 +389,7 @@ class Server implements RespServer, ConnectionDeps {
     this.deps.logger.debug('connection rejected', { reason, remoteAddress: stream.remoteAddress });
     if (reason === 'limit') stream.write(TOO_MANY_CLIENTS);
     stream.end();
-    // A client that neither reads nor closes must not hold the socket.
+    // A client that neither reads nor closes must not keep the socket open.
     const cancel = this.deps.timers.after(LINGER_MS, () => stream.destroy());
     return { onData: ignore, onDrain: ignore, onClose: cancel };
   }

@@ -1,4 +1,4 @@
-/** All that a server counts about its clients' commands, for INFO, SLOWLOG and LATENCY; and CONFIG RESETSTAT. */
+/** The server's command statistics for INFO, SLOWLOG and LATENCY, and their reset by CONFIG RESETSTAT. */
 import { TokenBucket, type Login } from '../../access/index.js';
 import { LATENCY_BUCKETS_SECONDS, type MonoMs, type WallMs } from '../../base/index.js';
 import { textOfBytes } from '../../kv/index.js';
@@ -6,7 +6,7 @@ import type { Clock } from '../../ports/index.js';
 import type { OperationTotals } from '../front-end-metrics.js';
 import type { RuntimeSettings } from './node-operations.js';
 
-/** Counters that go up while the server runs. */
+/** Counters that only increase while the server runs. */
 export interface Totals extends TrafficTotals {
   readonly hits: number;
   readonly misses: number;
@@ -35,7 +35,9 @@ export class ServerStatistics {
     this.slowLog = new SlowLog(() => settings.slowLogEntriesMax);
   }
 
-  /** A command took `settings.longMs` or more. Returns whether it is to be passed to `listSlowCommand`. */
+  /**
+   * Records a command that took at least `settings.longMs`. Returns whether it should be passed to `listSlowCommand`.
+   */
   onLongCommand(command: CountedCommand, durationMs: number): boolean {
     const { settings, clock } = this;
     if (settings.isLatencySample(durationMs)) {
@@ -79,7 +81,7 @@ export class ServerStatistics {
     this.listSlowCommand(name, key === null ? null : [name, shortArgument(key)], durationMs, from);
   }
 
-  /** To be called about once a second. */
+  /** Call this about once per second. */
   sample(): void {
     this.rates.sample(this.clock.monoMs(), this.sinceStart.traffic());
   }
@@ -112,45 +114,45 @@ export class ServerStatistics {
 
 const MICROSECONDS_A_SECOND = 1e6;
 
-/** Upper bounds of `CommandFigures.counts`. A last element counts what took longer. */
+/** The upper bounds of the buckets in `CommandFigures.counts`. One extra bucket counts everything slower. */
 export const BOUNDS_MICROS: readonly number[] = LATENCY_BUCKETS_SECONDS.map((seconds) =>
   Math.round(seconds * MICROSECONDS_A_SECOND),
 );
 
-/** The part of a row of the command table that is used here. */
+/** The part of a command table row that this module needs. */
 export interface CountedCommand {
   readonly name: string;
   readonly flags: readonly string[];
 }
 
-/** Where commands are counted, by row of the table. */
+/** The command counters, by table row. */
 export interface CommandCounters {
-  /** Null when no command of this row was answered. */
+  /** Returns null if no command of this row has completed. */
   totalsOfCommand(row: number): OperationTotals | null;
 }
 
 export interface CommandFigures {
   readonly name: string;
-  /** Commands that ran, those that failed included. */
+  /** The number of commands that ran, including those that failed. */
   readonly calls: number;
-  /** From reading the command to its answer, over all calls. */
+  /** The total time from reading a command to its reply, over all calls. */
   readonly micros: number;
-  /** Commands that were refused before they ran: for their number of arguments, say. */
+  /** The number of commands that were rejected before they ran, for example for a wrong number of arguments. */
   readonly rejected: number;
   readonly failed: number;
-  /** How many calls took how long. */
+  /** The latency histogram. */
   readonly counts: Float64Array;
 }
 
 /**
- * What INFO and LATENCY tell about each command. The front end's metrics count it anyway; here it is only read. CONFIG
- * RESETSTAT can't set metrics back, so the figures at that moment are kept, and subtracted from then on.
+ * The per-command statistics for INFO and LATENCY, derived from the front end's metrics. CONFIG RESETSTAT can't reset
+ * metrics, so it saves their current values as a baseline, which is subtracted from then on.
  */
 class CommandStatistics {
-  /** By row of the table. */
+  /** Indexed by table row. */
   private readonly rejections: Float64Array;
   private baseline = new Map<string, CommandFigures>();
-  /** All commands that were refused before they ran. */
+  /** The total number of commands that were rejected before they ran. */
   rejectedCount = 0;
 
   constructor(
@@ -160,7 +162,7 @@ class CommandStatistics {
     this.rejections = new Float64Array(rows.length);
   }
 
-  /** A command was refused before it ran. `row`: -1 when it is not in the table. */
+  /** Counts a command that was rejected before it ran. `row` is -1 for an unknown command. */
   onRejected(row: number): void {
     this.rejectedCount++;
     if (row >= 0) this.rejections[row] = (this.rejections[row] as number) + 1;
@@ -184,7 +186,7 @@ class CommandStatistics {
       const { durations, failures } = totals;
       const rejected = this.rejections[row] as number;
       const counts = durations.counts.slice();
-      // A refusal is the fastest answer.
+      // Assume that all rejections are in the fastest bucket.
       counts[0] = Math.max(0, (counts[0] as number) - rejected);
       return {
         name,
@@ -210,7 +212,9 @@ function subtract(total: CommandFigures, from: CommandFigures | undefined): Comm
   };
 }
 
-/** The time within which this part of the calls was answered, interpolated within its bucket. `part` is between 0 and 1. */
+/**
+ * Returns the latency below which the fraction `part` (0 to 1) of the calls completed, interpolated within its bucket.
+ */
 export function percentileMicros({ counts }: CommandFigures, part: number): number {
   const total = counts.reduce((sum, count) => sum + count, 0);
   let left = total * part;
@@ -223,9 +227,9 @@ export function percentileMicros({ counts }: CommandFigures, part: number): numb
   return 0;
 }
 
-/** How long arguments are remembered after a slow command. */
+/** How long after a slow command the arguments of new commands are kept. */
 const REMEMBERING_MS = 10_000;
-/** Commands that are listed, or remembered, at once and after that. */
+/** The burst size and sustained rate at which commands are logged or have their arguments kept. */
 const BURST = 1_000;
 const PER_SECOND = 20;
 const OUTLIER_RATIO = 2;
@@ -249,14 +253,13 @@ export interface SlowCommand extends SlowCommandSender {
 }
 
 /**
- * The commands that took longest to answer, newest first, for SLOWLOG. A node has one such log for all protocols.
+ * The slow log, newest entry first. A node has one slow log for all protocols.
  *
- * To keep the arguments of every command until it is answered would slow all of them down. Those of the command that a
- * client sent last are still in its parser. For clients that send several at once, arguments are remembered only while
- * slow commands occur.
+ * Keeping every command's arguments until its reply would slow down all commands. The arguments of a client's last
+ * command are still in its parser. For pipelined commands, arguments are kept only while slow commands are occurring.
  *
- * On a node that is overloaded nearly every command is slow, and to list them all would make that worse. So after a burst only
- * some commands each second are remembered and listed, and those that took far longer than the one before.
+ * On an overloaded node, nearly every command is slow, and logging them all would make things worse. So after a burst,
+ * only a few commands per second are logged, plus those that took far longer than the previous entry.
  */
 class SlowLog {
   private entries: SlowCommand[] = [];
@@ -273,20 +276,22 @@ class SlowLog {
     return this.entries.length;
   }
 
-  /** Whether the arguments of a command that is being sent should be remembered. */
+  /** Whether to keep the arguments of a command that is being sent. */
   remembers(nowMs: MonoMs): boolean {
     if (nowMs > this.rememberUntilMs || this.remembering.isEmpty(nowMs)) return false;
     this.remembering.take(1);
     return true;
   }
 
-  /** A command was slow. Returns whether to `add` it. */
+  /** Records that a command was slow. Returns whether to `add` it. */
   onSlow(durationMs: number, nowMs: MonoMs): boolean {
     this.rememberUntilMs = nowMs + REMEMBERING_MS;
     return !this.listing.isEmpty(nowMs) || durationMs * 1000 > OUTLIER_RATIO * (this.entries[0]?.micros ?? 0);
   }
 
-  /** `args` is null when they were not kept. Of such commands one a second is listed, by its name alone. */
+  /**
+   * `args` is null if the arguments weren't kept. At most one such command per second is logged, with only its name.
+   */
   add(
     command: Omit<SlowCommand, 'id' | 'args'>,
     name: string,
@@ -313,7 +318,7 @@ class SlowLog {
   }
 }
 
-/** An argument as the log keeps it: its beginning, with one character for each byte. */
+/** Truncates an argument for the log, with one character per byte. */
 function shortArgument(bytes: Uint8Array): string {
   return withHiddenBytes(textOfBytes(bytes.subarray(0, ARGUMENT_BYTES_SHOWN_MAX)), bytes.length);
 }
@@ -328,14 +333,14 @@ function newAllowance(): TokenBucket {
   return bucket;
 }
 
-/** Redis stops to count further words at this number, since scripts can make them up. */
+/** Like Redis, stop counting new error codes at this number, because scripts can invent them. */
 const WORDS_MAX = 128;
 const WORD_BYTES_MAX = 64;
 const MINUS = 45;
 const BLANK = 32;
 const CR = 13;
 
-/** Counts the errors that clients got, by their first word, for INFO errorstats. */
+/** Counts the errors sent to clients by their first word, for INFO errorstats. */
 class ErrorCounts {
   private readonly byWord = new Map<string, number>();
   total = 0;
@@ -373,13 +378,13 @@ export interface TrafficTotals {
 }
 
 /**
- * Commands and bytes per second, for INFO stats: the average over the last seconds. It is sampled by a timer, so that it
- * is right however often somebody asks.
+ * Commands and bytes per second for INFO stats, averaged over the last few seconds. A timer takes the samples, so the
+ * rates don't depend on how often INFO is called.
  */
 class TrafficRates {
   private samples: { readonly atMs: MonoMs; readonly totals: TrafficTotals }[] = [];
 
-  /** To be called about once a second, with the totals since the start. */
+  /** Call this about once per second with the totals since the start. */
   sample(atMs: MonoMs, totals: TrafficTotals): void {
     this.samples.push({ atMs, totals });
     if (this.samples.length > RATE_SAMPLES_MAX) this.samples.shift();
@@ -404,7 +409,7 @@ class TrafficRates {
 
 const LATENCY_SAMPLES_MAX = 160;
 
-/** Commands whose row has the flag `fast`, and all others. */
+/** `fast-command` is for commands with the `fast` flag, and `command` is for all others. */
 export type LatencyEvent = 'command' | 'fast-command';
 
 export interface LatencySample {
@@ -414,15 +419,15 @@ export interface LatencySample {
 
 export interface LatencySeries {
   readonly event: string;
-  /** The oldest first; never empty. */
+  /** Oldest first. Never empty. */
   readonly samples: readonly LatencySample[];
-  /** The longest time since the last reset, also of samples that are gone. */
+  /** The highest latency since the last reset, including samples that have been dropped. */
   readonly msMax: number;
 }
 
 /**
- * The times that were longer than `latency-monitor-threshold`, by what took them, for LATENCY. Each event keeps its last
- * 160 samples, at most one for each second, as in Redis.
+ * The latencies above `latency-monitor-threshold`, by event, for LATENCY. As in Redis, each event keeps its last 160
+ * samples, with at most one per second.
  */
 class LatencyEvents {
   private readonly series = new Map<string, { event: string; samples: LatencySample[]; msMax: number }>();
@@ -451,7 +456,7 @@ class LatencyEvents {
     return this.series.get(event) ?? null;
   }
 
-  /** Forgets an event; false when there was none. */
+  /** Removes an event's samples. Returns false if there were none. */
   forget(event: string): boolean {
     return this.series.delete(event);
   }

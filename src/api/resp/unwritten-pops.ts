@@ -1,16 +1,16 @@
 /**
- * The pops of one connection whose replies have not been written to its socket (docs/decisions/0106-kept-replies.md).
+ * One connection's pops whose replies haven't been written to its socket yet (docs/decisions/0106-kept-replies.md).
  *
- *   early --its turn has come--> in the output --given to the stream, and written by it--> settled
+ *   early --its turn comes--> in the output --passed to the stream, which writes it--> settled
  *
- * When the connection closes, a pop is put back unless the stream has been given the last byte of its reply.
+ * When the connection closes, a pop is put back unless the last byte of its reply has been passed to the stream.
  */
 import type { Pop } from '../../gateway/index.js';
 
 export class UnwrittenPops {
-  /** By the sequences of their commands. */
+  /** Keyed by command sequence. */
   private readonly early = new Map<number, Pop>();
-  /** In the order of the output, with the number of bytes of all output up to the end of each one's reply. */
+  /** The pops in output order, and the offset in the output at which each reply ends. */
   private readonly inOutput: Pop[] = [];
   private readonly ends: number[] = [];
 
@@ -18,7 +18,7 @@ export class UnwrittenPops {
     this.early.set(sequence, pop);
   }
 
-  /** The reply to this command, which needn't be a pop, is in the output and ends after this many bytes. */
+  /** Called when any command's reply has been added to the output, where it ends at `endBytes`. */
   onOutput(sequence: number, endBytes: number): void {
     const pop = this.early.get(sequence);
     if (pop === undefined) return;
@@ -32,7 +32,7 @@ export class UnwrittenPops {
     return (this.ends[0] ?? Infinity) <= bytes;
   }
 
-  /** Whether any reply doesn't. */
+  /** Whether any reply ends after the first `bytes` of the output. */
   hasBeyond(bytes: number): boolean {
     return this.early.size > 0 || (this.ends.at(-1) ?? 0) > bytes;
   }
@@ -49,7 +49,7 @@ export class UnwrittenPops {
     ends.splice(0, count);
   }
 
-  /** The connection is closed, and its stream was given `givenBytes`. */
+  /** Call this when the connection closes. `givenBytes` is how much output was passed to its stream. */
   close(givenBytes: number): void {
     this.settleUpTo(givenBytes);
     for (const pop of [...this.inOutput, ...this.early.values()]) pop.putBack();

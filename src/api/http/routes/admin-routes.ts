@@ -1,6 +1,6 @@
 /**
- * The administrative routes. They follow from the control calls in proto/: a call that is added there appears
- * here, with its schemas and its right. A call with an `action` gets a route for each action. Calls that change nothing are GET.
+ * The admin routes, which are derived from the control calls in proto/. A call that is added there automatically gets a
+ * route, with its schemas and permission. A call with an `action` gets one route per action. Read-only calls use GET.
  */
 import * as z from 'zod';
 
@@ -22,9 +22,9 @@ import { ADMIN_SUMMARIES, FIELD_DESCRIPTIONS } from './admin-texts.js';
 
 export const ADMIN_PATH = '/v1/admin/';
 
-/** Calls that each node answers for itself. The parameter `atNode` says which one is asked. */
-const OF_ONE_NODE: readonly ControlMethod[] = ['status', 'traceKey'];
-const AT_NODE = 'The node that is asked; by default the one that gets the request.';
+/** Calls that concern a single node. The `atNode` parameter selects the node. */
+const PER_NODE_CALLS: readonly ControlMethod[] = ['status', 'traceKey'];
+const AT_NODE = 'The node to query. Default: the node that receives the request.';
 
 type Fields = Record<string, unknown>;
 type Request = ControlMethods[ControlMethod]['request'];
@@ -37,7 +37,7 @@ interface AdminCall {
 }
 
 export interface AdminRoute extends Route {
-  /** Makes the call with these checked fields, and resolves to its response for JSON. */
+  /** Makes the call with these validated fields, and resolves to its response in a form that is ready for JSON. */
   run(caller: Caller, fields: unknown): Promise<object>;
 }
 
@@ -49,14 +49,15 @@ export function adminRoutes(deps: HttpApiDeps): AdminRoute[] {
     // Each call of `traceClient` starts or extends a trace.
     const route = routeOf(call, method === 'traceClient' ? { ...right, isChange: true } : right);
     if (method !== 'logLevel') return [route];
-    // One call both reads the levels and changes them, and a GET must not change anything.
+    // The same call reads and changes the levels. It needs a second route, because a GET must not change anything.
     return [route, { ...routeOf(call, { ...right, isChange: true }), id: 'logLevelSet' }];
   });
 }
 
 function allCalls(): AdminCall[] {
   const plain = Object.entries(CONTROL_CALLS).flatMap(([method, messages]) => {
-    // These are steps of `quorate backup` and `quorate restore`, each for a certain node. data-routes.ts has the whole.
+    // These are individual steps of `quorate backup` and `quorate restore`. data-routes.ts exposes the complete
+    // operations.
     if (BACKUP_METHODS.includes(method as ControlMethod)) return [];
     const actions = messages.request.schema('request').properties?.['action']?.enum ?? [undefined];
     return actions.map((action) => ({ method: method as ControlMethod, action, ...messages }));
@@ -86,7 +87,7 @@ function routeOf(
   const properties = Object.fromEntries(described);
   const fields = zodObjectOf(
     { ...own, properties },
-    OF_ONE_NODE.includes(method) ? { atNode: integer(AT_NODE, 1, 0xffff_ffff) } : {},
+    PER_NODE_CALLS.includes(method) ? { atNode: integer(AT_NODE, 1, 0xffff_ffff) } : {},
   );
   const isGet =
     !isChange && described.every(([, { type, items }]) => type !== 'object' && items?.type !== 'object');
@@ -98,9 +99,9 @@ function routeOf(
     id: name.replaceAll(/[-/](.)/g, (_, letter: string) => letter.toUpperCase()),
     tag: 'Administration',
     summary: ADMIN_SUMMARIES[name] ?? `The control call ${words.join(', ')}`,
-    description: `It needs the right +${act.name}. Fields that are left out count as 0, false or empty.`,
+    description: `Requires the permission +${act.name}. Omitted fields default to 0, false or empty.`,
     ...(isGet ? { query: fields } : { body: fields }),
-    responses: { 200: { description: 'The answer of the cluster.', body: responseSchemaOf(call.response) } },
+    responses: { 200: { description: "The cluster's response.", body: responseSchemaOf(call.response) } },
     run,
     serve: async (routeCall) => jsonResponse(await run(routeCall, isGet ? routeCall.query : routeCall.body)),
   };
@@ -116,7 +117,7 @@ async function runCall(
   const withAction = action === undefined ? {} : { action };
   let request: Request;
   try {
-    // By way of its bytes, so that the handler gets just what it would get by gRPC.
+    // Encode and decode the request, so that the handler gets exactly what it would get over gRPC.
     request = {
       ...call.request.decode(call.request.encode({ ...fields, ...withAction })),
       ...withAction,
@@ -133,7 +134,7 @@ async function runCall(
   return shown;
 }
 
-/** The encoded state of the cluster is for nodes alone, and JSON need not stand inside a string. */
+/** Omits the encoded cluster state, which is only for nodes, and turns the `json` string into an object. */
 function responseSchemaOf(response: JsonMessageType<object>): JsonSchema {
   const whole = response.schema('response');
   const schema = without(whole, whole.properties?.['state']?.format === 'byte' ? ['state'] : []);

@@ -1,4 +1,4 @@
-/** The generic call over HTTP: any data command, with its reply as a tree of typed JSON objects. */
+/** The generic call over HTTP. It runs any data command, and returns its reply as a tree of typed JSON objects. */
 import * as z from 'zod';
 
 import { EMPTY_BYTES, QuorateError } from '../../../base/index.js';
@@ -27,23 +27,23 @@ import {
 import { RESPONSE_RATIO_MAX, runOne } from './key-routes.js';
 
 const UTF8 = new TextEncoder();
-/** A reply's items are added to the response without a pause between them up to this number. */
+/** How many of a reply's items are encoded before yielding to the event loop. */
 const ITEMS_PER_TURN = 2048;
 
 const REPLY_TYPES = ['nil', 'status', 'integer', 'double', 'string', 'array', 'set', 'map', 'error'];
 
-/** It contains itself, so the OpenAPI document also has it as a component. */
+/** The schema is recursive, so it is also a named component in the OpenAPI document. */
 export const replySchema = () =>
   object(
     { type: oneOf('The type, as in RESP3.', REPLY_TYPES) },
     {
       value: text(
-        'A string that is UTF-8, a status, or an error inside a collection. Numbers are decimal text, so that no parser ' +
-          'rounds them; a double may also be `inf`, `-inf` or `nan`.',
+        'A UTF-8 string, a status, or an error inside a collection. Numbers are decimal text, so that no parser' +
+          'rounds them. A double may also be `inf`, `-inf` or `nan`.',
       ),
-      valueBase64: base64('Instead of `value`, for a string that is not UTF-8.'),
+      valueBase64: base64('Replaces `value` for a string that is not UTF-8.'),
       items: list(
-        'The replies in an array or a set. For a map: its keys and values in turn.',
+        'The elements of an array or a set. For a map, keys and values alternate.',
         z.unknown().meta({ $ref: '#/components/schemas/Reply' }),
       ),
     },
@@ -57,12 +57,12 @@ export const callRoute = (): Route =>
     tag: 'Keys',
     summary: 'Run a Redis command',
     description:
-      "Runs any data command that has keys, atomically. An error reply is a failure with Redis' text as its message.",
+      'Atomically runs any data command that has keys. An error reply is returned as an HTTP error, with the Redis error text as its message.',
     body: object(
-      { command: text('The name of the command, such as `SETRANGE`.') },
+      { command: text("The command's name, such as `SETRANGE`.") },
       {
-        args: list('Its arguments. Numbers are strings, too.', z.string()).max(LIST_ITEMS_MAX),
-        argsBase64: list('Instead of `args`, for binary data.', base64()).max(LIST_ITEMS_MAX),
+        args: list("The command's arguments. Pass numbers as strings.", z.string()).max(LIST_ITEMS_MAX),
+        argsBase64: list('Use this instead of `args` for binary data.', base64()).max(LIST_ITEMS_MAX),
         database: integer('Default: 0.', 0, DATABASE_COUNT - 1),
       },
     ),
@@ -108,8 +108,11 @@ async function toJson(
     else body.add(JSON.stringify({ type, value: scalarTextOf(item) }));
     if (fits && !body.isFull) return;
     throw isApplied
-      ? new QuorateError('OUTCOME_UNKNOWN', 'the command was applied, but its reply is too large as JSON')
-      : new QuorateError('TOO_LARGE', 'the reply is too large as JSON');
+      ? new QuorateError(
+          'OUTCOME_UNKNOWN',
+          'the command was applied, but its reply is too large to return as JSON',
+        )
+      : new QuorateError('TOO_LARGE', 'the reply is too large to return as JSON');
   };
   await add(reply);
   body.add('\n');

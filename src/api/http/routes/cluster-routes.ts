@@ -1,6 +1,6 @@
 /**
- * Routes that watch the whole cluster: its load, the doctor's findings, and one stream with everything that the
- * console shows.
+ * Routes for monitoring the whole cluster: its load, the doctor's findings, and a single stream with everything that
+ * the console shows.
  */
 import { ACTS, type Permissions } from '../../../access/index.js';
 import { QuorateError, type MonoMs } from '../../../base/index.js';
@@ -16,11 +16,11 @@ import { flag, integer, list, object, oneOf, text, type Route, type RouteCall } 
 import { ADMIN_PATH, type AdminRoute } from './admin-routes.js';
 
 const FOLLOWED_MAX = 8;
-/** These are repeated only in one of so many rounds. */
+/** These requests are expensive, so they are repeated only every `COSTLY_ROUNDS` rounds. */
 const COSTLY = /^(doctor|advice|slot-load|prefixes|load\/hour)/;
 const COSTLY_ROUNDS = 5;
 const historyField = () => ({
-  history: flag('Begin with the samples of the last five minutes, and not only the newest.'),
+  history: flag('Include the samples of the last five minutes instead of only the latest one.'),
 });
 
 const whoamiRoute = (): Route => ({
@@ -28,17 +28,17 @@ const whoamiRoute = (): Route => ({
   path: '/v1/whoami',
   id: 'whoami',
   tag: 'Cluster',
-  summary: 'Check a login, and tell what its user may do',
+  summary: "Check a login and list its user's permissions",
   responses: {
     200: {
-      description: 'The login is accepted.',
+      description: 'The login is valid.',
       body: object({
-        user: text('The user.'),
+        user: text("The user's name."),
         rights: list(
-          'The rights and data commands that it may use, on some keys at least.',
-          text('A right.'),
+          'The permissions and data commands that the user may use on at least some keys.',
+          text('A permission.'),
         ),
-        node: integer('The node that answers; 0 while it belongs to no cluster.'),
+        node: integer('The ID of the responding node, or 0 if it has not joined a cluster.'),
       }),
     },
   },
@@ -69,10 +69,10 @@ export function clusterRoutes(deps: HttpApiDeps, admin: readonly AdminRoute[]): 
       path: '/v1/load',
       id: 'load',
       tag: 'Cluster',
-      summary: 'Read rates, latencies, memory and disk of all nodes',
-      description: `It needs the right +${ACTS.metrics.name}. A sample covers two seconds.`,
+      summary: 'Read the request rates, latency, memory and disk usage of all nodes',
+      description: `Requires the permission +${ACTS.metrics.name}. Each sample covers two seconds.`,
       query: object({}, historyField()),
-      responses: { 200: { description: 'The load of the cluster.', body: loadSchema() } },
+      responses: { 200: { description: "The cluster's load.", body: loadSchema() } },
       serve: async (call) => jsonResponse(await readLoad(call, spanOf(call))),
     },
     {
@@ -90,23 +90,28 @@ export function clusterRoutes(deps: HttpApiDeps, admin: readonly AdminRoute[]): 
       path: '/v1/live',
       id: 'live',
       tag: 'Cluster',
-      summary: 'Follow the load and administrative reads, in one stream',
+      summary: "Follow the cluster's load and admin reads in one stream",
       description:
-        'Every two seconds, and less often in a large cluster, the node repeats the requests that `follow` names. It sends a ' +
-        'response if that differs from the last one, as an event with the name that was given. A request that fails has `error` ' +
-        'as its data. Each one needs its right, and counts for the quota. The stream ends with its login.',
+        'The node repeats the requests listed in `follow` every two seconds, or less often in a large cluster. Whenever a' +
+        'response changes, it is sent as an event named after the request. If a request fails, the event data has an `error`.' +
+        'Each request needs its own permission and counts toward the quota. The stream closes when the login is no longer valid.',
       query: object(
         {
           follow: list(
-            'What is to be followed.',
+            'The requests to follow.',
             text(
-              '`load`, `load/hour`, `doctor`, or a GET behind /v1/admin/ with its query, such as `cluster` or `config/list`.',
+              '`load`, `load/hour`, `doctor`, or a GET route under /v1/admin/ with its query, such as `cluster` or `config/list`.',
             ),
           ).max(FOLLOWED_MAX),
         },
         historyField(),
       ),
-      responses: { 200: { description: 'Events, until the client leaves.', body: 'events' } },
+      responses: {
+        200: {
+          description: 'A stream of events that continues until the client disconnects.',
+          body: 'events',
+        },
+      },
       serve(call) {
         let span = spanOf(call);
         const nextLoad = (): Promise<object> => readLoad(call, span).finally(() => (span = 'latest'));
@@ -133,12 +138,15 @@ function adminReader(call: RouteCall, admin: readonly AdminRoute[], name: string
   const [, path, query = ''] = /^([\w/-]+)(?:\?(\S*))?$/.exec(name) ?? [];
   const route = admin.find((other) => other.path === `${ADMIN_PATH}${path}`);
   if (route?.query === undefined)
-    throw invalidArgument(`follow: expected load, doctor, or a GET behind ${ADMIN_PATH}`);
+    throw invalidArgument(`follow: expected load, doctor, or a GET route under ${ADMIN_PATH}`);
   const fields = readQuery(route.query, query);
   return () => route.run(call, fields);
 }
 
-/** Each request has its own rounds, so that a slow one holds up no other. A client that doesn't read misses rounds. */
+/**
+ * Each request repeats on its own schedule, so a slow one doesn't delay the rest. Rounds are skipped while the client
+ * isn't reading.
+ */
 function repeat(
   { deps: { timers, logger }, session: { correlationId } }: RouteCall,
   events: EventStream,
@@ -153,7 +161,7 @@ function repeat(
     if (json !== sent) events.send(name, json);
     sent = json;
     if (QuorateError.is(answer) && answer.code === 'UNAUTHENTICATED') events.end();
-    // Asking again would fill the audit trail.
+    // Don't repeat a denied request, which would flood the audit trail.
     else if (!QuorateError.is(answer) || answer.code !== 'PERMISSION_DENIED')
       timers.after(intervalMs(), round);
   };
@@ -161,23 +169,26 @@ function repeat(
     if (events.isClosed) return;
     if (events.isFull) return void timers.after(intervalMs(), round);
     send().catch((error: unknown) => {
-      logger.error('a stream of the HTTP API failed', { correlationId, error: String(error) });
+      logger.error('an HTTP API stream failed', { correlationId, error: String(error) });
       events.end();
     });
   };
   round();
 }
 
-/** Findings are given to further callers for this long. */
+/** How long findings are cached for other callers. */
 export const FINDINGS_KEPT_MS = 2_000;
 
 const findingSchema = () =>
   object({
-    kind: text('A name for programs, such as node_away.'),
-    severity: oneOf('`wrong` needs an administrator; `notice` is worth knowing.', ['wrong', 'notice']),
+    kind: text('A stable identifier, such as node_away.'),
+    severity: oneOf('`wrong` means that an administrator must act. `notice` is informational.', [
+      'wrong',
+      'notice',
+    ]),
     what: text('What was found.'),
     next: text('What to do about it.'),
-    commands: list('Commands to run for that, in this order.', text('A command.')),
+    commands: list('The commands that fix it, in order.', text('A command.')),
   });
 
 function doctorRoute(findings: RecentFindings): Route {
@@ -186,12 +197,12 @@ function doctorRoute(findings: RecentFindings): Route {
     path: '/v1/doctor',
     id: 'doctor',
     tag: 'Cluster',
-    summary: 'Find what is wrong, and the commands that fix it',
-    description: `It needs the rights +${ACTS.status.name} and +${ACTS.metrics.name}. It reads the status and all metrics of every node, and keeps the findings for two seconds.`,
+    summary: 'Diagnose the cluster, and get the commands that fix its problems',
+    description: `Requires the permissions +${ACTS.status.name} and +${ACTS.metrics.name}. Reads the status and metrics of every node, and caches the findings for two seconds.`,
     responses: {
       200: {
         description: 'The findings.',
-        body: object({ findings: list('The worst first.', findingSchema()) }),
+        body: object({ findings: list('The findings, most severe first.', findingSchema()) }),
       },
     },
     serve: async (call) => jsonResponse(await findings.read(call)),
@@ -199,12 +210,15 @@ function doctorRoute(findings: RecentFindings): Route {
 }
 
 interface Examination {
-  /** Resolves to null if the findings are of no use to others. */
+  /** Resolves to null if the findings can't be shared with other callers. */
   readonly shared: Promise<object | null>;
   untilMs: MonoMs;
 }
 
-/** Callers share an examination, but only those with the same rights: these decide which settings and prefixes it sees. */
+/**
+ * Caches findings for callers with the same permissions, which determine the settings and prefixes that the findings
+ * can include.
+ */
 export class RecentFindings {
   private readonly byRights = new WeakMap<Permissions, Examination>();
 
@@ -239,7 +253,10 @@ export class RecentFindings {
   }
 }
 
-/** `onRefused`: a call has failed because the caller has left or used up its quota, so the findings may be wrong. */
+/**
+ * Calls `onRefused` if a call fails because the caller disconnected or exceeded its quota. The findings may then be
+ * wrong.
+ */
 function sourcesFor({ deps, session }: Caller, onRefused: () => void): FactSources {
   const { timers } = deps;
   return {

@@ -1,6 +1,6 @@
 /**
- * Routes for backups, restores, exports, imports and the other jobs (../data-jobs.ts). Their data is the body of the
- * request or of the response.
+ * Routes for backups, restores, exports, imports and the other jobs (../data-jobs.ts). Their data travels in the
+ * request or response body.
  */
 import { ACTS } from '../../../access/index.js';
 import { must } from '../../../base/index.js';
@@ -14,58 +14,63 @@ import { binary, FILE_TYPES, flag, integer, list, object, oneOf, text, type Rout
 import { ADMIN_PATH } from './admin-routes.js';
 
 const ONE_AT_A_TIME =
-  'A node runs one such upload or download at a time for each user, and answers 409 meanwhile.';
-const CUT_OFF = 'After a failure the connection is closed before the end of the response.';
-const STORED = 'The node stores the body on its disk, and checks all of it before it writes a key.';
+  'A node runs one upload or download at a time per user, and responds to any other with 409.';
+const CUT_OFF = 'If the download fails, the connection is closed before the response is complete.';
+const STORED = 'The node stores the body on its disk, and verifies all of it before writing any keys.';
 const PROMOTION_MS_MAX = 3_600_000;
 
-const dryRunFlag = () => flag('Only tell what would be done.');
+const dryRunFlag = () => flag('Show what would be done, without changing anything.');
 const database = (description: string) => integer(description, 0, DATABASE_COUNT - 1);
 const rate = (fallback: string) =>
-  integer(`At most so many bytes of keys and values a second; 0: no limit. The default is ${fallback}.`);
+  integer(`The rate limit, in bytes of keys and values per second, or 0 for no limit. Default: ${fallback}.`);
 const settingSchema = () =>
-  object({ name: text('A setting, or a rule.'), value: text('Its value in the backup.') });
+  object({ name: text('The name of a setting or rule.'), value: text('Its value in the backup.') });
 
 const restoredSchema = () =>
   object({
-    backup: text('The id of the backup.'),
-    cutMs: integer('The moment that was restored, in milliseconds since 1970.'),
-    clusterId: text('The cluster that got it.'),
-    dryRun: flag('Nothing was changed.'),
-    keys: integer('Keys that this request has written.'),
-    bytes: integer('The size of the keys and values that were chosen.'),
-    existingKeys: integer('Keys that existed, and stayed.'),
-    expiredKeys: integer('Keys that had expired.'),
+    backup: text("The backup's ID."),
+    cutMs: integer('The point in time that was restored, in milliseconds since the Unix epoch.'),
+    clusterId: text('The ID of the cluster that was restored into.'),
+    dryRun: flag('True if this was a dry run, so nothing was changed.'),
+    keys: integer('The number of keys that this request wrote.'),
+    bytes: integer('The total size of the selected keys and values.'),
+    existingKeys: integer('The number of keys that already existed and were left unchanged.'),
+    expiredKeys: integer('The number of keys that were skipped because they had expired.'),
     settings: list('Settings and rules that were restored.', settingSchema()),
-    settingsLeftOut: list('Those for which the cluster keeps its own.', settingSchema()),
-    users: flag('Users and roles were added.'),
+    settingsLeftOut: list(
+      'Settings and rules that were skipped because the cluster keeps its own values.',
+      settingSchema(),
+    ),
+    users: flag('True if users and roles were added.'),
   });
 
 const importedSchema = () =>
   object(
     {
-      source: text('What messages call the body.'),
-      keys: integer('Keys that were written.'),
-      bytes: integer('The size of these keys and their values.'),
-      deleted: integer('Keys that were deleted.'),
-      expired: integer('Keys that had expired.'),
+      source: text('The name that messages use for the uploaded file.'),
+      keys: integer('The number of keys written.'),
+      bytes: integer('The total size of the written keys and values.'),
+      deleted: integer('The number of keys deleted.'),
+      expired: integer('The number of keys that were skipped because they had expired.'),
       skipped: list(
-        'Keys that were left out, by the reason.',
+        'The keys that were skipped, grouped by reason.',
         object({
-          reason: text('Their type, or what is wrong with them.'),
-          rejected: flag('They are strings, which the cluster would normally hold.'),
-          keys: integer('How many they are.'),
-          examples: list('Some of them.', text('A key.')),
+          reason: text("The keys' unsupported type, or the problem with them."),
+          rejected: flag("True if the cluster supports the keys' type, but rejected them."),
+          keys: integer('The number of keys.'),
+          examples: list('A few of the keys.', text('A key.')),
         }),
       ),
       doubts: list('Other reasons why data may be missing.', text('A reason.')),
     },
     {
-      durationMs: integer('How long the writing took.'),
-      dryRun: flag('Nothing was changed. Only then are there the fields below.'),
+      durationMs: integer('How long writing took.'),
+      dryRun: flag(
+        'True if this was a dry run, so nothing was changed. The remaining fields are present only in a dry run.',
+      ),
       memoryBytes: integer('The memory that each replica of the data would need.'),
-      readMs: integer('How long the reading took.'),
-      estimatedMs: integer('How long an import might take.'),
+      readMs: integer('How long reading took.'),
+      estimatedMs: integer('The estimated duration of a real import.'),
     },
   );
 
@@ -74,10 +79,13 @@ const lastBackupRoute = (): Route => ({
   path: `${ADMIN_PATH}backup/last`,
   id: 'lastBackup',
   tag: 'Data',
-  summary: 'Read when the last backup began, and whether it counts as old',
-  description: `It needs the right +${ACTS.status.name}.`,
+  summary: 'Read when the last backup started, and whether it is too old',
+  description: `Requires the permission +${ACTS.status.name}.`,
   responses: {
-    200: { description: '`last` is null if there was none.', body: BACKUP_STATUS.schema('response') },
+    200: {
+      description: '`last` is null if there has been no backup.',
+      body: BACKUP_STATUS.schema('response'),
+    },
   },
   async serve({ deps, session }) {
     const { backup } = await callControl(deps.timers, session.control(0), 'cluster', { forwarded: false });
@@ -96,7 +104,7 @@ export function dataRoutes(): Route[] {
     }: Pick<JobKind, 'rights'> & Partial<JobKind> & { readonly name: keyof typeof DATA_JOBS },
     route: Omit<Route, 'id' | 'tag' | 'serve'> & Partial<Pick<Route, 'tag'>>,
   ): Route => {
-    const needs = `It needs the rights ${rights.map((act) => `+${act.name}`).join(', ')}, and those of all that it does.`;
+    const needs = `Requires the permissions ${rights.map((act) => `+${act.name}`).join(', ')}, and permission for each operation that it performs.`;
     return {
       tag: 'Data',
       ...route,
@@ -106,7 +114,7 @@ export function dataRoutes(): Route[] {
         runner.run(call, { name, rights, movesData, file }, async (job) => {
           const [jobs, adapters] = await Promise.all([
             import('../data-jobs.js'),
-            must(call.deps.loadJobAdapters, 'the runner checks it')(),
+            must(call.deps.loadJobAdapters, 'loadJobAdapters, which the runner has checked')(),
           ]);
           return jobs.DATA_JOBS[name](
             job,
@@ -124,11 +132,11 @@ export function dataRoutes(): Route[] {
         file: { contentType: FILE_TYPES.archive, name: 'quorate-backup.tar' },
       },
       {
-        // The cluster records the backup, and a GET must not change anything.
+        // This is a POST because the cluster records the backup, and a GET must not change anything.
         method: 'POST',
         path: `${ADMIN_PATH}backup`,
         summary: 'Download a backup of all keys, users, rules and settings',
-        description: `Unpacked, it is what \`quorate backup create\` writes. It is not encrypted. ${CUT_OFF}`,
+        description: `The archive contains the same files that \`quorate backup create\` writes. It is not encrypted. ${CUT_OFF}`,
         query: object({}, { bytesPerSecond: rate('32 MiB') }),
         responses: { 200: { description: 'A tar archive, with the manifest last.', body: 'archive' } },
       },
@@ -139,23 +147,23 @@ export function dataRoutes(): Route[] {
       {
         method: 'PUT',
         path: `${ADMIN_PATH}restore`,
-        summary: 'Write a backup into a new cluster, or one prefix of it into a running one',
+        summary: 'Restore a backup into a new cluster, or one prefix into a running cluster',
         description:
-          `The body is a tar archive of a backup that is not encrypted. ${STORED} Without \`into\` the cluster must have no keys, and ` +
-          'refuses its clients until the end. After an interruption the same request goes on.',
+          `The body is a tar archive of an unencrypted backup. ${STORED} Without \`into\`, the cluster must be empty, and it` +
+          'rejects client requests until the restore finishes. To resume an interrupted restore, repeat the request.',
         query: object(
           {},
           {
-            backup: text('The id of the backup, if the archive has several. The default is the newest.'),
-            prefix: text('Only the keys that begin with this.'),
-            into: text('Into a running cluster: the keys get this prefix in place of `prefix`.'),
-            replace: flag('With `into`: overwrite keys that exist.'),
+            backup: text("The backup's ID, if the archive has several backups. Default: the newest."),
+            prefix: text('Restore only the keys with this prefix.'),
+            into: text('Restore into a running cluster, replacing `prefix` with this prefix in each key.'),
+            replace: flag('With `into`, overwrite existing keys.'),
             ttl: oneOf(
-              '`keep`, the default: keys expire when they would have. `rebase`: they live as long as they had left.',
+              'With `keep` (the default), keys expire at their original times. With `rebase`, they get the TTL that they had left when the backup was taken.',
               ['keep', 'rebase'],
             ),
-            settings: flag('False: leave out the settings and rules.'),
-            users: flag('False: leave out the users and roles.'),
+            settings: flag('Set to false to skip settings and rules.'),
+            users: flag('Set to false to skip users and roles.'),
             bytesPerSecond: rate('0'),
             dryRun: dryRunFlag(),
           },
@@ -169,14 +177,14 @@ export function dataRoutes(): Route[] {
       {
         method: 'POST',
         path: `${ADMIN_PATH}restore/abort`,
-        summary: 'Give up an unfinished restore',
+        summary: 'Abort an unfinished restore',
         description:
-          'A new cluster is emptied, and serves again. Keys that were restored `into` a prefix stay.',
+          'A new cluster is emptied and accepts requests again. Keys that were restored `into` a prefix are kept.',
         body: object({}, { dryRun: dryRunFlag() }),
         responses: {
           200: {
-            description: 'What was done.',
-            body: object({ aborted: text('The backup whose restore was given up.').nullable() }),
+            description: 'The result.',
+            body: object({ aborted: text('The ID of the backup whose restore was aborted.').nullable() }),
           },
         },
       },
@@ -190,16 +198,16 @@ export function dataRoutes(): Route[] {
       {
         method: 'GET',
         path: `${ADMIN_PATH}export`,
-        summary: 'Download keys with their values and expiries',
-        description: `It is what \`quorate export\` writes, and not of one moment. ${CUT_OFF}`,
+        summary: 'Download keys with their values and expiration times',
+        description: `The format is the same as that of \`quorate export\`. It is not a point-in-time snapshot. ${CUT_OFF}`,
         query: object(
           {},
           {
-            prefix: text('Only the keys that begin with this.'),
-            database: database('Only this database. The default is all.'),
+            prefix: text('Export only the keys with this prefix.'),
+            database: database('Export only this database. Default: all databases.'),
           },
         ),
-        responses: { 200: { description: 'Lines of JSON. The last one has `end`.', body: 'lines' } },
+        responses: { 200: { description: 'JSON Lines. The last line has an `end` field.', body: 'lines' } },
       },
     ),
     routeOf(
@@ -207,17 +215,17 @@ export function dataRoutes(): Route[] {
       {
         method: 'PUT',
         path: `${ADMIN_PATH}import`,
-        summary: 'Write the keys of an export or of an RDB file',
+        summary: 'Import keys from an export or an RDB file',
         description:
-          `${STORED} Without \`merge\` or \`replace\` the cluster must have no keys. Unless it merges, the cluster is read-only until ` +
-          'the end. After an interruption the request is simply repeated.',
+          `${STORED} Without \`merge\` or \`replace\`, the cluster must be empty. Without \`merge\`, the cluster is read-only until` +
+          'the import finishes. If the import is interrupted, repeat the request.',
         query: object(
           {},
           {
-            merge: flag('Add to the keys of the cluster, which stays writable.'),
-            replace: flag('Delete the keys that the cluster has, and the file has not.'),
-            database: integer('Only this database of the file. The default is all.', 0, 2 ** 31),
-            toDatabase: database('Put its keys into this database.'),
+            merge: flag("Add to the cluster's existing keys. The cluster stays writable."),
+            replace: flag("Delete the cluster's keys that are not in the file."),
+            database: integer('Import only this database from the file. Default: all databases.', 0, 2 ** 31),
+            toDatabase: database('The database to import the keys into.'),
             dryRun: dryRunFlag(),
           },
         ),
@@ -235,24 +243,28 @@ export function dataRoutes(): Route[] {
       {
         method: 'POST',
         path: `${ADMIN_PATH}promote`,
-        summary: 'End the following of another cluster, or an unfinished import, and let clients write',
-        description: 'It waits until the follower has caught up.',
+        summary: 'Stop following another cluster, or end an unfinished import, and allow writes',
+        description: 'Waits until the follower has caught up.',
         body: object(
           {},
           {
-            force: flag('Do not wait for the follower; writes that it has not copied are missing.'),
-            timeoutMs: integer('How long to wait for it. The default is 30,000.', 1, PROMOTION_MS_MAX),
+            force: flag('Do not wait for the follower. Writes that it has not copied yet are lost.'),
+            timeoutMs: integer(
+              'How long to wait for the follower, in milliseconds. Default: 30,000.',
+              1,
+              PROMOTION_MS_MAX,
+            ),
           },
         ),
         responses: {
           200: {
             description: 'The cluster is writable.',
             body: object({
-              promoted: flag('False if it was writable before.'),
+              promoted: flag('False if the cluster was already writable.'),
               copiedUpTo: text(
-                'The changes of its source were copied up to this time, in ISO 8601.',
+                "The time up to which the source's changes were copied, in ISO 8601 format.",
               ).nullable(),
-              problems: text('What the copy lacks, or what could not be verified.').nullable(),
+              problems: text('What is missing from the copy, or what could not be verified.').nullable(),
             }),
           },
         },
@@ -265,12 +277,13 @@ export function dataRoutes(): Route[] {
         path: '/v1/keys',
         tag: 'Keys',
         summary: 'Delete all keys with a prefix',
-        description: 'Keys that are written meanwhile may stay. After a failure some keys may be gone.',
-        query: object({ prefix: binary('What the keys begin with; at least one byte.') }),
+        description:
+          'Keys that are written during the request may remain. If the request fails, some keys may already have been deleted.',
+        query: object({ prefix: binary('The prefix, which must not be empty.') }),
         responses: {
           200: {
-            description: 'The keys are gone.',
-            body: object({ deleted: integer('How many they were.') }),
+            description: 'The keys were deleted.',
+            body: object({ deleted: integer('The number of keys deleted.') }),
           },
         },
       },
@@ -286,7 +299,7 @@ export function dataRoutes(): Route[] {
         path: `${ADMIN_PATH}support-bundle`,
         tag: 'Administration',
         summary: 'Download settings, logs, metrics, events and findings of all nodes in one file',
-        description: 'It is what `quorate support-bundle` writes.',
+        description: 'The file is the same as the one that `quorate support-bundle` writes.',
         responses: { 200: { description: 'A compressed tar archive.', body: 'gzip' } },
       },
     ),

@@ -1,4 +1,4 @@
-/** Where a key lives, or why it is gone (operations/explain.ts). */
+/** The route that explains where a key is stored, or why it is missing (operations/explain.ts). */
 import { ACTS, type Act } from '../../../access/index.js';
 import type { Explanation } from '../../../operations/explain.js';
 import { describeRule } from '../../../settings/rules/index.js';
@@ -10,19 +10,19 @@ import { keyEncodingField } from './key-routes.js';
 const goneSchema = () =>
   object({
     cause: oneOf(
-      "`no_trace`: the shard's last changes have nothing of the key. `unknown`: they have a gap, or the key is just changing.",
+      "`no_trace` means that the key does not appear in the shard's recent changes. `unknown` means that those changes have a gap, or that the key is changing right now.",
       ['deleted', 'expired', 'evicted', 'cleared', 'no_trace', 'unknown'],
     ),
     version: integer('The version of that change.').nullable(),
     requests: list(
-      'Recent requests to delete it, the newest first. It needs the right quorate|trace.',
+      'Recent requests to delete the key, newest first. Requires the permission quorate|trace.',
       object({
-        node: integer('The node that got the request.'),
-        user: text('Its user.'),
-        address: text('The address of its client.'),
+        node: integer('The node that received the request.'),
+        user: text('The user who sent the request.'),
+        address: text("The client's address."),
         protocol: text('resp, grpc or http.'),
-        command: text('The Redis command, or the one that does the same.'),
-        ageMs: integer('How long ago it was.'),
+        command: text('The Redis command, or the equivalent Redis command for other protocols.'),
+        ageMs: integer('How long ago the request was received.'),
       }),
     ),
   });
@@ -32,29 +32,31 @@ export const explainRoute = (): Route => ({
   path: '/v1/explain/{key}',
   id: 'explainKey',
   tag: 'Keys',
-  summary: 'Tell where a key lives, or why it is gone',
+  summary: 'Explain where a key is stored, or why it is missing',
   query: object({}, keyEncodingField()),
   responses: {
     200: {
-      description: 'What is known of the key.',
+      description: 'Information about the key.',
       body: object({
-        slot: integer('Its slot.'),
-        shard: integer('The shard that has the slot.'),
-        leader: integer('The node that leads the shard; 0 if that is not known.'),
-        replicas: list('The nodes that have the shard.', integer('A node.')),
+        slot: integer("The key's slot."),
+        shard: integer('The shard that owns the slot.'),
+        leader: integer('The node that leads the shard, or 0 if unknown.'),
+        replicas: list('The nodes that have a replica of the shard.', integer('A node ID.')),
         stored: object({
-          type: text('Its data type: string, list, hash, set, zset or stream.'),
-          elements: integer('The number of its elements; null for a string.').nullable(),
-          version: integer('Its version.'),
-          bytes: integer('The length of a string, or what a collection counts against the memory limit.'),
-          ttlMs: integer('The time to live that is left.').nullable(),
+          type: text("The key's data type: string, list, hash, set, zset or stream."),
+          elements: integer('The number of elements, or null for a string.').nullable(),
+          version: integer("The key's version."),
+          bytes: integer(
+            'For a string, its length. For a collection, the bytes that count toward the memory limit.',
+          ),
+          ttlMs: integer('The remaining TTL.').nullable(),
         }).nullable(),
         gone: goneSchema().nullable(),
         rules: list(
-          'The rules whose prefix the key has.',
-          object({ pattern: text('The prefix.'), rule: text('What holds for it.') }),
+          'The rules whose prefixes match the key.',
+          object({ pattern: text('The prefix.'), rule: text('What the rule does.') }),
         ),
-        notes: list('What could not be found out, and why.', text('A note.')),
+        notes: list('What could not be determined, and why.', text('A note.')),
       }),
     },
   },

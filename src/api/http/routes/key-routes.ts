@@ -1,4 +1,4 @@
-/** Routes for keys: one key as a resource, whose ETag is its version; scans; and batches. */
+/** Routes for single keys, scans and batches. Each key is a resource whose ETag is its version. */
 import type * as z from 'zod';
 
 import { EMPTY_BYTES, SLOT_COUNT } from '../../../base/index.js';
@@ -41,7 +41,7 @@ import {
 } from '../route.js';
 
 export const keyEncodingField = () => ({
-  keyEncoding: oneOf('`base64url` is for keys that clients would change in a path, such as `..`.', [
+  keyEncoding: oneOf('Use `base64url` for keys that HTTP clients would rewrite in a path, such as `..`.', [
     'percent',
     'base64url',
   ]),
@@ -49,21 +49,21 @@ export const keyEncodingField = () => ({
 
 const keyFields = () => ({
   key: text('The key, if it is UTF-8.'),
-  keyBase64: base64('In the place of `key`, for any bytes.'),
+  keyBase64: base64('Replaces `key` for arbitrary bytes.'),
 });
 
 const PATH = '/v1/keys/{key}';
-const ABSENT = failureResponse({ code: 'NOT_FOUND', message: 'there is no such key' });
+const ABSENT = failureResponse({ code: 'NOT_FOUND', message: 'the key does not exist' });
 const DONE: HttpResponse = { status: 204, contentType: '', body: EMPTY_BYTES };
-const absentResponse = () => ({ description: 'There is no such key.', body: failureSchema() });
+const absentResponse = () => ({ description: 'The key does not exist.', body: failureSchema() });
 const failedResponse = () => ({
-  description: 'The condition does not hold, and nothing was changed.',
+  description: 'The condition was not met, so nothing was changed.',
   body: failureSchema(),
 });
-const ETAG = { ETag: 'The version of the key, in double quotes.' };
-const OF_VALUE = {
+const ETAG = { ETag: "The key's version, in double quotes." };
+const VALUE_HEADERS = {
   ...ETAG,
-  'Quorate-Ttl-Ms': 'The time to live that is left. Absent if the key does not expire.',
+  'Quorate-Ttl-Ms': 'The remaining TTL in milliseconds. Absent if the key does not expire.',
 };
 
 export const singleKeyRoutes = (): readonly Route[] => [
@@ -72,22 +72,22 @@ export const singleKeyRoutes = (): readonly Route[] => [
     path: PATH,
     id: 'getKey',
     tag: 'Keys',
-    summary: 'Read the value of a key',
+    summary: "Read a key's value",
     description:
-      'The read is linearizable. HEAD returns the headers alone. A key that is not a string fails with WRONG_TYPE.',
+      'The read is linearizable. HEAD returns only the headers. A key that is not a string fails with WRONG_TYPE.',
     query: object({}, keyEncodingField()),
     headers: {
-      'If-None-Match': 'An ETag: the answer is 304 if the key still has it.',
-      Range: 'One range of the value, such as `bytes=0-1023`.',
+      'If-None-Match': 'If the key still has this ETag, the response is 304.',
+      Range: 'A single byte range of the value, such as `bytes=0-1023`.',
     },
     responses: {
-      200: { description: 'The value.', body: 'bytes', headers: OF_VALUE },
+      200: { description: 'The value.', body: 'bytes', headers: VALUE_HEADERS },
       206: {
         description: 'A part of the value.',
         body: 'bytes',
-        headers: { ...OF_VALUE, 'Content-Range': 'The part, and the whole size.' },
+        headers: { ...VALUE_HEADERS, 'Content-Range': "The returned range and the value's total size." },
       },
-      304: { description: 'The key has not changed.', headers: OF_VALUE },
+      304: { description: 'The key has not changed.', headers: VALUE_HEADERS },
       404: absentResponse(),
     },
     serve: getKey,
@@ -101,14 +101,14 @@ export const singleKeyRoutes = (): readonly Route[] => [
     query: object(
       {},
       {
-        ttlMs: integer('The time to live. Without it the key does not expire.', 1),
-        keepTtl: flag('Keep the time to live that the key has.'),
+        ttlMs: integer('The TTL in milliseconds. Without it, the key does not expire.', 1),
+        keepTtl: flag("Keep the key's current TTL."),
         ...keyEncodingField(),
       },
     ),
     headers: {
-      'If-Match': 'Write only if the key has this ETag; `*`: only if it exists.',
-      'If-None-Match': '`*`: write only if the key is absent.',
+      'If-Match': 'Write only if the key has this ETag. With `*`, write only if the key exists.',
+      'If-None-Match': 'With `*`, write only if the key does not exist.',
     },
     body: 'bytes',
     responses: {
@@ -126,9 +126,9 @@ export const singleKeyRoutes = (): readonly Route[] => [
     path: PATH,
     id: 'setTtl',
     tag: 'Keys',
-    summary: 'Change the time to live of a key',
+    summary: "Change a key's TTL",
     query: object({}, keyEncodingField()),
-    body: object({ ttlMs: integer('From now on; null: the key does not expire.', 1).nullable() }),
+    body: object({ ttlMs: integer('The new TTL in milliseconds, or null to remove the TTL.', 1).nullable() }),
     responses: { 204: { description: 'The change is committed.' }, 404: absentResponse() },
     serve: setTtl,
   },
@@ -145,7 +145,7 @@ export const singleKeyRoutes = (): readonly Route[] => [
   },
 ];
 
-/** Runs the one operation that `write` gives to the writer, and rejects with its error. */
+/** Runs the single operation that `write` adds to the writer. Rejects if the operation fails. */
 export async function runOne(
   caller: Caller,
   write: (writer: PipelineRequestWriter) => void,
@@ -168,7 +168,7 @@ async function getKey(call: RouteCall): Promise<HttpResponse> {
   const known = request.header('if-none-match').split(/\s*,\s*/);
   if (known.some((tag) => tag === '*' || tag === etag || tag === `W/${etag}`))
     return { ...whole, status: 304 };
-  // A server may answer any range with the whole value. That is done for all but the simple form.
+  // HTTP allows responding to any range request with the whole value. That is done here for all but the simplest form.
   const [, from, to] = /^bytes=(\d+)-(\d*)$/.exec(request.header('range')) ?? [];
   const [first, last] = [Number(from), Math.min(Number(to || Infinity), value.length - 1)];
   if (!(first <= last) || !['', etag].includes(request.header('if-range'))) return whole;
@@ -193,7 +193,7 @@ async function setTtl(call: RouteCall): Promise<HttpResponse> {
   const { key } = call;
   const { ttlMs } = call.body as { ttlMs: number | null };
   if (conditionOf(call.request) !== 'none')
-    throw invalidArgument('a change of the time to live takes no condition');
+    throw invalidArgument('a TTL change does not support If-Match or If-None-Match');
   const { found } = await runOne(call, (w) =>
     ttlMs === null ? w.persist(0, key) : w.touch(0, key, CacheExpiryKind.ttl, ttlMs),
   );
@@ -203,7 +203,7 @@ async function setTtl(call: RouteCall): Promise<HttpResponse> {
 async function deleteKey(call: RouteCall): Promise<HttpResponse> {
   const { key } = call;
   const condition = conditionOf(call.request);
-  if (condition === 'ifAbsent') throw invalidArgument('a delete takes no If-None-Match');
+  if (condition === 'ifAbsent') throw invalidArgument('a delete does not support If-None-Match');
   const { applied } = await runOne(call, (w) =>
     typeof condition === 'number' ? w.compareAndDelete(0, key, condition) : w.delete(0, key),
   );
@@ -214,12 +214,12 @@ async function deleteKey(call: RouteCall): Promise<HttpResponse> {
 /** A number is the version that the key must have. */
 type Condition = keyof typeof CacheSetCondition | number;
 
-/** A condition that can't be checked is refused, since the write would else happen without it. */
+/** A condition that can't be checked is rejected, because the write would otherwise happen unconditionally. */
 function conditionOf(request: HttpRequest): Condition {
   const [match, noneMatch] = [request.header('if-match'), request.header('if-none-match')];
   if (noneMatch !== '') {
     if (noneMatch === '*' && match === '') return 'ifAbsent';
-    throw invalidArgument('If-None-Match: a write takes only *, and not together with If-Match');
+    throw invalidArgument('If-None-Match: a write supports only *, and cannot also have If-Match');
   }
   if (match === '' || match === '*') return match === '' ? 'none' : 'ifPresent';
   const version = Number(/^"([1-9]\d*)"$/.exec(match)?.[1]);
@@ -233,7 +233,7 @@ function conditionFailed(condition: Condition): HttpResponse {
       ? `does not have version ${condition}`
       : condition === 'ifAbsent'
         ? 'exists'
-        : 'is absent';
+        : 'does not exist';
   return failureResponse({ code: 'CONDITION_FAILED', message: `the key ${state}` });
 }
 
@@ -241,7 +241,7 @@ function etagOf(version: number): string {
   return `"${version}"`;
 }
 
-/** Pages of shards that one request reads at most. */
+/** The most shard pages that one request reads. */
 const PAGES_MAX = 32;
 /** The response is encoded in one turn, and a key may take six times its size in JSON. */
 const KEY_BYTES_ENOUGH = 256 * 1024;
@@ -253,17 +253,17 @@ export const scanRoute = (): Route =>
     path: '/v1/keys',
     id: 'scanKeys',
     tag: 'Keys',
-    summary: 'List keys by their prefix',
+    summary: 'List keys by prefix',
     description:
-      'Repeat the request with the cursor of each page, until that is null. Every key that exists from the first page to the last ' +
-      'is in one of them, in no useful order. A key may come again if it moves to another shard meanwhile. A page may be empty although more follow.',
+      "Repeat the request with each page's cursor until the cursor is null. Every key that exists for the whole scan" +
+      'is returned, in no particular order. A key may be returned twice if it moves to another shard during the scan. A page may be empty even if more pages follow.',
     query: object(
       {},
       {
-        prefix: binary('What the keys begin with.'),
-        cursor: text('The cursor of the page before.'),
+        prefix: binary('List only the keys with this prefix.'),
+        cursor: text("The previous page's cursor."),
         count: integer(
-          `About how many keys a page should have; ${COUNT_DEFAULT} if it is left out.`,
+          `The approximate number of keys per page. Default: ${COUNT_DEFAULT}.`,
           1,
           SCAN_COUNT_MAX,
         ),
@@ -274,7 +274,7 @@ export const scanRoute = (): Route =>
         description: 'A page of keys.',
         body: object({
           keys: list('The keys.', object({}, keyFields())),
-          cursor: text('Where to go on; null after the last page.').nullable(),
+          cursor: text('The cursor for the next page, or null after the last page.').nullable(),
         }),
       },
     },
@@ -283,16 +283,17 @@ export const scanRoute = (): Route =>
       let position = from === undefined ? SCAN_START : positionOf(from);
       const keys: object[] = [];
       let keyBytes = 0;
-      let lookedAt = count;
+      let examinedPerPage = count;
       for (let pages = 0; pages < PAGES_MAX && keys.length < count && keyBytes < KEY_BYTES_ENOUGH; pages++) {
         if (position.firstSlot === SLOT_COUNT) break;
-        const body = SCAN_OPERATION.encode({ ...position, prefix, count: lookedAt });
+        const body = SCAN_OPERATION.encode({ ...position, prefix, count: examinedPerPage });
         const { value } = await runOne(call, (w) => w.ofShard(0, EMPTY_BYTES, OperationKind.scan, body));
         const page = SCAN_PAGE.decode(value);
         for (const key of page.keys) keys.push(bytesField('key', key));
         keyBytes += value.length;
-        // A prefix that few keys have needs larger steps.
-        if (!page.isLast && page.keys.length < count / 4) lookedAt = Math.min(lookedAt * 4, SCAN_COUNT_MAX);
+        // If few keys match the prefix, examine more keys per page.
+        if (!page.isLast && page.keys.length < count / 4)
+          examinedPerPage = Math.min(examinedPerPage * 4, SCAN_COUNT_MAX);
         position = positionAfter(position, page);
       }
       const { firstSlot, endSlot, cursor, placementsDigest } = position;
@@ -301,7 +302,10 @@ export const scanRoute = (): Route =>
     },
   });
 
-/** The fields of the next `ScanOperation`. The slots below `firstSlot` are done, by the placements with this digest. */
+/**
+ * The fields of the next `ScanOperation`. The slots below `firstSlot` have been scanned, under the placements with this
+ * digest.
+ */
 interface ScanPosition {
   readonly firstSlot: number;
   readonly endSlot: number;
@@ -316,19 +320,19 @@ function positionOf(text: string): ScanPosition {
   const [firstSlot = NaN, endSlot = NaN, cursor = NaN, placementsDigest = NaN] = numbers;
   if (firstSlot < endSlot && endSlot <= SLOT_COUNT && cursor <= 0xffff_ffff)
     return { firstSlot, endSlot, cursor, placementsDigest };
-  throw invalidArgument('cursor: expected that of the page before');
+  throw invalidArgument('cursor: expected the cursor from the previous page');
 }
 
 function positionAfter(position: ScanPosition, page: ScanPage): ScanPosition {
   const { endSlot, cursor, placementsDigest } = page;
   const hasBegun = position.firstSlot > 0 || position.cursor > 0;
-  // A placement may have moved keys to slots that are done.
+  // Restart, because a new placement may have moved keys to slots that were already scanned.
   if (hasBegun && placementsDigest !== position.placementsDigest) return SCAN_START;
   if (page.isLast) return { ...SCAN_START, firstSlot: endSlot, placementsDigest };
   return { firstSlot: position.firstSlot, endSlot, cursor, placementsDigest };
 }
 
-/** The fields that each kind of operation takes, besides its key. */
+/** The fields that each kind of operation accepts in addition to its key. */
 const FIELDS = {
   get: [],
   info: [],
@@ -342,29 +346,34 @@ const FIELDS = {
 /** The response may be this many times `limits.outputBytesMax`, since JSON makes values longer. */
 export const RESPONSE_RATIO_MAX = 2;
 const RESPONSE_TOO_LARGE = {
-  error: errorOf({ code: 'TOO_LARGE', message: 'the values are too large as JSON: ask for fewer' }),
+  error: errorOf({
+    code: 'TOO_LARGE',
+    message: 'the values are too large to return as JSON: request fewer keys',
+  }),
 };
 
 const valueFields = () => ({
   value: text('The value, if it is UTF-8.'),
-  valueBase64: base64('In the place of `value`, for any bytes.'),
+  valueBase64: base64('Replaces `value` for arbitrary bytes.'),
 });
 
 const operationSchema = () =>
   object(
     {
       op: oneOf(
-        '`info` describes a key of any type without reading its value. `touch` sets the time to live, and `persist` takes it away.',
+        '`info` describes a key of any type without reading its value. `touch` sets the TTL, and `persist` removes it.',
         Object.keys(FIELDS) as (keyof typeof FIELDS)[],
       ),
     },
     {
       ...keyFields(),
       ...valueFields(),
-      ttlMs: integer('The time to live, for `set` and `touch`.', 1),
-      keepTtl: flag('For `set`: keep the time to live that the key has.'),
-      ifVersion: integer('For `set` and `delete`: the version that the key must have; 0: it must be absent.'),
-      delta: integer('For `increment`; 1 if it is left out.', Number.MIN_SAFE_INTEGER),
+      ttlMs: integer('For `set` and `touch`: the TTL in milliseconds.', 1),
+      keepTtl: flag("For `set`: keep the key's current TTL."),
+      ifVersion: integer(
+        'For `set` and `delete`: the version that the key must have. Use 0 to require that the key does not exist.',
+      ),
+      delta: integer('For `increment`: the amount to add. Default: 1.', Number.MIN_SAFE_INTEGER),
     },
   );
 
@@ -375,16 +384,16 @@ const resultSchema = () =>
     {},
     {
       error: errorSchema(),
-      found: flag('The key was there. For `get`, `info`, `delete`, `touch` and `persist`.'),
-      applied: flag('The write took effect.'),
+      found: flag('For `get`, `info`, `delete`, `touch` and `persist`: whether the key existed.'),
+      applied: flag('Whether the write took effect.'),
       ...valueFields(),
       type: text("For `info`: the key's data type, as Redis' TYPE returns it."),
       bytes: integer(
         "For `info`: a string's length, or the memory that a collection counts against the limit.",
       ),
-      version: integer('The version of the key after the operation, where it is known.'),
+      version: integer("The key's version after the operation, if known."),
       ttlMs: integer(
-        'For `get` and `info`: the time to live that is left. Absent if the key does not expire.',
+        'For `get` and `info`: the remaining TTL in milliseconds. Absent if the key does not expire.',
       ),
     },
   );
@@ -397,12 +406,12 @@ export const batchRoute = (): Route =>
     tag: 'Keys',
     summary: 'Read and write many keys',
     description:
-      'Operations take effect in their order for each shard. A batch is not atomic. The `value` of an increment is the new number, in decimal digits.',
-    body: object({ operations: list('What is to be done.', operationSchema()).max(BATCH_OPERATIONS_MAX) }),
+      'Operations on the same shard are applied in order. A batch is not atomic. For an increment, `value` is the new number as decimal text.',
+    body: object({ operations: list('The operations to run.', operationSchema()).max(BATCH_OPERATIONS_MAX) }),
     responses: {
       200: {
         description: 'Each operation has a result, or an error.',
-        body: object({ results: list('In the order of the operations.', resultSchema()) }),
+        body: object({ results: list('One result per operation, in request order.', resultSchema()) }),
       },
     },
     async serve(call) {
@@ -430,7 +439,7 @@ function writeOperation(w: PipelineRequestWriter, id: number, operation: Operati
   const { op, ttlMs = 0, keepTtl = false, ifVersion, delta = 1 } = operation;
   const taken: readonly string[] = ['op', 'key', 'keyBase64', ...FIELDS[op]];
   const surplus = Object.keys(operation).find((name) => !taken.includes(name));
-  if (surplus !== undefined) throw invalidArgument(`operations[${id}]: ${op} takes no ${surplus}`);
+  if (surplus !== undefined) throw invalidArgument(`operations[${id}]: ${op} does not accept ${surplus}`);
   const bytesOf = (name: 'key' | 'value'): Uint8Array => {
     const [asText, asBytes] = [operation[name], operation[`${name}Base64`]];
     if ((asText === undefined) === (asBytes === undefined))
@@ -460,7 +469,7 @@ function writeOperation(w: PipelineRequestWriter, id: number, operation: Operati
   }
 }
 
-/** Without the value of a `get`. */
+/** The result doesn't include the value of a `get`. */
 function resultOf(
   op: Operation['op'],
   { error, found, applied, version, number, ttlMs, value }: OperationResult,

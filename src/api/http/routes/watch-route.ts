@@ -1,4 +1,4 @@
-/** Changes of keys as server-sent events. */
+/** Streams key changes as server-sent events. */
 import { CHANGES_FILTERS_MAX } from '../../../kv/index.js';
 import { QuorateError, type Slot } from '../../../base/index.js';
 import {
@@ -20,7 +20,7 @@ import { binary, flag, list, object, text, type Route, type RouteCall } from '..
 
 const EVENT_NAMES = new Map<number, string>(Object.entries(EventType).map(([name, type]) => [type, name]));
 
-/** It is returned once the client has all changes from before the request. */
+/** This probe is returned once the client has all changes from before the request. */
 const PROBE = 1;
 
 export const watchRoute = (): Route => ({
@@ -28,27 +28,29 @@ export const watchRoute = (): Route => ({
   path: '/v1/watch',
   id: 'watchKeys',
   tag: 'Keys',
-  summary: 'Follow the changes of keys',
+  summary: 'Watch keys for changes',
   description:
-    'The data of each event is JSON. `change` has `type` (set, touched, deleted, expired, evicted or cleared), `shard`, `version`, ' +
-    '`key` or `keyBase64`, and with `values` also `value` or `valueBase64`, for strings up to 64 KiB. ' +
-    'A change of a collection has a `name`, such as lpush, and no value. `ready` comes once: no later change is missed. ' +
-    '`resync` names a `shard` of which changes are missing. `position` follows each group of changes; its id says where to go on, at ' +
-    'any node. `failure` has an `error`, and ends the stream. The changes of a key come in their order, also when it moves to another shard.',
+    'Each event has JSON data. A `change` event has `type` (set, touched, deleted, expired, evicted or cleared), `shard`, `version`,' +
+    'and `key` or `keyBase64`. With `values`, it also has `value` or `valueBase64` for strings of up to 64 KiB.' +
+    'A change to a collection has a `name`, such as lpush, and no value. `ready` is sent once, and no change after it is missed.' +
+    '`resync` reports a `shard` whose changes are incomplete. `position` follows each group of changes, and its ID lets you resume on' +
+    'any node. `failure` has an `error`, and ends the stream. The changes of each key arrive in order, even if the key moves to another shard.',
   query: object(
     {},
     {
       prefix: list(
-        'Keys that begin with this. Without any prefix or key, all keys are watched.',
+        'Watch the keys with these prefixes. Without any prefix or key, all keys are watched.',
         binary('A prefix.'),
       ).max(CHANGES_FILTERS_MAX),
-      key: list('Single keys.', binary('A key.')).max(CHANGES_FILTERS_MAX),
-      values: flag('Send the new values, too.'),
-      from: text('`now` (the default), `oldest`, or the id of an event.'),
+      key: list('Watch these individual keys.', binary('A key.')).max(CHANGES_FILTERS_MAX),
+      values: flag('Include the new values.'),
+      from: text('Where to start: `now` (the default), `oldest`, or an event ID.'),
     },
   ),
-  headers: { 'Last-Event-ID': 'In the place of `from`. Browsers send it when they connect again.' },
-  responses: { 200: { description: 'Events, until the client leaves.', body: 'events' } },
+  headers: { 'Last-Event-ID': 'Overrides `from`. Browsers send it when they reconnect.' },
+  responses: {
+    200: { description: 'A stream of events that continues until the client disconnects.', body: 'events' },
+  },
   serve: watch,
 });
 
@@ -81,7 +83,7 @@ async function watch(call: RouteCall): Promise<null> {
     probe: PROBE,
   });
 
-  // The response begins with the first message, so that a refusal gets its own status.
+  // Delay the response until the first message, so that a rejected watch gets an error status.
   return new Promise((resolve, reject) => {
     let events: EventStream | undefined;
     const changes: CacheStream = new CacheStream(call, 'watch', message, {
@@ -97,7 +99,7 @@ async function watch(call: RouteCall): Promise<null> {
           if (ofShard.ended) positions.delete(ofShard.shard);
           else positions.set(ofShard.shard, ofShard.position);
         }
-        // A position that lacks a shard would begin anew there, and miss changes.
+        // Resuming from a position that lacks a shard would start that shard from the present, and miss changes.
         hasAllShards ||= response.probe === PROBE || positions.size >= watchedCount;
         if (hasAllShards) events.send('position', '{}', positionsToText(clusterId, positions));
         if (!isReady && response.probe === PROBE) events.send('ready', '{}');
@@ -107,7 +109,7 @@ async function watch(call: RouteCall): Promise<null> {
       onEnd(failure) {
         const error = new QuorateError(
           failure?.code ?? 'UNAVAILABLE',
-          failure?.message ?? 'the node is stopping',
+          failure?.message ?? 'the node is shutting down',
         );
         events?.send('failure', JSON.stringify({ error: errorOf(error) }));
         events?.end();

@@ -1,4 +1,4 @@
-/** CLIENT: what a connection tells of itself, and the connections of all Redis clients. */
+/** The CLIENT command, which names and describes this connection, and lists and controls all Redis clients. */
 import type { ByteWriter } from '../../../base/index.js';
 import {
   isWord,
@@ -28,9 +28,9 @@ import { CLIENT_TYPES, describeClient, FilterKind, matcherOf, type ClientFilter 
 import { isPrintable, replySetName } from './connection-commands.js';
 import { findRedirect, TRACKING_SUBCOMMANDS } from './tracking-commands.js';
 
-// Runs a subcommand of CLIENT on the nodes that the listener covers, and replies when all of them have answered.
+// Running a CLIENT subcommand on all nodes in the listener's scope, and replying once they have all responded.
 
-/** `write` writes the reply, unless a node has failed. It returns an outcome if that isn't `ok`. */
+/** `write` writes the reply, unless a node failed. It may return an outcome other than `ok`. */
 function replyForClients(
   c: CommandContext,
   request: ClientsRequest,
@@ -55,14 +55,16 @@ function replyForClients(
 function errorOf(action: number, status: number): string {
   if (status === ClientsStatus.ok) return '';
   if (action !== ClientsAction.list)
-    return 'OUTCOMEUNKNOWN a node did not confirm the command, so its clients may be unaffected';
+    return "OUTCOMEUNKNOWN a node did not confirm the command, so it may not have affected that node's clients";
   if (status === ClientsStatus.tooLarge)
-    return `ERR the list of clients takes more than ${LISTING_BYTES_MAX} bytes; use TYPE or ID`;
-  // A node that doesn't answer is left out, like one that is down.
-  return status === ClientsStatus.overloaded ? 'TRYAGAIN too many lists of clients are being made' : '';
+    return `ERR the client list is larger than ${LISTING_BYTES_MAX} bytes; filter it with TYPE or ID`;
+  // A node that doesn't respond is omitted, like a node that is down.
+  return status === ClientsStatus.overloaded
+    ? 'TRYAGAIN too many lists of clients are being made'
+    : 'TRYAGAIN too many CLIENT LIST commands are in progress';
 }
 
-// CLIENT KILL: disconnects clients, by their address or by filters that must all fit.
+// CLIENT KILL disconnects clients by address, or by filters that must all match.
 
 const NO_SUCH_CLIENT = 'ERR No such client';
 const BAD_ID = 'ERR client-id should be greater than 0';
@@ -89,7 +91,7 @@ function runKill(c: CommandContext): void {
   replyForClients(c, { action: ClientsAction.kill, filters }, (w, { count }) => writeInt(w, count + own));
 }
 
-/** The old form. It also disconnects the caller. */
+/** The old syntax, which can also disconnect the caller. */
 function killByAddress(c: CommandContext): void {
   const filters = [{ kind: FilterKind.address, value: textOf(c.args, 2, ADDRESS_BYTES_MAX) }];
   const own = killCaller(c, filters);
@@ -100,7 +102,7 @@ function killByAddress(c: CommandContext): void {
   });
 }
 
-/** Returns 1 if the caller matches. It still gets the reply. */
+/** Returns 1 if the caller matches. The caller still gets the reply. */
 function killCaller(c: CommandContext, filters: readonly ClientFilter[]): number {
   const caller = c.server.client(c.id);
   if (caller === undefined || !matcherOf(filters, c.nowMs)(caller)) return 0;
@@ -108,7 +110,7 @@ function killCaller(c: CommandContext, filters: readonly ClientFilter[]): number
   return 1;
 }
 
-/** The filter at argument `at`, or the text of an error. */
+/** Returns the filter at argument `at`, or an error text. */
 function readFilter(c: CommandContext, at: number): ClientFilter | string {
   const { args } = c;
   const value = textOf(args, at + 1, ADDRESS_BYTES_MAX);
@@ -141,7 +143,7 @@ function runGetName(c: CommandContext): void {
   c.endReply(Outcome.ok);
 }
 
-/** Client libraries send their name and version here; CLIENT LIST shows them. */
+/** Client libraries send their name and version with this subcommand, and CLIENT LIST shows them. */
 function runSetInfo(c: CommandContext): void {
   const { args, client } = c;
   const isName = isWord(args, 2, 'lib-name');
@@ -157,13 +159,13 @@ function runSetInfo(c: CommandContext): void {
   c.replyOk();
 }
 
-/** Clients are never evicted here, and reads count for the eviction of keys whatever NO-TOUCH says. */
+/** NO-EVICT and NO-TOUCH have no effect. Clients are never evicted, and reads always count for key eviction. */
 function runSwitch(c: CommandContext): void {
   if (isWord(c.args, 2, 'on') || isWord(c.args, 2, 'off')) return c.replyOk();
   c.replyError(SYNTAX_ERROR);
 }
 
-/** The replies to OFF and SKIP are the first that the client doesn't get. */
+/** OFF and SKIP already suppress their own replies. */
 function runReply(c: CommandContext): void {
   const { args, client } = c;
   if (isWord(args, 2, 'on')) client.wantedReplies = 'on';
@@ -277,7 +279,7 @@ const SERVED: readonly Subcommand[] = [
     'SETNAME <name>',
     '    Assign the name <name> to the current connection.',
     'SETINFO (LIB-NAME|LIB-VER) <value>',
-    '    Tell the name or the version of the client library.',
+    "    Set the client library's name or version.",
     'UNBLOCK <clientid> [TIMEOUT|ERROR]',
     '    Unblock the specified blocked client.',
     'TRACKING (ON|OFF) [REDIRECT <id>] [BCAST] [PREFIX <prefix> [...]]',
@@ -288,7 +290,7 @@ const SERVED: readonly Subcommand[] = [
     'NO-EVICT (ON|OFF)',
     '    Protect current client connection from eviction.',
     'NO-TOUCH (ON|OFF)',
-    '    Accepted, without an effect.',
+    '    Accepted, but has no effect.',
   ]),
 ];
 
@@ -297,7 +299,7 @@ export const CLIENT_COMMAND: NodeCommand = {
   group: 'connection',
   since: '2.4.0',
   complexity: 'O(1); O(N) for LIST and KILL with N connections',
-  summary: 'Name this connection, and list or disconnect others',
+  summary: 'Name this connection, or list and manage client connections',
   subcommands: SERVED,
   prepare: findRedirect,
 };

@@ -1,15 +1,15 @@
-/** The connections that CLIENT LIST, INFO and KILL are about: how they are shown, and which ones a filter means. */
+/** Formats and filters connections for CLIENT LIST, INFO and KILL. */
 import type { MonoMs } from '../../../base/index.js';
 import type { ClientConnection, ClientState } from '../client-state.js';
 
-/** Redis' types of clients. Replicas and masters are no clients here. */
+/** Redis' client types. In Quorate, no client is ever a replica or a master. */
 export const CLIENT_TYPES: ReadonlySet<string> = new Set(['normal', 'master', 'replica', 'slave', 'pubsub']);
 
 export function clientTypeOf({ subscriptions }: ClientState): string {
   return subscriptions !== null && subscriptions.count > 0 ? 'pubsub' : 'normal';
 }
 
-/** Conditions on a connection. Numbers are sent to other nodes, and must never be reused. */
+/** The kinds of connection filters. The numbers are sent to other nodes, and must never be reused. */
 export const FilterKind = {
   ids: 0,
   address: 1,
@@ -21,11 +21,11 @@ export const FilterKind = {
 
 export interface ClientFilter {
   readonly kind: number;
-  /** Several ids are separated by spaces. */
+  /** Multiple IDs are separated by spaces. */
   readonly value: string;
 }
 
-/** Returns a test for the connections that meet all conditions. */
+/** Returns a predicate for the connections that match all filters. */
 export function matcherOf(
   filters: readonly ClientFilter[],
   nowMs: MonoMs,
@@ -54,8 +54,8 @@ export function matcherOf(
 }
 
 /**
- * One line, without its end, in the form of Redis 7.0. The buffers that Redis keeps for each client don't exist here, so
- * their sizes are 0. The name and version of the client's library, which newer versions of Redis show, come last.
+ * Formats one line in the style of Redis 7.0, without the newline. Redis' per-client buffers don't exist here, so their
+ * sizes are 0. The client library's name and version, which newer Redis versions show, come last.
  */
 export function describeClient(connection: ClientConnection, lastCommand: string, nowMs: MonoMs): string {
   const { client, inputBytes, unsentBytes, pendingCount } = connection;

@@ -1,6 +1,6 @@
 /**
- * CLUSTER, and the other commands that clients of Redis Cluster send: READONLY, READWRITE, ASKING. Replies have the form of
- * Redis 7.0. They list the nodes that have a listener of the same kind as the client's (cluster-topology.ts).
+ * CLUSTER, READONLY, READWRITE and ASKING, which Redis Cluster clients send. The replies have the format of Redis 7.0,
+ * and list the nodes that have the same kind of listener as the one that the client uses (cluster-topology.ts).
  */
 import { SLOT_COUNT, type ByteWriter, type Slot } from '../../../base/index.js';
 import {
@@ -162,7 +162,7 @@ function runCountKeysInSlot(c: CommandContext): void {
   c.startScan(new SlotCountScan(slot));
 }
 
-/** The shard goes through all its keys, and returns those of the slot. */
+/** Counts a slot's keys. The shard scans all of its keys, and returns those in the slot. */
 class SlotCountScan extends SlotsScan {
   private count = 0;
 
@@ -213,7 +213,7 @@ const CLIENT_MODE = {
   run: (c: CommandContext) => c.replyOk(),
 } as const;
 
-/** It has no effect on a `forward` listener, which passes every command to the leader. */
+/** This has no effect on a `forward` listener, which sends every command to the leader. */
 function runReadOnly(c: CommandContext, readOnly: boolean): void {
   c.client.readOnly = readOnly;
   c.replyOk();
@@ -225,20 +225,24 @@ export const CLUSTER_COMMANDS: readonly NodeCommand[] = [
     name: 'cluster',
     group: 'cluster',
     complexity: 'O(S) for S shards; COUNTKEYSINSLOT: O(N) for the N keys of the shard',
-    summary: 'Ask which node leads which slots',
+    summary: 'Get the cluster topology, and which node leads which slots',
     subcommands: SERVED,
   },
   {
     ...CLIENT_MODE,
     name: 'readonly',
-    summary: 'Let this node answer reads of the slots that it has a replica of',
+    summary: 'Allow reads from the replicas on this node',
     run: (c) => runReadOnly(c, true),
   },
   {
     ...CLIENT_MODE,
     name: 'readwrite',
-    summary: 'Be redirected to leaders for reads again',
+    summary: 'Redirect reads to shard leaders again',
     run: (c) => runReadOnly(c, false),
   },
-  { ...CLIENT_MODE, name: 'asking', summary: 'Accepted; no slot is ever between two nodes' },
+  {
+    ...CLIENT_MODE,
+    name: 'asking',
+    summary: 'Accepted, but has no effect, because Quorate never sends ASK redirects',
+  },
 ];

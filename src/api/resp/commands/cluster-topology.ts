@@ -1,6 +1,7 @@
 /**
- * The cluster as the replies to CLUSTER describe it: the nodes that have a listener of the same kind as the client's, each
- * as the master of the slots that it leads. It is made anew for each reply, from what this node knows at that moment.
+ * The cluster topology for CLUSTER replies. It lists the nodes that have the same kind of listener as the one that the
+ * client uses, each as the master of the slots that it leads. It is rebuilt for each reply from this node's current
+ * view.
  *
  * Slots belong to no node while their leader is unknown or has no such listener.
  */
@@ -16,11 +17,11 @@ export interface ListedNode {
   readonly isSelf: boolean;
   readonly host: string;
   readonly port: number;
-  /** The port for other nodes, which Redis calls the cluster bus. */
+  /** The peer port, which Redis calls the cluster bus port. */
   readonly busPort: number;
-  /** The highest term in which the node leads a shard; 0 when it leads none. */
+  /** The highest term in which the node leads a shard, or 0 if it leads none. */
   readonly epoch: number;
-  /** In the order of slots; adjacent ranges are merged. */
+  /** Sorted by slot, with adjacent ranges merged. */
   readonly ranges: readonly SlotRange[];
 }
 
@@ -29,13 +30,13 @@ export interface OwnedRange extends SlotRange {
 }
 
 export interface ClusterTopology {
-  /** In the order of node ids, with the nodes that lead nothing. */
+  /** Sorted by node ID. Includes nodes that lead no shard. */
   readonly nodes: readonly ListedNode[];
-  /** All ranges in the order of slots. */
+  /** All ranges, sorted by slot. */
   readonly ranges: readonly OwnedRange[];
-  /** Slots that some shard owns. */
+  /** The number of slots that belong to a shard. */
   readonly slotsAssigned: number;
-  /** Slots that one of the nodes leads. */
+  /** The number of slots that one of the listed nodes leads. */
   readonly slotsOk: number;
 }
 
@@ -78,12 +79,12 @@ export function clusterTopologyOf(directory: ClusterDirectory, routing: RespRout
   return { nodes: [...nodes.values()], ranges, slotsAssigned, slotsOk };
 }
 
-/** Hashes of 32 bits that make up the first part of a node's id. */
+/** The number of 32-bit hashes in the first part of a node's ID. */
 const ID_HASHES = 4;
 
 /**
- * The id of a node for Redis' clients: 40 hex digits. The last eight are the node id, so that the nodes of a cluster have
- * different ids; the others are a hash of the cluster id, so that clusters have, too.
+ * Returns the 40-digit hex ID by which Redis clients know a node. The last eight digits are the node ID, which makes it
+ * unique in the cluster. The rest is a hash of the cluster ID, which distinguishes clusters.
  */
 export function clusterNodeId(clusterId: string, nodeId: NodeId): string {
   let id = '';

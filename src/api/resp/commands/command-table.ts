@@ -1,6 +1,6 @@
 /**
- * The front end's table of commands: the rows of the registry, with the functions of those that this node answers itself. A
- * data command needs nothing here.
+ * The front end's command table. It combines the registry's rows with the functions of the commands that this node
+ * handles itself. Data commands need no entry here.
  */
 import { COMMANDS } from '../../../kv/index.js';
 import { CommandSpec, type NodeCommand } from '../command-context.js';

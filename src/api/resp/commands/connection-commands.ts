@@ -40,7 +40,7 @@ function runPing(c: CommandContext): void {
   c.endReply(Outcome.ok);
 }
 
-/** A subscriber of RESP2 gets everything in the form of a message. */
+/** A RESP2 subscriber receives everything in the form of a message. */
 function runPingOfSubscriber(c: CommandContext): void {
   const { args } = c;
   const w = c.beginReply();
@@ -112,14 +112,14 @@ function writeHello(w: ByteWriter, c: CommandContext): void {
   writeArray(w, 0);
 }
 
-/** Names the connection as argument `index` says, and replies. */
+/** Sets the connection's name to argument `index`, and replies. */
 export function replySetName(c: CommandContext, index: number): void {
   if (!isPrintable(c.args, index)) return c.replyError(BAD_NAME);
   c.client.name = textOf(c.args, index, Infinity);
   c.replyOk();
 }
 
-/** Whether the argument is short, printable ASCII without blanks: CLIENT LIST separates its fields by blanks. */
+/** Whether the argument is short, printable ASCII without spaces. CLIENT LIST separates its fields with spaces. */
 export function isPrintable(args: Arguments, index: number): boolean {
   if (args.end(index) - args.start(index) > NAME_BYTES_MAX) return false;
   for (let i = args.start(index); i < args.end(index); i++) {
@@ -138,7 +138,7 @@ function runAuth(c: CommandContext): void {
   logIn(c, hasUser ? textOf(args, 1) : DEFAULT_USER, args.count - 1, (w) => writeSimple(w, 'OK'));
 }
 
-/** Logs in with the password or token in argument `secretAt`, and replies. The commands behind it wait for that. */
+/** Logs in with the password or token in argument `secretAt`, and replies. Later commands wait for the result. */
 function logIn(
   c: CommandContext,
   user: string,
@@ -165,7 +165,7 @@ function runSelect(c: CommandContext): void {
   c.replyOk();
 }
 
-/** Makes the connection like a new one. Commands that were sent before still get their replies. */
+/** Resets the connection's state. Earlier commands still get their replies. */
 function runReset(c: CommandContext): void {
   c.forgetMessages();
   c.client.reset();
@@ -189,28 +189,28 @@ export const CONNECTION_COMMANDS: readonly NodeCommand[] = [
     ...LOCAL,
     name: 'ping',
     runsWhenSubscribed: true,
-    summary: 'Check that the server answers',
+    summary: 'Check that the server is responding',
     run: runPing,
   },
-  { ...LOCAL, name: 'echo', summary: 'Get the argument back', run: runEcho },
+  { ...LOCAL, name: 'echo', summary: 'Return the given string', run: runEcho },
   {
     ...LOCAL,
     name: 'hello',
     since: '6.0.0',
-    summary: 'Choose the protocol version',
+    summary: 'Select the protocol version, and optionally authenticate',
     run: runHello,
   },
   {
     ...LOCAL,
     name: 'auth',
-    summary: 'Log in with a password or a token',
+    summary: 'Authenticate with a password or a token',
     run: runAuth,
   },
   {
     ...LOCAL,
     name: 'select',
     selectsDatabase: true,
-    summary: 'Choose the database',
+    summary: 'Select a database',
     run: runSelect,
   },
   {
@@ -219,7 +219,7 @@ export const CONNECTION_COMMANDS: readonly NodeCommand[] = [
     runsWhenSubscribed: true,
     runsInTransaction: true,
     since: '6.2.0',
-    summary: 'Set the connection back to its first state',
+    summary: 'Reset the connection to its initial state',
     run: runReset,
   },
   {

@@ -37,32 +37,32 @@ import type { CommandContext, NodeCommand } from '../command-context.js';
 import { KEYS_CURSORS_MAX, PAGE_KEYS_MAX, SCAN_BYTES_ENOUGH } from '../limits.js';
 import { KeyScan, MultiShardScan, SlotsScan } from '../multi-shard/multi-shard-scan.js';
 
-// SCAN: each call returns some keys and a cursor for the next call, until the cursor is 0.
+// Each SCAN call returns some keys and a cursor for the next call, until the cursor is 0.
 //
-// One call reads one shard only. After a split the cursor goes on in the first part of its range, and reads the rest from its
-// beginning. After a change of placements the scan begins again.
+// A call reads only one shard. After a split, the cursor continues in the first part of its range, and then reads the
+// remaining part from the beginning. After a placement change, the scan restarts.
 //
-// A `moved` listener scans the shards that its node leads. A hand-over may take keys to a node whose scan has passed them, so
-// after one the scan begins again, and covers all shards.
+// A `moved` listener scans only the shards that its node leads. A hand-over may move keys to a node whose scan is
+// already past them, so after a hand-over the scan restarts and covers all shards.
 
 function runScan(c: CommandContext): void {
   const options = scanOptionsOf(c.args);
   const { gateway, directory } = c.server;
   if (gateway.shards().length === 0) return c.replyFailure('SHARD_LEADER_UNKNOWN');
   const { routingChanges, placementChanges } = directory.map();
-  const isOfNode = c.routing.scope === 'node';
+  const isNodeScope = c.routing.scope === 'node';
   const restart: ScanCursor = {
     ...ALL_SLOTS,
     hash: 0,
     changeCount: placementChanges % CURSOR_CHANGE_COUNTS,
-    isWidened: isOfNode,
+    isWidened: isNodeScope,
   };
   const given = cursorOfNumber(options.cursor);
   const { digest } = gateway.placements;
   const changeCount = routingChanges % CURSOR_CHANGE_COUNTS;
-  if (isOfNode && (options.cursor === 0 || (!given.isWidened && given.changeCount === changeCount))) {
+  if (isNodeScope && (options.cursor === 0 || (!given.isWidened && given.changeCount === changeCount))) {
     const ledShards = c.routing.keyspaceShards();
-    // A scan finishes the shard that it is in, even when another node leads it by now: otherwise keys would be left out.
+    // A scan finishes its current shard even if another node now leads it. Otherwise keys would be missed.
     const shard =
       options.cursor === 0 ? ledShards[0] : gateway.shards().find((each) => hasSlot(each, given.firstSlot));
     if (shard === undefined) return replyNothing(c);
@@ -70,7 +70,7 @@ function runScan(c: CommandContext): void {
     const from = { firstSlot, lastSlot, hash: given.hash, changeCount, isWidened: false };
     return c.startScan(new ScanCall(options, { from, restart, digest, ledShards }));
   }
-  const isValid = given.isWidened === isOfNode && given.changeCount === restart.changeCount;
+  const isValid = given.isWidened === isNodeScope && given.changeCount === restart.changeCount;
   const from = !isValid ? restart : given.hash === 0 ? { ...given, lastSlot: SLOT_COUNT - 1 } : given;
   c.startScan(new ScanCall(options, { from, restart, digest, ledShards: null }));
 }
@@ -79,9 +79,9 @@ interface ScanPlan {
   readonly from: ScanCursor;
   /** The start of a scan of all shards. */
   readonly restart: ScanCursor;
-  /** That of the node's placements, to which the cursor refers. */
+  /** The digest of the node's placements, to which the cursor refers. */
   readonly digest: number;
-  /** The only shards to scan, in the order of their slots; null: all. */
+  /** The shards to scan, in slot order, or null for all shards. */
   readonly ledShards: readonly SlotRange[] | null;
 }
 
@@ -97,14 +97,14 @@ function replyNothing(c: CommandContext): void {
 class ScanCall extends KeyScan {
   private readonly found = new ByteWriter(256);
   private foundCount = 0;
-  /** Keys read, whether they match or not: that is what COUNT counts. */
+  /** The number of keys examined, whether or not they match. COUNT refers to this number. */
   private readCount = 0;
-  /** With this much found no further page is read, so that the reply stays small enough. */
+  /** Once this many bytes have been found, no further page is read, which keeps the reply small enough. */
   private bytesEnough = SCAN_BYTES_ENOUGH;
-  /** What the reply gives the client for its next call. */
+  /** The cursor that the reply returns. */
   private nextCursor = 0;
 
-  /** The shard and the node disagree about the keys of the cursor. */
+  /** True if the shard and the node disagree about which keys the cursor covers. */
   private mustRestart = false;
 
   constructor(
@@ -149,7 +149,7 @@ class ScanCall extends KeyScan {
       ledShards === null
         ? lastSlot + 1
         : (ledShards.find((shard) => shard.firstSlot > lastSlot)?.firstSlot ?? SLOT_COUNT);
-    // The last slot means nothing without a hash. This one keeps the cursor from being 0.
+    // Without a hash, the last slot is ignored. This value only keeps the cursor from being 0.
     if (this.mustRestart) this.nextCursor = cursorToNumber({ ...restart, lastSlot: 0 });
     else if (firstSlot === SLOT_COUNT) this.nextCursor = 0;
     else this.nextCursor = cursorToNumber({ ...from, ...ALL_SLOTS, firstSlot, hash: 0 });
@@ -180,8 +180,8 @@ function runKeys(c: CommandContext): void {
 }
 
 /**
- * KEYS reads a few shards at a time. Unlike in Redis it does not hold up the commands of other clients. Its reply has to fit
- * into memory, so it is bounded.
+ * KEYS reads a few shards at a time. Unlike in Redis, it doesn't block other clients' commands. Its reply has to fit in
+ * memory, so its size is limited.
  */
 class AllKeysScan extends SlotsScan {
   /** The keys found, encoded for the reply. */
@@ -234,16 +234,16 @@ function runRandomKey(c: CommandContext): void {
 }
 
 /**
- * RANDOMKEY draws a shard and a hash, and takes the next key behind that hash. While shards are empty it asks the next
- * one. Not every key is equally likely: a key behind a wide gap between hashes is likelier, and so is one of a shard
- * with few keys. In a transaction it asks all shards at once, and takes the first key in the same order.
+ * RANDOMKEY picks a random shard and hash, and returns the first key after that hash. If the shard is empty, it tries
+ * the next one. The distribution isn't uniform, because keys after wide gaps between hashes and keys in small shards
+ * are more likely. In a transaction, it queries all shards at once, and takes the first key in the same order.
  */
 class RandomKeyScan extends MultiShardScan {
   private key: Uint8Array | null = null;
   private askedShards = 0;
   private routingVersion: number;
 
-  /** `c` is null in a transaction, which can't ask again. */
+  /** `c` is null in a transaction, where queries can't be repeated. */
   constructor(
     private readonly c: CommandContext | null,
     private shards: readonly ShardRange[],
@@ -266,7 +266,7 @@ class RandomKeyScan extends MultiShardScan {
   encodeQuery(_cursor: number, w: ByteWriter): Slot {
     encodeRandomKey(w, this.hash);
     const shard = this.shards[(this.firstShard + this.askedShards++) % this.shards.length];
-    assert(shard, 'RANDOMKEY has no shard to ask');
+    assert(shard, 'RANDOMKEY has no shard to query');
     return shard.firstSlot;
   }
 
@@ -281,7 +281,7 @@ class RandomKeyScan extends MultiShardScan {
     return false;
   }
 
-  /** All shards were empty, but a hand-over may have taken the keys to one that wasn't asked afterwards. */
+  /** All shards were empty, but a hand-over may have moved keys to a shard that had already been queried. */
   private restartIfKeysMoved(): boolean {
     const { c } = this;
     if (c === null || c.server.directory.map().routingVersion === this.routingVersion) return false;

@@ -1,6 +1,6 @@
 /**
- * Publish and subscribe. Subscriptions are kept by the node of the client, and messages reach the subscribers of all nodes
- * (pubsub/cluster-messages.ts). They are not stored: a client gets what is published while it is subscribed.
+ * Pub/Sub commands. Each node keeps its own clients' subscriptions, and messages reach the subscribers on all nodes
+ * (pubsub/cluster-messages.ts). Messages aren't stored, so a client gets only what is published while it is subscribed.
  */
 import { ByteWriter, copyBytes, Glob } from '../../../base/index.js';
 import {
@@ -33,17 +33,17 @@ import {
 } from '../pubsub/subscriptions.js';
 
 const CHANNEL_TOO_LONG = `ERR channel is longer than ${MAPPED_NAME_BYTES_MAX} bytes`;
-const LISTING_TOO_LARGE = `ERR the matching names take more than ${LISTING_BYTES_MAX} bytes`;
-const OVERLOADED = 'TRYAGAIN too much Pub/Sub work is waiting on this node';
+const LISTING_TOO_LARGE = `ERR the list of matching names is larger than ${LISTING_BYTES_MAX} bytes`;
+const OVERLOADED = 'TRYAGAIN too much Pub/Sub work is queued on this node';
 
-/** The arguments from `first` on, with a character for each byte. */
+/** Returns the arguments starting at `first`, with one character per byte. */
 function namesOf(args: Arguments, first: number): string[] {
   const names: string[] = [];
   for (let i = first; i < args.count; i++) names.push(nameOfBytes(args.bytes, args.start(i), args.end(i)));
   return names;
 }
 
-// SUBSCRIBE and UNSUBSCRIBE: there is one reply for each name, in the form of a message.
+// SUBSCRIBE and UNSUBSCRIBE send one reply per name, in the form of a message.
 
 function runSubscribe(c: CommandContext, kind: SubscriptionKind): void {
   const { args, client, server } = c;
@@ -56,7 +56,7 @@ function runSubscribe(c: CommandContext, kind: SubscriptionKind): void {
   }
   if (bytes > SUBSCRIPTION_BYTES_MAX) {
     return c.replyError(
-      `ERR too many subscriptions: those of a client may take ${SUBSCRIPTION_BYTES_MAX} bytes`,
+      `ERR too many subscriptions: the limit is ${SUBSCRIPTION_BYTES_MAX} bytes per client`,
     );
   }
   const { messages } = server;
@@ -67,8 +67,8 @@ function runSubscribe(c: CommandContext, kind: SubscriptionKind): void {
     messages.subscriptions.add(client.subscriptions, kind, name);
     counts.push(client.subscriptions.countShownFor(kind));
   }
-  // What is published anywhere after the reply must reach the client. So the reply waits until all nodes know that somebody
-  // listens here.
+  // Anything that is published after the reply must reach the client, so the reply waits until all nodes have
+  // acknowledged that this node has subscribers.
   holdReplies(c, (done) => messages.announce(done));
   const w = beginChanges(c);
   names.forEach((name, i) => writeChange(w, c, SUBSCRIBED[kind], name, counts[i] as number));
@@ -90,7 +90,7 @@ function runUnsubscribe(c: CommandContext, kind: SubscriptionKind): void {
   c.endReply(Outcome.ok);
 }
 
-/** Changes of subscriptions are told like messages: also after CLIENT REPLY OFF, as in Redis. */
+/** As in Redis, subscription changes are sent like messages, even after CLIENT REPLY OFF. */
 function beginChanges(c: CommandContext): ByteWriter {
   const { client } = c;
   const { replyForm } = client;
@@ -124,8 +124,8 @@ function writeChange(
 // PUBLISH.
 
 /**
- * A subscriber that reads a key after the message must see what the publisher wrote there before. So a message waits for the
- * results of the connection's earlier writes.
+ * A subscriber that reads a key after receiving the message must see the publisher's earlier writes. The message
+ * therefore waits until the connection's earlier writes have finished.
  */
 function runPublish(c: CommandContext, kind: 'channel' | 'shardChannel'): void {
   const { args, server } = c;
@@ -268,59 +268,59 @@ export const PUBSUB_COMMANDS: readonly NodeCommand[] = [
   {
     ...SUBSCRIBE,
     name: 'subscribe',
-    summary: 'Get what is published to channels',
+    summary: 'Subscribe to channels',
     run: (c) => runSubscribe(c, 'channel'),
   },
   {
     ...SUBSCRIBE,
     name: 'unsubscribe',
-    summary: 'End subscriptions to channels',
+    summary: 'Unsubscribe from channels',
     run: (c) => runUnsubscribe(c, 'channel'),
   },
   {
     ...SUBSCRIBE,
     name: 'psubscribe',
-    summary: 'Get what is published to channels whose names match a pattern',
+    summary: 'Subscribe to the channels that match patterns',
     run: (c) => runSubscribe(c, 'pattern'),
   },
   {
     ...SUBSCRIBE,
     name: 'punsubscribe',
-    summary: 'End subscriptions to patterns',
+    summary: 'Unsubscribe from patterns',
     run: (c) => runUnsubscribe(c, 'pattern'),
   },
   {
     ...SUBSCRIBE,
     ...SHARD_CHANNELS,
     name: 'ssubscribe',
-    summary: 'Get what is published to shard channels',
+    summary: 'Subscribe to shard channels',
     run: (c) => runSubscribe(c, 'shardChannel'),
   },
   {
     ...SUBSCRIBE,
     ...SHARD_CHANNELS,
     name: 'sunsubscribe',
-    summary: 'End subscriptions to shard channels',
+    summary: 'Unsubscribe from shard channels',
     run: (c) => runUnsubscribe(c, 'shardChannel'),
   },
   {
     ...PUBLISH,
     name: 'publish',
-    summary: 'Send a message to the subscribers of a channel',
+    summary: 'Publish a message to a channel',
     run: (c) => runPublish(c, 'channel'),
   },
   {
     ...PUBLISH,
     name: 'spublish',
     since: '7.0.0',
-    summary: 'Send a message to the subscribers of a shard channel',
+    summary: 'Publish a message to a shard channel',
     run: (c) => runPublish(c, 'shardChannel'),
   },
   {
     ...PUBSUB,
     name: 'pubsub',
     since: '2.8.0',
-    summary: 'Count the subscribers in the whole cluster',
+    summary: 'List channels and count subscribers across the cluster',
     subcommands: PUBSUB_SUBCOMMANDS,
   },
 ];

@@ -1,6 +1,7 @@
 /**
- * EVAL and its relatives, and SCRIPT. A script is one command for the shard of its keys, which runs it when the entry is
- * applied (docs/decisions/0041-scripts.md). With declared keys in several shards it is a transaction across them.
+ * The EVAL family of commands, and SCRIPT. A script is sent as one command to its keys' shard, which runs it when the
+ * log entry is applied (docs/decisions/0041-scripts.md). If its declared keys are in multiple shards, it runs as a
+ * cross-shard transaction.
  */
 import { assert } from '../../../base/index.js';
 import {
@@ -48,7 +49,7 @@ function runEvalSha(c: CommandContext, isReadOnly: boolean): void {
   submitScript(c, script, keyCount, isReadOnly);
 }
 
-/** The number of keys, from argument 2; -1 after an error. */
+/** Returns the number of keys from argument 2, or -1 after replying with an error. */
 function readKeyCount(c: CommandContext): number {
   const { args } = c;
   const count = parseInteger(args.bytes, args.start(2), args.end(2));
@@ -74,18 +75,21 @@ function submitScript(c: CommandContext, script: StoredScript, keyCount: number,
   if (slot < 0) return;
   const { scratch } = server;
   const argumentCount = args.count - firstArgument;
-  // Across shards, it isn't known yet which one will run the script.
+  // For a cross-shard script, it isn't known yet which shard will run it.
   const isStored = slot !== ACROSS_SHARDS && server.shardScripts.use(script, slot, c.nowMs);
   const isKnown = isStored || c.sharesScript?.(slot, script) === true;
   beginScript(scratch, isReadOnly || script.writesNothing, keyCount, argumentCount, script, !isKnown);
   for (let i = FIRST_KEY; i < args.count; i++) putValue(scratch, args.bytes, args.start(i), args.end(i));
   const { user } = c.client;
-  assert(user !== null, 'a script of a client that is not logged in');
+  assert(user !== null, 'a script was sent by a client that is not logged in');
   if (!user.permissions.allowsEverything) putValue(scratch, user.permissions.encodedText);
   c.submit(slot, keyCount);
 }
 
-/** A slot of the shard that runs the script, or `ACROSS_SHARDS`; -1 after an error. Empty keys don't count: BullMQ passes them for unused ones. */
+/**
+ * Returns a slot of the shard that runs the script, `ACROSS_SHARDS`, or -1 after replying with an error. Empty keys are
+ * ignored, because BullMQ passes empty strings for unused keys.
+ */
 function slotOfScript(c: CommandContext, firstArgument: number): number {
   const { args } = c;
   const { gateway } = c.server;
@@ -101,11 +105,11 @@ function slotOfScript(c: CommandContext, firstArgument: number): number {
     return -1;
   }
   if (slot >= 0) return slot;
-  // A script whose only key is the empty one may mean it.
+  // If all keys are empty, the script may really mean the empty key.
   return firstArgument > FIRST_KEY ? slotAt(gateway, database, args, FIRST_KEY) : slotWithoutKeys(c);
 }
 
-/** The slot of a placed database, or of the first argument that begins with a placed prefix; else 0. */
+/** Returns the slot of a placed database, or of the first argument that starts with a placed prefix, or else 0. */
 function slotWithoutKeys({ args, client, server }: CommandContext): number {
   const { placements } = server.gateway;
   let placement = placements.ofDatabase(client.database);
@@ -131,7 +135,7 @@ function runExists(c: CommandContext): void {
   c.endReply(Outcome.ok);
 }
 
-/** Asks other nodes for scripts that are unknown here, which the arguments from `first` to `last` name. */
+/** Fetches from other nodes any scripts in the arguments `first` to `last` that this node doesn't have. */
 function findScripts(
   { scripts }: CommandServer,
   args: Arguments,
@@ -154,7 +158,7 @@ function findScripts(
   return false;
 }
 
-/** Scripts that one command asks other nodes for. */
+/** The most scripts that one command fetches from other nodes. */
 const SEARCHES_MAX = 100;
 
 function runFlush(c: CommandContext): void {
@@ -191,7 +195,7 @@ const SCRIPT_SERVED: readonly Subcommand[] = [
   { name: 'load', run: runLoad },
   { name: 'exists', run: runExists },
   { name: 'flush', run: runFlush },
-  // A script is ended after a fraction of a second, and no other command is read meanwhile.
+  // A script is aborted after a fraction of a second, and no other command is read while it runs.
   { name: 'kill', run: (c) => c.replyError('NOTBUSY No scripts in execution right now.') },
   { name: 'help', run: runHelp },
 ];
@@ -213,35 +217,35 @@ export const SCRIPT_COMMANDS: readonly NodeCommand[] = [
     ...EVAL,
     name: 'eval',
     mayWrite: true,
-    summary: 'Run a Lua script, all or nothing',
+    summary: 'Run a Lua script atomically',
     run: (c) => runEval(c, false),
   },
   {
     ...EVAL,
     name: 'eval_ro',
     since: '7.0.0',
-    summary: 'Run a Lua script that only reads',
+    summary: 'Run a read-only Lua script',
     run: (c) => runEval(c, true),
   },
   {
     ...EVALSHA,
     name: 'evalsha',
     mayWrite: true,
-    summary: 'Run a Lua script that was loaded or run before, all or nothing',
+    summary: 'Run a cached Lua script atomically, by its SHA-1 digest',
     run: (c) => runEvalSha(c, false),
   },
   {
     ...EVALSHA,
     name: 'evalsha_ro',
     since: '7.0.0',
-    summary: 'Run a Lua script that was loaded or run before, and only reads',
+    summary: 'Run a cached read-only Lua script, by its SHA-1 digest',
     run: (c) => runEvalSha(c, true),
   },
   {
     ...EVAL,
     name: 'script',
     complexity: 'O(N) for N scripts, or the length of the script',
-    summary: 'Load, look for and forget scripts, at all nodes',
+    summary: 'Load, check for and flush scripts on all nodes',
     subcommands: SCRIPT_SERVED,
     usesScriptStore: true,
     prepare: (server, args, done) =>

@@ -1,4 +1,4 @@
-/** The subcommands of CLIENT for clients that keep values themselves: TRACKING, CACHING, TRACKINGINFO, GETREDIR. */
+/** The CLIENT subcommands for client-side caching: TRACKING, CACHING, TRACKINGINFO and GETREDIR. */
 import {
   isWord,
   NOT_AN_INTEGER,
@@ -43,12 +43,13 @@ function runTracking(c: CommandContext): void {
   const all = options.isBroadcast && prefixes.length === 0 ? [''] : prefixes;
   const tracking = new TrackingClient({ ...options, prefixes: all }, client, c.receiver);
   client.tracking = tracking;
-  // From the reply on the client relies on being told. So the leaders of all shards have to know.
+  // The client relies on invalidations as soon as it gets the reply, so wait until all shard leaders are sending
+  // changes.
   holdReplies(c, (done) => server.tracking.add(tracking, done));
   c.replyOk();
 }
 
-/** `CommandSpec.prepare` for CLIENT: the target of REDIRECT may be connected to another node. */
+/** CLIENT's `prepare` function. The target of REDIRECT may be connected to another node. */
 export function findRedirect({ redirects }: CommandServer, args: Arguments, done: () => void): boolean {
   if (!isWord(args, 1, 'tracking')) return true;
   for (let i = 3; i + 1 < args.count; i++) {
@@ -59,7 +60,7 @@ export function findRedirect({ redirects }: CommandServer, args: Arguments, done
   return true;
 }
 
-/** Replies with an error and returns null if there is something wrong with an option. */
+/** If an option is invalid, replies with an error and returns null. */
 function readOptions(c: CommandContext): TrackingOptions | null {
   const { args, server } = c;
   const fail = (text: string): null => {
@@ -78,7 +79,7 @@ function readOptions(c: CommandContext): TrackingOptions | null {
       const count = prefixes.add(prefix).size + (c.client.tracking?.options.prefixes.length ?? 0);
       if (count > TRACKED_PREFIXES_MAX || prefix.length > PATTERN_BYTES_MAX) {
         return fail(
-          `ERR a client may track ${TRACKED_PREFIXES_MAX} prefixes of at most ${PATTERN_BYTES_MAX} bytes`,
+          `ERR a client can track at most ${TRACKED_PREFIXES_MAX} prefixes of at most ${PATTERN_BYTES_MAX} bytes each`,
         );
       }
     } else if (isWord(args, i, 'redirect') && hasMore) {
@@ -177,7 +178,7 @@ function runGetRedirect(c: CommandContext): void {
   c.endReply(Outcome.ok);
 }
 
-/** -1 without tracking, 0 without another connection. */
+/** Returns -1 if tracking is off, and 0 if there is no redirect. */
 function redirectIdOf({ client: { tracking } }: CommandContext): number {
   return tracking === null ? -1 : (tracking.options.redirect?.id ?? 0);
 }

@@ -1,6 +1,6 @@
 /**
- * MULTI, EXEC, DISCARD, WATCH and UNWATCH. Between MULTI and EXEC the connection queues all commands but these
- * (command-runner.ts); transactions/ has what becomes of them.
+ * MULTI, EXEC, DISCARD, WATCH and UNWATCH. Between MULTI and EXEC, the connection queues all other commands
+ * (command-runner.ts), which the code in transactions/ then runs.
  */
 import { copyBytes, type ByteReader, type ByteWriter, type Slot } from '../../../base/index.js';
 import type { CommandGateway } from '../../../gateway/index.js';
@@ -22,18 +22,18 @@ import type { CommandContext, NodeCommand } from '../command-context.js';
 import { MultiShardScan } from '../multi-shard/multi-shard-scan.js';
 import { WatchedKeys } from '../transactions/client-transaction.js';
 
-/** Keys that are read at the same time. */
+/** How many keys are read in parallel. */
 const CURSORS_MAX = 64;
 const KEY_VERSION = commandNamed('key-version');
 
-/** WATCH: reads the versions of its keys, and has the connection remember them. Commands behind it wait for that. */
+/** WATCH reads its keys' versions and stores them in the connection. Later commands wait until it has finished. */
 class WatchScan extends MultiShardScan {
   readonly keptBytes = 0;
   private readonly keys: readonly Uint8Array[];
-  /** The key that each cursor reads; it goes on with the one `cursorCount` keys later. */
+  /** The key that each cursor is reading. A cursor then skips ahead by `cursorCount` keys. */
   private readonly keyOfCursor: number[] = [];
 
-  /** The keys are the arguments from 1 on. */
+  /** The keys start at argument 1. */
   constructor(
     args: Arguments,
     private readonly watched: WatchedKeys,
@@ -79,7 +79,7 @@ class WatchScan extends MultiShardScan {
   }
 }
 
-/** Of the keys that one connection watches. */
+/** The limit on the total size of one connection's watched keys. */
 const WATCHED_BYTES_MAX = 1024 * 1024;
 
 function runMulti(c: CommandContext): void {
@@ -96,7 +96,7 @@ function runExec(c: CommandContext): void {
   if (!isFailed && !watched?.isBroken) return c.runTransaction();
   transaction.end();
   if (isFailed) return c.replyError('EXECABORT Transaction discarded because of previous errors.');
-  // The versions of the watched keys are not known, so they may have changed.
+  // The watched keys' versions are unknown, so the keys may have changed.
   writeNullArray(c.beginReply(), c.client.version);
   c.endReply(Outcome.ok);
 }
@@ -114,7 +114,7 @@ function runWatch(c: CommandContext): void {
   const { args } = c;
   let bytes = watched.size;
   for (let i = 1; i < args.count; i++) {
-    // Many clients send the transaction together with the WATCH. It must not run without it.
+    // Many clients pipeline the transaction with the WATCH. If the WATCH fails, the transaction must not run.
     if (lengthOf(args, i) > KEY_BYTES_MAX) {
       watched.break();
       reject(KEY_TOO_LONG);
@@ -126,7 +126,7 @@ function runWatch(c: CommandContext): void {
   c.replyError(`ERR a connection may watch at most ${WATCHED_BYTES_MAX} bytes of keys`);
 }
 
-/** Inside a transaction it is queued, and has nothing to do then: EXEC ends the watch anyway. */
+/** Inside a transaction, UNWATCH is queued and has no effect, because EXEC ends the watch anyway. */
 function runUnwatch(c: CommandContext): void {
   c.client.transaction.watched = null;
   c.replyOk();
@@ -146,7 +146,7 @@ export const TRANSACTION_COMMANDS: readonly NodeCommand[] = [
     name: 'exec',
     runsCommands: true,
     returnsValues: true,
-    complexity: 'that of the queued commands',
+    complexity: 'Depends on the queued commands',
     summary: 'Run the queued commands atomically',
     run: runExec,
   },
@@ -154,7 +154,7 @@ export const TRANSACTION_COMMANDS: readonly NodeCommand[] = [
     ...TRANSACTION,
     name: 'discard',
     since: '2.0.0',
-    summary: 'End a transaction without running it',
+    summary: 'Discard a transaction without running it',
     run: runDiscard,
   },
   {
@@ -162,14 +162,14 @@ export const TRANSACTION_COMMANDS: readonly NodeCommand[] = [
     name: 'watch',
     since: '2.2.0',
     complexity: 'O(N) for N keys',
-    summary: 'Have the next EXEC run nothing if one of these keys changes before it',
+    summary: 'Make the next EXEC abort if any of these keys changes first',
     run: runWatch,
   },
   {
     ...QUEUED,
     name: 'unwatch',
     since: '2.2.0',
-    summary: 'Forget the watched keys',
+    summary: 'Stop watching all keys',
     run: runUnwatch,
   },
 ];

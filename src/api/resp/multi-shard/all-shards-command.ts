@@ -1,9 +1,11 @@
 /**
- * DBSIZE, FLUSHALL, FLUSHDB and SWAPDB outside a transaction: each shard runs the command on all its keys.
+ * Runs DBSIZE, FLUSHALL, FLUSHDB and SWAPDB outside a transaction, by having each shard run the command on all of its
+ * keys.
  *
- * The gateway runs such a part on exactly the keys that this node's map gives its shard, or else answers STALE_MAP and has a newer
- * map (docs/decisions/0111-rerouting.md). The slots that are left then go to their new shards. If one of these also has keys that are
- * done, a count begins again and a flush is repeated there. A swap can't be repeated, so it is reported as partly applied.
+ * The gateway runs each part on exactly the keys that this node's map assigns to its shard. If it can't, it returns
+ * STALE_MAP and has a newer map (docs/decisions/0111-rerouting.md). The remaining slots are then sent to their new
+ * shards. If one of those shards also has keys that were already processed, a count restarts and a flush is repeated
+ * there. A swap can't be repeated, so it is reported as partially applied.
  */
 import {
   areSameSlots,
@@ -33,7 +35,7 @@ import type { ListenerRouting } from '../listener-routing.js';
 import type { QueryingCommand } from './multi-shard-command.js';
 import { ScatterGather } from './scatter-gather.js';
 
-/** Each further round follows a hand-over. */
+/** Every round after the first is caused by a hand-over. */
 const ROUNDS_MAX = 16;
 const DBSIZE = commandNamed('dbsize');
 
@@ -44,12 +46,15 @@ export class AllShardsCommand implements QueryingCommand {
   readonly cursorCount: number;
   private activeCursors: number;
   private rounds = 1;
-  /** The ranges of this round's shards that haven't been asked, the last one first, and the placements that go with them. */
+  /**
+   * The slot ranges of the shards that this round hasn't queried yet, in reverse order, and the placements that they
+   * refer to.
+   */
   private unasked: SlotRange[];
   private placements: KeyPlacements;
-  /** By cursor; null if the answer doesn't count. */
+  /** Each cursor's current range, or null if its response should be ignored. */
   private readonly asked: (SlotRange | null)[] = [];
-  /** For the next round. */
+  /** The ranges left for the next round. */
   private left: SlotRange[] = [];
   private results: Uint8Array[] = [];
 
@@ -88,7 +93,7 @@ export class AllShardsCommand implements QueryingCommand {
     return range.firstSlot;
   }
 
-  /** The last cursor to get its answer does all further rounds, one shard after the other. */
+  /** The last cursor to get its response runs all further rounds, one shard at a time. */
   takeResult(cursor: number, { buffer, position, end }: ByteReader): boolean {
     const range = this.asked[cursor] ?? null;
     const isStale =
@@ -119,7 +124,7 @@ export class AllShardsCommand implements QueryingCommand {
     const wouldRepeat = !isExact && this.results.length > 0;
     if ((wouldRepeat && !command.isDeleting) || ++this.rounds > ROUNDS_MAX) {
       const w = new ByteWriter(64);
-      putFailed(w, 'STALE_MAP', 'keys moved between shards meanwhile', 0);
+      putFailed(w, 'STALE_MAP', 'keys moved between shards while the command was running', 0);
       return void this.results.push(w.view());
     }
     if (!isExact && (!hasSamePlacements || !command.isWrite)) shards = [...this.routing.keyspaceShards()];
@@ -130,7 +135,7 @@ export class AllShardsCommand implements QueryingCommand {
 
   encode(w: ByteWriter, version: RespVersion, name: string, encoder: ResultEncoder): Outcome {
     const { command, results } = this;
-    // The node of a `moved` listener may lead no shard any more.
+    // The node of a `moved` listener may no longer lead any shard.
     if (results.length === 0) {
       const zero = new ByteWriter(16);
       putInt(zero, 0);

@@ -1,9 +1,9 @@
 /**
- * The base of commands that send one query after the other until their reply is complete: SCAN, KEYS, RANDOMKEY.
+ * The base class of commands that send a series of queries until their reply is complete: SCAN, KEYS and RANDOMKEY.
  *
- * A scan has one or more cursors, which read different shards at the same time. A cursor has one query under way; the
- * next one is sent in the next turn of the event loop, so that the commands of other clients come in between. All
- * queries are reads. When one fails, the scan has failed, and the results of the others are dropped.
+ * A scan has one or more cursors, which read different shards in parallel. Each cursor has one query in flight, and
+ * sends the next one in the following event loop turn, so that other clients' commands can run in between. All queries
+ * are reads. If one fails, the whole scan fails, and the other results are dropped.
  */
 import {
   assert,
@@ -33,14 +33,14 @@ import { PAGE_KEYS_MAX } from '../limits.js';
 import type { MultiShardCommand } from './multi-shard-command.js';
 
 export abstract class MultiShardScan implements MultiShardCommand {
-  // These are set when the scan begins.
+  // These are set when the scan starts.
   sequence = -1;
   database = 0;
-  /** Cursors that are not at their end. */
+  /** The number of cursors that haven't finished. */
   private activeCursors: number;
   private failure: ErrorReason | null = null;
   private detail = '';
-  /** Text of the error that ended the command; '' for none. */
+  /** The text of the error that ended the command, or ''. */
   private refusal = '';
 
   constructor(readonly cursorCount: number) {
@@ -54,35 +54,38 @@ export abstract class MultiShardScan implements MultiShardCommand {
 
   abstract get keptBytes(): number;
 
-  /** This scan for a transaction, where each cursor has only one query: with a cursor for every shard, if it reads them all. */
+  /**
+   * Returns the variant for use in a transaction, where each cursor has only one query. A scan of all shards needs one
+   * cursor per shard.
+   */
   inOneStep(): MultiShardScan {
     return this;
   }
 
-  /** Writes the next query of a cursor (kv/encoding/command-encoding.ts). Returns a slot of the shard that it is for. */
+  /** Encodes a cursor's next query (kv/encoding/command-encoding.ts), and returns a slot of the target shard. */
   abstract encodeQuery(cursor: number, w: ByteWriter): Slot;
 
-  /** Takes the result of the query. Returns true when the cursor sends another one. */
+  /** Handles a query's result. Returns true if the cursor has another query to send. */
   protected abstract takeAnswer(cursor: number, reader: ByteReader, bytesMax: number): boolean;
 
-  /** The state machine refused the query. Returns true when the cursor sends another one. */
+  /** Handles an error from the state machine. Returns true if the cursor has another query to send. */
   protected abstract takeRefusal(cursor: number, error: number): boolean;
 
   /** Appends the reply of a scan that did not fail. */
   protected abstract writeReply(w: ByteWriter, version: RespVersion): void;
 
-  /** Drops what was found, since the reply will be an error. */
+  /** Drops what was found, because the reply will be an error. */
   protected abstract drop(): void;
 
   takeResult(cursor: number, reader: ByteReader, bytesMax: number): boolean {
     assert(this.activeCursors > 0, `a result for cursor ${cursor} of a complete scan`);
-    const goesOn = this.takeAny(cursor, reader, bytesMax);
-    if (!goesOn) this.activeCursors--;
-    return goesOn;
+    const hasMore = this.takeAny(cursor, reader, bytesMax);
+    if (!hasMore) this.activeCursors--;
+    return hasMore;
   }
 
   encode(w: ByteWriter, version: RespVersion, name: string, encoder: ResultEncoder): Outcome {
-    assert(this.isComplete, `${this.activeCursors} cursors of ${name} are not at their end`);
+    assert(this.isComplete, `${this.activeCursors} cursors of ${name} have not finished`);
     encoder.values = encoder.nulls = 0;
     if (this.failure !== null) {
       encoder.reason = this.failure;
@@ -104,7 +107,7 @@ export abstract class MultiShardScan implements MultiShardCommand {
     return false;
   }
 
-  /** Ends the scan with an error of the state machine. */
+  /** Ends the scan with an error from the state machine. */
   protected refuseAs(error: number): false {
     return this.refuse(kvErrorText(error, ''));
   }
@@ -127,29 +130,29 @@ export abstract class MultiShardScan implements MultiShardCommand {
   }
 }
 
-/** The position behind the last key of a shard. */
+/** The position after a shard's last key. */
 export const HASH_END = 2 ** 32;
-/** A page that is too large is read again with this fraction of its keys. */
+/** If a page is too large, its key count is divided by this number, and it is read again. */
 const SMALLER_PAGE_DIVISOR = 8;
 
-/** A command fails if it has to begin again more often than this. */
+/** A command fails if it has to restart more often than this. */
 const RESTARTS_MAX = 100;
 
 /**
- * The base of scans that read keys in the order of their hashes, a page per query: SCAN, KEYS, and CLUSTER COUNTKEYSINSLOT.
+ * The base class of scans that read keys in hash order, one page per query: SCAN, KEYS and CLUSTER COUNTKEYSINSLOT.
  *
- * A cursor has a range of slots and a hash, and reads from the shard that owns the first slot. All shards give a key the same
- * hash. So a position stays valid when the leader changes, nodes restart, the table grows or the slots move. Each page says how
- * much of the range its shard owns, and by which placements.
+ * A cursor consists of a slot range and a hash, and reads from the shard that owns the range's first slot. A key has
+ * the same hash in every shard, so a position stays valid when the leader changes, nodes restart, the table grows or
+ * slots move. Each page reports how much of the range its shard owns, and under which placements.
  *
- * When the result of a query is too large, the query is sent again for fewer keys.
+ * If a query's result is too large, the query is resent for fewer keys.
  */
 export abstract class KeyScan extends MultiShardScan {
   private readonly ranges: ScanRange[] = [];
-  /** How many keys the next query of a cursor reads. */
+  /** How many keys each cursor's next query reads. */
   private readonly pageKeys: number[] = [];
 
-  /** `pattern` is null for every key. Its bytes must not change. Pages end at multiples of `hashStep`. */
+  /** A null `pattern` matches every key. The pattern's bytes must not change. Pages end at multiples of `hashStep`. */
   constructor(
     cursorCount: number,
     private readonly pattern: Uint8Array | null,
@@ -161,7 +164,7 @@ export abstract class KeyScan extends MultiShardScan {
   }
 
   protected moveTo(cursor: number, range: ScanRange): void {
-    assert(range.hash >= 0 && range.hash < HASH_END, `hash ${range.hash} of a position among keys`);
+    assert(range.hash >= 0 && range.hash < HASH_END, `scan position has the invalid hash ${range.hash}`);
     this.ranges[cursor] = range;
   }
 
@@ -173,7 +176,7 @@ export abstract class KeyScan extends MultiShardScan {
     return this.pageKeys[cursor] as number;
   }
 
-  /** Has a cursor read no more than `countMax` keys per query. */
+  /** Limits a cursor to `countMax` keys per query. */
   protected limitPage(cursor: number, countMax: number): void {
     this.pageKeys[cursor] = Math.min(this.pageKeysAt(cursor), countMax);
   }
@@ -185,16 +188,24 @@ export abstract class KeyScan extends MultiShardScan {
     return firstSlot;
   }
 
-  /** A page has come, and the cursor is still where it was. Returns false if the page is to be ignored; `onRangeEnd` follows then. */
+  /**
+   * Called when a page arrives, before the cursor advances. Returns false to ignore the page, in which case
+   * `onRangeEnd` is called.
+   */
   protected abstract acceptPage(cursor: number, head: PageHead): boolean;
 
-  /** Takes the key `bytes[start, end)`. Returns false when it ended the scan with an error. */
+  /** Handles the key `bytes[start, end)`. Returns false if it ended the scan with an error. */
   protected abstract takeKey(bytes: Uint8Array, start: number, end: number, bytesMax: number): boolean;
 
-  /** The cursor has read a page, and is after it, in the slots that the shard owns. Returns true when it goes on. */
+  /**
+   * Called after the cursor has advanced past a page, within the slots that the shard owns. Returns true to continue.
+   */
   protected abstract onPage(cursor: number): boolean;
 
-  /** The cursor has read the last key of those slots. Returns true when it was moved to others, and goes on. */
+  /**
+   * Called when the cursor has read the last key in those slots. Returns true if it was moved to other slots and
+   * continues.
+   */
   protected abstract onRangeEnd(cursor: number): boolean;
 
   protected takeAnswer(cursor: number, reader: ByteReader, bytesMax: number): boolean {
@@ -205,7 +216,7 @@ export abstract class KeyScan extends MultiShardScan {
     assert(nextHash > hash && nextHash <= HASH_END, `a page from ${hash} to ${nextHash}`);
     if (!this.acceptPage(cursor, head)) return this.onRangeEnd(cursor);
     for (let left = head.keyCount; left > 0; left--) {
-      assert(reader.u8() === Tag.bytes, 'a key that is no bytes');
+      assert(reader.u8() === Tag.bytes, 'a key in a scan page is not a byte string');
       const length = reader.u32();
       const start = reader.position;
       reader.skip(length);
@@ -224,14 +235,14 @@ export abstract class KeyScan extends MultiShardScan {
   }
 }
 
-/** Reads each key of some slots once, within one command. If the placements change meanwhile, it begins again. */
+/** Reads each key in a set of slots exactly once, within one command. It restarts if the placements change. */
 export abstract class SlotsScan extends KeyScan {
-  /** What no cursor has begun yet, the next range last. */
+  /** The ranges that no cursor has started yet. The next range is last. */
   private open: ScanRange[];
   /** Null before the first page. */
   private placementsDigest: number | null = null;
   private restarts = 0;
-  /** For each cursor, `restarts` when it got its range. */
+  /** For each cursor, the value of `restarts` when it got its range. */
   private readonly restartsAt: number[] = [];
 
   constructor(

@@ -1,10 +1,11 @@
 /**
- * An MGET whose reply is too large to be kept for one client. It reads the keys in pages, and sends the values of a
- * page before it reads the next page, so its reply may have any size. The keys of a page are read at one moment; on a `fast`
- * listener only those of each shard.
+ * An MGET whose reply is too large to buffer for one client. It reads the keys in pages, and sends each page's values
+ * before it reads the next page, so its reply can have any size. Each page is read atomically. On a `fast` listener,
+ * that applies only to the page's keys within one shard.
  *
- * It runs alone: it is the first command without a reply, and no command behind it is sent meanwhile. Once the reply
- * has begun, a failure can't be reported except by closing the connection. So a page that fails is read again first.
+ * It runs alone. It is the connection's oldest pending command, and no later command is sent until it finishes. Once
+ * the reply has started, the only way to report a failure is to close the connection, so a failed page is retried
+ * first.
  */
 import { copyBytes, type ByteWriter, type MonoMs } from '../../../base/index.js';
 import type { Command } from '../../../kv/index.js';
@@ -20,21 +21,24 @@ import {
 } from '../../../kv/index.js';
 import type { ScatterGather } from './scatter-gather.js';
 
-/** The header and the command's id (kv/encoding/command-encoding.ts). */
+/** The size of the header and the command ID (kv/encoding/command-encoding.ts). */
 const KEYS_AT = COMMAND_HEADER_BYTES + 2;
-/** A page that is too large is read again with this fraction of its keys. */
+/** If a page is too large, its key count is divided by this number, and it is read again. */
 const SMALLER_PAGE_DIVISOR = 4;
 
-/** `taken`: its values were written. `again`: it has to be read again. `failed`: the command has failed. */
+/**
+ * `taken` means that the page's values were written, `again` that it must be read again, and `failed` that the command
+ * failed.
+ */
 export const PageResult = { taken: 0, again: 1, failed: 2 } as const;
 export type PageResult = (typeof PageResult)[keyof typeof PageResult];
 
 export class PagedMget implements Arguments {
   readonly database: number;
   readonly bytes: Uint8Array;
-  /** Keys of the next page; `start` and `end` give their positions in `bytes`. */
+  /** The number of keys in the next page. `start` and `end` give their positions in `bytes`. */
   count: number;
-  /** Since when shards fail; Infinity after a page that was read. */
+  /** When the shards started failing. Reset to Infinity by a successful page. */
   private failingSinceMs: MonoMs = Infinity;
   private values = 0;
   private nulls = 0;
@@ -43,8 +47,8 @@ export class PagedMget implements Arguments {
   private next = 0;
 
   /**
-   * `bytes[start, end)` is the encoded command. Its whole result had about `resultBytes`; a page is to have about
-   * `pageBytes`.
+   * `bytes[start, end)` is the encoded command. `resultBytes` is the approximate size of its whole result, and
+   * `pageBytes` is the target size of a page.
    */
   constructor(
     readonly sequence: number,
@@ -74,7 +78,7 @@ export class PagedMget implements Arguments {
     return this.next > 0;
   }
 
-  /** Whether shards have failed for longer than `timeoutMs`. */
+  /** Whether shards have been failing for longer than `timeoutMs`. */
   isStuck(nowMs: MonoMs, timeoutMs: number): boolean {
     return nowMs - this.failingSinceMs > timeoutMs;
   }
@@ -83,13 +87,13 @@ export class PagedMget implements Arguments {
     return this.next === this.keyCount;
   }
 
-  /** Sets the counts of values and missing keys in the encoder, for the metrics. */
+  /** Stores the hit and miss counts in the encoder, for the metrics. */
   reportCounts(encoder: ResultEncoder): void {
     encoder.values = this.values;
     encoder.nulls = this.nulls;
   }
 
-  /** Takes the results of all shards for the page, and writes its values. */
+  /** Handles all shards' results for the page, and writes its values. */
   takePage(
     page: ScatterGather,
     w: ByteWriter,
@@ -118,7 +122,7 @@ export class PagedMget implements Arguments {
     return PageResult.taken;
   }
 
-  /** Chooses how many keys the next page has, by the size of the last values. */
+  /** Chooses the next page's key count based on the size of the last values. */
   private choosePageKeys(valueBytes: number): void {
     const fitting = Math.max(1, Math.floor(this.pageBytes / Math.max(1, valueBytes)));
     this.count = Math.min(fitting, this.keyCount - this.next);

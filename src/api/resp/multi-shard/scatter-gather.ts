@@ -1,9 +1,9 @@
 /**
- * A command on all keys, or one with keys in several shards on a `transactions=fast` listener: each shard gets a part, which is atomic by itself, and the results are joined into one
- * reply.
+ * Runs a command on all keys, or a command with keys in multiple shards on a `transactions=fast` listener. Each shard
+ * gets one part, which is atomic by itself, and the results are joined into one reply.
  *
- * If a part fails, the command has failed, and the reply names the worst failure. If some parts of a write were applied
- * and others were not, neither success nor "nothing was applied" would be true, so the reply is `OUTCOMEUNKNOWN`.
+ * If a part fails, the command fails, and the reply reports the worst failure. If only some parts of a write were
+ * applied, neither success nor "nothing was applied" would be true, so the reply is `OUTCOMEUNKNOWN`.
  */
 import {
   assert,
@@ -40,13 +40,13 @@ import type { MultiShardCommand } from './multi-shard-command.js';
 
 export class ScatterGather implements MultiShardCommand {
   keptBytes = 0;
-  /** Bytes of all values that were read, whether or not they were kept. */
+  /** The size of all values that were read, whether or not they were kept. */
   resultBytes = 0;
   private submitted = 0;
-  /** Parts without a result. */
+  /** The number of parts without a result. */
   private remaining: number;
   private sum = 0;
-  /** Whether at least one part was done. */
+  /** Whether at least one part succeeded. */
   private applied = false;
   /** The worst failure of a part so far. */
   failure: ErrorReason | null = null;
@@ -64,7 +64,10 @@ export class ScatterGather implements MultiShardCommand {
     private readonly partOfKey: Int32Array | null,
   ) {
     assert(parts > 0, 'a command without parts');
-    assert((join === 'array') === (partOfKey !== null), `join ${join} with or without an order of keys`);
+    assert(
+      (join === 'array') === (partOfKey !== null),
+      `a key order must be given if and only if the join is array, but it is ${join}`,
+    );
     this.remaining = parts;
   }
 
@@ -77,12 +80,12 @@ export class ScatterGather implements MultiShardCommand {
     return this.remaining === 0;
   }
 
-  /** Whether the only thing wrong is that the values are larger than may be kept for one reply. */
+  /** Whether the only problem is that the values are too large to buffer for one reply. */
   get isTooLarge(): boolean {
     return this.failure === null && this.refusal === KvError.tooLarge;
   }
 
-  /** Whether a part failed, or was refused for another reason than the size of its result. */
+  /** Whether a part failed, or was rejected for any reason other than its result's size. */
   get hasFailed(): boolean {
     return this.failure !== null || (this.refusal !== null && this.refusal !== KvError.tooLarge);
   }
@@ -172,10 +175,10 @@ export class ScatterGather implements MultiShardCommand {
     this.encodeElements(w, version, name, encoder);
   }
 
-  /** Appends the values of an array, without its header. */
+  /** Appends an array's values without its header. */
   encodeElements(w: ByteWriter, version: RespVersion, name: string, encoder: ResultEncoder): void {
     encoder.values = encoder.nulls = 0;
-    const readers = this.arrays.map((bytes) => new ByteReader(bytes, 5)); // behind tag and count
+    const readers = this.arrays.map((bytes) => new ByteReader(bytes, 5)); // skip the tag and count
     const order = this.partOfKey as Int32Array;
     for (let key = 0; key < order.length; key++) {
       const reader = readers[order[key] as number] as ByteReader;
@@ -185,21 +188,21 @@ export class ScatterGather implements MultiShardCommand {
 }
 
 const KEYS_INITIAL = 64;
-/** Arrays of more keys are given back after the command. */
+/** Arrays for more keys than this are released after the command. */
 const KEYS_KEPT_MAX = 64 * 1024;
 
 /**
- * Splits the keys of a command by shard; each shard gets one part, with its keys in the command's order. One splitter
- * serves all connections: it holds the parts of the command that was split last, in arrays that are used again.
+ * Splits a command's keys by shard. Each shard gets one part, with its keys in the command's order. All connections
+ * share one splitter, which holds the parts of the most recently split command in reusable arrays.
  */
 export class KeySplitter {
-  /** Keys of the command. */
+  /** The number of keys in the command. */
   keyCount = 0;
-  /** 0 when the shard map is not known. */
+  /** 0 if the shard map is unknown. */
   partCount = 0;
   /** The part of each key. */
   private part = new Int32Array(KEYS_INITIAL);
-  /** The next key of the same part; -1 for the last. */
+  /** The next key in the same part, or -1 after the last one. */
   private next = new Int32Array(KEYS_INITIAL);
   private readonly partOfShard = new Map<number, number>();
   private slot: Slot[] = [];
@@ -222,7 +225,7 @@ export class KeySplitter {
     }
   }
 
-  /** Where the command goes if it is not divided. */
+  /** Where to send the command if it isn't divided. */
   get wholeSlot(): Slot {
     return this.partCount === 1 ? this.slotOf(0) : ACROSS_SHARDS;
   }
@@ -236,7 +239,7 @@ export class KeySplitter {
     return this.count[part] as number;
   }
 
-  /** Keys of a part, as positions in the command's list of keys: `for (k = headOf(p); k >= 0; k = nextOf(k))`. */
+  /** Iterates over a part's keys, as indexes into the command's keys: `for (k = headOf(p); k >= 0; k = nextOf(k))`. */
   headOf(part: number): number {
     return this.head[part] as number;
   }
@@ -245,7 +248,7 @@ export class KeySplitter {
     return this.next[key] as number;
   }
 
-  /** A copy of the part of each key, to put the results in the order of the keys. */
+  /** Returns a copy of each key's part number, for putting the results in key order. */
   takePartOfKey(): Int32Array {
     return this.part.slice(0, this.keyCount);
   }

@@ -1,14 +1,15 @@
 /**
- * Messages of clients, all over the cluster: what is published at one node reaches the subscribers of every node, and the
- * publisher gets their number. PUBSUB asks all nodes, too, except for cluster clients, which ask each node themselves.
+ * Cluster-wide Pub/Sub. A message that is published on one node reaches the subscribers on every node, and the
+ * publisher gets their count. PUBSUB also queries all nodes, except for cluster clients, which query each node
+ * themselves.
  *
  *   publish              u32 request | u8 kind | u32 length + channel | message
  *   receivers            u32 request | u32 how many clients got it
  *   subscriptionsQuery   u32 request | u8 kind | u8 1 if names follow | (u32 length + name)…
  *   subscriptions        u32 request | (u32 length + name | u32 subscribers)…
  *
- * Kinds: 0 channels, 1 patterns, 2 shard channels. Only nodes with subscribers are asked. The answer of
- * one that is lost meanwhile counts as none.
+ * The kinds are 0 for channels, 1 for patterns and 2 for shard channels. Only nodes with subscribers are contacted. A
+ * node that becomes unreachable during a request counts as having none.
  */
 import {
   ByteReader,
@@ -43,45 +44,45 @@ import {
 
 const KINDS: readonly SubscriptionKind[] = ['channel', 'pattern', 'shardChannel'];
 const SWEEP_MS = 500;
-/** An answer that has not come after so many sweeps is given up. */
+/** A request stops waiting for responses after this many sweeps. */
 const SWEEPS_MAX = 4;
-/** Of its subscriptions a node names no more than this at a time. */
+/** The size limit of one node's list of subscriptions. */
 const ANSWER_BYTES_MAX = 4 * 1024 * 1024;
-/** The work of listing a name besides its bytes, and what it adds to a listing. */
+/** The fixed work of listing a name, and its fixed size in a listing. */
 const NAME_UNITS = 128;
 const NAME_BYTES = 16;
-/** After its last subscriber has gone, a node stays interested for a while: clients come and go. */
+/** A node stays interested for this many sweeps after its last subscriber leaves, because clients come and go. */
 const IDLE_SWEEPS = 20;
 
 /**
- * Of what was published, a node may leave this much unanswered. Beyond it, messages to that node are lost: else a slow node would
- * fill the link that commands take, too.
+ * The limit on the published bytes that a node hasn't acknowledged. Beyond it, messages to that node are dropped.
+ * Otherwise a slow node would fill the link, which commands also use.
  */
 const UNANSWERED_BYTES_MAX = 4 * 1024 * 1024;
 
-/** A question to several nodes whose answers are put together. */
+/** A request to several nodes whose responses are combined. */
 interface Request {
   readonly waitsFor: Set<NodeId>;
   readonly bytes: number;
   sweeps: number;
-  /** Adds the answer of one node. */
+  /** Adds one node's response. */
   readonly take: (r: ByteReader) => void;
-  /** All answers are there, or will not come. */
+  /** Called once all responses have arrived or been given up on. */
   readonly done: () => void;
 }
 
-/** The names that were found, or why there are none. */
+/** The names that were found, or why the listing failed. */
 export type Listing = ReadonlySet<string> | 'tooLarge' | 'overloaded';
 
 export class ClusterMessages implements BusListener {
   readonly subscriptions: Subscriptions;
-  /** Listings have a queue of their own, so that they don't delay messages. */
+  /** Listings have their own queue, so that they don't delay messages. */
   private readonly listings: JobQueue;
   private readonly lost: Counter;
   readonly notifications: KeyspaceNotifications;
   private readonly requests = new Map<number, Request>();
   private lastRequest = 0;
-  /** By node, the bytes of requests that it has not answered. */
+  /** The size of each node's unacknowledged requests. */
   private readonly unansweredBytes = new Map<NodeId, number>();
   private cancelSweep: CancelTimer | null = null;
   private idleSweeps = 0;
@@ -92,7 +93,7 @@ export class ClusterMessages implements BusListener {
     private readonly bus: MessageBus,
     private readonly interests: Interests,
     private readonly timers: Timers,
-    /** Makes the notifications for a node's subscribers. */
+    /** Creates the keyspace notifications for this node's subscribers. */
     createNotifications: (subscriptions: Subscriptions) => KeyspaceNotifications,
     metrics: MetricsRegistry,
   ) {
@@ -104,7 +105,7 @@ export class ClusterMessages implements BusListener {
     this.listings = new JobQueue(timers);
     metrics.gaugeValue(
       'subscriptions',
-      'Subscriptions of clients of this node',
+      "Pub/Sub subscriptions of this node's clients",
       () => this.subscriptions.count,
     );
     this.notifications = createNotifications(this.subscriptions);
@@ -113,19 +114,19 @@ export class ClusterMessages implements BusListener {
   }
 
   /**
-   * There are subscribers here. Returns true if all other nodes know so, and send what is published; else `done` is called once
-   * they do.
+   * Announces that this node has subscribers. Returns true if all other nodes are already sending it messages.
+   * Otherwise calls `done` once they are.
    */
   announce(done: () => void): boolean {
     this.scheduleSweep();
     const isKnown = this.interests.add(Interest.messages, done);
-    // Both are told in the same breath, so the second one need not be waited for apart.
+    // Both interests are announced together, so there is no need to wait for the second one separately.
     return this.notifications.update(isKnown ? done : () => undefined) && isKnown;
   }
 
   /**
-   * Sends a message to the subscribers of all nodes, and returns how many got it. If the result is `DELIVERED_LATER`, `done` gets
-   * that count later, never inside this call. `done` is null if nobody wants to know.
+   * Sends a message to the subscribers on all nodes, and returns how many received it. If it returns `DELIVERED_LATER`,
+   * `done` gets that count later, never inside this call. Pass null for `done` if the count isn't needed.
    */
   publish(
     kind: 'channel' | 'shardChannel',
@@ -134,7 +135,7 @@ export class ClusterMessages implements BusListener {
     done: ((count: number) => void) | null,
   ): number {
     let count = 0;
-    // The delivery here and the answers of other nodes end in any order.
+    // Local delivery and the other nodes' responses can finish in any order.
     let missing = 0;
     const add = (more: number): void => {
       count += more;
@@ -150,7 +151,7 @@ export class ClusterMessages implements BusListener {
     if (nodes.length === 0) return missing === 0 ? count : DELIVERED_LATER;
     const take = (r: ByteReader): void => void (count += r.u32());
     const bytes = channel.length + message.length;
-    // One more, since a link that is full ends the request while the message is being sent.
+    // Count one extra, because a full link finishes the request while the message is still being sent.
     missing += 2;
     const w = this.beginMessage(done === null ? 0 : this.open(nodes, bytes, take, () => add(0)));
     w.u8(KINDS.indexOf(kind));
@@ -161,7 +162,7 @@ export class ClusterMessages implements BusListener {
     return --missing === 0 ? count : DELIVERED_LATER;
   }
 
-  /** Counts the subscribers of these names. `done` gets their number by name. */
+  /** Counts the subscribers of these names, and passes the counts to `done`. */
   countSubscribers(
     scope: Scope,
     kind: SubscriptionKind,
@@ -213,7 +214,7 @@ export class ClusterMessages implements BusListener {
     done(found);
   }
 
-  /** Asks the other nodes for their subscribers: of these names, or of all names if `names` is null. */
+  /** Queries the other nodes for their subscriber counts for these names, or for all names if `names` is null. */
   private query(
     scope: Scope,
     kind: SubscriptionKind,
@@ -230,13 +231,13 @@ export class ClusterMessages implements BusListener {
     for (const node of nodes) this.bus.send(node, BusTopic.subscriptionsQuery, w.buffer, 0, w.length);
   }
 
-  /** A client has gone, or was set back to its first state. */
+  /** Removes the subscriptions of a client that has disconnected or sent RESET. */
   leave(client: ClientState): void {
     if (client.subscriptions !== null) this.subscriptions.removeAll(client.subscriptions);
     client.subscriptions = null;
   }
 
-  // Messages of other nodes.
+  // Messages from other nodes.
 
   onMessage(from: NodeId, topic: number, bytes: Uint8Array, start: number, end: number): void {
     const r = this.reader.reset(bytes, start, end);
@@ -267,7 +268,7 @@ export class ClusterMessages implements BusListener {
     if (count !== DELIVERED_LATER) answer(count);
   }
 
-  /** An overloaded node doesn't answer, and the other one gives up after a while. */
+  /** An overloaded node doesn't respond, and the requester eventually times out. */
   private onQuery(from: NodeId, number: number, r: ByteReader): void {
     if (this.listings.isFull) return;
     const kind = KINDS[r.u8()] ?? 'channel';
@@ -310,7 +311,7 @@ export class ClusterMessages implements BusListener {
   }
 
   private open(nodes: readonly NodeId[], bytes: number, take: Request['take'], done: () => void): number {
-    // 0 stands for a message without an answer.
+    // Request number 0 is reserved for messages that need no response.
     this.lastRequest = (this.lastRequest % 0xffffffff) + 1;
     this.requests.set(this.lastRequest, { waitsFor: new Set(nodes), bytes, sweeps: 0, take, done });
     for (const node of nodes) this.unansweredBytes.set(node, (this.unansweredBytes.get(node) ?? 0) + bytes);
@@ -330,7 +331,7 @@ export class ClusterMessages implements BusListener {
     }
   }
 
-  /** Returns false if the node's answer was not waited for. */
+  /** Returns false if the request wasn't waiting for the node's response. */
   private endWait(request: Request, node: NodeId): boolean {
     if (!request.waitsFor.delete(node)) return false;
     this.unansweredBytes.set(node, (this.unansweredBytes.get(node) ?? 0) - request.bytes);

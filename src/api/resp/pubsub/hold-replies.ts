@@ -1,10 +1,10 @@
-/** For commands whose reply is a promise that other nodes have to know of first. */
+/** A helper for commands whose reply gives a guarantee that other nodes must acknowledge first. */
 import { EMPTY_BYTES } from '../../../base/index.js';
 import type { CommandContext } from '../command-context.js';
 
 /**
- * Holds back the replies from here on, until `done` is called. `start` returns true if there is nothing to wait for; then `done` is
- * not called.
+ * Holds back all further replies until `done` is called. `start` returns true if there is nothing to wait for, in which
+ * case it doesn't call `done`.
  */
 export function holdReplies(c: CommandContext, start: (done: () => void) => boolean): void {
   let isOver = false;

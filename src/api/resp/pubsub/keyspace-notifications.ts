@@ -1,12 +1,13 @@
 /**
- * Keyspace notifications: messages about the keys that change, as Redis sends them. The setting says which
- * (settings/cluster-values.ts).
+ * Keyspace notifications, which are Redis-compatible messages about key changes. The `notify.keyspaceEvents` setting
+ * selects which ones are sent (settings/cluster-values.ts).
  *
  *   __keyspace@0__:KEY     what happened, such as `set` or `expired`
  *   __keyevent@0__:EVENT   the key
  *
- * Each node makes them for its own clients, from the changes that the leaders of all shards send. Clients of a `moved`
- * listener get only those of the shards that this node leads, because cluster clients subscribe at every node.
+ * Each node generates them for its own clients from the changes that all shard leaders send. Clients of a `moved`
+ * listener get only the notifications of the shards that this node leads, because cluster clients subscribe on every
+ * node.
  */
 import { ByteReader, ByteWriter, encodeUtf8, type GroupId } from '../../../base/index.js';
 import { EVENT_CLASSES, EventKind, EventName } from '../../../kv/index.js';
@@ -16,7 +17,7 @@ import type { KeyChangeListener, KeyChanges } from '../../../gateway/index.js';
 import { JobQueue, type Job } from './sliced-work.js';
 import type { Subscriptions } from './subscriptions.js';
 
-/** The work of making the notifications for one change, besides the bytes of its key. */
+/** The fixed work of generating one change's notifications, in addition to its key's bytes. */
 const CHANGE_UNITS = 1024;
 
 interface Notification {
@@ -30,7 +31,7 @@ const notification = (name: string, eventClass: string): Notification => ({
 });
 const DEL = notification('del', 'g');
 
-/** The notifications for changes without a name. A flush has none in Redis, either. */
+/** The notifications for changes without a name. As in Redis, a flush has none. */
 const BY_KIND: ReadonlyMap<number, readonly Notification[]> = new Map([
   [EventKind.set, [notification('set', '$')]],
   [EventKind.expiry, [notification('expire', 'g')]],
@@ -73,8 +74,8 @@ export class KeyspaceNotifications implements KeyChangeListener {
   }
 
   /**
-   * Wants changes while there are clients that wait for notifications, and the setting has some. Returns false if `done` will be
-   * called, once the leaders of all shards know.
+   * Requests key changes while there are subscribers to notifications and the setting enables any. Returns false if
+   * `done` will be called later, once all shard leaders have acknowledged.
    */
   update(done: () => void = () => undefined): boolean {
     if (this.subscriptions.keyspaceCount > 0 && /[KE]/.test(this.events()))

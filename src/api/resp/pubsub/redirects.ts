@@ -1,13 +1,13 @@
 /**
- * Finds the target of CLIENT TRACKING … REDIRECT, and carries invalidations to it if it is connected to another node
+ * Finds the target of CLIENT TRACKING … REDIRECT, and delivers invalidations to it if it is connected to another node
  * (docs/decisions/0081-one-server-behind-a-shared-address.md).
  *
  *   redirectWanted   u64 client
- *   redirectState    u64 client | u8 1 if it is connected     the answer, and again when the client has gone
+ *   redirectState    u64 client | u8 1 if it is connected     the response; sent again when the client disconnects
  *   invalidation     u64 client | the keys as a RESP array, or nothing for all keys
  *
- * Invariant: no invalidation is lost unnoticed. When messages between the two nodes may have been lost, the tracking
- * connection is closed, and the target is told to forget all keys.
+ * Invariant: an invalidation is never lost silently. If messages between the two nodes may have been lost, the tracking
+ * connection is closed, and the target gets an invalidation of all keys.
  */
 import { ByteReader, ByteWriter, type NodeId } from '../../../base/index.js';
 import type { CancelTimer, Timers } from '../../../ports/index.js';
@@ -20,7 +20,7 @@ const ANSWER_MS_MAX = 2_000;
 export interface RedirectsDeps {
   readonly bus: MessageBus;
   readonly timers: Timers;
-  /** The connections of this node, by id. */
+  /** This node's connections, by ID. */
   readonly connections: ReadonlyMap<number, ClientConnection>;
 }
 
@@ -37,14 +37,14 @@ export class Redirects implements BusListener {
   /** Targets on other nodes, by id. */
   private readonly remote = new Map<number, RemoteRedirect>();
   private readonly searches = new Map<number, Search>();
-  /** For the targets on this node, the other nodes that redirect to them. */
+  /** For each target on this node, the other nodes that redirect to it. */
   private readonly sources = new Map<number, Set<NodeId>>();
 
   constructor(private readonly deps: RedirectsDeps) {
     deps.bus.listen([BusTopic.redirectWanted, BusTopic.redirectState, BusTopic.invalidation], this);
   }
 
-  /** Returns true if `find` has its answer. Otherwise another node is asked, and `done` is called in a later turn. */
+  /** Returns true if `find` can be called now. Otherwise queries another node, and calls `done` in a later turn. */
   search(id: number, done: () => void): boolean {
     const { bus, timers } = this.deps;
     if (!Number.isSafeInteger(id) || this.find(id) !== null || !bus.isUp(nodeOfClient(id))) return true;
@@ -68,11 +68,11 @@ export class Redirects implements BusListener {
       get isClosed() {
         return client.isClosed;
       },
-      tell: (w, keys) => pushInvalidation(w, client, receiver, keys),
+      invalidate: (w, keys) => pushInvalidation(w, client, receiver, keys),
     };
   }
 
-  /** A connection of this node was closed. */
+  /** Called when one of this node's connections closes. */
   onClosed(id: number): void {
     for (const node of this.sources.get(id) ?? []) this.sendState(node, id, false);
     this.sources.delete(id);
@@ -82,14 +82,15 @@ export class Redirects implements BusListener {
     const r = new ByteReader(bytes, start, end);
     const id = r.u64();
     if (topic === BusTopic.redirectState) return this.onState(from, id, r.u8() === 1);
-    if (topic === BusTopic.invalidation) return this.tell(id, r.remaining === 0 ? null : r.view(r.remaining));
+    if (topic === BusTopic.invalidation)
+      return this.invalidate(id, r.remaining === 0 ? null : r.view(r.remaining));
     const isConnected = this.deps.connections.has(id);
     if (isConnected) this.sources.set(id, (this.sources.get(id) ?? new Set<NodeId>()).add(from));
     this.sendState(from, id, isConnected);
   }
 
   onGap(from: NodeId): void {
-    for (const [id, nodes] of this.sources) if (nodes.has(from)) this.tell(id, null);
+    for (const [id, nodes] of this.sources) if (nodes.has(from)) this.invalidate(id, null);
     this.onDropped(from);
   }
 
@@ -101,7 +102,7 @@ export class Redirects implements BusListener {
       this.remote.delete(id);
     }
     if (lost.size === 0) return;
-    // Not at once: a message may be dropped in the middle of a command of such a client.
+    // Defer this, because a message may be dropped in the middle of such a client's command.
     this.deps.timers.soon(() => {
       for (const connection of this.deps.connections.values()) {
         const redirect = connection.client.tracking?.options.redirect ?? null;
@@ -110,8 +111,8 @@ export class Redirects implements BusListener {
     });
   }
 
-  private tell(id: number, keys: Uint8Array | null): void {
-    this.find(id)?.tell(new ByteWriter(64), keys);
+  private invalidate(id: number, keys: Uint8Array | null): void {
+    this.find(id)?.invalidate(new ByteWriter(64), keys);
   }
 
   private onState(node: NodeId, id: number, isConnected: boolean): void {
@@ -120,13 +121,13 @@ export class Redirects implements BusListener {
       if (known !== undefined) known.isClosed = true;
       this.remote.delete(id);
     } else if (known === undefined) {
-      const tell = (w: ByteWriter, keys: Uint8Array | null): void => {
+      const invalidate = (w: ByteWriter, keys: Uint8Array | null): void => {
         w.reset();
         w.u64(id);
         if (keys !== null) w.bytes(keys);
         this.deps.bus.send(node, BusTopic.invalidation, w.buffer, 0, w.length);
       };
-      this.remote.set(id, { id, isClosed: false, tell });
+      this.remote.set(id, { id, isClosed: false, invalidate });
     }
     this.endSearch(id);
   }

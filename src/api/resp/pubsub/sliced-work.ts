@@ -1,13 +1,13 @@
 /**
- * Bounds the work that messages cause in one turn of the event loop. It depends on what all clients have subscribed to, and
- * much of it comes from other nodes, so no limit on a single command can bound it.
+ * Limits the work that Pub/Sub messages cause in one event loop turn. That work depends on all clients' subscriptions,
+ * and much of it comes from other nodes, so a per-command limit couldn't bound it.
  *
- * A unit of work is one step of pattern matching, or a few bytes copied: some nanoseconds.
+ * A unit of work is one step of pattern matching or a few copied bytes, and takes a few nanoseconds.
  */
 import type { Timers } from '../../../ports/index.js';
 
 export const TURN_UNITS_MAX = 4_000_000;
-/** Memory for waiting jobs, and what one takes besides its bytes. */
+/** The memory limit for queued jobs, and each job's overhead. */
 const WAITING_BYTES_MAX = 64 * 1024 * 1024;
 const JOB_BYTES = 512;
 
@@ -23,7 +23,7 @@ export class TurnBudget {
     this.onRenewed();
   };
 
-  /** `onRenewed` is called in the turn after each one that did any work. */
+  /** `onRenewed` is called in the turn after any turn that did work. */
   constructor(
     private readonly timers: Timers,
     private readonly onRenewed: () => void = () => undefined,
@@ -41,7 +41,7 @@ export class TurnBudget {
   }
 }
 
-/** Charges its work to the queue's budget, and yields whenever that is spent. */
+/** A job charges its work to the queue's budget, and yields whenever the budget is spent. */
 export type Job = Generator<void, void, void>;
 
 interface QueuedJob {
@@ -50,7 +50,7 @@ interface QueuedJob {
   isDone: boolean;
 }
 
-/** Runs jobs in order. A job runs at once if the turn has budget left, and otherwise in later turns. */
+/** Runs jobs in order. A job runs immediately if the turn has budget left, and otherwise in later turns. */
 export class JobQueue {
   readonly budget: TurnBudget;
   /** The jobs from `head` on are unfinished. */
@@ -68,7 +68,7 @@ export class JobQueue {
     return this.waitingBytes >= WAITING_BYTES_MAX;
   }
 
-  /** `bytes` is the memory that the job keeps. Returns whether the job is done already. */
+  /** `bytes` is the memory that the job holds. Returns whether the job has already finished. */
   add(job: Job, bytes: number): boolean {
     const queued = { job, bytes: JOB_BYTES + bytes, isDone: false };
     this.jobs.push(queued);

@@ -1,9 +1,9 @@
 /**
- * The subscriptions of this node's clients, and the delivery of messages to them.
+ * Tracks the subscriptions of this node's clients, and delivers messages to them.
  *
- * A message is encoded once, however many clients get it: the push types of RESP2 and RESP3 differ only in their first byte,
- * which the receiver writes itself. Messages are delivered in order, over several turns if there are too many patterns or
- * subscribers for one (sliced-work.ts).
+ * A message is encoded once, however many clients get it. The RESP2 and RESP3 forms differ only in their first byte,
+ * which the receiver writes itself. Messages are delivered in order, over several turns if there are too many patterns
+ * or subscribers for one turn (sliced-work.ts).
  */
 import { assert, ByteWriter, copyBytes, Glob, type Counter } from '../../../base/index.js';
 import type { Timers } from '../../../ports/index.js';
@@ -12,29 +12,29 @@ import { MAPPED_NAME_BYTES_MAX } from '../limits.js';
 import { writeArray, writeBulk, writeBulkBytes, writeBulkText } from '../../../kv/index.js';
 import { JobQueue, unitsToSend, type Job } from './sliced-work.js';
 
-/** Gets messages that answer no command. */
+/** Receives push messages, which aren't replies to a command. */
 export interface PushReceiver {
   /**
-   * `bytes[0, end)` is an array in RESP2, and becomes a push in RESP3. The bytes are copied. The message comes behind the
-   * replies to all commands so far. If it `isUrgent`, it comes at once, too.
+   * Copies `bytes[0, end)`, a RESP2 array that is converted to a push for RESP3. The message is sent after the replies
+   * to all commands so far. With `isUrgent`, it is also sent immediately.
    */
   push(bytes: Uint8Array, end: number, isUrgent?: boolean): void;
 }
 
-/** The three kinds of subscriptions, which don't know of each other. */
+/** The three kinds of subscriptions, which are independent of each other. */
 export type SubscriptionKind = 'channel' | 'pattern' | 'shardChannel';
 
-/** What one client is subscribed to. Names have a character for each byte. */
+/** One client's subscriptions. Names have one character per byte. */
 export class ClientSubscriptions {
   readonly names: Readonly<Record<SubscriptionKind, Set<string>>> = {
     channel: new Set(),
     pattern: new Set(),
     shardChannel: new Set(),
   };
-  /** Memory that the names take, roughly. */
+  /** The approximate memory that the names use. */
   bytes = 0;
 
-  /** `isClusterClient`: the client uses a `moved` listener. */
+  /** `isClusterClient` is true if the client uses a `moved` listener. */
   constructor(
     readonly receiver: PushReceiver,
     readonly isClusterClient = false,
@@ -45,45 +45,45 @@ export class ClientSubscriptions {
     return channel.size + pattern.size + shardChannel.size;
   }
 
-  /** The count that replies show: channels and patterns count together, and shard channels apart. */
+  /** The count that replies show. Channels and patterns are counted together, and shard channels separately. */
   countShownFor(kind: SubscriptionKind): number {
     const { channel, pattern, shardChannel } = this.names;
     return kind === 'shardChannel' ? shardChannel.size : channel.size + pattern.size;
   }
 }
 
-/** What the channels of keyspace notifications begin with. */
+/** The prefixes of the keyspace notification channels. */
 const KEYSPACE_CHANNELS = ['__keyspace@', '__keyevent@'];
 
-/** What a subscription takes besides its name: its places in two sets and a map. */
+/** A subscription's memory overhead for its entries in two sets and a map. */
 export const SUBSCRIPTION_BYTES = 128;
 
-/** The work of a message besides its patterns and subscribers, and that of visiting one pattern. */
+/** The fixed work per message, and the work of visiting one pattern. */
 const MESSAGE_UNITS = 128;
 const PATTERN_UNITS = 8;
-/** A function takes only so many arguments. */
+/** Limits the number of arguments to one `String.fromCharCode` call. */
 const NAME_PIECE_BYTES = 4096;
-/** Up to this length, V8 keeps a string that grows by single characters flat. */
+/** Up to this length, V8 keeps a string flat when it is built one character at a time. */
 const SHORT_NAME_BYTES = 12;
 
-/** The clients with one subscription. */
+/** The subscribers of one channel or pattern. */
 interface Audience {
   readonly name: string;
   /** Null unless the name is a pattern. */
   readonly glob: Glob | null;
-  /** Each client, with the number of the last message from before it subscribed. */
+  /** Maps each client to the number of the last message before it subscribed. */
   readonly clients: Map<ClientSubscriptions, number>;
 }
 
 interface Delivery {
   readonly number: number;
   readonly kind: 'channel' | 'shardChannel';
-  /** A keyspace notification for a shard that another node leads. */
+  /** True for a keyspace notification from a shard that another node leads. */
   readonly skipsClusterClients: boolean;
-  /** These are views of the caller's bytes, and become copies if the message has to wait. */
+  /** Views of the caller's bytes. They are replaced by copies if the message has to wait. */
   channel: Uint8Array;
   message: Uint8Array;
-  /** Clients that have it. */
+  /** The number of clients that have received the message. */
   count: number;
   /** Null until the message has to wait. */
   done: ((count: number) => void) | null;
@@ -93,9 +93,9 @@ interface Delivery {
 export const DELIVERED_LATER = -1;
 
 export class Subscriptions {
-  /** Subscriptions of all clients. */
+  /** The total number of subscriptions. */
   count = 0;
-  /** Those that keyspace notifications may match. */
+  /** The number of subscriptions that may match keyspace notifications. */
   keyspaceCount = 0;
   private readonly audiences: Readonly<Record<SubscriptionKind, Map<string, Audience>>> = {
     channel: new Map(),
@@ -138,21 +138,21 @@ export class Subscriptions {
     if (!client.names[kind].delete(name)) return;
     client.bytes -= SUBSCRIPTION_BYTES + name.length;
     const audience = this.audiences[kind].get(name);
-    assert(audience !== undefined, 'a client has a subscription that the node does not know');
+    assert(audience !== undefined, 'a client has a subscription that the node has no record of');
     audience.clients.delete(client);
     if (audience.clients.size === 0) this.audiences[kind].delete(name);
     this.count--;
     if (mayMatchKeyspace(kind, name)) this.keyspaceCount--;
   }
 
-  /** The client is gone. */
+  /** Removes all of a client's subscriptions. */
   removeAll(client: ClientSubscriptions): void {
     for (const kind of ['channel', 'pattern', 'shardChannel'] as const) {
       for (const name of client.names[kind]) this.remove(client, kind, name);
     }
   }
 
-  /** Whether anybody has a subscription of this kind. */
+  /** Whether any client has a subscription of this kind. */
   hasAny(kind: SubscriptionKind): boolean {
     return this.audiences[kind].size > 0;
   }
@@ -167,8 +167,8 @@ export class Subscriptions {
   }
 
   /**
-   * Sends a message to everybody who wants it, and returns how often it was sent. If the result is `DELIVERED_LATER`, `done`
-   * gets that count in a later turn.
+   * Sends a message to all matching subscribers, and returns how many times it was sent. If it returns
+   * `DELIVERED_LATER`, `done` gets that count in a later turn.
    */
   deliver(
     kind: Delivery['kind'],
@@ -220,7 +220,7 @@ export class Subscriptions {
     delivery.done?.(delivery.count);
   }
 
-  /** Advances to the next pattern that matches; null at the end. */
+  /** Advances to the next matching pattern. Returns null at the end. */
   private nextMatch(patterns: Iterator<Audience>, { channel }: Delivery): Audience | 'paused' | null {
     const { budget } = this.deliveries;
     while (!budget.isSpent) {
@@ -262,7 +262,7 @@ export class Subscriptions {
   }
 }
 
-/** Whether a name, or what a pattern begins with, fits the channels of keyspace notifications. */
+/** Whether a channel name, or a pattern's literal prefix, can match keyspace notification channels. */
 export function mayMatchKeyspace(kind: SubscriptionKind, name: string): boolean {
   if (kind === 'shardChannel') return false;
   const start = kind === 'pattern' ? (/^[^*?[\\]*/.exec(name)?.[0] ?? '') : name;
@@ -271,7 +271,7 @@ export function mayMatchKeyspace(kind: SubscriptionKind, name: string): boolean 
   );
 }
 
-/** A string with a character for each byte, as key of a map. */
+/** Converts bytes to a string with one character per byte, for use as a Map key. */
 export function nameOfBytes(bytes: Uint8Array, start: number, end: number): string {
   let name = '';
   if (end - start <= SHORT_NAME_BYTES) {

@@ -1,4 +1,4 @@
-/** What CLIENT TRACKING set for one connection, and how its client is told of changed keys. */
+/** One connection's CLIENT TRACKING options, and how invalidations are sent to it. */
 import type { ByteWriter } from '../../../base/index.js';
 import {
   Tag,
@@ -11,34 +11,37 @@ import {
 } from '../../../kv/index.js';
 import type { PushReceiver } from './subscriptions.js';
 
-/** The channel on which a client of RESP2 hears of changed keys. */
+/** The channel on which a RESP2 client receives invalidations. */
 const CHANNEL = '__redis__:invalidate';
 
-/** The part of a connection's state that says in which form it can be told. */
-interface Told {
+/** The part of a connection's state that determines the format of its invalidations. */
+interface InvalidationTarget {
   readonly version: RespVersion;
   readonly isSubscriber: boolean;
 }
 
-/** The connection that gets a client's invalidations in its place, on this or another node. */
+/** The connection that receives invalidations on a client's behalf. It may be on another node. */
 export interface Redirect {
   readonly id: number;
   readonly isClosed: boolean;
-  /** As `TrackingClient.tell`. */
-  tell(w: ByteWriter, keys: Uint8Array | null): void;
+  /** See `TrackingClient.invalidate`. */
+  invalidate(w: ByteWriter, keys: Uint8Array | null): void;
 }
 
 export interface TrackingOptions {
-  /** The client is told of every key that begins with one of `prefixes`, whether it has read it or not. */
+  /**
+   * If true, the client gets invalidations for every key that starts with one of `prefixes`, even if it hasn't read the
+   * key.
+   */
   readonly isBroadcast: boolean;
   readonly prefixes: readonly string[];
-  /** Only reads after CLIENT CACHING YES count. */
+  /** Only reads after CLIENT CACHING YES are tracked. */
   readonly optIn: boolean;
-  /** All reads count but those after CLIENT CACHING NO. */
+  /** All reads are tracked except those after CLIENT CACHING NO. */
   readonly optOut: boolean;
-  /** The client isn't told of the changes that it makes itself. */
+  /** The client gets no invalidations for its own changes. */
   readonly noLoop: boolean;
-  /** The connection that is told instead of this one. */
+  /** The connection that receives the invalidations instead of this one. */
   readonly redirect: Redirect | null;
 }
 
@@ -50,10 +53,13 @@ export function encodeKeys(w: ByteWriter, keys: readonly string[]): ByteWriter {
   return w;
 }
 
-/** Pushes an invalidation of `keys` (`encodeKeys`), or of all keys, if the connection can take one. `w` is overwritten. */
+/**
+ * Pushes an invalidation of `keys` (see `encodeKeys`), or of all keys, if the connection can receive one. Overwrites
+ * `w`.
+ */
 export function pushInvalidation(
   w: ByteWriter,
-  target: Told,
+  target: InvalidationTarget,
   receiver: PushReceiver,
   keys: Uint8Array | null,
 ): void {
@@ -69,34 +75,35 @@ export function pushInvalidation(
   }
   if (keys === null) writeNull(w, target.version);
   else w.bytes(keys);
-  // While a leader is lost, replies may take seconds, and the client should not rely on what it has for so long.
+  // Send a full invalidation immediately. Without a leader, replies may take seconds, and the client shouldn't trust
+  // its cache for that long.
   receiver.push(w.buffer, w.length, keys === null);
 }
 
 export class TrackingClient {
-  /** What CLIENT CACHING said for the next command. */
+  /** The CLIENT CACHING choice for the next command. */
   caching: 'yes' | 'no' | null = null;
-  /** Some keys that the client has read are in the table. */
+  /** True if the tracking table has keys that the client has read. */
   hasKeys = false;
-  /** All leaders send their changes here. Before that nothing was promised. */
+  /** True once all leaders are sending their changes to this node. Nothing is guaranteed before that. */
   isReady = false;
-  /** The connection that was to be told is closed, and the client knows. */
+  /** True if the redirect target has closed and the client has been notified. */
   isRedirectBroken = false;
 
-  /** Null unless the client wants to hear nothing of its own changes. */
+  /** Null unless NOLOOP is on. */
   readonly ownWrites: OwnWrites | null;
-  /** Keys with its prefixes that others have just changed, if it wants to hear nothing of its own changes. */
+  /** With NOLOOP, the keys with the client's prefixes that other clients have just changed. */
   readonly changedByOthers = new Set<string>();
 
   constructor(
     readonly options: TrackingOptions,
-    private readonly client: Told,
+    private readonly client: InvalidationTarget,
     private readonly receiver: PushReceiver,
   ) {
     this.ownWrites = options.noLoop ? new OwnWrites() : null;
   }
 
-  /** Whether the reads of the next command count. */
+  /** Whether the next command's reads are tracked. */
   get remembersReads(): boolean {
     const { isBroadcast, optIn, optOut } = this.options;
     if (isBroadcast) return false;
@@ -104,16 +111,16 @@ export class TrackingClient {
     return !optOut || this.caching !== 'no';
   }
 
-  /** Tells the client that these keys (`encodeKeys`) have changed; null stands for all keys. */
-  tell(w: ByteWriter, keys: ByteWriter | null): void {
+  /** Sends the client an invalidation of these keys (see `encodeKeys`). Null means all keys. */
+  invalidate(w: ByteWriter, keys: ByteWriter | null): void {
     const { redirect } = this.options;
     const bytes = keys?.view() ?? null;
-    if (redirect?.isClosed === true) this.tellBrokenRedirect(w, redirect.id);
-    else if (redirect !== null) redirect.tell(w, bytes);
+    if (redirect?.isClosed === true) this.reportBrokenRedirect(w, redirect.id);
+    else if (redirect !== null) redirect.invalidate(w, bytes);
     else if (this.client.version === 3) pushInvalidation(w, this.client, this.receiver, bytes);
   }
 
-  private tellBrokenRedirect(w: ByteWriter, id: number): void {
+  private reportBrokenRedirect(w: ByteWriter, id: number): void {
     if (this.isRedirectBroken) return;
     this.isRedirectBroken = true;
     if (this.client.version !== 3) return;
@@ -125,7 +132,7 @@ export class TrackingClient {
   }
 }
 
-/** Writes of one key, and the result that says that the key has changed. */
+/** The single-key writes that NOLOOP recognizes, each with the result that means that the key changed. */
 const CHANGES: ReadonlyMap<string, Tag> = new Map([
   ['set', Tag.ok],
   ['setex', Tag.ok],
@@ -135,23 +142,24 @@ const CHANGES: ReadonlyMap<string, Tag> = new Map([
 ]);
 
 interface KeyCounts {
-  /** Writes without a result. */
-  underWay: number;
-  /** Changes that are taken for those of writes under way; not more than there are of these. */
+  /** The number of writes in flight. */
+  inFlight: number;
+  /** The number of changes that are assumed to come from writes in flight. It never exceeds `inFlight`. */
   held: number;
-  /** Successful writes whose change has not come yet. */
+  /** The number of successful writes whose change hasn't arrived yet. */
   expected: number;
 }
 
 /**
- * Recognises the changes that a client made itself, for CLIENT TRACKING with NOLOOP.
+ * Recognizes the changes that a client made itself, for CLIENT TRACKING with NOLOOP.
  *
- * A change comes without the name of its writer, and before or after the reply to the write. So changes are counted against
- * writes: each write of the kinds below that succeeds makes exactly one change. If a write fails after all, the client is told of
- * the change that was taken for its own. Other writes don't count, and the client is told of what they change.
+ * A change doesn't identify its writer, and can arrive before or after the write's reply. Changes are therefore matched
+ * to writes by counting, since each successful write in `CHANGES` makes exactly one change. If a write fails after a
+ * change was attributed to it, the client gets the invalidation after all. Other writes aren't recognized, so the
+ * client gets invalidations for them.
  */
 export class OwnWrites {
-  /** By the sequence of the command, what it writes. */
+  /** What each command writes, by sequence. */
   private readonly writes = new Map<number, { readonly key: string; readonly changedTag: Tag }>();
   private readonly counts = new Map<string, KeyCounts>();
 
@@ -161,46 +169,51 @@ export class OwnWrites {
     this.writes.set(sequence, { key, changedTag });
     let counts = this.counts.get(key);
     if (counts === undefined) {
-      counts = { underWay: 0, held: 0, expected: 0 };
+      counts = { inFlight: 0, held: 0, expected: 0 };
       this.counts.set(key, counts);
     }
-    counts.underWay++;
+    counts.inFlight++;
   }
 
-  /** A write has its result, which begins with `tag`. Returns the key if its client has to be told of a change after all. */
+  /**
+   * Handles a write's result, which starts with `tag`. Returns the key if the client needs an invalidation after all.
+   */
   end(sequence: number, tag: number | undefined): string | null {
     const write = this.writes.get(sequence);
     const counts = write === undefined ? undefined : this.counts.get(write.key);
     if (write === undefined || counts === undefined) return null;
     this.writes.delete(sequence);
-    counts.underWay--;
-    let mustTell = false;
+    counts.inFlight--;
+    let mustInvalidate = false;
     if (tag === write.changedTag) {
       if (counts.held > 0) counts.held--;
       else counts.expected++;
-    } else if (counts.held > counts.underWay) {
+    } else if (counts.held > counts.inFlight) {
       counts.held--;
-      mustTell = true;
+      mustInvalidate = true;
     }
-    if (counts.underWay + counts.expected === 0) this.counts.delete(write.key);
-    return mustTell ? write.key : null;
+    if (counts.inFlight + counts.expected === 0) this.counts.delete(write.key);
+    return mustInvalidate ? write.key : null;
   }
 
-  /** Whether a change is one of the client's own, as far as is known by now. */
+  /** Whether a change appears to be one of the client's own. */
   isOwn(key: string): boolean {
     const counts = this.counts.get(key);
     if (counts === undefined) return false;
     if (counts.expected > 0) {
       counts.expected--;
-      if (counts.underWay + counts.expected === 0) this.counts.delete(key);
+      if (counts.inFlight + counts.expected === 0) this.counts.delete(key);
       return true;
     }
-    if (counts.held === counts.underWay) return false;
+    if (counts.held === counts.inFlight) return false;
     counts.held++;
     return true;
   }
 
-  /** Changes were missed, perhaps those of the client's writes. The client is told to forget everything. */
+  /**
+   * Call this when changes were missed, possibly including the client's own. The client gets an invalidation of all
+   * keys.
+   */
   clear(): void {
     this.writes.clear();
     this.counts.clear();

@@ -1,10 +1,11 @@
 /**
- * Invalidation for clients that keep values themselves (CLIENT TRACKING). A client is told when a key changes that it has read,
- * or that has one of its prefixes.
+ * Invalidation for client-side caching (CLIENT TRACKING). A client is notified when a key changes that it has read or
+ * that has one of its prefixes.
  *
- * Invariant: a client whose copy of a value is old will be told to forget it. So a read is noted before it is sent to its shard,
- * and the message waits for the reply to it (reply-queue.ts). Whenever changes may have been missed, clients are told to forget
- * everything. The same happens when telling them of each key would take too much work in one turn.
+ * Invariant: a client with a stale copy of a value always gets an invalidation. To ensure that, a read is recorded
+ * before it is sent to its shard, and the invalidation waits for the read's reply (reply-queue.ts). Whenever changes
+ * may have been missed, clients get an invalidation of all keys. The same happens if sending individual invalidations
+ * would take too much work in one turn.
  */
 import { ByteWriter, type MetricsRegistry } from '../../../base/index.js';
 import type { KeyChangeListener, KeyChanges } from '../../../gateway/index.js';
@@ -16,28 +17,28 @@ import { TurnBudget, unitsToSend } from './sliced-work.js';
 import { nameOfBytes } from './subscriptions.js';
 import { encodeKeys, type TrackingClient } from './tracking-client.js';
 
-/** FLUSHALL empties one shard after the other. Clients are told once for all of them. */
+/** FLUSHALL empties the shards one by one. This delay lets clients get a single invalidation for all of them. */
 const FLUSH_DELAY_MS = 20;
-/** The work of looking a key up or adding it to a set, besides its bytes. */
+/** The fixed work of looking up a key or adding it to a set. */
 const KEY_UNITS = 32;
 
-/** The clients that are told of all keys with one prefix, and the keys that have just changed. */
+/** The clients that track one prefix, and the keys with that prefix that have just changed. */
 interface PrefixAudience {
   readonly clients: Set<TrackingClient>;
   readonly changed: Set<string>;
 }
 
 export class Tracking implements KeyChangeListener {
-  /** Redis' `tracking-table-max-keys`; 0: only memory limits the table. */
+  /** Redis' `tracking-table-max-keys`. With 0, only memory limits the table. */
   keysMax = 1_000_000;
   private readonly clients = new Set<TrackingClient>();
   private readonly keys = new TrackedKeys(TRACKED_KEYS_BYTES_MAX);
   private readonly prefixes = new Map<string, PrefixAudience>();
-  /** Those with changed keys. */
+  /** The audiences that have changed keys. */
   private readonly changedAudiences = new Set<PrefixAudience>();
   private isFlushScheduled = false;
   private readonly w = new ByteWriter(256);
-  /** Encoded keys: those for all clients of a prefix, and those for a single client. */
+  /** Buffers for encoding keys, for all clients of a prefix and for a single client. */
   private readonly ofAudience = new ByteWriter(256);
   private readonly ofOneClient = new ByteWriter(256);
   private readonly budget: TurnBudget;
@@ -49,8 +50,12 @@ export class Tracking implements KeyChangeListener {
   ) {
     this.budget = new TurnBudget(timers);
     changes.listen(this);
-    metrics.gaugeValue('tracking_clients', 'Clients that are told of changed keys', () => this.clients.size);
-    metrics.gaugeValue('tracked_keys', 'Keys whose changes some clients are told of', () => this.keys.count);
+    metrics.gaugeValue('tracking_clients', 'Clients with CLIENT TRACKING on', () => this.clients.size);
+    metrics.gaugeValue(
+      'tracked_keys',
+      'Keys tracked for client-side caching (CLIENT TRACKING)',
+      () => this.keys.count,
+    );
   }
 
   /** For INFO. */
@@ -59,7 +64,7 @@ export class Tracking implements KeyChangeListener {
     return { clients: clients.size, keys: keys.count, pairs: keys.pairCount, prefixes: prefixes.size };
   }
 
-  /** Returns false if `done` will be called, once the client hears of every change. */
+  /** Returns false if `done` will be called later, once the client is guaranteed to get every invalidation. */
   add(client: TrackingClient, done: () => void): boolean {
     this.clients.add(client);
     const { isBroadcast, prefixes } = client.options;
@@ -72,7 +77,9 @@ export class Tracking implements KeyChangeListener {
     return client.isReady;
   }
 
-  /** The client is gone, or wants no more messages. Its keys leave the table when they change. */
+  /**
+   * Call this when the client disconnects or turns tracking off. Its keys are removed from the table when they change.
+   */
   remove(client: TrackingClient): void {
     if (!this.clients.delete(client)) return;
     for (const prefix of client.options.prefixes) {
@@ -85,7 +92,7 @@ export class Tracking implements KeyChangeListener {
     this.changes.release(this);
   }
 
-  /** The client is about to run a command, by itself or in a transaction. */
+  /** Call this before the client runs a command, either by itself or in a transaction. */
   onCommand(client: TrackingClient, { keys, readsKeys }: Command, args: Arguments): void {
     if (!readsKeys || !client.remembersReads) return;
     for (const spec of keys) {
@@ -112,22 +119,22 @@ export class Tracking implements KeyChangeListener {
     }
   }
 
-  /** After `keysMax` was lowered, later reads remove the keys that one turn could not. */
+  /** If `keysMax` was lowered by more than one turn could trim, later reads remove the remaining keys. */
   private get mustTrim(): boolean {
     const { keys, keysMax, budget } = this;
     return keys.isFull || (keysMax > 0 && keys.count > keysMax && !budget.isSpent);
   }
 
-  /** The client's command `sequence` was sent. */
+  /** Called when the client's command `sequence` has been sent. */
   onSent({ ownWrites }: TrackingClient, sequence: number, name: string, args: Arguments): void {
     if (ownWrites === null || args.count < 2) return;
     ownWrites.begin(sequence, name, nameOfBytes(args.bytes, args.start(1), args.end(1)));
   }
 
-  /** The command has a result, which begins with `tag`. */
+  /** Called with the command's result, which starts with `tag`. */
   onResult(client: TrackingClient, sequence: number, tag: number | undefined): void {
     const key = client.ownWrites?.end(sequence, tag) ?? null;
-    if (key !== null) client.tell(this.w, encodeKeys(this.ofOneClient, [key]));
+    if (key !== null) client.invalidate(this.w, encodeKeys(this.ofOneClient, [key]));
   }
 
   onKeyChange(kind: EventKind, _database: number, bytes: Uint8Array, start: number, end: number): void {
@@ -158,15 +165,16 @@ export class Tracking implements KeyChangeListener {
       changed.clear();
       for (const client of clients) {
         const { ownWrites, changedByOthers } = client;
-        if (ownWrites === null) this.tell(client, keys);
-        else if (changedByOthers.size > 0) this.tell(client, this.encode(this.ofOneClient, changedByOthers));
+        if (ownWrites === null) this.sendInvalidation(client, keys);
+        else if (changedByOthers.size > 0)
+          this.sendInvalidation(client, this.encode(this.ofOneClient, changedByOthers));
         if (changedByOthers.size > 0) changedByOthers.clear();
       }
     }
     this.changedAudiences.clear();
   }
 
-  /** Null if the turn has no budget left for it. */
+  /** Returns null if the turn's budget is spent. */
   private encode(w: ByteWriter, keys: ReadonlySet<string>): ByteWriter | null {
     if (this.budget.isSpent) return null;
     const encoded = encodeKeys(w, [...keys]);
@@ -174,31 +182,32 @@ export class Tracking implements KeyChangeListener {
     return encoded;
   }
 
-  /** Without `keys`, or without budget, the client is told to forget everything a little later. */
-  private tell(client: TrackingClient, keys: ByteWriter | null): void {
+  /** If `keys` is null or the budget is spent, the client gets an invalidation of all keys shortly afterward. */
+  private sendInvalidation(client: TrackingClient, keys: ByteWriter | null): void {
     if (keys === null || this.budget.isSpent) return this.scheduleFlush();
     this.budget.charge(unitsToSend(keys.length));
-    client.tell(this.w, keys);
+    client.invalidate(this.w, keys);
   }
 
   onChangesLost(): void {
     this.scheduleFlush();
   }
 
-  /** Keys are the same in all databases here, as in Redis. */
+  /** As in Redis, tracking doesn't distinguish between databases. */
   private invalidate(key: string): void {
     const isCut = key.length >= MAPPED_NAME_BYTES_MAX;
     this.keys.take(key, (client) => {
       if (!this.clients.has(client) || (!isCut && client.ownWrites?.isOwn(key) === true)) return;
-      if (isCut) client.tell(this.w, null);
-      else client.tell(this.w, encodeKeys(this.ofOneClient, [key]));
+      if (isCut) client.invalidate(this.w, null);
+      else client.invalidate(this.w, encodeKeys(this.ofOneClient, [key]));
       this.budget.charge(KEY_UNITS + unitsToSend(key.length));
     });
   }
 
   /**
-   * The keys stay in the table, where Redis drops them. A client may keep a value whose reply it gets together with this message,
-   * as node-redis does. It would never hear of that key again.
+   * Schedules an invalidation of all keys. Unlike in Redis, the keys stay in the table. A client may cache a value
+   * whose reply arrives together with this message, as node-redis does, and would otherwise never get an invalidation
+   * for that key.
    */
   private scheduleFlush(): void {
     if (this.isFlushScheduled || this.clients.size === 0) return;
@@ -206,7 +215,7 @@ export class Tracking implements KeyChangeListener {
     this.timers.after(FLUSH_DELAY_MS, () => {
       this.isFlushScheduled = false;
       for (const client of this.clients) {
-        if (client.options.isBroadcast ? client.isReady : client.hasKeys) client.tell(this.w, null);
+        if (client.options.isBroadcast ? client.isReady : client.hasKeys) client.invalidate(this.w, null);
         client.hasKeys = false;
         client.ownWrites?.clear();
       }
@@ -223,21 +232,24 @@ export class Tracking implements KeyChangeListener {
   }
 }
 
-/** A very long key is tracked by its beginning. When any key with that beginning changes, its clients forget everything. */
+/**
+ * A very long key is tracked by its prefix. When any key with that prefix changes, its clients get an invalidation of
+ * all keys.
+ */
 function trackedNameOf(bytes: Uint8Array, start: number, end: number): string {
   return nameOfBytes(bytes, start, Math.min(end, start + MAPPED_NAME_BYTES_MAX));
 }
 
-/** What an entry takes besides its key: places in maps, and a string's head. */
+/** An entry's memory overhead for its map entries and string header. */
 const ENTRY_BYTES = 120;
 
 /**
- * Which clients have read which keys, so that they are told when one changes. The table is bounded: when it is full, the key
- * that is in it for longest leaves, and its clients are told that it has changed.
+ * Records which clients have read which keys. The table is bounded. When it is full, the oldest key is evicted, and its
+ * clients get an invalidation for it.
  */
 class TrackedKeys {
   bytes = 0;
-  /** Pairs of a key and a client. */
+  /** The number of (key, client) pairs. */
   pairCount = 0;
   /** Most keys have one client, which needs no set. */
   private readonly clients = new Map<string, TrackingClient | Set<TrackingClient>>();
@@ -248,7 +260,7 @@ class TrackedKeys {
     return this.clients.size;
   }
 
-  /** Whether a key must leave before another one comes. */
+  /** Whether a key must be evicted before another can be added. */
   get isFull(): boolean {
     return this.bytes > this.bytesMax;
   }
@@ -278,7 +290,10 @@ class TrackedKeys {
     else visit(present);
   }
 
-  /** Keys may be removed while this is iterated. Starting it is slow after many removals, so use one for all of them. */
+  /**
+   * Keys may be removed during the iteration. Starting an iterator is slow after many removals, so reuse one for all of
+   * them.
+   */
   oldestFirst(): Iterable<string> {
     return this.clients.keys();
   }

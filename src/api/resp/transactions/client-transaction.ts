@@ -1,32 +1,33 @@
 /**
- * What a connection remembers of its transaction: the keys that it watches, and the commands that were queued since
- * MULTI.
+ * A connection's transaction state, which consists of its watched keys and the commands queued since MULTI.
  *
  *   none --WATCH--> watching --MULTI--> open --EXEC, DISCARD, RESET--> none
- *                                        \--a command is refused--> failed --EXEC (aborted), DISCARD, RESET--> none
+ *                                        \--a command is rejected--> failed --EXEC (aborted), DISCARD, RESET--> none
  */
 import { ByteReader, ByteWriter, readU32, SMALL_INPUT_BYTES, type InputBudget } from '../../../base/index.js';
 import { putWatchedKey, readKey, type Arguments } from '../../../kv/index.js';
 import { IDLE_BUFFER_BYTES_MAX, QUEUED_COMMANDS_MAX } from '../limits.js';
 
-const TOO_MANY = `ERR a transaction has at most ${QUEUED_COMMANDS_MAX} commands; send more as several transactions`;
+const TOO_MANY = `ERR a transaction can have at most ${QUEUED_COMMANDS_MAX} commands; split it into several transactions`;
 const TOO_LONG =
-  'ERR the transaction is longer than a command may be (limits.commandBytesMax); send it as several';
-const NO_MEMORY = 'TRYAGAIN commands of other clients take the memory that this transaction needs';
+  'ERR the transaction is larger than limits.commandBytesMax allows; split it into several transactions';
+const NO_MEMORY = "TRYAGAIN other clients' commands are using the memory that this transaction needs";
 
 export class ClientTransaction {
-  /** Whether commands are queued now. */
+  /** Whether commands are currently being queued. */
   isOpen = false;
-  /** A command was refused, so EXEC will run nothing. */
+  /** True if a command was rejected, so EXEC will run nothing. */
   isFailed = false;
-  /** A command is queued that needs no shard. EXEC then waits for the replies to earlier commands (late-commands.ts). */
+  /**
+   * True if a queued command needs no shard. EXEC then waits for the replies to earlier commands (late-commands.ts).
+   */
   hasLateCommands = false;
-  /** A command is queued that writes, or that reads without naming keys. */
+  /** True if a queued command writes, or reads without specifying keys. */
   mayWrite = false;
   /** Null while no key is watched. */
   watched: WatchedKeys | null = null;
   private queue: QueuedCommands | null = null;
-  /** What the queue takes from the input budget, and the budget. */
+  /** How much of the input budget the queue holds, and the budget itself. */
   private heldBytes = 0;
   private input: InputBudget | null = null;
 
@@ -34,7 +35,7 @@ export class ClientTransaction {
     this.isOpen = true;
   }
 
-  /** Commands that are queued; -1 outside a transaction, as CLIENT LIST shows it. */
+  /** The number of queued commands, or -1 outside a transaction, as CLIENT LIST shows it. */
   get queuedCount(): number {
     return this.isOpen ? (this.queue?.length ?? 0) : -1;
   }
@@ -43,21 +44,21 @@ export class ClientTransaction {
     return this.queue?.size ?? 0;
   }
 
-  /** The queued commands; they stay until `end`. */
+  /** The queued commands, which are kept until `end`. */
   get commands(): QueuedCommands {
     return (this.queue ??= new QueuedCommands());
   }
 
-  /** A command was refused. No effect outside a transaction. */
+  /** Marks the transaction as failed because a command was rejected. Does nothing outside a transaction. */
   fail(): void {
     if (!this.isOpen) return;
     this.isFailed = true;
     this.release();
   }
 
-  /** Queues a command. Returns the text of an error when there is no space for it. */
+  /** Queues a command. Returns an error text if there is no space for it, and otherwise ''. */
   add(row: number, args: Arguments, bytesMax: number, input: InputBudget): string {
-    // As in Redis, commands behind a refused one are still answered, though they will not run.
+    // As in Redis, commands after a rejected one still get QUEUED, although they won't run.
     if (this.isFailed) return '';
     const { commands } = this;
     if (commands.length >= QUEUED_COMMANDS_MAX) return TOO_MANY;
@@ -66,7 +67,7 @@ export class ClientTransaction {
     return commands.capacity === this.heldBytes || this.holdMemory(commands.capacity, input) ? '' : NO_MEMORY;
   }
 
-  /** Forgets everything, the watched keys too. */
+  /** Clears the transaction, including the watched keys. */
   end(): void {
     this.isOpen = this.isFailed = this.hasLateCommands = this.mayWrite = false;
     this.watched = null;
@@ -94,12 +95,12 @@ const COUNT_AT = 2;
 const ENDS_AT = 6;
 
 /**
- * The commands that a client sent since MULTI, one behind the other in one buffer. They stay as they came: their
- * functions run at EXEC, since a SELECT or HELLO among them changes what the later ones mean.
+ * The commands that a client has sent since MULTI, stored consecutively in one buffer. They are kept unprocessed until
+ * EXEC, because a SELECT or HELLO among them changes the meaning of the later ones.
  *
- *   (u16 row | u32 count | u32 end of each argument, from the first byte of all | bytes of all arguments)…
+ *   (u16 row | u32 count | u32 end of each argument, relative to the first argument | bytes of all arguments)…
  *
- * One command at a time is current, and can be read as the arguments of a function.
+ * One command at a time is current, and is exposed through the `Arguments` interface.
  */
 export class QueuedCommands implements Arguments {
   /** Number of commands. */
@@ -107,7 +108,7 @@ export class QueuedCommands implements Arguments {
   private w = new ByteWriter(QUEUE_BYTES_INITIAL);
   /** Position of the current command, for `moveTo`. */
   position = 0;
-  /** Number of its arguments. */
+  /** The current command's argument count. */
   count = 0;
   private argumentsAt = 0;
   /** Position of the next command. */
@@ -117,12 +118,12 @@ export class QueuedCommands implements Arguments {
     return this.w.buffer;
   }
 
-  /** Bytes of all commands. */
+  /** The total size of all commands. */
   get size(): number {
     return this.w.length;
   }
 
-  /** Memory that the queue takes. */
+  /** The memory that the queue uses. */
   get capacity(): number {
     return this.w.buffer.length;
   }
@@ -135,7 +136,7 @@ export class QueuedCommands implements Arguments {
     return this.argumentsAt + readU32(this.w.buffer, this.position + ENDS_AT + 4 * index);
   }
 
-  /** Adds a command; `row` is its row in the command table. */
+  /** Adds a command. `row` is its row in the command table. */
   add(row: number, args: Arguments): void {
     const { w } = this;
     const { count } = args;
@@ -150,17 +151,17 @@ export class QueuedCommands implements Arguments {
     this.length++;
   }
 
-  /** Makes the first command the next one. */
+  /** Makes `moveToNext` start again at the first command. */
   rewind(): void {
     this.next = 0;
   }
 
-  /** Moves to the next command; returns its row. */
+  /** Moves to the next command, and returns its row. */
   moveToNext(): number {
     return this.moveTo(this.next);
   }
 
-  /** Moves to the command at a position; returns its row. */
+  /** Moves to the command at this position, and returns its row. */
   moveTo(position: number): number {
     const { buffer } = this.w;
     this.position = position;
@@ -170,7 +171,7 @@ export class QueuedCommands implements Arguments {
     return ((buffer[position] as number) << 8) | (buffer[position + 1] as number);
   }
 
-  /** Forgets all commands. A buffer of more than `bytesKeptMax` is given back. */
+  /** Removes all commands. A buffer larger than `bytesKeptMax` is released. */
   clear(bytesKeptMax: number): void {
     this.length = 0;
     if (this.w.buffer.length > bytesKeptMax) this.w = new ByteWriter(QUEUE_BYTES_INITIAL);
@@ -180,24 +181,24 @@ export class QueuedCommands implements Arguments {
 
 const WATCHED_BYTES_INITIAL = 64;
 
-/** The keys that a connection watches, with the versions that they had, as a transaction names them. */
+/** A connection's watched keys and their versions, encoded as they appear in a transaction. */
 export class WatchedKeys {
   count = 0;
-  /** A WATCH failed, so the versions of its keys are not known. Then the next EXEC runs nothing. */
+  /** True if a WATCH failed, so its keys' versions are unknown. The next EXEC then runs nothing. */
   isBroken = false;
   private readonly encoded = new ByteWriter(WATCHED_BYTES_INITIAL);
 
-  /** Bytes of all keys. */
+  /** The total size of all keys. */
   get size(): number {
     return this.encoded.length;
   }
 
-  /** Has the next EXEC run nothing. */
+  /** Makes the next EXEC run nothing. */
   break(): void {
     this.isBroken = true;
   }
 
-  /** `version` is 0 for an absent key. */
+  /** `version` is 0 for a missing key. */
   add(database: number, version: number, key: Uint8Array): void {
     this.count++;
     putWatchedKey(this.encoded, database, version, key);

@@ -1,8 +1,8 @@
 /**
- * The commands of a transaction that need no shard, such as PUBLISH and CONFIG. They run in their order when the shards
- * have run the others. Some reply later, for example when other nodes have answered.
+ * A transaction's commands that need no shard, such as PUBLISH and CONFIG. They run in order after the shards have run
+ * the other commands. Some of them reply later, for example once other nodes have responded.
  *
- * The reply to EXEC is encoded after them. Both take as many turns as they need.
+ * The reply to EXEC is encoded afterward. Both steps take as many turns as they need.
  */
 import { ByteWriter } from '../../../base/index.js';
 import type { CommandSpec } from '../command-context.js';
@@ -19,7 +19,7 @@ const NO_LONGER_ALLOWED =
 
 interface LateCommand {
   readonly spec: CommandSpec;
-  /** Its number among the commands of the transaction, and its position in the queue. */
+  /** The command's index in the transaction, and its position in the queue. */
   readonly index: number;
   readonly position: number;
 }
@@ -28,14 +28,14 @@ export class LateCommands extends QueuedContext implements CommandContext {
   private readonly commands: LateCommand[] = [];
   private running!: LateCommand;
   private startedCount = 0;
-  /** Commands without a reply. */
+  /** The number of commands without a reply. */
   private openCount = 0;
-  /** A command that asks the node has no reply yet. Those behind it wait, as they do outside a transaction. */
+  /** True while a node operation has no reply yet. Later commands wait for it, as they do outside a transaction. */
   private awaitsNode = false;
-  /** Nothing more can be done until a command has its reply. */
+  /** True if nothing more can be done until a command gets its reply. */
   private isWaiting = false;
   private replyBytes = 0;
-  /** Lets the reply to EXEC be sent; null unless it had to be held back. */
+  /** Releases the reply to EXEC. Null unless that reply had to be held back. */
   private release: (() => void) | null = null;
   /** The protocol version before EXEC, which a queued HELLO may change. */
   private readonly version: RespVersion;
@@ -56,14 +56,17 @@ export class LateCommands extends QueuedContext implements CommandContext {
     this.commands.push(command);
   }
 
-  /** Runs the commands, encodes the reply and ends the client's transaction. The reply to EXEC waits for all that. */
+  /**
+   * Runs the commands, encodes the reply and ends the client's transaction. The reply to EXEC waits for all of this.
+   */
   run(): void {
     const { reply, caller, commands } = this;
     const { turns, encoder } = this.server;
     turns.startTiming();
     while (this.startedCount < commands.length && !this.awaitsNode && !turns.isWorkDone) {
       this.runCommand(commands[this.startedCount++] as LateCommand);
-      // A message to itself may have put the client over its output limit. Its queue is gone then.
+      // A message that the client published to itself may have exceeded its output limit, in which case its queue is
+      // gone.
       if (this.client.isClosed) return reply.dropReplies();
     }
     const areStarted = this.startedCount === commands.length;
@@ -92,7 +95,9 @@ export class LateCommands extends QueuedContext implements CommandContext {
     server.turns.addStep(bytes);
   }
 
-  /** The user may have been changed or disabled since EXEC began. A change of rules marks the transaction as failed. */
+  /**
+   * The user may have been changed or disabled since EXEC began. A change to its rules marks the transaction as failed.
+   */
   private isStillAllowed(command: Command): boolean {
     const { args } = this;
     const { user, transaction } = this.client;
@@ -150,15 +155,15 @@ export class LateCommands extends QueuedContext implements CommandContext {
   }
 
   submitPart(): void {
-    // The command was refused when it began.
+    // The command was already rejected in `beginScatterGather`.
   }
 
   startScan(): void {
     this.refuse();
   }
 
-  /** Subcommands of CLUSTER may ask shards, though the command is not one on keys. */
+  /** CLUSTER subcommands may query shards even though they have no keys. */
   private refuse(): void {
-    this.replyError('ERR this command asks shards, and can not be part of a transaction');
+    this.replyError('ERR this command queries shards, so it cannot be used in a transaction');
   }
 }

@@ -1,6 +1,6 @@
 /**
- * What the function of a queued command sees while EXEC runs it: the connection that queued it, and the arguments from
- * the queue. Direct replies are kept as parts of the reply to EXEC.
+ * The context in which EXEC runs a queued command's function. It provides the connection that queued the command and
+ * the arguments from the queue, and keeps direct replies as parts of the reply to EXEC.
  */
 import { ByteWriter, type MonoMs } from '../../../base/index.js';
 import type { StreamTurns } from '../../stream-flow-control.js';
@@ -17,7 +17,7 @@ import type { ResultEncoder } from '../../../kv/index.js';
 import type { QueuedCommands } from './client-transaction.js';
 import { FinishedReply } from './transaction-reply.js';
 
-/** What transactions need of their server. */
+/** What transactions need from their server. */
 export interface TransactionServer extends CommandServer {
   readonly encoder: ResultEncoder;
   readonly turns: StreamTurns;
@@ -25,22 +25,24 @@ export interface TransactionServer extends CommandServer {
     readonly commandBytesMax: number;
     readonly outputBytesMax: number;
   };
-  /** The cluster setting `scripts.enabled`. */
+  /** The `scripts.enabled` cluster setting. */
   scriptsEnabled(): boolean;
 }
 
 /** The connection that runs EXEC. */
 export interface TransactionCaller extends CommandContext {
-  /** Has the reply to EXEC wait until the returned function is called. */
+  /** Holds back the reply to EXEC until the returned function is called. */
   holdReply(): () => void;
-  /** Calls `resume` in the connection's next turn, unless it is closed by then. No command of it runs before that. */
+  /**
+   * Calls `resume` in the connection's next turn, unless it has closed by then. None of its commands run before that.
+   */
   continueNextTurn(resume: () => void): void;
 }
 
 export abstract class QueuedContext extends DirectReplies {
   protected caller!: TransactionCaller;
   args!: QueuedCommands;
-  /** The direct reply of the command that ran last; null if it had none. */
+  /** The last command's direct reply, or null if it had none. */
   protected finished: FinishedReply | null = null;
   private readonly written = new ByteWriter(256);
 
@@ -89,7 +91,7 @@ export abstract class QueuedContext extends DirectReplies {
     this.replyError("ERR MONITOR isn't allowed for DENY BLOCKING client");
   }
 
-  /** EXEC waits for earlier writes if a command in it may have to. */
+  /** Always false, because EXEC itself waits for earlier writes if any of its commands may need that. */
   hasUnansweredWrites(): boolean {
     return false;
   }

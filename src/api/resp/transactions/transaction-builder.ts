@@ -1,11 +1,12 @@
 /**
- * Encodes the commands that a client queued as one transaction, or on a `fast` listener as one for each shard, and makes the
- * reply that waits for the results. One builder serves all connections: it holds the transaction that was built last. A transaction that takes
- * more than one turn keeps its builder, and the server gets a new one.
+ * Encodes a client's queued commands as one transaction, or as one per shard on a `fast` listener, and creates the
+ * reply that waits for the results. All connections share one builder, which holds the most recently built transaction.
+ * A transaction that takes more than one turn keeps its builder, and the server gets a new one.
  *
- * Data commands are encoded from the registry, as outside a transaction, and become parts of it. Commands that need no shard
- * run when the shards have answered (late-commands.ts), so a message is published only after the transaction took effect.
- * SELECT and SCRIPT run at once, because they decide what the later commands mean.
+ * Data commands are encoded from the registry, just as outside a transaction, and become parts of the transaction.
+ * Commands that need no shard run after the shards have responded (late-commands.ts), so a message is published only
+ * once the transaction has taken effect. SELECT and SCRIPT run immediately, because they determine what later commands
+ * mean.
  */
 import { appendCommand, ByteWriter, PlacementHint, type Slot } from '../../../base/index.js';
 import { SCRATCH_BYTES_KEPT_MAX } from '../../../gateway/index.js';
@@ -33,40 +34,43 @@ import { JoinedReply, TransactionReply } from './transaction-reply.js';
 const SEVERAL_SHARDS =
   'CROSSSLOT the keys of this transaction are in several shards, and nothing was applied';
 const TOO_LARGE = failureText('TOO_LARGE', 'when encoded, the transaction exceeds limits.commandBytesMax');
-const RIGHTS_CHANGED = "EXECABORT Transaction discarded because the user's permissions changed";
-/** The reply to a transaction with more results and keys than about this is encoded over several turns. */
+const PERMISSIONS_CHANGED = "EXECABORT Transaction discarded because the user's permissions changed";
+/** If a transaction has more than about this many results and keys, its reply is encoded over several turns. */
 const SMALL_REPLY_ELEMENTS_MAX = 1024;
 const HINT_ARGUMENTS_MAX = 4096;
 const NO_SLOT = -1;
-/** The shard of the slot `ACROSS_SHARDS`. No shard has this id. */
+/** The pseudo-shard of the slot `ACROSS_SHARDS`. No real shard has this ID. */
 const SEVERAL = 0;
-/** The sequence of a command that is not in the order of replies by itself. */
+/** The sequence of a command that has no reply of its own in the reply queue. */
 const NO_SEQUENCE = -1;
-/** Parts, and with them their buffers, that are kept for the next transaction. */
+/** How many parts, along with their buffers, are kept for the next transaction. */
 const PARTS_KEPT_MAX = 16;
 
 export class TransactionBuilder extends QueuedContext implements CommandContext {
-  /** The parts of the transaction, of which the first `partCount` count. The others are kept for later ones. */
+  /** The transaction's parts are the first `partCount` entries. The rest are kept for reuse. */
   readonly parts: TransactionPart[] = [];
   partCount = 0;
   reply!: TransactionReply;
   /** Whether the connection's next commands have to wait for the reply. */
   isBlocking = false;
-  /** Why the transaction can't run; '' if it can. */
+  /** Why the transaction can't run, or '' if it can. */
   refusal = '';
 
-  /** Row of the command whose function is running. */
+  /** The row of the command whose function is running. */
   private row = 0;
   private watched: WatchedKeys | null = null;
-  /** The slot of the first key: on a `moved` listener all others must have the same. */
+  /** The first key's slot. On a `moved` listener, all other keys must have the same slot. */
   private slot = NO_SLOT;
   /** The client's database before EXEC. */
   private database = 0;
-  /** Bytes of all parts. A command may grow when it is encoded, as an EVALSHA that needs its script's text does. */
+  /**
+   * The total size of all parts. A command may grow when it is encoded, such as an EVALSHA that needs its script's
+   * text.
+   */
   private encodedBytes = 0;
   private replyElements = 0;
   private commandsLeft = 0;
-  /** That of the map by which the parts are made. */
+  /** The routing version of the map that the parts are based on. */
   private routingVersion = 0;
   private late: LateCommands | null = null;
   /** For each script, the shards that get its text. */
@@ -74,7 +78,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   /** The command whose parts are being submitted. */
   private joined: JoinedReply | null = null;
 
-  /** Starts on the transaction that the connection has queued; `build` does the work. */
+  /** Starts building the connection's queued transaction. `build` does the work. */
   begin(caller: TransactionCaller): void {
     const { commands, watched } = caller.client.transaction;
     this.caller = caller;
@@ -94,24 +98,25 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   }
 
   /**
-   * Builds as much as the turn allows, and returns whether it is done. Then either `refusal` is set, or the parts are
-   * ready to be sent and `reply` waits for their results. There are no parts when no command needs a shard.
+   * Builds as much as the turn allows, and returns whether it has finished. If so, either `refusal` is set, or the
+   * parts are ready to send and `reply` is waiting for their results. There are no parts if no command needs a shard.
    */
   build(): boolean {
     const { args } = this;
     const { turns, directory } = this.server;
-    // Keys have moved since the last turn. Parts from two maps could run the commands on one key in the wrong order.
+    // Restart if keys have moved since the last turn. Parts from two maps could run one key's commands in the wrong
+    // order.
     if (directory.map().routingVersion !== this.routingVersion) {
       this.client.database = this.database;
       this.begin(this.caller);
     }
-    if (this.client.user === null || this.client.transaction.isFailed) this.refusal = RIGHTS_CHANGED;
+    if (this.client.user === null || this.client.transaction.isFailed) this.refusal = PERMISSIONS_CHANGED;
     for (; this.commandsLeft > 0 && this.refusal === ''; this.commandsLeft--) {
       if (turns.isWorkDone) return false;
       const bytesBefore = this.encodedBytes;
       this.addCommand(args.moveToNext());
       turns.addStep(this.encodedBytes - bytesBefore);
-      // Invalidations of tracked keys may have put the client over its output limit. Its queue is gone then.
+      // Invalidations of tracked keys may have exceeded the client's output limit, in which case its queue is gone.
       if (this.client.isClosed) return false;
     }
     if (this.refusal === SEVERAL_SHARDS || this.refusal === SEVERAL_SLOTS)
@@ -121,7 +126,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     return true;
   }
 
-  /** How to get the watched keys, and those of the first commands, into one shard. */
+  /** Returns a hint on how to put the watched keys and the first commands' keys in one shard. */
   private placementHint(): string {
     const { args, server, client } = this;
     const hint = new PlacementHint();
@@ -136,7 +141,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     return hint.text(client.database);
   }
 
-  /** Ends the client's transaction now, or when the shards have answered if there is more to do then. */
+  /** Ends the client's transaction now, or after the shards have responded if there is more to do then. */
   private endTransaction(): void {
     const { client, database, refusal, reply } = this;
     if (client.tracking !== null) client.tracking.caching = null;
@@ -185,7 +190,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     if (this.scripts.size > 0) this.scripts.clear();
   }
 
-  /** Gives large buffers back, after the parts were sent. */
+  /** Releases large buffers after the parts have been sent. */
   shrink(): void {
     this.parts.length = Math.min(this.parts.length, PARTS_KEPT_MAX);
     for (const part of this.parts) part.shrink();
@@ -233,7 +238,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
 
   replyLater(): void {
     this.replyError(
-      `ERR '${this.spec.name}' has to ask other nodes first, and can not be part of a transaction`,
+      `ERR '${this.spec.name}' has to query other nodes first, so it cannot be used in a transaction`,
     );
   }
 
@@ -242,7 +247,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     return () => undefined;
   }
 
-  /** Adds the command in `scratch` to the part for the shard of `slot`; returns the number of the part. */
+  /** Adds the command in `scratch` to the part for the shard of `slot`, and returns the part's number. */
   private addToPart(slot: Slot, keys: number): number {
     const { scratch } = this.server;
     putDatabase(scratch.buffer, 0, this.client.database);
@@ -262,7 +267,10 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     return slot === ACROSS_SHARDS ? SEVERAL : this.server.gateway.shardOf(slot);
   }
 
-  /** The number of the part for the shard of `slot`, which begins now if there is none. An atomic transaction has only one. */
+  /**
+   * Returns the number of the part for the shard of `slot`, creating it if needed. An atomic transaction has only one
+   * part.
+   */
   private partAt(slot: Slot): number {
     const { parts, partCount, watched } = this;
     const shard = this.shardOf(slot);
@@ -285,10 +293,10 @@ const BUFFER_INITIAL = 256;
 export class TransactionPart {
   /** A slot of the shard, or `ACROSS_SHARDS`. */
   slot: Slot = 0;
-  /** The slot of each command, which says where one without keys runs. */
+  /** Each command's slot, which determines where a command without keys runs. */
   slots: Slot[] = [];
   shard = 0;
-  /** Whether a command of it may change something. */
+  /** Whether any of the part's commands may write. */
   isWrite = false;
   encoded = new ByteWriter(BUFFER_INITIAL);
   count = 0;

@@ -1,9 +1,9 @@
 /**
- * The reply to EXEC: an array with the reply to each queued command, made of the results of one or more shards.
+ * The reply to EXEC, which is an array of the queued commands' replies, built from the results of one or more shards.
  *
- * An atomic transaction has one part, however many shards it uses. On a `fast` listener each shard has a part.
- * In each part all commands took effect, or none. If a shard failed, the reply is an error for the whole transaction;
- * if another shard had applied its part by then, the error says that the outcome is unknown.
+ * An atomic transaction has one part, however many shards it uses. On a `fast` listener, each shard has its own part.
+ * Within a part, either all commands take effect or none do. If a shard fails, the reply is an error for the whole
+ * transaction. If another shard has applied its part by then, the error reports that the outcome is unknown.
  */
 import {
   assert,
@@ -35,9 +35,9 @@ import type { StreamTurns } from '../../stream-flow-control.js';
 import type { CommandSpec } from '../command-context.js';
 import type { MultiShardCommand } from '../multi-shard/multi-shard-command.js';
 
-/** Behind tag and count of an array. */
+/** The offset after an array's tag and count. */
 const RESULTS_AT = 5;
-/** A step that `special` describes. */
+/** Marks a command whose reply is in `special`. */
 const SPECIAL = -1;
 
 export class TransactionReply implements MultiShardCommand {
@@ -46,10 +46,10 @@ export class TransactionReply implements MultiShardCommand {
   keptBytes = 0;
   /** Called once, when it is known whether the shards ran their commands, and before the reply is written. */
   onDecided: ((hasRun: boolean) => void) | null = null;
-  /** For each command its part and its row; SPECIAL for others. */
+  /** Each command's part and row, or SPECIAL if its reply isn't a single shard result. */
   private readonly parts: number[] = [];
   private readonly rows: number[] = [];
-  /** Most transactions have none. */
+  /** Created on demand, because most transactions have no special steps. */
   private special: Map<number, TransactionStep> | null = null;
 
   private writes: readonly boolean[] = [];
@@ -67,7 +67,7 @@ export class TransactionReply implements MultiShardCommand {
   /** The elements that `encodeAhead` has encoded. */
   private ahead: ByteWriter | null = null;
   private encodedCount = 0;
-  /** The protocol version for the next element; null if it is still that of EXEC. */
+  /** The protocol version for the next element, or null if it hasn't changed since EXEC. */
   private version: RespVersion | null = null;
   /** Hits and misses of the encoded elements. */
   private values = 0;
@@ -86,7 +86,7 @@ export class TransactionReply implements MultiShardCommand {
     this.rows.push(row);
   }
 
-  /** Adds a command with another kind of reply; null if `setStep` follows. */
+  /** Adds a command with any other kind of reply. Pass null if `setStep` will provide the step later. */
   addStep(step: TransactionStep | null): void {
     this.setStep(this.parts.length, step);
     this.addResult(SPECIAL, SPECIAL);
@@ -97,20 +97,20 @@ export class TransactionReply implements MultiShardCommand {
   }
 
   /**
-   * Begins to wait for the results of the parts. For each of them `writes` says whether it may change something. Without parts it
-   * waits for one result `ok`.
+   * Starts waiting for the parts' results. `writes` indicates which parts may write. Without any parts, it waits for a
+   * single `ok` result.
    */
   expect(writes: readonly boolean[]): void {
     this.writes = writes;
     this.remaining = Math.max(1, writes.length);
   }
 
-  /** Waits for one more result, which has no reply in it. */
+  /** Waits for one more result, which contains no reply. */
   expectMore(): void {
     this.remaining++;
   }
 
-  /** The replies are larger than may be kept for a client, so EXEC answers with an error. */
+  /** Makes EXEC reply with an error, because the replies are too large to buffer for a client. */
   dropReplies(): void {
     this.refusal ??= KvError.transactionTooLarge;
     this.special = null;
@@ -146,7 +146,7 @@ export class TransactionReply implements MultiShardCommand {
     return this.failure === null && this.refusal === null && !this.isAborted;
   }
 
-  /** The last result needs no copy, if the reply is written at once. */
+  /** The last result needs no copy if the reply is written immediately. */
   private keep(part: number, reader: ByteReader, start: number, bytesMax: number): void {
     const size = reader.end - start;
     this.hasWritten ||= this.writes[part] as boolean;
@@ -191,7 +191,10 @@ export class TransactionReply implements MultiShardCommand {
     return Outcome.ok;
   }
 
-  /** Once all commands have run: encodes as many elements as the turn allows, and returns whether none is left. */
+  /**
+   * Call this after all commands have run. Encodes as many elements as the turn allows, and returns whether all are
+   * done.
+   */
   encodeAhead(version: RespVersion, encoder: ResultEncoder, turns: StreamTurns): boolean {
     while (this.hasRun && this.encodedCount < this.length) {
       if (turns.isWorkDone) return false;
@@ -246,19 +249,19 @@ function encodePartly(w: ByteWriter, encoder: ResultEncoder, why: string): Outco
   return Outcome.unknown;
 }
 
-// How the reply to a queued command is made, if not from a single result of a shard. Most commands need no such object:
-// their results are encoded one after the other.
+// Produces a queued command's reply if it isn't a single shard result. Most commands need no such object, because their
+// results are simply encoded in order.
 
 export interface TransactionStep {
-  /** Appends the reply. `results` has a reader for each part of the transaction, at its next result. */
+  /** Appends the reply. `results` has one reader per part of the transaction, positioned at its next result. */
   write(w: ByteWriter, version: RespVersion, results: readonly ByteReader[], encoder: ResultEncoder): void;
 }
 
-/** The command needed no shard, or was refused before it was sent to one. */
+/** The reply of a command that needed no shard, or was rejected before it was sent to one. */
 export class FinishedReply implements TransactionStep {
   constructor(
     readonly bytes: Uint8Array,
-    /** HELLO changes it for the replies that follow. */
+    /** The protocol version for later replies, which HELLO may have changed. */
     readonly versionAfter: RespVersion,
   ) {}
 
@@ -267,9 +270,9 @@ export class FinishedReply implements TransactionStep {
   }
 }
 
-/** The command has results of several shards, or is a scan. */
+/** The reply of a scan, or of a command with results from multiple shards. */
 export class JoinedReply implements TransactionStep {
-  /** The part of the transaction that has the command's next result. */
+  /** For each of the command's results, the part of the transaction that has it. */
   readonly partOfResult: number[] = [];
 
   constructor(
@@ -288,7 +291,7 @@ export class JoinedReply implements TransactionStep {
       needsMore = command.takeResult(index, result, Infinity) || needsMore;
     });
     if (needsMore) {
-      writeError(w, `ERR '${spec.name}' found more than one step of a transaction can read; run it outside`);
+      writeError(w, `ERR '${spec.name}' has too much to read inside a transaction; run it outside of MULTI`);
     } else {
       command.encode(w, version, spec.name, encoder);
     }

@@ -1,4 +1,7 @@
-/** ACL: Redis' view of the cluster's users. A change holds at all nodes, and is on their disks when it is answered. */
+/**
+ * The ACL command, which presents the cluster's users in Redis' terms. A change applies to all nodes, and is durable
+ * when the reply is sent.
+ */
 import {
   DEFAULT_USER,
   describeUser,
@@ -41,7 +44,7 @@ import {
 
 const WORD_BYTES_MAX = 4096;
 const PASSWORD_BITS_MAX = 4096;
-const NO_FILE = 'ERR users are kept by the cluster, not in a file; change them with ACL SETUSER';
+const NO_FILE = 'ERR users are stored in the cluster, not in a file; change them with ACL SETUSER';
 
 function writeTexts(w: ByteWriter, texts: readonly string[]): void {
   writeArray(w, texts.length);
@@ -58,7 +61,7 @@ function replyText(c: CommandContext, text: string): void {
   c.endReply(Outcome.ok);
 }
 
-/** A password may have any bytes, so it goes on as its SHA-256. */
+/** A password may contain any bytes, so it is passed on as its SHA-256 hash. */
 function ruleAt({ args, server }: CommandContext, at: number): string {
   const [start, end] = [args.start(at), args.end(at)];
   const sign = { '>': '#', '<': '!' }[textOf(args, at, 1)];
@@ -100,7 +103,7 @@ function runDeleteUsers(c: CommandContext): void {
       });
     }
     server.node.changeUsers({ action: 'removeUser', name }, (error) => {
-      // A user that doesn't exist is no error.
+      // A user that doesn't exist isn't an error.
       if (error === null || error.code === 'INVALID_ARGUMENT') removeFrom(at + 1, removed + (error ? 0 : 1));
       else reply((w) => writeFailure(w, error));
     });
@@ -108,7 +111,7 @@ function runDeleteUsers(c: CommandContext): void {
   removeFrom(0, 0);
 }
 
-/** Roles are shown as selectors, which is how they work. */
+/** Roles are shown as selectors, because they behave the same way. */
 function runGetUser(c: CommandContext): void {
   const { access } = c.server;
   const { version } = c.client;
@@ -229,14 +232,14 @@ function runList(c: CommandContext): void {
 }
 
 const HELP = [
-  ['CAT [<category>]', 'List the categories, or the commands of one.'],
-  ['DELUSER <username> [<username> ...]', 'Remove users, and close their connections at all nodes.'],
-  ['DRYRUN <username> <command> [<arg> ...]', 'Tell whether a user may run a command.'],
-  ['GENPASS [<bits>]', 'Draw a password.'],
+  ['CAT [<category>]', 'List the categories, or the commands in one category.'],
+  ['DELUSER <username> [<username> ...]', 'Delete users, and close their connections on all nodes.'],
+  ['DRYRUN <username> <command> [<arg> ...]', 'Check whether a user may run a command.'],
+  ['GENPASS [<bits>]', 'Generate a random password.'],
   ['GETUSER <username>', 'Show one user.'],
   ['LIST', 'Show all users with their rules.'],
-  ['LOG [<count> | RESET]', 'Show what this node has refused lately.'],
-  ['SETUSER <username> [<rule> ...]', 'Add or change a user of the cluster.'],
+  ['LOG [<count> | RESET]', 'Show the recent access denials on this node.'],
+  ['SETUSER <username> [<rule> ...]', 'Create or change a user.'],
   ['USERS', 'List the names of all users.'],
   ['WHOAMI', 'Show the user of this connection.'],
 ].flatMap(([usage = '', text]) => [usage, `    ${text}`]);
@@ -250,7 +253,7 @@ const SUBCOMMANDS: readonly Subcommand[] = [
   { name: 'list', run: runList },
   { name: 'load', run: (c) => c.replyError(NO_FILE) },
   { name: 'log', run: runLog },
-  // Every change is saved already.
+  // Every change is already saved.
   { name: 'save', run: (c) => c.replyOk() },
   { name: 'setuser', run: runSetUser },
   {
@@ -270,6 +273,6 @@ export const ACL_COMMAND: NodeCommand = {
   group: 'server',
   since: '6.0.0',
   complexity: 'O(N) for N users',
-  summary: 'Show and change the users of the cluster',
+  summary: "List and manage the cluster's users",
   subcommands: SUBCOMMANDS,
 };

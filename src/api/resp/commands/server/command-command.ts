@@ -1,4 +1,4 @@
-/** COMMAND: describes the commands served here, for clients that ask before they send. */
+/** The COMMAND command, which describes the supported commands for clients that look them up. */
 import type { ByteWriter } from '../../../../base/index.js';
 import type { Command } from '../../../../kv/index.js';
 import {
@@ -33,7 +33,7 @@ import {
 } from '../../command-context.js';
 import { matchesGlob } from './config-command.js';
 
-/** Where the command begins whose keys are asked for. */
+/** The index of the command whose keys GETKEYS should return. */
 const ASKED_AT = 2;
 const INFO_FIELDS = 10;
 
@@ -71,7 +71,7 @@ export const COMMAND_COMMAND: NodeCommand = {
   group: 'server',
   since: '2.8.13',
   complexity: 'O(N) for N commands',
-  summary: 'Describe the commands that this server has',
+  summary: 'Describe the commands that this server supports',
   subcommands: SUBCOMMANDS,
   run: runInfo,
 };
@@ -99,7 +99,7 @@ function runList(c: CommandContext): void {
   c.endReply(Outcome.ok);
 }
 
-/** The filter in arguments 3 and 4; null when there is no such filter. */
+/** Returns the filter in arguments 3 and 4, or null if it is unknown. */
 function filterOf(args: Arguments): ((command: Command) => boolean) | null {
   const value = textOf(args, 4);
   if (isWord(args, 3, 'module')) return () => false;
@@ -109,7 +109,7 @@ function filterOf(args: Arguments): ((command: Command) => boolean) | null {
 
 // Descriptions.
 
-/** COMMAND and COMMAND INFO: the commands that are named from argument 2 on, or all. */
+/** COMMAND and COMMAND INFO describe the commands listed from argument 2 onward, or all commands. */
 function runInfo(c: CommandContext): void {
   const { version } = c.client;
   const rows = c.server.commands;
@@ -139,7 +139,7 @@ function writeNamedInfo(
   else writeNull(w, version);
 }
 
-/** The first key, the last and the step, as clients of older versions ask for them; zeros for none. */
+/** Returns the first key, last key and step that older clients use, or zeros if there are no keys. */
 function positionsOf({ keySpecs }: Command): readonly [first: number, last: number, step: number] {
   const fixed = keySpecs.filter(({ isCounted, keyword }) => !isCounted && keyword === null);
   const first = fixed[0];
@@ -261,7 +261,7 @@ function runGetKeys(c: CommandContext, withFlags: boolean): void {
   c.endReply(Outcome.ok);
 }
 
-/** The arguments that a key specification means; none when the number of keys is wrong. */
+/** Returns the argument indexes that a key specification selects. The list is empty if the key count is wrong. */
 function keysOf(args: Arguments, spec: KeySpec): number[] {
   const found: number[] = [];
   for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step)

@@ -1,4 +1,6 @@
-/** CONFIG: shows settings by Redis' names, and changes those that can be changed while the node runs. */
+/**
+ * The CONFIG command, which shows settings under their Redis names, and changes those that can be changed at run time.
+ */
 import { ACTS } from '../../../../access/index.js';
 import { encodeUtf8, Glob, MatchBudget } from '../../../../base/index.js';
 import {
@@ -60,7 +62,7 @@ function runGet(c: CommandContext): void {
   c.endReply(Outcome.ok);
 }
 
-/** First all names are checked, then all values; only then the first setting is changed. */
+/** Validates all names and then all values before it changes any setting. */
 function runSet(c: CommandContext): void {
   const { args, server } = c;
   if (args.count % 2 !== 0) return c.replyError(SYNTAX_ERROR);
@@ -97,7 +99,7 @@ function parameterOf(name: string): Parameter | undefined {
   return PARAMETERS.find((parameter) => parameter.name === name);
 }
 
-/** Null when there is no such setting; '' when it can be changed, or has this value already. */
+/** Returns null if there is no such setting, and '' if it can be changed or already has this value. */
 function problemOfName(server: CommandServer, name: string, value: string): string | null {
   if (parameterOf(name) !== undefined) return '';
   const fixed = server.node.config().find(([fixedName]) => fixedName === name);
@@ -105,7 +107,7 @@ function problemOfName(server: CommandServer, name: string, value: string): stri
   return fixed[1] === value ? '' : "can't set immutable config";
 }
 
-/** Makes one change after the other, and replies. */
+/** Applies the changes one by one, and replies. */
 function makeChanges(
   changes: readonly (readonly [string, Change])[],
   reply: ReturnType<CommandContext['replyOnceDone']>,

@@ -1,11 +1,11 @@
 /**
- * What CONFIG SET can change, by Redis' names:
+ * The parameters that CONFIG SET can change, under their Redis names. There are three kinds:
  *
- * - settings of this node's front end, until its next start (node-operations.ts)
- * - settings of the cluster, for all nodes and for good
- * - settings that mean nothing here, but that programs set: they are remembered, and have no effect
+ * - Settings of this node's front end, which last until it restarts (node-operations.ts).
+ * - Cluster settings, which are persistent and apply to all nodes.
+ * - Parameters that applications commonly set, but that have no meaning here. They are stored, and have no effect.
  *
- * All others are fixed: only the value that they have is accepted.
+ * All other parameters are immutable, and accept only their current value.
  */
 import { DEFAULT_USER } from '../../../../access/index.js';
 import { readKeyspaceEvents } from '../../../../settings/index.js';
@@ -16,7 +16,7 @@ const INT32_MAX = 2 ** 31 - 1;
 const SLOW_LOG_ENTRIES_MAX = 100_000;
 const NOT_AN_INTEGER = "argument couldn't be parsed into an integer";
 const NOT_A_SIZE = 'argument must be a memory value';
-/** Redis' units of sizes: `k` is 1000, `kb` is 1024. */
+/** Redis' size units, where `k` is 1000 and `kb` is 1024. */
 const UNIT_BYTES: Readonly<Record<string, number>> = {
   '': 1,
   b: 1,
@@ -28,7 +28,7 @@ const UNIT_BYTES: Readonly<Record<string, number>> = {
   gb: 1024 ** 3,
 };
 
-/** The closest policy to each of Redis'. It never evicts keys that Redis' policy would keep. */
+/** The closest equivalent of each Redis policy. It never evicts keys that the Redis policy would keep. */
 const POLICIES: ReadonlyMap<string, string> = new Map([
   ...['lru', 'lfu', 'random', 'ttl', 'lrm'].map((order) => [`volatile-${order}`, 'volatile'] as const),
   ['allkeys-lru', 'lru'],
@@ -38,14 +38,14 @@ const POLICIES: ReadonlyMap<string, string> = new Map([
   ['noeviction', 'none'],
 ]);
 
-/** Carries out a change. `done` may be called before this returns. */
+/** Applies a change. `done` may be called before this returns. */
 export type Change = (done: OperationDone) => void;
 
 export interface Parameter {
   readonly name: string;
-  /** Null when `CommandServer.node` has the value. */
+  /** Null if the value comes from `CommandServer.node`. */
   readonly read: ((server: CommandServer) => string) | null;
-  /** Returns the change to this value, or what is wrong with it. */
+  /** Returns the change that sets this value, or a description of why the value is invalid. */
   readonly prepare: (server: CommandServer, value: string) => Change | string;
 }
 
@@ -79,7 +79,7 @@ const MAX_CLIENTS: Parameter = {
     if (!/^\d{1,15}$/.test(text)) return NOT_AN_INTEGER;
     const value = Number(text);
     if (value < 1 || value > connectionsMax) {
-      return `this node was started with limits.connectionsMax ${connectionsMax}, so the argument must be between 1 and that`;
+      return `argument must be between 1 and ${connectionsMax}, the limits.connectionsMax that this node was started with`;
     }
     return (done) => {
       server.settings.connectionsMax = value;
@@ -88,7 +88,7 @@ const MAX_CLIENTS: Parameter = {
   },
 };
 
-/** The cluster's `memory.max` bounds what each node gives to its tables. */
+/** The cluster's `memory.max` limits how much memory each node uses for its tables. */
 const MAX_MEMORY: Parameter = {
   name: 'maxmemory',
   read: null,
@@ -122,7 +122,7 @@ const NOTIFY_KEYSPACE_EVENTS: Parameter = {
   },
 };
 
-/** The password of the user `default`. It is stored as a hash, and so can't be shown. */
+/** The password of the `default` user. It is stored as a hash, so it can't be shown. */
 const REQUIREPASS: Parameter = {
   name: 'requirepass',
   read: () => '',
@@ -136,7 +136,7 @@ const REQUIREPASS: Parameter = {
   },
 };
 
-/** Parameters without an effect here, each with Redis' default. */
+/** The parameters that have no effect, with their Redis defaults. */
 const WITHOUT_EFFECT = `
   active-expire-effort=1 activedefrag=no activerehashing=yes busy-reply-threshold=5000 dynamic-hz=yes
   hash-max-listpack-entries=512 hash-max-listpack-value=64 hash-max-ziplist-entries=512

@@ -1,20 +1,24 @@
-/** INFO: figures of this node, in sections with Redis' names, and one section of Quorate's own. */
+/**
+ * The INFO command, which reports this node's statistics in Redis' sections, plus one section that is specific to
+ * Quorate.
+ */
 import type { ByteWriter } from '../../../../base/index.js';
 import { Outcome, REDIS_VERSION, textOf, writeVerbatim } from '../../../../kv/index.js';
 import type { CommandContext, NodeCommand } from '../../command-context.js';
 import type { DatabaseFacts, InfoRow, NodeFacts } from '../../node-operations.js';
 import { percentileMicros, type Totals } from '../../statistics.js';
 
-// The sections of INFO. Rows have Redis' names where the node has a figure that means the same; rows about forks, Redis'
-// allocator and replication between single servers are left out, or show what a Redis without them shows.
+// The sections of INFO. A row has its Redis name if the node has an equivalent value. Rows about forks, Redis'
+// allocator and master-replica replication are either omitted or show what a Redis that doesn't use them would show.
 //
-// `used_memory` is the memory of the tables, which `maxmemory` limits. The process takes more: see `used_memory_rss`.
+// `used_memory` is the memory of the tables, which `maxmemory` limits. The process uses more, as `used_memory_rss`
+// shows.
 
 const SECONDS_A_DAY = 86_400;
 const KIB = 1024;
 const SIZE_UNITS = ['K', 'M', 'G', 'T'];
 const PERCENTILES = [50, 99, 99.9];
-/** Redis identifies a run and a history by 40 hexadecimal digits. */
+/** Redis' run IDs and replication IDs have 40 hexadecimal digits. */
 const ID_DIGITS = 40;
 const NO_ID = '0'.repeat(ID_DIGITS);
 
@@ -22,13 +26,13 @@ export interface InfoSource {
   readonly c: CommandContext;
   readonly facts: NodeFacts;
   readonly totals: Totals;
-  /** Of the whole cluster. */
+  /** Covers the whole cluster. */
   readonly databases: readonly DatabaseFacts[];
 }
 
 export interface InfoSectionSpec {
   readonly name: string;
-  /** Also without an argument. */
+  /** Whether INFO without arguments includes the section. */
   readonly isShownByDefault: boolean;
   readonly rows: (source: InfoSource) => readonly InfoRow[];
 }
@@ -150,7 +154,10 @@ function memoryRows({ c, facts }: InfoSource): readonly InfoRow[] {
   ];
 }
 
-/** Writes are on disk before they are acknowledged, as with Redis' `appendfsync always`. Checkpoints stand for saved files. */
+/**
+ * Writes are on disk before they are acknowledged, as with Redis' `appendfsync always`. Checkpoints take the place of
+ * RDB saves.
+ */
 function persistenceRows({ facts }: InfoSource): readonly InfoRow[] {
   const { isLoading, isWriting, written, lastAtMs, newerEntries } = facts.checkpoints;
   return [
@@ -213,7 +220,7 @@ function statsRows({ c, totals }: InfoSource): readonly InfoRow[] {
   ];
 }
 
-/** Clients look for a master to send writes to, and every node takes writes. */
+/** Clients look for a master to send writes to, and every node accepts writes. */
 function replicationRows({ facts }: InfoSource): readonly InfoRow[] {
   return [
     ['role', 'master'],
@@ -273,7 +280,7 @@ function keyspaceRows({ databases }: InfoSource): readonly InfoRow[] {
   ]);
 }
 
-/** A size as Redis shows it to people. */
+/** Formats a size like Redis' `_human` fields. */
 export function describeBytes(bytes: number): string {
   if (bytes < KIB) return `${bytes}B`;
   let value = bytes / KIB;
@@ -300,10 +307,10 @@ function hexadecimalId(text: string): string {
     .slice(0, ID_DIGITS);
 }
 
-/** Arguments that ask for all sections that INFO shows by itself. */
+/** The argument that selects the default sections. */
 const DEFAULT = 'default';
 const KEYSPACE = 'keyspace';
-/** Arguments that ask for every section. */
+/** The arguments that select every section. */
 const EVERYTHING: ReadonlySet<string> = new Set(['all', 'everything']);
 
 function runInfo(c: CommandContext): void {
@@ -318,7 +325,7 @@ function runInfo(c: CommandContext): void {
     writeVerbatim(w, version, describe(c, databases, isWanted));
     return Outcome.ok;
   };
-  // Other nodes may have to be asked for the number of their keys.
+  // The key counts may have to be fetched from other nodes.
   const databases = isWanted(KEYSPACE, true)
     ? c.server.node.countKeys((found) => reply((w) => write(w, found)))
     : [];
@@ -347,6 +354,6 @@ export const INFO_COMMAND: NodeCommand = {
   name: 'info',
   group: 'server',
   since: '1.0.0',
-  summary: 'Get figures of this node',
+  summary: "Get this node's status and statistics",
   run: runInfo,
 };

@@ -1,4 +1,7 @@
-/** LATENCY: long times that were noted (api/resp/statistics.ts), and how long commands take by name. */
+/**
+ * The LATENCY command, which reports recorded latency spikes (api/resp/statistics.ts) and each command's latency
+ * histogram.
+ */
 import {
   Outcome,
   textOf,
@@ -16,7 +19,7 @@ import {
 } from '../../command-context.js';
 import { BOUNDS_MICROS, type CommandFigures, type LatencySeries } from '../../statistics.js';
 
-/** Stands for the bound of calls that took longer than the last one. */
+/** The bound that is reported for calls that exceed the last bucket. */
 const BEYOND_MICROS = 10 * (BOUNDS_MICROS.at(-1) as number);
 const GRAPH_HEIGHT = 4;
 const GRAPH_WIDTH = 80;
@@ -25,7 +28,7 @@ const MONITORING_IS_OFF =
 const NOTHING_FOUND = 'No command took longer than latency-monitor-threshold since the last LATENCY RESET.\n';
 const ADVICE =
   'SLOWLOG GET lists the slowest commands. Writes wait for the disks of a majority of replicas: ' +
-  'quorate doctor says whether a disk, a clock or a connection is slow.\n';
+  'run quorate doctor to check for a slow disk, clock or connection.\n';
 
 function runLatest(c: CommandContext): void {
   const all = c.server.statistics.latency.all();
@@ -54,7 +57,7 @@ function runHistory(c: CommandContext): void {
   c.endReply(Outcome.ok);
 }
 
-/** Columns of bars, the newest sample on the right. */
+/** Draws a bar chart with the latest sample on the right. */
 function runGraph(c: CommandContext): void {
   const event = textOf(c.args, 2);
   const series = c.server.statistics.latency.of(event);
@@ -86,7 +89,7 @@ function runDoctor(c: CommandContext): void {
   if (all.length > 0) {
     const found = all.map(({ event, samples, msMax }) => {
       const average = Math.round(samples.reduce((sum, { ms }) => sum + ms, 0) / samples.length);
-      return `${event}: ${samples.length} long times, ${average} ms on average, ${msMax} ms at most.\n`;
+      return `${event}: ${samples.length} latency spikes, average ${average} ms, maximum ${msMax} ms.\n`;
     });
     text = found.join('') + ADVICE;
   }
@@ -94,7 +97,7 @@ function runDoctor(c: CommandContext): void {
   c.endReply(Outcome.ok);
 }
 
-/** For each command how many calls were answered within which time, by upper bounds in microseconds. */
+/** Reports each command's latency histogram, with upper bounds in microseconds. */
 function runHistogram(c: CommandContext): void {
   const named = new Set(
     Array.from({ length: c.args.count - 2 }, (_, i) => textOf(c.args, i + 2).toLowerCase()),
@@ -121,7 +124,7 @@ function runHistogram(c: CommandContext): void {
   c.endReply(Outcome.ok);
 }
 
-/** Cumulative counts, without the bounds at which none is added. */
+/** Returns cumulative counts, omitting empty buckets. */
 function histogramOf({ counts }: CommandFigures): (readonly [bound: number, count: number])[] {
   const rows: [number, number][] = [];
   let sum = 0;
@@ -162,6 +165,6 @@ export const LATENCY_COMMAND: NodeCommand = {
   group: 'server',
   since: '2.8.13',
   complexity: 'O(N) for N samples or commands',
-  summary: 'Get how long commands take on this node',
+  summary: "Get this node's command latency statistics",
   subcommands: SUBCOMMANDS,
 };

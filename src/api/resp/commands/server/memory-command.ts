@@ -1,4 +1,4 @@
-/** MEMORY: what takes memory on this node, and the cluster's advice. */
+/** The MEMORY command, which reports this node's memory usage and the cluster's recommendations. */
 import { must } from '../../../../base/index.js';
 import {
   helpSubcommand,
@@ -17,7 +17,7 @@ import {
 } from '../../../../kv/index.js';
 import { describeBytes } from './info-command.js';
 
-/** Tables that take more than this part of `maxmemory` are worth a word. */
+/** MEMORY DOCTOR warns if the tables use more than this fraction of `maxmemory`. */
 const NEARLY_FULL = 0.9;
 
 interface Row {
@@ -30,7 +30,7 @@ function rowsOf({ memory, processFigures: figures, databases }: NodeFacts): Row[
   const { tableBytes, tableBytesMax, dataBytes } = memory;
   const keys = databases.reduce((sum, database) => sum + database.keys, 0);
   const whole = (name: string, value: number): Row => ({ name, value, isWhole: true });
-  const broken = (name: string, value: number): Row => ({ name, value, isWhole: false });
+  const fractional = (name: string, value: number): Row => ({ name, value, isWhole: false });
   return [
     whole('peak.allocated', tableBytesMax),
     whole('total.allocated', tableBytes),
@@ -44,12 +44,12 @@ function rowsOf({ memory, processFigures: figures, databases }: NodeFacts): Row[
     whole('keys.count', keys),
     whole('keys.bytes-per-key', keys === 0 ? 0 : Math.floor(tableBytes / keys)),
     whole('dataset.bytes', dataBytes),
-    broken('dataset.percentage', tableBytes === 0 ? 0 : (100 * dataBytes) / tableBytes),
-    broken('peak.percentage', tableBytesMax === 0 ? 0 : (100 * tableBytes) / tableBytesMax),
+    fractional('dataset.percentage', tableBytes === 0 ? 0 : (100 * dataBytes) / tableBytes),
+    fractional('peak.percentage', tableBytesMax === 0 ? 0 : (100 * tableBytes) / tableBytesMax),
     whole('allocator.allocated', figures.allocatedBytes),
     whole('allocator.active', figures.allocatedBytes),
     whole('allocator.resident', figures.residentBytes),
-    broken('fragmentation', figures.residentBytes / Math.max(1, figures.allocatedBytes)),
+    fractional('fragmentation', figures.residentBytes / Math.max(1, figures.allocatedBytes)),
     whole('fragmentation.bytes', figures.residentBytes - figures.allocatedBytes),
   ];
 }
@@ -69,11 +69,13 @@ function runStats(c: CommandContext): void {
 
 function runDoctor(c: CommandContext): void {
   const { bytesMax, tableBytes, policy } = c.server.node.facts().memory;
-  let text = `The tables of this node take ${describeBytes(tableBytes)}, and it has memory to spare.\n`;
+  let text = `This node's tables use ${describeBytes(tableBytes)}, and it has memory to spare.\n`;
   if (bytesMax > 0 && tableBytes > bytesMax * NEARLY_FULL) {
     const next =
-      policy === 'noeviction' ? 'Writes that need more are refused.' : 'Keys are evicted for new ones.';
-    text = `The tables of this node take ${describeBytes(tableBytes)} of ${describeBytes(bytesMax)}. ${next}\n`;
+      policy === 'noeviction'
+        ? 'Writes that need more memory are rejected.'
+        : 'Keys are evicted to make space for new ones.';
+    text = `This node's tables use ${describeBytes(tableBytes)} of ${describeBytes(bytesMax)}. ${next}\n`;
   }
   const { version, user } = c.client;
   const reply = c.replyOnceDone();
@@ -96,7 +98,7 @@ function runMallocStats(c: CommandContext): void {
 const SUBCOMMANDS: readonly Subcommand[] = [
   { name: 'doctor', run: runDoctor },
   { name: 'malloc-stats', run: runMallocStats },
-  // The engine collects garbage by itself. Redis, too, answers OK where its allocator can't be asked.
+  // V8 collects garbage automatically. Redis also replies OK if its allocator doesn't support purging.
   { name: 'purge', run: (c) => c.replyOk() },
   { name: 'stats', run: runStats },
   helpSubcommand('memory', [
@@ -118,7 +120,7 @@ export const MEMORY_COMMAND: NodeCommand = {
   name: 'memory',
   group: 'server',
   since: '4.0.0',
-  summary: 'Get what takes memory on this node',
+  summary: "Get this node's memory usage",
   subcommands: SUBCOMMANDS,
 };
 
@@ -127,5 +129,5 @@ export const OBJECT_COMMAND: NodeCommand = {
   name: 'object',
   group: 'generic',
   since: '2.2.3',
-  summary: 'Get what is known about a key besides its value',
+  summary: "Get a key's metadata",
 };

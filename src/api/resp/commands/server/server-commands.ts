@@ -1,4 +1,6 @@
-/** The other commands about the node: its clock, its checkpoints, how many replicas a write has, and MONITOR. */
+/**
+ * The remaining server commands, which cover the node's clock, checkpoints, the replica count of writes, and MONITOR.
+ */
 import {
   isWord,
   NOT_AN_INTEGER,
@@ -24,7 +26,7 @@ import { holdReplies } from '../../pubsub/hold-replies.js';
 const SAVE_STARTED = 'Background saving started';
 const REWRITE_STARTED = 'Background append only file rewriting started';
 
-/** The time of this node's wall clock: seconds, and the microseconds beyond them. */
+/** Replies with this node's wall clock time, as seconds and microseconds. */
 function runTime(c: CommandContext): void {
   const wallMs = c.server.clock.wallMs();
   const seconds = Math.floor(wallMs / 1000);
@@ -36,9 +38,9 @@ function runTime(c: CommandContext): void {
 }
 
 /**
- * Every write that was acknowledged is on a majority of its shard's replicas, and replies come in the order of the commands.
- * So when the reply to WAIT arrives, this number of replicas beside the leader certainly has the writes before it, and there
- * is nothing to wait for.
+ * Every acknowledged write is already on a majority of its shard's replicas, and replies are sent in command order. So
+ * by the time WAIT's reply arrives, all earlier writes are guaranteed to be on this many replicas besides the leader,
+ * and there is nothing to wait for.
  */
 function runWait(c: CommandContext): void {
   const { args } = c;
@@ -51,13 +53,13 @@ function runWait(c: CommandContext): void {
   c.endReply(Outcome.ok);
 }
 
-/** How many replicas beside the leader have every acknowledged write, whatever its shard is. */
+/** How many replicas besides the leader are guaranteed to have an acknowledged write, in any shard. */
 function certainReplicas({ server }: CommandContext): number {
   const { shards } = server.directory.map();
   return shards.length === 0 ? 0 : Math.min(...shards.map(({ replicas }) => Math.floor(replicas.length / 2)));
 }
 
-/** The same, for disks: the leader's, and those of other replicas. Without fsync no disk is certain. */
+/** Like WAIT, but counts the leader's disk and the other replicas' disks. Without fsync, none of them is guaranteed. */
 function runWaitAof(c: CommandContext): void {
   const { args, server } = c;
   const numbers = [1, 2, 3].map((at) => parseInteger(args.bytes, args.start(at), args.end(at)));
@@ -75,7 +77,7 @@ function runWaitAof(c: CommandContext): void {
   c.endReply(Outcome.ok);
 }
 
-/** Clients look for a master to send writes to, and every node takes writes. */
+/** Clients look for a master to send writes to, and every node accepts writes. */
 function runRole(c: CommandContext): void {
   const w = c.beginReply();
   writeArray(w, 3);
@@ -90,7 +92,7 @@ function runLastSave(c: CommandContext): void {
   c.endReply(Outcome.ok);
 }
 
-/** Checkpoints shorten the next start. The log on disk has every acknowledged write without them. */
+/** Checkpoints only speed up the next start. The log on disk already has every acknowledged write. */
 function runBackgroundSave(c: CommandContext): void {
   const { args } = c;
   if (args.count > 2 || (args.count === 2 && !isWord(args, 1, 'schedule'))) return c.replyError(SYNTAX_ERROR);
@@ -147,7 +149,7 @@ export const SERVER_COMMANDS: readonly NodeCommand[] = [
     ...SERVER,
     name: 'time',
     since: '2.6.0',
-    summary: "Get the time of this node's clock",
+    summary: "Get this node's current time",
     run: runTime,
   },
   {
@@ -155,7 +157,7 @@ export const SERVER_COMMANDS: readonly NodeCommand[] = [
     name: 'wait',
     group: 'generic',
     since: '3.0.0',
-    summary: 'Get how many replicas certainly have the writes of this connection',
+    summary: "Get the number of replicas that are guaranteed to have this connection's writes",
     run: runWait,
   },
   {
@@ -163,20 +165,20 @@ export const SERVER_COMMANDS: readonly NodeCommand[] = [
     name: 'waitaof',
     group: 'generic',
     since: '7.2.0',
-    summary: 'Get on how many disks the writes of this connection certainly are',
+    summary: "Get the number of disks that are guaranteed to have this connection's writes",
     run: runWaitAof,
   },
   {
     ...SERVER,
     name: 'role',
     since: '2.8.12',
-    summary: 'Get the role of this node: every node takes writes',
+    summary: "Get this node's role, which is always master because every node accepts writes",
     run: runRole,
   },
   {
     ...SERVER,
     name: 'lastsave',
-    summary: 'Get when this node wrote its last checkpoint',
+    summary: "Get the time of this node's last checkpoint",
     run: runLastSave,
   },
   {
@@ -189,34 +191,34 @@ export const SERVER_COMMANDS: readonly NodeCommand[] = [
   {
     ...SERVER,
     name: 'bgsave',
-    summary: 'Begin to write a checkpoint of all replicas on this node',
+    summary: 'Write a checkpoint of all replicas on this node in the background',
     run: runBackgroundSave,
   },
   {
     ...SERVER,
     name: 'bgrewriteaof',
-    summary: 'Begin to write checkpoints, behind which the log is truncated',
+    summary: 'Write checkpoints in the background, so that the log can be truncated',
     run: (c) => startCheckpoints(c, REWRITE_STARTED),
   },
   {
     ...SERVER,
     name: 'monitor',
     complexity: 'O(N) for N commands',
-    summary: 'Get every command that clients send to this node',
+    summary: 'Stream the commands that clients send',
     run: runMonitor,
   },
   {
     ...SERVER,
     name: 'module',
     since: '4.0.0',
-    summary: 'List modules: there are none',
+    summary: 'List modules (the list is always empty)',
     subcommands: MODULE_SUBCOMMANDS,
   },
   {
     ...SERVER,
     name: 'lolwut',
     since: '5.0.0',
-    summary: 'Get the version, as a text',
+    summary: 'Get the version as text',
     run: runLolwut,
   },
 ];

@@ -1,4 +1,4 @@
-/** SLOWLOG: the commands that took longest from their arrival to their reply (api/resp/statistics.ts). */
+/** The SLOWLOG command, which lists slow commands, timed from their arrival to their reply (api/resp/statistics.ts). */
 import type { ByteWriter } from '../../../../base/index.js';
 import {
   isWord,
@@ -44,7 +44,7 @@ function runGet(c: CommandContext): void {
   c.server.node.slowCommands(limit, (commands) => reply((w) => writeEntries(w, commands.map(entryOf))));
 }
 
-/** Redis' clients expect six fields, so the node is named behind the client. */
+/** Redis clients expect six fields, so the node is appended to the client's name. */
 function entryOf({ node, command, args, durationMicros, clientName, ...slow }: SlowCommandInfo): Entry {
   const texts = [command, ...args.map(textOfBytes)];
   return { ...slow, micros: durationMicros, args: texts, clientName: `${clientName}@node${node}` };
@@ -56,7 +56,7 @@ function writeEntries(w: ByteWriter, entries: readonly Entry[]): Outcome {
   for (const entry of entries) {
     if (w.length - start > LISTING_BYTES_MAX) {
       w.length = start;
-      writeError(w, `ERR the entries take more than ${LISTING_BYTES_MAX} bytes; ask for fewer`);
+      writeError(w, `ERR the entries are larger than ${LISTING_BYTES_MAX} bytes; request fewer`);
       return Outcome.error;
     }
     writeArray(w, ENTRY_FIELDS);
@@ -103,6 +103,6 @@ export const SLOWLOG_COMMAND: NodeCommand = {
   group: 'server',
   since: '2.2.12',
   complexity: 'O(N) for N entries',
-  summary: 'Get the commands that took longest on this node',
+  summary: "Get or reset this node's slow log",
   subcommands: SUBCOMMANDS,
 };
