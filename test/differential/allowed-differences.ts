@@ -51,7 +51,7 @@ type Comparison = keyof typeof COMPARISONS;
 /** What the table of refusals may say in its second column, and the error that Quorate then answers. */
 const REFUSALS = {
   'with several shards': {
-    error: /^-CROSSSLOT a transaction can not both use all keys/,
+    error: /^-CROSSSLOT a transaction cannot both use all keys/,
     needsScript: false,
     needsShards: true,
   },

@@ -41,7 +41,7 @@ export function checkNoException(node: ServerNode): void {
   const line = node
     .log()
     .split('\n')
-    .find((each) => each.includes('of the HTTP API failed'));
+    .find((each) => /an HTTP API (request|stream) failed/.test(each));
   if (line !== undefined) throw new Finding('crash', `node ${node.number} has logged an exception:\n${line}`);
 }
 

@@ -2,7 +2,7 @@
  * The HTTP front end, which serves keys and administration as JSON, and the console's files. Networking is in
  * adapters/http.
  */
-export { LOAD_SAMPLE_MS, LOAD_SAMPLES_MAX } from './cluster-load.js';
+export { LOAD_HISTORY_MS, LOAD_SAMPLE_MS } from './cluster-load.js';
 export type { ApiExposure, ApiSession, HttpApiDeps, JobAdapters } from './deps.js';
 
 export { isOwnHost, refusalOfHost } from './request-guard.js';

@@ -150,7 +150,7 @@ it(
       readFileSync(format, 'utf8').replace(`cluster version ${NEXT_VERSION}`, `cluster version ${CURRENT}`),
     );
     expect(await refusedStart(['--data', second.folder])).toMatch(
-      new RegExp(`cluster [0-9a-f]+ is of cluster version ${NEXT_VERSION}, and this build`),
+      new RegExp(`cluster [0-9a-f]+ has cluster version ${NEXT_VERSION}, but this build`),
     );
     const [late] = (await createNodes(sandbox, 1)) as [ServerNode];
     const flags = (['grpc', 'peer', 'resp', 'http'] as const).flatMap((name) => [

@@ -94,7 +94,7 @@ it('commands on keys encrypt and log in; only an administrator learns who delete
   expect(await shop('get session:1')).toEqual({ code: 0, out: 'ann', err: '' });
   expect(await shop('del session:1')).toMatchObject({
     code: 3,
-    err: expect.stringContaining("may not run 'del'") as string,
+    err: expect.stringContaining("has no permission to run 'del'") as string,
   });
   expect((await anonymous('get session:1')).code).toBe(3);
   expect(await admin('explain session:gone')).toMatch(/^requested by +user admin from 127\.0\.0\.1:\d+/m);

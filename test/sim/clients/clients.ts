@@ -293,8 +293,7 @@ export class SimConnection {
 
 /** In a cluster of an older version SELECT is refused, and then the requests behind it must be, too. */
 function checkSelected(reply: RespReply): void {
-  const isRefused =
-    reply.kind === 'error' && reply.text.includes('once the upgrade of the cluster is finished');
+  const isRefused = reply.kind === 'error' && reply.text.includes('until the cluster upgrade is finished');
   if (reply.kind !== 'status' && !isRefused)
     throw new UnexpectedReply(`SELECT was answered by ${JSON.stringify(reply)}`);
 }

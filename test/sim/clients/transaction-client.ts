@@ -21,7 +21,8 @@ const COUNTER = '{transactions}counter';
 const REPLY_TIMEOUT_MS = 4_000;
 const AFTER_FAILURE_MS = 120;
 /** Nothing was applied after these; `ERR` is what a cluster answers that is too old for transactions. */
-const DEFINITE = /^(TRYAGAIN|CLUSTERDOWN|LOADING|OOM|MISCONF|EXECABORT|ERR '[a-z]+' is served once) ?/;
+const DEFINITE =
+  /^(TRYAGAIN|CLUSTERDOWN|LOADING|OOM|MISCONF|EXECABORT|ERR '[a-z]+' is not available until) ?/;
 
 /** Whether a key belongs to these clients, or to those across shards (transactions/). */
 export function isTransactionKey(key: string): boolean {
@@ -172,7 +173,9 @@ export class SimTransactionClient {
 
   /** The cluster is of a version that has no transactions, and may stay so. */
   private get isNotServed(): boolean {
-    return this.replies.some((reply) => reply.kind === 'error' && reply.text.includes(' is served once '));
+    return this.replies.some(
+      (reply) => reply.kind === 'error' && reply.text.includes(' is not available until '),
+    );
   }
 
   /** Takes the reply to GET behind WATCH. Returns false when one of them failed. */

@@ -142,7 +142,7 @@ function put(key: string, value: string, ttlMs: number, ifAbsent: boolean): Requ
 const DEFINITE = ['TRYAGAIN', 'CLUSTERDOWN', 'LOADING', 'OOM', 'MISCONF', 'MOVED'];
 
 /** The cluster version doesn't have scripts yet. */
-const NOT_UPGRADED = 'once the upgrade of the cluster is finished';
+const NOT_UPGRADED = 'until the cluster upgrade is finished';
 
 /** null: no reply that this request can have; the run fails. */
 export function interpretReply(request: Request, reply: RespReply): Outcome | null {

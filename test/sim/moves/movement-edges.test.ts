@@ -135,7 +135,7 @@ test('E76 a target whose disk is full ends the move with its own words for the r
   expect([hasReplica(world, ends.to), filesOf(ends.to)]).toEqual([false, []]);
   // Writes are refused at the door of the node that has no room, and nowhere else.
   expect([...new Set(witnesses.errors)]).toEqual([
-    expect.stringMatching(/^MISCONF .*this node is short of disk/),
+    expect.stringMatching(/^MISCONF .*this node is low on disk/),
   ]);
   expect(witnesses.longestSilenceMs).toBeLessThan(1_500);
   witnesses.check(100);

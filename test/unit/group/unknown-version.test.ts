@@ -36,7 +36,7 @@ it('E125 the node ends at the raise, and no entry behind it is applied', () => {
   const { appliedIndex } = under.replica;
   write(raise());
   expect(() => under.settle()).toThrow(
-    `fatal refused: group 1, entry ${appliedIndex + 1}: the log of a shard is of cluster version 8, and this build knows 7`,
+    `fatal refused: group 1, entry ${appliedIndex + 1}: the log of a shard has cluster version 8, but this build supports 7`,
   );
   write(cmd.set('a', 'after'));
   under.settle();

@@ -227,7 +227,7 @@ class FakeNode implements Node {
         write(String(Number(current ?? '0') + (this.lies('double_increment') ? 2 : 1)));
         return `:${cells.get(key)?.value ?? ''}\r\n`;
       case 'EVAL':
-        return '-ERR scripts are served once the upgrade of the cluster is finished\r\n';
+        return '-ERR scripts are not available until the cluster upgrade is finished\r\n';
       default:
         return `-ERR unknown command ${name}\r\n`;
     }

@@ -69,10 +69,10 @@ it('E125 a folder with a cluster version that the build does not know is refused
   const folder = new Folder();
   folder.born(3);
   expect(folder.check()).toMatch(
-    /^UNSUPPORTED_VERSION: .*of cluster version 3, and this build knows 1 to 2: start a newer/,
+    /^UNSUPPORTED_VERSION: .*has cluster version 3, but this build supports 1 to 2: run a newer/,
   );
   expect(folder.check({ min: 4, max: 5 })).toMatch(
-    /^UNSUPPORTED_VERSION: .* upgrade through a build that knows both/,
+    /^UNSUPPORTED_VERSION: .* upgrade through a build that supports both/,
   );
   expect(folder.check({ min: 3, max: 3 })).toBe('');
 });

@@ -47,7 +47,7 @@ describe('raiseVersion', () => {
     apply(kv, 1, cmd.set('a', '1'));
     expect(() => apply(kv, 2, raise(8), cmd.set('a', '2'))).toThrow(UnknownVersionError);
     expect(() => apply(older(), 1, raise(8))).toThrow(
-      /of cluster version 8, and this build knows 7: start a newer one/,
+      /has cluster version 8, but this build supports 7: run a newer build/,
     );
     expect([kv.clusterVersion, kv.lastVersion]).toEqual([7, 1]);
   });

@@ -7,7 +7,7 @@ import { commandNamed } from '../../../../../src/kv/index.js';
 import { multibulk, RespHarness } from '../resp-harness.js';
 
 const NOT_RUN =
-  "-ERR 'incr' is served once the upgrade of the cluster is finished (quorate upgrade finish)\r\n";
+  "-ERR 'incr' is not available until the cluster upgrade is finished (quorate upgrade finish)\r\n";
 const ABORTED = '-EXECABORT Transaction discarded because of previous errors.\r\n';
 
 describe('E134 of a transaction that is refused nothing is applied, and each command has one reply', () => {
