@@ -142,7 +142,7 @@ it(
     // The older build: refused by the folder, by the node's own record, and by the cluster that it wants to join.
     await second.kill('SIGTERM');
     expect(await refusedStart(['--data', second.folder])).toMatch(
-      new RegExp(`data directory .* of cluster version ${NEXT_VERSION}, and this build knows ${CURRENT}`),
+      new RegExp(`data directory .* has cluster version ${NEXT_VERSION}, but this build supports ${CURRENT}`),
     );
     const format = path.join(second.folder, 'FORMAT');
     writeFileSync(

@@ -253,7 +253,7 @@ describe('quotas', () => {
     const server = new Server();
     const prefixes = Array.from({ length: 300 }, (_, i) => `PREFIX ${i}:`).join(' ');
     expect(server.say(server.admin, `CLIENT TRACKING ON BCAST ${prefixes}`)).toContain(
-      'may track 256 prefixes',
+      'can track at most 256 prefixes',
     );
     expect(server.say(server.admin, `HELLO 2 SETNAME ${'n'.repeat(2000)}`)).toMatch(/^-ERR Client names/);
   });

@@ -136,9 +136,12 @@ describe('a pipeline', () => {
   it.each([
     [{ session: 4 }, 'session, session_granted_ms and session_lifetime_ms must be given together'],
     [{ sessionGrantedMs: 4 }, 'session, session_granted_ms and session_lifetime_ms must be given together'],
-    [{ sequence: 1 }, 'the sequence belongs to each operation here, not to the header'],
-    [{ lowestUnanswered: 1 }, 'the sequence belongs to each operation here, not to the header'],
-    [{ consistency: 9 }, 'this server does not know the consistency'],
+    [{ sequence: 1 }, 'in a batch or a Pipeline, set the sequence in each operation instead of the header'],
+    [
+      { lowestUnanswered: 1 },
+      'in a batch or a Pipeline, set the sequence in each operation instead of the header',
+    ],
+    [{ consistency: 9 }, 'unknown consistency level'],
   ] as const)(
     'refuses each operation of a message with %j in its header, and no other',
     (header, message) => {

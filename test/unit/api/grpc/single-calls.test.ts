@@ -218,7 +218,7 @@ describe('single calls', () => {
     const before = get(harness, 'n', true);
     expect(harness.call(second, UNARY_REQUESTS[second].encode(request)).failure).toMatchObject({
       code: 'INVALID_ARGUMENT',
-      message: expect.stringContaining('the sequence was used'),
+      message: expect.stringContaining('this sequence was already used'),
     });
     expect(get(harness, 'n', true)).toEqual(before);
   });
@@ -235,7 +235,7 @@ describe('single calls', () => {
     const request = UNARY_REQUESTS.Set.encode({ header: header as RequestHeader, key: utf8('k') });
     const { failure } = harness.call('Set', request);
     expect(failure?.code).toBe('INVALID_ARGUMENT');
-    expect(failure?.message).toMatch(/^(session, session_granted_ms|a session needs)/);
+    expect(failure?.message).toMatch(/^(session, session_granted_ms|a write in a session needs)/);
     expect(harness.gateway.submitted).toBe(0);
   });
 

@@ -119,7 +119,9 @@ it('names the field of a request that is wrong', () => {
   expect(read({ rows: [{ n: 1, data: 'AQ==' }] })).toEqual({ rows: [{ n: 1, data: Uint8Array.of(1) }] });
   expect(() => read({ rows: [{ n: 10 }] })).toThrow('rows[0].n: expected a whole number from 1 to 9');
   expect(() => read({ rows: [{ n: 1, data: '?' }] })).toThrow('rows[0].data: expected Base64');
-  expect(() => read({ rows: [], dryrun: true })).toThrow('dryrun is unknown; known: rows, dryRun');
+  expect(() => read({ rows: [], dryrun: true })).toThrow(
+    'unknown field dryrun; allowed fields: rows, dryRun',
+  );
   expect(() => read({})).toThrow('rows: expected array');
 });
 

@@ -382,7 +382,7 @@ test('the keys and the memory of blocked commands are limited', () => {
   const clients = Array.from({ length: 13 }, () => block(BLOCKED_KEYS_MAX));
   expect([clients[0]?.text, clients[12]?.text]).toEqual([
     '',
-    expect.stringMatching(/^-TRYAGAIN too much memory/),
+    expect.stringMatching(/^-TRYAGAIN blocked commands are using too much memory/),
   ]);
   for (const client of clients) client.destroy();
   h.settle();

@@ -31,7 +31,7 @@ describe('commands that come in part', () => {
     for (let i = 0; i < 3; i++) harness.time.advance(1_000);
     harness.settle();
     expect(silent?.text).toBe(
-      '-ERR the command came too slowly: other clients wait for the memory that its first part takes\r\n',
+      '-ERR the command arrived too slowly while other clients were waiting for the memory that it was using\r\n',
     );
     expect(silent?.ended).toBe(true);
     expect(waiting?.paused).toBe(false);

@@ -148,10 +148,10 @@ describe('subscriptions', () => {
       return harness.ask(stream, multibulk('SUBSCRIBE', ...names));
     };
     for (let round = 0; round < 4; round++) subscribe(round);
-    expect(subscribe(4)).toBe('-ERR too many subscriptions: those of a client may take 16777216 bytes\r\n');
+    expect(subscribe(4)).toBe('-ERR too many subscriptions: the limit is 16777216 bytes per client\r\n');
     expect(harness.ask(harness.connect(), 'PUBSUB CHANNELS 4:*\r\n')).toBe('*0\r\n');
     expect(harness.ask(harness.connect(), 'PUBSUB CHANNELS\r\n')).toBe(
-      '-ERR the matching names take more than 8388608 bytes\r\n',
+      '-ERR the list of matching names is larger than 8388608 bytes\r\n',
     );
   });
 

@@ -96,7 +96,7 @@ describe('MULTI and EXEC', () => {
     harness.takeAll(client);
     expect(replies.match(/\+QUEUED/g)).toHaveLength(999_999);
     expect(replies).toContain(
-      '-ERR a transaction has at most 100000 commands; send more as several transactions\r\n',
+      '-ERR a transaction can have at most 100000 commands; split it into several transactions\r\n',
     );
     expect(replies).toMatch(/-EXECABORT Transaction discarded because of previous errors\.\r\n\$-1\r\n$/);
   });
@@ -106,12 +106,12 @@ describe('MULTI and EXEC', () => {
     const set = multibulk('SET', 'a', 'x'.repeat(400_000));
     const client = harness.connect();
     expect(harness.ask(client, multibulk('MULTI') + set.repeat(3) + multibulk('EXEC'))).toMatch(
-      /^\+OK\r\n\+QUEUED\r\n\+QUEUED\r\n-ERR the transaction is longer than .*\r\n-EXECABORT /,
+      /^\+OK\r\n\+QUEUED\r\n\+QUEUED\r\n-ERR the transaction is larger than .*\r\n-EXECABORT /,
     );
     const others = Array.from({ length: 20 }, () => harness.connect());
     const replies = others.map((other) => harness.ask(other, multibulk('MULTI') + set));
     expect(replies.at(-1)).toBe(
-      '+OK\r\n-TRYAGAIN commands of other clients take the memory that this transaction needs\r\n',
+      "+OK\r\n-TRYAGAIN other clients' commands are using the memory that this transaction needs\r\n",
     );
     for (const other of others) other.closed();
     expect(harness.input.bytes).toBe(0);

@@ -160,12 +160,14 @@ describe('an RDB file', () => {
 
   it('I5 is refused if it is cut off anywhere, or has a bit flipped anywhere', async () => {
     expect(await unnoticed(sample('redis-8.8'))).toEqual([]);
-    expect(await problemOf(sample('redis-7.0').subarray(0, 300))).toContain('it is cut off after 300 bytes');
+    expect(await problemOf(sample('redis-7.0').subarray(0, 300))).toContain(
+      'the data is truncated after 300 bytes',
+    );
   });
 
   it('of a later version is refused at its first unknown type, and so is an append-only file', async () => {
     expect(await problemOf(Buffer.from('REDIS0099\x63'))).toContain(
-      'the unknown type 99 (RDB version 99), near byte 10',
+      'unknown value type 99 (RDB version 99), near byte 10',
     );
     expect(await problemOf(Buffer.concat([sample('redis-7.0'), Buffer.from('*1\r\n')]))).toContain(
       'append-only',

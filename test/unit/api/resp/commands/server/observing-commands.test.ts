@@ -115,7 +115,7 @@ describe('LATENCY', () => {
       '*2\r\n*4\r\n$12\r\nfast-command\r\n:1700000007\r\n:1200\r\n:1200\r\n' +
         '*4\r\n$7\r\ncommand\r\n:1700000007\r\n:150\r\n:150\r\n',
     );
-    expect(bulkText(harness.ask(client, 'LATENCY DOCTOR\r\n'))).toContain('fast-command: 2 long times');
+    expect(bulkText(harness.ask(client, 'LATENCY DOCTOR\r\n'))).toContain('fast-command: 2 latency spikes');
     expect(bulkText(harness.ask(client, 'LATENCY GRAPH fast-command\r\n'))).toBe(
       'fast-command - high 1200 ms, low 300 ms (all time high 1200 ms)\n #\n #\n #\n##\n',
     );
