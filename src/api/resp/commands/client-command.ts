@@ -59,9 +59,7 @@ function errorOf(action: number, status: number): string {
   if (status === ClientsStatus.tooLarge)
     return `ERR the client list is larger than ${LISTING_BYTES_MAX} bytes; filter it with TYPE or ID`;
   // A node that doesn't respond is omitted, like a node that is down.
-  return status === ClientsStatus.overloaded
-    ? 'TRYAGAIN too many lists of clients are being made'
-    : 'TRYAGAIN too many CLIENT LIST commands are in progress';
+  return status === ClientsStatus.overloaded ? 'TRYAGAIN too many CLIENT LIST commands are in progress' : '';
 }
 
 // CLIENT KILL disconnects clients by address, or by filters that must all match.
