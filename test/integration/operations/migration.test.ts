@@ -217,7 +217,7 @@ describe('files', () => {
     writeFileSync(sandbox.path('cut.rdb'), readFileSync(SAMPLE).subarray(0, -3));
     expect(await run(`import ${sandbox.path('cut.rdb')}`)).toMatchObject({
       code: 2,
-      err: has('it is cut off'),
+      err: has('the data is truncated'),
     });
     expect([await keysOfCluster(bulk), await quorate.set('a', '1')]).toEqual([{}, 'OK']);
   });
