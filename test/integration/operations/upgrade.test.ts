@@ -159,7 +159,7 @@ it(
     ]);
     expect(await refusedStart(['--data', sandbox.path('late'), '--join', first.grpc, ...flags])).toMatch(
       new RegExp(
-        `the cluster is at version ${NEXT_VERSION}, and the new node at .* knows ${CURRENT}: start it with a build that knows ${NEXT_VERSION}`,
+        `the cluster is at version ${NEXT_VERSION}, but the new node at .* supports ${CURRENT}; start it with a build that supports ${NEXT_VERSION}`,
       ),
     );
     await restartWith(second, newer);
