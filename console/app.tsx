@@ -1,6 +1,6 @@
-/** The frame of the console: the login, the list of pages, the state of the stream, and the keyboard. */
+/** The console's outer layout: login, menu, connection status and keyboard shortcuts. */
 import { Fragment, type VNode } from 'preact';
-import { useErrorBoundary, useLayoutEffect } from 'preact/hooks';
+import { useErrorBoundary, useLayoutEffect, useState } from 'preact/hooks';
 
 import { logOut, may, messageOf, session } from './data/api.js';
 import { useCell } from './data/cell.js';
@@ -26,13 +26,14 @@ export function App(): VNode | null {
 }
 
 function Frame({ user, node }: { user: string; node: number }): VNode {
-  const pages = PAGES.filter(({ right }) => right === undefined || may(right));
+  const pages = PAGES.filter(({ permission }) => permission === undefined || may(permission));
   const place = usePlace();
   const page = pages.find(({ id }) => id === place.page) ?? (pages[0] as Page);
   const problem = useCell(streamProblem);
-  // Followed on all pages, so that the charts have no gaps and a lost node is noticed.
+  // Every page subscribes to the load, so that charts have no gaps and a failed node is noticed.
   const load = useFollowed<Load>(may('quorate|metrics') ? 'load' : null);
   const outage = useOutage();
+  const [isMenuOpen, setMenuOpen] = useState(false);
   useLayoutEffect(() => listenToKeys(pages), []);
   useLayoutEffect(() => closeDialog, []);
   useLayoutEffect(() => {
@@ -47,13 +48,16 @@ function Frame({ user, node }: { user: string; node: number }): VNode {
         <a class="brand" href={linkTo('')}>
           <img src="icon.svg" alt="" /> Quorate
         </a>
-        <nav aria-label="Pages">
+        <button class="menu" aria-expanded={isMenuOpen} onClick={() => setMenuOpen(!isMenuOpen)}>
+          <Icon name="menu" /> Menu
+        </button>
+        <nav aria-label="Pages" onClick={() => setMenuOpen(false)}>
           {pages.map(({ id, title, section }, i) => (
             <Fragment key={id}>
               {section !== pages[i - 1]?.section && <h2>{section}</h2>}
               <a href={linkTo(id)} aria-current={id === page.id ? 'page' : undefined}>
                 <Icon name={id} /> {title}
-                {id === 'nodes' && silent > 0 && <b title="Nodes that do not answer">{silent}</b>}
+                {id === 'nodes' && silent > 0 && <b title="Unreachable nodes">{silent}</b>}
               </a>
             </Fragment>
           ))}
@@ -75,17 +79,17 @@ function Frame({ user, node }: { user: string; node: number }): VNode {
           >
             <Icon name="keyboard" />
           </button>
-          <button class="quiet" title="Light or dark" aria-label="Light or dark" onClick={toggleTheme}>
+          <button class="quiet" title="Toggle dark mode" aria-label="Toggle dark mode" onClick={toggleTheme}>
             <Icon name="theme" />
           </button>
-          <button class="quiet" title="Log out, or log in as another user" onClick={() => logOut()}>
+          <button class="quiet" title="Log out or switch users" onClick={() => logOut()}>
             <Icon name="leave" /> {user}
           </button>
         </header>
         {problem && (
           <Notice tone="bad">
-            {sentence(problem)}. This is the last known state. The console keeps trying; any other node shows
-            the cluster, too.
+            {sentence(problem)}. This is the last known state. The console will keep reconnecting. You can
+            also open it on any other node.
           </Notice>
         )}
         {outage && (
@@ -103,10 +107,10 @@ function Frame({ user, node }: { user: string; node: number }): VNode {
   );
 }
 
-/** A page that fails leaves the others usable. */
+/** Catches a page's rendering errors, so that the other pages stay usable. */
 function Guarded({ page: { View } }: { page: Page }): VNode {
   const [error] = useErrorBoundary(reportError) as [unknown, unknown];
-  return error ? <Notice tone="bad">This page has failed: {messageOf(error)}</Notice> : <View />;
+  return error ? <Notice tone="bad">This page failed to load: {messageOf(error)}</Notice> : <View />;
 }
 
 function listenToKeys(pages: readonly Page[]): () => void {
@@ -132,8 +136,8 @@ function showKeys(pages: readonly Page[]): void {
   const keys = [
     ...pages.map(({ title, letter }) => [title, `g ${letter}`]),
     ['Search or filter', '/'],
-    ['Light or dark', 't'],
-    ['This list', '?'],
+    ['Toggle dark mode', 't'],
+    ['Show shortcuts', '?'],
   ];
   ask({
     title: 'Keyboard shortcuts',

@@ -1,9 +1,9 @@
-/** Starts the web console. It talks to the HTTP API of the node that has served it, and to nothing else. */
+/** Starts the web console. The console only talks to the HTTP API of the node that served it. */
 import { render } from 'preact';
 
 import { App } from './app.js';
 import { logIn } from './data/api.js';
 
 render(<App />, document.body.appendChild(document.createElement('div')));
-// A cluster without users, or a client certificate, needs no form.
+// No login form is needed if the cluster has no users, or if the browser has a client certificate.
 void logIn('');

@@ -1,8 +1,11 @@
-/** Requests to the HTTP API, and the login. Credentials stay in this module's memory: they are in no cookie and no storage. */
+/**
+ * Sends requests to the HTTP API and handles the login. Credentials are kept only in memory, never in cookies or
+ * storage.
+ */
 import type { ControlMethod, ControlMethods } from '../../src/ports/index.js';
 import { Cell } from './cell.js';
 
-/** A message of a control call as the API sends it: bytes are Base64. */
+/** The JSON form of a control call's message, in which bytes are Base64 strings. */
 type Json<T> = T extends Uint8Array ? string : T extends number | string | boolean ? T : { readonly [K in keyof T]: Json<T[K]> };
 export type ResponseOf<M extends ControlMethod> = Json<ControlMethods[M]['response']>;
 
@@ -28,7 +31,7 @@ export type Session =
 export const session = new Cell<Session>({ state: 'checking' });
 let authorization = '';
 
-/** `header` is the value for `Authorization`; empty: try it without. */
+/** `header` is the value of the `Authorization` header. Pass an empty string to try without credentials. */
 export async function logIn(header: string): Promise<void> {
   authorization = header;
   try {
@@ -44,19 +47,19 @@ export function logOut(problem = ''): void {
   session.value = { state: 'out', problem };
 }
 
-export function may(right: string): boolean {
-  return session.value.state === 'in' && session.value.rights.includes(right);
+export function may(permission: string): boolean {
+  return session.value.state === 'in' && session.value.rights.includes(permission);
 }
 
-/** `path` is behind /v1/. Rejects with an `ApiError` unless the request succeeds. */
+/** `path` is relative to /v1/. Rejects with an `ApiError` if the request fails. */
 export async function send(path: string, init: Omit<RequestInit, 'headers'> & { headers?: Record<string, string> } = {}): Promise<Response> {
   const headers = { ...init.headers, ...(authorization !== '' && { authorization }) };
   const response = await fetch(`v1/${path}`, { ...init, headers }).catch(() => {
     const doubt = init.method === undefined ? '' : '; the request may have taken effect';
-    throw new ApiError('UNAVAILABLE', `the node does not answer${doubt}`);
+    throw new ApiError('UNAVAILABLE', `the node is not responding${doubt}`);
   });
   if (response.ok) return response;
-  const { error = { code: 'UNAVAILABLE', message: `the answer has the status ${response.status}` } } = (await response
+  const { error = { code: 'UNAVAILABLE', message: `the request failed with HTTP status ${response.status}` } } = (await response
     .json()
     .catch(() => ({}))) as { error?: Failure };
   if (response.status === 401 && session.value.state === 'in') logOut(error.message);
@@ -71,7 +74,7 @@ export function sendJson(method: 'POST' | 'PATCH', path: string, body: object): 
   return send(path, { method, headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) });
 }
 
-/** Makes the administrative call that `path` names behind /v1/admin/. */
+/** Sends an administrative request. `path` is relative to /v1/admin/. */
 export async function administer<M extends ControlMethod>(path: string, body: object): Promise<ResponseOf<M>> {
   return (await (await sendJson('POST', `admin/${path}`, body)).json()) as ResponseOf<M>;
 }

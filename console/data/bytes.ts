@@ -1,11 +1,11 @@
-/** Keys and values are any bytes. These functions make text of them that shows what they are. */
+/** Converts keys and values, which can contain any bytes, to and from text. */
 const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 export function bytesOfText(text: string): Uint8Array<ArrayBuffer> {
   return new TextEncoder().encode(text);
 }
 
-/** Takes the alphabet for URLs, too. Text that is no Base64 gives no bytes. */
+/** Also accepts Base64url. Returns no bytes if the text isn't valid Base64. */
 export function bytesOfBase64(text: string): Uint8Array {
   try {
     return Uint8Array.from(atob(text.replaceAll('-', '+').replaceAll('_', '/')), (character) => character.charCodeAt(0));
@@ -22,7 +22,7 @@ export function base64UrlOf(bytes: Uint8Array): string {
   return base64Of(bytes).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
 }
 
-/** Null if the bytes are not UTF-8. With `isCut`, they may end in the middle of a character. */
+/** Returns null if the bytes aren't valid UTF-8. With `isCut`, an incomplete character at the end is dropped. */
 export function textOf(bytes: Uint8Array, isCut = false): string | null {
   for (let dropped = 0; dropped <= (isCut ? 3 : 0); dropped++) {
     try {
@@ -34,7 +34,7 @@ export function textOf(bytes: Uint8Array, isCut = false): string | null {
   return null;
 }
 
-/** One line, in which bytes that are no text, and characters that are invisible or turn the text around, stand as `\xNN`. */
+/** Returns a single line. Binary data, invisible characters and text direction controls are escaped as `\xNN`. */
 export function printable(bytes: Uint8Array): string {
   const escaped = (byte: number): string => `\\x${hex(byte, 2)}`;
   return (

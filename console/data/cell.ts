@@ -1,4 +1,4 @@
-/** A value outside the components. Those that use it are drawn again when it changes. */
+/** An observable value that lives outside the components. Components that use it re-render when it changes. */
 import { useLayoutEffect, useState } from 'preact/hooks';
 
 export class Cell<T> {

@@ -1,4 +1,4 @@
-/** Numbers, times and bytes as text. */
+/** Formats numbers, times and sizes. */
 export { count } from '../../src/operations/text.js';
 
 export const NONE = '–';
@@ -31,7 +31,7 @@ export const duration = orNone((ms) => {
   return `${Math.round(ms / unitMs)} ${name}`;
 });
 
-/** With the day, unless it is today. */
+/** Includes the date unless it is today. */
 export function time(ms: number): string {
   return DAY.format(ms) === DAY.format() ? CLOCK.format(ms) : `${DAY.format(ms)}, ${CLOCK.format(ms)}`;
 }

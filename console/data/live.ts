@@ -1,17 +1,18 @@
 /**
- * The one stream by which all pages are updated (`/v1/live`). It follows what the components on the screen use, and begins anew
- * when that changes. A tab that is hidden has no stream, and nothing here grows with time: a browser may stay open for ever.
+ * The single event stream (`/v1/live`) that updates all pages. It follows the data that the visible components use, and
+ * reconnects when that set changes. Hidden tabs close the stream. Memory use is bounded, so a tab can stay open
+ * indefinitely.
  */
 import { useLayoutEffect } from 'preact/hooks';
 
 import { messageOf, send, session, type Failure, type ResponseOf } from './api.js';
 import { Cell, useCell } from './cell.js';
 
-/** A quarter of an hour of samples. */
-const SAMPLES_MAX = 450;
-/** After a longer break, the charts begin again with the nodes' own history. */
+/** Five minutes of samples. */
+const SAMPLES_MAX = 150;
+/** After a longer gap, the charts reload their history from the nodes. */
 const GAP_MS_MAX = 30_000;
-/** The node sends something every ten seconds. */
+/** The node sends at least a keepalive every ten seconds. */
 const SILENCE_MS_MAX = 25_000;
 const RETRY_MS_MAX = 10_000;
 
@@ -38,20 +39,28 @@ export interface NodeLoad extends Rates {
   readonly lagEntries: number;
 }
 
+export type NodeRates = Pick<Rates, 'requestsPerSecond' | 'hitRatio' | 'p99Ms' | 'memoryBytes'>;
+
+export interface Sample extends Rates {
+  readonly atMs: number;
+  /** Empty in large clusters. */
+  readonly nodes: readonly (NodeRates & { readonly id: number })[];
+}
+
 export interface Load {
-  readonly samples: readonly (Rates & { readonly atMs: number })[];
+  readonly samples: readonly Sample[];
   readonly nodes: readonly NodeLoad[];
   readonly silent: readonly { readonly id: number; readonly message: string }[];
   readonly shards: readonly { readonly shard: number; readonly items: number; readonly bytes: number }[];
 }
 
-/** While a request fails, `data` is its last good response. */
+/** While a request is failing, `data` is its last successful response. */
 export interface Followed<T> {
   readonly data?: T;
   readonly error?: Failure;
 }
 
-/** Why there is no stream; empty while there is one. */
+/** The reason that the stream is disconnected, or an empty string while it is connected. */
 export const streamProblem = new Cell('');
 
 const followed = new Map<string, { readonly cell: Cell<Followed<unknown>>; users: number }>();
@@ -61,7 +70,7 @@ let timer = 0;
 let failures = 0;
 let loadAtMs = -Infinity;
 
-/** `name` is a value for the parameter `follow`; null follows nothing. */
+/** `name` is a value of the stream's `follow` parameter. Pass null to follow nothing. */
 export function useFollowed<T>(name: string | null): Followed<T> {
   const entry = name === null ? null : (followed.get(name) ?? { cell: new Cell<Followed<unknown>>({}), users: 0 });
   if (name !== null && entry !== null) followed.set(name, entry);
@@ -76,14 +85,14 @@ export function useFollowed<T>(name: string | null): Followed<T> {
 export const useCluster = (): Followed<ResponseOf<'cluster'>> => useFollowed('cluster');
 export const useLoad = (): Followed<Load> => useFollowed('load');
 
-/** Begins the stream anew, so that the effect of a change is seen at once. */
+/** Restarts the stream, so that the effect of a change shows up immediately. */
 export function refresh(delayMs = 0): void {
   clearTimeout(timer);
   timer = setTimeout(() => void follow(), delayMs);
 }
 
 document.addEventListener('visibilitychange', () => refresh());
-// What one user has seen is not for the next one.
+// Discard the previous user's data when the login changes.
 session.listeners.add(() => {
   stream?.abort();
   for (const { cell } of followed.values()) cell.value = {};
@@ -107,12 +116,12 @@ async function follow(): Promise<void> {
   };
   const query = new URLSearchParams([...followed.keys()].map((name) => ['follow', name]));
   query.set('history', String(Date.now() - loadAtMs > GAP_MS_MAX || !followed.get('load')?.cell.value.data));
-  let problem = 'the node has ended the stream';
+  let problem = 'the node closed the connection';
   try {
     expectMore();
     await readEvents(await send(`live?${query}`, { signal: own.signal }), expectMore);
   } catch (error) {
-    problem = isSilent || error instanceof TypeError ? 'the node does not answer' : messageOf(error);
+    problem = isSilent || error instanceof TypeError ? 'the node is not responding' : messageOf(error);
   }
   clearTimeout(watchdog);
   if (own.signal.aborted && !isSilent) return;

@@ -1,4 +1,4 @@
-/** Whether clients are being served. It also works without a coordinator, when `cluster` has no answer or an old one. */
+/** Detects outages. Also works without a coordinator, when the `cluster` request fails or returns stale data. */
 import { outageOf, outageOfCluster, type KnownCluster, type Outage } from '../../src/operations/health.js';
 import { may, type ResponseOf } from './api.js';
 import { useFollowed, type Load } from './live.js';

@@ -1,4 +1,4 @@
-/** The page that is shown, and its parameters. They are in the address, so that a link leads to what its sender saw. */
+/** The current page and its parameters. They are stored in the URL, so that a shared link opens the same view. */
 import { Cell, useCell } from './cell.js';
 
 const hash = new Cell(location.hash);

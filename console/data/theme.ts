@@ -1,4 +1,7 @@
-/** Light or dark: as the system has it, until the user chooses. Also the colours of charts, which suit both. */
+/**
+ * The light or dark theme, which follows the system until the user picks one, and chart colors that work in both
+ * themes.
+ */
 import { Cell } from './cell.js';
 
 const STORED = 'quorate.theme';
@@ -6,12 +9,18 @@ const system = matchMedia('(prefers-color-scheme: dark)');
 
 export const isDark = new Cell(false);
 
-export const COLORS = { violet: '#6e6ade', teal: '#12a594', amber: '#f0a020', red: '#e5484d', blue: '#3e9bf5', pink: '#d6569f' };
-const NODE_COLORS = [COLORS.violet, COLORS.teal, COLORS.amber, COLORS.blue, COLORS.pink, '#7cb342', '#ef7b45', '#a97cd6', '#2bb8d4', '#a58b6f'];
+export const COLORS = { violet: '#6e6ade', amber: '#f0a020', red: '#e5484d', blue: '#3e9bf5', pink: '#e57fc4', slate: '#8494ab' };
+/** Green, amber and red indicate status, so no node uses them. */
+const NODE_COLORS = ['#3e8bf5', '#c45ad8', '#3cc3ee', '#a08a7c', '#f29ad0', '#6a55c2', '#8494ab', '#a9b4fa'];
 
-/** Node 0 stands for none. */
+/** Node ID 0 means that a shard has no leader, so it gets the error color. */
 export function colorOfNode(id: number): string {
   return id === 0 ? COLORS.red : (NODE_COLORS[(id - 1) % NODE_COLORS.length] as string);
+}
+
+/** Colors repeat in larger clusters. Charts use dashes to distinguish nodes that share a color. */
+export function isNodeDashed(id: number): boolean {
+  return Math.floor((id - 1) / NODE_COLORS.length) % 2 === 1;
 }
 
 export function toggleTheme(): void {

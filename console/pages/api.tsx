@@ -1,4 +1,4 @@
-/** The node's OpenAPI document, for people to read. */
+/** Renders the node's OpenAPI document. */
 import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 
@@ -68,8 +68,8 @@ export function ApiPage(): VNode {
               <input
                 class="filter"
                 type="search"
-                placeholder="Filter the routes"
-                aria-label="Filter the routes"
+                placeholder="Filter routes"
+                aria-label="Filter routes"
                 onInput={(event) => setWords(event.currentTarget.value)}
               />
             </Card>
@@ -190,7 +190,10 @@ function Property({
   );
 }
 
-/** Optional fields are left out where some are required. A copied example must do no harm, so `dryRun` is true. */
+/**
+ * Omits optional fields if the schema has required ones. Sets `dryRun` to true, so that a copied example is safe to
+ * run.
+ */
 function exampleOf({ type, enum: words, items, properties = {}, required }: JsonSchema, name = ''): unknown {
   if (items) return [exampleOf(items)];
   if (type !== 'object')

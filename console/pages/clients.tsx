@@ -1,4 +1,4 @@
-/** The connections of clients to all nodes, the busiest first. */
+/** Lists the client connections of all nodes, busiest first. */
 import type { VNode } from 'preact';
 
 import type { ResponseOf } from '../data/api.js';
@@ -9,7 +9,7 @@ import { Table, type Column } from '../parts/table.js';
 
 type Client = ResponseOf<'clients'>['clients'][number];
 
-/** Nodes know these only of Redis clients. */
+/** Nodes only track these fields for Redis clients. */
 const ofRedis = (field: 'idleMs' | 'pendingCommands' | 'unsentBytes') => (client: Client) =>
   client.protocol === 'resp' ? client[field] : null;
 
@@ -24,7 +24,7 @@ const COLUMNS: readonly Column<Client>[] = [
   { title: 'Protocol', value: ({ protocol }) => protocol, show: ({ protocol }) => <Badge>{protocol}</Badge> },
   { title: 'Node', value: ({ node }) => node, show: ({ node }) => <NodeChip id={node} /> },
   { title: 'Last command', value: ({ lastCommand }) => lastCommand || NONE },
-  { title: 'Waiting', value: ofRedis('pendingCommands'), format: whole },
+  { title: 'Pending commands', value: ofRedis('pendingCommands'), format: whole },
   { title: 'Unsent', value: ofRedis('unsentBytes'), format: size },
   { title: 'Idle', value: ofRedis('idleMs'), format: duration },
   { title: 'Age', value: ({ ageMs }) => ageMs, format: duration },
@@ -36,13 +36,13 @@ export function ClientsPage(): VNode {
       {({ clients, total }) => (
         <Card
           title={count(total, 'connection')}
-          hint={total > clients.length && `These are the busiest ${whole(clients.length)}.`}
+          hint={total > clients.length && `Showing the ${whole(clients.length)} busiest.`}
         >
           <Table
             rows={clients}
             columns={COLUMNS}
             keyOf={(client) => clients.indexOf(client)}
-            empty="No client is connected."
+            empty="No clients are connected."
             filter="Filter by address, name, user or command"
           />
         </Card>

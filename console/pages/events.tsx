@@ -1,4 +1,4 @@
-/** What has happened to the cluster, the newest first. */
+/** Lists the cluster's events, newest first. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 
@@ -24,7 +24,7 @@ const COLUMNS: readonly Column<ClusterEvent>[] = [
   },
   { title: 'Node', value: ({ node }) => node, show: ({ node }) => <NodeChip id={node} /> },
   {
-    title: 'What happened',
+    title: 'Description',
     isWide: true,
     value: ({ text, count }) => sentence(text) + (count > 1 ? ` (${count} times)` : ''),
   },
@@ -36,19 +36,20 @@ export function EventsPage(): VNode {
     <Loaded from={useFollowed<ResponseOf<'events'>>('events?limit=2000')}>
       {({ events, isStale }) => (
         <Card
-          title="What has happened"
-          actions={<Choice label="Events shown" options={SHOWN} value={shown} onChange={setShown} />}
+          title="Cluster events"
+          actions={<Choice label="Severity" options={SHOWN} value={shown} onChange={setShown} />}
         >
           {isStale && (
             <Notice tone="warning">
-              The meta group has no leader. This is the copy of one node, and may lack the newest events.
+              The meta group has no leader. This list comes from a single node, so the newest events may be
+              missing.
             </Notice>
           )}
           <Table
             rows={events.filter(({ severity }) => shown === 'All' || severity !== 'info').reverse()}
             columns={COLUMNS}
             keyOf={({ id }) => id}
-            empty="There are no such events."
+            empty="No matching events."
             filter="Filter by kind or text"
           />
         </Card>

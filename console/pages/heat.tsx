@@ -1,4 +1,7 @@
-/** The load over slots and time. A bright row is a range of slots that is always busy; a bright column is a busy moment. */
+/**
+ * A heat map of load by slot and time. A bright row is a slot range that is always busy, and a bright column is a load
+ * spike.
+ */
 import type { VNode } from 'preact';
 import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 
@@ -13,7 +16,7 @@ import { Card, Choice, Empty, Loaded } from '../parts/basics.js';
 const SLOTS = 16_384;
 const SPANS_MS = { '2 min': 120_000, '15 min': 900_000, '1 h': 3_600_000 };
 const KINDS = ['All', 'Reads', 'Writes'] as const;
-/** From no load to the highest. */
+/** Color stops, from no load to the highest load. */
 const RAMPS = {
   light: ['#f4f4fa', '#c9c6f5', '#8b7fe8', '#c2479b', '#e5482d'],
   dark: ['#16161f', '#33307a', '#8146b8', '#ec6a6a', '#ffe08a'],
@@ -29,13 +32,13 @@ export function HeatPage(): VNode {
   const load = useFollowed<SlotLoad>(`slot-load?sinceMs=${sinceMs}`);
   return (
     <Card
-      title="Load over slots and time"
-      hint="A row that stands out has a hot key or a hot hash tag. Click it to see its shard."
+      title="Load by slot and time"
+      hint="A row that stands out contains a hot key or hash tag. Click the row to open its shard."
       actions={
         <>
-          <Choice label="What is counted" options={KINDS} value={kind} onChange={setKind} />
+          <Choice label="Operation type" options={KINDS} value={kind} onChange={setKind} />
           <Choice
-            label="Time span"
+            label="Time range"
             options={Object.keys(SPANS_MS) as (keyof typeof SPANS_MS)[]}
             value={span}
             onChange={setSpan}
@@ -49,7 +52,9 @@ export function HeatPage(): VNode {
             <HeatMap load={data} kind={kind} spanMs={SPANS_MS[span]} />
           ) : (
             <Empty>
-              {data.isSampling ? 'No key was used in this time.' : 'The setting keys.sampling is off.'}
+              {data.isSampling
+                ? 'No keys were used in this time range.'
+                : 'The setting keys.sampling is off.'}
             </Empty>
           )
         }
@@ -71,7 +76,7 @@ function HeatMap({ load, kind, spanMs }: { load: SlotLoad; kind: Kind; spanMs: n
     const context = canvas.current?.getContext('2d');
     if (!context) return;
     const image = context.createImageData(columns, rows);
-    // The root spreads out low rates, which one hot key would else make all look alike.
+    // The square root spreads out low rates. Otherwise a single hot key would make them all look the same.
     for (let at = 0; at < columns * rows; at++)
       image.data.set(
         colorAt(ramp, Math.sqrt((rates[at % columns]?.[Math.floor(at / columns)] ?? 0) / highest)),
@@ -106,7 +111,7 @@ function HeatMap({ load, kind, spanMs }: { load: SlotLoad; kind: Kind; spanMs: n
           width={columns}
           height={rows}
           role="img"
-          aria-label="Load over slots and time"
+          aria-label="Load by slot and time"
           onMouseMove={point}
           onMouseLeave={() => setPointed(null)}
           onClick={() => shard && goTo('shards', { shard: String(shard.id) })}
@@ -121,14 +126,14 @@ function HeatMap({ load, kind, spanMs }: { load: SlotLoad; kind: Kind; spanMs: n
         <span>
           {column >= 0 && (
             <>
-              {pointed ? 'Slots' : 'The busiest: slots'} {slot} to {slot + slotsPerRange - 1}
+              {pointed ? 'Slots' : 'Busiest: slots'} {slot} to {slot + slotsPerRange - 1}
               {shard && `, in shard ${shard.id}`}, at {time(startMs + column * stepMs)}:{' '}
-              <b>{compact(rates[column]?.[row] ?? 0)} keys a second</b>
+              <b>{compact(rates[column]?.[row] ?? 0)} keys per second</b>
             </>
           )}
         </span>
         <small class="ramp muted">
-          0 <i style={{ background: `linear-gradient(to right, ${ramp.join()})` }} /> {compact(highest)} a
+          0 <i style={{ background: `linear-gradient(to right, ${ramp.join()})` }} /> {compact(highest)} per
           second
         </small>
       </div>
@@ -136,7 +141,10 @@ function HeatMap({ load, kind, spanMs }: { load: SlotLoad; kind: Kind; spanMs: n
   );
 }
 
-/** Keys a second, by step and range of slots. The newest step is still growing, and is divided by the time that it has had. */
+/**
+ * Computes keys per second for each time step and slot range. The newest step is incomplete, so it is divided by its
+ * elapsed time.
+ */
 function gridOf(
   { steps, stepMs }: SlotLoad,
   kind: Kind,
@@ -154,7 +162,7 @@ function gridOf(
   return { startMs, rates, highest: Math.max(0.1, ...rates.map((ofStep) => Math.max(...ofStep))) };
 }
 
-/** Red, green, blue and opacity at `share` of the ramp, from 0 to 1. */
+/** Returns the RGBA color at position `share` (0 to 1) of the ramp. */
 function colorAt(ramp: readonly string[], share: number): number[] {
   const place = share * (ramp.length - 1);
   const channel = (stop: number, at: number): number => parseInt(ramp[stop]?.slice(at, at + 2) ?? '0', 16);

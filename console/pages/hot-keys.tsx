@@ -1,4 +1,4 @@
-/** The keys that are used most, and those with the largest values. */
+/** Lists the most frequently used keys and the largest keys. */
 import type { VNode } from 'preact';
 
 import type { ResponseOf } from '../data/api.js';
@@ -11,9 +11,9 @@ import { Table } from '../parts/table.js';
 type TopKeys = ResponseOf<'topKeys'>;
 type Named = Pick<TopKeys['hot'][number], 'key' | 'keyBytes' | 'isHidden' | 'database'>;
 
-/** The page Keys has only database 0, and needs the whole key. */
+/** Links to the Keys page if possible. That page only covers database 0, and needs the complete key. */
 function nameOf({ key, keyBytes, isHidden, database }: Named): VNode {
-  if (isHidden) return <i class="muted">a key that you may not read</i>;
+  if (isHidden) return <i class="muted">hidden (no read permission)</i>;
   const bytes = bytesOfBase64(key);
   if (database === 0 && bytes.length === keyBytes) return <KeyLink bytes={bytes} />;
   return (
@@ -39,9 +39,7 @@ export function HotKeysPage(): VNode {
                 rows={hot}
                 keyOf={(key) => hot.indexOf(key)}
                 pageRows={10}
-                empty={
-                  isSampling ? 'No key is used much at the moment.' : 'The setting keys.sampling is off.'
-                }
+                empty={isSampling ? 'No hot keys right now.' : 'The setting keys.sampling is off.'}
                 columns={[
                   { title: 'Key', show: nameOf },
                   {
@@ -50,7 +48,7 @@ export function HotKeysPage(): VNode {
                     show: (key) => (
                       <Meter
                         share={(key.reads + key.writes) / busiest}
-                        label="Use, compared with the hottest key"
+                        label="Usage relative to the hottest key"
                         tone="warning"
                       />
                     ),
@@ -80,20 +78,20 @@ export function HotKeysPage(): VNode {
                 rows={big}
                 keyOf={(key) => big.indexOf(key)}
                 pageRows={10}
-                empty="No key has been found yet."
+                empty="No keys found yet."
                 columns={[
                   { title: 'Key', show: nameOf },
                   {
                     title: '',
                     isWide: true,
                     show: (key) => (
-                      <Meter share={key.valueBytes / largest} label="Size, compared with the largest key" />
+                      <Meter share={key.valueBytes / largest} label="Size relative to the largest key" />
                     ),
                   },
                   { title: 'Type', value: (key) => key.type },
                   { title: 'Size', value: (key) => key.valueBytes, format: size },
                   {
-                    title: 'Time to live',
+                    title: 'TTL',
                     value: (key) => (key.expiresMs === 0 ? null : Math.max(0, key.expiresMs - Date.now())),
                     format: duration,
                   },

@@ -1,32 +1,30 @@
-/** One key: its value, where it lives, or why it is gone. Of a large value only the beginning is fetched. */
+/** Shows a key's value and location, or why the key no longer exists. */
 import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 
-import { ApiError, get, may, messageOf, send, sendJson } from '../data/api.js';
-import { bytesOfBase64, bytesOfText, hexDump, printable, textOf } from '../data/bytes.js';
+import { get, may, messageOf, send, sendJson } from '../data/api.js';
+import { bytesOfBase64, bytesOfText, printable, textOf } from '../data/bytes.js';
 import { duration, sentence, size, whole } from '../data/format.js';
 import { linkTo } from '../data/place.js';
-import { Card, Choice, Empty, Facts, NodeChip, Notice } from '../parts/basics.js';
+import { Card, Empty, Facts, NodeChip, Notice } from '../parts/basics.js';
 import { act, ask, type Field } from '../parts/dialog.js';
 import { Elements } from './key-elements.js';
-
-const SHOWN_BYTES_MAX = 64 * 1024;
-const HEX_BYTES_MAX = 4 * 1024;
+import { readValue, ValueView, type Value } from './key-value.js';
 
 export const TTL_FIELD: Field = {
   name: 'ttl',
-  label: 'Time to live, in seconds',
+  label: 'TTL in seconds',
   type: 'number',
   isOptional: true,
-  hint: 'Leave it empty for a key that does not expire.',
+  hint: 'Leave empty if the key should never expire.',
 };
 
 const CAUSES: Readonly<Record<string, string>> = {
   deleted: 'It was deleted',
-  expired: 'It has expired',
+  expired: 'It expired',
   evicted: 'It was evicted to free memory',
   cleared: 'Its shard was cleared',
-  no_trace: 'The last changes of its shard have no trace of it, and earlier ones are not kept',
+  no_trace: "It doesn't appear in its shard's recent changes, and older changes aren't kept",
 };
 
 interface Explanation {
@@ -57,34 +55,17 @@ interface Explanation {
   readonly notes: readonly string[];
 }
 
-interface Value {
-  readonly bytes: Uint8Array;
-  readonly isCut: boolean;
-  readonly etag: string;
-}
-
-/** `encodedKey` is Base64 for URLs, which no browser changes. */
+/** `encodedKey` is Base64url, because browsers would normalize a key such as `..` in a path. */
 export function pathOf(route: 'keys' | 'explain', encodedKey: string): string {
   return `${route}/${encodeURIComponent(encodedKey.replaceAll('.', ''))}?keyEncoding=base64url`;
 }
 
-async function readValue(encodedKey: string): Promise<Value | null> {
-  try {
-    const response = await send(pathOf('keys', encodedKey), {
-      headers: { range: `bytes=0-${SHOWN_BYTES_MAX - 1}` },
-    });
-    const bytes = new Uint8Array(await response.arrayBuffer());
-    const wholeBytes = Number(response.headers.get('content-range')?.split('/')[1] ?? bytes.length);
-    return { bytes, isCut: wholeBytes > bytes.length, etag: response.headers.get('etag') ?? '' };
-  } catch (error) {
-    if (error instanceof ApiError && error.code === 'NOT_FOUND') return null;
-    throw error;
-  }
-}
-
 async function readKey(encodedKey: string): Promise<readonly [Explanation, Value | null]> {
   const explanation = await get<Explanation>(pathOf('explain', encodedKey));
-  return [explanation, explanation.stored?.type === 'string' ? await readValue(encodedKey) : null];
+  return [
+    explanation,
+    explanation.stored?.type === 'string' ? await readValue(pathOf('keys', encodedKey)) : null,
+  ];
 }
 
 export function KeyDetails({
@@ -136,12 +117,12 @@ export function KeyDetails({
     >
       {gone && (
         <Notice tone="warning">
-          <b>The key is absent.</b> {CAUSES[gone.cause] ?? 'The cause is not known'}
-          {gone.version !== null && `, at version ${gone.version}`}.
+          <b>This key doesn't exist.</b> {CAUSES[gone.cause] ?? 'The reason is unknown'}
+          {gone.version !== null && ` at version ${gone.version}`}.
           {gone.requests.map(({ user, address, ageMs, command, protocol, node }, i) => (
             <p key={i}>
-              User {user} from {address} asked for it {duration(ageMs)} ago ({command} by {protocol} at node{' '}
-              {node}).
+              User {user} at {address} requested the deletion {duration(ageMs)} ago ({command} over {protocol}{' '}
+              on node {node}).
             </p>
           ))}
         </Notice>
@@ -152,7 +133,7 @@ export function KeyDetails({
             Type: stored.type,
             ...(stored.elements !== null && { Elements: whole(stored.elements) }),
             Size: size(stored.bytes),
-            'Time to live': stored.ttlMs === null ? 'none' : duration(stored.ttlMs),
+            TTL: stored.ttlMs === null ? 'none' : duration(stored.ttlMs),
             Version: whole(stored.version),
           }),
           Slot: (
@@ -184,41 +165,6 @@ export function KeyDetails({
   );
 }
 
-function ValueView({ value: { bytes, isCut } }: { value: Value }): VNode {
-  const text = textOf(bytes, isCut);
-  const json = text === null || isCut ? null : indented(text);
-  const views = {
-    ...(json !== null && { JSON: json }),
-    ...(text !== null && { Text: text }),
-    Hex: hexDump(bytes.subarray(0, HEX_BYTES_MAX)),
-  } as Record<string, string>;
-  const [wanted, setWanted] = useState('');
-  const view = wanted in views ? wanted : (Object.keys(views)[0] as string);
-  const shownBytes = view === 'Hex' ? Math.min(bytes.length, HEX_BYTES_MAX) : bytes.length;
-  return (
-    <>
-      <div class="spread">
-        <Choice label="Form of the value" options={Object.keys(views)} value={view} onChange={setWanted} />
-        {(isCut || shownBytes < bytes.length) && (
-          <small class="muted">These are the first {size(shownBytes)}. Download it to get all.</small>
-        )}
-      </div>
-      <pre class={view === 'Hex' ? 'value' : 'value wrapped'} tabIndex={0} aria-label="Value">
-        {views[view]}
-      </pre>
-    </>
-  );
-}
-
-/** Null unless the text is a JSON object or list that parsing leaves as it is; large numbers would be rounded. */
-function indented(text: string): string | null {
-  try {
-    return /^\s*[[{]/.test(text) && !/\d{16}/.test(text) ? JSON.stringify(JSON.parse(text), null, 2) : null;
-  } catch {
-    return null;
-  }
-}
-
 function Actions({
   encodedKey,
   name,
@@ -234,7 +180,7 @@ function Actions({
   onChange: () => void;
 }): VNode {
   const path = pathOf('keys', encodedKey);
-  // A text field would change carriage returns.
+  // A text area would normalize carriage returns, so such values can't be edited.
   const text = value === null || value.isCut || value.bytes.includes(0x0d) ? null : textOf(value.bytes);
   const ifUnchanged = { 'if-match': etag };
   const change = async (request: Promise<unknown>, message: string): Promise<string> => {
@@ -248,11 +194,11 @@ function Actions({
       download: `${name.replaceAll(/\W/g, '_').slice(0, 100)}.bin`,
     }).click();
     URL.revokeObjectURL(href);
-    return 'the value is downloaded';
+    return 'value downloaded';
   };
   const edit = (): void =>
     ask({
-      title: 'Change the value',
+      title: 'Edit value',
       fields: [
         {
           name: 'value',
@@ -260,7 +206,7 @@ function Actions({
           type: 'lines',
           value: text ?? '',
           isOptional: true,
-          hint: 'It is written only if nobody has changed the key meanwhile. The time to live stays.',
+          hint: 'Saving fails if someone else has changed the key in the meantime. The TTL stays the same.',
         },
       ],
       confirm: 'Save',
@@ -271,19 +217,16 @@ function Actions({
             headers: ifUnchanged,
             body: bytesOfText(valueOf('value')),
           }),
-          'the value is written',
+          'value saved',
         ),
     });
   const expire = (): void =>
     ask({
-      title: 'Change the time to live',
+      title: 'Change TTL',
       fields: [TTL_FIELD],
       confirm: 'Save',
       run: (valueOf) =>
-        change(
-          sendJson('PATCH', path, { ttlMs: Number(valueOf('ttl')) * 1000 || null }),
-          'the time to live is changed',
-        ),
+        change(sendJson('PATCH', path, { ttlMs: Number(valueOf('ttl')) * 1000 || null }), 'TTL changed'),
     });
   const remove = (): void =>
     ask({
@@ -291,12 +234,12 @@ function Actions({
       body: <pre class="wrapped">{name}</pre>,
       confirm: 'Delete',
       isDangerous: true,
-      run: () => change(send(path, { method: 'DELETE', headers: ifUnchanged }), 'the key is deleted'),
+      run: () => change(send(path, { method: 'DELETE', headers: ifUnchanged }), 'key deleted'),
     });
   return (
     <>
       {text !== null && may('set') && <button onClick={edit}>Edit</button>}
-      {may('pexpire') && <button onClick={expire}>Time to live</button>}
+      {may('pexpire') && <button onClick={expire}>Change TTL</button>}
       {value && <button onClick={() => act(download)}>Download</button>}
       {may('del') && <button onClick={remove}>Delete</button>}
     </>

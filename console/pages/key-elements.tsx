@@ -1,43 +1,38 @@
-/** The elements of a list, hash, set, sorted set or stream. Only one page is fetched at a time, by the generic call. */
+/** Shows the elements of a list, hash, set, sorted set or stream. Fetches one page at a time with `/v1/call`. */
 import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 
 import { messageOf, sendJson } from '../data/api.js';
 import { base64Of, bytesOfBase64, bytesOfText, printable } from '../data/bytes.js';
+import type { Reply } from '../data/commands.js';
 import { sentence, size } from '../data/format.js';
 import { Empty, Notice } from '../parts/basics.js';
 import { Table } from '../parts/table.js';
 
 const PAGE_ELEMENTS_MAX = 50;
-/** Pages of large elements are shorter, so that they have about this size. */
+/** If the elements are large, a page has fewer of them, so that it stays near this size. */
 const PAGE_BYTES = 1024 * 1024;
 const SHOWN_LENGTH_MAX = 1000;
 
-interface Reply {
-  readonly value?: string;
-  readonly valueBase64?: string;
-  readonly items?: readonly Reply[];
-}
-
 interface Page {
   readonly rows: readonly (readonly string[])[];
-  /** Where the next page begins; null after the last one. */
+  /** Where the next page starts, or null on the last page. */
   readonly next: string | null;
 }
 
 interface View {
   readonly titles: readonly string[];
-  /** Where the first page begins. */
+  /** Where the first page starts. */
   readonly start: string;
   /** The command that reads a page, without the key. */
   command(from: string, length: number): readonly [string, ...(string | number)[]];
   page(items: readonly Reply[], from: string, length: number): Page;
 }
 
-function shown({ value, valueBase64 = '' }: Reply = {}): string {
+function shown({ value, valueBase64 = '' }: Partial<Reply> = {}): string {
   const bytes = value === undefined ? bytesOfBase64(valueBase64) : bytesOfText(value);
   if (bytes.length <= SHOWN_LENGTH_MAX) return printable(bytes);
-  // Text is cut between characters, since it would otherwise be shown as bytes.
+  // Truncate text at a character boundary. Otherwise it would be displayed as binary data.
   const start =
     value === undefined ? bytes.subarray(0, SHOWN_LENGTH_MAX) : bytesOfText(value.slice(0, SHOWN_LENGTH_MAX));
   return start.length === bytes.length ? printable(bytes) : `${printable(start)}… (${size(bytes.length)})`;
@@ -49,7 +44,7 @@ function inRows(items: readonly Reply[] = [], width: number): string[][] {
   );
 }
 
-/** The command asks for one element more than a page has, which shows whether another page follows. */
+/** Requests one extra element to find out whether there is another page. */
 function byRank(name: string, titles: string[], ...options: string[]): View {
   return {
     titles,
@@ -97,7 +92,7 @@ const VIEWS: Readonly<Record<string, View>> = {
   },
 };
 
-/** Their texts wrap. */
+/** Columns whose text wraps. */
 const WIDE_TITLES = ['Element', 'Member', 'Value', 'Fields'];
 
 async function readPage(view: View, encodedKey: string, from: string, length: number): Promise<Page> {
@@ -119,7 +114,7 @@ export function Elements({
   bytes: number;
 }): VNode {
   const view = VIEWS[type];
-  /** Where this page and the ones before it begin. */
+  /** The start positions of the current page and all earlier pages. */
   const [starts, setStarts] = useState([view?.start ?? '']);
   const [page, setPage] = useState<Page | string | null>(null);
   const [number, setNumber] = useState(1);
@@ -139,7 +134,7 @@ export function Elements({
         });
     return () => void (isWanted = false);
   }, [starts]);
-  if (view === undefined) return <Empty>This console can't show the type {type}.</Empty>;
+  if (view === undefined) return <Empty>The console can't display keys of type {type}.</Empty>;
   if (page === null) return <Empty>Loading…</Empty>;
   const next = typeof page === 'string' ? null : page.next;
   return (
@@ -151,7 +146,7 @@ export function Elements({
           rows={page.rows}
           keyOf={(row) => page.rows.indexOf(row)}
           pageRows={Math.max(1, page.rows.length)}
-          empty="There are no elements here."
+          empty="No elements on this page."
           columns={view.titles.map((title, at) => ({
             title,
             isWide: WIDE_TITLES.includes(title),

@@ -1,20 +1,22 @@
-/** Finds keys by their prefix. The chosen one is shown beside the list. */
+/** Searches for keys by prefix, and shows the selected key next to the results. */
 import type { VNode } from 'preact';
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
 
 import { get, may, messageOf, send } from '../data/api.js';
 import { base64UrlOf, bytesOfBase64, bytesOfText, printable } from '../data/bytes.js';
 import { count, sentence } from '../data/format.js';
-import { goTo, linkTo, usePlace } from '../data/place.js';
+import { goTo, usePlace } from '../data/place.js';
 import { Card, Empty, Notice } from '../parts/basics.js';
 import { ask } from '../parts/dialog.js';
 import { KeyDetails, pathOf, TTL_FIELD } from './key-details.js';
+import { KeyTree } from './key-tree.js';
 
-const PAGE_KEYS = 100;
-const LISTED_MAX = 2_000;
-/** Requests of one search. After so many without enough keys, the user says whether to go on. */
+/** A search pauses after this many keys or requests, until the user asks for more. This bounds the work on a large cluster. */
+const PAGE_KEYS = 1_000;
 const REQUESTS_MAX = 20;
+const LISTED_MAX = 10_000;
 const NAME_LENGTH_MAX = 200;
+const NAME_ORDER = new Intl.Collator('en', { numeric: true });
 
 interface ScanPage {
   readonly keys: readonly { readonly key?: string; readonly keyBase64?: string }[];
@@ -22,9 +24,9 @@ interface ScanPage {
 }
 
 interface Found {
-  /** The printable names, by the keys in Base64 for URLs. */
+  /** Maps each key, in Base64url, to its printable name. */
   readonly names: ReadonlyMap<string, string>;
-  /** Empty at the beginning, and null at the end. */
+  /** Empty before the scan starts, and null once it has finished. */
   readonly cursor: string | null;
   readonly isBusy: boolean;
   readonly problem: string;
@@ -38,6 +40,13 @@ export function KeysPage(): VNode {
   const chosen = parameters.get('key');
   const [changes, setChanges] = useState(0);
   const [found, findMore] = useScan(prefix, changes);
+  const keys = useMemo(
+    () =>
+      Array.from(found.names, ([id, name]) => ({ id, name })).sort((a, b) =>
+        NAME_ORDER.compare(a.name, b.name),
+      ),
+    [found.names],
+  );
   const input = useRef<HTMLInputElement>(null);
   const onChange = (): void => setChanges((number) => number + 1);
   const search = (event: SubmitEvent): void => {
@@ -50,7 +59,7 @@ export function KeysPage(): VNode {
     goTo('keys', { prefix, key: base64UrlOf(bytesOfText(input.current?.value ?? '')) });
   const create = (): void =>
     ask({
-      title: 'A new key',
+      title: 'New key',
       fields: [
         { name: 'key', label: 'Key', value: prefix },
         { name: 'value', label: 'Value', type: 'lines', isOptional: true },
@@ -67,7 +76,7 @@ export function KeysPage(): VNode {
         });
         goTo('keys', { prefix, key });
         onChange();
-        return 'the key is written';
+        return 'key created';
       },
     });
 
@@ -79,12 +88,16 @@ export function KeysPage(): VNode {
           key={prefix}
           type="search"
           defaultValue={prefix}
-          placeholder="A prefix, or a whole key"
-          aria-label="A prefix, or a whole key"
+          placeholder="Prefix or key"
+          aria-label="Prefix or key"
           spellcheck={false}
         />
         <button class="primary">Search</button>
-        <button type="button" onClick={explain} title="Show this very key, or why it is gone">
+        <button
+          type="button"
+          onClick={explain}
+          title="Open this exact key, or find out why it no longer exists"
+        >
           Explain
         </button>
         {may('set') && (
@@ -96,32 +109,35 @@ export function KeysPage(): VNode {
       <div class="split">
         <Card
           title={`${count(found.names.size, 'key')}${found.cursor === null ? '' : ' so far'}`}
+          hint={
+            found.cursor !== null &&
+            found.names.size >= LISTED_MAX &&
+            'To see other keys, search for a longer prefix.'
+          }
           actions={
             found.cursor !== null &&
             found.names.size < LISTED_MAX && (
               <button disabled={found.isBusy} onClick={findMore}>
-                {found.isBusy ? 'Searching…' : 'Find more'}
+                {found.isBusy ? 'Searching…' : 'Load more'}
               </button>
             )
           }
         >
           {found.problem && <Notice tone="bad">{sentence(found.problem)}.</Notice>}
-          {found.names.size === 0 && found.cursor === null && <Empty>No key begins with this.</Empty>}
-          <ul class="keys">
-            {[...found.names]
-              .sort(([, a], [, b]) => (a < b ? -1 : 1))
-              .map(([key, name]) => (
-                <li key={key}>
-                  <a class="code" href={linkTo('keys', { prefix, key })} aria-current={key === chosen}>
-                    {name || '(the empty key)'}
-                  </a>
-                </li>
-              ))}
-          </ul>
+          {found.names.size === 0 && found.cursor === null && <Empty>No keys found.</Empty>}
+          {keys.length > 0 && (
+            <KeyTree
+              key={`${changes} ${prefix}`}
+              keys={keys}
+              prefix={prefix}
+              selected={chosen}
+              isComplete={found.cursor === null}
+            />
+          )}
         </Card>
         {chosen === null ? (
-          <Card title="No key is chosen">
-            <Empty>Choose a key to see its value, its time to live and where it lives.</Empty>
+          <Card title="No key selected">
+            <Empty>Select a key to see its value, TTL and shard.</Empty>
           </Card>
         ) : (
           <KeyDetails key={chosen} encodedKey={chosen} changes={changes} onChange={onChange} />
@@ -131,7 +147,7 @@ export function KeysPage(): VNode {
   );
 }
 
-/** Searches anew when the prefix or `changes` differs. The function finds further keys. */
+/** Restarts the scan when `prefix` or `changes` changes. The returned function loads more keys. */
 function useScan(prefix: string, changes: number): [Found, () => void] {
   const [found, setFound] = useState(NOTHING);
   const newest = useRef(0);
@@ -151,7 +167,7 @@ function useScan(prefix: string, changes: number): [Found, () => void] {
         i++
       ) {
         const page: ScanPage = await get(
-          `keys?${new URLSearchParams({ prefix, ...(cursor && { cursor }) })}`,
+          `keys?${new URLSearchParams({ prefix, count: String(PAGE_KEYS), ...(cursor && { cursor }) })}`,
         );
         for (const { key, keyBase64 = '' } of page.keys) {
           const bytes = key === undefined ? bytesOfBase64(keyBase64) : bytesOfText(key);

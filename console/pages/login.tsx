@@ -1,4 +1,4 @@
-/** The form for a password or a token. */
+/** The login form, which accepts a password or a token. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 
@@ -35,7 +35,7 @@ export function LoginPage({ problem }: { problem: string }): VNode {
           Log in
         </button>
         <small class="muted">
-          A token needs no user. The login lasts until this page is closed or loaded again.
+          With a token, leave the user empty. You stay logged in until you close or reload this page.
         </small>
       </form>
     </main>

@@ -1,4 +1,4 @@
-/** The plans that move replicas or keys: those under way with their progress, and the last that ended. */
+/** Shows the plans that move replicas or keys: the progress of running plans, and the most recently finished plans. */
 import type { VNode } from 'preact';
 
 import { isOver, planName, sentShare } from '../../src/operations/plans.js';
@@ -9,17 +9,17 @@ import { Badge, Card, Empty, Loaded, Meter } from '../parts/basics.js';
 import { HandOverFacts, MovesTable, PlanButton, toneOfState } from '../parts/plans.js';
 import { Table, type Column } from '../parts/table.js';
 
-const ENDED: readonly Column<PlanInfo>[] = [
+const FINISHED: readonly Column<PlanInfo>[] = [
   { title: 'Plan', value: ({ id }) => id, show: (plan) => sentence(planName(plan)) },
   {
     title: 'State',
     value: ({ state }) => state,
     show: ({ state }) => <Badge tone={toneOfState(state)}>{state}</Badge>,
   },
-  { title: 'Why', value: ({ note }) => note, isWide: true },
+  { title: 'Reason', value: ({ note }) => note, isWide: true },
   { title: 'Moves', value: ({ moves }) => moves.length, format: whole },
-  { title: 'Took', value: ({ begunMs, endedMs }) => endedMs - begunMs, format: duration },
-  { title: 'Ended', value: ({ endedMs }) => endedMs, show: ({ endedMs }) => time(endedMs) },
+  { title: 'Duration', value: ({ begunMs, endedMs }) => endedMs - begunMs, format: duration },
+  { title: 'Finished', value: ({ endedMs }) => endedMs, show: ({ endedMs }) => time(endedMs) },
 ];
 
 export function MovesPage(): VNode {
@@ -34,21 +34,21 @@ export function MovesPage(): VNode {
             ))}
           {plans.every(isOver) && (
             <Card
-              title="Under way"
+              title="In progress"
               actions={<PlanButton label="Rebalance" request={{ action: 'rebalance' }} />}
             >
               <Empty>
-                Nothing moves. Drain a node on the page Nodes, or migrate, split or merge a shard on the page
-                Shards.
+                No data is being moved. You can drain a node on the Nodes page, or migrate, split or merge a
+                shard on the Shards page.
               </Empty>
             </Card>
           )}
-          <Card title="Ended">
+          <Card title="Finished plans">
             <Table
               rows={plans.filter(isOver).reverse()}
-              columns={ENDED}
+              columns={FINISHED}
               keyOf={({ id }) => id}
-              empty="No plan has ended yet."
+              empty="No plans have finished yet."
             />
           </Card>
         </>

@@ -1,4 +1,4 @@
-/** The nodes: by zone at a glance, and in a table with their load and what can be done with them. */
+/** Shows the nodes grouped by zone, and in a table with their load and available actions. */
 import type { VNode } from 'preact';
 
 import type { NodeInfo } from '../../src/ports/index.js';
@@ -9,13 +9,16 @@ import { Badge, Card, Loaded, Meter, NodeChip, type Tone } from '../parts/basics
 import { PlanButton } from '../parts/plans.js';
 import { Table, type Column } from '../parts/table.js';
 
-/** With more nodes, each is only a small square. */
+/** In larger clusters, each node is drawn as a small square. */
 const TILES_MAX = 24;
 
 interface Row extends NodeInfo {
   readonly load: NodeLoad | undefined;
   readonly isCoordinator: boolean;
-  /** `down`: the coordinator doesn't hear it. `silent`: it has not answered the node of this console. */
+  /**
+   * `down`: the coordinator has lost contact with the node. `unreachable`: the node didn't respond to the console's
+   * node.
+   */
   readonly condition: string;
   readonly tone: Tone;
 }
@@ -37,14 +40,14 @@ const COLUMNS: readonly Column<Row>[] = [
           {[
             ...labels,
             ...(isCoordinator ? ['coordinator'] : []),
-            ...(unheardBy.length > 0 ? [`unheard by ${unheardBy.length}`] : []),
+            ...(unheardBy.length > 0 ? [`unreachable from ${count(unheardBy.length, 'node')}`] : []),
           ].join(' · ')}
         </small>
       </>
     ),
   },
   { title: 'Replicas', value: ({ replicas }) => replicas, format: whole },
-  { title: 'Leads', value: ({ leaders }) => leaders, format: whole },
+  { title: 'Leaders', value: ({ leaders }) => leaders, format: whole },
   { title: 'Requests/s', value: ({ load }) => load?.requestsPerSecond, format: compact },
   { title: 'p99', value: ({ load }) => load?.p99Ms, format: latency },
   { title: 'Lag', value: ({ load }) => load?.lagEntries, format: compact },
@@ -75,13 +78,13 @@ export function NodesPage(): VNode {
         const rows = nodes
           .filter(({ state }) => state !== 'removed')
           .map((node): Row => {
-            const condition = !node.isAlive ? 'down' : silent.has(node.id) ? 'silent' : node.state;
+            const condition = !node.isAlive ? 'down' : silent.has(node.id) ? 'unreachable' : node.state;
             const tone =
               condition === 'down'
                 ? 'bad'
                 : condition === 'up'
                   ? 'good'
-                  : condition === 'silent'
+                  : condition === 'unreachable'
                     ? 'warning'
                     : 'busy';
             return {
@@ -109,7 +112,7 @@ export function NodesPage(): VNode {
                 rows={rows.filter(({ id }) => !chosen || id === chosen)}
                 columns={COLUMNS}
                 keyOf={({ id }) => id}
-                empty="There is no such node."
+                empty="Node not found."
                 filter="Filter by address, label or state"
               />
             </Card>
@@ -124,13 +127,13 @@ export function NodesPage(): VNode {
 function Zones({ rows }: { rows: readonly Row[] }): VNode {
   const zones = new Map<string, Row[]>();
   for (const row of rows) {
-    const zone = row.labels[0] ?? 'Without a zone';
+    const zone = row.labels[0] ?? 'No zone';
     zones
       .set(zone, zones.get(zone) ?? [])
       .get(zone)
       ?.push(row);
   }
-  // Labels that name hosts would make a card for each node.
+  // If the first label is a host name, grouping by it would create a card for every node.
   const shown =
     zones.size > TILES_MAX
       ? [['All zones', rows] as const]
@@ -181,12 +184,12 @@ function Tile({ row: { id, condition, tone, load, leaders, replicas } }: { row: 
       <span>
         <b>{load ? `${compact(load.requestsPerSecond)}/s` : NONE}</b>{' '}
         <small class="muted">
-          leads {leaders} of {replicas}
+          leads {leaders} of {count(replicas, 'replica')}
         </small>
       </span>
       <Meter
         share={load?.memoryLimitBytes ? load.memoryBytes / load.memoryLimitBytes : 0}
-        label={`Memory of node ${id}`}
+        label={`Memory use of node ${id}`}
       />
     </a>
   );

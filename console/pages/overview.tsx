@@ -1,4 +1,4 @@
-/** The first page: whether the cluster is healthy, what it serves, and what to do about what is wrong. */
+/** The start page: cluster health, current load, and suggested fixes for any problems. */
 import type { ComponentChildren, VNode } from 'preact';
 import { useState } from 'preact/hooks';
 
@@ -11,48 +11,12 @@ import { compact, count, latency, NONE, percent, sentence, size, sum } from '../
 import { streamProblem, useCluster, useFollowed, useLoad, type Load } from '../data/live.js';
 import { useOutage } from '../data/outage.js';
 import { linkTo } from '../data/place.js';
-import { COLORS } from '../data/theme.js';
 import { Badge, Card, Empty, Loaded, Marked, Meter, Notice, type Tone } from '../parts/basics.js';
-import { Chart, type ChartLook } from '../parts/chart.js';
+import { Charts } from './overview-charts.js';
 
-/** The doctor reads all metrics of every node. In a larger cluster it runs only when the user asks for it. */
+/** The doctor reads all metrics of every node, so in larger clusters it only runs on request. */
 const DOCTOR_NODES_MAX = 50;
 const PROBLEMS_SHOWN_MAX = 4;
-
-const CHARTS: readonly ChartLook[] = [
-  {
-    title: 'Keys a second',
-    format: compact,
-    lines: [
-      { label: 'read', field: 'readsPerSecond', color: COLORS.violet, isFilled: true },
-      { label: 'written', field: 'writesPerSecond', color: COLORS.teal, isFilled: true },
-      { label: 'evicted', field: 'evictedPerSecond', color: COLORS.amber },
-      { label: 'errors', field: 'errorsPerSecond', color: COLORS.red },
-    ],
-  },
-  {
-    title: 'Latency',
-    format: latency,
-    lines: [
-      { label: 'p50', field: 'p50Ms', color: COLORS.teal, isFilled: true },
-      { label: 'p90', field: 'p90Ms', color: COLORS.blue },
-      { label: 'p99', field: 'p99Ms', color: COLORS.violet },
-      { label: 'p99.9', field: 'p999Ms', color: COLORS.pink },
-    ],
-  },
-  {
-    title: 'Hit rate',
-    format: percent,
-    max: 1,
-    lines: [{ label: 'hits', field: 'hitRatio', color: COLORS.teal, isFilled: true }],
-  },
-  {
-    title: 'Memory',
-    format: size,
-    isBytes: true,
-    lines: [{ label: 'all replicas', field: 'memoryBytes', color: COLORS.blue, isFilled: true }],
-  },
-];
 
 export function OverviewPage(): VNode {
   const load = useLoad();
@@ -69,11 +33,7 @@ export function OverviewPage(): VNode {
               </p>
             )}
             <Figures load={data} />
-            <div class="columns">
-              {CHARTS.map((look) => (
-                <Chart key={look.title} look={look} samples={data.samples} />
-              ))}
-            </div>
+            <Charts load={data} />
             <div class="columns">
               <Doctor isLarge={data.nodes.length + data.silent.length > DOCTOR_NODES_MAX} />
               <Advice />
@@ -90,11 +50,11 @@ function Health(): VNode | null {
   const outage = useOutage();
   const silent = useLoad().data?.silent.map(({ id }) => id) ?? [];
   const isStale = useCell(streamProblem) !== '';
-  if (outage !== null) return null; // the frame of every page reports it
+  if (outage !== null) return null; // `Frame` already shows the outage
   if (error)
     return (
       <Notice tone="bad">
-        <b>The state of the cluster is not known.</b> {sentence(error.message)}.
+        <b>The cluster's state is unknown.</b> {sentence(error.message)}.
       </Notice>
     );
   if (cluster === undefined) return null;
@@ -106,9 +66,9 @@ function Health(): VNode | null {
   const [tone, headline]: [Tone, string] = isStale
     ? ['warning', 'Last known state']
     : cluster.restore?.closesCluster === true
-      ? ['bad', 'Unavailable: a restore is unfinished']
+      ? ['bad', "Unavailable: a restore hasn't finished"]
       : problems.length > 0 || cluster.readOnly !== ''
-        ? ['warning', 'All keys are served, but the cluster needs attention']
+        ? ['warning', 'All keys are available, but the cluster needs attention']
         : ['good', 'All nodes and shards are healthy'];
   return (
     <Notice tone={tone}>
@@ -120,9 +80,9 @@ function Health(): VNode | null {
         <a href={linkTo('shards')}>
           {count(shardsWithSlots(cluster).length, 'shard')} × {count(cluster.replicas, 'replica')}
         </a>
-        {plans.length > 0 && <a href={linkTo('moves')}>{count(plans.length, 'plan')} under way</a>}
+        {plans.length > 0 && <a href={linkTo('moves')}>{count(plans.length, 'plan')} in progress</a>}
       </div>
-      {cluster.readOnly && <p>Clients can't write, since the cluster is read-only: {cluster.readOnly}</p>}
+      {cluster.readOnly && <p>Clients can't write because the cluster is read-only: {cluster.readOnly}</p>}
       {problems.slice(0, PROBLEMS_SHOWN_MAX).map((problem) => (
         <p key={problem}>{sentence(problem)}</p>
       ))}
@@ -135,7 +95,7 @@ function Figures({ load: { samples, nodes, shards } }: { load: Load }): VNode {
   const now = samples.at(-1);
   const { data: cluster, error } = useCluster();
   const outage = useOutage();
-  // Only leaders report keys. A sum without some shards would look like lost data.
+  // Only leaders report key counts. A total that omits some shards would look like data loss.
   const counted = [...new Map(shards.map((shard) => [shard.shard, shard])).values()];
   const isComplete =
     outage === null &&
@@ -147,34 +107,34 @@ function Figures({ load: { samples, nodes, shards } }: { load: Load }): VNode {
   const [fullest] = nodes.toSorted((a, b) => a.diskFreeBytes - b.diskFreeBytes);
   return (
     <div class="figures">
-      <Figure name="Requests a second" value={compact(now?.requestsPerSecond)}>
+      <Figure name="Requests per second" value={compact(now?.requestsPerSecond)}>
         {count(
           sum(nodes, (node) => node.connections),
           'connection',
         )}
       </Figure>
       <Figure name="Hit rate" value={percent(now?.hitRatio)}>
-        of {compact(now?.readsPerSecond)} reads a second
+        of {compact(now?.readsPerSecond)} reads per second
       </Figure>
-      <Figure name="Latency, p99" value={latency(now?.p99Ms)}>
+      <Figure name="p99 latency" value={latency(now?.p99Ms)}>
         p50 is {latency(now?.p50Ms)}
       </Figure>
       <Figure name="Keys" value={isComplete ? compact(sum(counted, (shard) => shard.items)) : NONE}>
         {isComplete
           ? `${size(sum(counted, (shard) => shard.bytes))} of data`
-          : 'unknown: not all shards report'}
+          : "unknown: some shards aren't reporting"}
       </Figure>
       <Figure name="Memory" value={size(now?.memoryBytes)}>
         {limit === 0 ? (
-          'without a limit'
+          'no limit'
         ) : (
           <>
             <Meter share={(now?.memoryBytes ?? 0) / limit} label="Memory in use" /> of {size(limit)}
           </>
         )}
       </Figure>
-      <Figure name="Least free disk" value={size(fullest?.diskFreeBytes)}>
-        {fullest && `at node ${fullest.id}`}
+      <Figure name="Lowest free disk" value={size(fullest?.diskFreeBytes)}>
+        {fullest && `on node ${fullest.id}`}
       </Figure>
     </div>
   );
@@ -207,25 +167,23 @@ function Doctor({ isLarge }: { isLarge: boolean }): VNode {
   return (
     <Card
       title="Doctor"
-      hint="What is wrong, and the commands that fix it"
+      hint="Problems and the commands that fix them"
       actions={
-        isLarge && (
-          <button onClick={() => setAsked(!isAsked)}>{isAsked ? 'Stop' : 'Examine all nodes'}</button>
-        )
+        isLarge && <button onClick={() => setAsked(!isAsked)}>{isAsked ? 'Stop' : 'Check all nodes'}</button>
       }
     >
       {isLarge && !isAsked ? (
-        <Empty>In a cluster of this size the doctor runs only when you ask.</Empty>
+        <Empty>In a cluster of this size, the doctor only runs on request.</Empty>
       ) : (
         <Loaded from={doctor}>
           {({ findings }) => (
             <Remedies
-              empty="The doctor finds nothing."
+              empty="No problems found."
               items={findings
                 .filter((finding) => !isAdvice(finding))
                 .map((finding) => ({
                   ...finding,
-                  label: finding.severity,
+                  label: finding.severity === 'wrong' ? 'problem' : finding.severity,
                   tone: finding.severity === 'wrong' ? 'bad' : 'plain',
                 }))}
             />
@@ -239,11 +197,11 @@ function Doctor({ isLarge }: { isLarge: boolean }): VNode {
 function Advice(): VNode {
   const { data, error } = useFollowed<ResponseOf<'advice'>>('advice');
   return (
-    <Card title="Advice" hint="What would make the cache more useful">
+    <Card title="Advice" hint="Ways to improve the hit rate and capacity">
       <Loaded from={{ ...(data && { data: data.advice }), ...(error && { error }) }}>
         {(advice) => (
           <Remedies
-            empty="There is no advice for the present load."
+            empty="No advice for the current load."
             items={advice.map((item) => ({ ...item, label: item.subject, tone: 'busy' }))}
           />
         )}

@@ -1,4 +1,4 @@
-/** All pages, in the order of the menu. A user sees those for which it has the right. */
+/** All pages, in menu order. Users only see the pages that they have permission to use. */
 import type { VNode } from 'preact';
 
 import type { IconName } from '../parts/icon.js';
@@ -11,6 +11,8 @@ import { KeysPage } from './keys.js';
 import { MovesPage } from './moves.js';
 import { NodesPage } from './nodes.js';
 import { OverviewPage } from './overview.js';
+import { PrefixesPage } from './prefixes.js';
+import { PromptPage } from './prompt.js';
 import { SettingsPage } from './settings.js';
 import { ShardsPage } from './shards.js';
 import { SlowCommandsPage } from './slow-commands.js';
@@ -18,13 +20,13 @@ import { TransactionsPage } from './transactions.js';
 import { UsersPage } from './users.js';
 
 export interface Page {
-  /** Its name in the address, and its icon. */
+  /** The page's name in the URL, which is also the name of its icon. */
   readonly id: IconName;
   readonly title: string;
   readonly section: string;
-  /** The key that leads to it, after `g`. */
+  /** The keyboard shortcut is `g` followed by this key. */
   readonly letter: string;
-  readonly right?: string;
+  readonly permission?: string;
   readonly View: () => VNode;
 }
 
@@ -34,43 +36,73 @@ export const PAGES: readonly Page[] = [
     title: 'Overview',
     section: 'Cluster',
     letter: 'o',
-    right: 'quorate|status',
+    permission: 'quorate|status',
     View: OverviewPage,
   },
-  { id: 'nodes', title: 'Nodes', section: 'Cluster', letter: 'n', right: 'quorate|status', View: NodesPage },
+  {
+    id: 'nodes',
+    title: 'Nodes',
+    section: 'Cluster',
+    letter: 'n',
+    permission: 'quorate|status',
+    View: NodesPage,
+  },
   {
     id: 'shards',
     title: 'Shards',
     section: 'Cluster',
     letter: 's',
-    right: 'quorate|status',
+    permission: 'quorate|status',
     View: ShardsPage,
   },
-  { id: 'moves', title: 'Moves', section: 'Cluster', letter: 'm', right: 'quorate|status', View: MovesPage },
+  {
+    id: 'moves',
+    title: 'Moves',
+    section: 'Cluster',
+    letter: 'm',
+    permission: 'quorate|status',
+    View: MovesPage,
+  },
   {
     id: 'events',
     title: 'Events',
     section: 'Cluster',
     letter: 'e',
-    right: 'quorate|events',
+    permission: 'quorate|events',
     View: EventsPage,
   },
-  { id: 'keys', title: 'Keys', section: 'Data', letter: 'k', right: 'get', View: KeysPage },
+  { id: 'keys', title: 'Keys', section: 'Data', letter: 'k', permission: 'get', View: KeysPage },
+  { id: 'prompt', title: 'Command prompt', section: 'Data', letter: 'r', View: PromptPage },
+  {
+    id: 'prefixes',
+    title: 'Prefixes',
+    section: 'Data',
+    letter: 'p',
+    permission: 'quorate|metrics',
+    View: PrefixesPage,
+  },
   {
     id: 'hot',
     title: 'Hot and big keys',
     section: 'Data',
     letter: 'b',
-    right: 'quorate|metrics',
+    permission: 'quorate|metrics',
     View: HotKeysPage,
   },
-  { id: 'heat', title: 'Heat map', section: 'Data', letter: 'h', right: 'quorate|metrics', View: HeatPage },
+  {
+    id: 'heat',
+    title: 'Heat map',
+    section: 'Data',
+    letter: 'h',
+    permission: 'quorate|metrics',
+    View: HeatPage,
+  },
   {
     id: 'slow',
     title: 'Slow commands',
     section: 'Data',
     letter: 'l',
-    right: 'client|list',
+    permission: 'client|list',
     View: SlowCommandsPage,
   },
   {
@@ -78,18 +110,25 @@ export const PAGES: readonly Page[] = [
     title: 'Transactions',
     section: 'Data',
     letter: 'x',
-    right: 'quorate|metrics',
+    permission: 'quorate|metrics',
     View: TransactionsPage,
   },
-  { id: 'clients', title: 'Clients', section: 'Data', letter: 'c', right: 'client|list', View: ClientsPage },
+  {
+    id: 'clients',
+    title: 'Clients',
+    section: 'Data',
+    letter: 'c',
+    permission: 'client|list',
+    View: ClientsPage,
+  },
   {
     id: 'settings',
     title: 'Settings',
     section: 'Manage',
     letter: ',',
-    right: 'config|get',
+    permission: 'config|get',
     View: SettingsPage,
   },
-  { id: 'users', title: 'Users', section: 'Manage', letter: 'u', right: 'acl|list', View: UsersPage },
+  { id: 'users', title: 'Users', section: 'Manage', letter: 'u', permission: 'acl|list', View: UsersPage },
   { id: 'api', title: 'API', section: 'Manage', letter: 'a', View: ApiPage },
 ];

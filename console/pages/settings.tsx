@@ -1,9 +1,10 @@
-/** The settings of the cluster, its rules by prefix, and its version. */
+/** Shows and changes the cluster's settings, prefix rules and version. */
 import type { VNode } from 'preact';
 
 import { administer, may, type ResponseOf } from '../data/api.js';
 import { sentence } from '../data/format.js';
 import { useFollowed } from '../data/live.js';
+import { withUnit } from '../data/setting-units.js';
 import { Badge, Card, Facts, Loaded, Notice } from '../parts/basics.js';
 import { ask } from '../parts/dialog.js';
 import { Table } from '../parts/table.js';
@@ -11,10 +12,10 @@ import { Table } from '../parts/table.js';
 type Setting = ResponseOf<'config'>['settings'][number];
 
 const RULE = 'rule:';
-const EVICTS = 'With a lower limit, what the nodes hold beyond it is evicted.';
-/** The settings of which the command line asks, too: a change may delete data. */
+const EVICTS = 'If you lower the limit, nodes evict the data that exceeds it.';
+/** Warnings for settings whose change can delete data. The CLI asks for confirmation for the same settings. */
 const LOSSES: Readonly<Record<string, string>> = {
-  replicas: 'With a lower number, each shard keeps only so many of its copies, and drops the others.',
+  replicas: 'If you lower this number, each shard deletes its extra replicas.',
   'memory.max': EVICTS,
   'memory.maxItems': EVICTS,
 };
@@ -34,8 +35,8 @@ export function SettingsPage(): VNode {
 async function change(action: 'set' | 'reset', name: string, value = ''): Promise<string> {
   const { settings } = await administer<'config'>(`config/${action}`, { name, value });
   return name.startsWith(RULE)
-    ? 'the rules are changed'
-    : `the setting ${name} is ${settings[0]?.value || 'empty'} now`;
+    ? 'rules updated'
+    : `the setting ${name} is now ${withUnit(name, settings[0]?.value ?? '') || 'empty'}`;
 }
 
 function SettingActions({
@@ -58,14 +59,14 @@ function SettingActions({
     ask({
       ...common,
       title: `Change ${name}`,
-      fields: [{ name: 'value', label: 'Value', value, hint: `It accepts ${accepts}.` }],
+      fields: [{ name: 'value', label: 'Value', value, hint: `Accepted values: ${accepts}.` }],
       confirm: 'Change',
       run: (valueOf) => change('set', name, valueOf('value')),
     });
   const reset = (): void =>
     ask({
       ...common,
-      title: `Set ${name} back to its default?`,
+      title: `Reset ${name} to its default?`,
       confirm: 'Reset',
       run: () => change('reset', name),
     });
@@ -85,14 +86,14 @@ function SettingActions({
 
 function Settings(): VNode {
   return (
-    <Card title="Settings of the cluster" hint="A change is in force on every node, without a restart.">
+    <Card title="Cluster settings" hint="Changes take effect on all nodes without a restart.">
       <Loaded from={useFollowed<ResponseOf<'config'>>('config/list')}>
         {({ settings }) => (
           <Table
             rows={settings}
             keyOf={({ name }) => name}
             empty="There are no settings."
-            filter="Filter by name or meaning"
+            filter="Filter by name or description"
             columns={[
               {
                 title: 'Name',
@@ -102,17 +103,17 @@ function Settings(): VNode {
               {
                 title: 'Value',
                 value: ({ value }) => value,
-                show: ({ value, isDefault }) => (
+                show: ({ name, value, isDefault }) => (
                   <>
-                    <span class="code clipped short" title={value}>
-                      {value}
+                    <span class="setting" title={`Stored as ${value}`}>
+                      {withUnit(name, value)}
                     </span>{' '}
                     {!isDefault && <Badge tone="busy">changed</Badge>}
                   </>
                 ),
               },
               {
-                title: 'Meaning',
+                title: 'Description',
                 isWide: true,
                 value: ({ help }) => help,
                 show: ({ help }) => <span class="muted">{sentence(help)}</span>,
@@ -129,10 +130,10 @@ function Settings(): VNode {
 function Rules(): VNode {
   const edit = (rule?: Setting): void =>
     ask({
-      title: rule ? 'Change a rule' : 'A new rule',
+      title: rule ? 'Change rule' : 'New rule',
       body: (
         <Notice tone="warning">
-          A rule also holds for the keys that exist. They may expire or be evicted by it.
+          Rules also apply to existing keys, which may expire or be evicted as a result.
         </Notice>
       ),
       fields: [
@@ -140,16 +141,16 @@ function Rules(): VNode {
           name: 'pattern',
           label: 'Keys',
           value: rule?.name.slice(RULE.length) ?? '',
-          hint: 'A prefix and a star, such as session:*',
+          hint: 'A prefix followed by *, such as session:*',
         },
         {
           name: 'rule',
           label: 'Rule',
           value: rule?.value ?? '',
-          hint: 'Such as ttl=30m max-memory=1gb evict=never',
+          hint: 'For example: ttl=30m max-memory=1gb evict=never',
         },
       ],
-      confirm: 'Set the rule',
+      confirm: 'Save rule',
       isDangerous: true,
       run: (valueOf) => change('set', RULE + valueOf('pattern'), valueOf('rule')),
     });
@@ -161,7 +162,7 @@ function Rules(): VNode {
     });
   const mayChange = may('acl|setuser');
   return (
-    <Card title="Rules by prefix" actions={mayChange && <button onClick={() => edit()}>New rule</button>}>
+    <Card title="Prefix rules" actions={mayChange && <button onClick={() => edit()}>New rule</button>}>
       <Loaded from={useFollowed<ResponseOf<'config'>>(`config/list?name=${RULE}`)}>
         {({ settings }) => (
           <Table
@@ -195,11 +196,11 @@ function Version(): VNode {
   const finish = (): void =>
     ask({
       title: `Raise the cluster version to ${target}?`,
-      body: <p>After that, no node can go back to a build that does not know this version.</p>,
+      body: <p>Afterward, you can't downgrade a node to a release that doesn't support this version.</p>,
       confirm: 'Finish the upgrade',
       isDangerous: true,
       run: async () =>
-        `the cluster version is ${(await administer<'upgrade'>('upgrade/finish', {})).clusterVersion}`,
+        `the cluster version is now ${(await administer<'upgrade'>('upgrade/finish', {})).clusterVersion}`,
     });
   return (
     <Card
@@ -213,9 +214,9 @@ function Version(): VNode {
         {({ nodes }) => (
           <Facts
             rows={{
-              'In force': clusterVersion,
-              'Newest known': target,
-              'Nodes that know it': `${nodes.filter(({ versions }) => versions.max >= target).length} of ${nodes.length}`,
+              Current: clusterVersion,
+              'Latest available': target,
+              'Nodes that support the latest': `${nodes.filter(({ versions }) => versions.max >= target).length} of ${nodes.length}`,
             }}
           />
         )}

@@ -1,4 +1,4 @@
-/** The shards as a map of the slots, with their leaders and sizes, and what can be done with a single one. */
+/** Shows the shards as a slot map with leaders and sizes, and the actions for the selected shard. */
 import type { VNode } from 'preact';
 
 import { hasSlots } from '../../src/base/index.js';
@@ -15,8 +15,8 @@ import { ask, type Field, type Question } from '../parts/dialog.js';
 import { requestPlan } from '../parts/plans.js';
 import { Table } from '../parts/table.js';
 
-/** With more shards, each is only a small square. */
-const LABELLED_MAX = 64;
+/** With more shards than this, each shard is drawn as a small square. */
+const LABELED_MAX = 64;
 const REPLICAS_WAIT_MS = 60_000;
 
 interface Row extends ShardInfo {
@@ -43,14 +43,14 @@ export function ShardsPage(): VNode {
         return (
           <>
             <Card
-              title="Map of the 16,384 slots"
-              hint="Each block is a shard. Its colour is that of its leader, and it is filled by its size."
+              title="Slot map"
+              hint="Each block is a shard with its range of the 16,384 slots. The color shows the leader, and the fill level shows the size."
             >
               <SlotMap rows={rows.filter((row) => row.id !== 0 && hasSlots(row))} chosen={shard} />
             </Card>
             {shard && (
               <Card
-                title={shard.id === 0 ? 'The meta group' : `Shard ${shard.id}`}
+                title={shard.id === 0 ? 'Meta group' : `Shard ${shard.id}`}
                 actions={<Actions shard={shard} cluster={cluster} />}
               >
                 <Facts
@@ -123,32 +123,32 @@ function rowsOf(cluster: ClusterResponse, load: Load | undefined): Row[] {
     if (handOver.target !== 0) states.set(handOver.target, ['receiving keys', 'busy']);
   }
   for (const { id } of leaderless) states.set(id, ['no leader', 'bad']);
-  for (const { id } of lost) states.set(id, ['no majority', 'bad']);
+  for (const { id } of lost) states.set(id, ['no quorum', 'bad']);
   return cluster.shards.map((shard) => {
-    const [condition, tone] = states.get(shard.id) ?? ['well', 'good'];
+    const [condition, tone] = states.get(shard.id) ?? ['healthy', 'good'];
     return { ...shard, size: sizes.get(shard.id), condition, tone };
   });
 }
 
 function SlotMap({ rows, chosen }: { rows: readonly Row[]; chosen: Row | undefined }): VNode {
   const largest = Math.max(1, ...rows.map((row) => row.size?.bytes ?? 0));
-  const isLabelled = rows.length <= LABELLED_MAX;
+  const isLabeled = rows.length <= LABELED_MAX;
   return (
-    <div class={isLabelled ? 'slots' : 'slots dense'}>
+    <div class={isLabeled ? 'slots' : 'slots dense'}>
       {rows.map((row) => (
         <a
           key={row.id}
           class={row.tone}
           href={linkOf(row)}
           aria-current={row === chosen}
-          tabIndex={isLabelled ? 0 : -1}
+          tabIndex={isLabeled ? 0 : -1}
           title={`Shard ${row.id}, slots ${row.firstSlot} to ${row.lastSlot}: ${row.condition}, ${size(row.size?.bytes)}, leader ${row.leader || 'unknown'}`}
           style={{
             '--leader': colorOfNode(row.leader),
             '--filled': `${Math.round((100 * (row.size?.bytes ?? 0)) / largest)}%`,
           }}
         >
-          {isLabelled && (
+          {isLabeled && (
             <>
               <span>
                 <b>{row.id}</b> <small>{row.leader === 0 ? 'no leader' : `node ${row.leader}`}</small>
@@ -169,14 +169,14 @@ function SlotMap({ rows, chosen }: { rows: readonly Row[]; chosen: Row | undefin
 
 const FORCE: Field = {
   name: 'force',
-  label: 'If that separates keys that are used together',
+  label: 'If this separates keys that are used together',
   options: [
-    { value: 'no', label: 'Refuse' },
+    { value: 'no', label: 'Stop with an error' },
     { value: 'yes', label: 'Continue (--force)' },
   ],
 };
 
-/** Split, merge and move slots, as far as the shard's slots and neighbors allow. */
+/** Returns the split, merge and move-slots dialogs that are possible with the shard's slots and neighbors. */
 function handOverQuestions(shard: ShardInfo, cluster: ClusterResponse): Record<string, Question> {
   const { id: group, firstSlot, lastSlot } = shard;
   if (group === 0 || !hasSlots(shard)) return {};
@@ -200,7 +200,7 @@ function handOverQuestions(shard: ShardInfo, cluster: ClusterResponse): Record<s
         {
           name: 'at',
           label: "The new shard's first slot",
-          hint: `From ${firstSlot + 1} to ${lastSlot}. Leave it empty to halve the data.`,
+          hint: `From ${firstSlot + 1} to ${lastSlot}. Leave empty to split the data in half.`,
           type: 'number',
           isOptional: true,
         },
@@ -284,7 +284,7 @@ function Actions({ shard, cluster }: { shard: Row; cluster: ClusterResponse }): 
     ...handOverQuestions(shard, cluster),
     Migrate: {
       title: `Move a replica of shard ${group}`,
-      body: others.length === 0 && <p>Every node that is up has a replica of it already.</p>,
+      body: others.length === 0 && <p>Every available node already has a replica of this shard.</p>,
       fields: [choice('from', 'From', holders), choice('to', 'To', others)],
       confirm: 'Show the plan',
       run: (valueOf) =>
@@ -296,7 +296,7 @@ function Actions({ shard, cluster }: { shard: Row; cluster: ClusterResponse }): 
         }),
     },
     'Transfer leader': {
-      title: `Transfer the leadership of shard ${group}`,
+      title: `Transfer leadership of shard ${group}`,
       fields: [
         choice(
           'to',
@@ -307,37 +307,37 @@ function Actions({ shard, cluster }: { shard: Row; cluster: ClusterResponse }): 
       confirm: 'Transfer',
       async run(valueOf) {
         const answer = await administer<'transfer'>('transfer', { group, node: Number(valueOf('to')) });
-        return `node ${answer.leader} leads shard ${group}, after ${answer.tookMs} ms`;
+        return `node ${answer.leader} now leads shard ${group} (took ${answer.tookMs} ms)`;
       },
     },
     Verify: {
       title: `Verify shard ${group}?`,
-      body: <p>Each replica hashes its items again, and their states are compared.</p>,
+      body: <p>Each replica recomputes the hash of its data, and the hashes are compared.</p>,
       confirm: 'Verify',
       async run() {
         const answer = await administer<'verify'>('verify', { group, timeoutMs: REPLICAS_WAIT_MS });
         return report(
-          `The replicas of shard ${group}`,
+          `Replicas of shard ${group}`,
           answer.replicas.map(({ node, verdict, detail }) => [node, verdict, detail]),
         );
       },
     },
     Checkpoint: {
       title: `Write a checkpoint of shard ${group}?`,
-      body: <p>Each replica writes its state to its disk.</p>,
+      body: <p>Each replica writes its state to disk.</p>,
       confirm: 'Write',
       async run() {
         const answer = await administer<'checkpoint'>('checkpoint', { group, timeoutMs: REPLICAS_WAIT_MS });
         return report(
-          `The checkpoints of shard ${group}`,
+          `Checkpoints of shard ${group}`,
           answer.replicas.map(({ node, outcome, detail }) => [node, outcome, detail]),
         );
       },
     },
   };
-  if (shard.condition === 'no majority' && may('quorate|recover')) {
+  if (shard.condition === 'no quorum' && may('quorate|recover')) {
     questions['Recover'] = {
-      title: `Continue shard ${group} from one replica`,
+      title: `Recover shard ${group} from a single replica`,
       fields: [
         {
           name: 'replica',
@@ -348,7 +348,7 @@ function Actions({ shard, cluster }: { shard: Row; cluster: ClusterResponse }): 
           })),
         },
       ],
-      confirm: 'Show what is lost',
+      confirm: 'Show what would be lost',
       run: (valueOf) =>
         requestPlan('Recover', { action: 'recover', group, replica: Number(valueOf('replica')) }),
     };

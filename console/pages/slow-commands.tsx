@@ -1,4 +1,4 @@
-/** The slow commands of all nodes, the newest first. */
+/** Lists the slow commands of all nodes, newest first. */
 import type { VNode } from 'preact';
 
 import type { ResponseOf } from '../data/api.js';
@@ -15,7 +15,7 @@ const argumentsOf = ({ args }: Command): string =>
 
 const COLUMNS: readonly Column<Command>[] = [
   { title: 'Time', value: ({ atMs }) => atMs, show: ({ atMs }) => time(atMs) },
-  { title: 'Took', value: ({ durationMicros }) => durationMicros / 1000, format: latency },
+  { title: 'Duration', value: ({ durationMicros }) => durationMicros / 1000, format: latency },
   {
     title: 'Command',
     isWide: true,
@@ -23,13 +23,22 @@ const COLUMNS: readonly Column<Command>[] = [
     show: (row) => (
       <span class="code clipped" title={argumentsOf(row)}>
         <b>{row.command.toUpperCase()}</b>{' '}
-        {row.isHidden ? <i class="muted">with arguments that you may not read</i> : argumentsOf(row)}
+        {row.isHidden ? <i class="muted">arguments hidden (no read permission)</i> : argumentsOf(row)}
       </span>
     ),
   },
   { title: 'Node', value: ({ node }) => node, show: ({ node }) => <NodeChip id={node} /> },
   { title: 'User', value: ({ user }) => user },
-  { title: 'Client', value: ({ clientName, address }) => clientName || address },
+  {
+    title: 'Client',
+    value: ({ clientName, address }) => `${clientName} ${address}`,
+    show: ({ clientName, address }) => (
+      <>
+        {clientName}
+        <small class="muted">{address}</small>
+      </>
+    ),
+  },
   { title: 'Protocol', value: ({ protocol }) => protocol },
 ];
 
@@ -37,12 +46,15 @@ export function SlowCommandsPage(): VNode {
   return (
     <Loaded from={useFollowed<ResponseOf<'slowCommands'>>('slow-commands?limit=200')}>
       {({ commands }) => (
-        <Card title="The newest of all nodes" hint="The time is that from reading a command to its answer.">
+        <Card
+          title="Recent slow commands on all nodes"
+          hint="The duration is measured from reading a command to sending its reply."
+        >
           <Table
             rows={commands}
             columns={COLUMNS}
             keyOf={({ node, id }) => `${node} ${id}`}
-            empty="No command was slow."
+            empty="No slow commands."
             filter="Filter by command, key, user or client"
           />
         </Card>

@@ -1,4 +1,4 @@
-/** Transactions across shards that are stuck, and the keys with the most lock conflicts. */
+/** Lists stuck cross-shard transactions, and the keys with the most lock conflicts. */
 import type { VNode } from 'preact';
 
 import type { ResponseOf } from '../data/api.js';
@@ -14,8 +14,8 @@ type Transactions = ResponseOf<'transactions'>;
 const nameOf = (key: string): string => printable(bytesOfBase64(key));
 
 function lockedKeysOf({ isWholeShard, keyCount, keys }: Transactions['stuck'][number]): VNode {
-  if (isWholeShard) return <i class="muted">all keys of the shard</i>;
-  if (keys.length === 0) return <i class="muted">{count(keyCount, 'key')} that you may not read</i>;
+  if (isWholeShard) return <i class="muted">all keys in the shard</i>;
+  if (keys.length === 0) return <i class="muted">{count(keyCount, 'hidden key')} (no read permission)</i>;
   const names = keys.map(nameOf).join(', ');
   return (
     <span class="code clipped" title={names}>
@@ -32,42 +32,43 @@ export function TransactionsPage(): VNode {
         <>
           {stuckTotal > 0 && (
             <Notice tone="bad">
-              <b>Keys are locked by {count(stuckTotal, 'stuck transaction')}.</b> They are released once the
-              deciding shard answers. <a href={linkTo('overview')}>The doctor</a> has the next step.
+              <b>Keys are locked by {count(stuckTotal, 'stuck transaction')}.</b> The locks are released when
+              the shard that decides the outcome responds. See <a href={linkTo('overview')}>the doctor</a> for
+              the next step.
             </Notice>
           )}
           <Card
             title="Stuck transactions"
-            hint="Transactions across shards that have held their locks for seconds"
+            hint="Cross-shard transactions that have held their locks for several seconds"
           >
             <Table
               rows={stuck}
               keyOf={(part) => stuck.indexOf(part)}
               pageRows={10}
-              empty="No transaction is stuck."
+              empty="No stuck transactions."
               columns={[
                 { title: 'Locked keys', isWide: true, show: lockedKeysOf },
                 { title: 'Shard', value: ({ shard }) => shard, format: whole },
-                { title: 'Waits for shard', value: ({ home }) => home, format: whole },
+                { title: 'Waiting for shard', value: ({ home }) => home, format: whole },
                 { title: 'Locked for', value: ({ ageMs }) => ageMs, format: duration },
               ]}
             />
           </Card>
           <Card
             title="Lock conflicts"
-            hint={`${count(conflicts, 'command')} met a locked key in the last ${duration(windowMs)}`}
+            hint={`${count(conflicts, 'command')} ran into a locked key in the last ${duration(windowMs)}`}
           >
             <Table
               rows={contended}
               keyOf={(row) => contended.indexOf(row)}
               pageRows={10}
-              empty="There were no conflicts."
+              empty="No conflicts."
               columns={[
                 {
                   title: 'Key',
                   show: ({ key, isHidden }) =>
                     isHidden ? (
-                      <i class="muted">a key that you may not read</i>
+                      <i class="muted">hidden (no read permission)</i>
                     ) : (
                       <span class="code clipped">{nameOf(key)}</span>
                     ),
@@ -78,7 +79,7 @@ export function TransactionsPage(): VNode {
                   show: (row) => (
                     <Meter
                       share={row.conflicts / Math.max(1, contended[0]?.conflicts ?? 0)}
-                      label="Conflicts, compared with the first key"
+                      label="Conflicts relative to the most contended key"
                       tone="warning"
                     />
                   ),

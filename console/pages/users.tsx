@@ -1,4 +1,4 @@
-/** Users, their tokens, and roles. */
+/** Manages users, tokens and roles. */
 import type { VNode } from 'preact';
 
 import { administer, may, type ResponseOf } from '../data/api.js';
@@ -17,7 +17,7 @@ const RULES: Field = {
   name: 'rules',
   label: 'Rules',
   isOptional: true,
-  hint: 'The words of ACL SETUSER, such as ~cart:* +@read requests=5000',
+  hint: 'Rules in ACL SETUSER syntax, such as ~cart:* +@read requests=5000',
 };
 const PASSWORD: Field = { name: 'password', label: 'Password', type: 'password', isOptional: true };
 
@@ -31,10 +31,10 @@ async function change(action: string, fields: object, message: string): Promise<
 function addUser(roles: readonly Role[]): void {
   const options = [{ value: '', label: 'None' }, ...roles.map(({ name }) => ({ value: name, label: name }))];
   ask({
-    title: 'A new user',
+    title: 'New user',
     fields: [
       { name: 'name', label: 'Name' },
-      { ...PASSWORD, hint: 'Without one, the user logs in by tokens or certificates.' },
+      { ...PASSWORD, hint: 'Without a password, the user can only log in with a token or certificate.' },
       { name: 'role', label: 'Role', options, isOptional: true },
       RULES,
     ],
@@ -47,7 +47,7 @@ function addUser(roles: readonly Role[]): void {
         ...(role ? [`role=${role}`] : []),
         ...wordsOf(valueOf('rules')),
       ];
-      return change('add-user', { name, rules }, `user ${name} is added`);
+      return change('add-user', { name, rules }, `user ${name} added`);
     },
   });
 }
@@ -58,8 +58,8 @@ function UserActions({ user: { name, rules } }: { user: User }): VNode {
     ask({
       title: `Change user ${name}`,
       fields: [
-        { ...RULES, label: 'Further rules' },
-        { ...PASSWORD, label: 'New password', hint: 'Connections that used another one are closed.' },
+        { ...RULES, label: 'Additional rules' },
+        { ...PASSWORD, label: 'New password', hint: 'Connections that used an old password will be closed.' },
       ],
       confirm: 'Change',
       run: (valueOf) =>
@@ -72,25 +72,29 @@ function UserActions({ user: { name, rules } }: { user: User }): VNode {
               ...(valueOf('password') ? ['resetpass', `>${valueOf('password')}`] : []),
             ],
           },
-          `user ${name} is changed`,
+          `user ${name} updated`,
         ),
     });
   const toggle = (): void =>
     ask({
       title: `${isOn ? 'Disable' : 'Enable'} user ${name}?`,
       body: (
-        <p>{isOn ? 'Its logins are refused, and its connections are closed.' : 'It may log in again.'}</p>
+        <p>
+          {isOn
+            ? 'The user will be disconnected and unable to log in.'
+            : 'The user will be able to log in again.'}
+        </p>
       ),
       confirm: isOn ? 'Disable' : 'Enable',
       isDangerous: isOn,
-      run: () => change('change-user', { name, rules: [isOn ? 'off' : 'on'] }, `user ${name} is changed`),
+      run: () => change('change-user', { name, rules: [isOn ? 'off' : 'on'] }, `user ${name} updated`),
     });
   const createToken = (): void =>
     ask({
-      title: `A new token for ${name}`,
+      title: `New token for ${name}`,
       fields: [
-        { name: 'tokenName', label: 'Name of the token' },
-        { name: 'days', label: 'Valid for so many days', type: 'number', value: '30' },
+        { name: 'tokenName', label: 'Token name' },
+        { name: 'days', label: 'Lifetime in days', type: 'number', value: '30' },
       ],
       confirm: 'Create',
       async run(valueOf) {
@@ -103,7 +107,7 @@ function UserActions({ user: { name, rules } }: { user: User }): VNode {
           title: 'Copy the token now',
           body: (
             <>
-              <p>It is shown this once.</p>
+              <p>The token won't be shown again.</p>
               <pre class="wrapped">{token}</pre>
             </>
           ),
@@ -113,10 +117,10 @@ function UserActions({ user: { name, rules } }: { user: User }): VNode {
   const remove = (): void =>
     ask({
       title: `Remove user ${name}?`,
-      body: <p>Its tokens end, and its connections are closed.</p>,
+      body: <p>The user's tokens will be revoked and their connections closed.</p>,
       confirm: 'Remove',
       isDangerous: true,
-      run: () => change('remove-user', { name }, `user ${name} is removed`),
+      run: () => change('remove-user', { name }, `user ${name} removed`),
     });
   return (
     <div class="actions">
@@ -131,11 +135,11 @@ function UserActions({ user: { name, rules } }: { user: User }): VNode {
 function Tokens({ user: { name, tokens } }: { user: User }): VNode {
   const revoke = (tokenName: string): void =>
     ask({
-      title: `Revoke the token ${tokenName} of ${name}?`,
-      body: <p>Connections that use it are closed.</p>,
+      title: `Revoke ${name}'s token ${tokenName}?`,
+      body: <p>Connections that use this token will be closed.</p>,
       confirm: 'Revoke',
       isDangerous: true,
-      run: () => change('revoke-token', { name, tokenName }, 'the token is revoked'),
+      run: () => change('revoke-token', { name, tokenName }, 'token revoked'),
     });
   return (
     <>
@@ -147,7 +151,7 @@ function Tokens({ user: { name, tokens } }: { user: User }): VNode {
               Revoke
             </button>
           )}
-          <small class="muted">until {time(token.expiresMs)}</small>
+          <small class="muted">expires {time(token.expiresMs)}</small>
         </p>
       ))}
     </>
@@ -156,7 +160,7 @@ function Tokens({ user: { name, tokens } }: { user: User }): VNode {
 
 function setRole(role?: Role): void {
   ask({
-    title: role ? `Change role ${role.name}` : 'A new role',
+    title: role ? `Change role ${role.name}` : 'New role',
     fields: [
       ...(role ? [] : [{ name: 'name', label: 'Name' }]),
       { ...RULES, value: role?.rules.join(' ') ?? '', isOptional: false },
@@ -166,7 +170,7 @@ function setRole(role?: Role): void {
       change(
         'set-role',
         { name: role?.name ?? valueOf('name'), rules: wordsOf(valueOf('rules')) },
-        'the role is saved',
+        'role saved',
       ),
   });
 }
@@ -176,7 +180,7 @@ function removeRole({ name }: Role): void {
     title: `Remove role ${name}?`,
     confirm: 'Remove',
     isDangerous: true,
-    run: () => change('remove-role', { name }, `role ${name} is removed`),
+    run: () => change('remove-role', { name }, `role ${name} removed`),
   });
 }
 
@@ -185,8 +189,8 @@ const NAME: Column<User | Role> = {
   value: ({ name }) => name,
   show: ({ name }) => <b>{name}</b>,
 };
-/** Hashes of passwords tell a reader nothing. */
-const RIGHTS: Column<User | Role> = {
+/** Omits password hashes, which aren't useful to a reader. */
+const PERMISSIONS: Column<User | Role> = {
   title: 'Rules',
   isWide: true,
   show: ({ rules }) => (
@@ -202,7 +206,7 @@ export function UsersPage(): VNode {
         <>
           <Card
             title="Users"
-            hint="Clients that do not log in are the user default."
+            hint="Clients that don't log in act as the default user."
             actions={
               mayChange && (
                 <button class="primary" onClick={() => addUser(roles)}>
@@ -223,7 +227,7 @@ export function UsersPage(): VNode {
                   show: ({ rules }) =>
                     rules.includes('on') ? <Badge tone="good">enabled</Badge> : <Badge>disabled</Badge>,
                 },
-                RIGHTS,
+                PERMISSIONS,
                 { title: 'Tokens', show: (user) => <Tokens user={user} /> },
                 { title: '', show: (user) => mayChange && <UserActions user={user} /> },
               ]}
@@ -236,13 +240,13 @@ export function UsersPage(): VNode {
               empty="There are no roles."
               columns={[
                 NAME,
-                RIGHTS,
+                PERMISSIONS,
                 {
                   title: '',
                   show: (role) => (
                     <div class="actions">
                       {role.isBuiltIn ? (
-                        <Badge>built in</Badge>
+                        <Badge>built-in</Badge>
                       ) : (
                         mayChange && (
                           <>

@@ -1,4 +1,4 @@
-/** The small parts of which all pages are made. */
+/** Small components that all pages use. */
 import type { ComponentChildren, VNode } from 'preact';
 
 import { base64UrlOf, printable } from '../data/bytes.js';
@@ -47,7 +47,7 @@ export function Notice({ tone, children }: Parent & { tone: Tone }): VNode {
   );
 }
 
-/** Shows what stands between backticks as code. */
+/** Renders text in backticks as code. */
 export function Marked({ text }: { text: string }): VNode {
   return <>{text.split('`').map((part, i) => (i % 2 === 0 ? part : <code key={i}>{part}</code>))}</>;
 }
@@ -56,7 +56,7 @@ export function Empty({ children }: Parent): VNode {
   return <p class="empty">{children}</p>;
 }
 
-/** A bar that is filled to `share`, from 0 to 1. */
+/** A progress bar. `share` ranges from 0 to 1. */
 export function Meter({ share, label, tone = 'busy' }: { share: number; label: string; tone?: Tone }): VNode {
   const filled = Math.round(100 * Math.min(1, share || 0));
   return (
@@ -66,7 +66,7 @@ export function Meter({ share, label, tone = 'busy' }: { share: number; label: s
   );
 }
 
-/** A node's number with its colour. */
+/** A node's ID and color. */
 export function NodeChip({
   id,
   isDown = false,
@@ -78,10 +78,7 @@ export function NodeChip({
 }): VNode {
   if (id === 0) return <span class="muted">{NONE}</span>;
   return (
-    <span
-      class={isDown ? 'chip down' : 'chip'}
-      title={`node ${id}${isDown ? ', which does not answer' : ''}`}
-    >
+    <span class={isDown ? 'chip down' : 'chip'} title={`Node ${id}${isDown ? ' (not responding)' : ''}`}>
       <i style={{ background: colorOfNode(id) }} />
       {id}
       {note && <small>{note}</small>}
@@ -132,7 +129,7 @@ export function Choice<T extends string>({
   );
 }
 
-/** Shows what a followed request has brought, and says so if that is out of date or incomplete. */
+/** Renders the data of a followed request, with a notice if the data is stale or incomplete. */
 export function Loaded<T extends object>({
   from: { data, error },
   children,
@@ -151,9 +148,9 @@ export function Loaded<T extends object>({
       {silent.length > 0 && (
         <Notice tone="warning">
           {silent.length === 1
-            ? `Node ${silent[0]} does not answer, so its`
-            : `${silent.length} nodes do not answer, so their`}{' '}
-          part is missing here.
+            ? `Node ${silent[0]} is not responding, so its`
+            : `${silent.length} nodes are not responding, so their`}{' '}
+          data is missing from this page.
         </Notice>
       )}
       {data === undefined ? !error && <Empty>Loading…</Empty> : children(data)}

@@ -1,83 +1,99 @@
-/** A chart of the cluster's samples over time, drawn by uPlot. Its legend has the values under the pointer, or else the newest. */
+/** A time series chart, drawn with uPlot. The legend shows the values under the pointer, or the latest values. */
 import type { VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import uPlot from 'uplot';
 
 import { useCell } from '../data/cell.js';
-import { duration, time } from '../data/format.js';
-import type { Load, Rates } from '../data/live.js';
+import { time } from '../data/format.js';
+import type { Sample } from '../data/live.js';
 import { isDark } from '../data/theme.js';
 
 const HEIGHT = 170;
-const SPAN_SECONDS_MIN = 60;
 
-export interface ChartLook {
+export interface Line {
+  readonly label: string;
+  readonly color: string;
+  /** Null leaves a gap in the line. */
+  readonly value: (sample: Sample) => number | null;
+  readonly isFilled?: boolean;
+  readonly isDashed?: boolean;
+}
+
+export interface ChartSpec {
   readonly title: string;
-  readonly lines: readonly {
-    readonly label: string;
-    readonly field: keyof Rates;
-    readonly color: string;
-    readonly isFilled?: boolean;
-  }[];
+  readonly lines: readonly Line[];
   readonly format: (value: number | null | undefined) => string;
-  /** The top of the axis, if it is fixed. */
+  /** A fixed maximum for the y-axis. */
   readonly max?: number;
-  /** The axis has steps that are powers of two. */
+  /** Places the y-axis ticks at powers of two. */
   readonly isBytes?: boolean;
 }
 
-/** `look` must stay the same object. */
-export function Chart({ look, samples }: { look: ChartLook; samples: Load['samples'] }): VNode {
+/** The x-axis covers the `rangeMs` before the newest sample, even if the samples cover less. */
+export function Chart({
+  spec,
+  samples,
+  rangeMs,
+}: {
+  spec: ChartSpec;
+  samples: readonly Sample[];
+  rangeMs: number;
+}): VNode {
+  const { title, lines, format } = spec;
   const frame = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot | null>(null);
   const [pointed, setPointed] = useState<number | null>(null);
-  const dark = useCell(isDark);
+  // A change to any of these requires a new plot.
+  const layout = [useCell(isDark), rangeMs, ...lines.map(({ label }) => label)].join();
 
   useLayoutEffect(() => {
     const element = frame.current as HTMLDivElement;
-    const made = new uPlot(optionsOf(look, element, setPointed), [[], ...look.lines.map(() => [])], element);
-    const observer = new ResizeObserver(() => made.setSize({ width: element.clientWidth, height: HEIGHT }));
+    const created = new uPlot(
+      optionsOf(spec, rangeMs, element, setPointed),
+      [[], ...lines.map(() => [])],
+      element,
+    );
+    const observer = new ResizeObserver(() =>
+      created.setSize({ width: element.clientWidth, height: HEIGHT }),
+    );
     observer.observe(element);
-    plot.current = made;
+    plot.current = created;
     return () => {
       observer.disconnect();
-      made.destroy();
+      created.destroy();
     };
-  }, [look, dark]);
+  }, [layout]);
   useLayoutEffect(() => {
     plot.current?.setData([
       samples.map(({ atMs }) => atMs / 1000),
-      ...look.lines.map(({ field }) => samples.map((sample) => sample[field])),
+      ...lines.map(({ value }) => samples.map(value)),
     ]);
-  }, [look, dark, samples]);
+  }, [layout, samples]);
 
   const shown = samples.at(pointed ?? -1);
   return (
     <section class="card chart">
       <header>
         <h2>
-          {look.title} {pointed !== null && shown && <small class="muted">{time(shown.atMs)}</small>}
+          {title} {pointed !== null && shown && <small class="muted">{time(shown.atMs)}</small>}
         </h2>
-        <ul class="legend">
-          {look.lines.map(({ label, field, color }) => (
-            <li key={label}>
-              <i style={{ background: color }} />
-              {label} <b>{look.format(shown?.[field])}</b>
-            </li>
-          ))}
-        </ul>
       </header>
-      <div
-        ref={frame}
-        role="img"
-        aria-label={`${look.title}, over ${duration((samples.at(-1)?.atMs ?? 0) - (samples[0]?.atMs ?? 0))}`}
-      />
+      <div ref={frame} role="img" aria-label={`${title} chart`} />
+      <ul class="legend">
+        {lines.map(({ label, value, color, isDashed }) => (
+          <li key={label}>
+            <i style={isDashed ? { border: `2px dotted ${color}` } : { background: color }} />
+            {label} <b>{format(shown && value(shown))}</b>
+          </li>
+        ))}
+      </ul>
     </section>
   );
 }
 
 function optionsOf(
-  { lines, format, max, isBytes }: ChartLook,
+  { lines, format, max, isBytes }: ChartSpec,
+  rangeMs: number,
   element: HTMLElement,
   onPoint: (index: number | null) => void,
 ): uPlot.Options {
@@ -96,7 +112,7 @@ function optionsOf(
     legend: { show: false },
     cursor: { y: false, drag: { x: false, y: false }, points: { size: 6 } },
     scales: {
-      x: { range: (_, first, last) => [Math.min(first, last - SPAN_SECONDS_MIN), last] },
+      x: { range: (_, _first, last) => [last - rangeMs / 1000, last] },
       y: { range: (_, _least, most) => [0, max ?? (most * 1.12 || 1)] },
     },
     axes: [
@@ -118,10 +134,11 @@ function optionsOf(
     ],
     series: [
       {},
-      ...lines.map(({ color: stroke, isFilled }) => ({
+      ...lines.map(({ color: stroke, isFilled, isDashed }) => ({
         stroke,
         width: 1.75,
         points: { show: false },
+        ...(isDashed && { dash: [6, 4] }),
         ...(isFilled && { fill: fade(stroke) }),
       })),
     ],

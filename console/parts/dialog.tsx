@@ -1,4 +1,4 @@
-/** Questions to the user, and short messages of what came of an action. One dialog is open at a time. */
+/** Modal dialogs, and toast messages that report an action's result. Only one dialog is open at a time. */
 import type { ComponentChildren, VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 
@@ -24,10 +24,10 @@ export interface Question {
   readonly title: string;
   readonly body?: ComponentChildren;
   readonly fields?: readonly Field[];
-  /** The label of the button that does it. Without one the dialog only tells something. */
+  /** The confirm button's label. Without it, the dialog only displays information. */
   readonly confirm?: string;
   readonly isDangerous?: boolean;
-  /** Resolves to a message of success, or to the next question. If it rejects, the dialog stays open and says why. */
+  /** Resolves to a success message (which may be empty) or to the next dialog. If it rejects, the dialog stays open and shows the error. */
   readonly run?: (valueOf: (name: string) => string) => Promise<string | Question>;
 }
 
@@ -44,19 +44,19 @@ export function closeDialog(): void {
   open.value = null;
 }
 
-/** Does something that needs no question first. */
+/** Runs an action that needs no confirmation. */
 export function act(work: () => Promise<string | Question>): void {
-  work().then(conclude, (error: unknown) => tell(messageOf(error), 'bad'));
+  work().then(conclude, (error: unknown) => showToast(messageOf(error), 'bad'));
 }
 
 function conclude(outcome: string | Question): void {
   refresh();
   if (typeof outcome !== 'string') return ask(outcome);
   closeDialog();
-  tell(outcome, 'good');
+  if (outcome !== '') showToast(outcome, 'good');
 }
 
-function tell(text: string, tone: Tone): void {
+function showToast(text: string, tone: Tone): void {
   toast.value = { text: sentence(text), tone };
   clearTimeout(toastTimer);
   toastTimer = setTimeout(() => (toast.value = null), TOAST_MS);
@@ -86,7 +86,7 @@ function Dialog({
   useLayoutEffect(() => {
     const dialog = element.current;
     dialog?.showModal();
-    return () => dialog?.close(); // gives the focus back
+    return () => dialog?.close(); // restores the focus
   }, []);
   const submit = (event: SubmitEvent): void => {
     event.preventDefault();

@@ -1,4 +1,4 @@
-/** The console's icons: lines on a square of 24 units. */
+/** The console's line icons, drawn on a 24 by 24 grid. */
 import type { VNode } from 'preact';
 
 const PATHS = {
@@ -8,6 +8,10 @@ const PATHS = {
   heat: 'M4 20V10M9.3 20V4M14.7 20v-7M20 20V8',
   moves: 'M4 8h15M15 4l4 4-4 4M20 16H5M9 12l-4 4 4 4',
   keys: 'M11 12a4 4 0 1 0-8 0 4 4 0 0 0 8 0h10v4M17 12v3',
+  prompt: 'M4 6l6 6-6 6M13 18h7',
+  prefixes: 'M4 5h16M4 12h11M4 19h6',
+  menu: 'M4 6h16M4 12h16M4 18h16',
+  chevron: 'M9 6l6 6-6 6',
   hot: 'M12 3c1 4 6 6 6 12a6 6 0 0 1-12 0c0-2 1-4 3-5 0 2 1 3 2 3 1-3-1-6 1-10z',
   slow: 'M20 13a8 8 0 1 0-16 0 8 8 0 0 0 16 0M12 9v4l3 2M10 2h4',
   transactions: 'M5 11h14v9H5zM8 11V8a4 4 0 0 1 8 0v3M12 14.5v2',

@@ -1,4 +1,4 @@
-/** The moves of a plan, and the buttons that ask for plans. Their questions are those of the command line. */
+/** Displays a plan's moves, and provides the buttons that start plans. The confirmations match those of the CLI. */
 import type { VNode } from 'preact';
 
 import { dangerOf, handOverText, planName, sentShare } from '../../src/operations/plans.js';
@@ -12,7 +12,7 @@ import { Table, type Column } from './table.js';
 
 type Move = PlanInfo['moves'][number];
 
-/** These move nothing by themselves, and are done without a question. */
+/** These actions don't move data themselves, so they need no confirmation. */
 const AT_ONCE: readonly AdminRequest['action'][] = ['pause', 'resume', 'admit', 'undrain'];
 
 export function toneOfState(state: string): Tone {
@@ -64,13 +64,13 @@ export function MovesTable({ plan }: { plan: PlanInfo }): VNode {
       rows={plan.moves}
       columns={plan.id === 0 ? PLANNED : [...PLANNED, ...running]}
       keyOf={({ group }) => group}
-      empty="Nothing has to be moved."
+      empty="Nothing needs to be moved."
       pageRows={plan.id === 0 ? 6 : 16}
     />
   );
 }
 
-/** What a plan moves between shards. A plan that has begun also shows its progress. */
+/** Shows what a plan moves between shards, and the plan's progress once it has started. */
 export function HandOverFacts({ plan, handOver }: { plan: PlanInfo; handOver: HandOverInfo }): VNode {
   const { nodes, totalKeys, totalBytes, phase, sentKeys, sentBytes, attempts, note } = handOver;
   return (
@@ -92,13 +92,13 @@ export function HandOverFacts({ plan, handOver }: { plan: PlanInfo; handOver: Ha
   );
 }
 
-/** It is not shown to a user without the right. */
+/** Hidden from users who aren't allowed to manage the cluster. */
 export function PlanButton({ label, request }: { label: string; request: AdminRequest }): VNode | null {
   if (!may('quorate|manage')) return null;
   return <button onClick={() => act(() => requestPlan(label, request))}>{label}</button>;
 }
 
-/** Shows what the cluster would do, and does it once the user agrees. */
+/** Shows a dry run of the plan, and starts the plan once the user confirms. */
 export async function requestPlan(label: string, request: AdminRequest): Promise<string | Question> {
   const { action, ...fields } = request;
   const route = action === 'moveSlots' ? 'move-slots' : action;
@@ -107,7 +107,7 @@ export async function requestPlan(label: string, request: AdminRequest): Promise
     const { plan, problems } = await call(false);
     if (plan !== null) goTo('moves');
     return [
-      plan === null ? 'done; nothing has to be moved' : `${planName(plan)}: ${plan.state}`,
+      plan === null ? 'done; nothing needs to be moved' : `${planName(plan)}: ${plan.state}`,
       ...problems,
     ].join('; ');
   };
@@ -124,8 +124,8 @@ export async function requestPlan(label: string, request: AdminRequest): Promise
           <p>
             {danger && `${sentence(danger)}. `}
             {plan === null
-              ? 'Nothing has to be moved.'
-              : `The plan has ${count(plan.moves.length, 'move')}, with ${size(sum(plan.moves, (move) => move.totalBytes))}.`}
+              ? 'Nothing needs to be moved.'
+              : `The plan has ${count(plan.moves.length, 'move')}, totaling ${size(sum(plan.moves, (move) => move.totalBytes))}.`}
           </p>
         )}
         {plan !== null && plan.moves.length > 0 && <MovesTable plan={{ ...plan, id: 0 }} />}
@@ -136,7 +136,7 @@ export async function requestPlan(label: string, request: AdminRequest): Promise
         ))}
         {refusals.map((refusal) => (
           <Notice key={refusal} tone="bad">
-            Not allowed now: {refusal}
+            Not allowed in the cluster's current state: {refusal}
           </Notice>
         ))}
         {losses.map((loss) => (

@@ -1,4 +1,4 @@
-/** A table that can be sorted and filtered. It draws one page of rows, so that thousands of them cost no more than fifty. */
+/** A sortable, filterable table. It renders one page at a time, so it stays fast with thousands of rows. */
 import type { ComponentChildren, VNode } from 'preact';
 import { useState } from 'preact/hooks';
 
@@ -7,12 +7,12 @@ import { Empty } from './basics.js';
 
 export interface Column<T> {
   readonly title: string;
-  /** What the column is sorted and filtered by. It is also shown, unless there is `show` or `format`. */
+  /** The value used for sorting and filtering. It is also displayed, unless `show` or `format` is set. */
   readonly value?: (row: T) => string | number | null | undefined;
   readonly show?: (row: T) => ComponentChildren;
-  /** For a number, which is then aligned to the right. */
+  /** Formats a numeric column, which is right-aligned. */
   readonly format?: (value: number | null | undefined) => string;
-  /** The column takes the width that is left, and its text wraps. */
+  /** The column takes up the remaining width, and its text wraps. */
   readonly isWide?: boolean;
 }
 
@@ -21,7 +21,7 @@ interface Props<T> {
   readonly columns: readonly Column<T>[];
   readonly keyOf: (row: T) => string | number;
   readonly empty: string;
-  /** The label of the field that filters the rows; without it there is none. */
+  /** The filter field's label. Without it, the table has no filter. */
   readonly filter?: string;
   readonly pageRows?: number;
 }
@@ -62,7 +62,7 @@ export function Table<T>({ rows, columns, keyOf, empty, filter, pageRows = 50 }:
         />
       )}
       {found.length === 0 ? (
-        <Empty>{rows.length === 0 ? empty : 'Nothing fits the filter.'}</Empty>
+        <Empty>{rows.length === 0 ? empty : 'No rows match the filter.'}</Empty>
       ) : (
         <div class="table">
           <table>
@@ -95,7 +95,7 @@ export function Table<T>({ rows, columns, keyOf, empty, filter, pageRows = 50 }:
               {found.slice(page * pageRows, (page + 1) * pageRows).map((row) => (
                 <tr key={keyOf(row)}>
                   {columns.map((column) => (
-                    <td key={column.title} class={classOf(column)}>
+                    <td key={column.title} class={classOf(column)} data-title={column.title}>
                       {cellOf(column, row)}
                     </td>
                   ))}

@@ -1,0 +1,61 @@
+/** Formats a decoded value like a JavaScript literal. Unlike JSON, this preserves dates, maps, sets and big integers. */
+import { printable } from './bytes.js';
+
+const BYTES_SHOWN_MAX = 256;
+/** Shared references can expand exponentially, so the number of formatted values is limited. */
+const VALUES_MAX = 20_000;
+const DEPTH_MAX = 32;
+
+export function formatValue(root: unknown): string {
+  let remaining = VALUES_MAX;
+  const parents: object[] = [];
+
+  const format = (value: unknown): string => {
+    remaining--;
+    if (typeof value === 'string') return formatString(value);
+    if (typeof value === 'bigint') return `${value}n`;
+    if (typeof value !== 'object' || value === null) return String(value);
+    if (value instanceof Date) return `Date(${value.toJSON() ?? 'invalid'})`;
+    if (value instanceof RegExp || value instanceof URL) return String(value);
+    if (value instanceof ArrayBuffer) return formatBytes('ArrayBuffer', new Uint8Array(value));
+    if (value instanceof Uint8Array) return formatBytes('Uint8Array', value);
+    if (parents.includes(value)) return '[Circular]';
+    if (parents.length === DEPTH_MAX) return '…';
+    parents.push(value);
+    const text = formatContainer(value);
+    parents.pop();
+    return text;
+  };
+
+  const formatContainer = (value: object): string => {
+    if (value instanceof Map) return block('Map {', value, ([key, item]) => `${format(key)} => ${format(item)}`, '}');
+    if (value instanceof Set) return block('Set {', value, format, '}');
+    if (Symbol.iterator in value) return block('[', value as Iterable<unknown>, format, ']');
+    return block('{', Object.entries(value), ([key, item]) => `${formatString(key)}: ${format(item)}`, '}');
+  };
+
+  const block = <T>(open: string, items: Iterable<T>, formatItem: (item: T) => string, close: string): string => {
+    const indent = '  '.repeat(parents.length);
+    const lines: string[] = [];
+    for (const item of items) {
+      if (remaining <= 0) {
+        lines.push(`${indent}…`);
+        break;
+      }
+      lines.push(indent + formatItem(item));
+    }
+    return lines.length === 0 ? open + close : `${open}\n${lines.join(',\n')}\n${indent.slice(2)}${close}`;
+  };
+
+  const formatString = (text: string): string => {
+    // A long string counts as several values.
+    remaining -= Math.floor(text.length / 100);
+    return JSON.stringify(text);
+  };
+
+  return format(root);
+}
+
+function formatBytes(type: string, bytes: Uint8Array): string {
+  return `${type}(${bytes.length}) ${printable(bytes.subarray(0, BYTES_SHOWN_MAX))}${bytes.length > BYTES_SHOWN_MAX ? '…' : ''}`;
+}

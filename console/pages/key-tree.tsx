@@ -1,0 +1,147 @@
+/**
+ * Shows the keys found so far as a tree, in which colons separate the levels. It only renders open folders, a page at a time, and
+ * only fetches the type, size and TTL of rendered keys.
+ */
+import type { VNode } from 'preact';
+import { useEffect, useMemo, useState } from 'preact/hooks';
+
+import { sendJson } from '../data/api.js';
+import { base64Of, bytesOfBase64 } from '../data/bytes.js';
+import { count, duration, NONE, size, whole } from '../data/format.js';
+import { linkTo } from '../data/place.js';
+import { Icon } from '../parts/icon.js';
+
+const PAGE_ROWS = 50;
+
+export interface ListedKey {
+  /** The key in Base64url. */
+  readonly id: string;
+  /** The key as printable text, which may be truncated. */
+  readonly name: string;
+}
+
+interface KeyInfo {
+  readonly found?: boolean;
+  readonly type?: string;
+  readonly bytes?: number;
+  readonly ttlMs?: number;
+}
+
+interface TreeProps {
+  /** Sorted by name. */
+  readonly keys: readonly ListedKey[];
+  /** The search prefix. */
+  readonly prefix: string;
+  readonly selected: string | null;
+  /** False if the scan hasn't finished, so folders may contain more keys. */
+  readonly isComplete: boolean;
+}
+
+/** `path` is the part of the name that the keys on this level share. */
+type LevelProps = TreeProps & { readonly path: string };
+
+export function KeyTree(props: TreeProps): VNode {
+  const { keys, prefix } = props;
+  const path = prefix.slice(0, prefix.lastIndexOf(':') + 1);
+  return (
+    <div class="tree">
+      <div class="row muted">
+        <span>Key</span> <small>Type</small> <small>Size</small> <small>TTL</small>
+      </div>
+      <Level {...props} path={keys.every(({ name }) => name.startsWith(path)) ? path : ''} />
+    </div>
+  );
+}
+
+/** Groups keys by the next segment of their names. A group with a single key is listed as a key instead of a folder. */
+function groupKeys(
+  keys: readonly ListedKey[],
+  path: string,
+): { folders: [string, ListedKey[]][]; leaves: ListedKey[] } {
+  const groups = new Map<string, ListedKey[]>();
+  const folderOf = ({ name }: ListedKey): string => name.slice(0, name.indexOf(':', path.length) + 1);
+  for (const key of keys) {
+    const group = groups.get(folderOf(key)) ?? [];
+    group.push(key);
+    groups.set(folderOf(key), group);
+  }
+  const folders = new Map([...groups].filter(([folder, group]) => folder !== '' && group.length > 1));
+  return { folders: [...folders], leaves: keys.filter((key) => !folders.has(folderOf(key))) };
+}
+
+function Level(props: LevelProps): VNode {
+  const { keys, path, prefix, selected } = props;
+  const [rowsMax, setRowsMax] = useState(PAGE_ROWS);
+  const { folders, leaves } = useMemo(() => groupKeys(keys, path), [keys, path]);
+  const shown = useMemo(() => leaves.slice(0, Math.max(0, rowsMax - folders.length)), [leaves, rowsMax]);
+  const infos = useKeyInfos(shown);
+  const hiddenRows = folders.length + leaves.length - rowsMax;
+  return (
+    <ul>
+      {folders.slice(0, rowsMax).map(([folder, group]) => (
+        <Folder key={folder} {...props} keys={group} path={folder} label={folder.slice(path.length)} />
+      ))}
+      {shown.map(({ id, name }) => {
+        const { found, type = NONE, bytes, ttlMs } = infos.get(id) ?? {};
+        return (
+          <li key={id}>
+            <a
+              class="row"
+              href={linkTo('keys', { prefix, key: id })}
+              title={name}
+              aria-current={id === selected}
+            >
+              <span class="code">{name.slice(path.length) || name || '(empty key)'}</span>{' '}
+              <small>{found === false ? 'gone' : type}</small> <small>{size(bytes)}</small>{' '}
+              <small>{found === true && ttlMs === undefined ? 'none' : duration(ttlMs)}</small>
+            </a>
+          </li>
+        );
+      })}
+      {hiddenRows > 0 && (
+        <li>
+          <button class="link" onClick={() => setRowsMax(rowsMax + PAGE_ROWS)}>
+            Show more ({whole(hiddenRows)} left)
+          </button>
+        </li>
+      )}
+    </ul>
+  );
+}
+
+function Folder(props: LevelProps & { readonly label: string }): VNode {
+  const { keys, path, label, selected, isComplete } = props;
+  const [isOpen, setOpen] = useState(() => keys.some(({ id }) => id === selected));
+  return (
+    <li>
+      <button class="folder" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
+        <Icon name="chevron" /> <span class="code">{label}</span>{' '}
+        <small class="muted">{isComplete ? count(keys.length, 'key') : `${whole(keys.length)}+ keys`}</small>
+      </button>
+      {/* A path with escaped bytes can't be used as a search prefix. */}
+      {isOpen && !isComplete && !path.includes('\\x') && (
+        <a class="narrow" href={linkTo('keys', { prefix: path })}>
+          Search only this prefix
+        </a>
+      )}
+      {isOpen && <Level {...props} />}
+    </li>
+  );
+}
+
+/** Returns the info by key ID. A key has no info while it is loading, or if the request failed. */
+function useKeyInfos(keys: readonly ListedKey[]): ReadonlyMap<string, KeyInfo | undefined> {
+  const [infos, setInfos] = useState<ReadonlyMap<string, KeyInfo | undefined>>(new Map());
+  useEffect(() => {
+    const missing = keys.filter(({ id }) => !infos.has(id));
+    if (missing.length === 0) return;
+    const operations = missing.map(({ id }) => ({ op: 'info', keyBase64: base64Of(bytesOfBase64(id)) }));
+    sendJson('POST', 'batch', { operations })
+      .then((response) => response.json() as Promise<{ results: KeyInfo[] }>)
+      .then(({ results }) =>
+        setInfos((known) => new Map([...known, ...missing.map(({ id }, i) => [id, results[i]] as const)])),
+      )
+      .catch(() => undefined);
+  }, [keys]);
+  return infos;
+}
