@@ -24,7 +24,8 @@ export function isDestructive(words: readonly Uint8Array[]): boolean {
   return DESTRUCTIVE.has(name) || (name === 'xadd' && (args.includes('maxlen') || args.includes('minid')));
 }
 
-const WORD = /\s*([^\s"']*)(?:"((?:\\.|[^\\"])*)"|'((?:\\'|\\(?!')|[^\\'])*)')?(?=\s|$)/sy;
+/** One word: unquoted text, optionally followed by a double-quoted or single-quoted part. */
+const WORD = /\s*(?=\S)([^\s"']*)(?:"((?:\\.|[^\\"])*)"|'((?:\\'|\\(?!')|[^\\'])*)')?(?=\s|$)/sy;
 const ESCAPES: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', b: '\b', a: '\x07' };
 
 /** Double quotes support escapes such as `\n` and `\xff`, and single quotes only support `\'`. Throws on unbalanced quotes. */

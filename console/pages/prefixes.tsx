@@ -16,8 +16,9 @@ function nameOf({ prefix, isHidden }: Prefixes['prefixes'][number]): VNode {
     return <i class="muted">{isHidden ? 'hidden (no read permission)' : 'all other keys'}</i>;
   const bytes = bytesOfBase64(prefix);
   const text = textOf(bytes);
+  if (text === null || !may('get')) return <span class="code clipped">{printable(bytes)}</span>;
   return (
-    <a class="code clipped" href={text !== null && may('get') ? linkTo('keys', { prefix: text }) : undefined}>
+    <a class="code clipped" href={linkTo('keys', { prefix: text })}>
       {printable(bytes)}
     </a>
   );

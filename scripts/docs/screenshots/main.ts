@@ -1,5 +1,5 @@
 /**
- * Makes the pictures of docs/operations/console.md: of a real cluster on this machine, under load, with a drain under way and a dead node.
+ * Takes the screenshots in docs/console. It runs a real cluster under load: healthy at first, then with a dead node and a drain.
  *
  *   npm run docs:screenshots -- [--seconds 70] [--out docs/console]
  */
@@ -8,17 +8,18 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import type { Browser, Page } from 'playwright-core';
 
+import { connect } from '../../../src/sdk.js';
 import { openBrowser } from '../../../test/support/clients/browser.js';
 import { createNodes, isReady, Sandbox, until, type ServerNode } from '../../../chaos/processes/process-cluster.js';
 import { ShopLoad } from './shop-load.js';
 
 const ZONES = ['berlin', 'lyon', 'oslo'];
 const DARK_PAGES = ['shards', 'heat', 'slow', 'keys'];
-/** Six nodes and a browser share one machine. That must not look like failures. */
+/** Six nodes and a browser share one machine, so allow for delays that would otherwise look like failures. */
 const PATIENT = ['--raft-election-ticks', '40', '--raft-disk-stall-ms', '10000'];
 const SCREEN = { width: 1360, height: 850 };
 
-const { values: options } = parseArgs({ options: { seconds: { type: 'string', default: '70' }, out: { type: 'string', default: 'docs/console' } } });
+const { values: options } = parseArgs({ options: { seconds: { type: 'string', default: '65' }, out: { type: 'string', default: 'docs/console' } } });
 const sandbox = new Sandbox();
 const nodes = await createNodes(sandbox, 2 * ZONES.length, [...PATIENT, '--memory-max', '256mb']);
 const [first, last] = [nodes[0], nodes.at(-1)] as [ServerNode, ServerNode];
@@ -43,7 +44,18 @@ async function startCluster(): Promise<void> {
   await administer('config/set', { name: 'moves.bytesPerSecondMax', value: '64kb' });
 }
 
-/** Drains a node of another zone than the dead one's. */
+/** Writes a few values with the SDK, so that the Keys page has something to decode. */
+async function writeOrders(): Promise<void> {
+  const cache = await connect({ endpoints: [first.grpc], name: 'orders' });
+  for (let id = 1001; id <= 1008; id++) {
+    const order = { id, placedAt: new Date(), items: new Map([['product:12', 2]]), coupons: new Set(['WELCOME']) };
+    await cache.set(`order:${id}`, order, { ttl: 86_400_000 });
+    await cache.call('RPUSH', `order:events:${id}`, 'placed', 'paid');
+  }
+  await cache.close();
+}
+
+/** Drains a node in a different zone from the dead node. */
 async function drain(): Promise<void> {
   const { node } = (await (await fetch(`http://127.0.0.1:${nodes[3]?.ports.http}/v1/whoami`)).json()) as { node: number };
   await administer('manage/drain', { node });
@@ -55,32 +67,45 @@ async function shoot(page: Page, name: string): Promise<void> {
   await page.screenshot({ path: path.join(options.out, `${name}.png`), fullPage: name === 'overview-dark' });
 }
 
-async function shootAll(page: Page): Promise<void> {
-  const show = async (id: string, query = ''): Promise<void> => {
-    await page.emulateMedia({ colorScheme: DARK_PAGES.includes(id) ? 'dark' : 'light' });
-    await page.goto(`${url}#/${id}${query}`);
-    await page.locator(`nav [aria-current][href="#/${id}"]`).waitFor();
-  };
-  const queries: Record<string, string> = { shards: '?shard=5', keys: `?prefix=product:1&key=${Buffer.from('product:1').toString('base64url')}` };
-  await show('moves');
-  await page.getByText(/^[1-9]\d* of \d+ moves done/).waitFor({ timeout: 90_000 });
-  for (const id of ['moves', 'shards', 'overview', 'events', 'keys', 'hot', 'heat', 'slow', 'clients', 'settings', 'users', 'api', 'nodes']) {
-    await show(id, queries[id]);
-    if (id === 'api') await page.getByText('Write a key', { exact: true }).click();
+async function show(page: Page, id: string, query = ''): Promise<void> {
+  await page.emulateMedia({ colorScheme: DARK_PAGES.includes(id) ? 'dark' : 'light' });
+  await page.goto(`${url}#/${id}${query}`);
+  await page.locator(`nav [aria-current][href="#/${id}"]`).waitFor({ state: 'attached' });
+}
+
+async function shootHealthy(page: Page): Promise<void> {
+  await show(page, 'overview');
+  await page.getByRole('button', { name: '1 min', exact: true }).click();
+  await page.getByText('All nodes and shards are healthy').waitFor();
+  await shoot(page, 'overview');
+  for (const id of ['prefixes', 'hot', 'heat', 'slow', 'clients', 'settings', 'users']) {
+    await show(page, id);
     await shoot(page, id);
   }
-  await page.getByRole('row').filter({ hasText: nodes[1]?.grpc ?? '' }).getByRole('button', { name: 'Drain' }).click();
-  await page.locator('dialog, .toast .notice').waitFor();
-  await shoot(page, 'question');
-  await page.keyboard.press('Escape');
-  await show('overview');
+  await show(page, 'keys', `?key=${Buffer.from('order:1001').toString('base64url')}&prefix=order`);
+  await page.getByText('SDK encoding').waitFor();
+  await shoot(page, 'keys');
+  await show(page, 'prompt');
+  for (const line of ['HSET user:7 name "Ada Lovelace" plan pro', 'HGETALL user:7', 'TTL session:42', 'LLEN user:7']) {
+    await page.getByLabel('Command', { exact: true }).fill(line);
+    await page.keyboard.press('Enter');
+    await page.getByText('Running…').waitFor({ state: 'detached' });
+  }
+  await shoot(page, 'prompt');
+}
+
+async function shootDegraded(page: Page): Promise<void> {
+  await show(page, 'moves');
+  await page.getByText(/^[1-9]\d* of \d+ moves done/).waitFor({ timeout: 90_000 });
+  for (const id of ['moves', 'shards', 'events', 'nodes']) {
+    await show(page, id, id === 'shards' ? '?shard=5' : '');
+    await shoot(page, id);
+  }
+  await show(page, 'overview');
   await page.emulateMedia({ colorScheme: 'dark' });
   await shoot(page, 'overview-dark');
   await page.setViewportSize({ width: 390, height: 850 });
   await shoot(page, 'phone');
-  await page.emulateMedia({ colorScheme: 'light' });
-  await page.getByRole('button', { name: 'default' }).click();
-  await shoot(page, 'login');
 }
 
 let browser: Browser | undefined;
@@ -91,18 +116,20 @@ try {
   await startCluster();
   load = new ShopLoad(nodes.slice(0, -1).map(({ ports }) => ports.resp));
   await load.fill();
+  await writeOrders();
   void load.run();
-  console.log(`load for ${options.seconds} s, then a drain and a dead node`);
+  console.log(`running the load for ${options.seconds} s`);
   const page = await browser.newPage({ viewport: SCREEN });
   page.on('pageerror', (error) => console.error(error));
-  await page.goto(`${url}#/hot`); // big keys are searched while somebody looks
+  await page.goto(`${url}#/hot`); // nodes only search for big keys while this page is open
   await sleep(Number(options.seconds) * 1000);
+  await shootHealthy(page);
   await last.kill();
   await page.goto(`${url}#/nodes`);
   await page.locator('.tile.bad').waitFor();
   await drain();
-  await shootAll(page);
-  console.log(`the pictures are in ${options.out}`);
+  await shootDegraded(page);
+  console.log(`the screenshots are in ${options.out}`);
 } finally {
   load?.stop();
   await browser?.close();

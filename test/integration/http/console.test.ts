@@ -4,6 +4,7 @@ import { readFileSync } from 'node:fs';
 import type { Browser, Page, Request } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 
+import { connect as connectSdk } from '../../../src/sdk.js';
 import { CHROMIUM, NO_BROWSER, openBrowser } from '../../support/clients/browser.js';
 import { OpenApiClient } from '../../support/clients/openapi-client.js';
 import {
@@ -18,6 +19,33 @@ import { dayOfSamples, thousandNodes } from './simulated-stream.js';
 const SCRIPT = '<img src=x onerror="document.title=1"><script>document.title=1</script>';
 const LARGE_BYTES = 8 * 1024 * 1024;
 const TITLE = CHROMIUM === undefined ? `the console (${NO_BROWSER})` : 'the console';
+
+/** Each page's ID, and text that it shows once it has loaded its data. */
+const PAGES: Readonly<Record<string, RegExp>> = {
+  overview: /Requests per second/,
+  nodes: /coordinator/,
+  shards: /Slot map/,
+  moves: /Finished plans/,
+  events: /Cluster events/,
+  keys: /\d keys?/,
+  prompt: /Run a Redis command/,
+  prefixes: /Hit rate and memory by prefix/,
+  hot: /Big keys/,
+  heat: /keys per second|No keys were used/,
+  slow: /Recent slow commands/,
+  transactions: /Lock conflicts/,
+  clients: /\d connections?/,
+  settings: /eviction\.policy/,
+  users: /built-in/,
+  api: /\/v1\/batch/,
+};
+const DESKTOP = { width: 1280, height: 800 };
+const PHONE = { width: 375, height: 700 };
+/** Runs in the browser. Lists the elements whose content is cut off, or has to be scrolled sideways. Hex dumps may scroll. */
+const FIND_CLIPPED = `[document.documentElement, ...document.querySelectorAll('nav, nav a, main *:not(.value, .chart *)')]
+  .filter((element) => element.clientWidth > 0 && element.scrollWidth > element.clientWidth + 1)
+  .filter((element) => element === document.documentElement || getComputedStyle(element).overflowX !== 'visible')
+  .map((element) => element.outerHTML.slice(0, 100))`;
 
 describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
   let sandbox: Sandbox;
@@ -41,6 +69,38 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await page.getByRole('heading', { level: 1, name: title, exact: true }).waitFor();
   };
   const count = (selector: string): Promise<number> => page.locator(selector).count();
+  const run = async (line: string): Promise<void> => {
+    await page.getByLabel('Command', { exact: true }).fill(line);
+    await page.keyboard.press('Enter');
+  };
+  const logIn = async (user: string, password: string): Promise<void> => {
+    await page.getByLabel('User').fill(user);
+    await page.getByLabel('Password or token').fill(password);
+    await press('Log in');
+  };
+  /** Opens every page from the phone's menu, waits for `isReady`, and checks the page at both widths. */
+  const checkAllPages = async (isReady: (id: string) => Promise<void>): Promise<void> => {
+    for (const id of Object.keys(PAGES)) {
+      await page.setViewportSize(PHONE);
+      await press('Menu');
+      expect(await page.evaluate(FIND_CLIPPED)).toEqual([]);
+      await page.locator(`nav [href="#/${id}"]`).press('Enter');
+      await page.locator(`[aria-current][href="#/${id}"]`).waitFor({ state: 'hidden' });
+      await page.locator(`[aria-current][href="#/${id}"]`).waitFor({ state: 'attached' });
+      await isReady(id);
+      expect([id, await page.evaluate(FIND_CLIPPED)]).toEqual([id, []]);
+      await page.setViewportSize(DESKTOP);
+      expect(await page.evaluate('document.documentElement.scrollWidth'), id).toBe(DESKTOP.width);
+      expect(await page.locator('main').textContent(), id).not.toMatch(/failed to load|NaN|\[object /);
+    }
+    expect(await count('nav a')).toBe(Object.keys(PAGES).length);
+  };
+  const hasContent = (id: string): Promise<void> =>
+    page
+      .locator('main')
+      .getByText(PAGES[id] as RegExp)
+      .first()
+      .waitFor();
   /** Answers the console's stream with these events. When it connects again for the same page, it gets no answer. */
   const simulate = async (body: string): Promise<void> => {
     const served = new Set<string>();
@@ -147,18 +207,112 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     }
   });
 
-  it('has every page within the width of a phone, and goes there by the keyboard', async () => {
-    await page.setViewportSize({ width: 375, height: 700 });
-    const links = await page.getByRole('navigation').getByRole('link').all();
-    expect(links).toHaveLength(14);
-    for (const link of links) {
-      const href = await link.getAttribute('href');
-      await link.press('Enter');
-      await page.locator(`[aria-current][href="${href}"]`).waitFor();
-      await until(async () => (await page.getByText('Loading…').count()) === 0, `${href} is loaded`);
-      expect([href, await page.evaluate('document.documentElement.scrollWidth')]).toEqual([href, 375]);
+  it("decodes the SDK's values, and lists the SDK client by name", async () => {
+    await api.call('call', { body: { command: 'SET', argsBase64: ['c2RrOmJhZA==', '/1H///8='] } });
+    await api.call('configSet', { body: { name: 'metrics.prefixes', value: 'sdk:' } });
+    const cache = await connectSdk({ endpoints: [nodes[0]?.grpc ?? ''], name: 'checkout' });
+    try {
+      await cache.set('sdk:object', { at: new Date(0), ids: new Set([7n]) });
+      await cache.namespace('sdk', { compressOver: 100 }).set('large', { text: 'ab'.repeat(50_000) });
+      await open('Clients');
+      await page
+        .getByRole('row')
+        .filter({ hasText: 'checkout' })
+        .filter({ hasText: 'grpc' })
+        .first()
+        .waitFor();
+    } finally {
+      await cache.close();
     }
-    await page.setViewportSize({ width: 1280, height: 800 });
+    await open('Keys');
+    for (const [key, text] of [
+      ['sdk:object', /"at": Date\(1970-01-01T00:00:00.000Z\),\s+"ids": Set \{\s+7n/],
+      ['sdk:large', /"text": "abab/],
+      ['sdk:bad', /can't decode it/],
+    ] as const) {
+      await page.getByRole('searchbox').fill(key);
+      await press('Explain');
+      await see(text);
+    }
+  });
+
+  it('shows keys as a tree with type, size and TTL, and loads a bounded number of them', async () => {
+    const args = Array.from({ length: 6000 }, (_, i) => [`{many}:item:${i}`, 'x']).flat();
+    for (let i = 0; i < args.length; i += 2000)
+      await api.call('call', { body: { command: 'MSET', args: args.slice(i, i + 2000) } });
+    await api.call('putKey', { key: 'shop:cart:1', body: 'x'.repeat(2048), ttlMs: 36_000_000 });
+    await api.call('call', { body: { command: 'HSET', args: ['shop:cart:2', 'a', 'b'] } });
+    await page.getByRole('searchbox').fill('shop');
+    await press('Search');
+    await press('shop: 2 keys');
+    await press('cart: 2 keys');
+    await page.getByRole('link', { name: '1 string 2 KiB 10 h' }).waitFor();
+    await page.getByRole('link', { name: /^2 hash \d+ B none/ }).waitFor();
+    await page.getByRole('searchbox').fill('{many}:');
+    await press('Search');
+    await page.getByRole('button', { name: /^item: [12],\d{3}\+ keys/ }).click();
+    await page.getByRole('button', { name: /^Show more/ }).click();
+    await until(
+      async () => (await page.getByRole('link', { name: / string 1 B none/ }).count()) === 100,
+      'two pages are shown',
+    );
+  });
+
+  it('runs commands like redis-cli, recalls them, and asks before a destructive one', async () => {
+    await open('Command prompt');
+    await run(String.raw`RPUSH "my list" "a\x00\n" 'b c'`);
+    await see('(integer) 2');
+    await run('LRANGE "my list" 0 -1');
+    await see(String.raw`1) "a\x00\n" 2) "b c"`);
+    await run('GET "my list');
+    await see('(error) unbalanced quotes');
+    await run('del "my list"');
+    await answer('Cancel');
+    await run('LLEN "my list"');
+    await until(async () => (await page.getByText('(integer) 2').count()) === 2, 'the list still exists');
+    await run('del "my list"');
+    await answer('Run');
+    await see('(integer) 1');
+    for (const key of ['ArrowUp', 'ArrowUp', 'ArrowUp', 'ArrowDown'])
+      await page.getByLabel('Command', { exact: true }).press(key);
+    expect(await page.getByLabel('Command', { exact: true }).inputValue()).toBe('LLEN "my list"');
+  });
+
+  it('shows hit rates by prefix, a chart line per node, time ranges, and settings with units', async () => {
+    for (const key of ['rate:1', 'rate:2']) await api.call('putKey', { key, body: 'x' });
+    await open('Prefixes');
+    await until(async () => {
+      await api.call('getKey', { key: 'rate:1' });
+      return (
+        (await page.getByRole('row').filter({ hasText: 'rate:' }).filter({ hasText: '100%' }).count()) === 1
+      );
+    }, 'the prefix has a hit rate');
+    const metrics = await (await fetch(`${url}metrics`)).text();
+    expect(metrics).toMatch(/^quorate_prefix_memory_bytes\{prefix="sdk:"\} \d+$/m);
+    expect(metrics).not.toContain('"rate:"');
+    await open('Overview');
+    await until(
+      async () => (await count('.legend li:has-text("node ")')) === 8,
+      'four charts have two lines',
+    );
+    await Promise.all([page.waitForRequest(/follow=load%2Fhour/), press('1 h')]);
+    await see(/Only \d+ (s|min) of history so far/);
+    await press('Cluster');
+    await see('p99.9');
+    await open('Settings');
+    await page
+      .getByRole('row')
+      .filter({ hasText: 'repair.afterMs' })
+      .getByText('5 min', { exact: true })
+      .waitFor();
+  });
+
+  it('shows every page of a healthy cluster without clipping on a phone, and supports the keyboard', async () => {
+    await checkAllPages(async (id) => {
+      await hasContent(id);
+      await until(async () => (await page.getByText('Loading…').count()) === 0, `${id} is loaded`);
+      expect(await count('main [role=alert]'), id).toBe(0);
+    });
     await page.keyboard.type('got');
     await see('All nodes and shards are healthy');
     expect(await page.evaluate('document.documentElement.style.colorScheme')).toBe('dark');
@@ -209,18 +363,18 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     expect(await count('main *')).toBeLessThan(6000);
   });
 
-  it('G7 keeps a quarter of an hour of a day of samples, and has no stream while it is hidden', async () => {
+  it('G7 keeps five minutes of a day of samples, and has no stream while it is hidden', async () => {
     await simulate(dayOfSamples());
     await open('Overview');
     await see('4.24K');
-    await page.getByRole('img', { name: 'Latency, over 15 min' }).waitFor();
+    expect(await page.locator('[data-samples]').getAttribute('data-samples')).toBe('150');
     await page.unrouteAll({ behavior: 'ignoreErrors' });
     await page.reload();
     await see('2 of 2 nodes up');
     const streams = new Set<Request>();
     page.on('request', (request) => request.url().includes('v1/live') && streams.add(request));
     await Promise.all([page.waitForRequest(/follow=config/), open('Settings')]);
-    await see('Rules by prefix');
+    await see('Prefix rules');
     await page.evaluate(
       'Object.defineProperty(document, "hidden", { value: true }); document.dispatchEvent(new Event("visibilitychange"))',
     );
@@ -239,13 +393,11 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await see('role=monitor');
     await api.call('usersChangeUser', { body: { name: 'default', rules: ['off'] } });
     await see('Log in to Quorate');
-    await page.getByLabel('User').fill('eve');
     for (const [password, outcome] of [
       ['wrong', /nvalid user, password or token/],
       ['pässword', /nodes up/],
     ] as const) {
-      await page.getByLabel('Password or token').fill(password);
-      await press('Log in');
+      await logIn('eve', password);
       await see(outcome);
     }
     await open('Nodes');
@@ -256,22 +408,52 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     expect(
       await page.evaluate('[document.cookie, sessionStorage.length, Object.keys(localStorage)]'),
     ).toEqual(['', 0, ['quorate.theme']]);
+    await open('Command prompt');
+    await run('GET shop:cart:1');
+    await see(/^\(error\) .*eve/);
+    await open('Prefixes');
+    await see('hidden (no read permission)');
+    expect(await page.locator('main').textContent()).not.toContain('shop:');
+    await press('eve');
+    await logIn('root', 'secret');
+    await open('Command prompt');
+    expect(await page.getByRole('log').textContent()).not.toContain('shop:cart:1');
+    await open('Nodes');
   });
 
-  it('names a node that does not answer, and says so when its own node is gone', async () => {
+  it('shows every page while a node is down, and reports when its own node is gone', async () => {
     nodes[1]?.running?.process.kill('SIGSTOP');
     await page
       .getByRole('row')
       .filter({ hasText: nodes[1]?.grpc ?? '' })
-      .filter({ hasText: /down|silent/ })
+      .filter({ hasText: /down|unreachable/ })
       .waitFor();
     await see('Partly unavailable: 1 of 2 nodes is down');
     await open('Overview');
-    await see('unknown: not all shards report');
+    await see("unknown: some shards aren't reporting");
     expect(await page.getByText('are healthy').count()).toBe(0);
+    await checkAllPages(async (id) => {
+      await see('Partly unavailable');
+      await hasContent(id);
+    });
     await open('Nodes');
     await nodes[0]?.kill();
-    await see(/The node does not answer. This is the last known state/);
+    await see(/The node is not responding. This is the last known state/);
     expect(await count('tbody tr')).toBe(2);
+  });
+
+  it('reports the outage on every page when the meta group has lost its quorum', async () => {
+    nodes[1]?.running?.process.kill('SIGCONT');
+    await page.goto('about:blank');
+    url = `http://127.0.0.1:${nodes[1]?.ports.http}/`;
+    await page.goto(url);
+    await logIn('root', 'secret');
+    await checkAllPages(() =>
+      page
+        .getByRole('alert')
+        .getByText(/unavailable/i)
+        .first()
+        .waitFor(),
+    );
   });
 });

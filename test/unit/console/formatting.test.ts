@@ -1,0 +1,92 @@
+/** The console's pure functions: command parsing, reply and value formatting, and setting units. */
+import { expect, it } from 'vitest';
+import { formatReply, isDestructive, parseCommand } from '../../../console/data/commands.js';
+import { formatValue } from '../../../console/data/js-value.js';
+import { withUnit } from '../../../console/data/setting-units.js';
+import { COMMANDS } from '../../../src/kv/index.js';
+import { CLUSTER_SETTINGS } from '../../../src/settings/index.js';
+
+const parse = (line: string): string[] =>
+  parseCommand(line).map((word) => Buffer.from(word).toString('latin1'));
+
+it('splits a command line like redis-cli', () => {
+  expect(parse(String.raw`  SET "a b" 'it\'s \n' "\xff\n\"\\" "" k"e y" a\n é `)).toEqual([
+    'SET',
+    'a b',
+    "it's \\n",
+    '\xff\n"\\',
+    '',
+    'ke y',
+    'a\\n',
+    '\xc3\xa9',
+  ]);
+  for (const line of ['GET "a', "GET 'a", 'GET "a"b', String.raw`GET "a\"`])
+    expect(() => parse(line), line).toThrow(/quote/);
+});
+
+it('formats replies like redis-cli', () => {
+  const items = [
+    { type: 'nil' },
+    { type: 'integer', value: '9007199254740993' },
+    { type: 'string', valueBase64: '/yIK' },
+    {
+      type: 'map',
+      items: [
+        { type: 'string', value: 'é' },
+        { type: 'double', value: '1.5' },
+      ],
+    },
+    {
+      type: 'set',
+      items: [
+        { type: 'status', value: 'OK' },
+        { type: 'array', items: [] },
+      ],
+    },
+  ];
+  expect(formatReply({ type: 'array', items }).split('\n')).toEqual([
+    '1) (nil)',
+    '2) (integer) 9007199254740993',
+    String.raw`3) "\xff\"\n"`,
+    '4) 1# "é" => (double) 1.5',
+    '5) 1~ OK',
+    '   2~ (empty array)',
+  ]);
+  expect(formatReply({ type: 'array', items: Array(1005).fill({ type: 'nil' }) })).toMatch(
+    /\(5 more items\)$/,
+  );
+});
+
+it('asks for confirmation before every write, except those that only add or update part of a key', () => {
+  const unconfirmed = COMMANDS.filter(({ isWrite, name }) => isWrite && !isDestructive(parseCommand(name)));
+  expect(unconfirmed.map(({ name }) => name).join(' ')).toBe(
+    'setnx msetnx incr decr incrby decrby incrbyfloat append setrange setbit bitfield lpush rpush lpushx rpushx lset linsert ' +
+      'hset hmset hsetnx hincrby hincrbyfloat sadd zadd zincrby xadd xsetid xreadgroup xclaim xautoclaim persist',
+  );
+  for (const line of ['"D\\x45L" a', 'XADD s MAXLEN 0 * a b'])
+    expect(isDestructive(parseCommand(line))).toBe(true);
+});
+
+it('formats cyclic values, and bounds the output for shared references', () => {
+  const cyclic = new Map<string, unknown>([['bytes', Uint8Array.of(0, 65)]]);
+  cyclic.set('self', cyclic);
+  expect(formatValue(cyclic)).toBe('Map {\n  "bytes" => Uint8Array(2) \\x00A,\n  "self" => [Circular]\n}');
+  let shared: unknown = 'x';
+  for (let i = 0; i < 60; i++) shared = [shared, shared];
+  expect(formatValue(shared).length).toBeLessThan(3_000_000);
+});
+
+it('shows every numeric setting with its exact value and a unit', () => {
+  for (const [name, { read }] of Object.entries(CLUSTER_SETTINGS)) {
+    const isNumeric =
+      read('some text') === null && ['3', '4000', '2097152'].some((value) => read(value) !== null);
+    if (isNumeric) expect(withUnit(name, '3'), name).not.toBe('3');
+  }
+  expect([
+    withUnit('repair.afterMs', '300000'),
+    withUnit('repair.afterMs', '90500'),
+    withUnit('repair.afterMs', 'off'),
+    withUnit('memory.max', '1536mb'),
+    withUnit('moves.bytesPerSecondMax', '64kb'),
+  ]).toEqual(['5 min', '90,500 ms', 'off', '1,536 MiB', '64 KiB/s']);
+});
