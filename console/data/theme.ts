@@ -11,7 +11,7 @@ export const isDark = new Cell(false);
 
 export const COLORS = { violet: '#6e6ade', amber: '#f0a020', red: '#e5484d', blue: '#3e9bf5', pink: '#e57fc4', slate: '#8494ab' };
 /** Green, amber and red indicate status, so no node uses them. */
-const NODE_COLORS = ['#3e8bf5', '#c45ad8', '#3cc3ee', '#a08a7c', '#f29ad0', '#6a55c2', '#8494ab', '#a9b4fa'];
+const NODE_COLORS = ['#3e8bf5', '#c45ad8', '#3cc3ee', '#a08a7c', '#f29ad0', '#4660a8', '#8494ab', '#a9b4fa'];
 
 /** Node ID 0 means that a shard has no leader, so it gets the error color. */
 export function colorOfNode(id: number): string {

@@ -32,6 +32,7 @@ const COLUMNS: readonly Column<Row>[] = [
   },
   {
     title: 'Address',
+    isWide: true,
     value: ({ addresses, labels }) => [addresses.grpc, ...labels].join(' '),
     show: ({ addresses, labels, isCoordinator, unheardBy }) => (
       <>
@@ -184,7 +185,7 @@ function Tile({ row: { id, condition, tone, load, leaders, replicas } }: { row: 
       <span>
         <b>{load ? `${compact(load.requestsPerSecond)}/s` : NONE}</b>{' '}
         <small class="muted">
-          leads {leaders} of {count(replicas, 'replica')}
+          leads {leaders} of {replicas}
         </small>
       </span>
       <Meter

@@ -107,14 +107,14 @@ function Figures({ load: { samples, nodes, shards } }: { load: Load }): VNode {
   const [fullest] = nodes.toSorted((a, b) => a.diskFreeBytes - b.diskFreeBytes);
   return (
     <div class="figures">
-      <Figure name="Requests per second" value={compact(now?.requestsPerSecond)}>
+      <Figure name="Requests/s" value={compact(now?.requestsPerSecond)}>
         {count(
           sum(nodes, (node) => node.connections),
           'connection',
         )}
       </Figure>
       <Figure name="Hit rate" value={percent(now?.hitRatio)}>
-        of {compact(now?.readsPerSecond)} reads per second
+        of {compact(now?.readsPerSecond)} reads/s
       </Figure>
       <Figure name="p99 latency" value={latency(now?.p99Ms)}>
         p50 is {latency(now?.p50Ms)}

@@ -119,7 +119,7 @@ function optionsOf(
       {
         ...axis,
         size: 26,
-        space: 90,
+        space: 70,
         grid: { show: false },
         values: (_, ticks) => ticks.map((seconds) => time(seconds * 1000).slice(-8)),
       },

@@ -19,7 +19,7 @@ const DARK_PAGES = ['shards', 'heat', 'slow', 'keys'];
 const PATIENT = ['--raft-election-ticks', '40', '--raft-disk-stall-ms', '10000'];
 const SCREEN = { width: 1360, height: 850 };
 
-const { values: options } = parseArgs({ options: { seconds: { type: 'string', default: '65' }, out: { type: 'string', default: 'docs/console' } } });
+const { values: options } = parseArgs({ options: { seconds: { type: 'string', default: '110' }, out: { type: 'string', default: 'docs/console' } } });
 const sandbox = new Sandbox();
 const nodes = await createNodes(sandbox, 2 * ZONES.length, [...PATIENT, '--memory-max', '256mb']);
 const [first, last] = [nodes[0], nodes.at(-1)] as [ServerNode, ServerNode];
@@ -84,6 +84,7 @@ async function shootHealthy(page: Page): Promise<void> {
   }
   await show(page, 'keys', `?key=${Buffer.from('order:1001').toString('base64url')}&prefix=order`);
   await page.getByText('SDK encoding').waitFor();
+  await page.getByRole('link', { name: /^1001 string/ }).waitFor();
   await shoot(page, 'keys');
   await show(page, 'prompt');
   for (const line of ['HSET user:7 name "Ada Lovelace" plan pro', 'HGETALL user:7', 'TTL session:42', 'LLEN user:7']) {
@@ -114,7 +115,7 @@ try {
   browser = await openBrowser();
   console.log('starting six nodes');
   await startCluster();
-  load = new ShopLoad(nodes.slice(0, -1).map(({ ports }) => ports.resp));
+  load = new ShopLoad(nodes.map(({ ports }) => ports.resp));
   await load.fill();
   await writeOrders();
   void load.run();

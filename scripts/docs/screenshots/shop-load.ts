@@ -21,10 +21,10 @@ export class ShopLoad {
   private readonly clients: Redis[];
   private isStopped = false;
 
-  /** `ports`: the Redis ports of nodes that stay. */
+  /** Connects one client to each of these Redis ports. */
   constructor(ports: readonly number[]) {
-    this.clients = [...CLIENT_NAMES, ...CLIENT_NAMES].map((connectionName, i) =>
-      new Redis(ports[i % ports.length] ?? 0, '127.0.0.1', { connectionName, enableAutoPipelining: true }).on('error', () => undefined),
+    this.clients = ports.map((port, i) =>
+      new Redis(port, '127.0.0.1', { connectionName: CLIENT_NAMES[i % CLIENT_NAMES.length] ?? '', enableAutoPipelining: true }).on('error', () => undefined),
     );
   }
 
@@ -55,14 +55,14 @@ export class ShopLoad {
   private async shop(client: Redis): Promise<void> {
     while (!this.isStopped) {
       const seconds = performance.now() / 1000;
-      const visits = Math.round(9 + 3 * Math.sin(seconds / 7) + 2 * Math.random());
+      const visits = Math.round(3 + Math.sin(seconds / 7) + Math.random());
       const offer = `offer:${Math.floor(seconds / 30)}`;
       const commands = Array.from({ length: visits }, (): Promise<unknown>[] => [
         client.get(`product:${popular(PRODUCTS * 1.5)}`),
         client.get(`session:${below(SESSIONS * 1.1)}`),
         below(5) === 0 ? client.incr(offer) : client.set(`cart:${below(20_000)}`, `{"items":[${popular(PRODUCTS)}]}`, 'EX', 900),
       ]);
-      await Promise.allSettled([...commands.flat(), sleep(100)]);
+      await Promise.allSettled([...commands.flat(), sleep(150)]);
     }
   }
 }

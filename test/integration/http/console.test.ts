@@ -1,6 +1,6 @@
 /** The web console in a real browser, on one real cluster. The tests build on each other. */
 import { randomBytes } from 'node:crypto';
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import type { Browser, Page, Request } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 
@@ -258,7 +258,8 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     );
   });
 
-  it('runs commands like redis-cli, recalls them, and asks before a destructive one', async () => {
+  it('runs commands like redis-cli, recalls and audits them, and asks before a destructive one', async () => {
+    await api.call('configSet', { body: { name: 'audit.data', value: 'prefix=my' } });
     await open('Command prompt');
     await run(String.raw`RPUSH "my list" "a\x00\n" 'b c'`);
     await see('(integer) 2');
@@ -273,6 +274,11 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     await run('del "my list"');
     await answer('Run');
     await see('(integer) 1');
+    const auditFile = `${nodes[0]?.folder}/audit/data.jsonl`;
+    await until(
+      () => existsSync(auditFile) && /"protocol":"http","act":"del"/.test(readFileSync(auditFile, 'utf8')),
+      'the command is in the audit trail',
+    );
     for (const key of ['ArrowUp', 'ArrowUp', 'ArrowUp', 'ArrowDown'])
       await page.getByLabel('Command', { exact: true }).press(key);
     expect(await page.getByLabel('Command', { exact: true }).inputValue()).toBe('LLEN "my list"');
@@ -410,7 +416,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     ).toEqual(['', 0, ['quorate.theme']]);
     await open('Command prompt');
     await run('GET shop:cart:1');
-    await see(/^\(error\) .*eve/);
+    await see(/^\(error\) NOPERM/);
     await open('Prefixes');
     await see('hidden (no read permission)');
     expect(await page.locator('main').textContent()).not.toContain('shop:');
