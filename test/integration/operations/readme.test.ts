@@ -16,11 +16,9 @@ const BASES = {
   '--base-moved': 7479,
   '--base-http': 7700,
 };
-/** The port of the recipes' own web server. */
-const WEB_SERVER = '3000';
 /** These stand in for the reader's `npm install --no-save`. Those of `test/libraries` need not be installed. */
 const PACKAGES = 'test/libraries/node_modules';
-const RECIPE_PACKAGES = ['bullmq', 'express', 'express-rate-limit', 'ioredis', 'rate-limit-redis', 'redlock'];
+const RECIPE_PACKAGES = ['bullmq', 'ioredis'];
 const BLOCK_END = 'end of block';
 
 const sandbox = new Sandbox();
@@ -31,9 +29,8 @@ const jobs: Running[] = [];
 let flags: string[];
 
 beforeAll(async () => {
-  const free = await freePorts(NODES * Object.keys(BASES).length + 5);
-  const [web, grpc, peer, resp, http] = free.slice(-5);
-  ports.set(WEB_SERVER, `${web}`);
+  const free = await freePorts(NODES * Object.keys(BASES).length + 4);
+  const [grpc, peer, resp, http] = free.slice(-4);
   // The node that the reader adds would derive its other ports from this one, and those may be taken.
   ports.set('7603', `${grpc} --peer 127.0.0.1:${peer} --resp 127.0.0.1:${resp} --http 127.0.0.1:${http}`);
   flags = Object.entries(BASES).flatMap(([flag, base], kind) => {
@@ -69,7 +66,7 @@ async function npmStart(): Promise<Running> {
 }
 
 function withOwnPorts(text: string): string {
-  return text.replaceAll(/\b(7\d{3}|3000)\b/g, (port) => ports.get(port) ?? port);
+  return text.replaceAll(/\b7\d{3}\b/g, (port) => ports.get(port) ?? port);
 }
 
 function printedBy(code: string): string {
