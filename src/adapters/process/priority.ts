@@ -36,8 +36,7 @@ export const autogroup: Autogroup = {
 
 /**
  * Lowers a node's priority while it starts. It spends seconds compiling, loading and catching up, and would otherwise
- * take CPU time from other nodes on the same machine that are serving its shards in the meantime
- * (`docs/benchmarks/2026-12.md`).
+ * take CPU time from other nodes on the same machine that are serving its shards in the meantime.
  *
  * This uses Linux autogroups (see sched(7)), the only priority that an unprivileged process can lower and then raise
  * again. It applies to a whole session, so it is changed only if this process is the session leader, as it is under
@@ -74,7 +73,7 @@ const HELPERS = 1 + 4;
 /**
  * Gives V8's garbage collection and compilation threads a lower priority than the event loop, which sends all replies.
  * When processes share few cores and one produces a lot of garbage (while receiving a checkpoint, for example), its
- * helpers would otherwise use up the CPU share that its event loop is waiting for (`docs/benchmarks/2026-12.md`).
+ * helpers would otherwise use up the CPU share that its event loop is waiting for.
  *
  * This is done only where Linux gives each session its own CPU share (autogroups; see sched(7)), so that the helpers
  * yield only to this process's threads. If they yielded to all processes, they could be starved, and the event loop

@@ -275,7 +275,7 @@ const EMBEDDED_BYTES_MAX = 44;
 function inspect(put: (c: CommandContext) => void, keyAt = 2): (c: CommandContext) => void {
   return (c) => {
     c.state.countReads(false);
-    if (c.findKey(c.args.bytes, c.args.start(keyAt), c.args.end(keyAt), false)) put(c);
+    if (c.find(keyAt, false)) put(c);
     else putNil(c.out);
   };
 }
