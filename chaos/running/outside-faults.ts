@@ -82,7 +82,7 @@ export class OutsideFaults {
     // Undoing must not meet what an administrator or a repair has begun.
     const members = seen.nodes.filter(({ state }) => state !== 'removed');
     if (!seen.plans.every(isEnded) || members.some(({ isAlive }) => !isAlive))
-      return 'a plan was under way, or a node was down';
+      return 'a plan was in progress, or a node was down';
     if (kind === 'split') return this.splitAndMerge(shard);
     const well = members.filter(({ state }) => state === 'up').map(({ id }) => id);
     const spare = well.filter((id) => !holders.includes(id));

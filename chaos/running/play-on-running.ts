@@ -179,7 +179,7 @@ class RunOnRunning {
     ].map((client) => attempts.run('a client', client));
     const playing = attempts.run('playing faults', this.faults.run(kinds, prng.stream('faults')));
     if (kinds.length === 0)
-      note(`clients are at work for ${seconds} s: do your damage, and mend it before the end`);
+      note(`clients are running for ${seconds} s: inject your faults, and repair them before the end`);
 
     await this.untilOver();
     if (this.isInterrupted) floor.isOver = true;

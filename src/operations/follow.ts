@@ -212,7 +212,7 @@ class Following {
   status(): Status {
     const { keys, bytes, deleted } = this.deps.tally;
     const kind =
-      this.completeAtMs === 0 ? 'copying' : this.mirror?.isScanning === true ? 'copying anew' : 'following';
+      this.completeAtMs === 0 ? 'copying' : this.mirror?.isScanning === true ? 'copying again' : 'following';
     return { kind, keys, bytes, deleted, lagMs: Math.max(0, this.deps.wallMs() - this.completeAtMs) };
   }
 

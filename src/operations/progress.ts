@@ -26,7 +26,7 @@ export type Status =
   | ({ readonly kind: 'read' | 'exported' } & Copied)
   | ({ readonly kind: 'imported'; readonly elapsedMs: number } & Copied)
   | ({
-      readonly kind: 'copying' | 'copying anew' | 'following';
+      readonly kind: 'copying' | 'copying again' | 'following';
       readonly deleted: number;
       readonly lagMs: number;
     } & Copied)
@@ -65,7 +65,7 @@ export function describeProgress(status: Status): string {
       return 'waiting for the follower to catch up';
     default: {
       const lag = status.kind === 'copying' ? '' : `lag under ${durationText(status.lagMs)}, `;
-      return `${status.kind === 'copying anew' ? 'copying again' : status.kind}: ${lag}${keysText(status)} written, ${count(status.deleted, 'deletion')}`;
+      return `${status.kind}: ${lag}${keysText(status)} written, ${count(status.deleted, 'deletion')}`;
     }
   }
 }

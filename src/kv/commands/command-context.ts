@@ -176,9 +176,9 @@ export class CommandContext implements CollectionHost {
    * Looks up the key in argument `keyAt`. If it exists, `state.found` is its item.
    * @throws WrongShardError, ArgumentError, BudgetExceededError
    */
-  find(keyAt: number): boolean {
+  find(keyAt: number, isSampled = true): boolean {
     const { args } = this;
-    return this.findKey(args.bytes, args.start(keyAt), args.end(keyAt));
+    return this.findKey(args.bytes, args.start(keyAt), args.end(keyAt), isSampled);
   }
 
   /**
