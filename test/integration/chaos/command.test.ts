@@ -58,7 +58,7 @@ it('checks a marked cluster, says what it could not check, and leaves no key', a
 it('deletes its keys after Ctrl-C', async () => {
   await mark('on');
   const running = sandbox.start(['chaos', '--endpoint', node.grpc, '--faults', 'none']);
-  await until(() => running.err.includes('clients are at work'), 'the run has begun');
+  await until(() => running.err.includes('clients are running'), 'the run has begun');
   const { code, err } = await running.kill('SIGINT');
   expect(code, err).toBe(130);
   await expectOnlyTheForeignKey();

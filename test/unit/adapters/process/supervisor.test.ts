@@ -184,6 +184,6 @@ describe('the processes of a machine', () => {
       memory: { max: Math.floor(Number(SETTINGS.memory.max) / 3) },
     });
     expect(checkProcesses(SETTINGS, 3)).toEqual([]);
-    expect(checkProcesses({ ...SETTINGS, processPorts: 7630 }, 3).join()).toContain('the ports 7630 to 7659');
+    expect(checkProcesses({ ...SETTINGS, processPorts: 7630 }, 3).join()).toContain('use of ports 7630 to 7659');
   });
 });
